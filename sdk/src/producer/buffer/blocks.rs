@@ -200,9 +200,9 @@ mod tests {
         TopicQuota::open(&Arc::new(BufferPool::new(TOTAL, SIZE, shares)))
     }
 
-    async fn write(blocks: &OpenBlocks, quota: &TopicQuota, payload: &[u8]) -> WrittenPayload {
+    async fn write(quota: &TopicQuota, payload: &[u8]) -> WrittenPayload {
         let deadline = Instant::now() + Duration::from_secs(600);
-        let written = blocks.write(quota, 50, deadline, |to| to.write_all(payload)).await.unwrap();
+        let written = quota.blocks.write(quota, 50, deadline, |to| to.write_all(payload)).await.unwrap();
         assert_eq!(written.payload, payload);
         written
     }
@@ -213,10 +213,10 @@ mod tests {
 
     #[tokio::test]
     async fn small_payloads_share_a_block_until_the_last_is_dropped() {
-        let (blocks, quota) = (OpenBlocks::default(), quota());
+        let quota = quota();
         let mut written = Vec::new();
         for number in 0..5_u8 {
-            written.push(write(&blocks, &quota, &[number; 100]).await);
+            written.push(write(&quota, &[number; 100]).await);
         }
         assert_eq!(free(&quota), TOTAL - SIZE);
         let last = written.remove(3);
@@ -229,12 +229,12 @@ mod tests {
 
     #[tokio::test]
     async fn block_memory_is_reused() {
-        let (blocks, quota) = (OpenBlocks::default(), quota());
-        let first = write(&blocks, &quota, &[1; 900]).await;
+        let quota = quota();
+        let first = write(&quota, &[1; 900]).await;
         let address = first.payload.as_ptr();
         drop(first);
         for number in 2..9_u8 {
-            let next = write(&blocks, &quota, &vec![number; 950 - usize::from(number)]).await;
+            let next = write(&quota, &vec![number; 950 - usize::from(number)]).await;
             assert_eq!(next.payload.as_ptr(), address);
         }
         assert_eq!(quota.pool.usage().0.idle_blocks, 1);
@@ -242,19 +242,19 @@ mod tests {
 
     #[tokio::test]
     async fn a_block_is_not_reused_while_a_payload_is_alive() {
-        let (blocks, quota) = (OpenBlocks::default(), quota());
-        let first = write(&blocks, &quota, &[1; 100]).await;
+        let quota = quota();
+        let first = write(&quota, &[1; 100]).await;
         let kept = first.payload.clone();
         drop(first);
         assert_eq!((free(&quota), quota.pool.usage().0.idle_blocks), (TOTAL, 0));
-        let _other = write(&blocks, &quota, &[2; 100]).await;
+        let _other = write(&quota, &[2; 100]).await;
         assert_eq!(kept, [1; 100][..]);
     }
 
     #[tokio::test]
     async fn a_payload_larger_than_a_block_gets_memory_of_its_own() {
-        let (blocks, quota) = (OpenBlocks::default(), quota());
-        let large = write(&blocks, &quota, &[1; 5_000]).await;
+        let quota = quota();
+        let large = write(&quota, &[1; 5_000]).await;
         assert_eq!(free(&quota), TOTAL - 5_050);
         drop(large);
         let (usage, _) = quota.pool.usage();
@@ -263,10 +263,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_payload_that_does_not_fit_opens_another_block() {
-        let (blocks, quota) = (OpenBlocks::default(), quota());
-        let first = write(&blocks, &quota, &[1; 500]).await;
-        let second = write(&blocks, &quota, &[2; 500]).await;
-        let third = write(&blocks, &quota, &[3; 300]).await;
+        let quota = quota();
+        let first = write(&quota, &[1; 500]).await;
+        let second = write(&quota, &[2; 500]).await;
+        let third = write(&quota, &[3; 300]).await;
         assert_eq!(free(&quota), TOTAL - 2 * SIZE, "the third fits in the first one's block");
         drop((first, second, third));
         assert_eq!((free(&quota), quota.pool.usage().0.idle_blocks), (TOTAL, 2));
@@ -274,23 +274,23 @@ mod tests {
 
     #[tokio::test]
     async fn a_failed_serializer_leaks_no_memory() {
-        let (blocks, quota) = (OpenBlocks::default(), quota());
-        let keeps_it_open = write(&blocks, &quota, &[1; 100]).await;
+        let quota = quota();
+        let keeps_it_open = write(&quota, &[1; 100]).await;
         let deadline = Instant::now() + Duration::from_secs(600);
         for _ in 0..100 {
-            let failed = blocks.write(&quota, 50, deadline, |to| {
+            let failed = quota.blocks.write(&quota, 50, deadline, |to| {
                 to.write_all(&[9; 100])?;
                 Err(io::Error::other("a field that cannot be written"))
             });
             assert!(matches!(failed.await, Err(WriteError::Serialize(_))));
         }
         let mut length = 2_000;
-        let growing = blocks.write(&quota, 50, deadline, |to| {
+        let growing = quota.blocks.write(&quota, 50, deadline, |to| {
             length += 100;
             to.write_all(&vec![9; length])
         });
         assert!(matches!(growing.await, Err(WriteError::Serialize(_))));
-        let next = write(&blocks, &quota, &[2; 100]).await;
+        let next = write(&quota, &[2; 100]).await;
         assert_eq!(free(&quota), TOTAL - SIZE);
         drop((keeps_it_open, next));
         assert_eq!(free(&quota), TOTAL);
@@ -298,14 +298,14 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn payloads_written_at_the_same_time_do_not_mix() {
-        let (blocks, quota) = (Arc::new(OpenBlocks::default()), Arc::new(quota()));
+        let quota = Arc::new(quota());
         let tasks: Vec<_> = (0..16_u8)
             .map(|number| {
-                let (blocks, quota) = (blocks.clone(), quota.clone());
+                let quota = quota.clone();
                 tokio::spawn(async move {
                     for round in 0..500_usize {
                         let length = (round * 31 + usize::from(number)) % 1_200;
-                        let written = write(&blocks, &quota, &vec![number; length]).await;
+                        let written = write(&quota, &vec![number; length]).await;
                         tokio::task::yield_now().await;
                         assert!(written.payload.iter().all(|byte| *byte == number));
                     }

@@ -153,12 +153,9 @@ mod tests {
 
     const LONG_TIMEOUT_MS: u64 = 600_000;
 
-    fn part(percent: u8) -> Percent {
-        Percent::new(percent).unwrap()
-    }
-
     /// Returns the quota of a topic that may use the whole pool.
     fn undivided(total: usize) -> Arc<TopicQuota> {
+        let part = |percent| Percent::new(percent).unwrap();
         let shares = Shares { topic_cap: part(100), cluster_floor: part(0), cluster_ceiling: part(100) };
         Arc::new(TopicQuota::open(&Arc::new(BufferPool::new(total, 16, shares))))
     }

@@ -1,7 +1,5 @@
 //! The send buffer with several clusters: isolation, error messages and resizing.
 
-use std::sync::atomic::Ordering;
-
 use super::*;
 use crate::producer::{FullCause, PoolStats, ProducerConfigError};
 
@@ -36,9 +34,7 @@ async fn a_dead_cluster_does_not_block_sends_to_another() {
     for n in 0..1_000 {
         let permit =
             healthy.topic.quota.try_acquire(400_000).expect("its floor of 480,000 bytes is kept for it");
-        let sent = start(&fixture, &healthy, &n.to_string()).await;
-        fixture.engine.pump();
-        assert!(sent.await.unwrap().is_ok());
+        fixture.deliver(&healthy, &n.to_string()).await;
         drop(permit);
     }
     for task in blocked {
@@ -60,7 +56,7 @@ async fn errors_name_the_cluster_whose_messages_fill_the_buffer() {
     assert!(error.to_string().contains("to cluster a have 3000000 bytes"), "{error}");
     let other = fixture.producer("other", "b").await;
     let _kept = other.topic.quota.try_acquire(1_000_000).unwrap();
-    let error = fixture.producer("fourth", "c").await.send(message(&"x".repeat(900_000))).await.unwrap_err();
+    let error = fixture.producer("fourth", "c").await.send(message(&large_text())).await.unwrap_err();
     assert!(error.to_string().contains("3000000 of them to cluster a"), "{error}");
     assert!(error.is_retryable());
 }
@@ -69,34 +65,24 @@ async fn errors_name_the_cluster_whose_messages_fill_the_buffer() {
 async fn sends_that_wait_on_a_dead_cluster_follow_their_topic() {
     let fixture = with_full_dead_cluster().await;
     let third = fixture.producer("third", "a").await;
-    let waits = send(&third, "x");
-    until(|| fixture.producers.stats().waiting == 1).await;
+    let waits = start_blocked(&fixture, &third, "x").await;
     fixture.adopt(route("third", "b")).await;
     until(|| fixture.engine.cluster("b").queued() == 1).await;
-    fixture.engine.pump();
-    assert_eq!(waits.await.unwrap().unwrap().cluster.as_str(), "b");
+    fixture.assert_delivered([waits], "b").await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn growing_the_buffer_serves_waiters_and_shrinking_fails_oversized_ones() {
-    let fixture = Fixture::with(ProducerOptions::new().buffer(4_000_000));
-    let producer = fixture.producer("orders", "a").await;
-    let text = "x".repeat(900_000);
-    let sent = [start(&fixture, &producer, &text).await, start(&fixture, &producer, &text).await];
-    let waits = send(&producer, &text);
-    until(|| fixture.producers.stats().waiting == 1).await;
+    let (fixture, producer, sent) = nearly_full_orders().await;
+    let waits = start_blocked(&fixture, &producer, &large_text()).await;
     fixture.producers.resize_buffer(8_000_000).unwrap();
     until(|| fixture.engine.cluster("a").queued() == 3).await;
-    let larger = send(&producer, &"x".repeat(3_000_000));
-    until(|| fixture.producers.stats().waiting == 1).await;
+    let larger = start_blocked(&fixture, &producer, &"x".repeat(3_000_000)).await;
     fixture.producers.resize_buffer(2_100_000).unwrap();
     let error = larger.await.unwrap().unwrap_err();
     assert!(matches!(error, SendError::TooLarge { limit: 1_050_000, .. }), "{error}");
     assert_eq!(fixture.producers.stats().free_bytes, 0);
-    fixture.engine.pump();
-    for task in sent.into_iter().chain([waits]) {
-        assert!(task.await.unwrap().is_ok());
-    }
+    fixture.assert_delivered(sent.into_iter().chain([waits]), "a").await;
     assert_eq!(pool(&fixture).total, 2_100_000);
     fixture.assert_everything_returned();
 }
@@ -131,9 +117,8 @@ async fn a_resize_that_conflicts_with_a_cluster_in_use_is_rejected() {
 async fn stats_show_usage_by_cluster_and_the_longest_wait() {
     let fixture = with_full_dead_cluster().await;
     let third = fixture.producer("third", "a").await;
-    let waits = send(&third, "x");
-    until(|| fixture.producers.stats().waiting == 1).await;
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    let waits = start_blocked(&fixture, &third, "x").await;
+    sleep(Duration::from_secs(5)).await;
     let stats = pool(&fixture);
     assert!(stats.longest_wait >= Duration::from_secs(5), "{stats:?}");
     assert_eq!((stats.total, stats.free, stats.topic_cap), (4_000_000, 1_000_000, 2_000_000));

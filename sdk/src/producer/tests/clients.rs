@@ -11,8 +11,8 @@ async fn many_topics_on_an_unresponsive_cluster_block_few_threads() {
         let producer = fixture.producer(&format!("topic-{number}"), "dead").await;
         warming.push(tokio::spawn(async move { warm_up(&producer).await }));
     }
-    within(Duration::from_secs(120), futures_util::future::join_all(warming)).await;
-    assert!(dead.warming_most.load(std::sync::atomic::Ordering::SeqCst) <= 4);
+    within(Duration::from_secs(120), join_all(warming)).await;
+    assert!(dead.warming_most.load(Ordering::SeqCst) <= 4);
     assert!(!dead.warmed().is_empty());
 }
 
@@ -38,7 +38,7 @@ async fn a_client_with_many_topics_prefetches_metadata_only_for_used_ones() {
 async fn a_thousand_topics_on_three_clusters_cost_three_clients() {
     let fixture = Fixture::new();
     let adoptions = (0..1_000).map(|n| fixture.adopt(route(&format!("topic-{n}"), ["a", "b", "c"][n % 3])));
-    futures_util::future::join_all(adoptions).await;
+    join_all(adoptions).await;
     assert_eq!(fixture.engine.opened(), 3);
     assert_eq!(fixture.producers.stats().clients, 3);
     for n in 0..1_000 {
@@ -52,15 +52,10 @@ async fn a_thousand_topics_on_three_clusters_cost_three_clients() {
 #[tokio::test(start_paused = true)]
 async fn topics_with_equal_effective_settings_share_a_client() {
     let fixture = Fixture::new();
-    let with = |topic: &str, name: &str, value: &str| {
-        let mut route = route(topic, "a");
-        route.producer.insert(name.to_owned(), value.to_owned());
-        route
-    };
     fixture.adopt(route("plain", "a")).await;
-    fixture.adopt(with("same", "linger", "5ms")).await;
+    fixture.adopt(with_setting(route("same", "a"), "linger", "5ms")).await;
     assert_eq!(fixture.engine.opened(), 1);
-    fixture.adopt(with("other", "profile", "throughput")).await;
+    fixture.adopt(with_setting(route("other", "a"), "profile", "throughput")).await;
     assert_eq!(fixture.engine.opened(), 2);
 }
 
@@ -69,7 +64,7 @@ async fn an_unused_client_is_closed_after_the_idle_timeout() {
     let fixture = Fixture::new();
     fixture.adopt(route("orders", "a")).await;
     fixture.adopt(route("orders", "b")).await;
-    tokio::time::sleep(Duration::from_secs(50)).await;
+    sleep(Duration::from_secs(50)).await;
     fixture.adopt(route("orders", "a")).await;
     assert_eq!(fixture.engine.opened(), 2, "the first one was still there");
     until(|| fixture.engine.cluster("b").closed() == 1).await;
@@ -78,23 +73,14 @@ async fn an_unused_client_is_closed_after_the_idle_timeout() {
     fixture.adopt(route("orders", "b")).await;
     assert_eq!(fixture.engine.opened(), 3);
     let producer = fixture.producers.lookup("orders").unwrap();
-    let sent = start(&fixture, &producer, "1").await;
-    fixture.engine.pump();
-    assert!(sent.await.unwrap().is_ok());
+    fixture.deliver(&producer, "1").await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn another_bootstrap_of_the_same_cluster_gets_another_client() {
     let (fixture, producer) = orders_on_a().await;
-    let mut moved = route("orders", "a");
-    moved.cluster = Arc::new(ClusterSpec {
-        bootstrap: "elsewhere:9092".to_owned(),
-        ..ClusterSpec::clone(&moved.cluster)
-    });
-    fixture.adopt(moved).await;
+    fixture.adopt(at_address("elsewhere:9092")).await;
     assert_eq!(fixture.engine.opened(), 2);
-    let sent = start(&fixture, &producer, "1").await;
-    fixture.engine.pump();
-    assert!(sent.await.unwrap().is_ok());
+    fixture.deliver(&producer, "1").await;
     until(|| fixture.engine.cluster("a").closed() == 1).await;
 }

@@ -1,34 +1,21 @@
-use std::sync::atomic::Ordering;
-
-use tokio::time::Instant;
-
-use super::*;
-use crate::{
-    engine::FailureKind,
-    producer::{SendOutcome, tests::fake::failure},
-};
+use super::{fake::TimedBarrier, *};
 
 #[tokio::test(start_paused = true)]
 async fn closing_fails_sends_that_wait_for_memory() {
-    let fixture = Fixture::with(ProducerOptions::new().buffer(4_000_000));
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer, stuck) = nearly_full_orders().await;
     fixture.engine.cluster("a").dead.store(true, Ordering::SeqCst);
-    let text = "x".repeat(900_000);
-    let stuck = [start(&fixture, &producer, &text).await, start(&fixture, &producer, &text).await];
-    let blocked: Vec<_> = (0..10).map(|_| send(&producer, &text)).collect();
+    let blocked: Vec<_> = (0..10).map(|_| send(&producer, &large_text())).collect();
     until(|| fixture.producers.stats().waiting == 10).await;
     let started = Instant::now();
     let closes =
         [fixture.producers.close(Duration::from_secs(1)), fixture.producers.close(Duration::from_secs(1))];
-    assert_eq!(futures_util::future::join_all(closes).await, [2, 2]);
+    assert_eq!(join_all(closes).await, [2, 2]);
     assert!(started.elapsed() < Duration::from_secs(3), "{:?} of virtual time", started.elapsed());
     for task in blocked {
-        let error = task.await.unwrap().unwrap_err();
-        assert!(matches!(error, SendError::Closed { .. }), "{error}");
-        assert_eq!(error.into_message().unwrap().size(), 900_000);
+        assert_eq!(assert_closed(task.await.unwrap().unwrap_err()).size(), 900_000);
     }
     let outcomes = stuck.map(|task| async { task.await.unwrap().unwrap_err().outcome() });
-    let outcomes = futures_util::future::join_all(outcomes).await;
+    let outcomes = join_all(outcomes).await;
     assert_eq!(outcomes, [SendOutcome::Unknown, SendOutcome::NotSent], "told apart");
     assert!(matches!(producer.send(message("x")).await, Err(SendError::Closed { .. })));
     fixture.producers.close(Duration::from_secs(1)).await;
@@ -45,10 +32,8 @@ async fn closing_fails_sends_that_wait_behind_other_topics() {
         fixture.adopt(held(topic, "a")).await;
         producer.send_oneway(Message::new(vec![0; 1_900_000]));
     }
-    let waits = send(&fixture.producer("third", "a").await, &"x".repeat(900_000));
-    until(|| fixture.producers.stats().waiting == 1).await;
-    let producers = fixture.producers.clone();
-    let closing = tokio::spawn(async move { producers.close(Duration::from_secs(8)).await });
+    let waits = start_blocked(&fixture, &fixture.producer("third", "a").await, &large_text()).await;
+    let closing = fixture.spawn_close(Duration::from_secs(8));
     let result = within(Duration::from_secs(1), waits).await.unwrap();
     assert!(matches!(result, Err(SendError::Closed { .. })) && !closing.is_finished());
     closing.await.unwrap();
@@ -61,9 +46,7 @@ async fn closing_flushes_what_is_queued() {
     let mut sent = Vec::new();
     for cluster in ["a", "b", "c"] {
         let producer = fixture.producer(&format!("on-{cluster}"), cluster).await;
-        for n in 0..10 {
-            sent.push(start(&fixture, &producer, &n.to_string()).await);
-        }
+        sent.extend(start_numbered(&fixture, &producer, 10).await);
     }
     assert_eq!(fixture.producers.close(Duration::from_secs(5)).await, 0);
     for task in sent {
@@ -75,12 +58,10 @@ async fn closing_flushes_what_is_queued() {
 
 #[tokio::test(start_paused = true)]
 async fn held_sends_go_out_if_their_route_opens_while_closing() {
-    let (fixture, producer) = orders_on_a().await;
-    fixture.adopt(held("orders", "a")).await;
+    let (fixture, producer) = held_orders().await;
     let waits = start(&fixture, &producer, "1").await;
-    let producers = fixture.producers.clone();
-    let closing = tokio::spawn(async move { producers.close(Duration::from_secs(8)).await });
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    let closing = fixture.spawn_close(Duration::from_secs(8));
+    sleep(Duration::from_secs(1)).await;
     assert!(!closing.is_finished());
     fixture.adopt(route("orders", "b")).await;
     assert_eq!(closing.await.unwrap(), 0);
@@ -90,35 +71,26 @@ async fn held_sends_go_out_if_their_route_opens_while_closing() {
 
 #[tokio::test(start_paused = true)]
 async fn a_held_send_completes_when_its_client_fails_during_close() {
-    let (fixture, producer) = orders_on_a().await;
-    fixture.adopt(held("orders", "a")).await;
+    let (fixture, producer) = held_orders().await;
     let waits = start(&fixture, &producer, "1").await;
-    let producers = fixture.producers.clone();
-    let closing = tokio::spawn(async move { producers.close(Duration::from_secs(8)).await });
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    fixture.engine.cluster("a").refusals.lock().push_back(failure(FailureKind::Purged, "closing"));
+    let closing = fixture.spawn_close(Duration::from_secs(8));
+    sleep(Duration::from_secs(1)).await;
+    fixture.engine.cluster("a").refuse_next(FailureKind::Purged, "closing");
     fixture.adopt(route("orders", "a")).await;
     closing.await.unwrap();
     let error = within(Duration::from_secs(1), waits).await.unwrap().unwrap_err();
-    assert!(matches!(error, SendError::Closed { .. }), "{error}");
-    assert_eq!(error.into_message(), Some(message("1")));
+    assert_eq!(assert_closed(error), message("1"));
     fixture.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
 async fn sends_that_are_still_held_at_close_fail_as_not_sent() {
-    let (fixture, producer) = orders_on_a().await;
-    fixture.adopt(held("orders", "a")).await;
+    let (fixture, producer) = held_orders().await;
     let waits = start(&fixture, &producer, "1").await;
     producer.send_oneway(message("2"));
-    assert_eq!(
-        fixture.producers.close(Duration::from_secs(8)).await,
-        2,
-        "only close can report the second message"
-    );
-    let error = waits.await.unwrap().unwrap_err();
-    assert!(matches!(error, SendError::Closed { .. }), "{error}");
-    assert_eq!(error.into_message(), Some(message("1")));
+    let failed = fixture.producers.close(Duration::from_secs(8)).await;
+    assert_eq!(failed, 2, "only close can report the second message");
+    assert_eq!(assert_closed(waits.await.unwrap().unwrap_err()), message("1"));
     fixture.assert_everything_returned();
 }
 
@@ -139,7 +111,7 @@ async fn a_flush_of_a_held_topic_waits_for_what_is_in_flight() {
     assert_eq!(producer.in_flight(), 1);
     let waiting = producer.clone();
     let idle = tokio::spawn(async move { waiting.flush().await });
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    sleep(Duration::from_secs(1)).await;
     assert!(!idle.is_finished());
     fixture.engine.pump();
     within(Duration::from_secs(1), idle).await.unwrap();
@@ -153,7 +125,7 @@ async fn a_flush_waits_for_the_reports() {
     let sent = start(&fixture, &producer, "1").await;
     let waiting = producer.clone();
     let idle = tokio::spawn(async move { waiting.flush().await });
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    sleep(Duration::from_secs(1)).await;
     assert!(!idle.is_finished());
     fixture.engine.pump();
     within(Duration::from_secs(1), idle).await.unwrap();
@@ -163,10 +135,11 @@ async fn a_flush_waits_for_the_reports() {
 #[tokio::test(start_paused = true)]
 async fn clients_close_at_the_same_time() {
     let fixture = Fixture::new();
+    let barrier = Arc::new(TimedBarrier::default());
     let clusters: Vec<_> = (0..5).map(|n| format!("cluster-{n}")).collect();
     for cluster in &clusters {
         fixture.producer(&format!("on-{cluster}"), cluster).await;
-        fixture.engine.cluster(cluster).close_with(&fixture.engine.together, clusters.len());
+        fixture.engine.cluster(cluster).close_with(&barrier, clusters.len());
     }
     fixture.producers.close(Duration::from_secs(1)).await;
     for cluster in &clusters {
@@ -176,9 +149,8 @@ async fn clients_close_at_the_same_time() {
 
 #[tokio::test(start_paused = true)]
 async fn dropping_the_handle_flushes_in_the_background() {
-    let Fixture { engine, producers } = Fixture::new();
-    let fixture = Fixture { engine: engine.clone(), producers };
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a().await;
+    let engine = fixture.engine.clone();
     let sent = start(&fixture, &producer, "1").await;
     drop(fixture);
     assert!(sent.await.unwrap().is_ok());

@@ -34,7 +34,6 @@ pub(super) struct FakeEngine {
     /// The records of all clusters, in the order in which they were persisted.
     log: Arc<Mutex<Vec<Delivered>>>,
     pub(super) opened: AtomicUsize,
-    pub(super) together: Arc<TimedBarrier>,
     /// Opening a client fails with this message.
     pub(super) refuse_open: Mutex<Option<String>>,
 }
@@ -52,10 +51,8 @@ impl TimedBarrier {
         let mut arrived = self.arrived.lock();
         *arrived += 1;
         self.changed.notify_all();
-        !self
-            .changed
-            .wait_while_for(&mut arrived, |arrived| *arrived < count, Duration::from_secs(20))
-            .timed_out()
+        let timeout = Duration::from_secs(20);
+        !self.changed.wait_while_for(&mut arrived, |arrived| *arrived < count, timeout).timed_out()
     }
 }
 
@@ -95,7 +92,7 @@ pub(super) struct FakeCluster {
 pub(super) struct FakeClient {
     bootstrap: String,
     cluster: Arc<FakeCluster>,
-    queue: Mutex<VecDeque<(TopicName, Message, Ticket)>>,
+    queue: Mutex<VecDeque<(Message, Ticket)>>,
     /// Recalled records, which still reach the cluster.
     ghosts: Mutex<VecDeque<Message>>,
     delivering: Mutex<()>,
@@ -149,7 +146,7 @@ impl FakeCluster {
     /// Completes the oldest record of each client with an outcome.
     pub(super) fn report_first(&self, outcome: &Outcome) {
         for client in self.clients() {
-            if let Some((_, _, ticket)) = client.next() {
+            if let Some((_, ticket)) = client.next() {
                 client.report(ticket, outcome.clone());
             }
         }
@@ -158,7 +155,7 @@ impl FakeCluster {
     /// Drops every record without a report.
     pub(super) fn lose_all(&self) {
         for client in self.clients() {
-            while let Some((_, _, ticket)) = client.next() {
+            while let Some((_, ticket)) = client.next() {
                 client.outstanding.fetch_sub(1, Ordering::SeqCst);
                 drop(ticket);
             }
@@ -171,6 +168,11 @@ impl FakeCluster {
 
     pub(super) fn queued(&self) -> usize {
         self.clients().iter().map(|client| client.queue.lock().len()).sum()
+    }
+
+    /// Makes the client reject its next record.
+    pub(super) fn refuse_next(&self, kind: FailureKind, reason: &str) {
+        self.refusals.lock().push_back(failure(kind, reason));
     }
 
     pub(super) fn fail_clients(&self) {
@@ -218,7 +220,7 @@ impl FakeClient {
             self.outstanding.fetch_sub(1, Ordering::SeqCst);
             self.cluster.log.lock().push(Delivered { cluster: self.cluster.name.clone(), message });
         }
-        while let Some((_, message, ticket)) = self.next() {
+        while let Some((message, ticket)) = self.next() {
             let cluster = self.cluster.name.clone();
             if self.cluster.refuses(&message) {
                 let error = failure(FailureKind::TooLarge, "Broker: Message size too large");
@@ -234,7 +236,7 @@ impl FakeClient {
         }
     }
 
-    fn next(&self) -> Option<(TopicName, Message, Ticket)> {
+    fn next(&self) -> Option<(Message, Ticket)> {
         self.queue.lock().pop_front()
     }
 
@@ -277,11 +279,8 @@ impl Engine for FakeEngine {
 }
 
 impl ProducerClient for FakeClient {
-    fn produce(&self, topic: &TopicName, message: Message, ticket: Ticket) -> Result<(), Refused> {
-        if let Some(error) = self.fatal() {
-            return Err(Refused { error, message, ticket });
-        }
-        if let Some(error) = self.cluster.refusals.lock().pop_front() {
+    fn produce(&self, _: &TopicName, message: Message, ticket: Ticket) -> Result<(), Refused> {
+        if let Some(error) = self.fatal().or_else(|| self.cluster.refusals.lock().pop_front()) {
             return Err(Refused { error, message, ticket });
         }
         let mut queue = self.queue.lock();
@@ -290,7 +289,7 @@ impl ProducerClient for FakeClient {
             return Err(Refused { error: failure(FailureKind::Purged, "closed"), message, ticket });
         }
         self.outstanding.fetch_add(1, Ordering::SeqCst);
-        queue.push_back((topic.clone(), message, ticket));
+        queue.push_back((message, ticket));
         drop(queue);
         let hook = self.cluster.on_produce.lock().take();
         if let Some(hook) = hook {
@@ -304,10 +303,10 @@ impl ProducerClient for FakeClient {
         let all = std::mem::take(&mut *queue);
         let is_wanted = |ticket: &Ticket| ticket.completion().is_some_and(wanted);
         let (recalled, rest): (VecDeque<_>, VecDeque<_>) =
-            all.into_iter().partition(|(_, _, ticket)| is_wanted(ticket));
+            all.into_iter().partition(|(_, ticket)| is_wanted(ticket));
         *queue = rest;
-        self.ghosts.lock().extend(recalled.iter().map(|(_, message, _)| message.clone()));
-        recalled.into_iter().map(|(_, message, ticket)| (message, ticket)).collect()
+        self.ghosts.lock().extend(recalled.iter().map(|(message, _)| message.clone()));
+        recalled.into()
     }
 
     fn warm(&self, topic: &TopicName, limit: Duration) -> Result<TopicInfo, EngineError> {
@@ -356,7 +355,7 @@ impl ProducerClient for FakeClient {
         };
         self.deliver_all();
         let count = given_up.len();
-        for (place, (_, _, ticket)) in given_up.into_iter().enumerate() {
+        for (place, (_, ticket)) in given_up.into_iter().enumerate() {
             // The first may be on the wire.
             let error = failure(FailureKind::Purged, "given up at close");
             self.report(ticket, if place == 0 { Outcome::Unknown(error) } else { Outcome::NotSent(error) });

@@ -1,8 +1,5 @@
 //! Tests the producer against librdkafka's mock clusters.
 
-use std::{collections::BTreeMap, time::Duration};
-
-use tokio::{sync::watch, time::sleep};
 use zms_core::metadata::name::GroupName;
 
 use super::*;
@@ -43,6 +40,13 @@ impl Pair {
         let route = TopicRoute { cluster: self.spec(cluster), ..route(topic, cluster) };
         self.producers.clone().adopt(Arc::new(route)).await;
         self.producers.lookup(topic).unwrap()
+    }
+
+    /// Routes `orders` to cluster `a` with one producer setting.
+    async fn adopt_setting(&self, name: &str, value: &str) -> Producer {
+        let route = with_setting(at_address(self.a.bootstrap()), name, value);
+        self.producers.clone().adopt(Arc::new(route)).await;
+        self.producers.lookup("orders").unwrap()
     }
 
     /// Reads all records of a topic on a cluster, by partition and offset.
@@ -89,32 +93,17 @@ fn read_all(cluster: Arc<ClusterSpec>, topic: TopicName) -> Vec<OwnRecord> {
     records.into_values().collect()
 }
 
-/// Sends numbered messages under the task's own key, the last quarter only once it is `time`. Returns the cluster
-/// that acknowledged each.
-async fn send_numbered(
-    producer: Producer,
-    key: usize,
-    count: usize,
-    mut time: watch::Receiver<bool>,
-) -> Vec<String> {
-    let mut results = Vec::new();
-    for n in 0..count {
-        if n == count * 3 / 4 {
-            time.wait_for(|come| *come).await.unwrap();
-        }
-        let (done, result) = tokio::sync::oneshot::channel();
-        let message = Message::new(n.to_string()).key(key.to_string());
-        producer.send_with(message, |result| drop(done.send(result))).await;
-        results.push(result);
-        if n % 10 == 0 {
-            sleep(Duration::from_millis(5)).await;
-        }
-    }
-    let mut clusters = Vec::new();
-    for result in results {
-        clusters.push(result.await.expect("one result each").expect("no send fails").cluster.to_string());
-    }
-    clusters
+/// Starts `tasks` tasks that each call [`send_numbered`] with a key of their own.
+fn spawn_senders(
+    producer: &Producer,
+    tasks: usize,
+    each: usize,
+    finish: &watch::Sender<bool>,
+) -> Vec<JoinHandle<Vec<String>>> {
+    let pause = Duration::from_millis(5);
+    (0..tasks)
+        .map(|key| tokio::spawn(send_numbered(producer.clone(), key, each, 10, pause, finish.subscribe())))
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -123,16 +112,14 @@ async fn repeated_switches_keep_every_acknowledged_message_in_order() {
     const EACH: usize = 1_250;
     let pair = Pair::start(&["orders"], ProducerOptions::new().switch_stall(Duration::from_secs(60)));
     let producer = pair.adopt("orders", "a").await;
-    let time = watch::Sender::new(false);
-    let senders: Vec<_> = (0..TASKS)
-        .map(|key| tokio::spawn(send_numbered(producer.clone(), key, EACH, time.subscribe())))
-        .collect();
+    let finish = watch::Sender::new(false);
+    let senders = spawn_senders(&producer, TASKS, EACH, &finish);
     until(|| pair.producers.stats().delivered > 0).await;
     for cluster in ["b", "a", "b"] {
         sleep(Duration::from_millis(150)).await;
         pair.adopt("orders", cluster).await;
     }
-    time.send_replace(true);
+    finish.send_replace(true);
     let mut acknowledged = BTreeMap::new();
     for (key, sender) in senders.into_iter().enumerate() {
         let clusters = sender.await.unwrap();
@@ -183,7 +170,7 @@ async fn twenty_topics_leave_a_dead_cluster_together_and_at_once() {
         let producer = pair.adopt(name, "b").await;
         producer.send(message("after")).await.unwrap().cluster.to_string()
     });
-    let clusters = within(Duration::from_secs(45), futures_util::future::join_all(sends)).await;
+    let clusters = within(Duration::from_secs(45), join_all(sends)).await;
     assert!(clusters.iter().all(|cluster| cluster == "b"));
     within(Duration::from_secs(30), pair.producers.close(Duration::from_secs(1))).await;
     for task in stuck {
@@ -215,10 +202,8 @@ async fn closing_with_the_cluster_down_gives_each_send_one_result() {
     until(|| producer.in_flight() == 10).await;
     assert_eq!(within(Duration::from_secs(60), pair.producers.close(Duration::from_secs(1))).await, 10);
     for task in tasks {
-        assert!(matches!(
-            task.await.unwrap().unwrap_err(),
-            SendError::NotSent { .. } | SendError::Unknown { .. }
-        ));
+        let error = task.await.unwrap().unwrap_err();
+        assert!(matches!(error, SendError::NotSent { .. } | SendError::Unknown { .. }), "{error}");
     }
     assert_eq!(producer.in_flight(), 0);
 }
@@ -245,10 +230,7 @@ async fn a_message_above_the_limit_fails_alone_and_the_others_arrive_unchanged()
 async fn librdkafka_accepts_every_profile() {
     let pair = Pair::start(&["orders"], ProducerOptions::new());
     for profile in ["durable", "throughput", "latency", "custom"] {
-        let mut route = TopicRoute { cluster: pair.spec("a"), ..route("orders", "a") };
-        route.producer.insert("profile".to_owned(), profile.to_owned());
-        pair.producers.clone().adopt(Arc::new(route)).await;
-        let producer = pair.producers.lookup("orders").unwrap();
+        let producer = pair.adopt_setting("profile", profile).await;
         within(Duration::from_secs(30), producer.send(message(profile))).await.unwrap();
     }
     assert_eq!(pair.producers.stats().switches, 3);
@@ -270,7 +252,7 @@ async fn a_send_that_waits_for_memory_cuts_the_linger_short() {
     let sendings = within(Duration::from_secs(120), async {
         let mut sendings = Vec::new();
         for n in 0..20 {
-            let (done, result) = tokio::sync::oneshot::channel();
+            let (done, result) = oneshot::channel();
             producer.send_with(message(n), |result| drop(done.send(result))).await;
             sendings.push(result);
         }
@@ -299,10 +281,8 @@ async fn settings_that_change_under_load_lose_and_reorder_nothing() {
     let options = ProducerOptions::new().switch_stall(Duration::from_secs(60)).idle_timeout(hour);
     let pair = Pair::start(&["orders"], options);
     let producer = pair.adopt("orders", "a").await;
-    let time = watch::Sender::new(false);
-    let senders: Vec<_> = (0..TASKS)
-        .map(|key| tokio::spawn(send_numbered(producer.clone(), key, EACH, time.subscribe())))
-        .collect();
+    let finish = watch::Sender::new(false);
+    let senders = spawn_senders(&producer, TASKS, EACH, &finish);
     until(|| pair.producers.stats().delivered > 0).await;
     let profiles = ["throughput", "durable", "custom", "throughput", "custom", "durable", "latency"];
     let changes = profiles.map(|profile| ("profile", profile)).into_iter().cycle().take(3 * profiles.len());
@@ -310,11 +290,9 @@ async fn settings_that_change_under_load_lose_and_reorder_nothing() {
     for (name, value) in &changes {
         // This only spreads the changes among the sends. The last quarter follows the last change in any case.
         sleep(Duration::from_millis(50)).await;
-        let mut route = TopicRoute { cluster: pair.spec("a"), ..route("orders", "a") };
-        route.producer.insert((*name).to_owned(), (*value).to_owned());
-        pair.producers.clone().adopt(Arc::new(route)).await;
+        pair.adopt_setting(name, value).await;
     }
-    time.send_replace(true);
+    finish.send_replace(true);
     for sender in senders {
         assert_eq!(sender.await.unwrap().len(), EACH);
     }

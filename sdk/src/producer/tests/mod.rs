@@ -15,9 +15,18 @@ mod sending;
 mod switching;
 mod waits;
 
-use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
-use tokio::task::JoinHandle;
+use futures_util::future::join_all;
+use tokio::{
+    sync::{oneshot, watch},
+    task::JoinHandle,
+    time::{Instant, sleep},
+};
 use zms_core::{
     metadata::{
         ChangeId, ClusterSpec, StatisticsLogger,
@@ -26,12 +35,17 @@ use zms_core::{
     routing::route::{Source, TopicRoute, Traffic},
 };
 
-use super::{Producer, ProducerOptions, Producers, SendError, buffer::RECORD_OVERHEAD};
-use crate::message::{Message, Receipt};
-use crate::routing::sink::TopicSink;
-use fake::FakeEngine;
+use self::fake::{FakeEngine, failure};
+use super::{Producer, ProducerOptions, Producers, SendError, SendOutcome, buffer::RECORD_OVERHEAD};
+use crate::{
+    engine::{FailureKind, Outcome},
+    message::{Message, Receipt},
+    routing::sink::TopicSink,
+};
 
 type SendTask = JoinHandle<Result<Receipt, SendError>>;
+
+const DELIVERED: Outcome = Outcome::Delivered { partition: 0, offset: None, timestamp_ms: None };
 
 /// Producers on fake clusters.
 struct Fixture {
@@ -60,14 +74,35 @@ impl Fixture {
         self.producers.lookup(topic).unwrap()
     }
 
+    /// Sends a message, has it delivered, and returns the cluster that acknowledged it.
+    async fn deliver(&self, producer: &Producer, text: &str) -> String {
+        let sent = start(self, producer, text).await;
+        self.engine.pump();
+        cluster_of(sent).await
+    }
+
+    /// Has the queued records delivered, and asserts that `cluster` acknowledged all of `sends`.
+    async fn assert_delivered(&self, sends: impl IntoIterator<Item = SendTask>, cluster: &str) {
+        self.engine.pump();
+        for send in sends {
+            assert_eq!(cluster_of(send).await, cluster);
+        }
+    }
+
+    fn spawn_close(&self, timeout: Duration) -> JoinHandle<usize> {
+        let producers = self.producers.clone();
+        tokio::spawn(async move { producers.close(timeout).await })
+    }
+
     fn assert_everything_returned(&self) {
         let stats = self.producers.stats();
-        assert_eq!(stats.free_bytes, self.producers_total(), "{stats:?}");
+        assert_eq!(stats.free_bytes, stats.pool.total, "{stats:?}");
         assert_eq!((stats.waiting, stats.held), (0, 0), "{stats:?}");
     }
 
-    fn producers_total(&self) -> usize {
-        self.producers.stats().pool.total
+    fn used_bytes(&self) -> usize {
+        let stats = self.producers.stats();
+        stats.pool.total - stats.free_bytes
     }
 
     /// Keeps delivering all records until the fixture is dropped.
@@ -77,7 +112,7 @@ impl Fixture {
             while let Some(engine) = engine.upgrade() {
                 engine.pump();
                 drop(engine);
-                tokio::time::sleep(pace).await;
+                sleep(pace).await;
             }
         });
     }
@@ -85,9 +120,32 @@ impl Fixture {
 
 /// Returns a default fixture, and the producer of the topic `orders` on cluster `a`.
 async fn orders_on_a() -> (Fixture, Producer) {
-    let fixture = Fixture::new();
+    orders_on_a_with(ProducerOptions::new()).await
+}
+
+async fn orders_on_a_with(options: ProducerOptions) -> (Fixture, Producer) {
+    let fixture = Fixture::with(options);
     let producer = fixture.producer("orders", "a").await;
     (fixture, producer)
+}
+
+/// Like [`orders_on_a`], with a route that holds the topic.
+async fn held_orders() -> (Fixture, Producer) {
+    let (fixture, producer) = orders_on_a().await;
+    fixture.adopt(held("orders", "a")).await;
+    (fixture, producer)
+}
+
+/// Like [`orders_on_a`], with two messages of [`large_text`] in flight. A third exceeds the topic's share of the buffer.
+async fn nearly_full_orders() -> (Fixture, Producer, [SendTask; 2]) {
+    let (fixture, producer) = orders_on_a_with(ProducerOptions::new().buffer(4_000_000)).await;
+    let text = large_text();
+    let sent = [start(&fixture, &producer, &text).await, start(&fixture, &producer, &text).await];
+    (fixture, producer, sent)
+}
+
+fn large_text() -> String {
+    "x".repeat(900_000)
 }
 
 fn cluster(name: &str) -> Arc<ClusterSpec> {
@@ -115,6 +173,17 @@ fn route(topic: &str, cluster_name: &str) -> TopicRoute {
     }
 }
 
+/// Returns the route of `orders` to cluster `a` at another address.
+fn at_address(bootstrap: &str) -> TopicRoute {
+    let cluster = ClusterSpec { bootstrap: bootstrap.to_owned(), ..ClusterSpec::clone(&cluster("a")) };
+    TopicRoute { cluster: Arc::new(cluster), ..route("orders", "a") }
+}
+
+fn with_setting(mut route: TopicRoute, name: &str, value: &str) -> TopicRoute {
+    route.producer.insert(name.to_owned(), value.to_owned());
+    route
+}
+
 fn held(topic: &str, cluster: &str) -> TopicRoute {
     TopicRoute {
         traffic: Traffic::Held { reason: "a migration is running".to_owned() },
@@ -140,11 +209,80 @@ async fn start(fixture: &Fixture, producer: &Producer, text: &str) -> SendTask {
     task
 }
 
+/// Sends and waits until this is the one send that waits for memory.
+async fn start_blocked(fixture: &Fixture, producer: &Producer, text: &str) -> SendTask {
+    let task = send(producer, text);
+    until(|| fixture.producers.stats().waiting == 1).await;
+    task
+}
+
+/// Like [`start`], for the messages `0` to `count - 1`.
+async fn start_numbered(fixture: &Fixture, producer: &Producer, count: usize) -> Vec<SendTask> {
+    let mut sends = Vec::new();
+    for n in 0..count {
+        sends.push(start(fixture, producer, &n.to_string()).await);
+    }
+    sends
+}
+
+/// Sends numbered messages under one key, with a pause after each `burst`. Returns the cluster that acknowledged each.
+///
+/// The last quarter waits for `finish`, so that all of a test's changes fall among the sends however slow they are.
+async fn send_numbered(
+    producer: Producer,
+    key: usize,
+    count: usize,
+    burst: usize,
+    pause: Duration,
+    mut finish: watch::Receiver<bool>,
+) -> Vec<String> {
+    let mut results = Vec::new();
+    for n in 0..count {
+        if n == count * 3 / 4 {
+            finish.wait_for(|finish| *finish).await.unwrap();
+        }
+        let (done, result) = oneshot::channel();
+        let message = Message::new(n.to_string()).key(key.to_string());
+        producer.send_with(message, |result| drop(done.send(result))).await;
+        results.push(result);
+        if n % burst == 0 {
+            sleep(pause).await;
+        }
+    }
+    let mut clusters = Vec::new();
+    for result in results {
+        clusters.push(result.await.expect("one result each").expect("no send fails").cluster.to_string());
+    }
+    clusters
+}
+
+/// Asserts that the payloads of each key in the clusters' log count up from 0.
+fn assert_numbered_by_key(engine: &FakeEngine) {
+    let mut next = BTreeMap::<Vec<u8>, usize>::new();
+    for record in engine.log() {
+        let next = next.entry(record.message.key_bytes().unwrap().to_vec()).or_default();
+        assert_eq!(record.message.payload().unwrap(), next.to_string().as_bytes(), "order of a key");
+        *next += 1;
+    }
+}
+
+/// Waits for a send to succeed, and returns its cluster.
+async fn cluster_of(send: SendTask) -> String {
+    within(Duration::from_secs(600), send).await.unwrap().unwrap().cluster.to_string()
+}
+
+/// Asserts that a send failed because the handle is closed, and returns its message.
+#[track_caller]
+fn assert_closed(error: SendError) -> Message {
+    assert!(matches!(error, SendError::Closed { .. }), "{error}");
+    error.into_message().unwrap()
+}
+
 /// Polls until the condition holds.
 async fn until(mut condition: impl FnMut() -> bool) {
     within(Duration::from_secs(600), async {
         while !condition() {
-            tokio::time::sleep(Duration::from_millis(1)).await;
+            sleep(Duration::from_millis(1)).await;
         }
     })
     .await;

@@ -21,6 +21,13 @@ fn resolve(entries: &[(&str, &str)]) -> Result<EffectiveConfig, ProducerConfigEr
         .resolve(&BTreeMap::new(), SHARE)
 }
 
+/// Resolves one property that the service itself has set.
+fn own(profile: Profile, name: &str, value: &str) -> Result<EffectiveConfig, ProducerConfigError> {
+    let mut requested = RequestedConfig { profile, ..RequestedConfig::default() };
+    requested.set(name, value).unwrap();
+    requested.resolve(&BTreeMap::new(), SHARE)
+}
+
 fn property<'a>(settings: &'a EffectiveConfig, name: &str) -> Option<&'a str> {
     settings.properties.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
 }
@@ -45,9 +52,8 @@ fn every_profile_is_free_of_contradictions() {
 #[test]
 fn equivalent_requests_give_equal_configs() {
     assert_eq!(resolve(&[("linger", "5ms")]).unwrap(), resolve(&[]).unwrap());
-    let mut requested = RequestedConfig::default();
-    requested.set("queue.buffering.max.ms", "20").unwrap();
-    assert_eq!(requested.resolve(&BTreeMap::new(), SHARE).unwrap(), resolve(&[("linger", "20ms")]).unwrap());
+    let linger = own(Profile::Durable, "queue.buffering.max.ms", "20").unwrap();
+    assert_eq!(linger, resolve(&[("linger", "20ms")]).unwrap());
 }
 
 #[test]
@@ -59,22 +65,13 @@ fn contradictions_are_refused_with_their_numbers() {
     assert!(text.contains("30005 ms") && text.contains("30000 ms"), "{text}");
     let text = error(&[("batchSize", "2000000")]);
     assert!(text.contains("2000000 bytes") && text.contains("1000000 bytes"), "{text}");
-    let own = |profile: Profile, name: &str, value: &str| {
-        let mut requested = RequestedConfig { profile, ..RequestedConfig::default() };
-        requested.set(name, value).unwrap();
-        requested.resolve(&BTreeMap::new(), SHARE)
-    };
     let text = own(Profile::Durable, "message.max.bytes", "99000000").unwrap_err().to_string();
     assert!(text.contains("99000000 bytes") && text.contains("16777216 bytes"), "{text}");
     let text = own(Profile::Durable, "max.in.flight", "10").unwrap_err().to_string();
     assert!(text.contains("is 10") && text.contains("1 to 5"), "{text}");
     assert!(own(Profile::Custom, "max.in.flight", "10").is_ok());
-    let mut requested = RequestedConfig::default();
-    requested.set("acks", "1").unwrap();
-    assert!(matches!(
-        requested.resolve(&BTreeMap::new(), SHARE),
-        Err(ProducerConfigError::Conflict { left: "acks", .. })
-    ));
+    let error = own(Profile::Durable, "acks", "1").unwrap_err();
+    assert!(matches!(error, ProducerConfigError::Conflict { left: "acks", .. }));
 }
 
 #[test]
@@ -95,9 +92,7 @@ fn only_the_custom_profile_can_weaken_idempotence() {
     }
     assert_eq!(property(&resolve(&[("profile", "custom")]).unwrap(), "enable.idempotence"), None);
     for (name, value) in [("acks", "1"), ("max.in.flight", "6")] {
-        let mut requested = RequestedConfig::default();
-        requested.set(name, value).unwrap();
-        assert!(requested.resolve(&BTreeMap::new(), SHARE).is_err(), "{name}={value}");
+        assert!(own(Profile::Durable, name, value).is_err(), "{name}={value}");
     }
 }
 

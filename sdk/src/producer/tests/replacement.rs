@@ -2,11 +2,6 @@
 
 use super::*;
 
-fn at_address(bootstrap: &str) -> TopicRoute {
-    let cluster = ClusterSpec { bootstrap: bootstrap.to_owned(), ..ClusterSpec::clone(&cluster("a")) };
-    TopicRoute { cluster: Arc::new(cluster), ..route("orders", "a") }
-}
-
 /// A producer whose cluster entry was changed to an address that does not answer.
 async fn after_a_bad_edit() -> (Fixture, Producer) {
     let (fixture, producer) = orders_on_a().await;
@@ -69,7 +64,7 @@ async fn a_recreated_topic_resends_through_a_new_client_and_other_topics_keep_th
     let fixture = Fixture::new();
     let (orders, other) = (fixture.producer("orders", "a").await, fixture.producer("other", "a").await);
     let (first, second) = (start(&fixture, &orders, "1").await, start(&fixture, &orders, "2").await);
-    fixture.engine.cluster("a").recreated.store(true, std::sync::atomic::Ordering::SeqCst);
+    fixture.engine.cluster("a").recreated.store(true, Ordering::SeqCst);
     until(|| fixture.producers.stats().switches == 1).await;
     fixture.pump_forever(Duration::from_millis(10));
     assert!(first.await.unwrap().unwrap().offset < second.await.unwrap().unwrap().offset);

@@ -1,6 +1,6 @@
 //! The send methods: which of them wait, which return the message, and that each message has one result.
 
-use std::{io, sync::atomic::Ordering, thread};
+use std::{io, thread};
 
 use super::*;
 use crate::producer::Sending;
@@ -11,10 +11,14 @@ fn rich(number: usize) -> Message {
     message.timestamp_ms(7).partition(3)
 }
 
+fn spawn_batch(producer: &Producer, count: usize) -> JoinHandle<Vec<Result<Receipt, SendError>>> {
+    let producer = producer.clone();
+    tokio::spawn(async move { producer.send_batch((0..count).map(rich).collect()).await })
+}
+
 /// Fills the topic's share of the buffer, until a cluster reports.
 async fn full() -> (Fixture, Producer, Sending) {
-    let fixture = Fixture::with(ProducerOptions::new().buffer(4_000_000).topic_cap(50));
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a_with(ProducerOptions::new().buffer(4_000_000).topic_cap(50)).await;
     let all = producer.try_send(Message::new(vec![0; 2_000_000 - RECORD_OVERHEAD])).unwrap();
     (fixture, producer, all)
 }
@@ -33,17 +37,10 @@ async fn try_send_returns_an_unaccepted_message_without_waiting() {
     assert_eq!(fixture.producers.stats().waiting, 0);
     fixture.engine.pump();
     all.await.unwrap();
-    fixture
-        .engine
-        .cluster("a")
-        .refusals
-        .lock()
-        .push_back(fake::failure(crate::engine::FailureKind::TooLarge, "the client's own limit"));
+    fixture.engine.cluster("a").refuse_next(FailureKind::TooLarge, "the client's own limit");
     assert_eq!(producer.try_send(rich(2)).unwrap_err().into_message(), Some(rich(2)));
     fixture.producers.close(Duration::from_secs(1)).await;
-    let error = producer.try_send(rich(3)).unwrap_err();
-    assert!(matches!(error, SendError::Closed { .. }), "{error}");
-    assert_eq!(error.into_message(), Some(rich(3)));
+    assert_eq!(assert_closed(producer.try_send(rich(3)).unwrap_err()), rich(3));
     fixture.assert_everything_returned();
 }
 
@@ -51,7 +48,7 @@ async fn try_send_returns_an_unaccepted_message_without_waiting() {
 async fn a_message_is_sent_although_its_future_was_dropped() {
     let (fixture, producer) = orders_on_a().await;
     drop(producer.try_send(message("dropped")).unwrap());
-    assert!(fixture.producers.stats().free_bytes < fixture.producers_total());
+    assert!(fixture.used_bytes() > 0);
     fixture.engine.pump();
     assert_eq!((texts(&fixture), fixture.producers.stats().delivered), (vec!["dropped".to_owned()], 1));
     fixture.assert_everything_returned();
@@ -60,18 +57,14 @@ async fn a_message_is_sent_although_its_future_was_dropped() {
 #[tokio::test]
 async fn a_batch_that_fits_acquires_once_and_releases_per_message() {
     let (fixture, producer) = orders_on_a().await;
-    let batch = tokio::spawn({
-        let producer = producer.clone();
-        async move { producer.send_batch((0..100).map(rich).collect()).await }
-    });
+    let batch = spawn_batch(&producer, 100);
     until(|| producer.in_flight() == 100).await;
-    let each = (fixture.producers_total() - fixture.producers.stats().free_bytes) / 100;
+    let each = fixture.used_bytes() / 100;
     let cluster = fixture.engine.cluster("a");
     for left in (0..100).rev() {
-        let delivered =
-            crate::engine::Outcome::Delivered { partition: 3, offset: Some(99 - left), timestamp_ms: None };
+        let delivered = Outcome::Delivered { partition: 3, offset: Some(99 - left), timestamp_ms: None };
         cluster.report_first(&delivered);
-        let taken = fixture.producers_total() - fixture.producers.stats().free_bytes;
+        let taken = fixture.used_bytes();
         // The numbers of two digits are a byte longer than those of one.
         assert!(taken.abs_diff(each * usize::try_from(left).unwrap()) < 100, "{taken} with {left} left");
     }
@@ -85,8 +78,7 @@ async fn a_batch_that_fits_acquires_once_and_releases_per_message() {
 async fn a_batch_larger_than_the_buffer_is_sent_in_ordered_chunks() {
     let options =
         ProducerOptions::new().buffer(200_000).block_size(1024).property("message.max.bytes", "50000");
-    let fixture = Fixture::with(options.max_block(Duration::from_secs(600)));
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a_with(options.max_block(Duration::from_secs(600))).await;
     fixture.pump_forever(Duration::from_millis(1));
     let mut messages: Vec<_> = (0..3_000).map(rich).collect();
     messages[1_500] = Message::new(vec![0; 150_000]).key("too large");
@@ -134,10 +126,7 @@ async fn closing_gives_every_message_of_a_batch_on_a_dead_cluster_one_result() {
     let fixture = Fixture::with(options.max_block(Duration::from_secs(600)));
     fixture.engine.cluster("a").dead.store(true, Ordering::SeqCst);
     let producer = fixture.producer("orders", "a").await;
-    let batch = tokio::spawn({
-        let producer = producer.clone();
-        async move { producer.send_batch((0..1_000).map(rich).collect()).await }
-    });
+    let batch = spawn_batch(&producer, 1_000);
     until(|| fixture.producers.stats().waiting == 1).await;
     let handed_over = producer.in_flight();
     assert!(handed_over > 0 && handed_over < 1_000);
@@ -152,10 +141,7 @@ async fn closing_gives_every_message_of_a_batch_on_a_dead_cluster_one_result() {
 #[tokio::test]
 async fn dropping_a_batch_that_waits_leaves_nothing_behind() {
     let (fixture, producer, all) = full().await;
-    let batch = tokio::spawn({
-        let producer = producer.clone();
-        async move { producer.send_batch((0..10).map(rich).collect()).await }
-    });
+    let batch = spawn_batch(&producer, 10);
     until(|| fixture.producers.stats().waiting == 1).await;
     batch.abort();
     until(|| fixture.producers.stats().waiting == 0).await;
@@ -178,12 +164,8 @@ async fn payloads_are_written_into_blocks_that_return_with_their_last_report() {
         })
         .collect();
     until(|| producer.in_flight() == 8).await;
-    let taken = fixture.producers_total() - fixture.producers.stats().free_bytes;
-    assert_eq!(taken, 16 << 10, "they share one block");
-    fixture.engine.pump();
-    for send in sends {
-        send.await.unwrap().unwrap();
-    }
+    assert_eq!(fixture.used_bytes(), 16 << 10, "they share one block");
+    fixture.assert_delivered(sends, "a").await;
     let sent: Vec<_> = fixture.engine.log().into_iter().map(|delivered| delivered.message).collect();
     assert_eq!(sent, (0..8).map(rich).collect::<Vec<_>>());
     drop(sent);
@@ -226,8 +208,7 @@ async fn a_serializer_error_or_a_full_buffer_returns_the_message() {
 async fn blocking_sends_wait_in_the_same_queue() {
     let options =
         ProducerOptions::new().buffer(20_000).block_size(1024).property("message.max.bytes", "5000");
-    let fixture = Fixture::with(options.max_block(Duration::from_secs(600)));
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a_with(options.max_block(Duration::from_secs(600))).await;
     fixture.pump_forever(Duration::from_millis(1));
     let threads: Vec<_> = (0..8)
         .map(|_| {
@@ -276,9 +257,7 @@ async fn closing_wakes_blocked_threads() {
     until(|| fixture.producers.stats().waiting == 1).await;
     fixture.engine.cluster("a").dead.store(true, Ordering::SeqCst);
     fixture.producers.close(Duration::from_secs(1)).await;
-    let error = waits.join().unwrap().unwrap_err();
-    assert!(matches!(error, SendError::Closed { .. }), "{error}");
-    assert_eq!(error.into_message(), Some(rich(1)));
+    assert_eq!(assert_closed(waits.join().unwrap().unwrap_err()), rich(1));
     assert!(all.await.is_err());
     fixture.assert_everything_returned();
 }

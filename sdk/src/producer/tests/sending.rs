@@ -1,14 +1,9 @@
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
 
-use parking_lot::Mutex;
 use proptest::prelude::*;
 
 use super::*;
-use crate::{
-    engine::{FailureKind, Outcome},
-    producer::{SendOutcome, tests::fake::failure},
-    routing::ResolveError,
-};
+use crate::routing::ResolveError;
 
 #[tokio::test(start_paused = true)]
 async fn a_receipt_names_the_cluster_partition_and_offset() {
@@ -25,12 +20,11 @@ async fn a_receipt_names_the_cluster_partition_and_offset() {
 async fn every_outcome_releases_the_memory_once() {
     let (fixture, producer) = orders_on_a().await;
     let a = fixture.engine.cluster("a");
-    let delivered = Outcome::Delivered { partition: 0, offset: None, timestamp_ms: None };
     let timed_out = Outcome::NotSent(failure(FailureKind::Unreachable, "timed out"));
     let lost = Outcome::Unknown(failure(FailureKind::Unreachable, "timed out in flight"));
     let results = Arc::new(AtomicUsize::new(0));
     for _ in 0..1_000 {
-        for outcome in [&delivered, &timed_out, &lost] {
+        for outcome in [&DELIVERED, &timed_out, &lost] {
             let sent = start(&fixture, &producer, "x").await;
             a.report_first(outcome);
             assert_eq!(sent.await.unwrap().is_ok(), matches!(outcome, Outcome::Delivered { .. }));
@@ -45,14 +39,11 @@ async fn every_outcome_releases_the_memory_once() {
             a.report_first(outcome);
             let caller_gone = start(&fixture, &producer, "x").await;
             caller_gone.abort();
-            assert!(
-                fixture.producers.stats().free_bytes < fixture.producers_total(),
-                "the client still has it"
-            );
+            assert!(fixture.used_bytes() > 0, "the client still has it");
             a.report_first(outcome);
         }
         for kind in [FailureKind::QueueFull, FailureKind::TooLarge] {
-            a.refusals.lock().push_back(failure(kind, "refused"));
+            a.refuse_next(kind, "refused");
             assert!(producer.send(message("x")).await.is_err());
         }
     }
@@ -64,8 +55,7 @@ async fn every_outcome_releases_the_memory_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_message_above_the_topic_cap_fails_at_once() {
-    let fixture = Fixture::with(ProducerOptions::new().buffer(4_000_000));
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a_with(ProducerOptions::new().buffer(4_000_000)).await;
     let error = producer.send(Message::new(vec![0; 2_000_000])).await.unwrap_err();
     assert!(
         matches!(error, SendError::TooLarge { size, limit: 2_000_000, .. } if size == 2_000_000 + RECORD_OVERHEAD),
@@ -80,13 +70,11 @@ async fn a_message_above_the_topic_cap_fails_at_once() {
 async fn one_message_too_large_fails_alone() {
     let (fixture, producer) = orders_on_a().await;
     let before = start(&fixture, &producer, "before").await;
-    let refusal = failure(FailureKind::TooLarge, "message size too large");
-    fixture.engine.cluster("a").refusals.lock().push_back(refusal);
+    fixture.engine.cluster("a").refuse_next(FailureKind::TooLarge, "message size too large");
     let error = producer.send(message("large")).await.unwrap_err();
     assert!(matches!(error, SendError::TooLarge { limit: 1_000_000, .. }), "{error}");
     let after = start(&fixture, &producer, "after").await;
-    fixture.engine.pump();
-    assert!(before.await.unwrap().is_ok() && after.await.unwrap().is_ok());
+    fixture.assert_delivered([before, after], "a").await;
     assert_eq!(texts(&fixture), ["before", "after"]);
 }
 
@@ -94,7 +82,7 @@ async fn one_message_too_large_fails_alone() {
 async fn a_rejected_message_is_returned_intact_and_can_be_resent() {
     let (fixture, producer) = orders_on_a().await;
     let original = Message::tombstone("k").header("h", "1").null_header("h").timestamp_ms(7).partition(3);
-    fixture.engine.cluster("a").refusals.lock().push_back(failure(FailureKind::QueueFull, "full"));
+    fixture.engine.cluster("a").refuse_next(FailureKind::QueueFull, "full");
     let error = producer.send(original.clone()).await.unwrap_err();
     assert!(error.is_retryable() && error.outcome() == SendOutcome::NotSent);
     assert!(error.to_string().contains("partition 3"), "{error}");
@@ -108,7 +96,7 @@ async fn a_rejected_message_is_returned_intact_and_can_be_resent() {
 #[tokio::test(start_paused = true)]
 async fn errors_show_no_content_of_messages() {
     let (fixture, producer) = orders_on_a().await;
-    fixture.engine.cluster("a").refusals.lock().push_back(failure(FailureKind::QueueFull, "full"));
+    fixture.engine.cluster("a").refuse_next(FailureKind::QueueFull, "full");
     let error = producer.send(message("top secret")).await.unwrap_err();
     assert!(!format!("{error:?} {error}").contains("secret"));
 }
@@ -122,42 +110,27 @@ fn configuration_shows_no_values_of_properties() {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_buffer_blocks_sends_and_then_fails_with_its_usage() {
-    let fixture = Fixture::with(ProducerOptions::new().buffer(4_000_000));
-    let producer = fixture.producer("orders", "a").await;
-    let text = "x".repeat(900_000);
-    let sent = [start(&fixture, &producer, &text).await, start(&fixture, &producer, &text).await];
-    let error = producer.send(message(&text)).await.unwrap_err();
+    let (fixture, producer, sent) = nearly_full_orders().await;
+    let error = producer.send(message(&large_text())).await.unwrap_err();
     assert!(matches!(error, SendError::BufferFull { total: 4_000_000, topic_cap: 2_000_000, waited, .. }
         if waited >= Duration::from_secs(10)));
     assert!(error.is_retryable());
-    producer.send_oneway(message(&text));
+    producer.send_oneway(message(&large_text()));
     assert_eq!(fixture.producers.stats().dropped_oneway, 1);
-    let waits = send(&producer, &text);
-    until(|| fixture.producers.stats().waiting == 1).await;
-    fixture.engine.pump();
-    for task in sent {
-        assert!(task.await.unwrap().is_ok());
-    }
+    let waits = start_blocked(&fixture, &producer, &large_text()).await;
+    fixture.assert_delivered(sent, "a").await;
     until(|| fixture.engine.cluster("a").queued() == 1).await;
-    fixture.engine.pump();
-    assert!(waits.await.unwrap().is_ok());
+    fixture.assert_delivered([waits], "a").await;
     fixture.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
 async fn dropping_a_send_before_it_has_memory_sends_nothing() {
-    let fixture = Fixture::with(ProducerOptions::new().buffer(4_000_000));
-    let producer = fixture.producer("orders", "a").await;
-    let text = "x".repeat(900_000);
-    let sent = [start(&fixture, &producer, &text).await, start(&fixture, &producer, &text).await];
-    let waits = send(&producer, &text);
-    until(|| fixture.producers.stats().waiting == 1).await;
+    let (fixture, producer, sent) = nearly_full_orders().await;
+    let waits = start_blocked(&fixture, &producer, &large_text()).await;
     waits.abort();
     until(|| fixture.producers.stats().waiting == 0).await;
-    fixture.engine.pump();
-    for task in sent {
-        assert!(task.await.unwrap().is_ok());
-    }
+    fixture.assert_delivered(sent, "a").await;
     assert_eq!(fixture.engine.log().len(), 2);
     fixture.assert_everything_returned();
 }
@@ -172,9 +145,7 @@ async fn a_dead_cluster_leaves_memory_for_other_clusters() {
         stuck.send_oneway(Message::new(vec![0; 500_000]));
     }
     for n in 0..100 {
-        let sent = start(&fixture, &lively, &n.to_string()).await;
-        fixture.engine.pump();
-        assert!(sent.await.unwrap().is_ok());
+        fixture.deliver(&lively, &n.to_string()).await;
     }
 }
 
@@ -224,13 +195,9 @@ const CLUSTERS: [&str; 3] = ["a", "b", "c"];
 
 /// Runs a history, and checks that each send that was not aborted has one result and that all memory is released.
 async fn run(ops: Vec<Op>) {
-    let fixture = Fixture::with(ProducerOptions::new().buffer(4_000_000));
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a_with(ProducerOptions::new().buffer(4_000_000)).await;
     let mut tasks = std::collections::VecDeque::new();
-    let adoptions = Mutex::new(Vec::new());
-    let adopt = |route| {
-        adoptions.lock().push(tokio::spawn(fixture.producers.clone().adopt(Arc::new(route))));
-    };
+    let adopt = |route| drop(tokio::spawn(fixture.producers.clone().adopt(Arc::new(route))));
     for op in ops {
         match op {
             Op::Send(size) => tasks.push_back(send(&producer, &"x".repeat(size))),
@@ -243,7 +210,7 @@ async fn run(ops: Vec<Op>) {
             Op::Report(outcome) => {
                 let error = failure(FailureKind::Unreachable, "timed out");
                 let outcome = match outcome {
-                    0 => Outcome::Delivered { partition: 0, offset: None, timestamp_ms: None },
+                    0 => DELIVERED,
                     1 => Outcome::NotSent(error),
                     _ => Outcome::Unknown(error),
                 };
@@ -253,7 +220,7 @@ async fn run(ops: Vec<Op>) {
             }
             Op::Adopt(n) => adopt(route("orders", CLUSTERS[usize::from(n)])),
             Op::Hold => adopt(held("orders", "a")),
-            Op::Wait(ms) => tokio::time::sleep(Duration::from_millis(ms)).await,
+            Op::Wait(ms) => sleep(Duration::from_millis(ms)).await,
         }
         tokio::task::yield_now().await;
     }

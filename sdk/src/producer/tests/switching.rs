@@ -1,69 +1,35 @@
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-
-use tokio::time::Instant;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use super::*;
-use crate::{
-    engine::{FailureKind, Outcome},
-    producer::{SendOutcome, tests::fake::failure},
-};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sends_during_switches_all_arrive_in_order() {
     const TASKS: usize = 8;
     const EACH: usize = 1_250;
-    let fixture = Fixture::with(ProducerOptions::new().switch_stall(Duration::from_secs(60)));
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) =
+        orders_on_a_with(ProducerOptions::new().switch_stall(Duration::from_secs(60))).await;
     fixture.pump_forever(Duration::from_millis(1));
-    // The last quarter is sent after the last switch, so that all switches fall among the sends however slow they
-    // are.
-    let time = tokio::sync::watch::Sender::new(false);
+    let (finish, pause) = (watch::Sender::new(false), Duration::from_millis(1));
     let senders: Vec<_> = (0..TASKS)
-        .map(|task| {
-            let (producer, mut time) = (producer.clone(), time.subscribe());
-            tokio::spawn(async move {
-                let mut results = Vec::new();
-                for n in 0..EACH {
-                    if n == EACH * 3 / 4 {
-                        time.wait_for(|come| *come).await.unwrap();
-                    }
-                    let (done, result) = tokio::sync::oneshot::channel();
-                    let message = Message::new(n.to_string()).key(task.to_string());
-                    producer.send_with(message, |result| drop(done.send(result))).await;
-                    results.push(result);
-                    if n % 25 == 0 {
-                        tokio::time::sleep(Duration::from_millis(1)).await;
-                    }
-                }
-                let mut clusters = BTreeMap::<String, usize>::new();
-                for result in results {
-                    let receipt = result.await.expect("one result each").expect("no send fails");
-                    *clusters.entry(receipt.cluster.to_string()).or_default() += 1;
-                }
-                clusters
-            })
-        })
+        .map(|key| tokio::spawn(send_numbered(producer.clone(), key, EACH, 25, pause, finish.subscribe())))
         .collect();
     until(|| !fixture.engine.log().is_empty()).await;
     for cluster in ["b", "a", "b"] {
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        sleep(Duration::from_millis(10)).await;
         fixture.adopt(route("orders", cluster)).await;
     }
-    time.send_replace(true);
+    finish.send_replace(true);
     let mut acknowledged = BTreeMap::<String, usize>::new();
     for sender in senders {
-        for (cluster, count) in sender.await.unwrap() {
-            *acknowledged.entry(cluster).or_default() += count;
+        for cluster in sender.await.unwrap() {
+            *acknowledged.entry(cluster).or_default() += 1;
         }
     }
     let mut delivered = BTreeMap::<String, usize>::new();
-    let mut next = BTreeMap::<Vec<u8>, usize>::new();
     for record in fixture.engine.log() {
         *delivered.entry(record.cluster).or_default() += 1;
-        let next = next.entry(record.message.key_bytes().unwrap().to_vec()).or_default();
-        assert_eq!(record.message.payload().unwrap(), next.to_string().as_bytes(), "order of a key");
-        *next += 1;
     }
+    assert_numbered_by_key(&fixture.engine);
     assert_eq!(acknowledged, delivered);
     assert_eq!(acknowledged.len(), 2, "the switches fell among the sends");
     assert_eq!(acknowledged.values().sum::<usize>(), TASKS * EACH);
@@ -74,9 +40,8 @@ async fn sends_during_switches_all_arrive_in_order() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn order_survives_holds_switches_and_failing_clients_in_any_mixture() {
-    let patient = ProducerOptions::new().switch_stall(Duration::from_secs(60));
-    let fixture = Fixture::with(patient);
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) =
+        orders_on_a_with(ProducerOptions::new().switch_stall(Duration::from_secs(60))).await;
     fixture.pump_forever(Duration::from_millis(1));
     let stop = Arc::new(AtomicBool::new(false));
     let results = Arc::new(AtomicUsize::new(0));
@@ -94,7 +59,7 @@ async fn order_survives_holds_switches_and_failing_clients_in_any_mixture() {
                     producer.send_with(message, count).await;
                     sent += 1;
                     if sent.is_multiple_of(20) {
-                        tokio::time::sleep(Duration::from_millis(1)).await;
+                        sleep(Duration::from_millis(1)).await;
                     }
                 }
                 sent
@@ -143,9 +108,7 @@ async fn a_switch_waits_for_the_reports_of_the_old_cluster() {
     fixture.engine.pump();
     switching.await.unwrap();
     fixture.engine.pump();
-    let receipts =
-        [first, second, third].map(|task| async { task.await.unwrap().unwrap().cluster.to_string() });
-    assert_eq!(futures_util::future::join_all(receipts).await, ["a", "b", "b"]);
+    assert_eq!(join_all([first, second, third].map(cluster_of)).await, ["a", "b", "b"]);
     assert_eq!(texts(&fixture), ["1", "2", "3"]);
 }
 
@@ -161,12 +124,11 @@ async fn leaving_a_dead_cluster_takes_a_second_or_two_whatever_the_number_of_top
     }
     let started = Instant::now();
     let switches = names.iter().map(|name| fixture.adopt(route(name, "b")));
-    futures_util::future::join_all(switches).await;
+    join_all(switches).await;
     for name in &names {
         let sent = send(&fixture.producers.lookup(name).unwrap(), "fresh");
         until(|| fixture.engine.cluster("b").queued() > 0).await;
-        fixture.engine.pump();
-        assert_eq!(sent.await.unwrap().unwrap().cluster.as_str(), "b");
+        fixture.assert_delivered([sent], "b").await;
     }
     assert!(started.elapsed() < Duration::from_secs(3), "{:?} of virtual time", started.elapsed());
     let stats = fixture.producers.stats();
@@ -182,19 +144,16 @@ async fn leaving_a_dead_cluster_takes_a_second_or_two_whatever_the_number_of_top
 
 #[tokio::test(start_paused = true)]
 async fn abandoned_messages_block_neither_later_sends_nor_the_next_switch() {
-    let fixture = Fixture::with(ProducerOptions::new().buffer(8 << 20));
-    let producer = fixture.producer("orders", "a").await;
+    let (fixture, producer) = orders_on_a_with(ProducerOptions::new().buffer(8 << 20)).await;
     fixture.engine.cluster("a").dead.store(true, Ordering::SeqCst);
     let big = "x".repeat(1 << 20);
     for _ in 0..3 {
         drop(start(&fixture, &producer, &big).await);
     }
-    let waits = send(&producer, &big);
-    until(|| fixture.producers.stats().waiting == 1).await;
+    let waits = start_blocked(&fixture, &producer, &big).await;
     fixture.adopt(route("orders", "b")).await;
     until(|| fixture.engine.cluster("b").queued() == 1).await;
-    fixture.engine.pump();
-    assert_eq!(waits.await.unwrap().unwrap().cluster.as_str(), "b");
+    fixture.assert_delivered([waits], "b").await;
     fixture.adopt(route("orders", "c")).await;
     let stats = fixture.producers.stats();
     assert_eq!((stats.switches, stats.late_switches), (2, 1));
@@ -209,8 +168,7 @@ async fn an_abandoned_client_is_closed_when_its_messages_complete() {
     fixture.adopt(route("orders", "b")).await;
     assert_eq!(fixture.producers.stats().late_switches, 1);
     a.dead.store(false, Ordering::SeqCst);
-    fixture.engine.pump();
-    assert!(stuck.await.unwrap().is_ok());
+    fixture.assert_delivered([stuck], "a").await;
     until(|| a.closed() == 1).await;
 }
 
@@ -235,26 +193,24 @@ async fn old_acked_offsets_are_forgotten() {
     let (_fixture, producer) = orders_on_a().await;
     let acked = producer.topic.acked.on(&ClusterName::new("a").unwrap());
     acked.record(0, 100);
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    sleep(Duration::from_secs(60)).await;
     assert_eq!(acked.offsets(), [101]);
     // The topic may have been recreated there meanwhile.
-    tokio::time::sleep(Duration::from_secs(300)).await;
+    sleep(Duration::from_secs(300)).await;
     assert_eq!(acked.offsets(), Vec::<i64>::new());
 }
 
 #[tokio::test(start_paused = true)]
 async fn steady_reports_delay_a_switch_up_to_the_switch_limit() {
-    let fixture = Fixture::with(ProducerOptions::new().property("message.timeout.ms", "60000"));
-    let producer = fixture.producer("orders", "a").await;
-    for n in 0..20 {
-        drop(start(&fixture, &producer, &n.to_string()).await);
-    }
+    let (fixture, producer) =
+        orders_on_a_with(ProducerOptions::new().property("message.timeout.ms", "60000")).await;
+    start_numbered(&fixture, &producer, 20).await;
     let started = Instant::now();
     let switching = tokio::spawn(fixture.producers.clone().adopt(Arc::new(route("orders", "b"))));
     let a = fixture.engine.cluster("a");
     while !switching.is_finished() {
-        tokio::time::sleep(Duration::from_millis(500)).await;
-        a.report_first(&Outcome::Delivered { partition: 0, offset: None, timestamp_ms: None });
+        sleep(Duration::from_millis(500)).await;
+        a.report_first(&DELIVERED);
     }
     assert!(started.elapsed() >= Duration::from_secs(5), "{:?} of virtual time", started.elapsed());
     assert!(started.elapsed() < Duration::from_secs(8), "{:?} of virtual time", started.elapsed());
@@ -263,30 +219,20 @@ async fn steady_reports_delay_a_switch_up_to_the_switch_limit() {
 
 #[tokio::test(start_paused = true)]
 async fn held_sends_go_out_in_order_and_before_new_ones() {
-    let (fixture, producer) = orders_on_a().await;
-    fixture.adopt(held("orders", "a")).await;
-    let mut tasks = Vec::new();
-    for n in 0..1_000 {
-        tasks.push(start(&fixture, &producer, &n.to_string()).await);
-    }
+    let (fixture, producer) = held_orders().await;
+    let mut tasks = start_numbered(&fixture, &producer, 1_000).await;
     assert_eq!(fixture.producers.stats().held, 1_000);
     fixture.adopt(route("orders", "b")).await;
     tasks.push(start(&fixture, &producer, "1000").await);
-    fixture.engine.pump();
-    for task in tasks {
-        assert_eq!(task.await.unwrap().unwrap().cluster.as_str(), "b");
-    }
+    fixture.assert_delivered(tasks, "b").await;
     assert_eq!(texts(&fixture), (0..=1_000).map(|n| n.to_string()).collect::<Vec<_>>());
     fixture.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_send_during_the_release_follows_the_held_ones() {
-    let (fixture, producer) = orders_on_a().await;
-    fixture.adopt(held("orders", "a")).await;
-    for n in 0..3 {
-        drop(start(&fixture, &producer, &n.to_string()).await);
-    }
+    let (fixture, producer) = held_orders().await;
+    start_numbered(&fixture, &producer, 3).await;
     let late = producer.clone();
     let hook = move || late.send_oneway(message("new"));
     *fixture.engine.cluster("a").on_produce.lock() = Some(Box::new(hook));
@@ -297,8 +243,7 @@ async fn a_send_during_the_release_follows_the_held_ones() {
 
 #[tokio::test(start_paused = true)]
 async fn a_send_held_past_its_deadline_fails_and_returns_the_message() {
-    let (fixture, producer) = orders_on_a().await;
-    fixture.adopt(held("orders", "a")).await;
+    let (fixture, producer) = held_orders().await;
     let error = send(&producer, "late").await.unwrap().unwrap_err();
     assert!(matches!(&error, SendError::Held { reason, waited, .. }
         if reason == "a migration is running" && *waited >= Duration::from_secs(30)));
@@ -319,16 +264,11 @@ async fn a_held_topic_leaves_memory_for_the_others() {
     }
     let stats = fixture.producers.stats();
     assert_eq!((stats.held, stats.dropped_oneway), (2, 2), "half of the buffer is the most it gets");
-    let waiter = send(&stuck, &"x".repeat(1_000_000));
-    until(|| fixture.producers.stats().waiting == 1).await;
-    let sent = start(&fixture, &lively, "on").await;
-    fixture.engine.pump();
-    assert!(sent.await.unwrap().is_ok());
+    let waiter = start_blocked(&fixture, &stuck, &"x".repeat(1_000_000)).await;
+    fixture.deliver(&lively, "on").await;
     let error = waiter.await.unwrap().unwrap_err();
-    assert!(
-        matches!(error, SendError::BufferFull { waited, .. } if waited >= Duration::from_secs(10)),
-        "{error}"
-    );
+    let SendError::BufferFull { waited, .. } = error else { panic!("{error}") };
+    assert!(waited >= Duration::from_secs(10), "{waited:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -347,12 +287,9 @@ async fn an_adoption_finishes_when_its_future_is_dropped() {
     let in_flight = start(&fixture, &producer, "1").await;
     let adoption = fixture.producers.clone().adopt(Arc::new(route("orders", "b")));
     assert!(tokio::time::timeout(Duration::from_millis(100), adoption).await.is_err());
-    fixture.engine.pump();
-    assert!(in_flight.await.unwrap().is_ok());
+    fixture.assert_delivered([in_flight], "a").await;
     until(|| producer.cluster().unwrap().as_str() == "b").await;
-    let sent = start(&fixture, &producer, "2").await;
-    fixture.engine.pump();
-    assert_eq!(sent.await.unwrap().unwrap().cluster.as_str(), "b");
+    assert_eq!(fixture.deliver(&producer, "2").await, "b");
 }
 
 #[tokio::test(start_paused = true)]
@@ -361,10 +298,7 @@ async fn a_failed_client_is_replaced_without_failing_a_send() {
     fixture.engine.cluster("a").fail_clients();
     let tasks: Vec<_> = (0..10).map(|n| send(&producer, &n.to_string())).collect();
     until(|| fixture.engine.cluster("a").queued() == 10).await;
-    fixture.engine.pump();
-    for task in tasks {
-        assert!(task.await.unwrap().is_ok());
-    }
+    fixture.assert_delivered(tasks, "a").await;
     assert_eq!(fixture.engine.opened(), 2);
     assert_eq!(fixture.producers.stats().replaced_clients, 1);
     until(|| fixture.engine.cluster("a").closed() == 1).await;
@@ -372,19 +306,12 @@ async fn a_failed_client_is_replaced_without_failing_a_send() {
 
 #[tokio::test(start_paused = true)]
 async fn held_sends_keep_their_order_when_the_client_fails_under_them() {
-    let (fixture, producer) = orders_on_a().await;
-    fixture.adopt(held("orders", "a")).await;
-    let mut tasks = Vec::new();
-    for n in 0..10 {
-        tasks.push(start(&fixture, &producer, &n.to_string()).await);
-    }
-    fixture.engine.cluster("a").refusals.lock().push_back(failure(FailureKind::Fatal, "fenced"));
+    let (fixture, producer) = held_orders().await;
+    let tasks = start_numbered(&fixture, &producer, 10).await;
+    fixture.engine.cluster("a").refuse_next(FailureKind::Fatal, "fenced");
     fixture.adopt(route("orders", "a")).await;
     until(|| fixture.engine.cluster("a").queued() == 10).await;
-    fixture.engine.pump();
-    for task in tasks {
-        assert!(task.await.unwrap().is_ok());
-    }
+    fixture.assert_delivered(tasks, "a").await;
     assert_eq!(texts(&fixture), (0..10).map(|n| n.to_string()).collect::<Vec<_>>());
 }
 
@@ -397,8 +324,7 @@ async fn a_fatal_report_ends_its_own_send_and_has_the_client_replaced() {
     assert_eq!(error.outcome(), SendOutcome::Unknown);
     let second = send(&producer, "2");
     until(|| fixture.engine.cluster("a").queued() == 1).await;
-    fixture.engine.pump();
-    assert!(second.await.unwrap().is_ok());
+    fixture.assert_delivered([second], "a").await;
     assert_eq!(fixture.engine.opened(), 2);
 }
 
@@ -412,20 +338,14 @@ async fn sends_fail_until_a_client_can_be_opened() {
     assert_eq!(error.into_message(), Some(message("1")));
     *fixture.engine.refuse_open.lock() = None;
     until(|| producer.cluster().unwrap().as_str() == "b").await;
-    let sent = start(&fixture, &producer, "2").await;
-    fixture.engine.pump();
-    assert_eq!(sent.await.unwrap().unwrap().cluster.as_str(), "b");
+    assert_eq!(fixture.deliver(&producer, "2").await, "b");
     fixture.assert_everything_returned();
 }
 
 #[tokio::test(start_paused = true)]
 async fn settings_that_cannot_work_leave_the_client_of_the_same_cluster_in_use() {
     let (fixture, producer) = orders_on_a().await;
-    let mut broken = route("orders", "a");
-    broken.producer.insert("linger".to_owned(), "40s".to_owned());
-    fixture.adopt(broken).await;
-    let sent = start(&fixture, &producer, "1").await;
-    fixture.engine.pump();
-    assert!(sent.await.unwrap().is_ok());
+    fixture.adopt(with_setting(route("orders", "a"), "linger", "40s")).await;
+    fixture.deliver(&producer, "1").await;
     assert_eq!(fixture.producers.stats().unusable, 1);
 }

@@ -1,7 +1,5 @@
 //! Wait statistics, during a wait and after it.
 
-use std::sync::atomic::Ordering::SeqCst;
-
 use super::*;
 use crate::producer::{ClientStats, ProducerStats, SendWaits, WaitTimes};
 
@@ -25,27 +23,19 @@ fn only_client(fixture: &Fixture) -> ClientStats {
     client
 }
 
-/// 4 MB in all, 2 MB for a topic, 3 MB for a cluster.
-fn small() -> Fixture {
-    Fixture::with(ProducerOptions::new().buffer(4_000_000))
-}
-
 fn fill(producer: &Producer, bytes: usize) {
-    let parts = bytes / 500_000;
-    for _ in 0..parts {
+    for _ in 0..bytes / 500_000 {
         drop(producer.try_send(Message::new(vec![0; 500_000 - RECORD_OVERHEAD])).unwrap());
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_memory_wait_is_counted_under_the_limit_that_blocks_it() {
-    let fixture = small();
-    let [first, second, third] = ["first", "second", "third"];
-    let [first, second, third] = [
-        fixture.producer(first, "a").await,
-        fixture.producer(second, "a").await,
-        fixture.producer(third, "a").await,
-    ];
+    // 2 MB for a topic, 3 MB for a cluster.
+    let fixture = Fixture::with(ProducerOptions::new().buffer(4_000_000));
+    let first = fixture.producer("first", "a").await;
+    let second = fixture.producer("second", "a").await;
+    let third = fixture.producer("third", "a").await;
     fill(&first, 2_000_000);
     let own = send(&first, "its own topic has its share");
     until(|| waits(&fixture).topic_share.now == 1).await;
@@ -53,7 +43,7 @@ async fn a_memory_wait_is_counted_under_the_limit_that_blocks_it() {
     let others = send(&third, "its cluster has its share");
     until(|| waits(&fixture).cluster_share.now == 1).await;
     assert_eq!((waits(&fixture).topic_share.now, waits(&fixture).buffer.now), (1, 0));
-    tokio::time::sleep(AGE).await;
+    sleep(AGE).await;
     assert_eq!((waits(&fixture).topic_share.ended, waits(&fixture).cluster_share.ended), (0, 0));
     fixture.pump_forever(Duration::from_millis(1));
     own.await.unwrap().unwrap();
@@ -76,7 +66,7 @@ async fn a_timed_out_wait_on_a_full_buffer_is_counted() {
     let third = fixture.producer("third", "b").await;
     let task = send(&third, "nobody's fault");
     until(|| waits(&fixture).buffer.now == 1).await;
-    tokio::time::sleep(AGE).await;
+    sleep(AGE).await;
     task.abort();
     until(|| waits(&fixture).buffer.now == 0).await;
     assert_eq!(waits(&fixture).buffer.ended, 1);
@@ -86,12 +76,10 @@ async fn a_timed_out_wait_on_a_full_buffer_is_counted() {
 #[tokio::test(start_paused = true)]
 async fn held_messages_are_reported_by_topic_and_not_as_broker_waits() {
     let (fixture, producer) = orders_on_a().await;
-    let first = start(&fixture, &producer, "first").await;
-    fixture.engine.pump();
-    first.await.unwrap().unwrap();
+    fixture.deliver(&producer, "first").await;
     fixture.adopt(held("orders", "a")).await;
     let held = start(&fixture, &producer, "held").await;
-    tokio::time::sleep(AGE).await;
+    sleep(AGE).await;
     let stats = fixture.producers.stats();
     assert_eq!(stats.waits.held.now, 1);
     let [topic] = stats.held_topics.as_slice() else { panic!("{stats:?}") };
@@ -117,13 +105,11 @@ async fn the_first_messages_of_a_topic_wait_for_metadata_and_later_ones_for_the_
     let first = start(&fixture, &producer, "first").await;
     let second = start(&fixture, &producer, "second").await;
     assert_eq!((waits(&fixture).metadata.now, waits(&fixture).broker.now), (2, 0));
-    tokio::time::sleep(AGE).await;
-    fixture.engine.pump();
-    first.await.unwrap().unwrap();
-    second.await.unwrap().unwrap();
+    sleep(AGE).await;
+    fixture.assert_delivered([first, second], "a").await;
     let third = start(&fixture, &producer, "third").await;
     assert_eq!((waits(&fixture).metadata.now, waits(&fixture).broker.now), (0, 1));
-    tokio::time::sleep(AGE).await;
+    sleep(AGE).await;
     fixture.engine.pump();
     third.await.unwrap().unwrap();
     let all = waits(&fixture);
@@ -145,24 +131,22 @@ async fn a_topic_whose_metadata_was_fetched_before_waits_for_the_broker_alone() 
 async fn a_silent_cluster_shows_its_current_and_longest_stall() {
     let (fixture, producer) = orders_on_a().await;
     let other = fixture.producer("lively", "a").await;
-    fixture.engine.cluster("a").dead.store(true, SeqCst);
-    tokio::time::sleep(AGE).await;
+    fixture.engine.cluster("a").dead.store(true, Ordering::SeqCst);
+    sleep(AGE).await;
     assert_eq!(only_client(&fixture).silent_for, Duration::ZERO, "nothing was sent");
     let stuck = start(&fixture, &producer, "stuck").await;
-    tokio::time::sleep(AGE).await;
+    sleep(AGE).await;
     let _later = start(&fixture, &other, "of another topic, that has not waited long").await;
     let client = only_client(&fixture);
     assert!(client.silent_for >= AGE && client.silent_for < AGE * 2, "{client:?}");
     assert_eq!(client.longest_stall, client.silent_for);
     assert_eq!((client.cluster.as_str(), client.topics, client.reports.now), ("a", 2, 2));
     assert_eq!((client.acks.as_deref(), client.linger_ms.as_deref()), (Some("all"), Some("5")));
-    fixture.engine.cluster("a").dead.store(false, SeqCst);
+    fixture.engine.cluster("a").dead.store(false, Ordering::SeqCst);
     fixture.engine.pump();
     stuck.await.unwrap().unwrap();
-    tokio::time::sleep(AGE * 10).await;
-    let again = start(&fixture, &producer, "again").await;
-    fixture.engine.pump();
-    again.await.unwrap().unwrap();
+    sleep(AGE * 10).await;
+    fixture.deliver(&producer, "again").await;
     let client = only_client(&fixture);
     assert_eq!(client.silent_for, Duration::ZERO);
     assert!(
@@ -174,9 +158,7 @@ async fn a_silent_cluster_shows_its_current_and_longest_stall() {
 #[tokio::test(start_paused = true)]
 async fn stats_are_serialized_with_their_units() {
     let (fixture, producer) = orders_on_a().await;
-    let first = start(&fixture, &producer, "first").await;
-    fixture.engine.pump();
-    first.await.unwrap().unwrap();
+    fixture.deliver(&producer, "first").await;
     fixture.adopt(held("orders", "a")).await;
     let _held = start(&fixture, &producer, "held").await;
     let shown = serde_json::to_value(fixture.producers.stats()).unwrap();

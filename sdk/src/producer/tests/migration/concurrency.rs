@@ -1,5 +1,7 @@
 //! Handles that close during a migration, and many tasks that send through many migrations.
 
+use std::sync::atomic::AtomicBool;
+
 use super::*;
 
 #[tokio::test(start_paused = true)]
@@ -16,8 +18,7 @@ async fn a_close_during_a_fence_ends_in_time_and_deregisters_when_drained() {
             router.close(Duration::from_secs(4)).await;
         }
     });
-    let error = held.await.unwrap().unwrap_err();
-    assert!(matches!(error, SendError::Closed { .. }), "{error}");
+    assert_closed(held.await.unwrap().unwrap_err());
     assert_eq!(cluster_of(in_flight).await, "a", "flushed");
     closing.await.unwrap();
     assert_eq!(fixture.operator.children(TOPIC).await.unwrap(), Some(Vec::new()));
@@ -34,15 +35,14 @@ async fn a_handle_dropped_in_a_fence_stays_registered_until_nothing_is_in_flight
     let MigrationFixture { base: fixture, operator, lease, producer, .. } = fixture;
     let engine = fixture.engine.clone();
     drop((lease, producer, fixture));
-    let error = held.await.unwrap().unwrap_err();
-    assert!(matches!(error, SendError::Closed { .. }), "{error}");
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_closed(held.await.unwrap().unwrap_err());
+    sleep(Duration::from_secs(2)).await;
     assert_eq!(operator.children(TOPIC).await.unwrap().unwrap().len(), 1, "the message is still in flight");
     engine.pump();
     assert_eq!(cluster_of(in_flight).await, "a");
     within(Duration::from_secs(600), async {
         while operator.children(TOPIC).await.unwrap() != Some(Vec::new()) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            sleep(Duration::from_millis(10)).await;
         }
     })
     .await;
@@ -53,13 +53,13 @@ async fn sixty_four_tasks_keep_order_and_results_through_ten_migrations() {
     const TASKS: usize = 64;
     let fixture = MigrationFixture::on("a").await;
     fixture.base.pump_forever(Duration::from_millis(1));
-    let stop = Arc::new(AtomicUsize::new(0));
+    let stop = Arc::new(AtomicBool::new(false));
     let senders: Vec<_> = (0..TASKS)
         .map(|task| {
             let (producer, stop) = (fixture.producer.clone(), stop.clone());
             tokio::spawn(async move {
                 let mut sent = 0_usize;
-                while stop.load(Ordering::SeqCst) == 0 {
+                while !stop.load(Ordering::SeqCst) {
                     let batch = (0..4).map(|n| {
                         let message = Message::new((sent + n).to_string()).key(task.to_string());
                         producer.try_send(message).unwrap()
@@ -79,53 +79,36 @@ async fn sixty_four_tasks_keep_order_and_results_through_ten_migrations() {
         let [from, to] = sides;
         let record = |phase: &str, round: u64| {
             format!(
-                r#"{{"schema":1,"id":"m1","phase":"{phase}","round":{round},"from":"{from}","to":"{to}","tail":"{from}"}}"#
+                r#"{{"schema":1,"id":"m{number}","phase":"{phase}","round":{round},"from":"{from}","to":"{to}","tail":"{from}"}}"#
             )
         };
-        let moved = |text: String| text.replace("m1", &format!("m{number}"));
         let before = fixture.engine().log().len();
         until(|| fixture.engine().log().len() > before + TASKS).await;
         for (phase, round, acked) in [("prepare", 0, AckPhase::Prepare), ("fence", 1, AckPhase::Fence)] {
-            fixture.write(moved(record(phase, round))).await;
+            fixture.write(record(phase, round)).await;
             let ack = Ack { round: Round { id: format!("m{number}"), round }, phase: acked };
-            within(Duration::from_secs(600), async {
-                while fixture.registration().await.and_then(|registration| registration.ack)
-                    != Some(ack.clone())
-                {
-                    tokio::time::sleep(Duration::from_millis(1)).await;
-                }
-            })
-            .await;
+            fixture.until_registration(|registration| registration.ack.as_ref() == Some(&ack)).await;
         }
         // From here on nothing reaches the source any more.
-        let on_source = |fixture: &MigrationFixture| {
-            fixture.engine().log().iter().filter(|record| record.cluster == from).count()
-        };
-        let fenced = on_source(&fixture);
-        fixture.cut_over(moved(record("drain", 1)), to).await;
+        let on_source = || fixture.engine().log().iter().filter(|record| record.cluster == from).count();
+        let fenced = on_source();
+        fixture.cut_over(record("drain", 1), to).await;
         fixture.sends_to(to).await;
         let before = fixture.engine().log().len();
         until(|| fixture.engine().log().len() > before + TASKS).await;
-        assert_eq!(on_source(&fixture), fenced);
+        assert_eq!(on_source(), fenced);
         for phase in ["closing", "idle"] {
-            fixture.write(moved(record(phase, 1))).await;
+            fixture.write(record(phase, 1)).await;
         }
         sides.reverse();
     }
-    stop.store(1, Ordering::SeqCst);
+    stop.store(true, Ordering::SeqCst);
     let mut sent = 0;
     for sender in senders {
         sent += sender.await.unwrap();
     }
-    let log = fixture.engine().log();
-    assert_eq!(log.len(), sent, "each once");
-    let mut next = BTreeMap::<Vec<u8>, usize>::new();
-    for record in log {
-        let number: usize = std::str::from_utf8(record.message.payload().unwrap()).unwrap().parse().unwrap();
-        let expected = next.entry(record.message.key_bytes().unwrap().to_vec()).or_default();
-        assert_eq!(number, *expected);
-        *expected += 1;
-    }
+    assert_eq!(fixture.engine().log().len(), sent, "each once");
+    assert_numbered_by_key(fixture.engine());
     let stats = fixture.base.producers.stats();
     assert_eq!((stats.switches, stats.late_switches, stats.not_sent, stats.unknown), (10, 0, 0, 0));
     fixture.base.assert_everything_returned();

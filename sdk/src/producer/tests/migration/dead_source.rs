@@ -6,17 +6,11 @@ use super::*;
 async fn a_forced_migration_resends_unacknowledged_messages_first() {
     let fixture = MigrationFixture::on("a").await;
     fixture.engine().cluster("a").dead.store(true, Ordering::SeqCst);
-    let mut stuck = Vec::new();
-    for n in 0..3 {
-        stuck.push(fixture.start(&n.to_string()).await);
-    }
+    let mut stuck = start_numbered(&fixture.base, &fixture.producer, 3).await;
     fixture.cut_over(record_of("forced", "closing", 0), "b").await;
     until(|| fixture.engine().cluster("b").queued() == 3).await;
     stuck.push(fixture.start("3").await);
-    fixture.engine().pump();
-    for task in stuck {
-        assert_eq!(cluster_of(task).await, "b");
-    }
+    fixture.base.assert_delivered(stuck, "b").await;
     assert_eq!(texts(&fixture.base), ["0", "1", "2", "3"]);
     assert_eq!(fixture.base.producers.stats().recalled, 3);
     // The source recovers and persists its records, but their reports are ignored.
@@ -55,14 +49,11 @@ async fn a_recalled_message_stays_in_doubt_if_the_target_fails_it() {
     let (first, second) = (fixture.start("1").await, fixture.start("2").await);
     fixture.cut_over(record_of("forced", "closing", 0), "b").await;
     until(|| fixture.engine().cluster("b").queued() == 2).await;
-    fixture
-        .engine()
-        .cluster("b")
-        .report_first(&Outcome::NotSent(failure(FailureKind::Unreachable, "timed out")));
+    let timed_out = Outcome::NotSent(failure(FailureKind::Unreachable, "timed out"));
+    fixture.engine().cluster("b").report_first(&timed_out);
     let error = first.await.unwrap().unwrap_err();
     assert_eq!(error.outcome(), SendOutcome::Unknown, "{error}");
-    fixture.engine().pump();
-    assert_eq!(cluster_of(second).await, "b");
+    fixture.base.assert_delivered([second], "b").await;
 
     // The same holds for a message that expires while it waits for the target.
     let fixture = MigrationFixture::on("a").await;
@@ -78,10 +69,7 @@ async fn a_recalled_message_stays_in_doubt_if_the_target_fails_it() {
 #[tokio::test(start_paused = true)]
 async fn messages_rejected_by_a_fenced_source_reach_the_target_first() {
     let fixture = MigrationFixture::on("a").await;
-    let mut sent = Vec::new();
-    for n in 0..3 {
-        sent.push(fixture.start(&n.to_string()).await);
-    }
+    let mut sent = start_numbered(&fixture.base, &fixture.producer, 3).await;
     // The source is fenced before the producer has seen the new route.
     fixture.session.disconnect();
     fixture.cut_over(record("closing", 1), "b").await;
@@ -92,10 +80,7 @@ async fn messages_rejected_by_a_fenced_source_reach_the_target_first() {
     fixture.session.reconnect();
     fixture.sends_to("b").await;
     sent.push(fixture.start("4").await);
-    fixture.engine().pump();
-    for task in sent {
-        assert_eq!(cluster_of(task).await, "b");
-    }
+    fixture.base.assert_delivered(sent, "b").await;
     assert_eq!(texts(&fixture.base), ["0", "1", "2", "3", "4"]);
     let stats = fixture.base.producers.stats();
     assert_eq!((stats.returned, stats.delivered, stats.not_sent), (3, 5, 0));
@@ -153,7 +138,7 @@ async fn retries_to_a_fenced_source_are_paced_during_a_registry_outage() {
     fixture.engine().cluster("a").refusing.store(true, Ordering::SeqCst);
     fixture.session.disconnect();
     let refused: Vec<_> = (0..20).map(|n| send(&fixture.producer, &n.to_string())).collect();
-    tokio::time::sleep(Duration::from_secs(20)).await;
+    sleep(Duration::from_secs(20)).await;
     let stats = fixture.base.producers.stats();
     assert_eq!((stats.held, stats.not_sent), (20, 0));
     assert!(stats.returned <= 20 + 20, "{} refusals", stats.returned);

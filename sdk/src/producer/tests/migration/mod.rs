@@ -6,17 +6,15 @@ mod dead_source;
 mod denied;
 mod phases;
 
-use std::sync::atomic::{AtomicUsize, Ordering};
-
 use bytes::Bytes;
-use tokio::time::Instant;
 use zms_core::migration::{Ack, AckPhase, Phase, Record, Round, registration::RegistrationData};
 
 use super::*;
 use crate::{
-    engine::{FailureKind, Outcome},
-    producer::{SendOutcome, tests::fake::failure},
-    registry::{MemoryRegistry, port::Registry},
+    registry::{
+        MemoryRegistry,
+        port::{Op, Registry},
+    },
     routing::{Router, RoutingConfig, TopicLease},
 };
 
@@ -74,7 +72,6 @@ impl MigrationFixture {
 
     /// Writes the topic's znode together with the migration record, as the coordinator does at the cutover.
     async fn cut_over(&self, record: String, cluster: &str) {
-        use crate::registry::port::Op;
         let mut ops = Vec::new();
         if self.operator.read(RECORD).await.unwrap().is_none() {
             put(&self.operator, RECORD, self::record("idle", 0)).await;
@@ -99,20 +96,42 @@ impl MigrationFixture {
 
     async fn acknowledges(&self, phase: AckPhase, round: u64) -> RegistrationData {
         let ack = Ack { round: Round { id: "m1".to_owned(), round }, phase };
+        self.until_registration(|registration| registration.ack.as_ref() == Some(&ack)).await
+    }
+
+    async fn until_registration(&self, matches: impl Fn(&RegistrationData) -> bool) -> RegistrationData {
         within(Duration::from_secs(600), async {
             loop {
                 match self.registration().await {
-                    Some(registration) if registration.ack.as_ref() == Some(&ack) => return registration,
-                    _ => tokio::time::sleep(Duration::from_millis(5)).await,
+                    Some(registration) if matches(&registration) => return registration,
+                    _ => sleep(Duration::from_millis(5)).await,
                 }
             }
         })
         .await
     }
 
+    /// Starts a migration, and waits until the producer is ready.
+    async fn prepare(&self) {
+        self.write(record("prepare", 0)).await;
+        self.acknowledges(AckPhase::Prepare, 0).await;
+    }
+
+    /// Starts a fence, and waits until the producer has acknowledged it.
+    async fn fence(&self, round: u64) {
+        self.write(record("fence", round)).await;
+        self.acknowledges(AckPhase::Fence, round).await;
+    }
+
+    /// Waits until the topic is released to `cluster`, and asserts that `held` is delivered there.
+    async fn releases_to(&self, cluster: &str, held: SendTask) {
+        self.sends_to(cluster).await;
+        self.base.assert_delivered([held], cluster).await;
+    }
+
     /// Lets all background work finish.
     async fn settle(&self) {
-        tokio::time::sleep(Duration::from_secs(3)).await;
+        sleep(Duration::from_secs(3)).await;
     }
 
     async fn holds(&self) {
@@ -145,8 +164,4 @@ fn record_of(mode: &str, phase: &str, round: u64) -> String {
     format!(
         r#"{{"schema":1,"id":"m1","phase":"{phase}","mode":"{mode}","round":{round},"from":"a","to":"b","tail":"a"}}"#
     )
-}
-
-async fn cluster_of(task: SendTask) -> String {
-    within(Duration::from_secs(600), task).await.unwrap().unwrap().cluster.to_string()
 }

@@ -11,8 +11,7 @@ async fn each_phase_is_acknowledged_and_every_send_arrives_once_and_in_order() {
         "{registration:?}"
     );
     fixture.write(record("init", 0)).await;
-    fixture.write(record("prepare", 0)).await;
-    fixture.acknowledges(AckPhase::Prepare, 0).await;
+    fixture.prepare().await;
     assert_eq!(fixture.engine().cluster("b").warmed(), ["orders"]);
     let first = fixture.start("1").await;
 
@@ -23,8 +22,7 @@ async fn each_phase_is_acknowledged_and_every_send_arrives_once_and_in_order() {
     let registration = fixture.registration().await.unwrap().ack.unwrap();
     assert_eq!(registration.phase, AckPhase::Prepare, "one message is still on its way to the source");
     assert_eq!(fixture.held(), 1);
-    fixture.engine().pump();
-    assert_eq!(cluster_of(first).await, "a");
+    fixture.base.assert_delivered([first], "a").await;
     let registration = fixture.acknowledges(AckPhase::Fence, 1).await;
     assert_eq!(registration.max_acked, [2], "the offset after the last one");
 
@@ -32,10 +30,7 @@ async fn each_phase_is_acknowledged_and_every_send_arrives_once_and_in_order() {
     fixture.cut_over(record("drain", 1), "b").await;
     fixture.sends_to("b").await;
     let fourth = fixture.start("4").await;
-    fixture.engine().pump();
-    for task in [second, third, fourth] {
-        assert_eq!(cluster_of(task).await, "b");
-    }
+    fixture.base.assert_delivered([second, third, fourth], "b").await;
     for phase in ["closing", "idle"] {
         fixture.write(record(phase, 1)).await;
         fixture.settle().await;
@@ -51,16 +46,12 @@ async fn each_phase_is_acknowledged_and_every_send_arrives_once_and_in_order() {
 #[tokio::test(start_paused = true)]
 async fn a_round_without_a_cutover_resumes_on_the_source_and_the_next_is_acknowledged() {
     let fixture = MigrationFixture::on("a").await;
-    fixture.write(record("prepare", 0)).await;
-    fixture.acknowledges(AckPhase::Prepare, 0).await;
+    fixture.prepare().await;
     for round in 1..=2 {
-        fixture.write(record("fence", round)).await;
-        fixture.acknowledges(AckPhase::Fence, round).await;
+        fixture.fence(round).await;
         let held = fixture.start(&round.to_string()).await;
         fixture.write(record("prepare", round)).await;
-        fixture.sends_to("a").await;
-        fixture.engine().pump();
-        assert_eq!(cluster_of(held).await, "a");
+        fixture.releases_to("a", held).await;
         fixture.acknowledges(AckPhase::Prepare, round).await;
     }
     assert_eq!(texts(&fixture.base), ["1", "2"]);
@@ -74,9 +65,7 @@ async fn the_hold_timeout_ends_the_round_for_all_participants() {
     fixture.acknowledges(AckPhase::Fence, 1).await;
     let (version, began) = (fixture.record().await.1, Instant::now());
     let held = fixture.start("1").await;
-    fixture.sends_to("a").await;
-    fixture.engine().pump();
-    assert_eq!(cluster_of(held).await, "a");
+    fixture.releases_to("a", held).await;
     assert!(began.elapsed() >= Duration::from_millis(1_500), "{:?} of virtual time", began.elapsed());
     let (record, now) = fixture.record().await;
     assert_eq!((record.phase, record.round, now), (Phase::Prepare, 1, version + 1));
@@ -95,17 +84,14 @@ async fn a_hold_timeout_that_races_with_the_cutover_changes_nothing() {
     fixture.cut_over(record("drain", 1), "b").await;
     until(|| fixture.base.producers.stats().ended_rounds == 1).await;
     fixture.session.reconnect();
-    fixture.sends_to("b").await;
-    fixture.engine().pump();
-    assert_eq!(cluster_of(held).await, "b");
+    fixture.releases_to("b", held).await;
     assert_eq!(fixture.record().await.0.phase, Phase::Drain);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_registry_outage_in_a_fence_holds_sends_until_their_deadlines() {
     let fixture = MigrationFixture::on("a").await;
-    fixture.write(record("fence", 1)).await;
-    fixture.acknowledges(AckPhase::Fence, 1).await;
+    fixture.fence(1).await;
     fixture.session.disconnect();
     let held = fixture.start("1").await;
     let error = held.await.unwrap().unwrap_err();
@@ -118,9 +104,7 @@ async fn a_registry_outage_in_a_fence_holds_sends_until_their_deadlines() {
     let late = fixture.start("2").await;
     // The hold timeout expired long ago, so the producer ends the round once the registry is back.
     fixture.session.reconnect();
-    fixture.sends_to("a").await;
-    fixture.engine().pump();
-    assert_eq!(cluster_of(late).await, "a");
+    fixture.releases_to("a", late).await;
     assert_eq!(fixture.record().await.0.phase, Phase::Prepare);
 }
 
@@ -132,12 +116,10 @@ async fn no_producer_ends_the_cut_phase_of_a_strict_migration() {
     fixture.write(record_of("strict", "cut", 1)).await;
     fixture.settle().await;
     let held = fixture.start("1").await;
-    tokio::time::sleep(Duration::from_secs(20)).await;
+    sleep(Duration::from_secs(20)).await;
     assert_eq!((fixture.held(), fixture.record().await.0.phase), (1, Phase::Cut));
     fixture.cut_over(record_of("strict", "drain", 1), "b").await;
-    fixture.sends_to("b").await;
-    fixture.engine().pump();
-    assert_eq!(cluster_of(held).await, "b");
+    fixture.releases_to("b", held).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -149,16 +131,13 @@ async fn an_unsupported_migration_record_holds_sends_with_a_reason() {
     assert!(error.to_string().contains("warp"), "{error}");
     let held = fixture.start("2").await;
     fixture.write(record("idle", 1)).await;
-    fixture.sends_to("a").await;
-    fixture.engine().pump();
-    assert_eq!(cluster_of(held).await, "a");
+    fixture.releases_to("a", held).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_new_session_in_a_fence_keeps_holding_and_acknowledges_again() {
     let fixture = MigrationFixture::on("a").await;
-    fixture.write(record("fence", 1)).await;
-    fixture.acknowledges(AckPhase::Fence, 1).await;
+    fixture.fence(1).await;
     let held = fixture.start("1").await;
     let before = fixture.operator.children(TOPIC).await.unwrap();
     fixture.session.disconnect();
@@ -169,16 +148,13 @@ async fn a_new_session_in_a_fence_keeps_holding_and_acknowledges_again() {
     assert_eq!(fixture.operator.children(TOPIC).await.unwrap(), before);
     assert_eq!(fixture.held(), 1);
     fixture.cut_over(record("drain", 1), "b").await;
-    fixture.sends_to("b").await;
-    fixture.engine().pump();
-    assert_eq!(cluster_of(held).await, "b");
+    fixture.releases_to("b", held).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn after_a_lost_session_no_cluster_changes_until_the_route_is_reread() {
     let fixture = MigrationFixture::on("a").await;
-    fixture.write(record("prepare", 0)).await;
-    fixture.acknowledges(AckPhase::Prepare, 0).await;
+    fixture.prepare().await;
     fixture.session.disconnect();
     fixture.session.expire_session();
     // A whole migration passes while this producer is not registered.
@@ -189,9 +165,7 @@ async fn after_a_lost_session_no_cluster_changes_until_the_route_is_reread() {
     fixture.settle().await;
     assert_eq!(fixture.held(), 1, "refused, and kept");
     fixture.session.reconnect();
-    fixture.sends_to("b").await;
-    fixture.engine().pump();
-    assert_eq!(cluster_of(stray).await, "b");
+    fixture.releases_to("b", stray).await;
     assert_eq!(fixture.registration().await.unwrap().ack, None);
 }
 
@@ -213,23 +187,13 @@ async fn a_target_that_cannot_be_opened_is_not_acknowledged_before_it_can() {
 #[tokio::test(start_paused = true)]
 async fn a_ready_producer_reports_slow_sends() {
     let fixture = MigrationFixture::on("a").await;
-    fixture.write(record("prepare", 0)).await;
-    fixture.acknowledges(AckPhase::Prepare, 0).await;
+    fixture.prepare().await;
     fixture.settle().await;
     assert_eq!(fixture.registration().await.unwrap().oldest_in_flight_ms, 0);
     let slow = fixture.start("1").await;
-    let says = |much: bool| {
-        let fixture = &fixture;
-        async move {
-            while (fixture.registration().await.unwrap().oldest_in_flight_ms >= 5_000) != much {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        }
-    };
-    within(Duration::from_secs(600), says(true)).await;
-    fixture.engine().pump();
-    assert_eq!(cluster_of(slow).await, "a");
-    within(Duration::from_secs(600), says(false)).await;
+    fixture.until_registration(|registration| registration.oldest_in_flight_ms >= 5_000).await;
+    fixture.base.assert_delivered([slow], "a").await;
+    fixture.until_registration(|registration| registration.oldest_in_flight_ms < 5_000).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -247,9 +211,8 @@ async fn a_target_that_the_registry_describes_later_is_opened_then() {
 async fn the_target_client_stays_open_for_the_whole_migration() {
     let fixture =
         MigrationFixture::with(ProducerOptions::new().idle_timeout(Duration::from_secs(5)), "a", None).await;
-    fixture.write(record("prepare", 0)).await;
-    fixture.acknowledges(AckPhase::Prepare, 0).await;
-    tokio::time::sleep(Duration::from_secs(60)).await;
+    fixture.prepare().await;
+    sleep(Duration::from_secs(60)).await;
     assert_eq!(fixture.engine().cluster("b").closed(), 0);
     fixture.write(record("idle", 0)).await;
     until(|| fixture.engine().cluster("b").closed() == 1).await;
@@ -261,16 +224,12 @@ async fn a_producer_that_starts_during_a_migration_takes_part() {
     fixture.acknowledges(AckPhase::Fence, 4).await;
     let held = fixture.start("1").await;
     fixture.cut_over(record("drain", 4), "b").await;
-    fixture.sends_to("b").await;
-    fixture.engine().pump();
-    assert_eq!(cluster_of(held).await, "b");
+    fixture.releases_to("b", held).await;
     assert_eq!(fixture.engine().cluster("a").warmed(), Vec::<String>::new(), "it was never there");
 
-    for (phase, node) in [("settle", "b"), ("drain", "b"), ("closing", "b")] {
-        let late = MigrationFixture::with(ProducerOptions::new(), node, Some(record(phase, 4))).await;
-        let sent = late.start(phase).await;
-        late.engine().pump();
-        assert_eq!(cluster_of(sent).await, "b");
+    for phase in ["settle", "drain", "closing"] {
+        let late = MigrationFixture::with(ProducerOptions::new(), "b", Some(record(phase, 4))).await;
+        assert_eq!(late.base.deliver(&late.producer, phase).await, "b");
     }
 }
 
@@ -284,16 +243,13 @@ async fn a_fast_migration_keeps_order_and_reports_leaving_the_source() {
     fixture.holds().await;
     let second = fixture.start("2").await;
     // Longer than a manual switch would wait.
-    tokio::time::sleep(Duration::from_secs(15)).await;
+    sleep(Duration::from_secs(15)).await;
     assert_eq!(fixture.engine().cluster("b").queued(), 0);
     assert_eq!(fixture.registration().await.unwrap().ack.unwrap().phase, AckPhase::Prepare);
-    fixture.engine().pump();
-    assert_eq!(cluster_of(first).await, "a");
+    fixture.base.assert_delivered([first], "a").await;
     let registration = fixture.acknowledges(AckPhase::Settle, 1).await;
     assert_eq!(registration.max_acked, [2]);
-    fixture.sends_to("b").await;
-    fixture.engine().pump();
-    assert_eq!(cluster_of(second).await, "b");
+    fixture.releases_to("b", second).await;
     assert_eq!(texts(&fixture.base), ["1", "2"]);
     assert_eq!(fixture.base.producers.stats().late_switches, 0);
 }
