@@ -21,7 +21,6 @@ mod buffer;
 mod clients;
 mod cutover;
 mod handle;
-mod inspection;
 mod options;
 mod pipeline;
 mod producers;

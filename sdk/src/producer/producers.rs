@@ -1,6 +1,7 @@
 //! The producer side of a handle: receives routes, reports status, and shuts down.
 
 use std::{
+    collections::HashMap,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -22,10 +23,9 @@ use zms_core::{
 use super::{
     clients::CLOSE_GRACE,
     handle::Producer,
-    inspection,
     options::{ProducerConfig, ProducerConfigError, check_max_message},
     pipeline::{HoldReason, ProducerShared, TopicPipeline},
-    status::{ProducerStats, TopicMetrics},
+    status::{PoolStats, ProducerStats, TopicMetrics},
     topics::{Resolver, TopicRef, TopicTable, detect_recreation, maintain},
 };
 use crate::{
@@ -81,8 +81,32 @@ impl Producers {
         self.shared.counters.log_unrouted_oneway(topic, reason);
     }
 
+    /// Takes a snapshot without stopping any send, so the counts may be from slightly different moments.
     pub(crate) fn stats(&self) -> ProducerStats {
-        inspection::stats(&self.topics)
+        let (shared, pipelines, now) = (&self.shared, self.topics.pipelines(), Instant::now());
+        let (usage, oldest_waiter) = shared.pool.usage();
+        let pool = PoolStats::new(usage, oldest_waiter);
+        let counts = shared.counters.snapshot();
+        let in_flight: usize = pipelines.iter().map(|pipeline| pipeline.in_flight()).sum();
+        let mut awaiting_metadata = 0;
+        let mut longest_silence: HashMap<_, Duration> = HashMap::new();
+        for binding in pipelines.iter().filter_map(|pipeline| pipeline.binding()) {
+            if !binding.has_metadata() {
+                awaiting_metadata += binding.in_flight();
+            }
+            let longest = longest_silence.entry(binding.lease.id()).or_default();
+            *longest = binding.silent_for(&shared.counters, now).max(*longest);
+        }
+        let awaiting_broker = in_flight.saturating_sub(awaiting_metadata);
+        ProducerStats {
+            waiting: pool.waiting,
+            free_bytes: pool.free,
+            pool,
+            waits: shared.counters.waits.snapshot(counts.held, awaiting_metadata, awaiting_broker),
+            held_topics: pipelines.iter().filter_map(|pipeline| pipeline.held_stats(now)).collect(),
+            open_clients: shared.clients.stats(&longest_silence),
+            ..counts
+        }
     }
 
     /// Returns the metrics of each topic that has a route and at least one completed send.

@@ -17,13 +17,11 @@ impl Producer {
     /// Sends a message whose payload `write` serializes directly into the send buffer.
     ///
     /// The payload needs no allocation of its own, and small payloads share a block. The key, headers, timestamp and
-    /// partition come from `message`, whose own payload is dropped. Otherwise this behaves like [`send`](Self::send).
+    /// partition come from `message`, whose own payload is dropped. Otherwise this behaves like [`send`](Self::send),
+    /// also when the future is dropped.
     ///
     /// `write` runs on the caller's thread. It must write the same bytes on every call, because it is called again if
     /// the payload did not fit the available memory.
-    ///
-    /// If the future is dropped before it has memory, nothing is sent. If it is dropped later, the message may still
-    /// be sent, and keeps its memory until the delivery report.
     ///
     /// ```
     /// # async fn example(producer: zms_sdk::Producer) -> Result<(), zms_sdk::SendError> {

@@ -297,18 +297,16 @@ struct Remedy<'a>(&'a FailureKind, &'a TopicName, &'a ClusterName, Option<i32>);
 impl fmt::Display for Remedy<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(kind, topic, cluster, partition) = self;
-        match kind {
-            FailureKind::UnknownTopic => {
-                if let Some(partition) = partition {
-                    write!(f, "; if the topic exists, it has no partition {partition}")?;
-                }
-                write!(
-                    f,
-                    "; if the topic does not exist, create it with `zmsctl topic create {topic} --cluster {cluster} --partitions <number>`"
-                )
-            }
-            _ => Ok(()),
+        if **kind != FailureKind::UnknownTopic {
+            return Ok(());
         }
+        if let Some(partition) = partition {
+            write!(f, "; if the topic exists, it has no partition {partition}")?;
+        }
+        write!(
+            f,
+            "; if the topic does not exist, create it with `zmsctl topic create {topic} --cluster {cluster} --partitions <number>`"
+        )
     }
 }
 

@@ -203,7 +203,12 @@ pub struct PoolStats {
 }
 
 fn clusters<S: Serializer>(clusters: &[ClusterUse], to: S) -> Result<S::Ok, S::Error> {
-    to.collect_seq(clusters.iter().map(ClusterView::new))
+    to.collect_seq(clusters.iter().map(|&ClusterUse { ref cluster, used, floor, ceiling }| ClusterView {
+        cluster: cluster.as_ref().map(ClusterName::as_str),
+        used,
+        floor,
+        ceiling,
+    }))
 }
 
 /// The serialized form of a [`ClusterUse`].
@@ -213,14 +218,6 @@ struct ClusterView<'a> {
     used: usize,
     floor: usize,
     ceiling: usize,
-}
-
-impl<'a> ClusterView<'a> {
-    fn new(usage: &'a ClusterUse) -> Self {
-        let ClusterUse { cluster, used, floor, ceiling } = usage;
-        let cluster = cluster.as_ref().map(ClusterName::as_str);
-        Self { cluster, used: *used, floor: *floor, ceiling: *ceiling }
-    }
 }
 
 impl PoolStats {
