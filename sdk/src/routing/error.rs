@@ -52,7 +52,9 @@ pub enum ResolveError {
         reason: String,
     },
     /// The SDK has no engine for the cluster's broker type.
-    #[error("{entry} is on cluster {cluster} of type {kind}, which is not supported; only kafka is")]
+    #[error(
+        "{entry} is on cluster {cluster} of type {kind}, for which no engine is registered; kafka is built in"
+    )]
     UnsupportedBroker {
         /// `topic orders` or `group billing`.
         entry: String,

@@ -90,7 +90,7 @@ pub enum ClusterFault {
         cluster: ClusterName,
     },
     /// There is no engine for the entry's broker kind.
-    #[error("cluster {cluster} is of type {kind}, which is not supported; only kafka is")]
+    #[error("cluster {cluster} is of type {kind}, for which no engine is registered; kafka is built in")]
     UnsupportedBroker {
         /// The cluster.
         cluster: ClusterName,
