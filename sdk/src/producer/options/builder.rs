@@ -79,6 +79,21 @@ impl ProducerOptions {
         Self::default()
     }
 
+    /// Returns the options for statistics reports. A lost report is only a gap in a chart, so the leader's acknowledgement
+    /// and short timeouts suffice.
+    pub(crate) fn for_statistics(client_id: &str) -> Self {
+        Self::new()
+            .client_id(client_id)
+            .profile(Profile::Custom)
+            .property("acks", "1")
+            .property("linger.ms", "100")
+            .property("request.timeout.ms", "4000")
+            .property("message.timeout.ms", "5000")
+            .property("message.max.bytes", "100000")
+            .property("batch.size", "100000")
+            .buffer(1 << 20)
+    }
+
     /// Sets the tuning profile. Default: [`Profile::Durable`]. A topic may override it in the registry.
     #[must_use]
     pub fn profile(mut self, profile: Profile) -> Self {

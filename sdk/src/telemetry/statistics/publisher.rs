@@ -14,7 +14,7 @@ use super::writer::{Clients, Reports};
 use crate::{
     engine::Engine,
     message::Message,
-    producer::{Producer, ProducerOptions, Producers, Profile, SendError, TopicMetrics},
+    producer::{Producer, ProducerOptions, Producers, SendError, TopicMetrics},
     registry::port::SharedRegistry,
     routing::{Router, TopicLease},
 };
@@ -111,7 +111,7 @@ impl ReportPublisher {
         // Checked first, because resolving would wait for a topic that most deployments do not have.
         self.registry.read(&path::topic(&name)).await.ok().flatten()?;
         if self.producers.is_none() {
-            let config = options(&self.client_id).build().ok()?;
+            let config = ProducerOptions::for_statistics(&self.client_id).build().ok()?;
             self.producers = Some(Producers::start(Arc::clone(&self.engine), config));
         }
         let producers = Arc::clone(self.producers.as_ref()?);
@@ -128,27 +128,12 @@ impl ReportTopic {
 
     async fn deliver(&mut self, reports: Vec<String>, reporter: &Bytes) {
         let Self { topic, open: Some((_, producer)), has_warned, .. } = self else { return };
-        if let Err(error) =
-            send_all(producer, reports.into_iter().map(|report| message(report, reporter))).await
+        if let Err(error) = send_all(producer, reports, reporter).await
             && !std::mem::replace(has_warned, true)
         {
             tracing::warn!(topic, %error, "statistics cannot be sent; the service is unaffected, and further failures are not logged");
         }
     }
-}
-
-/// A lost report is only a gap in a chart, so the leader's acknowledgement and short timeouts suffice.
-fn options(client_id: &str) -> ProducerOptions {
-    ProducerOptions::new()
-        .client_id(client_id)
-        .profile(Profile::Custom)
-        .property("acks", "1")
-        .property("linger.ms", "100")
-        .property("request.timeout.ms", "4000")
-        .property("message.timeout.ms", "5000")
-        .property("message.max.bytes", "100000")
-        .property("batch.size", "100000")
-        .buffer(1 << 20)
 }
 
 /// Puts the reporter's id in a header, so that the payload stays in the console's format.
@@ -157,12 +142,11 @@ fn message(report: String, reporter: &Bytes) -> Message {
 }
 
 /// Sends in chunks and stops at the first failure. The next report supersedes these.
-async fn send_all(producer: &Producer, reports: impl Iterator<Item = Message>) -> Result<(), SendError> {
-    let mut reports = reports.peekable();
-    while reports.peek().is_some() {
-        let sending: Result<Vec<_>, _> =
-            reports.by_ref().take(MAX_IN_FLIGHT).map(|report| producer.try_send(report)).collect();
-        for result in join_all(sending?).await {
+async fn send_all(producer: &Producer, reports: Vec<String>, reporter: &Bytes) -> Result<(), SendError> {
+    let mut sending = reports.into_iter().map(|report| producer.try_send(message(report, reporter)));
+    while sending.len() > 0 {
+        let chunk = sending.by_ref().take(MAX_IN_FLIGHT).collect::<Result<Vec<_>, _>>()?;
+        for result in join_all(chunk).await {
             result?;
         }
     }
@@ -175,7 +159,7 @@ mod tests {
 
     #[test]
     fn the_producer_options_are_valid() {
-        let built = options("tests").build().unwrap();
+        let built = ProducerOptions::for_statistics("tests").build().unwrap();
         built.check_with(&crate::engine::Engines::default()).unwrap();
     }
 
