@@ -6,7 +6,6 @@ use tokio::time::Instant;
 use zms_core::{metadata::BrokerKind, stats::statistics::Reporter};
 
 use super::{
-    dead_letters::DeadLetterSender,
     error::ConnectError,
     handle::{Inner, Zms},
     status::metrics_sampler,
@@ -261,7 +260,7 @@ impl ZmsBuilder {
         if connect.is_empty() {
             return Err(ConnectError::NoRegistry);
         }
-        let instance = self.instance.unwrap_or_else(program_name);
+        let instance = self.instance.or_else(program_name).unwrap_or_else(|| "zms".to_owned());
         let producer = self.producer.or_client_id(&instance).build()?;
         let broker_kinds = self.engines.kinds();
         let engine: Arc<dyn Engine> = Arc::new(self.engines);
@@ -281,15 +280,9 @@ impl ZmsBuilder {
         if !self.addresses.is_empty() {
             routing.addresses = self.addresses;
         }
-        if let Some(timeout) = self.resolve_timeout {
-            routing.resolve_timeout = timeout;
-        }
-        if let Some(timeout) = self.offline_grace {
-            routing.offline_grace = timeout;
-        }
-        if let Some(interval) = self.reread_every {
-            routing.reread_every = interval;
-        }
+        routing.resolve_timeout = self.resolve_timeout.unwrap_or(routing.resolve_timeout);
+        routing.offline_grace = self.offline_grace.unwrap_or(routing.offline_grace);
+        routing.reread_every = self.reread_every.unwrap_or(routing.reread_every);
         let ip = routing.addresses.first().map_or("127.0.0.1", String::as_str).to_owned();
         let registry = match self.registry {
             Some(registry) => registry,
@@ -298,7 +291,6 @@ impl ZmsBuilder {
         let producers = Producers::start(Arc::clone(&engine), producer);
         let router = Router::start(Arc::clone(&registry), routing);
         let resolver = producers.resolver(Arc::clone(&router));
-        let dead_letters = DeadLetterSender::new(Arc::clone(&resolver));
         let subscriptions = Arc::new(Subscriptions::default());
         let statistics = match self.statistics {
             Some(every) => {
@@ -311,7 +303,6 @@ impl ZmsBuilder {
         let zms = Zms {
             inner: Arc::new(Inner {
                 statistics,
-                dead_letters: Arc::new(dead_letters),
                 producers,
                 router,
                 engine,
@@ -354,9 +345,6 @@ async fn open(
     Ok(Arc::new(ZooKeeper::start(options)?))
 }
 
-fn program_name() -> String {
-    let program = std::env::current_exe().ok();
-    let name =
-        program.as_deref().and_then(|path| path.file_stem()).map(|name| name.to_string_lossy().into_owned());
-    name.unwrap_or_else(|| "zms".to_owned())
+fn program_name() -> Option<String> {
+    Some(std::env::current_exe().ok()?.file_stem()?.to_string_lossy().into_owned())
 }

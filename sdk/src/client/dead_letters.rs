@@ -13,20 +13,12 @@ use crate::{
 ///
 /// It holds the producers rather than the handle, so a subscription that outlives the last clone of its handle can still
 /// publish. [`Zms::close`](super::Zms::close) closes the producers only after the subscriptions have stopped.
-pub(super) struct DeadLetterSender {
-    resolver: Arc<Resolver>,
-}
+pub(super) struct DeadLetterSender(pub(super) Arc<Resolver>);
 
-impl DeadLetterSender {
-    pub(super) fn new(resolver: Arc<Resolver>) -> Self {
-        Self { resolver }
-    }
-}
-
-impl DeadLetterSink for Arc<DeadLetterSender> {
+impl DeadLetterSink for DeadLetterSender {
     fn bury(&self, letter: DeadLetter, done: DeadLetterCallback) {
         let DeadLetter { topic, message } = letter;
-        match self.resolver.resolve(topic.as_str(), Demand::Detached).map(Producer::new) {
+        match self.0.resolve(topic.as_str(), Demand::Detached).map(Producer::new) {
             Ok(producer) => producer.try_send_with(message, move |sent| {
                 done(sent.map(drop).map_err(|error| send_failed(&error)));
             }),

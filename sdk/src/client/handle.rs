@@ -1,6 +1,6 @@
 //! The [`Zms`] handle: subscriptions, status and shutdown. Its send methods are in `send.rs`.
 
-use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
+use std::{fmt, panic::resume_unwind, path::PathBuf, sync::Arc, time::Duration};
 
 use tokio::{runtime::Handle, time::Instant};
 use zms_core::{
@@ -51,7 +51,6 @@ pub(super) struct Inner {
     pub(super) producers: Arc<Producers>,
     pub(super) instance: String,
     pub(super) resolver: Arc<Resolver>,
-    pub(super) dead_letters: Arc<DeadLetterSender>,
     pub(super) subscriptions: Arc<Subscriptions>,
     pub(super) statistics: Statistics,
     /// The configured defaults of subscriptions.
@@ -66,8 +65,8 @@ struct Registration {
 }
 
 impl GroupClaim for Registration {
-    fn started(&self, ending: SubscriptionControl) {
-        self.guard.started(ending);
+    fn started(&self, control: SubscriptionControl) {
+        self.guard.started(control);
     }
 }
 
@@ -87,11 +86,7 @@ impl Zms {
     pub async fn from_config(path: impl Into<PathBuf>) -> Result<Self, ConnectError> {
         let path = path.into();
         let read = tokio::task::spawn_blocking(move || ZmsBuilder::from_config(path)).await;
-        let builder = match read {
-            Ok(builder) => builder?,
-            Err(error) => std::panic::resume_unwind(error.into_panic()),
-        };
-        builder.connect().await
+        read.unwrap_or_else(|error| resume_unwind(error.into_panic()))?.connect().await
     }
 
     /// Returns a builder, initialized from the environment.
@@ -104,11 +99,10 @@ impl Zms {
     /// [`Subscriber::handle`], [`Subscriber::handle_batch`] or their blocking forms start the subscription and report any
     /// error. A handle runs one subscription per group at a time; add workers for more concurrency.
     pub fn subscribe(&self, group: &str) -> Subscriber {
-        let (zms, group) = (self.clone(), group.to_owned());
+        let (zms, name) = (self.clone(), group.to_owned());
         let client_id = self.inner.instance.clone();
-        let name = group.clone();
         let pending = PendingBinding::new(async move |broadcast| zms.bind_group(&name, broadcast).await);
-        Subscriber::configured(pending, &self.inner.consumers, Some(&group)).client_id(client_id)
+        Subscriber::configured(pending, &self.inner.consumers, Some(group)).client_id(client_id)
     }
 
     /// Returns a builder for a subscription that reads a topic without joining a group.
@@ -205,17 +199,15 @@ impl Zms {
         // A separate task completes the shutdown even if the caller is a handler that the shutdown cancels.
         match tokio::spawn(Arc::clone(&self.inner).close(timeout)).await {
             Ok(closed) => closed,
-            Err(error) => match error.try_into_panic() {
-                Ok(panic) => std::panic::resume_unwind(panic),
-                // The runtime is shutting down.
-                Err(_) => Ok(()),
-            },
+            Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+            // The runtime is shutting down.
+            Err(_) => Ok(()),
         }
     }
 
     async fn bind_group(&self, group: &str, broadcast: bool) -> Result<GroupBinding, SubscribeError> {
         let group = GroupName::new(group)?;
-        let guard = self.inner.subscriptions.reserve(&group)?;
+        let guard = self.inner.subscriptions.reserve(Some(&group))?;
         let registration =
             RegistrationData { proto: COPY_PROTO, broadcast, ..RegistrationData::new(Role::Member) };
         let lease = self.inner.router.member(&group, registration).await?;
@@ -232,7 +224,7 @@ impl Zms {
     async fn bind_standalone(&self, topic: &str) -> Result<GroupBinding, SubscribeError> {
         let topic = TopicName::new(topic)?;
         let group = GroupName::new(topic.as_str())?;
-        let guard = self.inner.subscriptions.reserve_standalone()?;
+        let guard = self.inner.subscriptions.reserve(None)?;
         let lease = self.inner.router.reader(&topic, &group).await?;
         Ok(self.binding(group, guard, lease))
     }
@@ -248,7 +240,7 @@ impl Zms {
             engine: Arc::clone(&self.inner.engine),
             route: lease.routes.clone(),
             registration: None,
-            dead_letters: Some(Arc::new(Arc::clone(&self.inner.dead_letters))),
+            dead_letters: Some(Arc::new(DeadLetterSender(Arc::clone(&self.inner.resolver)))),
             registry: Some(registry),
             peers: None,
             claim: Box::new(Registration { guard, _lease: lease }),

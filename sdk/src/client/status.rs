@@ -43,10 +43,10 @@ pub struct Status {
 /// Returns a function that samples the handle for its metrics, and returns `None` once the handle is dropped.
 pub(super) fn metrics_sampler(inner: &Arc<Inner>) -> impl Fn() -> Option<MetricsSample> + Send + use<> {
     let inner = Arc::downgrade(inner);
-    let member = |ending: &SubscriptionControl| Member {
-        figures: ending.figures(),
-        inspection: ending.inspect(),
-        is_ready: ending.health().is_ready(),
+    let member = |control: &SubscriptionControl| Member {
+        figures: control.figures(),
+        inspection: control.inspect(),
+        is_ready: control.health().is_ready(),
     };
     move || {
         let inner = inner.upgrade()?;

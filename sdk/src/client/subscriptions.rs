@@ -20,7 +20,6 @@ const LATE_START_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many ended subscriptions each list of the health report keeps.
 const MAX_ENDED: usize = 64;
 
-/// The subscriptions of a handle.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
     table: Mutex<SubscriptionTable>,
@@ -64,50 +63,47 @@ pub(super) fn client_sampler(
 }
 
 impl Subscriptions {
-    /// Reserves the entry of a group.
-    pub(super) fn reserve(self: &Arc<Self>, group: &GroupName) -> Result<SubscriptionGuard, SubscribeError> {
+    /// Reserves the entry of a group, or a new one for a standalone subscription.
+    pub(super) fn reserve(
+        self: &Arc<Self>,
+        group: Option<&GroupName>,
+    ) -> Result<SubscriptionGuard, SubscribeError> {
         let mut table = self.table.lock();
         if table.closed {
             return Err(SubscribeError::Unresolved(ResolveError::Closed));
         }
-        let key = SubscriptionKey::Group(group.clone());
-        if table.running.contains_key(&key) {
-            return Err(SubscribeError::AlreadySubscribed { group: group.clone() });
-        }
-        table.running.insert(key.clone(), None);
-        Ok(SubscriptionGuard { subscriptions: Arc::clone(self), key })
-    }
-
-    /// Reserves an entry for a standalone subscription.
-    pub(super) fn reserve_standalone(self: &Arc<Self>) -> Result<SubscriptionGuard, SubscribeError> {
-        let mut table = self.table.lock();
-        if table.closed {
-            return Err(SubscribeError::Unresolved(ResolveError::Closed));
-        }
-        table.readers += 1;
-        let key = SubscriptionKey::Reader(table.readers);
+        let key = if let Some(group) = group {
+            let key = SubscriptionKey::Group(group.clone());
+            if table.running.contains_key(&key) {
+                return Err(SubscribeError::AlreadySubscribed { group: group.clone() });
+            }
+            key
+        } else {
+            table.readers += 1;
+            SubscriptionKey::Reader(table.readers)
+        };
         table.running.insert(key.clone(), None);
         Ok(SubscriptionGuard { subscriptions: Arc::clone(self), key })
     }
 
     /// Stops all subscriptions concurrently and refuses new ones. Returns how many did not stop cleanly within `timeout`.
     pub(super) async fn stop_all(&self, timeout: Duration) -> usize {
-        let endings: Vec<SubscriptionControl> = {
+        let controls: Vec<SubscriptionControl> = {
             let mut table = self.table.lock();
             table.closed = true;
             table.running.values().flatten().cloned().collect()
         };
-        let ended = join_all(endings.iter().map(|ending| ending.shutdown(timeout))).await;
+        let ended = join_all(controls.iter().map(|control| control.shutdown(timeout))).await;
         ended.into_iter().filter(Result::is_err).count()
     }
 
     pub(super) fn health(&self) -> Vec<SubscriptionHealth> {
         // Each subscription takes its own locks, so ours is released first.
-        let (endings, failed) = {
+        let (controls, failed) = {
             let table = self.table.lock();
             (table.running.values().flatten().cloned().collect::<Vec<_>>(), table.failed.clone())
         };
-        let running = endings.iter().map(|one| (one.group().clone(), one.health()));
+        let running = controls.iter().map(|one| (one.group().clone(), one.health()));
         let ended = failed.into_iter().map(|(group, fault)| (group, Health::Stopped { fault }));
         running.chain(ended).map(|(group, health)| SubscriptionHealth { group, health }).collect()
     }
@@ -119,8 +115,8 @@ impl Subscriptions {
 
     /// Returns the subscriptions that belong to a group.
     pub(super) fn members(&self) -> Vec<SubscriptionControl> {
-        let member = |(key, ending): (&SubscriptionKey, &Option<SubscriptionControl>)| match key {
-            SubscriptionKey::Group(_) => ending.clone(),
+        let member = |(key, control): (&SubscriptionKey, &Option<SubscriptionControl>)| match key {
+            SubscriptionKey::Group(_) => control.clone(),
             SubscriptionKey::Reader(_) => None,
         };
         self.table.lock().running.iter().filter_map(member).collect()
@@ -133,14 +129,14 @@ impl Subscriptions {
 
 impl SubscriptionGuard {
     /// Records that the subscription has started. Stops it at once if the handle is closing.
-    pub(super) fn started(&self, ending: SubscriptionControl) {
+    pub(super) fn started(&self, control: SubscriptionControl) {
         let mut table = self.subscriptions.table.lock();
         if table.closed {
-            ending.order(LATE_START_TIMEOUT);
+            control.order(LATE_START_TIMEOUT);
         } else {
-            table.failed.retain(|(group, _)| group != ending.group());
-            table.dropped.retain(|group| group != ending.group());
-            table.running.insert(self.key.clone(), Some(ending));
+            table.failed.retain(|(group, _)| group != control.group());
+            table.dropped.retain(|group| group != control.group());
+            table.running.insert(self.key.clone(), Some(control));
         }
     }
 }

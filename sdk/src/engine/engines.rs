@@ -14,7 +14,7 @@ use zms_core::{
 use super::{
     admin::ClusterAdmin,
     consumer::{AssignmentListener, ConsumerClient},
-    failure::{EngineError, FailureKind},
+    failure::EngineError,
     migration::{HistoryCopier, MigrationClient, MigrationEngine},
     open::{ConsumerSpec, Engine, OpenError, ProducerSpec},
     producer::ProducerClient,
@@ -114,7 +114,7 @@ impl Engine for Engines {
     }
 
     fn probe_consumer(&self, spec: &ConsumerSpec, timeout: Duration) -> Result<(), EngineError> {
-        let (engine, spec) = self.for_consumer(spec).map_err(|error| unsuited(&error))?;
+        let (engine, spec) = self.for_consumer(spec).map_err(OpenError::into_unsuited)?;
         engine.probe_consumer(&spec, timeout)
     }
 
@@ -123,7 +123,7 @@ impl Engine for Engines {
         spec: &ConsumerSpec,
         timeout: Duration,
     ) -> Result<Option<GroupDescription>, EngineError> {
-        let (engine, spec) = self.for_consumer(spec).map_err(|error| unsuited(&error))?;
+        let (engine, spec) = self.for_consumer(spec).map_err(OpenError::into_unsuited)?;
         engine.describe_group(&spec, timeout)
     }
 
@@ -190,8 +190,4 @@ impl<E: ?Sized> Clone for EngineTable<E> {
 
 fn kind_of(cluster: &ClusterSpec) -> &str {
     cluster.properties.get(BROKER_KIND_PROPERTY).map_or("kafka", String::as_str)
-}
-
-fn unsuited(error: &OpenError) -> EngineError {
-    EngineError { kind: FailureKind::Unsuited, reason: error.to_string() }
 }

@@ -8,6 +8,7 @@ use std::{
 };
 
 use zms_core::{
+    consumer::commit_metadata::{CommitMetadata, StartTag},
     metadata::{
         ClusterSpec,
         name::{GroupName, TopicName},
@@ -19,6 +20,7 @@ use zms_core::{
 
 use super::{
     admin::{ClusterAdmin, NewTopic},
+    consumer::CommittedOffset,
     failure::EngineError,
     open::OpenError,
 };
@@ -243,4 +245,17 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
         action: &BrokerAction,
         timeout: Duration,
     ) -> Result<(), EngineError>;
+}
+
+/// Returns the commits with which a [`BrokerAction::CommitAsMember`] starts a group, one for each partition.
+pub(crate) fn start_commits(offsets: &[i64], tag: Option<&StartTag>) -> Vec<CommittedOffset> {
+    /// The brokers' default of `offset.metadata.max.bytes`.
+    const MAX_METADATA_BYTES: usize = 4096;
+    let start = CommitMetadata { start: tag.cloned(), ..CommitMetadata::default() };
+    let commit = |(partition, &offset): (i32, &i64)| CommittedOffset {
+        partition,
+        offset,
+        metadata: start.encode(offset, MAX_METADATA_BYTES),
+    };
+    (0..).zip(offsets).map(commit).collect()
 }

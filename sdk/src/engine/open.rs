@@ -13,7 +13,7 @@ use zms_core::{
 use super::{
     admin::ClusterAdmin,
     consumer::{AssignmentListener, ConsumerClient},
-    failure::EngineError,
+    failure::{EngineError, FailureKind},
     producer::ProducerClient,
 };
 
@@ -186,4 +186,10 @@ pub enum OpenError {
         /// The reference, such as `${env:KAFKA_PW}`. Any cause but an unset variable follows it in parentheses.
         reference: String,
     },
+}
+
+impl OpenError {
+    pub(crate) fn into_unsuited(self) -> EngineError {
+        EngineError { kind: FailureKind::Unsuited, reason: self.to_string() }
+    }
 }

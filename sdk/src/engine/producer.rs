@@ -59,8 +59,7 @@ pub trait DeferredWork: Any + Send {
 impl Batch {
     /// Returns the deferred work of type `T`, after running any work of another type.
     pub fn put_off<T: DeferredWork + Default>(&mut self) -> &mut T {
-        let of_this_kind = self.0.as_deref().is_some_and(|other| (other as &dyn Any).is::<T>());
-        if !of_this_kind {
+        if !self.0.as_deref().is_some_and(|other| (other as &dyn Any).is::<T>()) {
             self.settle();
             self.0 = None;
         }

@@ -86,17 +86,6 @@ impl Entry {
         self.key.len() + self.payload.len() + headers
     }
 
-    fn record<'a>(&self, partition: i32, bytes: &'a [u8], headers: Option<&'a HeaderTable>) -> Record<'a> {
-        Record {
-            partition,
-            offset: self.offset,
-            timestamp_ms: self.timestamp_ms,
-            key: self.key().map(|range| &bytes[range]),
-            payload: self.payload().map(|range| &bytes[range]),
-            headers: self.headers(headers),
-        }
-    }
-
     fn headers<'a>(&self, table: Option<&'a HeaderTable>) -> Headers<'a> {
         table.map(|table| table.part(self.headers.clone())).unwrap_or_default()
     }
@@ -182,7 +171,14 @@ impl Records {
     }
 
     fn record(&self, entry: &Entry) -> Record<'_> {
-        entry.record(self.partition, &self.bytes, self.headers.as_deref())
+        Record {
+            partition: self.partition,
+            offset: entry.offset,
+            timestamp_ms: entry.timestamp_ms,
+            key: entry.key().map(|range| &self.bytes[range]),
+            payload: entry.payload().map(|range| &self.bytes[range]),
+            headers: entry.headers(self.headers.as_deref()),
+        }
     }
 
     /// Shares the buffer if the range is at least half of it, and otherwise copies the range.

@@ -49,9 +49,7 @@ pub(super) struct ClientSettings {
 impl ClientSettings {
     pub(super) fn producer(spec: &ProducerSpec) -> Result<Self, OpenError> {
         let mut settings = Self::new(&spec.cluster);
-        for (property, value) in [PARTITIONER, UNKNOWN_TOPIC_TIMEOUT] {
-            settings.put(property, value);
-        }
+        settings.put_all([PARTITIONER, UNKNOWN_TOPIC_TIMEOUT]);
         settings.layer(&spec.cluster, &spec.properties)?;
         settings.put("client.id", &spec.client_id);
         Ok(settings)
@@ -59,9 +57,7 @@ impl ClientSettings {
 
     pub(super) fn consumer(spec: &ConsumerSpec) -> Result<Self, OpenError> {
         let mut settings = Self::new(&spec.cluster);
-        for (property, value) in QUEUE_LIMITS.into_iter().chain([QUEUE_BACKOFF, FETCH_WAIT]) {
-            settings.put(property, value);
-        }
+        settings.put_all(QUEUE_LIMITS.into_iter().chain([QUEUE_BACKOFF, FETCH_WAIT]));
         settings.layer(&spec.cluster, &spec.properties)?;
         settings.default_assignment();
         settings.fit_fetch_size();
@@ -136,7 +132,7 @@ impl ClientSettings {
         C: ClientContext,
         T: FromClientConfigAndContext<C>,
     {
-        self.config.create_with_context(context).map_err(|error| self.refused(&error))
+        self.config.create_with_context(context).map_err(|error| self.unusable(&self.reason(&error)))
     }
 
     /// Returns a property's effective value, which may be librdkafka's default.
@@ -147,10 +143,6 @@ impl ClientSettings {
     /// A monitor for the connections of a client with these settings.
     pub(super) fn monitor(&self) -> ConnectionMonitor {
         ConnectionMonitor::new(self.config.get("security.protocol"), self.config.get("sasl.password"))
-    }
-
-    fn refused(&self, error: &KafkaError) -> OpenError {
-        OpenError::Config { cluster: self.cluster.clone(), reason: self.reason(error) }
     }
 
     fn reason(&self, error: &KafkaError) -> String {
@@ -172,7 +164,7 @@ impl ClientSettings {
         }
     }
 
-    /// Returns the error for a client that was created but cannot be used.
+    /// Returns the error for a client that cannot be created or used.
     pub(super) fn unusable(&self, reason: &str) -> OpenError {
         OpenError::Config { cluster: self.cluster.clone(), reason: reason.to_owned() }
     }
@@ -185,6 +177,12 @@ impl ClientSettings {
 
     pub(super) fn put(&mut self, property: &str, value: &str) {
         self.config.set(property, value);
+    }
+
+    pub(super) fn put_all<'a>(&mut self, properties: impl IntoIterator<Item = (&'a str, &'a str)>) {
+        for (property, value) in properties {
+            self.put(property, value);
+        }
     }
 
     /// Applies the cluster's properties, then the caller's, then those that no client may override.

@@ -1,13 +1,12 @@
 //! Converts librdkafka's errors to [`EngineError`].
 
-use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::error::RDKafkaErrorCode as Code;
 
 use super::ffi::{ClientError, ErrorCode};
 use crate::engine::{EngineError, FailureKind};
 
 /// Classifies an error code.
 pub(super) fn kind_of(code: ErrorCode) -> FailureKind {
-    use RDKafkaErrorCode as Code;
     let Some(code) = code.known() else { return FailureKind::Other };
     match code {
         Code::BrokerTransportFailure
@@ -81,16 +80,17 @@ pub(super) fn fatal(code: ErrorCode, text: &str) -> EngineError {
 /// An error event or a failed request, with librdkafka's description.
 pub(super) fn from_client_error(error: &ClientError) -> EngineError {
     let kind = if error.is_fatal { FailureKind::Fatal } else { kind_of(error.code) };
-    let reason = if error.text.is_empty() {
-        error.code.to_string()
-    } else {
-        format!("{}: {}", error.code, error.text)
-    };
-    EngineError { kind, reason }
+    let ClientError { code, text, .. } = error;
+    failure(kind, if text.is_empty() { code.to_string() } else { format!("{code}: {text}") })
 }
 
-/// A local error of rdkafka, such as an invalid offset in a partition list.
-pub(super) fn from_kafka_error(error: &KafkaError) -> EngineError {
+/// Converts a code, and names the operation or the right that it concerns.
+pub(super) fn in_context(code: ErrorCode, context: &str) -> EngineError {
+    failure(kind_of(code), format!("{context}: {code}"))
+}
+
+/// Converts a local error, such as an invalid offset in a partition list.
+pub(super) fn other(error: impl std::error::Error) -> EngineError {
     failure(FailureKind::Other, error.to_string())
 }
 
@@ -104,7 +104,6 @@ mod tests {
 
     #[test]
     fn only_errors_that_need_a_fix_are_persistent() {
-        use RDKafkaErrorCode as Code;
         for lasting in [
             Code::Authentication,
             Code::SaslAuthenticationFailed,

@@ -33,7 +33,6 @@ impl Limiter {
     }
 }
 
-/// The log of one client.
 #[derive(Debug)]
 pub(super) struct ClientLog {
     cluster: String,

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use rdkafka::{ClientContext, client::Client};
 
 use super::{
-    error::from_code,
+    error::in_context,
     ffi::{
         self, ErrorCode, PartitionMetadata, TopicIdRequest, TopicOverview, deadline, remaining,
         topic_overview,
@@ -23,7 +23,7 @@ pub(super) fn topic_info(
     match ffi::topic_partitions(client, topic, timeout) {
         Ok(partitions) => Ok(Some(info(&partitions))),
         Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC) => Ok(None),
-        Err(code) => Err(EngineError { reason: format!("topic {topic}: {code}"), ..from_code(code) }),
+        Err(code) => Err(in_context(code, &format!("topic {topic}"))),
     }
 }
 
@@ -51,22 +51,14 @@ impl TopicIdLookup {
         timeout: Duration,
     ) -> Result<TopicMetadata, EngineError> {
         let deadline = deadline(timeout);
-        let failed = |code| EngineError {
-            reason: format!("cannot look up the id of topic {topic}: {code}"),
-            ..from_code(code)
-        };
+        let failed = |code| in_context(code, &format!("cannot look up the id of topic {topic}"));
         let TopicOverview { partitions, brokers } = topic_overview(client, topic, timeout).map_err(failed)?;
         *self.brokers.lock() = brokers.iter().copied().map(Some).chain([None]).collect();
         let mut failure = ErrorCode::OPERATION_TIMED_OUT;
         for _ in brokers {
             let timeout = remaining(deadline) / 2;
             match self.send(client, topic, timeout).map_err(failed)?.response(timeout) {
-                Some(Ok(id)) => {
-                    return Ok(TopicMetadata {
-                        id,
-                        partitions: i32::try_from(partitions).unwrap_or(i32::MAX),
-                    });
-                }
+                Some(Ok(id)) => return Ok(TopicMetadata { id, partitions }),
                 Some(Err(code)) => failure = code,
                 None => {}
             }

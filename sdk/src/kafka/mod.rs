@@ -147,8 +147,6 @@ impl MigrationEngine for KafkaEngine {
     }
 
     fn open_for_moves(&self, cluster: &ClusterSpec) -> Result<Arc<dyn MigrationClient>, OpenError> {
-        Ok(Arc::new(admin::migration::KafkaMigrationClient {
-            admin: admin::KafkaAdmin::open(cluster, &self.tokens)?,
-        }))
+        Ok(Arc::new(admin::KafkaAdmin::open(cluster, &self.tokens)?))
     }
 }

@@ -8,7 +8,7 @@ use rdkafka::{
 };
 
 use super::{
-    error::{failure, from_code, from_kafka_error},
+    error::{failure, from_code, in_context, other},
     ffi::{self, Consumer, End, ErrorCode, ListEntry, LogEnds, RebalanceHandler},
 };
 use crate::engine::{CommittedOffset, EngineError, FailureKind, LogRange, Start};
@@ -20,8 +20,10 @@ pub(super) fn log_ranges(
     partitions: &[i32],
     timeout: Duration,
 ) -> Result<Vec<LogRange>, EngineError> {
-    let [low, high] = log_ends(client, topic, partitions, [End::Low, End::High], timeout)?;
-    Ok(low.into_iter().zip(high).map(|(low, high)| LogRange { low, high }).collect())
+    match known_log_ranges(client, topic, partitions, timeout)? {
+        (_, Some(failure)) => Err(failure),
+        (found, None) => in_order(topic, partitions, found),
+    }
 }
 
 fn in_order<T>(topic: &str, partitions: &[i32], mut found: BTreeMap<i32, T>) -> Result<Vec<T>, EngineError> {
@@ -42,14 +44,14 @@ pub(super) fn log_ends<const N: usize>(
     let requests =
         kinds.map(|end| ffi::request_log_ends(client, partition_list(topic, partitions), end, timeout));
     let mut found = [const { Vec::new() }; N];
-    for (ends, requests) in found.iter_mut().zip(requests) {
+    for (offsets, request) in found.iter_mut().zip(requests) {
         let mut failure = None;
-        let known =
-            self::ends(topic, requests.map_err(|code| list_offsets_error(topic, None, code))?, &mut failure)?;
+        let request = request.map_err(|code| list_offsets_error(topic, None, code))?;
+        let known = ends(topic, request, &mut failure)?;
         if let Some(failure) = failure {
             return Err(failure);
         }
-        *ends = in_order(topic, partitions, known)?;
+        *offsets = in_order(topic, partitions, known)?;
     }
     Ok(found)
 }
@@ -92,7 +94,7 @@ fn ends(
     failure: &mut Option<EngineError>,
 ) -> Result<BTreeMap<i32, i64>, EngineError> {
     let mut found = BTreeMap::new();
-    for entry in requests.response().map_err(|code| list_offsets_error(topic, None, code))? {
+    for (_, entry) in requests.response().map_err(|code| list_offsets_error(topic, None, code))? {
         match entry.error {
             ErrorCode::NO_ERROR if entry.offset >= 0 => {
                 found.insert(entry.partition, entry.offset);
@@ -110,14 +112,12 @@ fn ends(
 
 fn list_offsets_error(topic: &str, partition: Option<i32>, code: ErrorCode) -> EngineError {
     let subject = partition.map_or_else(|| topic.to_owned(), |partition| format!("{topic}/{partition}"));
+    let context = format!("cannot list the offsets of {subject}");
     // librdkafka forgets the leaders when all brokers are down.
     if code == ErrorCode::NO_ENT {
-        return failure(
-            FailureKind::Unreachable,
-            format!("cannot list the offsets of {subject}: no leader is available"),
-        );
+        return failure(FailureKind::Unreachable, format!("{context}: no leader is available"));
     }
-    EngineError { reason: format!("cannot list the offsets of {subject}: {code}"), ..from_code(code) }
+    in_context(code, &context)
 }
 
 pub(super) fn offset_of(start: Start) -> Offset {
@@ -128,7 +128,19 @@ pub(super) fn offset_of(start: Start) -> Offset {
     }
 }
 
-/// Converts offsets to a librdkafka partition list.
+/// Converts pairs of partition and offset to a librdkafka partition list.
+pub(super) fn position_list(
+    topic: &str,
+    offsets: impl IntoIterator<Item = (i32, i64)>,
+) -> Result<TopicPartitionList, EngineError> {
+    let mut list = TopicPartitionList::new();
+    for (partition, offset) in offsets {
+        list.add_partition_offset(topic, partition, Offset::Offset(offset)).map_err(other)?;
+    }
+    Ok(list)
+}
+
+/// Like [`position_list`], with the commit metadata.
 pub(super) fn offset_list(
     topic: &str,
     offsets: &[CommittedOffset],
@@ -136,7 +148,7 @@ pub(super) fn offset_list(
     let mut list = TopicPartitionList::with_capacity(offsets.len());
     for position in offsets {
         let mut entry = list.add_partition(topic, position.partition);
-        entry.set_offset(Offset::Offset(position.offset)).map_err(|error| from_kafka_error(&error))?;
+        entry.set_offset(Offset::Offset(position.offset)).map_err(other)?;
         if !position.metadata.is_empty() {
             entry.set_metadata(&position.metadata);
         }
@@ -149,14 +161,9 @@ pub(super) fn commit_result(
     topic: &str,
     response: Result<Vec<ListEntry>, ErrorCode>,
 ) -> Result<(), EngineError> {
-    let entries = response.map_err(from_code)?;
-    match entries.into_iter().find(|entry| entry.error != ErrorCode::NO_ERROR) {
-        Some(entry) => Err(EngineError {
-            reason: format!("commit of {topic}/{} at {}: {}", entry.partition, entry.offset, entry.error),
-            ..from_code(entry.error)
-        }),
-        None => Ok(()),
-    }
+    let failed = response.map_err(from_code)?.into_iter().find(|entry| entry.error != ErrorCode::NO_ERROR);
+    let Some(ListEntry { partition, offset, error, .. }) = failed else { return Ok(()) };
+    Err(in_context(error, &format!("commit of {topic}/{partition} at {offset}")))
 }
 
 /// Returns each partition's first offset at or after a time, or `None` if it has no such record.
@@ -167,14 +174,13 @@ pub(super) fn offsets_for_times<C: RebalanceHandler>(
     timeout: Duration,
 ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
     // Negative values are librdkafka's special offsets, and no record is older than the epoch.
-    list.set_all_offsets(Offset::Offset(timestamp_ms.max(0))).map_err(|error| from_kafka_error(&error))?;
+    list.set_all_offsets(Offset::Offset(timestamp_ms.max(0))).map_err(other)?;
     let entries = consumer.offsets_for_times(&mut list, timeout).map_err(from_code)?;
     let failed = entries.iter().find(|entry| entry.error != ErrorCode::NO_ERROR);
-    let commit_result = entries.iter().filter(|entry| entry.error == ErrorCode::NO_ERROR);
+    let answered = entries.iter().filter(|entry| entry.error == ErrorCode::NO_ERROR);
     // If there is no such record, librdkafka returns its negative constant for the end.
-    let found: Vec<_> = commit_result
-        .map(|entry| (entry.partition, Some(entry.offset).filter(|offset| *offset >= 0)))
-        .collect();
+    let found: Vec<_> =
+        answered.map(|entry| (entry.partition, Some(entry.offset).filter(|offset| *offset >= 0))).collect();
     match failed {
         Some(failed) if found.is_empty() => Err(from_code(failed.error)),
         _ => Ok(found),
@@ -184,16 +190,12 @@ pub(super) fn offsets_for_times<C: RebalanceHandler>(
 /// Converts an `OffsetFetch` response, omitting partitions without a committed offset.
 pub(super) fn parse_committed(entries: Vec<ListEntry>) -> Result<Vec<CommittedOffset>, EngineError> {
     let mut offsets = Vec::with_capacity(entries.len());
-    for entry in entries {
-        if entry.error != ErrorCode::NO_ERROR {
-            return Err(from_code(entry.error));
+    for ListEntry { partition, offset, metadata, error } in entries {
+        if error != ErrorCode::NO_ERROR {
+            return Err(from_code(error));
         }
-        if entry.offset >= 0 {
-            offsets.push(CommittedOffset {
-                partition: entry.partition,
-                offset: entry.offset,
-                metadata: entry.metadata,
-            });
+        if offset >= 0 {
+            offsets.push(CommittedOffset { partition, offset, metadata });
         }
     }
     Ok(offsets)

@@ -97,12 +97,9 @@ impl ClusterTokenSource {
             Some(token) => token,
             None => self.fetch(now).map_err(|error| error as Box<dyn Error>)?,
         };
-        let lifetime = token.expires.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-        Ok(OAuthToken {
-            token: token.value,
-            principal_name: token.principal,
-            lifetime_ms: i64::try_from(lifetime).unwrap_or(i64::MAX),
-        })
+        let lifetime_ms = token.expires.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+        let lifetime_ms = i64::try_from(lifetime_ms).unwrap_or(i64::MAX);
+        Ok(OAuthToken { token: token.value, principal_name: token.principal, lifetime_ms })
     }
 
     /// Calls the application, which may be slow, without holding the lock.
@@ -114,10 +111,8 @@ impl ClusterTokenSource {
         let fetched = catch_unwind(AssertUnwindSafe(|| source(cluster)));
         let token = fetched.map_err(|_| format!("the token source panicked for cluster {cluster}"))??;
         let lifetime = token.expires.duration_since(now).unwrap_or(Duration::ZERO);
-        self.tokens.cached.lock().insert(
-            cluster.clone(),
-            CachedToken { token: token.clone(), refresh_at: now + lifetime * 3 / 4 },
-        );
+        let cached = CachedToken { token: token.clone(), refresh_at: now + lifetime * 3 / 4 };
+        self.tokens.cached.lock().insert(cluster.clone(), cached);
         Ok(token)
     }
 

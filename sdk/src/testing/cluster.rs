@@ -292,7 +292,7 @@ impl MockCluster {
     /// If the topic name is invalid.
     pub fn hide_topic(&self, topic: &str) -> Result<(), MockClusterError> {
         self.native
-            .topic_error(topic, RDKafkaRespErr::RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART.into())
+            .topic_error(topic, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
             .map_err(failed(format!("hide topic {topic}")))
     }
 
@@ -302,7 +302,7 @@ impl MockCluster {
     /// If the topic name is invalid.
     pub fn deny_topic(&self, topic: &str) -> Result<(), MockClusterError> {
         self.native
-            .topic_error(topic, RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED.into())
+            .topic_error(topic, BrokerError::TopicDenied.native().into())
             .map_err(failed(format!("deny topic {topic}")))
     }
 
@@ -311,9 +311,7 @@ impl MockCluster {
     /// # Errors
     /// If the topic name is invalid.
     pub fn show_topic(&self, topic: &str) -> Result<(), MockClusterError> {
-        self.native
-            .topic_error(topic, RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR.into())
-            .map_err(failed(format!("show topic {topic}")))
+        self.native.topic_error(topic, ErrorCode::NO_ERROR).map_err(failed(format!("show topic {topic}")))
     }
 }
 

@@ -4,10 +4,9 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use zms_core::{
-    consumer::commit_metadata::{CommitMetadata, StartTag},
     metadata::{
         ClusterSpec,
-        name::{ClusterName, GroupName, TopicName},
+        name::{ClusterName, TopicName},
     },
     migration::{
         BrokerAction, BrokerQuery, BrokerResponse, CoordinatorConfig, GroupMembers, TopicAccess, TopicFacts,
@@ -17,8 +16,8 @@ use zms_core::{
 
 use crate::{
     engine::{
-        ClusterAdmin, CommittedOffset, Engine, EngineError, FailureKind, OpenError,
-        migration::{MigrationClient, MigrationEngine},
+        ClusterAdmin, Engine, EngineError, FailureKind, OpenError,
+        migration::{MigrationClient, MigrationEngine, start_commits},
     },
     kafka::KafkaEngine,
 };
@@ -74,33 +73,12 @@ impl SandboxCluster {
     }
 
     fn topic(&self, topic: &TopicName, timeout: Duration) -> Result<Option<TopicFacts>, EngineError> {
-        let found = self.admin.topic(topic, timeout)?;
-        Ok(found.map(|found| TopicFacts {
+        Ok(self.admin.topic(topic, timeout)?.map(|found| TopicFacts {
             partitions: usize::try_from(found.partitions).unwrap_or_default(),
             ..TopicFacts::default()
         }))
     }
-
-    fn commit(
-        &self,
-        topic: &TopicName,
-        group: &GroupName,
-        offsets: &[i64],
-        tag: Option<&StartTag>,
-        timeout: Duration,
-    ) -> Result<(), EngineError> {
-        let start = CommitMetadata { start: tag.cloned(), ..CommitMetadata::default() };
-        let commits = (0..).zip(offsets).map(|(partition, &offset)| CommittedOffset {
-            partition,
-            offset,
-            metadata: start.encode(offset, MAX_METADATA_BYTES),
-        });
-        self.admin.set_positions(group, topic, &commits.collect::<Vec<_>>(), timeout)
-    }
 }
-
-/// The brokers' default of `offset.metadata.max.bytes`.
-const MAX_METADATA_BYTES: usize = 4096;
 
 impl MigrationClient for SandboxCluster {
     fn answer(
@@ -135,7 +113,7 @@ impl MigrationClient for SandboxCluster {
                 self.closed.lock().remove(&(self.name.clone(), topic.clone()));
             }
             BrokerAction::CommitAsMember { group, offsets, tag, .. } => {
-                self.commit(topic, group, offsets, tag.as_ref(), timeout)?;
+                self.admin.set_positions(group, topic, &start_commits(offsets, tag.as_ref()), timeout)?;
             }
             BrokerAction::CreateTopic { .. } => {
                 let reason = format!("create {topic} with Sandbox::topic, which does so on every cluster");

@@ -1,6 +1,6 @@
 //! Reads a handle's settings from a file and the environment.
 
-use std::{ffi::OsString, net::IpAddr, path::Path, time::Duration};
+use std::{env, net::IpAddr, path::Path, time::Duration};
 
 use zms_core::metadata::input;
 
@@ -47,7 +47,7 @@ const KEYS: &[Key<ZmsBuilder>] = &[
 impl ZmsBuilder {
     pub(super) fn new() -> Self {
         let mut builder = Self::bare();
-        builder.environment_error = builder.fill(ConfigSource::new(&variable)).err();
+        builder.environment_error = builder.fill(ConfigSource::new(&|name| env::var_os(name))).err();
         builder
     }
 
@@ -69,7 +69,7 @@ impl ZmsBuilder {
     /// [`ConfigError`] lists every unknown key and invalid value, with its location and the accepted values.
     pub fn from_config(path: impl AsRef<Path>) -> Result<Self, ConfigError> {
         let mut builder = Self::bare();
-        builder.fill(ConfigSource::read(path.as_ref(), &variable))?;
+        builder.fill(ConfigSource::read(path.as_ref(), &|name| env::var_os(name)))?;
         Ok(builder)
     }
 
@@ -91,16 +91,12 @@ impl ZmsBuilder {
             source.reject_section(&["producer"], error.to_string());
         }
         self.consumers = Configured::read(&mut source, &engine);
-        let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
         for (variable, near) in source.misspelled(names) {
             tracing::warn!(variable, "unknown environment variable; did you mean {near}?");
         }
         source.finish()
     }
-}
-
-fn variable(name: &str) -> Option<OsString> {
-    std::env::var_os(name)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-use std::io::Write;
+use std::{ffi::OsString, io::Write};
 
 use super::*;
 #[cfg(not(feature = "zookeeper-tls"))]
@@ -29,14 +29,11 @@ fn refused(text: &str, environment: &'static [(&'static str, &'static str)]) -> 
 
 #[test]
 fn the_example_has_every_setting_and_is_accepted() {
-    let builder = format!("{:?}", read(EXAMPLE, &[]).unwrap());
+    let builder = settings(EXAMPLE, &[]);
     for set in ["zk1:2181,zk2:2181/prod", "billing-service", "10.1.2.3", "workers: 16", "DeadLetter"] {
         assert!(builder.contains(set), "{set}: {builder}");
     }
-    let names = |section: &str| {
-        let found = EXAMPLE.split("\n[").find(|part| part.starts_with(section)).unwrap();
-        found.to_owned()
-    };
+    let names = |section: &str| EXAMPLE.split("\n[").find(|part| part.starts_with(section)).unwrap();
     let general = KEYS.iter().map(|key| ("#", key.name));
     let zookeeper = registry::ZOOKEEPER_KEYS.iter().map(|key| ("zookeeper]", key.name));
     let producer = producer::KEYS.iter().map(|key| ("producer]", key.name));
@@ -206,7 +203,7 @@ fn work_stealing_and_stuck_after_come_from_the_file_and_the_environment() {
 fn the_home_directory_is_expanded_and_other_shell_syntax_is_rejected() {
     for home in ["~", "$HOME", "${HOME}"] {
         let builder = read(&format!("state_dir = '{home}/x'"), &[]).unwrap();
-        assert_eq!(builder.state_directory, Some(std::env::home_dir().unwrap().join("x")));
+        assert_eq!(builder.state_directory, Some(env::home_dir().unwrap().join("x")));
     }
     for directory in ["~billing/x", "$STATE/x", ""] {
         assert!(refused(&format!("state_dir = '{directory}'"), &[])[0].contains("expected a directory"));

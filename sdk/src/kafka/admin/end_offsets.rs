@@ -25,19 +25,17 @@ pub(super) fn end_offsets(
     timeout: Duration,
 ) -> Result<Vec<Result<Vec<i64>, EngineError>>, EngineError> {
     let counts = partition_counts(client, topics, timeout)?;
-    let partitions: Vec<_> = counts
-        .iter()
-        .flat_map(|(topic, count)| {
-            (0..*count.as_ref().unwrap_or(&0)).map(move |partition| (*topic, partition))
-        })
-        .collect();
+    let mut partitions = Vec::new();
+    for (topic, count) in &counts {
+        partitions.extend((0..*count.as_ref().unwrap_or(&0)).map(|partition| (*topic, partition)));
+    }
     let mut found = BTreeMap::new();
     for batch in partitions.chunks(BATCH) {
         let mut list = TopicPartitionList::with_capacity(batch.len());
         for (topic, partition) in batch {
             list.add_partition(topic, *partition);
         }
-        match ffi::request_log_ends(client, list, End::High, timeout).and_then(ffi::LogEnds::by_topic) {
+        match ffi::request_log_ends(client, list, End::High, timeout).and_then(ffi::LogEnds::response) {
             Ok(entries) => found.extend(entries.into_iter().map(|(topic, it)| ((topic, it.partition), it))),
             // No partition of this batch has a leader.
             Err(ErrorCode::NO_ENT) => {}

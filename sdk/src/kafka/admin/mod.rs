@@ -1,4 +1,4 @@
-//! The admin client, and the migration client that builds on it.
+//! The admin client, which also serves the migration coordinator.
 
 mod end_offsets;
 pub(super) mod identity;
@@ -22,14 +22,15 @@ use zms_core::{
 use super::{
     config::ClientSettings,
     connection::ConnectionMonitor,
-    error::{failure, from_client_error, from_code},
+    error::{failure, from_client_error, from_code, in_context, other},
     ffi::{
-        self, AdminClient, ClusterRight, ConfigEntry, Consumer, ErrorCode, Resource, alter_group_offsets,
-        deadline, describe_configs, drop_in_background, fetch_group_offsets, remaining, topic_acls,
+        self, AdminClient, ClusterRight, ConfigEntry, Consumer, ErrorCode, PartitionMetadata, Resource,
+        alter_group_offsets, deadline, describe_configs, drop_in_background, fetch_group_offsets, remaining,
+        topic_acls,
     },
     metadata::topic_info,
     offsets::{commit_result, log_ranges, offset_list, offsets_for_times, parse_committed},
-    tokens::{ClusterTokenSource, TokenCache, needs_token},
+    tokens::{TokenCache, needs_token},
 };
 use crate::engine::{
     BrokerSettings, ClusterAdmin, CommittedOffset, EngineError, FailureKind, GroupDescription, GroupMember,
@@ -47,9 +48,6 @@ pub(super) struct KafkaAdmin {
     monitor: ConnectionMonitor,
     /// Opened for the first group request.
     group_client: Mutex<Option<GroupClient>>,
-    /// Set if the cluster needs tokens. These clients are not polled for refresh events, so they get a token before each
-    /// request.
-    token_source: Option<ClusterTokenSource>,
     tokens: TokenCache,
 }
 
@@ -61,13 +59,11 @@ impl KafkaAdmin {
     pub(super) fn open(cluster: &ClusterSpec, tokens: &TokenCache) -> Result<Self, OpenError> {
         let settings = ClientSettings::admin(cluster)?;
         let native: AdminClient = settings.open(DefaultClientContext)?;
-        let token_source = needs_token(cluster).then(|| tokens.of(&cluster.name));
         Ok(Self {
             cluster: cluster.clone(),
             native: Some(native),
             monitor: settings.monitor(),
             group_client: Mutex::default(),
-            token_source,
             tokens: tokens.clone(),
         })
     }
@@ -137,12 +133,13 @@ impl KafkaAdmin {
     ) -> Result<Consumer<DefaultClientContext>, EngineError> {
         ClientSettings::admin(&self.cluster)
             .and_then(|settings| configure(settings.for_group(group)).open(DefaultClientContext))
-            .map_err(|error| failure(FailureKind::Other, error.to_string()))
+            .map_err(other)
     }
 
+    /// These clients are not polled for refresh events, so they get a token before each request.
     fn provide_token(&self, client: &Client) {
-        if let Some(token_source) = &self.token_source {
-            token_source.provide(client);
+        if needs_token(&self.cluster) {
+            self.tokens.of(&self.cluster.name).provide(client);
         }
     }
 
@@ -186,18 +183,25 @@ impl KafkaAdmin {
         Ok(ClusterRight::Describe.is_granted(self.client(), timeout).map_err(from_code)? == Some(true))
     }
 
-    fn fetch_offsets(
+    fn partitions(
         &self,
-        group: &GroupName,
         topic: &TopicName,
-        partitions: i32,
         timeout: Duration,
-    ) -> Result<Vec<CommittedOffset>, EngineError> {
-        let mut list = TopicPartitionList::new();
-        list.add_partition_range(topic.as_str(), 0, partitions - 1);
-        self.group_request(timeout, |client, left| {
-            parse_committed(fetch_group_offsets(client, group.as_str(), &list, left).map_err(from_code)?)
+    ) -> Result<Vec<PartitionMetadata>, EngineError> {
+        self.request(timeout, |client, left| {
+            ffi::topic_partitions(client, topic.as_str(), left).map_err(from_code)
         })
+    }
+
+    /// Lists every partition of an existing topic.
+    fn partition_list(
+        &self,
+        topic: &TopicName,
+        timeout: Duration,
+    ) -> Result<TopicPartitionList, EngineError> {
+        let mut list = TopicPartitionList::new();
+        list.add_partition_range(topic.as_str(), 0, self.existing_topic(topic, timeout)?.partitions - 1);
+        Ok(list)
     }
 
     /// Reads `default.replication.factor`; the highest value if the brokers disagree.
@@ -245,10 +249,8 @@ impl ClusterAdmin for KafkaAdmin {
         match create(topic) {
             // Before Kafka 2.4 a request cannot leave the replication factor to the brokers.
             Err(error) if error.kind == FailureKind::Unsuited && topic.replication.is_none() => {
-                create(&NewTopic {
-                    replication: Some(self.default_replication(remaining(deadline))?),
-                    ..topic.clone()
-                })
+                let replication = Some(self.default_replication(remaining(deadline))?);
+                create(&NewTopic { replication, ..topic.clone() })
             }
             result => result,
         }
@@ -335,8 +337,10 @@ impl ClusterAdmin for KafkaAdmin {
         timeout: Duration,
     ) -> Result<Vec<CommittedOffset>, EngineError> {
         let deadline = deadline(timeout);
-        let partitions = self.existing_topic(topic, timeout)?.partitions;
-        self.fetch_offsets(group, topic, partitions, remaining(deadline))
+        let list = self.partition_list(topic, timeout)?;
+        self.group_request(remaining(deadline), |client, left| {
+            parse_committed(fetch_group_offsets(client, group.as_str(), &list, left).map_err(from_code)?)
+        })
     }
 
     fn offsets_for_times(
@@ -346,8 +350,7 @@ impl ClusterAdmin for KafkaAdmin {
         timeout: Duration,
     ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
         let deadline = deadline(timeout);
-        let mut list = TopicPartitionList::new();
-        list.add_partition_range(topic.as_str(), 0, self.existing_topic(topic, timeout)?.partitions - 1);
+        let list = self.partition_list(topic, timeout)?;
         let left = remaining(deadline);
         offsets_for_times(&*self.open_group_client()?, list, timestamp_ms, left)
     }
@@ -395,15 +398,12 @@ impl fmt::Debug for KafkaAdmin {
 
 /// Returns the non-sensitive settings of a `DescribeConfigs` response.
 fn described(response: Result<Vec<ConfigEntry>, ErrorCode>) -> Result<BTreeMap<String, String>, EngineError> {
-    let entries = response
-        .map_err(|code| EngineError { reason: format!("DescribeConfigs: {code}"), ..from_code(code) })?;
+    let entries = response.map_err(|code| in_context(code, "DescribeConfigs"))?;
     Ok(entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect())
 }
 
 impl Drop for KafkaAdmin {
     fn drop(&mut self) {
-        let native = self.native.take();
-        let group_client = self.group_client.get_mut().take();
-        drop_in_background((native, group_client));
+        drop_in_background((self.native.take(), self.group_client.get_mut().take()));
     }
 }

@@ -13,7 +13,7 @@ use rdkafka::{ClientContext, TopicPartitionList, client::OAuthToken, config::RDK
 
 use super::{control::Control, partition_queues::PartitionQueues};
 use crate::{
-    engine::{AssignmentListener, ConsumerSpec, Membership, Start},
+    engine::{AssignmentListener, ConsumerControl, ConsumerSpec, Membership, Start},
     kafka::{
         ffi::{self, Consumer, ErrorCode, Rebalance, RebalanceHandler},
         logging::ClientLog,
@@ -62,16 +62,6 @@ impl ConsumerContext {
         }
     }
 
-    fn assign(
-        &self,
-        consumer: &Consumer<Self>,
-        list: &mut TopicPartitionList,
-        partitions: &[i32],
-    ) -> Result<(), ErrorCode> {
-        self.prepare_assignment(consumer, list, partitions);
-        if consumer.is_cooperative() { consumer.incremental_assign(list) } else { consumer.assign(list) }
-    }
-
     /// Gets the start offsets of new partitions from the listener, and writes them to `list`.
     pub(super) fn prepare_assignment(
         &self,
@@ -79,8 +69,9 @@ impl ConsumerContext {
         list: &mut TopicPartitionList,
         partitions: &[i32],
     ) {
-        let control = Control::new(consumer, &self.topic);
-        control.release(partitions);
+        let control = Control::new(consumer);
+        // librdkafka keeps a partition paused from one assignment to the next.
+        control.resume(partitions);
         self.queues.add(consumer.client(), &self.topic, partitions);
         // A closing client gets no response to offset requests.
         let is_closing = self.closing.load(Ordering::Relaxed);
@@ -111,13 +102,14 @@ impl ConsumerContext {
         revoked: &TopicPartitionList,
         partitions: &[i32],
     ) -> Result<(), ErrorCode> {
-        let control = Control::new(consumer, &self.topic);
+        let control = Control::new(consumer);
         let lost = consumer.assignment_lost();
         if !partitions.is_empty() {
             control.drain_commits(!lost && !self.closing.load(Ordering::Relaxed));
             self.call_listener(|| self.listener.revoked(&control, partitions, lost));
         }
-        control.release(partitions);
+        // librdkafka would keep them paused in a later assignment.
+        control.resume(partitions);
         let unassigned = if consumer.is_cooperative() {
             consumer.incremental_unassign(revoked)
         } else {
@@ -153,7 +145,8 @@ impl RebalanceHandler for ConsumerContext {
     fn rebalance(&self, consumer: &Consumer<Self>, event: Rebalance, list: &mut TopicPartitionList) {
         let partitions: Vec<i32> = ffi::entries(list).iter().map(|entry| entry.partition).collect();
         let done = if event == Rebalance::Assign {
-            self.assign(consumer, list, &partitions)
+            self.prepare_assignment(consumer, list, &partitions);
+            if consumer.is_cooperative() { consumer.incremental_assign(list) } else { consumer.assign(list) }
         } else {
             self.revoke(consumer, list, &partitions)
         };

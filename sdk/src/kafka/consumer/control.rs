@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use rdkafka::Offset;
 
-use super::{context::ConsumerContext, partition_queues::Unparked};
+use super::context::ConsumerContext;
 use crate::{
     engine::{CommittedOffset, ConsumerControl, EngineError, FailureKind, LogRange, Start, TopicMetadata},
     kafka::{
@@ -26,17 +26,19 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// A borrowed view of a consumer that implements [`ConsumerControl`].
 pub(crate) struct Control<'a> {
     consumer: &'a Consumer<ConsumerContext>,
+    context: &'a ConsumerContext,
     topic: &'a str,
 }
 
 impl<'a> Control<'a> {
-    pub(super) fn new(consumer: &'a Consumer<ConsumerContext>, topic: &'a str) -> Self {
-        Self { consumer, topic }
+    pub(super) fn new(consumer: &'a Consumer<ConsumerContext>) -> Self {
+        let context = consumer.context();
+        Self { consumer, context, topic: &context.topic }
     }
 
     /// Parks the partitions that have been paused for long, which discards their prefetched records.
     pub(super) fn park(&self) {
-        let queues = &self.consumer.context().queues;
+        let queues = &self.context.queues;
         let overdue = queues.park(Instant::now());
         if !overdue.is_empty() {
             self.log_failure("pause", self.consumer.pause(&partition_list(self.topic, &overdue)));
@@ -50,45 +52,13 @@ impl<'a> Control<'a> {
             return;
         }
         self.log_failure("pause", self.consumer.pause(&partition_list(self.topic, partitions)));
-        self.consumer.context().queues.mark_parked(partitions);
-    }
-
-    /// Unparks partitions whose assignment changes. librdkafka would keep them paused in a later assignment.
-    pub(super) fn release(&self, partitions: &[i32]) {
-        self.unpark(&self.consumer.context().queues.resume(partitions));
-    }
-
-    fn unpark(&self, parked: &[Unparked]) {
-        if parked.is_empty() {
-            return;
-        }
-        // librdkafka's own position may have advanced past an error, which would skip the record at that offset.
-        for (partition, next) in parked {
-            if let Some(next) = next {
-                let moved = self.consumer.seek(self.topic, *partition, Offset::Offset(*next), Duration::ZERO);
-                self.log_failure("seek", moved);
-            }
-        }
-        let partitions: Vec<i32> = parked.iter().map(|(partition, _)| *partition).collect();
-        self.log_failure("resume", self.consumer.resume(&partition_list(self.topic, &partitions)));
+        self.context.queues.mark_parked(partitions);
     }
 
     fn log_failure(&self, operation: &str, result: Result<(), ErrorCode>) {
         if let Err(error) = result {
-            self.consumer.context().log.warn(operation, &format!("cannot {operation} partitions: {error}"));
+            self.context.log.warn(operation, &format!("cannot {operation} partitions: {error}"));
         }
-    }
-
-    pub(super) fn begin_commit(&self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {
-        self.consumer.commits().begin(self.consumer.client(), offset_list(self.topic, offsets)?);
-        Ok(())
-    }
-
-    pub(super) fn poll_commit(&self) -> Option<Result<(), EngineError>> {
-        self.consumer
-            .commits()
-            .poll(self.consumer.client())
-            .map(|response| commit_result(self.topic, response))
     }
 
     /// Prepares a revocation. A queued commit must not be sent after it, where it would overwrite the next owner's
@@ -100,18 +70,30 @@ impl<'a> Control<'a> {
 
 impl ConsumerControl for Control<'_> {
     fn pause(&self, partitions: &[i32]) {
-        self.consumer.context().queues.pause(partitions);
+        self.context.queues.pause(partitions);
     }
 
     fn resume(&self, partitions: &[i32]) {
-        self.unpark(&self.consumer.context().queues.resume(partitions));
+        let parked = self.context.queues.resume(partitions);
+        if parked.is_empty() {
+            return;
+        }
+        // librdkafka's own position may have advanced past an error, which would skip the record at that offset.
+        for (partition, next) in &parked {
+            if let Some(next) = next {
+                let moved = self.consumer.seek(self.topic, *partition, Offset::Offset(*next), Duration::ZERO);
+                self.log_failure("seek", moved);
+            }
+        }
+        let partitions: Vec<i32> = parked.iter().map(|(partition, _)| *partition).collect();
+        self.log_failure("resume", self.consumer.resume(&partition_list(self.topic, &partitions)));
     }
 
     fn seek(&self, partition: i32, start: Start, timeout: Duration) -> Result<(), EngineError> {
         self.consumer.seek(self.topic, partition, offset_of(start), timeout).map_err(|code| {
             failure(FailureKind::Other, format!("cannot seek {}/{partition}: {code}", self.topic))
         })?;
-        self.consumer.context().queues.set_position(partition, start);
+        self.context.queues.set_position(partition, start);
         Ok(())
     }
 
@@ -120,18 +102,13 @@ impl ConsumerControl for Control<'_> {
             return Ok(());
         }
         let offsets = offset_list(self.topic, offsets)?;
-        commit_result(
-            self.topic,
-            self.consumer.commits().commit(self.consumer.client(), &offsets, COMMIT_TIMEOUT),
-        )
+        let response = self.consumer.commits().commit(self.consumer.client(), &offsets, COMMIT_TIMEOUT);
+        commit_result(self.topic, response)
     }
 
     fn committed(&self, partitions: &[i32], timeout: Duration) -> Result<Vec<CommittedOffset>, EngineError> {
-        parse_committed(
-            self.consumer
-                .committed(&mut partition_list(self.topic, partitions), timeout)
-                .map_err(from_code)?,
-        )
+        let mut list = partition_list(self.topic, partitions);
+        parse_committed(self.consumer.committed(&mut list, timeout).map_err(from_code)?)
     }
 
     fn log_ranges(&self, partitions: &[i32], timeout: Duration) -> Result<Vec<(i32, LogRange)>, EngineError> {
@@ -142,11 +119,7 @@ impl ConsumerControl for Control<'_> {
     }
 
     fn topic_metadata(&self, timeout: Duration) -> Result<Option<TopicMetadata>, EngineError> {
-        self.consumer
-            .context()
-            .topic_ids
-            .topic_metadata(self.consumer.client(), self.topic, timeout)
-            .map(Some)
+        self.context.topic_ids.topic_metadata(self.consumer.client(), self.topic, timeout).map(Some)
     }
 
     fn offsets_for_times(

@@ -26,8 +26,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Unsubscribes and polls until the member has left. Gives up if the cluster is unreachable.
-pub(super) fn leave(consumer: &Consumer<ConsumerContext>, topic: &str) {
-    let begun = Instant::now();
+pub(super) fn leave(consumer: &Consumer<ConsumerContext>) {
+    let (topic, begun) = (&consumer.context().topic, Instant::now());
     let mut has_unsubscribed = false;
     let mut next_check = begun + CHECK_INTERVAL;
     while begun.elapsed() < LEAVE_TIMEOUT && ffi::fatal_error(consumer.client()).is_none() {

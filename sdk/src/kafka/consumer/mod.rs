@@ -27,7 +27,7 @@ use super::{
     error::{fatal, from_client_error, from_code},
     ffi::{self, ClientError, Consumer, WatchedQueue, deadline},
     metadata::topic_info,
-    offsets::{offset_of, partition_list},
+    offsets::{commit_result, offset_list, offset_of, partition_list},
     tokens::TokenCache,
 };
 use crate::engine::{
@@ -105,13 +105,9 @@ impl KafkaConsumer {
     /// Reports a partition's error. Seeks back if librdkafka has skipped a batch that it could not decode.
     fn fetch_failed(&self, error: &FetchError) -> EngineError {
         let failure = error.describe(&self.topic);
+        let start = offset_of(Start::At(error.offset));
         if error.skips_batch()
-            && let Err(code) = self.native.seek(
-                &self.topic,
-                error.partition,
-                offset_of(Start::At(error.offset)),
-                Duration::ZERO,
-            )
+            && let Err(code) = self.native.seek(&self.topic, error.partition, start, Duration::ZERO)
         {
             // A new client starts at the committed offset, which is before the batch.
             return fatal(code, &failure.reason);
@@ -130,7 +126,7 @@ impl Controlled for KafkaConsumer {
     type Control<'a> = Control<'a>;
 
     fn control(&self) -> Control<'_> {
-        Control::new(&self.native, &self.topic)
+        Control::new(&self.native)
     }
 }
 
@@ -203,11 +199,12 @@ impl ConsumerClient for KafkaConsumer {
     }
 
     fn begin_commit(&mut self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {
-        self.control().begin_commit(offsets)
+        self.native.commits().begin(self.native.client(), offset_list(&self.topic, offsets)?);
+        Ok(())
     }
 
     fn poll_commit(&mut self) -> Option<Result<(), EngineError>> {
-        self.control().poll_commit()
+        self.native.commits().poll(self.native.client()).map(|response| commit_result(&self.topic, response))
     }
 
     fn close(self: Box<Self>) {
@@ -238,10 +235,8 @@ impl Drop for Native {
         let started =
             thread::Builder::new().name("zms-consumer-drop".to_owned()).spawn(move || prepare_close(&native));
         if let Err(error) = started {
-            context.log.warn(
-                "drop",
-                &format!("cannot start a thread, so the consumer was closed in place: {error}"),
-            );
+            let text = format!("cannot start a thread, so the consumer was closed in place: {error}");
+            context.log.warn("drop", &text);
         }
     }
 }
@@ -252,7 +247,7 @@ fn prepare_close(native: &Consumer<ConsumerContext>) {
     context.queues.clear();
     context.closing.store(true, Ordering::Relaxed);
     if context.leaves_on_close {
-        leave(native, &context.topic);
+        leave(native);
         // Partitions may have been assigned meanwhile.
         context.queues.clear();
     }

@@ -85,9 +85,6 @@ enum QueueState {
     Parked,
 }
 
-/// A partition to resume in librdkafka, with its next offset.
-pub(super) type Unparked = (i32, Option<i64>);
-
 #[derive(Default)]
 pub(super) struct PartitionQueues {
     pub(super) poll_waker: Arc<PollWaker>,
@@ -155,16 +152,16 @@ impl PartitionQueues {
         }
     }
 
-    /// Resumes reading. Returns the parked partitions, which the caller must resume in librdkafka.
+    /// Resumes reading. Returns the parked partitions with their next offsets, which the caller must resume in librdkafka.
     #[must_use]
-    pub(super) fn resume(&self, partitions: &[i32]) -> Vec<Unparked> {
+    pub(super) fn resume(&self, partitions: &[i32]) -> Vec<(i32, Option<i64>)> {
         let mut assigned = self.partitions.lock();
         let mut parked = Vec::new();
         for number in partitions {
             if let Some(partition) = assigned.get_mut(number) {
-                parked.extend(
-                    (partition.state == QueueState::Parked).then_some((*number, partition.next.get())),
-                );
+                if partition.state == QueueState::Parked {
+                    parked.push((*number, partition.next.get()));
+                }
                 partition.state = QueueState::Active;
             }
         }
@@ -197,13 +194,11 @@ impl PartitionQueues {
     /// Frees the outdated records of parked partitions. librdkafka drops them only when the queue is read.
     pub(super) fn discard(&self, partitions: &[i32]) {
         let assigned = self.partitions.lock();
-        partitions
-            .iter()
-            .filter_map(|partition| assigned.get(partition))
-            .for_each(|assigned| assigned.queue.discard());
+        for parked in partitions.iter().filter_map(|partition| assigned.get(partition)) {
+            parked.queue.discard();
+        }
     }
 
-    /// Returns the number of prefetched records of a partition.
     #[cfg(all(test, feature = "testing"))]
     pub(super) fn prefetched(&self, partition: i32) -> usize {
         self.partitions.lock()[&partition].queue.len()
@@ -291,7 +286,7 @@ impl PartitionQueue {
             .as_ref()
             .filter(|(_, error)| error.skips_batch())
             .map_or(messages.len(), |(index, _)| *index);
-        let mut records = messages.iter().take(end).filter(|message| !message.is_error());
+        let mut records = messages.iter().take(end).filter(|message| message.error().is_none());
         if let Some(last) = records.clone().last() {
             self.next.set(Some(last.offset() + 1));
             self.failed.set(false);
@@ -309,7 +304,7 @@ impl PartitionQueue {
 
 #[cfg(test)]
 mod tests {
-    use std::{thread, time::Duration};
+    use std::thread;
 
     use super::*;
 

@@ -23,7 +23,7 @@ pub(crate) fn probe_consumer(
     tokens: &TokenCache,
     timeout: Duration,
 ) -> Result<(), EngineError> {
-    let (settings, consumer) = open(spec, tokens).map_err(|error| refused(&error))?;
+    let (settings, consumer) = open(spec, tokens).map_err(OpenError::into_unsuited)?;
     let monitor = settings.monitor();
     let poll = || consumer.errors().for_each(|error| drop(monitor.record(&error)));
     let left = monitor.await_handshake(consumer.client(), timeout, poll)?;
@@ -43,13 +43,12 @@ fn check_cluster(
         && let Some(found) =
             ffi::cluster_id(consumer.client(), remaining(deadline)).filter(|found| *found != stated)
     {
-        return Err(refused(&OpenError::OtherCluster { cluster: cluster.name.to_string(), stated, found }));
+        let cluster = cluster.name.to_string();
+        return Err(OpenError::OtherCluster { cluster, stated, found }.into_unsuited());
     }
     if info.is_none() {
-        return Err(failure(
-            FailureKind::UnknownTopic,
-            format!("topic {topic} does not exist at {}", cluster.bootstrap),
-        ));
+        let reason = format!("topic {topic} does not exist at {}", cluster.bootstrap);
+        return Err(failure(FailureKind::UnknownTopic, reason));
     }
     if spec.membership == Membership::Group {
         // Fails for a principal that has no access to the group.
@@ -71,10 +70,6 @@ fn open(
     Ok((settings, consumer))
 }
 
-fn refused(error: &OpenError) -> EngineError {
-    failure(FailureKind::Unsuited, error.to_string())
-}
-
 const CONNECT_POLL: Duration = Duration::from_millis(20);
 
 pub(crate) fn describe_group(
@@ -82,7 +77,7 @@ pub(crate) fn describe_group(
     tokens: &TokenCache,
     timeout: Duration,
 ) -> Result<GroupDescription, EngineError> {
-    let (_, consumer) = open(spec, tokens).map_err(|error| refused(&error))?;
+    let (_, consumer) = open(spec, tokens).map_err(OpenError::into_unsuited)?;
     let description = request(&consumer, spec.group.as_str(), timeout);
     drop_in_background(consumer);
     description

@@ -57,9 +57,7 @@ fn matching_acls(
 ) -> Result<Vec<Vec<Acl>>, ErrorCode> {
     let queue = Queue::new(client);
     let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBEACLS, timeout);
-    if let Some(broker) = broker {
-        options.set_broker(broker)?;
-    }
+    options.set_broker(broker)?;
     // SAFETY: all are alive; the call copies the filter and the options, and answers with an event on `queue`.
     unsafe { sys::rd_kafka_DescribeAcls(client.native_ptr(), filter.0, options.0, queue.0) };
     let event = queue.response(timeout)?;

@@ -7,7 +7,7 @@ use rdkafka::client::{Client, ClientContext};
 use super::{
     code::ErrorCode,
     event::Event,
-    raw::{first, succeeded, text},
+    raw::{first, succeeded, take_error, text},
     request::{Options, Queue},
     sys,
 };
@@ -44,9 +44,7 @@ pub(crate) fn describe_configs(
     let mut resource = ConfigResource::new(resource)?;
     let queue = Queue::new(client);
     let options = Options::new(client, sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBECONFIGS, timeout);
-    if let Some(broker) = broker {
-        options.set_broker(broker)?;
-    }
+    options.set_broker(broker)?;
     // SAFETY: all four are alive; the call copies the resource and the options and answers with an event on `queue`.
     unsafe { sys::rd_kafka_DescribeConfigs(client.native_ptr(), &raw mut resource.0, 1, options.0, queue.0) };
     Ok(PendingConfigs { queue, timeout })
@@ -60,9 +58,7 @@ impl PendingConfigs {
         // SAFETY: the result, its resource and that resource's `count` entries live as long as the event.
         unsafe {
             let result = sys::rd_kafka_event_DescribeConfigs_result(event.0);
-            let resource = first(result.is_null(), |count| {
-                sys::rd_kafka_DescribeConfigs_result_resources(result, count)
-            })?;
+            let resource = first(result, sys::rd_kafka_DescribeConfigs_result_resources)?;
             succeeded(sys::rd_kafka_ConfigResource_error(resource))?;
             let mut count = 0;
             let entries = sys::rd_kafka_ConfigResource_configs(resource, &raw mut count);
@@ -103,9 +99,7 @@ pub(crate) fn validate_topic_settings(
 ) -> Result<(), ErrorCode> {
     let options = Options::new(client, ALTER, timeout);
     options.set_validate_only(true)?;
-    if let Some(broker) = broker {
-        options.set_broker(broker)?;
-    }
+    options.set_broker(broker)?;
     alter(client, topic, settings, &options, timeout)
 }
 
@@ -116,18 +110,12 @@ fn alter(
     options: &Options,
     timeout: Duration,
 ) -> Result<(), ErrorCode> {
-    let change = ConfigResource::new(Resource::Topic(topic))?;
+    let mut change = ConfigResource::new(Resource::Topic(topic))?;
     settings.iter().try_for_each(|(name, value)| change.add(name, *value))?;
     let queue = Queue::new(client);
     // SAFETY: all four are alive; the call copies the change and the options and answers with an event on `queue`.
     unsafe {
-        sys::rd_kafka_IncrementalAlterConfigs(
-            client.native_ptr(),
-            (&raw const change.0).cast_mut(),
-            1,
-            options.0,
-            queue.0,
-        );
+        sys::rd_kafka_IncrementalAlterConfigs(client.native_ptr(), &raw mut change.0, 1, options.0, queue.0);
     }
     alter_result(&queue.response(timeout)?)
 }
@@ -137,9 +125,7 @@ fn alter_result(event: &Event) -> Result<(), ErrorCode> {
     // SAFETY: the event is alive. Its result, which is null for another event type, the resource and the error text live as long.
     let (code, text) = unsafe {
         let result = sys::rd_kafka_event_IncrementalAlterConfigs_result(event.0);
-        let resource = first(result.is_null(), |count| {
-            sys::rd_kafka_IncrementalAlterConfigs_result_resources(result, count)
-        })?;
+        let resource = first(result, sys::rd_kafka_IncrementalAlterConfigs_result_resources)?;
         (
             sys::rd_kafka_ConfigResource_error(resource),
             text(sys::rd_kafka_ConfigResource_error_string(resource)),
@@ -173,15 +159,13 @@ impl ConfigResource {
         let value = value.as_ref().map_or(ptr::null(), |value| value.as_ptr());
         // SAFETY: the change is alive, and the texts live through the call, which copies them; an error is the caller's.
         unsafe {
-            let refused =
-                sys::rd_kafka_ConfigResource_add_incremental_config(self.0, name.as_ptr(), operation, value);
-            if !refused.is_null() {
-                let code = sys::rd_kafka_error_code(refused);
-                sys::rd_kafka_error_destroy(refused);
-                return Err(code);
-            }
+            take_error(sys::rd_kafka_ConfigResource_add_incremental_config(
+                self.0,
+                name.as_ptr(),
+                operation,
+                value,
+            ))
         }
-        Ok(())
     }
 }
 

@@ -17,7 +17,7 @@ use super::{
     commit::CommitQueue,
     event::{ClientError, Event},
     list::{ListEntry, entries},
-    raw::{error, succeeded, text},
+    raw::{succeeded, take_error, text},
     record::MessageRef,
     request::Queue,
     sys,
@@ -269,16 +269,5 @@ impl<C: RebalanceHandler> Drop for Consumer<C> {
         while unsafe { sys::rd_kafka_consumer_closed(client) } == 0 {
             self.poll(Duration::from_millis(100), |_| ());
         }
-    }
-}
-
-/// # Safety
-/// `owned` must be null or an error that the caller owns. It is destroyed.
-unsafe fn take_error(owned: *mut sys::rd_kafka_error_t) -> Result<(), ErrorCode> {
-    // SAFETY: by contract; both calls accept null.
-    unsafe {
-        let result = error(owned);
-        sys::rd_kafka_error_destroy(owned);
-        result
     }
 }

@@ -31,8 +31,7 @@ pub(crate) fn create_topic(
     // SAFETY: the result, its topic and the error text live as long as the event.
     unsafe {
         let result = sys::rd_kafka_event_CreateTopics_result(event.0);
-        let created =
-            first(result.is_null(), |count| sys::rd_kafka_CreateTopics_result_topics(result, count))?;
+        let created = first(result, sys::rd_kafka_CreateTopics_result_topics)?;
         succeeded(sys::rd_kafka_topic_result_error(created)).map_err(|code| ClientError {
             text: text(sys::rd_kafka_topic_result_error_string(created)),
             ..code.into()

@@ -50,8 +50,7 @@ impl FenceAcl {
         // SAFETY: the result and its entries live as long as the event.
         unsafe {
             let result = sys::rd_kafka_event_CreateAcls_result(event.0);
-            let created =
-                first(result.is_null(), |count| sys::rd_kafka_CreateAcls_result_acls(result, count))?;
+            let created = first(result, sys::rd_kafka_CreateAcls_result_acls)?;
             error(sys::rd_kafka_acl_result_error(created))
         }
     }
@@ -72,8 +71,7 @@ impl FenceAcl {
         // SAFETY: the result and its entries live as long as the event.
         unsafe {
             let result = sys::rd_kafka_event_DeleteAcls_result(event.0);
-            let deleted =
-                first(result.is_null(), |count| sys::rd_kafka_DeleteAcls_result_responses(result, count))?;
+            let deleted = first(result, sys::rd_kafka_DeleteAcls_result_responses)?;
             error(sys::rd_kafka_DeleteAcls_result_response_error(deleted))
         }
     }
@@ -89,7 +87,7 @@ impl FenceAcl {
         let filter = Binding::new(self, topic)?;
         let queue = Queue::new(client);
         let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBEACLS, timeout);
-        options.set_broker(broker)?;
+        options.set_broker(Some(broker))?;
         // SAFETY: all four are alive; the call copies the filter and the options and responds with an event on `queue`.
         unsafe { sys::rd_kafka_DescribeAcls(client.native_ptr(), filter.0, options.0, queue.0) };
         let event = queue.response(timeout)?;

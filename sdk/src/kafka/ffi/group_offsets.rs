@@ -56,9 +56,7 @@ pub(super) unsafe fn with_offsets<T>(
     // SAFETY: the result and all that it leads to live with the event; each is null when there is none.
     unsafe {
         let result = sys::rd_kafka_event_ListConsumerGroupOffsets_result(event.0);
-        let group = first(result.is_null(), |count| {
-            sys::rd_kafka_ListConsumerGroupOffsets_result_groups(result, count)
-        })?;
+        let group = first(result, sys::rd_kafka_ListConsumerGroupOffsets_result_groups)?;
         error(sys::rd_kafka_group_result_error(group))?;
         Ok(read(sys::rd_kafka_group_result_partitions(group)))
     }
@@ -86,9 +84,7 @@ pub(crate) fn alter_group_offsets(
     // SAFETY: the result and all that it leads to live with the event; each is null when there is none.
     unsafe {
         let result = sys::rd_kafka_event_AlterConsumerGroupOffsets_result(event.0);
-        let group = first(result.is_null(), |count| {
-            sys::rd_kafka_AlterConsumerGroupOffsets_result_groups(result, count)
-        })?;
+        let group = first(result, sys::rd_kafka_AlterConsumerGroupOffsets_result_groups)?;
         error(sys::rd_kafka_group_result_error(group))?;
         Ok(raw_entries(sys::rd_kafka_group_result_partitions(group)))
     }

@@ -33,13 +33,12 @@ pub(crate) fn describe_protocol(
     use sys::rd_kafka_consumer_group_type_t::RD_KAFKA_CONSUMER_GROUP_TYPE_CONSUMER as BROKER_ASSIGNS;
     with_description(client, group, timeout, |group| {
         // SAFETY: the description is alive during the closure. librdkafka sets the type itself.
-        let is_classic = unsafe { sys::rd_kafka_ConsumerGroupDescription_type(group) } != BROKER_ASSIGNS;
-        // SAFETY: the description is alive during the closure.
-        let (assignor, members) = unsafe {
-            (text(sys::rd_kafka_ConsumerGroupDescription_partition_assignor(group)), members(group, None))
+        let (kind, assignor, members) = unsafe {
+            let assignor = text(sys::rd_kafka_ConsumerGroupDescription_partition_assignor(group));
+            (sys::rd_kafka_ConsumerGroupDescription_type(group), assignor, members(group, None))
         };
         let mut description = GroupDescription::default();
-        description.assignor = Some(assignor).filter(|name| is_classic && !name.is_empty());
+        description.assignor = Some(assignor).filter(|name| kind != BROKER_ASSIGNS && !name.is_empty());
         description.client_ids = members.into_iter().map(|member| member.client_id).collect();
         description
     })
@@ -65,9 +64,7 @@ pub(super) fn with_description<T: Default>(
     // SAFETY: the result and all that it leads to live with the event; each is null when there is none.
     unsafe {
         let result = sys::rd_kafka_event_DescribeConsumerGroups_result(event.0);
-        let group = first(result.is_null(), |count| {
-            sys::rd_kafka_DescribeConsumerGroups_result_groups(result, count)
-        })?;
+        let group = first(result, sys::rd_kafka_DescribeConsumerGroups_result_groups)?;
         match error(sys::rd_kafka_ConsumerGroupDescription_error(group)) {
             Err(ErrorCode::GROUP_ID_NOT_FOUND) => Ok(T::default()),
             Err(code) => Err(code),

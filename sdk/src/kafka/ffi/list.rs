@@ -139,13 +139,8 @@ pub(crate) fn request_log_ends(
 }
 
 impl LogEnds {
-    /// Waits for the response, which has an entry for each partition in any order.
-    pub(crate) fn response(self) -> Result<Vec<ListEntry>, ErrorCode> {
-        Ok(self.by_topic()?.into_iter().map(|(_, entry)| entry).collect())
-    }
-
-    /// Like [`Self::response`], with the topic of each partition.
-    pub(crate) fn by_topic(self) -> Result<Vec<(String, ListEntry)>, ErrorCode> {
+    /// Waits for the response, which has a topic and an entry for each partition in any order.
+    pub(crate) fn response(self) -> Result<Vec<(String, ListEntry)>, ErrorCode> {
         let event = self.queue.response(self.timeout)?;
         // SAFETY: the event is alive. Its result, which is null for another event type, the infos and their partitions live as long.
         unsafe {

@@ -32,7 +32,7 @@ pub(crate) fn topic_partitions(
 
 /// A topic's size and the brokers that can describe it.
 pub(crate) struct TopicOverview {
-    pub(crate) partitions: usize,
+    pub(crate) partitions: i32,
     /// The live brokers, starting with the one that responded.
     pub(crate) brokers: Vec<i32>,
 }
@@ -48,7 +48,8 @@ pub(crate) fn topic_overview(
     let responder = unsafe { (*metadata.0).orig_broker_id };
     let mut brokers = brokers(&metadata);
     brokers.sort_by_key(|broker| *broker != responder);
-    Ok(TopicOverview { partitions: partitions(&metadata, topic)?.len(), brokers })
+    let partitions = i32::try_from(partitions(&metadata, topic)?.len()).unwrap_or(i32::MAX);
+    Ok(TopicOverview { partitions, brokers })
 }
 
 fn partitions(metadata: &Metadata, topic: &str) -> Result<Vec<PartitionMetadata>, ErrorCode> {

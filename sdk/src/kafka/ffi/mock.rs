@@ -1,10 +1,14 @@
 //! librdkafka's mock cluster.
 
-use std::ffi::{CStr, CString, c_int};
+use std::ffi::{CString, c_int};
 
 use rdkafka::producer::{BaseProducer, DefaultProducerContext, Producer};
 
-use super::{code::ErrorCode, raw::succeeded as done, sys};
+use super::{
+    code::ErrorCode,
+    raw::{succeeded as done, text},
+    sys,
+};
 
 /// A handle to a mock cluster. That of the `rdkafka` crate is not `Sync` and cannot set group timing.
 pub(crate) struct MockHandle {
@@ -21,7 +25,7 @@ unsafe impl Sync for MockHandle {}
 
 type Done = Result<(), ErrorCode>;
 
-fn text(text: &str) -> Result<CString, ErrorCode> {
+fn c_string(text: &str) -> Result<CString, ErrorCode> {
     CString::new(text).map_err(|_| ErrorCode::INVALID_ARGUMENT)
 }
 
@@ -38,13 +42,11 @@ impl MockHandle {
 
     pub(crate) fn bootstrap(&self) -> String {
         // SAFETY: the cluster is alive and owns the string.
-        unsafe { CStr::from_ptr(sys::rd_kafka_mock_cluster_bootstraps(self.cluster)) }
-            .to_string_lossy()
-            .into_owned()
+        unsafe { text(sys::rd_kafka_mock_cluster_bootstraps(self.cluster)) }
     }
 
     pub(crate) fn create_topic(&self, topic: &str, partitions: i32, replication: i32) -> Done {
-        let topic = text(topic)?;
+        let topic = c_string(topic)?;
         // SAFETY: the cluster is alive; the name is copied.
         done(unsafe {
             sys::rd_kafka_mock_topic_create(self.cluster, topic.as_ptr(), partitions, replication)
@@ -53,7 +55,7 @@ impl MockHandle {
 
     /// Makes metadata requests for a topic fail with `error`. `NO_ERROR` clears it.
     pub(crate) fn topic_error(&self, topic: &str, error: ErrorCode) -> Done {
-        let topic = text(topic)?;
+        let topic = c_string(topic)?;
         // SAFETY: the cluster is alive; the name is copied.
         unsafe { sys::rd_kafka_mock_topic_set_error(self.cluster, topic.as_ptr(), error) };
         Ok(())
@@ -64,7 +66,7 @@ impl MockHandle {
         if broker < 0 {
             return Err(ErrorCode::INVALID_ARGUMENT);
         }
-        let topic = text(topic)?;
+        let topic = c_string(topic)?;
         // SAFETY: the cluster is alive; the name is copied.
         done(unsafe {
             sys::rd_kafka_mock_partition_set_leader(self.cluster, topic.as_ptr(), partition, broker)

@@ -69,10 +69,7 @@ pub(crate) struct DeliveryReport {
 pub(crate) type Rejected<T> = (ErrorCode, Arc<T>);
 
 /// A producer whose opaque values all have type `T`, which makes it safe to restore them from delivery reports.
-pub(crate) struct NativeProducer<C, T>
-where
-    C: ClientContext,
-{
+pub(crate) struct NativeProducer<C: ClientContext, T> {
     /// Dropped before the client, as is the queue.
     topics: TopicHandles,
     queue: Queue,
@@ -87,11 +84,7 @@ impl<C: ClientContext, T> FromClientConfigAndContext<C> for NativeProducer<C, T>
     }
 }
 
-impl<C, T> NativeProducer<C, T>
-where
-    C: ClientContext,
-    T: DeliveryOpaque,
-{
+impl<C: ClientContext, T: DeliveryOpaque> NativeProducer<C, T> {
     pub(crate) fn client(&self) -> &Client<C> {
         &self.client
     }

@@ -25,6 +25,17 @@ pub(super) unsafe fn error(error: *const sys::rd_kafka_error_t) -> Result<(), Er
 }
 
 /// # Safety
+/// `owned` must be null or an error that the caller owns. It is destroyed.
+pub(super) unsafe fn take_error(owned: *mut sys::rd_kafka_error_t) -> Result<(), ErrorCode> {
+    // SAFETY: by contract; both calls accept null.
+    unsafe {
+        let result = error(owned);
+        sys::rd_kafka_error_destroy(owned);
+        result
+    }
+}
+
+/// # Safety
 /// `text` must be null or a live C string.
 pub(super) unsafe fn text(text: *const c_char) -> String {
     if text.is_null() {
@@ -63,14 +74,14 @@ pub(super) fn pointers<T>(start: *const T, count: i32) -> impl Iterator<Item = *
 /// Returns the result for the only group, topic or resource of a request.
 ///
 /// # Safety
-/// `results` must return null, or an array of the length that it stores.
-pub(super) unsafe fn first<T>(
-    is_missing: bool,
-    results: impl FnOnce(*mut usize) -> *mut *const T,
+/// `result` must be null or live, and `results` must return null or an array of the length that it stores.
+pub(super) unsafe fn first<R, T>(
+    result: *const R,
+    results: unsafe extern "C" fn(*const R, *mut usize) -> *mut *const T,
 ) -> Result<*const T, ErrorCode> {
-    if is_missing {
+    if result.is_null() {
         return Err(ErrorCode::FAIL);
     }
     // SAFETY: by contract.
-    unsafe { array(|count| results(count).cast_const()) }.first().copied().ok_or(ErrorCode::FAIL)
+    unsafe { array(|count| results(result, count).cast_const()) }.first().copied().ok_or(ErrorCode::FAIL)
 }

@@ -34,10 +34,6 @@ impl<'a> MessageRef<'a> {
         self.message
     }
 
-    pub(crate) fn is_error(self) -> bool {
-        self.error().is_some()
-    }
-
     /// Returns the error that librdkafka delivered in place of a message.
     pub(crate) fn error(self) -> Option<ErrorCode> {
         // SAFETY: the message is live.
@@ -98,8 +94,7 @@ impl<'a> MessageRef<'a> {
             return;
         }
         // SAFETY: `list` was just obtained and its message is live.
-        let count = unsafe { sys::rd_kafka_header_cnt(list) };
-        for index in 0..count {
+        for index in 0..unsafe { sys::rd_kafka_header_cnt(list) } {
             // SAFETY: as above, and the index is below the count.
             if let Some((name, value)) = unsafe { header(list, index) } {
                 see(&name.to_string_lossy(), value);

@@ -105,8 +105,9 @@ impl Options {
         Self::new(client, request, MAX_TIMEOUT)
     }
 
-    /// Sends the request to this broker.
-    pub(super) fn set_broker(&self, broker: i32) -> Result<(), ErrorCode> {
+    /// Sends the request to `broker`, if one is given.
+    pub(super) fn set_broker(&self, broker: Option<i32>) -> Result<(), ErrorCode> {
+        let Some(broker) = broker else { return Ok(()) };
         // SAFETY: the options are alive, and no error text is requested.
         succeeded(unsafe { sys::rd_kafka_AdminOptions_set_broker(self.0, broker, ptr::null_mut(), 0) })
     }

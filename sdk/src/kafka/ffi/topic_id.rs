@@ -11,7 +11,7 @@ use super::{
     metadata::topic_overview,
     raw::{array, error, first},
     request::{Options, Queue},
-    sys,
+    sys::{self, rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBETOPICS},
 };
 
 /// A `DescribeTopics` request in flight. Must be dropped before its client.
@@ -25,7 +25,9 @@ impl TopicIdRequest {
         broker: Option<i32>,
         timeout: Duration,
     ) -> Result<Self, ErrorCode> {
-        describe(client, topic, &options(client, broker, timeout)?).map(Self)
+        let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBETOPICS, timeout);
+        options.set_broker(broker)?;
+        describe(client, topic, &options).map(Self)
     }
 
     /// Waits up to `timeout` for the response. A broker without topic ids responds with `Ok(None)`.
@@ -42,7 +44,8 @@ pub(crate) fn may_write(
 ) -> Result<Option<bool>, ErrorCode> {
     use sys::rd_kafka_AclOperation_t::RD_KAFKA_ACL_OPERATION_WRITE as WRITE;
     let broker = topic_overview(client, topic, timeout)?.brokers.first().copied();
-    let options = options(client, broker, timeout)?;
+    let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBETOPICS, timeout);
+    options.set_broker(broker)?;
     options.include_authorized_operations();
     let queue = describe(client, topic, &options)?;
     let event = queue.response(timeout)?;
@@ -52,18 +55,6 @@ pub(crate) fn may_write(
         unsafe { array(|count| sys::rd_kafka_TopicDescription_authorized_operations(topic, count)) };
     // A real report includes at least Describe, which this request needed.
     Ok((!allowed.is_empty()).then(|| allowed.contains(&WRITE)))
-}
-
-fn options(
-    client: &Client<impl ClientContext>,
-    broker: Option<i32>,
-    timeout: Duration,
-) -> Result<Options, ErrorCode> {
-    let options = Options::new(client, sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBETOPICS, timeout);
-    if let Some(broker) = broker {
-        options.set_broker(broker)?;
-    }
-    Ok(options)
 }
 
 fn describe(client: &Client<impl ClientContext>, topic: &str, options: &Options) -> Result<Queue, ErrorCode> {
@@ -84,8 +75,7 @@ fn description(event: &Event) -> Result<*const sys::rd_kafka_TopicDescription_t,
     // SAFETY: the event is alive, and so is its result.
     unsafe {
         let result = sys::rd_kafka_event_DescribeTopics_result(event.0);
-        let topic =
-            first(result.is_null(), |count| sys::rd_kafka_DescribeTopics_result_topics(result, count))?;
+        let topic = first(result, sys::rd_kafka_DescribeTopics_result_topics)?;
         error(sys::rd_kafka_TopicDescription_error(topic)).map(|()| topic)
     }
 }

@@ -21,7 +21,7 @@ use crate::{
     engine::{Batch, EngineError, FailureKind, Outcome, Ticket},
     kafka::{
         connection::ConnectionMonitor,
-        error::from_code,
+        error::{failure, from_code},
         ffi::{DeliveryReport, ErrorCode, Persistence},
         logging::ClientLog,
         tokens::ClusterTokenSource,
@@ -106,10 +106,7 @@ impl DeliveryReportHandler {
             if let (Some(reason), Outcome::NotSent(error) | Outcome::Returned(error, _)) =
                 (retry_reason, &mut outcome)
             {
-                *error = EngineError {
-                    kind: FailureKind::Other,
-                    reason: format!("{reason}, so a retry may succeed: {error}"),
-                };
+                *error = failure(FailureKind::Other, format!("{reason}, so a retry may succeed: {error}"));
             }
             if let Some(ticket) = ticket {
                 // A panic must not keep the other reports from being served.

@@ -91,9 +91,8 @@ impl KafkaProducer {
                 settings.put(property, &value.to_string());
             }
         }
-        let native: Native = settings
-            .open(ProducerContext { log: Arc::clone(&log), token_source: tokens.of(&spec.cluster.name) })?;
-        let native = Arc::new(native);
+        let context = ProducerContext { log: Arc::clone(&log), token_source: tokens.of(&spec.cluster.name) };
+        let native: Arc<Native> = Arc::new(settings.open(context)?);
         let monitor = Arc::new(settings.monitor());
         let lingers = settings.value("linger.ms").is_some_and(|linger: f64| linger >= MIN_STAGING_LINGER_MS);
         let close_signal = Arc::new(CloseSignal::default());
@@ -157,10 +156,8 @@ impl KafkaProducer {
         may_stage: bool,
     ) -> Result<(), (EngineError, Arc<RecordSlot>)> {
         let slot = if may_stage {
-            match self.staging.put(native, topic, slot) {
-                Ok(()) => return Ok(()),
-                Err(slot) => slot,
-            }
+            let Err(slot) = self.staging.put(native, topic, slot) else { return Ok(()) };
+            slot
         } else {
             self.staging.flush(native);
             slot

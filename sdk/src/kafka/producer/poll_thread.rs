@@ -42,13 +42,11 @@ impl CloseSignal {
     /// Requests a close. The earliest deadline applies, so that no caller waits longer than it asked.
     pub(super) fn request(&self, deadline: Instant) {
         let mut state = self.state.lock();
-        *state = match *state {
-            CloseState::Open => CloseState::Closing { deadline },
-            CloseState::Closing { deadline: earlier } => {
-                CloseState::Closing { deadline: earlier.min(deadline) }
-            }
-            CloseState::Closed => CloseState::Closed,
-        };
+        match &mut *state {
+            CloseState::Open => *state = CloseState::Closing { deadline },
+            CloseState::Closing { deadline: earlier } => *earlier = deadline.min(*earlier),
+            CloseState::Closed => {}
+        }
     }
 
     fn requested(&self) -> Option<Instant> {

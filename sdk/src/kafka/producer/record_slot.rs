@@ -202,8 +202,7 @@ impl RecordSlot {
 
 impl SlotState {
     fn recalled(&mut self, wanted: &dyn Fn(&dyn Completion) -> bool) -> Option<(u64, Message, Ticket)> {
-        let completion = self.ticket.as_ref().and_then(Ticket::completion);
-        let ticket = completion.is_some_and(wanted).then(|| self.ticket.take()).flatten()?;
+        let ticket = self.ticket.take_if(|ticket| ticket.completion().is_some_and(wanted))?;
         Some((self.number, self.message.message(), ticket))
     }
 }
@@ -255,8 +254,8 @@ mod tests {
             assert_eq!(slots.recall(&|_| false).len(), 0);
             let recalled = slots.recall(&|_| true);
             assert_eq!(recalled.iter().map(|(message, _)| message).collect::<Vec<_>>(), [&message]);
-            let (take_message, ticket) = slot.take_message();
-            assert_eq!((take_message, ticket.is_none()), (message, true), "it was taken back");
+            let (taken, ticket) = slot.take_message();
+            assert_eq!((taken, ticket.is_none()), (message, true), "it was taken back");
             slots.recycle(&mut vec![slot]);
         }
         assert_eq!(slots.all.lock().len(), FRONT, "the same are used again and again");

@@ -9,7 +9,7 @@ use rdkafka::{
 
 use super::*;
 use crate::{
-    engine::{CommittedOffset, FailureKind, LogRange, NewTopic, OpenError, TopicInfo},
+    engine::{LogRange, NewTopic, TopicInfo},
     kafka::offsets::known_log_ranges,
 };
 
@@ -36,7 +36,7 @@ fn a_topic_is_described_and_a_missing_one_is_none() {
 #[test]
 fn logs_have_ranges() {
     let cluster = cluster_with("orders", 2);
-    fill(&cluster, "orders", 1, 0..7);
+    fill(&cluster, 1, 0..7);
     let ranges = admin(&cluster).log_ranges(&topic("orders"), TIMEOUT).unwrap();
     assert_eq!(ranges, [LogRange { low: 0, high: 0 }, LogRange { low: 0, high: 7 }]);
 }
@@ -44,7 +44,7 @@ fn logs_have_ranges() {
 #[test]
 fn fetching_a_groups_offsets_causes_no_rebalance() {
     let cluster = cluster_with("orders", 2);
-    let mut member = Member::join_steady(&cluster, "orders", Listener::passive());
+    let mut member = Member::join_steady(&cluster, Listener::passive());
     member.hold(2);
     let assignments = member.listener.assignments();
     for _ in 0..3 {
@@ -87,9 +87,7 @@ fn requests_to_an_unreachable_cluster_time_out() {
 
 #[test]
 fn log_ranges_fails_if_the_leader_is_unreachable() {
-    let cluster = cluster_with("orders", 2);
-    let mut member = Member::join(&cluster, "orders", Listener::passive());
-    member.hold(2);
+    let (cluster, member) = with_member(2);
     assert_eq!(member.client.log_ranges(&[0, 1], TIMEOUT).unwrap().len(), 2, "its leaders are known");
     cluster.all_brokers_down().unwrap();
     let error = member.client.log_ranges(&[0, 1], Duration::from_millis(200)).unwrap_err();
@@ -159,16 +157,14 @@ fn no_value_that_may_be_secret_is_shown() {
 
 #[test]
 fn what_the_sdk_relies_on_cannot_be_set_otherwise() {
-    let cluster = cluster_with("orders", 1);
-    fill(&cluster, "orders", 0, 0..5);
-    let mut properties = FAST_GROUP_PROPERTIES.to_vec();
-    properties.extend([
+    let cluster = filled(1, 5);
+    let properties = fast_and(&[
         ("enable.auto.commit", "true"),
         ("enable.auto.offset.store", "true"),
         ("auto.commit.interval.ms", "10"),
         ("group.id", "other"),
     ]);
-    let mut member = Member::join_with(&cluster, "orders", Listener::passive(), &properties);
+    let mut member = Member::join_with(&cluster, Listener::passive(), &properties);
     member.receive(5);
     member.client.close();
     assert_eq!(admin(&cluster).committed(&group(), &topic("orders"), TIMEOUT).unwrap(), []);

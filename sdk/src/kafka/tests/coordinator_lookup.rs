@@ -3,11 +3,7 @@
 use rdkafka::types::RDKafkaRespErr;
 
 use super::*;
-use crate::{
-    engine::FailureKind,
-    kafka::{admin::KafkaAdmin, ffi, tokens::TokenCache},
-    testing::Api,
-};
+use crate::kafka::{admin::KafkaAdmin, ffi, tokens::TokenCache};
 
 #[test]
 fn a_coordinator_that_is_found_after_the_timeout_does_not_abort_the_process() {

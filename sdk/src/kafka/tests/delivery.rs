@@ -1,13 +1,12 @@
 //! Every record gets exactly one outcome: delivered, not sent, or unknown.
 
-use std::{sync::atomic::AtomicBool, thread};
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+};
 
 use super::*;
-use crate::{
-    engine::FailureKind,
-    kafka::error::failure,
-    testing::{Api, BrokerError},
-};
+use crate::kafka::error::failure;
 
 fn not_sent(outcome: &Outcome, kind: FailureKind) -> bool {
     matches!(outcome, Outcome::NotSent(error) | Outcome::Returned(error, _) if error.kind == kind)
@@ -19,8 +18,7 @@ fn unknown(outcome: &Outcome, kind: FailureKind) -> bool {
 
 #[test]
 fn closing_flushes_lingering_records() {
-    let cluster = cluster_with("orders", 1);
-    let producer = producer(&cluster, &[("linger.ms", "60000")]);
+    let (_cluster, producer) = with_producer(1, &[("linger.ms", "60000")]);
     let outcomes = Outcomes::of(&*producer, 10);
     assert_eq!(producer.close(TIMEOUT), 0);
     let ended = outcomes.taken();
@@ -31,8 +29,7 @@ fn closing_flushes_lingering_records() {
 
 #[test]
 fn a_record_purged_from_the_queue_is_not_sent() {
-    let cluster = cluster_with("orders", 1);
-    let producer = producer(&cluster, &[]);
+    let (cluster, producer) = with_producer(1, &[]);
     producer.warm(&topic("orders"), TIMEOUT).unwrap();
     cluster.all_brokers_down().unwrap();
     let outcomes = Outcomes::of(&*producer, 10);
@@ -44,9 +41,8 @@ fn a_record_purged_from_the_queue_is_not_sent() {
 
 #[test]
 fn a_record_purged_in_flight_is_unknown() {
-    let cluster = cluster_with("orders", 1);
-    let producer = producer(&cluster, &[("linger.ms", "0")]);
-    send_all(&*producer, "orders", numbered(0, 0..1));
+    let (cluster, producer) = with_producer(1, &[("linger.ms", "0")]);
+    send_all(&*producer, numbered(0, 0..1));
     cluster.round_trip_time(TIMEOUT).unwrap();
     let outcomes = Outcomes::of(&*producer, 1);
     assert_eq!(producer.close(Duration::from_secs(5)), 1);
@@ -56,8 +52,7 @@ fn a_record_purged_in_flight_is_unknown() {
 
 #[test]
 fn the_shortest_of_several_closes_counts() {
-    let cluster = cluster_with("orders", 1);
-    let producer = producer(&cluster, &[]);
+    let (cluster, producer) = with_producer(1, &[]);
     cluster.all_brokers_down().unwrap();
     let outcomes = Outcomes::of(&*producer, 1);
     let started = Instant::now();
@@ -71,36 +66,28 @@ fn the_shortest_of_several_closes_counts() {
 
 #[test]
 fn a_record_that_times_out_in_the_queue_is_not_sent() {
-    let cluster = cluster_with("orders", 1);
-    let producer = producer(&cluster, &[("message.timeout.ms", "500")]);
+    let (cluster, producer) = with_producer(1, &[("message.timeout.ms", "500")]);
     cluster.all_brokers_down().unwrap();
-    let outcomes = Outcomes::of(&*producer, 1);
-    let outcome = outcomes.next();
+    let outcome = Outcomes::of(&*producer, 1).next();
     assert!(not_sent(&outcome, FailureKind::Unreachable), "{outcome:?}");
     producer.close(TIMEOUT);
 }
 
 #[test]
 fn a_record_whose_response_is_lost_is_unknown() {
-    let cluster = cluster_with("orders", 1);
-    let producer = producer(&cluster, &[("message.timeout.ms", "10000"), ("linger.ms", "0")]);
-    send_all(&*producer, "orders", numbered(0, 0..1));
+    let (cluster, producer) = with_producer(1, &[("message.timeout.ms", "10000"), ("linger.ms", "0")]);
+    send_all(&*producer, numbered(0, 0..1));
     cluster.round_trip_time(TIMEOUT).unwrap();
-    let outcomes = Outcomes::of(&*producer, 1);
-    let outcome = outcomes.next();
+    let outcome = Outcomes::of(&*producer, 1).next();
     assert!(unknown(&outcome, FailureKind::Unreachable), "{outcome:?}");
     producer.close(Duration::ZERO);
 }
 
 #[test]
 fn only_the_oversized_message_is_refused() {
-    let cluster = cluster_with("orders", 1);
-    let producer = producer(&cluster, &[("message.max.bytes", "2000")]);
-    let outcomes = Outcomes::new();
+    let (_cluster, producer) = with_producer(1, &[("message.max.bytes", "2000")]);
+    let outcomes = Outcomes::of(&*producer, 3);
     let large = Message::new(vec![7_u8; 3000]).key("k").header("h", "v");
-    for number in 0..3 {
-        producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(number)).unwrap();
-    }
     let refused = producer.produce(&topic("orders"), large.clone(), outcomes.ticket(99)).unwrap_err();
     assert_eq!(refused.error.kind, FailureKind::TooLarge);
     assert_eq!(refused.message, large);
@@ -112,8 +99,7 @@ fn only_the_oversized_message_is_refused() {
 
 #[test]
 fn each_record_of_a_batch_that_the_broker_finds_too_large_has_its_own_outcome() {
-    let cluster = cluster_with("orders", 1);
-    let producer = producer(&cluster, &[("linger.ms", "60000"), ("enable.idempotence", "false")]);
+    let (cluster, producer) = with_producer(1, &[("linger.ms", "60000"), ("enable.idempotence", "false")]);
     producer.warm(&topic("orders"), TIMEOUT).unwrap();
     cluster.fail_requests(Api::Produce, &[BrokerError::MessageTooLarge]);
     let outcomes = Outcomes::of(&*producer, 5);
@@ -156,8 +142,7 @@ fn a_refused_record_is_the_same_when_it_is_sent_again() {
     assert!(matches!(outcomes.next(), Outcome::Delivered { partition: 1, .. }));
     producer.close(TIMEOUT);
 
-    let mut member = Member::join(&cluster, "orders", Listener::passive());
-    member.receive(2);
+    let member = Member::receiving(&cluster, 2);
     let record = member.records.iter().find(|record| record.partition == 1).unwrap();
     assert_eq!(record.key, message.key);
     assert_eq!(record.payload, None);
@@ -168,8 +153,7 @@ fn a_refused_record_is_the_same_when_it_is_sent_again() {
 
 #[test]
 fn produce_all_keeps_order_and_reports_each_record() {
-    let cluster = cluster_with("orders", 2);
-    let producer = producer(&cluster, &[("message.max.bytes", "2000")]);
+    let (cluster, producer) = with_producer(2, &[("message.max.bytes", "2000")]);
     let outcomes = Outcomes::new();
     let message = |number: usize| {
         let message = Message::new(number.to_string()).partition(i32::from(number.is_multiple_of(5)));
@@ -211,8 +195,7 @@ fn produce_all_keeps_order_and_reports_each_record() {
         refused.ticket.complete(Outcome::NotSent(refused.error));
     }
 
-    let mut member = Member::join(&cluster, "orders", Listener::passive());
-    member.receive(996);
+    let member = Member::receiving(&cluster, 996);
     for partition in 0..2 {
         let of_partition = member.records.iter().filter(|record| record.partition == partition);
         let numbers: Vec<usize> = of_partition.map(|record| text(record).parse().unwrap()).collect();
@@ -223,24 +206,21 @@ fn produce_all_keeps_order_and_reports_each_record() {
 
 #[test]
 fn a_partition_that_does_not_exist_fails_the_record_alone() {
-    let cluster = cluster_with("orders", 1);
-    let producer = producer(&cluster, &[]);
+    let (_cluster, producer) = with_producer(1, &[]);
     let outcomes = Outcomes::new();
     let away = Message::new("x").partition(9);
-    match producer.produce(&topic("orders"), away, outcomes.ticket(0)) {
-        Ok(()) => {}
-        Err(refused) => refused.ticket.complete(Outcome::NotSent(refused.error)),
+    if let Err(refused) = producer.produce(&topic("orders"), away, outcomes.ticket(0)) {
+        refused.ticket.complete(Outcome::NotSent(refused.error));
     }
     let outcome = outcomes.next();
     assert!(not_sent(&outcome, FailureKind::UnknownTopic), "{outcome:?}");
-    send_all(&*producer, "orders", numbered(0, 0..1));
+    send_all(&*producer, numbered(0, 0..1));
     producer.close(TIMEOUT);
 }
 
 #[test]
 fn sending_to_an_unknown_topic_creates_none() {
-    let cluster = cluster_with("orders", 1);
-    let producer = producer(&cluster, &[("topic.metadata.propagation.max.ms", "500")]);
+    let (cluster, producer) = with_producer(1, &[("topic.metadata.propagation.max.ms", "500")]);
     let outcomes = Outcomes::new();
     producer.produce(&topic("ordesr"), Message::new("x"), outcomes.ticket(0)).unwrap();
     let outcome = outcomes.next();
@@ -252,8 +232,7 @@ fn sending_to_an_unknown_topic_creates_none() {
 
 #[test]
 fn a_closing_producer_refuses_records_and_every_close_waits() {
-    let cluster = cluster_with("orders", 1);
-    let producer = producer(&cluster, &[]);
+    let (_cluster, producer) = with_producer(1, &[]);
     let closed = AtomicBool::new(false);
     let (taken, outcomes) = thread::scope(|scope| {
         let threads: Vec<_> = (0..3)
@@ -262,7 +241,7 @@ fn a_closing_producer_refuses_records_and_every_close_waits() {
                     let outcomes = Outcomes::new();
                     for number in 0.. {
                         // Read before the produce call: no record may be accepted after `close` has returned.
-                        let late = closed.load(std::sync::atomic::Ordering::SeqCst);
+                        let late = closed.load(Ordering::SeqCst);
                         match producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(number)) {
                             Ok(()) => assert!(!late, "taken after close"),
                             Err(refused) if refused.error.kind == FailureKind::QueueFull => {
@@ -287,11 +266,11 @@ fn a_closing_producer_refuses_records_and_every_close_waits() {
             .map(|_| {
                 scope.spawn(|| {
                     // The other closer may finish before this one starts.
-                    while producer.outstanding() == 0 && !closed.load(std::sync::atomic::Ordering::SeqCst) {
+                    while producer.outstanding() == 0 && !closed.load(Ordering::SeqCst) {
                         thread::yield_now();
                     }
                     producer.close(TIMEOUT);
-                    closed.store(true, std::sync::atomic::Ordering::SeqCst);
+                    closed.store(true, Ordering::SeqCst);
                 })
             })
             .collect();
@@ -312,14 +291,10 @@ fn a_closing_producer_refuses_records_and_every_close_waits() {
 #[test]
 fn a_producer_dropped_without_a_close_still_reports_on_everything() {
     let cluster = cluster_with("orders", 1);
-    let outcomes = Outcomes::new();
     let producer = producer(&cluster, &[("linger.ms", "60000")]);
-    for number in 0..10 {
-        producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(number)).unwrap();
-    }
+    let outcomes = Outcomes::of(&*producer, 10);
     drop(producer);
-    let ended = outcomes.all(10);
-    assert!(ended.values().all(|it| matches!(it, Outcome::Delivered { .. })), "{ended:?}");
+    outcomes.assert_delivered(10);
 }
 
 #[test]
@@ -336,8 +311,7 @@ fn a_completion_that_panics_or_closes_harms_no_other_record() {
             self.0.close(TIMEOUT);
         }
     }
-    let cluster = cluster_with("orders", 1);
-    let producer = producer(&cluster, &[]);
+    let (_cluster, producer) = with_producer(1, &[]);
     let outcomes = Outcomes::new();
     let closes = Ticket::new(Box::new(Closes(Arc::clone(&producer))));
     producer.produce(&topic("orders"), Message::new("x"), Ticket::new(Box::new(Panics))).unwrap();
@@ -354,18 +328,15 @@ fn a_completion_that_panics_or_closes_harms_no_other_record() {
 
 #[test]
 fn success_without_an_offset_is_success() {
-    let cluster = cluster_with("orders", 1);
-    let producer = producer(&cluster, &[("acks", "0")]);
-    let outcomes = Outcomes::of(&*producer, 1);
-    let outcome = outcomes.next();
+    let (_cluster, producer) = with_producer(1, &[("acks", "0")]);
+    let outcome = Outcomes::of(&*producer, 1).next();
     assert!(matches!(outcome, Outcome::Delivered { offset: None, .. }), "{outcome:?}");
     producer.close(TIMEOUT);
 }
 
 #[test]
 fn recalled_records_are_in_order_and_get_no_delivery_report() {
-    let cluster = cluster_with("orders", 4);
-    let producer = producer(&cluster, &[("linger.ms", "60000")]);
+    let (_cluster, producer) = with_producer(4, &[("linger.ms", "60000")]);
     let outcomes = Outcomes::new();
     for number in 0..100 {
         let message = Message::new(number.to_string()).key(number.to_string()).header("n", "v");
@@ -398,8 +369,7 @@ fn recalled_records_are_in_order_and_get_no_delivery_report() {
 
 #[test]
 fn a_recall_that_races_with_reports_completes_each_record_once() {
-    let cluster = cluster_with("orders", 4);
-    let producer = producer(&cluster, &[("linger.ms", "0")]);
+    let (_cluster, producer) = with_producer(4, &[("linger.ms", "0")]);
     let outcomes = Outcomes::new();
     let recalled: usize = thread::scope(|scope| {
         let sending = scope.spawn(|| {
@@ -425,8 +395,7 @@ fn a_recall_that_races_with_reports_completes_each_record_once() {
 
 #[test]
 fn staged_records_keep_their_order_and_are_flushed_on_close() {
-    let cluster = cluster_with("orders", 1);
-    let producer = producer(&cluster, &[("linger.ms", "5")]);
+    let (_cluster, producer) = with_producer(1, &[("linger.ms", "5")]);
     let outcomes = Outcomes::new();
     for number in 0..30_000 {
         let message = Message::new(number.to_string());

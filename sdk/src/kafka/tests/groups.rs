@@ -3,17 +3,12 @@
 use super::*;
 use crate::testing::FAST_CONSUMER_PROTOCOL_PROPERTIES;
 
-const COOPERATIVE: &[(&str, &str)] = &FAST_GROUP_PROPERTIES;
-
 /// Uses long sessions, because the tests count deliveries and a busy machine must not evict a member.
 fn protocols() -> [(&'static str, Vec<(&'static str, &'static str)>); 3] {
-    let steady = |mut properties: Vec<_>| {
-        properties.push(("session.timeout.ms", "6000"));
-        properties
-    };
+    let session = ("session.timeout.ms", "6000");
     [
-        ("cooperative", steady(COOPERATIVE.to_vec())),
-        ("eager", steady(eager())),
+        ("cooperative", fast_and(&[session])),
+        ("eager", [eager(), vec![session]].concat()),
         ("consumer", FAST_CONSUMER_PROTOCOL_PROPERTIES.to_vec()),
     ]
 }
@@ -22,16 +17,16 @@ fn protocols() -> [(&'static str, Vec<(&'static str, &'static str)>); 3] {
 fn two_members_share_the_partitions_and_one_takes_over_all() {
     for (name, properties) in protocols() {
         let cluster = cluster_with("orders", 4);
-        let mut first = Member::join_with(&cluster, "orders", Listener::passive(), &properties);
+        let mut first = Member::join_with(&cluster, Listener::passive(), &properties);
         first.hold(4);
-        let mut second = Member::join_with(&cluster, "orders", Listener::passive(), &properties);
+        let mut second = Member::join_with(&cluster, Listener::passive(), &properties);
         poll_both(&mut first, &mut second, name, |first, second| {
             first.listener.held().len() == 2 && second.listener.held().len() == 2
         });
         assert!(first.listener.held().is_disjoint(&second.listener.held()), "{name}");
 
         for partition in 0..4 {
-            fill(&cluster, "orders", partition, 0..10);
+            fill(&cluster, partition, 0..10);
         }
         poll_both(&mut first, &mut second, name, |first, second| {
             first.records.len() + second.records.len() >= 40
@@ -52,9 +47,9 @@ fn two_members_share_the_partitions_and_one_takes_over_all() {
 #[test]
 fn a_member_that_dies_loses_its_partitions_to_the_others() {
     let cluster = cluster_with("orders", 2);
-    let mut first = Member::join(&cluster, "orders", Listener::passive());
+    let mut first = Member::join(&cluster, Listener::passive());
     first.hold(2);
-    let mut second = Member::join(&cluster, "orders", Listener::passive());
+    let mut second = Member::join(&cluster, Listener::passive());
     poll_both(&mut first, &mut second, "share", |first, second| {
         first.listener.held().len() == 1 && second.listener.held().len() == 1
     });
@@ -66,10 +61,7 @@ fn a_member_that_dies_loses_its_partitions_to_the_others() {
 #[test]
 fn reading_starts_where_the_listener_says() {
     for (name, properties) in protocols() {
-        let cluster = cluster_with("orders", 4);
-        for partition in 0..4 {
-            fill(&cluster, "orders", partition, 0..10);
-        }
+        let cluster = filled(4, 10);
         let on_assign: OnAssign = Box::new(|control, partitions| {
             assert_eq!(partitions.len(), 4);
             let range = control.log_ranges(&[1], TIMEOUT).unwrap()[0].1;
@@ -77,14 +69,14 @@ fn reading_starts_where_the_listener_says() {
             assert_eq!(control.committed(partitions, TIMEOUT).unwrap(), []);
             vec![(1, Start::At(7)), (2, Start::Latest), (3, Start::Earliest)]
         });
-        let mut member = Member::join_with(&cluster, "orders", Listener::starting(on_assign), &properties);
+        let mut member = Member::join_with(&cluster, Listener::starting(on_assign), &properties);
         member.receive(3 + 10);
         // A partition without a start offset stays paused until a seek.
         member.client.seek(0, Start::At(4), TIMEOUT).unwrap();
         member.client.resume(&[0]);
         member.poll_until("what was sought", |member| texts_of(member, 0).len() == 6);
         // Only a new record shows that partition 2 started at its end.
-        fill(&cluster, "orders", 2, 10..12);
+        fill(&cluster, 2, 10..12);
         member.poll_until("later records", |member| texts_of(member, 2).contains(&"11".to_owned()));
         assert_eq!(texts_of(&member, 0), ["4", "5", "6", "7", "8", "9"], "{name}");
         assert_eq!(texts_of(&member, 1), ["7", "8", "9"], "{name}");
@@ -103,15 +95,15 @@ fn texts_of(member: &Member, partition: i32) -> Vec<String> {
 fn a_reassigned_partition_is_no_longer_paused() {
     for (name, properties) in protocols() {
         let cluster = cluster_with("orders", 2);
-        let mut first = Member::join_with(&cluster, "orders", Listener::passive(), &properties);
+        let mut first = Member::join_with(&cluster, Listener::passive(), &properties);
         first.hold(2);
         first.client.pause(&[0, 1]);
-        let mut second = Member::join_with(&cluster, "orders", Listener::passive(), &properties);
+        let mut second = Member::join_with(&cluster, Listener::passive(), &properties);
         poll_both(&mut first, &mut second, name, |_, second| second.listener.held().len() == 1);
         let moved = *second.listener.held().first().unwrap();
         second.client.close();
         first.hold(2);
-        fill(&cluster, "orders", moved, 0..1);
+        fill(&cluster, moved, 0..1);
         first.receive(1);
         first.client.close();
     }
@@ -120,16 +112,13 @@ fn a_reassigned_partition_is_no_longer_paused() {
 #[test]
 fn a_pause_while_being_assigned_holds_and_keeps_the_start() {
     for (name, properties) in protocols() {
-        let cluster = cluster_with("orders", 2);
-        for partition in 0..2 {
-            fill(&cluster, "orders", partition, 0..10);
-        }
+        let cluster = filled(2, 10);
         let on_assign: OnAssign = Box::new(|control, _| {
             control.pause(&[0, 1]);
             control.resume(&[1]);
             vec![(0, Start::At(6)), (1, Start::At(8))]
         });
-        let mut member = Member::join_with(&cluster, "orders", Listener::starting(on_assign), &properties);
+        let mut member = Member::join_with(&cluster, Listener::starting(on_assign), &properties);
         member.receive(2);
         for _ in 0..10 {
             member.poll();
@@ -146,11 +135,11 @@ fn a_pause_while_being_assigned_holds_and_keeps_the_start() {
 #[test]
 fn pausing_an_unassigned_partition_is_ignored() {
     let cluster = cluster_with("orders", 1);
-    let mut member = Member::join(&cluster, "orders", Listener::passive());
+    let mut member = Member::join(&cluster, Listener::passive());
     member.client.pause(&[0, 17]);
     member.client.resume(&[0, 17]);
     member.hold(1);
-    fill(&cluster, "orders", 0, 0..1);
+    fill(&cluster, 0, 0..1);
     member.receive(1);
     assert!(member.client.seek(17, Start::Earliest, Duration::from_secs(1)).is_err());
     member.client.close();
@@ -158,10 +147,8 @@ fn pausing_an_unassigned_partition_is_ignored() {
 
 #[test]
 fn a_seek_moves_the_position() {
-    let cluster = cluster_with("orders", 1);
-    fill(&cluster, "orders", 0, 0..10);
-    let mut member = Member::join(&cluster, "orders", Listener::passive());
-    member.receive(10);
+    let cluster = filled(1, 10);
+    let mut member = Member::receiving(&cluster, 10);
     member.client.seek(0, Start::At(8), TIMEOUT).unwrap();
     member.receive(12);
     assert_eq!(member.texts()[10..], ["8", "9"]);
@@ -171,15 +158,12 @@ fn a_seek_moves_the_position() {
 #[test]
 fn a_seek_discards_the_prefetched_records_of_a_paused_partition() {
     for (name, properties) in protocols() {
-        let cluster = cluster_with("orders", 2);
-        for partition in 0..2 {
-            fill(&cluster, "orders", partition, 0..10);
-        }
+        let cluster = filled(2, 10);
         let on_assign: OnAssign = Box::new(|control, _| {
             control.pause(&[0]);
             vec![(0, Start::Earliest), (1, Start::Earliest)]
         });
-        let mut member = Member::join_with(&cluster, "orders", Listener::starting(on_assign), &properties);
+        let mut member = Member::join_with(&cluster, Listener::starting(on_assign), &properties);
         member.receive(10);
         member.client.seek(0, Start::At(7), TIMEOUT).unwrap();
         member.client.resume(&[0]);
@@ -192,9 +176,8 @@ fn a_seek_discards_the_prefetched_records_of_a_paused_partition() {
 
 #[test]
 fn a_batch_holds_no_more_than_asked_for() {
-    let cluster = cluster_with("orders", 1);
-    fill(&cluster, "orders", 0, 0..10);
-    let mut member = Member::join(&cluster, "orders", Listener::passive());
+    let cluster = filled(1, 10);
+    let mut member = Member::join(&cluster, Listener::passive());
     let mut batch = Vec::new();
     let mut got = Vec::new();
     let deadline = Instant::now() + TIMEOUT;
@@ -212,11 +195,10 @@ fn a_batch_holds_no_more_than_asked_for() {
 
 #[test]
 fn a_panicking_listener_does_not_block_the_rebalance() {
-    let cluster = cluster_with("orders", 1);
-    fill(&cluster, "orders", 0, 0..1);
+    let cluster = filled(1, 1);
     let on_assign: OnAssign = Box::new(|_, _| panic!("a listener of the test panics"));
     let on_revoke: OnRevoke = Box::new(|_, _, _| panic!("a listener of the test panics"));
-    let mut member = Member::join(&cluster, "orders", Listener::with(on_assign, on_revoke));
+    let mut member = Member::join(&cluster, Listener::with(on_assign, on_revoke));
     member.receive(1);
     member.client.close();
 }
@@ -224,7 +206,7 @@ fn a_panicking_listener_does_not_block_the_rebalance() {
 #[test]
 fn log_ranges_omits_only_the_partition_that_fails() {
     let cluster = cluster_with("orders", 2);
-    fill(&cluster, "orders", 1, 0..3);
+    fill(&cluster, 1, 0..3);
     let on_assign: OnAssign = Box::new(|control, _| {
         let logs = control.log_ranges(&[0, 9, 1], TIMEOUT).unwrap();
         assert_eq!(
@@ -234,7 +216,7 @@ fn log_ranges_omits_only_the_partition_that_fails() {
         assert!(control.log_ranges(&[9], TIMEOUT).is_err());
         vec![(1, Start::Earliest)]
     });
-    let mut member = Member::join_with(&cluster, "orders", Listener::starting(on_assign), COOPERATIVE);
+    let mut member = Member::join(&cluster, Listener::starting(on_assign));
     member.receive(3);
     member.client.close();
 }

@@ -1,7 +1,6 @@
 //! Verification of the cluster id.
 
 use super::*;
-use crate::engine::OpenError;
 
 fn with_id(id: &str, cluster: &MockCluster) -> Arc<ClusterSpec> {
     Arc::new(ClusterSpec { kafka_id: Some(id.to_owned()), ..(*spec(cluster)).clone() })

@@ -2,12 +2,8 @@
 
 use zms_core::migration::{BrokerQuery, BrokerResponse};
 
-use super::{TIMEOUT, cluster_with, group, spec, topic};
-use crate::{
-    engine::migration::MigrationEngine,
-    kafka::KafkaEngine,
-    testing::{Api, BrokerError},
-};
+use super::*;
+use crate::engine::migration::MigrationEngine;
 
 #[test]
 fn a_coordinator_change_fails_the_query_without_a_crash() {

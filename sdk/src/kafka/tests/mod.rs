@@ -16,11 +16,12 @@ mod unknown_codes;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use crossbeam_channel::{Receiver, Sender, bounded};
+use parking_lot::Mutex;
 use zms_core::metadata::{
     ChangeId, ClusterSpec,
     name::{ClusterName, GroupName, TopicName},
@@ -29,11 +30,12 @@ use zms_core::metadata::{
 use super::KafkaEngine;
 use crate::{
     engine::{
-        AssignmentListener, ClusterAdmin, Completion, ConsumerClient, ConsumerControl, ConsumerSpec, Engine,
-        EngineError, Membership, Outcome, OwnRecord, ProducerClient, ProducerSpec, Records, Start, Ticket,
+        AssignmentListener, ClusterAdmin, CommittedOffset, Completion, ConsumerClient, ConsumerControl,
+        ConsumerSpec, Engine, EngineError, FailureKind, Membership, OpenError, Outcome, OwnRecord,
+        ProducerClient, ProducerSpec, Records, Start, Ticket,
     },
     message::Message,
-    testing::{FAST_GROUP_PROPERTIES, MockCluster},
+    testing::{Api, BrokerError, FAST_GROUP_PROPERTIES, MockCluster},
 };
 
 /// Far longer than any step takes on a busy machine.
@@ -43,6 +45,38 @@ fn cluster_with(topic: &str, partitions: i32) -> MockCluster {
     let cluster = MockCluster::start(1).unwrap();
     cluster.create_topic(topic, partitions).unwrap();
     cluster
+}
+
+/// Starts a cluster with `count` records in each partition of `orders`.
+fn filled(partitions: i32, count: usize) -> MockCluster {
+    let cluster = cluster_with("orders", partitions);
+    for partition in 0..partitions {
+        fill(&cluster, partition, 0..count);
+    }
+    cluster
+}
+
+fn with_producer(partitions: i32, properties: &[(&str, &str)]) -> (MockCluster, Arc<dyn ProducerClient>) {
+    let cluster = cluster_with("orders", partitions);
+    let producer = producer(&cluster, properties);
+    (cluster, producer)
+}
+
+/// Starts a cluster with a member that holds every partition.
+fn with_member(partitions: u8) -> (MockCluster, Member) {
+    let cluster = cluster_with("orders", partitions.into());
+    let mut member = Member::join(&cluster, Listener::passive());
+    member.hold(partitions.into());
+    (cluster, member)
+}
+
+fn at(partition: i32, offset: i64) -> CommittedOffset {
+    CommittedOffset { partition, offset, metadata: String::new() }
+}
+
+/// Returns the fast group properties, followed by `more`.
+fn fast_and(more: &[(&'static str, &'static str)]) -> Vec<(&'static str, &'static str)> {
+    [&FAST_GROUP_PROPERTIES[..], more].concat()
 }
 
 fn spec(cluster: &MockCluster) -> Arc<ClusterSpec> {
@@ -76,7 +110,7 @@ fn producer(cluster: &MockCluster, properties: &[(&str, &str)]) -> Arc<dyn Produ
 
 /// Every rebalance revokes all partitions.
 fn eager() -> Vec<(&'static str, &'static str)> {
-    [&FAST_GROUP_PROPERTIES[..], &[("partition.assignment.strategy", "range")]].concat()
+    fast_and(&[("partition.assignment.strategy", "range")])
 }
 
 fn producer_spec(cluster: Arc<ClusterSpec>, properties: Vec<(String, String)>) -> ProducerSpec {
@@ -145,33 +179,35 @@ impl Outcomes {
         outcomes
     }
 
+    fn assert_delivered(&self, count: usize) {
+        for (number, outcome) in self.all(count) {
+            assert!(matches!(outcome, Outcome::Delivered { .. }), "record {number}: {outcome:?}");
+        }
+    }
+
     /// Returns the outcomes received so far.
     fn taken(&self) -> BTreeMap<usize, Outcome> {
-        let count = self.receiver.len();
-        self.all(count)
+        self.all(self.receiver.len())
     }
 }
 
 /// Sends and waits for the acknowledgement of each.
-fn send_all(producer: &dyn ProducerClient, to: &str, messages: Vec<Message>) {
+fn send_all(producer: &dyn ProducerClient, messages: Vec<Message>) {
     let outcomes = Outcomes::new();
     let count = messages.len();
     for (number, message) in messages.into_iter().enumerate() {
-        producer.produce(&topic(to), message, outcomes.ticket(number)).unwrap();
+        producer.produce(&topic("orders"), message, outcomes.ticket(number)).unwrap();
     }
-    for (number, outcome) in outcomes.all(count) {
-        assert!(matches!(outcome, Outcome::Delivered { .. }), "record {number}: {outcome:?}");
-    }
+    outcomes.assert_delivered(count);
 }
 
 fn numbered(partition: i32, numbers: std::ops::Range<usize>) -> Vec<Message> {
     numbers.map(|number| Message::new(number.to_string()).partition(partition)).collect()
 }
 
-/// Fills a partition.
-fn fill(cluster: &MockCluster, to: &str, partition: i32, numbers: std::ops::Range<usize>) {
+fn fill(cluster: &MockCluster, partition: i32, numbers: std::ops::Range<usize>) {
     let producer = producer(cluster, &[]);
-    send_all(&*producer, to, numbered(partition, numbers));
+    send_all(&*producer, numbered(partition, numbers));
     producer.close(TIMEOUT);
 }
 
@@ -179,7 +215,6 @@ fn fill(cluster: &MockCluster, to: &str, partition: i32, numbers: std::ops::Rang
 struct Log {
     held: BTreeSet<i32>,
     assignments: usize,
-    lost: usize,
 }
 
 type OnAssign = Box<dyn Fn(&dyn ConsumerControl, &[i32]) -> Vec<(i32, Start)> + Send + Sync>;
@@ -216,17 +251,17 @@ impl Listener {
     }
 
     fn held(&self) -> BTreeSet<i32> {
-        self.log.lock().unwrap().held.clone()
+        self.log.lock().held.clone()
     }
 
     fn assignments(&self) -> usize {
-        self.log.lock().unwrap().assignments
+        self.log.lock().assignments
     }
 }
 
 impl AssignmentListener for Listener {
     fn assigned(&self, control: &dyn ConsumerControl, partitions: &[i32]) -> Vec<(i32, Start)> {
-        let mut log = self.log.lock().unwrap();
+        let mut log = self.log.lock();
         for partition in partitions {
             assert!(log.held.insert(*partition), "{partition} was given twice");
         }
@@ -237,11 +272,10 @@ impl AssignmentListener for Listener {
 
     fn revoked(&self, control: &dyn ConsumerControl, partitions: &[i32], lost: bool) {
         (self.on_revoke)(control, partitions, lost);
-        let mut log = self.log.lock().unwrap();
+        let mut log = self.log.lock();
         for partition in partitions {
             assert!(log.held.remove(partition), "{partition} was taken but not held");
         }
-        log.lost += usize::from(lost);
     }
 }
 
@@ -254,28 +288,27 @@ struct Member {
 }
 
 impl Member {
-    fn join(cluster: &MockCluster, to: &str, listener: Arc<Listener>) -> Self {
-        Self::join_with(cluster, to, listener, &FAST_GROUP_PROPERTIES)
+    fn join(cluster: &MockCluster, listener: Arc<Listener>) -> Self {
+        Self::join_with(cluster, listener, &FAST_GROUP_PROPERTIES)
+    }
+
+    /// Joins, and polls until `count` records have arrived.
+    fn receiving(cluster: &MockCluster, count: usize) -> Self {
+        let mut member = Self::join(cluster, Listener::passive());
+        member.receive(count);
+        member
     }
 
     /// Joins with a long session, so that a busy machine cannot evict the member. Slow unless it is the only one.
-    fn join_steady(cluster: &MockCluster, to: &str, listener: Arc<Listener>) -> Self {
-        let mut properties = FAST_GROUP_PROPERTIES.to_vec();
-        properties.push(("session.timeout.ms", "30000"));
-        Self::join_with(cluster, to, listener, &properties)
+    fn join_steady(cluster: &MockCluster, listener: Arc<Listener>) -> Self {
+        Self::join_with(cluster, listener, &fast_and(&[("session.timeout.ms", "30000")]))
     }
 
-    fn join_with(
-        cluster: &MockCluster,
-        to: &str,
-        listener: Arc<Listener>,
-        properties: &[(&str, &str)],
-    ) -> Self {
+    fn join_with(cluster: &MockCluster, listener: Arc<Listener>, properties: &[(&str, &str)]) -> Self {
         let mut all = owned(&[("auto.offset.reset", "earliest")]);
         all.extend(owned(properties));
-        let spec = consumer_spec(spec(cluster), to, all);
-        let heard: Arc<dyn AssignmentListener> = Arc::clone(&listener) as _;
-        let client = KafkaEngine::new().open_consumer(&spec, heard).unwrap();
+        let spec = consumer_spec(spec(cluster), "orders", all);
+        let client = KafkaEngine::new().open_consumer(&spec, Arc::clone(&listener) as _).unwrap();
         Self { client, listener, records: Vec::new(), errors: Vec::new() }
     }
 

@@ -3,23 +3,17 @@
 use std::thread;
 
 use super::*;
-use crate::{
-    engine::{CommittedOffset, FailureKind},
-    testing::{Api, BrokerError},
-};
 
 #[test]
 fn a_member_continues_after_an_outage() {
-    let cluster = cluster_with("orders", 1);
-    fill(&cluster, "orders", 0, 0..5);
-    let mut member = Member::join(&cluster, "orders", Listener::passive());
-    member.receive(5);
-    member.client.commit(&[CommittedOffset { partition: 0, offset: 5, metadata: String::new() }]).unwrap();
+    let cluster = filled(1, 5);
+    let mut member = Member::receiving(&cluster, 5);
+    member.client.commit(&[at(0, 5)]).unwrap();
     cluster.all_brokers_down().unwrap();
     member.poll_until("see the outage", |member| !member.errors.is_empty());
     assert!(member.errors.iter().all(|error| error.kind != FailureKind::Fatal), "{:?}", member.errors);
     cluster.all_brokers_up().unwrap();
-    fill(&cluster, "orders", 0, 5..10);
+    fill(&cluster, 0, 5..10);
     member.receive(10);
     assert_eq!(member.texts()[5..], ["5", "6", "7", "8", "9"]);
     member.client.close();
@@ -27,25 +21,21 @@ fn a_member_continues_after_an_outage() {
 
 #[test]
 fn records_accepted_during_an_outage_are_delivered_after_it() {
-    let cluster = cluster_with("orders", 1);
-    let producer = producer(&cluster, &[]);
+    let (cluster, producer) = with_producer(1, &[]);
     cluster.all_brokers_down().unwrap();
     let outcomes = Outcomes::new();
     for (number, message) in numbered(0, 0..10).into_iter().enumerate() {
         producer.produce(&topic("orders"), message, outcomes.ticket(number)).unwrap();
     }
     cluster.all_brokers_up().unwrap();
-    let ended = outcomes.all(10);
-    assert!(ended.values().all(|it| matches!(it, Outcome::Delivered { .. })), "{ended:?}");
+    outcomes.assert_delivered(10);
     producer.close(TIMEOUT);
 }
 
 #[test]
 fn closing_a_member_with_all_brokers_down_ends() {
-    let cluster = cluster_with("orders", 1);
-    fill(&cluster, "orders", 0, 0..5);
-    let mut member = Member::join(&cluster, "orders", Listener::passive());
-    member.receive(5);
+    let cluster = filled(1, 5);
+    let member = Member::receiving(&cluster, 5);
     cluster.all_brokers_down().unwrap();
     let listener = Arc::clone(&member.listener);
     let started = Instant::now();
@@ -56,9 +46,7 @@ fn closing_a_member_with_all_brokers_down_ends() {
 
 #[test]
 fn dropping_clients_during_an_outage_does_not_block() {
-    let cluster = cluster_with("orders", 1);
-    let mut member = Member::join(&cluster, "orders", Listener::passive());
-    member.hold(1);
+    let (cluster, member) = with_member(1);
     let producer = producer(&cluster, &[]);
     let asker = admin(&cluster);
     asker.topic(&topic("orders"), TIMEOUT).unwrap();
@@ -80,26 +68,23 @@ fn dropping_clients_during_an_outage_does_not_block() {
 #[test]
 fn a_topic_that_appears_later_is_consumed_then() {
     let cluster = cluster_with("other", 1);
-    let mut properties = FAST_GROUP_PROPERTIES.to_vec();
-    properties.push(("topic.metadata.refresh.interval.ms", "200"));
-    let mut member = Member::join_with(&cluster, "orders", Listener::passive(), &properties);
+    let properties = fast_and(&[("topic.metadata.refresh.interval.ms", "200")]);
+    let mut member = Member::join_with(&cluster, Listener::passive(), &properties);
     member.poll_until("miss the topic", |member| !member.errors.is_empty());
     assert_eq!(member.errors[0].kind, FailureKind::UnknownTopic);
     cluster.create_topic("orders", 1).unwrap();
-    fill(&cluster, "orders", 0, 0..3);
+    fill(&cluster, 0, 0..3);
     member.receive(3);
     member.client.close();
 }
 
 #[test]
 fn a_refused_fetch_is_reported_and_loses_nothing() {
-    let cluster = cluster_with("orders", 1);
-    let mut member = Member::join(&cluster, "orders", Listener::passive());
-    member.hold(1);
+    let (cluster, mut member) = with_member(1);
     cluster.fail_requests(Api::Fetch, &[BrokerError::TopicDenied; 3]);
     member.poll_until("see the refusal", |member| !member.errors.is_empty());
     assert_eq!(member.errors[0].kind, FailureKind::Denied);
-    fill(&cluster, "orders", 0, 0..10);
+    fill(&cluster, 0, 0..10);
     member.receive(10);
     let expected: Vec<_> = (0..10).map(|number| number.to_string()).collect();
     assert_eq!(member.texts(), expected);
@@ -111,10 +96,10 @@ fn a_moved_leader_is_followed() {
     let cluster = MockCluster::start(3).unwrap();
     cluster.create_topic("orders", 1).unwrap();
     let producer = producer(&cluster, &[]);
-    let mut member = Member::join(&cluster, "orders", Listener::passive());
+    let mut member = Member::join(&cluster, Listener::passive());
     for broker in [1, 2, 3, 1] {
         cluster.move_leader("orders", 0, broker).unwrap();
-        send_all(&*producer, "orders", numbered(0, 0..5));
+        send_all(&*producer, numbered(0, 0..5));
     }
     member.receive(20);
     assert!(cluster.move_leader("orders", 0, 0).is_err());
@@ -124,9 +109,7 @@ fn a_moved_leader_is_followed() {
 
 #[test]
 fn a_mock_cluster_may_be_dropped_before_its_clients() {
-    let cluster = cluster_with("orders", 1);
-    let mut member = Member::join(&cluster, "orders", Listener::passive());
-    member.hold(1);
+    let (cluster, member) = with_member(1);
     let producer = producer(&cluster, &[]);
     producer.warm(&topic("orders"), TIMEOUT).unwrap();
     thread::spawn(move || drop(cluster)).join().unwrap();

@@ -18,10 +18,7 @@ struct Stuck {
 
 impl Stuck {
     fn start() -> Self {
-        let cluster = cluster_with("orders", 2);
-        for partition in 0..2 {
-            fill(&cluster, "orders", partition, 0..usize::try_from(MESSAGES).unwrap());
-        }
+        let cluster = filled(2, usize::try_from(MESSAGES).unwrap());
         let mut properties = owned(&[("auto.offset.reset", "earliest")]);
         properties.extend(owned(&eager()));
         let spec = consumer_spec(spec(&cluster), "orders", properties);
@@ -100,7 +97,7 @@ fn a_parked_partition_is_fetched_after_reassignment() {
     let mut stuck = Stuck::start();
     stuck.park();
     let before = stuck.count(0);
-    let mut other = Member::join_with(&stuck.cluster, "orders", Listener::passive(), &eager());
+    let mut other = Member::join_with(&stuck.cluster, Listener::passive(), &eager());
     stuck.poll_until("the other member has its part", |_| {
         other.poll();
         other.listener.held().len() == 1

@@ -23,11 +23,10 @@ fn every_part_of_a_message_arrives_unchanged() {
         Message::new("no key").partition(2),
     ];
     let producer = producer(&cluster, &[]);
-    send_all(&*producer, "orders", sent.clone());
+    send_all(&*producer, sent.clone());
     assert_eq!(producer.close(TIMEOUT), 0);
 
-    let mut member = Member::join(&cluster, "orders", Listener::passive());
-    member.receive(sent.len());
+    let member = Member::receiving(&cluster, sent.len());
     for (offset, (record, message)) in member.records.iter().zip(&sent).enumerate() {
         assert_eq!((record.partition, record.offset), (2, i64::try_from(offset).unwrap()));
         assert_eq!(record.payload, message.payload);
@@ -49,12 +48,11 @@ fn batches_are_small_and_a_large_record_is_alone() {
     sent.extend(small(2));
     sent.extend((0..3).map(|_| Message::tombstone("headers").header("h", vec![b'v'; full.bytes])));
     sent.extend(small(2));
-    let cluster = cluster_with("orders", 1);
-    let producer = producer(&cluster, &[]);
-    send_all(&*producer, "orders", sent.iter().cloned().map(|message| message.partition(0)).collect());
+    let (cluster, producer) = with_producer(1, &[]);
+    send_all(&*producer, sent.iter().cloned().map(|message| message.partition(0)).collect());
     assert_eq!(producer.close(TIMEOUT), 0);
 
-    let mut member = Member::join(&cluster, "orders", Listener::passive());
+    let mut member = Member::join(&cluster, Listener::passive());
     let (mut polled, mut offsets) = (Vec::new(), Vec::new());
     let deadline = Instant::now() + TIMEOUT;
     while offsets.len() < sent.len() {
@@ -83,8 +81,7 @@ fn batches_are_small_and_a_large_record_is_alone() {
 
 #[test]
 fn an_acknowledgement_has_partition_offset_and_timestamp() {
-    let cluster = cluster_with("orders", 2);
-    let producer = producer(&cluster, &[]);
+    let (_cluster, producer) = with_producer(2, &[]);
     let outcomes = Outcomes::new();
     producer.produce(&topic("orders"), Message::new("x").partition(1), outcomes.ticket(0)).unwrap();
     let outcome = outcomes.next();
@@ -99,8 +96,7 @@ fn keys_go_to_the_partitions_that_javas_client_chooses() {
     // Kafka's own test vectors of murmur2, as positive numbers modulo the partitions.
     let expected =
         [("21", -973_932_308_i32), ("foobar", -790_332_482), ("a-little-bit-long-string", -985_981_536)];
-    let cluster = cluster_with("orders", 7);
-    let producer = producer(&cluster, &[]);
+    let (_cluster, producer) = with_producer(7, &[]);
     for (key, hash) in expected {
         let outcomes = Outcomes::new();
         producer.produce(&topic("orders"), Message::new("x").key(key), outcomes.ticket(0)).unwrap();
@@ -113,13 +109,12 @@ fn keys_go_to_the_partitions_that_javas_client_chooses() {
 
 #[test]
 fn what_the_client_would_change_silently_is_refused() {
-    let cluster = cluster_with("orders", 1);
-    let producer = producer(&cluster, &[]);
+    let (_cluster, producer) = with_producer(1, &[]);
     let outcomes = Outcomes::new();
     for message in [Message::new("x").timestamp_ms(0), Message::new("x").partition(-1)] {
         let refused = producer.produce(&topic("orders"), message.clone(), outcomes.ticket(0)).unwrap_err();
         assert_eq!(refused.message, message);
-        assert_eq!(refused.error.kind, crate::engine::FailureKind::Rejected);
+        assert_eq!(refused.error.kind, FailureKind::Rejected);
         drop(refused.ticket.into_completion());
     }
     assert_eq!(producer.outstanding(), 0);
@@ -136,8 +131,7 @@ fn a_header_name_that_is_not_text_does_no_harm() {
     assert!(ffi::send_foreign(foreign.client(), c"orders", b"\xff\xfe"));
     foreign.flush(TIMEOUT).unwrap();
 
-    let mut member = Member::join(&cluster, "orders", Listener::passive());
-    member.receive(1);
+    let member = Member::receiving(&cluster, 1);
     let expected = Header { name: "\u{fffd}\u{fffd}".to_owned(), value: Some(Bytes::from_static(b"v")) };
     assert_eq!(member.records[0].headers, [expected]);
     member.client.close();

@@ -4,8 +4,7 @@ use rdkafka::client::DefaultClientContext;
 use zms_core::metadata::property::{self, Scope, combination::check_cluster};
 
 use super::{super::config::ClientSettings, *};
-use crate::kafka::ffi::Consumer;
-use crate::{consumer::check_overrides_on, engine::OpenError};
+use crate::{consumer::check_overrides_on, kafka::ffi::Consumer};
 
 fn scoped(scope: Scope, settings: &str) -> BTreeMap<String, String> {
     let all = settings.split(' ').filter_map(|setting| setting.split_once('='));

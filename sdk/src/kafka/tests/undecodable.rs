@@ -6,7 +6,6 @@ use std::{
 };
 
 use super::*;
-use crate::engine::FailureKind;
 
 /// Appends a batch of one invalid record with a wrong checksum to partition 0 of `orders`. The mock checks neither.
 fn append_garbage(cluster: &MockCluster, codec: u8) {
@@ -40,12 +39,11 @@ fn a_partition_stops_at_the_batch_and_keeps_reporting_it_until_a_seek() {
     for (codec, check_crcs, cause) in
         [(5, "false", "(codec 0x5)"), (4, "false", "(codec 0x4)"), (0, "true", "CRC32C")]
     {
-        let cluster = cluster_with("orders", 1);
-        fill(&cluster, "orders", 0, 0..3);
+        let cluster = filled(1, 3);
         append_garbage(&cluster, codec);
-        fill(&cluster, "orders", 0, 4..6);
+        fill(&cluster, 0, 4..6);
         let properties = [("check.crcs", check_crcs), ("fetch.error.backoff.ms", "10")];
-        let mut member = Member::join_with(&cluster, "orders", Listener::passive(), &properties);
+        let mut member = Member::join_with(&cluster, Listener::passive(), &properties);
 
         member.poll_until(cause, |member| member.errors.len() >= 3);
         assert_eq!(member.texts(), ["0", "1", "2"], "{cause}");

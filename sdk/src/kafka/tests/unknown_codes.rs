@@ -3,11 +3,7 @@
 use std::fmt::Debug;
 
 use super::*;
-use crate::kafka::ffi::ErrorCode;
-use crate::{
-    engine::{CommittedOffset, FailureKind},
-    testing::{Api, FAST_CONSUMER_PROTOCOL_PROPERTIES},
-};
+use crate::{kafka::ffi::ErrorCode, testing::FAST_CONSUMER_PROTOCOL_PROPERTIES};
 
 /// The first gap in the bindings' enum, and a code far beyond its end.
 fn unknown_codes() -> [ErrorCode; 2] {
@@ -33,15 +29,14 @@ fn a_send_fails_with_the_number() {
             panic!("the send must fail")
         };
         assert_reports::<()>(Err(error), code);
-        send_all(&*producer, "orders", numbered(0, 1..2));
+        send_all(&*producer, numbered(0, 1..2));
     }
 }
 
 #[test]
 fn a_consumer_joins_fetches_and_leaves_in_spite_of_them() {
     for code in unknown_codes() {
-        let cluster = cluster_with("orders", 1);
-        fill(&cluster, "orders", 0, 0..3);
+        let cluster = filled(1, 3);
         for api in [
             Api::FindCoordinator,
             Api::JoinGroup,
@@ -54,8 +49,7 @@ fn a_consumer_joins_fetches_and_leaves_in_spite_of_them() {
         }
         // The error of the very first fetch does not always reach the application.
         cluster.native().push_errors(Api::Fetch.key(), &[code; 2]);
-        let mut member = Member::join(&cluster, "orders", Listener::passive());
-        member.receive(3);
+        let member = Member::receiving(&cluster, 3);
         for request in ["JoinGroup", "Fetch"] {
             let error = member.errors.iter().find(|error| error.reason.contains(request));
             assert_reports::<()>(Err(error.expect(request).clone()), code);
@@ -69,8 +63,7 @@ fn a_heartbeat_of_the_consumer_protocol_reports_the_number() {
     for code in unknown_codes() {
         let cluster = cluster_with("orders", 1);
         cluster.native().push_errors(Api::ConsumerGroupHeartbeat.key(), &[code]);
-        let mut member =
-            Member::join_with(&cluster, "orders", Listener::passive(), &FAST_CONSUMER_PROTOCOL_PROPERTIES);
+        let mut member = Member::join_with(&cluster, Listener::passive(), &FAST_CONSUMER_PROTOCOL_PROPERTIES);
         member.poll_until("the error", |member| !member.errors.is_empty());
         assert!(member.errors[0].reason.contains(&code.to_string()), "{:?}", member.errors);
     }
@@ -79,13 +72,12 @@ fn a_heartbeat_of_the_consumer_protocol_reports_the_number() {
 #[test]
 fn offset_and_metadata_requests_fail_with_the_number() {
     for code in unknown_codes() {
-        let cluster = cluster_with("orders", 1);
-        fill(&cluster, "orders", 0, 0..1);
-        let mut member = Member::join_steady(&cluster, "orders", Listener::passive());
+        let cluster = filled(1, 1);
+        let mut member = Member::join_steady(&cluster, Listener::passive());
         member.receive(1);
         let (client, admin, orders) = (&member.client, admin(&cluster), topic("orders"));
         let fail = |api: Api| cluster.native().push_errors(api.key(), &[code; 32]);
-        let offsets = [CommittedOffset { partition: 0, offset: 1, metadata: String::new() }];
+        let offsets = [at(0, 1)];
 
         fail(Api::OffsetCommit);
         assert_reports(client.commit(&offsets), code);

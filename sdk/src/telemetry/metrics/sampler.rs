@@ -97,17 +97,11 @@ impl Round<'_> {
     pub(super) fn times(&mut self, metric: &Metric, labels: Labels<'_>, counted: HistogramSnapshot) {
         let histogram = self.recorder.register_histogram(&key(metric, labels), &METADATA);
         let series = self.series(metric, labels);
-        let new = match self.sampler.times.get(&series) {
-            Some(before) => counted.since(&before.total),
-            None => counted.clone(),
-        };
+        let before = self.sampler.times.get(&series);
+        let new = before.map_or_else(|| counted.clone(), |before| counted.since(&before.total));
         for (micros, count) in new.values() {
             // Scales down proportionally, rounding up so that rare values are kept.
-            let count = if new.count() > MAX_HISTOGRAM_VALUES {
-                (count * MAX_HISTOGRAM_VALUES).div_ceil(new.count())
-            } else {
-                count
-            };
+            let count = (count * MAX_HISTOGRAM_VALUES).div_ceil(new.count().max(MAX_HISTOGRAM_VALUES));
             histogram.record_many(micros as f64 / 1e6, usize::try_from(count).unwrap_or(usize::MAX));
         }
         self.sampler.times.insert(series, LastTotal { round: self.sampler.rounds, total: counted });

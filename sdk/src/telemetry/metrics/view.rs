@@ -67,8 +67,7 @@ fn sent(round: &mut Round<'_>, TopicMetrics { topic, sends, .. }: TopicMetrics) 
     let labels = [KAFKA, (OPERATION, "send"), (TOPIC, topic.as_str())];
     round.count(&c::SENT, &labels, sends.totals.succeeded);
     // OpenTelemetry's value for an unclassified error.
-    let [system, operation, topic] = labels;
-    round.count(&c::SENT, &[system, operation, topic, (ERROR, "_OTHER")], sends.totals.failed);
+    round.count(&c::SENT, &[&labels[..], &[(ERROR, "_OTHER")]].concat(), sends.totals.failed);
     round.times(&c::SEND_TIME, &labels, sends.totals.times);
 }
 

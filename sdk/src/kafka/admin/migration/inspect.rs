@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range, thread, time::Duration};
 
-use rdkafka::{Offset, TopicPartitionList, client::Client, error::RDKafkaErrorCode as Code};
+use rdkafka::{client::Client, error::RDKafkaErrorCode as Code};
 use zms_core::{metadata::name::TopicName, migration::Acl};
 
 use super::{
@@ -18,9 +18,10 @@ use crate::{
     kafka::{
         admin::KafkaAdmin,
         config::ClientSettings,
-        error::{from_client_error, from_code, from_kafka_error},
+        error::{from_client_error, from_code},
         ffi::{self, ErrorCode, deadline, remaining},
         metadata::topic_info,
+        offsets::position_list,
     },
 };
 
@@ -86,10 +87,7 @@ impl Inspector for KafkaAdmin {
     }
 
     fn replicas(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<Replicas>, EngineError> {
-        let partitions = self.request(timeout, |client, left| {
-            ffi::topic_partitions(client, topic.as_str(), left).map_err(from_code)
-        })?;
-        let replicas = partitions.iter().map(|it| Replicas {
+        let replicas = self.partitions(topic, timeout)?.into_iter().map(|it| Replicas {
             partition: it.id,
             has_leader: it.leader >= 0,
             assigned: it.replicas,
@@ -174,9 +172,7 @@ impl Inspector for KafkaAdmin {
         group: &str,
         timeout: Duration,
     ) -> Result<ReadAccess, EngineError> {
-        let mut list = TopicPartitionList::new();
-        list.add_partition_offset(topic.as_str(), i32::MAX, Offset::Offset(0))
-            .map_err(|error| from_kafka_error(&error))?;
+        let list = position_list(topic.as_str(), [(i32::MAX, 0)])?;
         coordinator_request(self, timeout, |client, left| {
             let code = match ffi::alter_group_offsets(client, group, &list, left) {
                 Ok(entries) => entries.first().map_or(ErrorCode::FAIL, |entry| entry.error),

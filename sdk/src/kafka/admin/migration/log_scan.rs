@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rdkafka::{Offset, TopicPartitionList, client::DefaultClientContext};
+use rdkafka::client::DefaultClientContext;
 use zms_core::metadata::name::TopicName;
 
 use super::queries::partition_ends;
@@ -15,8 +15,9 @@ use crate::{
     kafka::{
         admin::KafkaAdmin,
         config::ClientSettings,
-        error::{failure, from_client_error, from_code, from_kafka_error},
+        error::{failure, from_client_error, from_code},
         ffi::{Consumer, ErrorCode, deadline, position, remaining},
+        offsets::position_list,
     },
 };
 
@@ -81,12 +82,7 @@ pub(super) fn open_reader(
     // librdkafka requires a `group.id`. The reader never joins the group.
     let reader = admin.open_consumer(&format!("zms-remainder-{topic}"), configure)?;
     admin.provide_token(reader.client());
-    let mut list = TopicPartitionList::new();
-    for (partition, offset) in offsets {
-        list.add_partition_offset(topic.as_str(), partition, Offset::Offset(offset))
-            .map_err(|error| from_kafka_error(&error))?;
-    }
-    reader.assign(&list).map_err(from_code)?;
+    reader.assign(&position_list(topic.as_str(), offsets)?).map_err(from_code)?;
     Ok(reader)
 }
 

@@ -45,15 +45,9 @@ use crate::{
     },
 };
 
-/// The migration coordinator's client for one cluster.
-#[derive(Debug)]
-pub(crate) struct KafkaMigrationClient {
-    pub(crate) admin: KafkaAdmin,
-}
-
-impl MigrationClient for KafkaMigrationClient {
+impl MigrationClient for KafkaAdmin {
     fn inspector(&self) -> Option<&dyn Inspector> {
-        Some(&self.admin)
+        Some(self)
     }
 
     fn join_standby(
@@ -62,7 +56,7 @@ impl MigrationClient for KafkaMigrationClient {
         group: &GroupName,
         timeout: Duration,
     ) -> Result<Option<Box<dyn StandbyMember>>, EngineError> {
-        join_as_standby(&self.admin, topic, group, timeout).map(Some)
+        join_as_standby(self, topic, group, timeout).map(Some)
     }
 
     fn answer(
@@ -72,38 +66,38 @@ impl MigrationClient for KafkaMigrationClient {
         timeout: Duration,
     ) -> Result<BrokerResponse, EngineError> {
         match query {
-            BrokerQuery::Identity { .. } => self.admin.cluster_id(timeout).map(BrokerResponse::Identity),
-            BrokerQuery::Topic { .. } => topic_facts(&self.admin, topic, timeout).map(BrokerResponse::Topic),
-            BrokerQuery::Access { .. } => self.admin.access(topic, timeout).map(BrokerResponse::Access),
-            BrokerQuery::Ends { .. } => partition_ends(&self.admin, topic, timeout).map(BrokerResponse::Ends),
+            BrokerQuery::Identity { .. } => self.cluster_id(timeout).map(BrokerResponse::Identity),
+            BrokerQuery::Topic { .. } => topic_facts(self, topic, timeout).map(BrokerResponse::Topic),
+            BrokerQuery::Access { .. } => self.access(topic, timeout).map(BrokerResponse::Access),
+            BrokerQuery::Ends { .. } => partition_ends(self, topic, timeout).map(BrokerResponse::Ends),
             BrokerQuery::Writes { .. } => {
-                write_state(&self.admin, topic, &WriteFence::default(), timeout).map(BrokerResponse::Writes)
+                write_state(self, topic, &WriteFence::default(), timeout).map(BrokerResponse::Writes)
             }
             BrokerQuery::Committed { group, .. } => {
-                committed_offsets(&self.admin, topic, group, timeout).map(BrokerResponse::Committed)
+                committed_offsets(self, topic, group, timeout).map(BrokerResponse::Committed)
             }
             BrokerQuery::Members { group, .. } => {
-                group_consumers(&self.admin, group, timeout).map(BrokerResponse::Members)
+                group_consumers(self, group, timeout).map(BrokerResponse::Members)
             }
             BrokerQuery::Remainder { partition, from, to, .. } => {
                 let partition = i32::try_from(*partition)
                     .map_err(|_| failure(FailureKind::UnknownTopic, "the partition is out of range"))?;
-                has_records(&self.admin, topic, partition, *from..*to, timeout).map(BrokerResponse::Remainder)
+                has_records(self, topic, partition, *from..*to, timeout).map(BrokerResponse::Remainder)
             }
         }
     }
 
     fn admin(&self) -> Option<&dyn ClusterAdmin> {
-        Some(&self.admin)
+        Some(self)
     }
 
     fn topic_config(&self, topic: &TopicName, timeout: Duration) -> Result<Option<TopicConfig>, EngineError> {
-        read_topic_config(&self.admin, topic, timeout).map(Some)
+        read_topic_config(self, topic, timeout).map(Some)
     }
 
     fn broker_count(&self, timeout: Duration) -> Result<Option<usize>, EngineError> {
         let brokers =
-            self.admin.request(timeout, |client, left| ffi::broker_ids(client, left).map_err(from_code))?;
+            self.request(timeout, |client, left| ffi::broker_ids(client, left).map_err(from_code))?;
         Ok(Some(brokers.len()))
     }
 
@@ -113,12 +107,8 @@ impl MigrationClient for KafkaMigrationClient {
         validate_only: bool,
         timeout: Duration,
     ) -> Result<Option<()>, EngineError> {
-        if validate_only {
-            validate_topic(&self.admin, topic, timeout)
-        } else {
-            ensure_topic(&self.admin, topic, timeout)
-        }
-        .map(Some)
+        let request = if validate_only { validate_topic } else { ensure_topic };
+        request(self, topic, timeout).map(Some)
     }
 
     fn broker_version(
@@ -126,7 +116,7 @@ impl MigrationClient for KafkaMigrationClient {
         topic: &TopicName,
         timeout: Duration,
     ) -> Result<Option<BrokerVersion>, EngineError> {
-        oldest_broker_version(&self.admin, topic, timeout).map(Some)
+        oldest_broker_version(self, topic, timeout).map(Some)
     }
 
     fn fence_support(
@@ -135,7 +125,7 @@ impl MigrationClient for KafkaMigrationClient {
         query: &FenceQuery,
         timeout: Duration,
     ) -> Result<Option<FenceSupport>, EngineError> {
-        available_fences(&self.admin, topic, query, timeout).map(Some)
+        available_fences(self, topic, query, timeout).map(Some)
     }
 
     fn fence_state(
@@ -144,7 +134,7 @@ impl MigrationClient for KafkaMigrationClient {
         fence: &WriteFence,
         timeout: Duration,
     ) -> Result<Option<WriteState>, EngineError> {
-        write_state(&self.admin, topic, fence, timeout).map(Some)
+        write_state(self, topic, fence, timeout).map(Some)
     }
 
     fn set_fence(
@@ -153,7 +143,7 @@ impl MigrationClient for KafkaMigrationClient {
         fence: &WriteFence,
         timeout: Duration,
     ) -> Result<Option<()>, EngineError> {
-        set_fence(&self.admin, topic, fence, timeout).map(Some)
+        set_fence(self, topic, fence, timeout).map(Some)
     }
 
     fn remove_fence(
@@ -162,7 +152,7 @@ impl MigrationClient for KafkaMigrationClient {
         fence: &WriteFence,
         timeout: Duration,
     ) -> Result<Option<()>, EngineError> {
-        remove_fence(&self.admin, topic, fence, timeout).map(Some)
+        remove_fence(self, topic, fence, timeout).map(Some)
     }
 
     fn validate_fence_removal(
@@ -171,7 +161,7 @@ impl MigrationClient for KafkaMigrationClient {
         fence: &WriteFence,
         timeout: Duration,
     ) -> Result<Option<()>, EngineError> {
-        validate_fence_removal(&self.admin, topic, fence, timeout).map(Some)
+        validate_fence_removal(self, topic, fence, timeout).map(Some)
     }
 
     fn carry_out(
@@ -185,23 +175,15 @@ impl MigrationClient for KafkaMigrationClient {
                 let partitions = i32::try_from(*partitions)
                     .map_err(|_| failure(FailureKind::Other, "the partition count is out of range"))?;
                 let settings = settings.clone();
-                ensure_topic(
-                    &self.admin,
-                    &NewTopic { topic: topic.clone(), partitions, replication: None, settings },
-                    timeout,
-                )
+                let topic = NewTopic { topic: topic.clone(), partitions, replication: None, settings };
+                ensure_topic(self, &topic, timeout)
             }
-            BrokerAction::Close { .. } => close_topic(&self.admin, topic, timeout),
-            BrokerAction::Open { previous, .. } => {
-                reopen_topic(&self.admin, topic, previous.as_deref(), timeout)
+            BrokerAction::Close { .. } => close_topic(self, topic, timeout),
+            BrokerAction::Open { previous, .. } => reopen_topic(self, topic, previous.as_deref(), timeout),
+            BrokerAction::CommitAsMember { group, offsets, tag, aborted, .. } => {
+                let start = StartOffsets { offsets, tag: tag.as_ref(), aborted };
+                commit_as_member(self, topic, group, &start, timeout)
             }
-            BrokerAction::CommitAsMember { group, offsets, tag, aborted, .. } => commit_as_member(
-                &self.admin,
-                topic,
-                group,
-                &StartOffsets { offsets, tag: tag.as_ref(), aborted },
-                timeout,
-            ),
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::{
         admin::KafkaAdmin,
         error::from_code,
         ffi::{self, End, deadline, remaining},
-        offsets::log_ends,
+        offsets::{log_ends, parse_committed},
     },
 };
 
@@ -58,11 +58,12 @@ pub(super) fn committed_offsets(
     group: &GroupName,
     timeout: Duration,
 ) -> Result<Vec<Option<Commit>>, EngineError> {
-    let partitions = admin.existing_topic(topic, timeout)?.partitions;
-    let mut commits: Vec<_> = (0..partitions).map(|_| None).collect();
-    for CommittedOffset { partition, offset, metadata } in
-        admin.fetch_offsets(group, topic, partitions, timeout)?
-    {
+    let list = admin.partition_list(topic, timeout)?;
+    let entries = admin.group_request(timeout, |client, left| {
+        ffi::fetch_group_offsets(client, group.as_str(), &list, left).map_err(from_code)
+    })?;
+    let mut commits = vec![None; list.count()];
+    for CommittedOffset { partition, offset, metadata } in parse_committed(entries)? {
         if let Some(commit) = usize::try_from(partition).ok().and_then(|index| commits.get_mut(index)) {
             let tag = CommitMetadata::decode(offset, &metadata).and_then(|metadata| metadata.start);
             *commit = Some(Commit { offset, tag });
@@ -101,14 +102,12 @@ pub(super) fn ensure_topic(
     timeout: Duration,
 ) -> Result<(), EngineError> {
     let deadline = deadline(timeout);
-    if admin.topic(&new_topic.topic, remaining(deadline))?.is_some() {
+    let exists = || admin.topic(&new_topic.topic, remaining(deadline)).map(|found| found.is_some());
+    if exists()? {
         return Ok(());
     }
-    let created = admin.create_topic(new_topic, remaining(deadline));
-    match created {
-        Err(error)
-            if admin.topic(&new_topic.topic, remaining(deadline)).is_ok_and(|found| found.is_some()) =>
-        {
+    match admin.create_topic(new_topic, remaining(deadline)) {
+        Err(error) if exists().unwrap_or(false) => {
             tracing::debug!(topic = %new_topic.topic, %error, "another client has created the topic");
             Ok(())
         }

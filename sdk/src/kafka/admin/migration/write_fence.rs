@@ -19,12 +19,12 @@ use crate::{
     engine::{ClusterAdmin, EngineError, FailureKind},
     kafka::{
         admin::KafkaAdmin,
-        error::{failure, from_code},
+        error::{failure, from_code, in_context},
         ffi::{self, ConfigEntry, ErrorCode, FenceAcl, Resource, deadline},
     },
 };
 
-pub(super) const LIMIT: &str = ConfigFence::LIMIT;
+const LIMIT: &str = ConfigFence::LIMIT;
 const COMPRESSION: &str = ConfigFence::COMPRESSION;
 /// The interval between checks whether a change has reached the leaders.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -158,7 +158,7 @@ pub(super) fn validate_fence_removal(
     let Some(config) = &fence.config else { return Ok(()) };
     let settings = [(LIMIT, config.previous_limit.as_deref())];
     ffi::validate_topic_settings(client, topic.as_str(), &settings, None, timeout)
-        .map_err(|code| with_right(code, &format!("AlterConfigs on topic {topic}")))
+        .map_err(|code| in_context(code, &format!("AlterConfigs on topic {topic}")))
 }
 
 /// Closes a topic for a caller that saves only its size limit, and so cannot restore its own compression.
@@ -202,7 +202,7 @@ fn alter_topic(
     timeout: Duration,
 ) -> Result<(), EngineError> {
     ffi::set_topic_settings(admin.client(), topic.as_str(), settings, timeout)
-        .map_err(|code| with_right(code, &format!("AlterConfigs on topic {topic}")))
+        .map_err(|code| in_context(code, &format!("AlterConfigs on topic {topic}")))
 }
 
 /// Returns at once if the fence may not be read: the change was accepted, and the caller verifies it separately.
@@ -242,7 +242,7 @@ fn leader_views(
         for (leader, request) in requests {
             let entries = request.map_err(from_code)?.response();
             let entries =
-                entries.map_err(|code| with_right(code, &format!("DescribeConfigs on topic {topic}")))?;
+                entries.map_err(|code| in_context(code, &format!("DescribeConfigs on topic {topic}")))?;
             if !entries.iter().any(|entry| entry.name == LIMIT) {
                 return Err(failure(FailureKind::Other, format!("broker {leader} does not report {LIMIT}")));
             }
@@ -258,7 +258,7 @@ fn leader_views(
         }
         if views.iter().any(|(_, view)| !view.has_deny) {
             check_acls_are_visible(admin, topic, timeout)
-                .map_err(|code| with_right(code, "Describe on the cluster"))?;
+                .map_err(|code| in_context(code, "Describe on the cluster"))?;
         }
     }
     Ok(views.into_iter().map(|(_, view)| view).collect())
@@ -269,18 +269,12 @@ fn leader_ids(
     topic: &TopicName,
     timeout: Duration,
 ) -> Result<BTreeSet<i32>, EngineError> {
-    let partitions = admin.request(timeout, |client, left| {
-        ffi::topic_partitions(client, topic.as_str(), left).map_err(from_code)
-    })?;
-    let mut leaders = BTreeSet::new();
-    for partition in partitions {
-        if partition.leader < 0 {
-            let reason = format!("partition {} of {topic} has no leader", partition.id);
-            return Err(failure(FailureKind::Unreachable, reason));
-        }
-        leaders.insert(partition.leader);
+    let partitions = admin.partitions(topic, timeout)?;
+    if let Some(leaderless) = partitions.iter().find(|partition| partition.leader < 0) {
+        let reason = format!("partition {} of {topic} has no leader", leaderless.id);
+        return Err(failure(FailureKind::Unreachable, reason));
     }
-    Ok(leaders)
+    Ok(partitions.iter().map(|partition| partition.leader).collect())
 }
 
 /// Returns a setting's value unless the topic inherits it.
@@ -311,11 +305,7 @@ fn unless_denied<T>(result: Result<T, EngineError>) -> Result<Option<T>, EngineE
 }
 
 fn acl_error(code: ErrorCode) -> EngineError {
-    with_right(code, "Alter on the cluster")
-}
-
-fn with_right(code: ErrorCode, right: &str) -> EngineError {
-    EngineError { reason: format!("{right}: {code}"), ..from_code(code) }
+    in_context(code, "Alter on the cluster")
 }
 
 #[cfg(test)]

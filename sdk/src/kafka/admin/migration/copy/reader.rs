@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rdkafka::{Offset, TopicPartitionList, client::DefaultClientContext, error::RDKafkaErrorCode};
+use rdkafka::{client::DefaultClientContext, error::RDKafkaErrorCode};
 use zms_core::migration::{CopyError, HistoryCopy};
 
 use super::{Endpoint, POLL, TIMEOUT};
@@ -15,6 +15,7 @@ use crate::{
         config::ClientSettings,
         error::kind_of,
         ffi::{ClientError, Consumer, ErrorCode, Fetched, ListEntry},
+        offsets::{partition_list, position_list},
     },
 };
 
@@ -39,9 +40,7 @@ impl LogReader {
     pub(super) fn open(endpoint: &Endpoint) -> Result<Self, CopyError> {
         let consumer = ClientSettings::admin(&endpoint.admin.cluster).and_then(|settings| {
             let mut settings = settings.read_committed();
-            for (property, value) in PROPERTIES {
-                settings.put(property, value);
-            }
+            settings.put_all(PROPERTIES);
             settings.for_group(HistoryCopy::group(&endpoint.topic).as_str()).open(DefaultClientContext)
         });
         let consumer = consumer.map_err(|error| CopyError::Refused(error.to_string()))?;
@@ -57,10 +56,8 @@ impl LogReader {
     /// Returns the offsets of the copier's group.
     pub(super) fn committed(&self, partitions: usize) -> Result<Vec<ListEntry>, CopyError> {
         let failed = |code: ErrorCode| self.endpoint.client_error("reading the checkpoint", &code.into());
-        let mut list = TopicPartitionList::new();
-        for partition in (0..).take(partitions) {
-            list.add_partition(self.endpoint.topic.as_str(), partition);
-        }
+        let partitions: Vec<i32> = (0..).take(partitions).collect();
+        let mut list = partition_list(self.endpoint.topic.as_str(), &partitions);
         let entries = self.consumer.committed(&mut list, TIMEOUT).map_err(failed)?;
         match entries.iter().find(|entry| entry.error != ErrorCode::NO_ERROR) {
             Some(entry) => Err(failed(entry.error)),
@@ -69,11 +66,8 @@ impl LogReader {
     }
 
     pub(super) fn assign(&self, offsets: &BTreeMap<i32, i64>) -> Result<(), CopyError> {
-        let mut list = TopicPartitionList::new();
-        for (partition, offset) in offsets {
-            list.add_partition_offset(self.endpoint.topic.as_str(), *partition, Offset::Offset(*offset))
-                .map_err(|error| CopyError::Interrupted(error.to_string()))?;
-        }
+        let list = position_list(self.endpoint.topic.as_str(), offsets.clone())
+            .map_err(|error| CopyError::Interrupted(error.reason))?;
         self.consumer.assign(&list).map_err(|code| self.endpoint.client_error("reading", &code.into()))
     }
 

@@ -2,9 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant, SystemTime},
 };
 
+use rdkafka::util::millis_to_epoch;
 use zms_core::migration::{CopyError, CopyOffsets};
 
 use super::{
@@ -65,11 +66,8 @@ impl CopySession {
         let deleted = "the source deleted records before they were copied, so the target's history has a gap";
         let timestamp =
             "records with timestamp 0 were copied with timestamp 1, because librdkafka cannot write 0";
-        self.was_overtaken
-            .then_some(deleted)
-            .into_iter()
-            .chain(self.writer.has_changed_timestamp.then_some(timestamp))
-            .collect()
+        let deviations = [(self.was_overtaken, deleted), (self.writer.has_changed_timestamp, timestamp)];
+        deviations.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect()
     }
 
     pub(super) fn offsets(&self) -> CopyOffsets {
@@ -167,6 +165,5 @@ fn load_checkpoint(
 }
 
 fn now_ms() -> u64 {
-    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
+    millis_to_epoch(SystemTime::now()).cast_unsigned()
 }

@@ -67,9 +67,7 @@ impl LogWriter {
         let batch_bytes =
             size_limit.map_or(MAX_BATCH_BYTES, |limit| (limit / 10 * 9).clamp(1, MAX_BATCH_BYTES));
         let producer = ClientSettings::admin(&endpoint.admin.cluster).and_then(|mut settings| {
-            for (property, value) in PROPERTIES {
-                settings.put(property, value);
-            }
+            settings.put_all(PROPERTIES);
             settings.put("transactional.id", HistoryCopy::group(&endpoint.topic).as_str());
             settings.put("batch.size", &batch_bytes.to_string());
             settings.put("compression.type", codec.0);

@@ -23,18 +23,16 @@ use super::queries::group_members;
 use crate::{
     engine::{
         AssignmentListener, CommittedOffset, ConsumerClient, ConsumerControl, ConsumerSpec, EngineError,
-        FailureKind, Membership, Start,
+        FailureKind, Membership, Start, migration::start_commits,
     },
     kafka::{
         admin::KafkaAdmin,
         consumer::KafkaConsumer,
-        error::failure,
+        error::{failure, other},
         ffi::{deadline, remaining},
     },
 };
 
-/// The brokers' default of `offset.metadata.max.bytes`.
-const MAX_METADATA_BYTES: usize = 4096;
 /// The brokers' default of `group.min.session.timeout.ms`, so that a crashed coordinator is evicted soon.
 const SESSION_TIMEOUT_MS: &str = "6000";
 
@@ -57,15 +55,10 @@ pub(super) fn commit_as_member(
     timeout: Duration,
 ) -> Result<(), EngineError> {
     let deadline = deadline(timeout);
-    let others = group_members(admin, group, timeout)?;
-    if others.count > 0 {
-        return Err(group_not_empty(group, &others.names));
-    }
+    check_empty(admin, group, timeout)?;
     let assigned = Arc::new(AssignmentTracker::default());
     let spec = member_spec(admin, topic, group);
-    let listener = Arc::clone(&assigned) as Arc<dyn AssignmentListener>;
-    let opened = KafkaConsumer::open(&spec, listener, &admin.tokens);
-    let mut member = opened.map_err(|error| failure(FailureKind::Other, error.to_string()))?;
+    let mut member = KafkaConsumer::open(&spec, Arc::clone(&assigned) as _, &admin.tokens).map_err(other)?;
     let committed = await_assignment(&mut member, &assigned, start.offsets.len(), deadline)
         .and_then(|()| commit(&member, start, deadline));
     Box::new(member).close();
@@ -122,31 +115,25 @@ fn commit(member: &KafkaConsumer, start: &StartOffsets<'_>, deadline: Instant) -
         let tag = CommitMetadata::decode(known.offset, &known.metadata).and_then(|progress| progress.start);
         tag.is_some_and(|tag| aborted.iter().any(|id| id == tag.as_str()))
     };
-    let is_behind = |partition: i32, offset: i64| {
-        known.iter().all(|known| known.partition != partition || known.offset < offset || is_aborted(known))
+    let is_behind = |new: &CommittedOffset| {
+        known
+            .iter()
+            .all(|known| known.partition != new.partition || known.offset < new.offset || is_aborted(known))
     };
-    let wanted =
-        partitions.iter().zip(offsets).filter(|(partition, offset)| is_behind(**partition, **offset));
-    let text = |offset| {
-        let progress = CommitMetadata { start: tag.cloned(), ..CommitMetadata::default() };
-        progress.encode(offset, MAX_METADATA_BYTES)
-    };
-    let commits: Vec<_> = wanted
-        .map(|(partition, offset)| CommittedOffset {
-            partition: *partition,
-            offset: *offset,
-            metadata: text(*offset),
-        })
-        .collect();
+    let commits: Vec<_> = start_commits(offsets, tag).into_iter().filter(is_behind).collect();
     if Instant::now() >= deadline {
         return Err(failure(FailureKind::Unreachable, "timed out joining the group"));
     }
     member.commit(&commits)
 }
 
-fn group_not_empty(group: &GroupName, names: &[String]) -> EngineError {
+fn check_empty(admin: &KafkaAdmin, group: &GroupName, timeout: Duration) -> Result<(), EngineError> {
+    let names = group_members(admin, group, timeout)?.names;
+    if names.is_empty() {
+        return Ok(());
+    }
     let reason = format!("group {group} has live members, which commit for themselves: {}", names.join(", "));
-    failure(FailureKind::Superseded, reason)
+    Err(failure(FailureKind::Superseded, reason))
 }
 
 /// Tracks the assignment and pauses every partition.

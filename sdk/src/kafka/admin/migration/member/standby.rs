@@ -14,16 +14,16 @@ use zms_core::{
     migration::BrokerAction,
 };
 
-use super::{AssignmentTracker, StartOffsets, await_assignment, commit, group_not_empty, member_spec};
+use super::{AssignmentTracker, StartOffsets, await_assignment, check_empty, commit, member_spec};
 use crate::{
-    engine::{ConsumerClient, EngineError, FailureKind, standby::StandbyMember},
+    engine::{ConsumerClient, EngineError, standby::StandbyMember},
     kafka::{
         admin::{
             KafkaAdmin,
             migration::queries::{group_members, partition_count},
         },
         consumer::KafkaConsumer,
-        error::failure,
+        error::other,
         ffi::deadline,
     },
 };
@@ -47,10 +47,7 @@ pub(crate) fn join_as_standby(
     timeout: Duration,
 ) -> Result<Box<dyn StandbyMember>, EngineError> {
     let deadline = deadline(timeout);
-    let others = group_members(admin, group, timeout)?;
-    if others.count > 0 {
-        return Err(group_not_empty(group, &others.names));
-    }
+    check_empty(admin, group, timeout)?;
     let monitor = KafkaAdmin::open(&admin.cluster, &admin.tokens).map_err(other)?;
     let partitions = partition_count(&monitor.existing_topic(topic, timeout)?);
     let mut spec = member_spec(admin, topic, group);
@@ -103,8 +100,4 @@ impl StandbyMember for Standby {
         drop(self.requests);
         let _ = self.thread.join();
     }
-}
-
-fn other(error: impl std::error::Error) -> EngineError {
-    failure(FailureKind::Other, error.to_string())
 }
