@@ -65,7 +65,7 @@ enum Command {
     MockCluster,
 }
 
-/// What to measure, and how often.
+/// Selects the benchmarks and the number of runs.
 #[derive(Args)]
 pub(crate) struct BenchArgs {
     /// A workload from `list`, or `all`.

@@ -18,7 +18,7 @@ pub enum ServiceError {
     NotReady {
         /// The server's name.
         name: String,
-        /// What went wrong.
+        /// A description of the failure.
         problem: String,
         /// The path of the whole log.
         log: String,
@@ -39,7 +39,7 @@ pub enum ServiceError {
     /// A file, process or socket operation failed.
     #[error("{what}: {source}")]
     Io {
-        /// What was attempted.
+        /// The attempted operation.
         what: String,
         /// The cause.
         source: io::Error,

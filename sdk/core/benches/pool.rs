@@ -37,7 +37,7 @@ struct Permit(Arc<Shared>, Option<Charge>);
 impl Drop for Permit {
     fn drop(&mut self) {
         if let Some(charge) = self.1.take() {
-            self.0.give_back(charge);
+            self.0.release(charge);
         }
     }
 }
@@ -55,7 +55,7 @@ fn pool(total: usize) -> (Arc<Shared>, Vec<TopicKey>) {
     let shares = Shares { topic_cap: part(100), cluster_floor: part(12), cluster_ceiling: part(100) };
     let pool = Arc::new(BufferPool::new(total, 16 << 10, shares));
     let topics = (0..THREADS).map(|topic| {
-        let key = pool.open();
+        let key = pool.open_topic();
         pool.assign_cluster(key, &ClusterName::new(format!("c{}", topic % 2)).unwrap());
         key
     });
@@ -64,13 +64,13 @@ fn pool(total: usize) -> (Arc<Shared>, Vec<TopicKey>) {
 }
 
 fn take(pool: &Arc<Shared>, topic: TopicKey, bytes: usize) -> Permit {
-    Permit(pool.clone(), pool.try_take(topic, bytes).ok())
+    Permit(pool.clone(), pool.try_acquire(topic, bytes).ok())
 }
 
 /// Blocks the thread until the memory is granted.
 fn wait(pool: &Arc<Shared>, topic: TopicKey, bytes: usize, since: impl FnOnce() -> u64) -> Permit {
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
-    let charge = match pool.take(topic, bytes, since).unwrap() {
+    let charge = match pool.acquire(topic, bytes, since).unwrap() {
         Acquisition::Taken(charge) => charge,
         Acquisition::Wait(mut waiting) => loop {
             match Pin::new(&mut waiting).poll(&mut Context::from_waker(&waker)) {

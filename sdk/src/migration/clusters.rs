@@ -30,7 +30,6 @@ use crate::{
     settings::SecurityGuard,
 };
 
-/// The timeout of one broker query.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of concurrent queries. Each occupies a blocking thread.
 const MAX_QUERIES: usize = 48;

@@ -56,7 +56,6 @@ pub(super) struct Driver {
     progress: watch::Sender<MigrationProgress>,
     wake: Arc<ChangeSignal>,
     gate: Option<PreflightGate>,
-    /// The permit to pause this topic's producers.
     pause_permit: Option<OwnedSemaphorePermit>,
     pause_timer: PauseTimer,
     group_timer: GroupTimer,

@@ -21,7 +21,6 @@ use zms_core::metadata::{
 
 use crate::registry::port::{ChangeListener, RegistryError, SharedRegistry};
 
-/// The maximum number of concurrent registry requests.
 const CONCURRENT_REQUESTS: usize = 64;
 
 /// The cached topic of every group in the registry.
@@ -65,7 +64,6 @@ impl Groups {
         Self { registry, changed, known: tokio::sync::Mutex::default() }
     }
 
-    /// Returns the current bindings.
     pub(super) async fn read(&self) -> Result<Arc<Bindings>, RegistryError> {
         let mut known = self.known.lock().await;
         loop {

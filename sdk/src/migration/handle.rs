@@ -44,7 +44,6 @@ impl MigrationHandle {
         self.preflight.as_ref()?.borrow().clone()
     }
 
-    /// Waits for the results of the preflight checks, if the run has any.
     pub(super) async fn checked(&mut self) -> Option<Preflight> {
         self.preflight.as_mut()?.wait_for(Option::is_some).await.ok()?.clone()
     }

@@ -63,7 +63,6 @@ fn query_failed(coordinator: &mut Coordinator, query: &BrokerQuery, error: Engin
     report(coordinator, Refusal::of_query(query.clone(), error.reason.clone()), error)
 }
 
-/// Reports the outcome of an action.
 pub(super) fn action_ended(
     coordinator: &mut Coordinator,
     action: &BrokerAction,

@@ -24,7 +24,6 @@ use crate::{
     settings::{self, ReadError},
 };
 
-/// The maximum number of concurrent registry requests.
 const CONCURRENT_REQUESTS: usize = 32;
 
 /// Reads the registry's part of an [`ObservedState`].

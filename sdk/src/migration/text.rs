@@ -4,7 +4,6 @@ use std::fmt::Display;
 
 use zms_core::{metadata::name::ClusterName, migration::Check};
 
-/// Returns the result of a check whose query failed.
 pub(super) fn unreadable(
     name: &'static str,
     subject: &str,
@@ -14,7 +13,6 @@ pub(super) fn unreadable(
     Check::unknown(name, format!("cannot read {subject} on {cluster}: {error}"), doctor(cluster))
 }
 
-/// Returns the command that diagnoses a cluster.
 pub(super) fn doctor(cluster: &ClusterName) -> String {
     format!("zmsctl doctor --cluster {cluster}")
 }

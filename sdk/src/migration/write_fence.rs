@@ -140,7 +140,6 @@ impl Clusters {
     }
 }
 
-/// The registrations of the topic's Java producers.
 pub(super) fn java_producers(state: &ObservedState) -> Vec<&str> {
     state.producers.iter().filter(|(_, data)| data.is_none()).map(|(name, _)| name.as_str()).collect()
 }

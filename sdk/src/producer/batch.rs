@@ -88,7 +88,7 @@ impl Producer {
 
     /// Returns the number of messages in the next chunk, which is at least one, and their size.
     fn next_chunk(&self, messages: &[Message]) -> (usize, usize) {
-        let limit = self.topic.shared.pool.largest() / CHUNK_DIVISOR;
+        let limit = self.topic.shared.pool.max_request_size() / CHUNK_DIVISOR;
         let (mut count, mut bytes) = (0, 0_usize);
         for message in messages {
             let next_size = bytes.saturating_add(footprint(message));

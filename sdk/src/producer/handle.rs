@@ -267,7 +267,7 @@ impl Producer {
                 SendError::TooLarge { topic, cluster, size, limit, limited_by, message }
             }
             AcquireError::Full(cause) => {
-                let Level { total, free, topic_cap } = self.topic.shared.pool.level();
+                let Level { total, free, topic_cap } = self.topic.shared.pool.memory_level();
                 let (cause, waited) = (Box::new(cause), failure.waited);
                 SendError::BufferFull { topic, cluster, size, cause, total, topic_cap, free, waited, message }
             }

@@ -109,25 +109,27 @@ impl RouteReader<'_> {
         topic: &TopicName,
         detail: MigrationDetail,
     ) -> Result<Option<Route>, ReadAbort> {
-        let mut moving = self.migration(topic).await?;
-        if let Some(moving) = moving.as_mut().filter(|_| detail == MigrationDetail::CutoverOffsets) {
-            self.add_cutover_offsets(topic, moving).await?;
+        let mut migration = self.migration(topic).await?;
+        if let Some(migration) = migration.as_mut().filter(|_| detail == MigrationDetail::CutoverOffsets) {
+            self.add_cutover_offsets(topic, migration).await?;
         }
         let meta = self.parsed(&path::topic(topic), TopicMeta::parse).await?.ok_or_else(missing)?.value;
-        let target = topic_target(record_of(moving.as_ref()), &meta, &self.context.router.config.addresses);
+        let target =
+            topic_target(record_of(migration.as_ref()), &meta, &self.context.router.config.addresses);
         let Target { cluster, traffic } = target;
         let cluster = self.cluster(&cluster).await?;
         // A lagging reader may have to drain the topic's former clusters first. Producers have no history.
-        let past = moving.iter().flat_map(|moving| &moving.history).flat_map(|history| &history.moves);
+        let past =
+            migration.iter().flat_map(|migration| &migration.history).flat_map(|history| &history.moves);
         let former = past.map(|past| past.from.clone()).collect();
-        let moving = self.with_clusters(moving, former).await?;
+        let migration = self.with_clusters(migration, former).await?;
         Ok(Some(Route::Topic(Arc::new(TopicRoute {
             topic: topic.clone(),
             cluster,
             traffic,
             producer: meta.producer,
             statistics: meta.statistics,
-            moving,
+            moving: migration,
             session: self.context.session,
             changed: self.latest_change(),
             source: self.context.origin,
@@ -146,23 +148,23 @@ impl RouteReader<'_> {
             Some(topic) => topic,
             None => self.parsed(path, GroupMeta::parse).await?.ok_or_else(missing)?.value.topic,
         };
-        let mut moving = self.migration_for_group(&bound, group).await?;
+        let mut migration = self.migration_for_group(&bound, group).await?;
         let mut meta = self.parsed(path, GroupMeta::parse).await?.ok_or_else(missing)?;
         if meta.value.topic != bound {
             self.nodes.clear();
             let now_bound = meta.value.topic;
-            moving = self.migration_for_group(&now_bound, group).await?;
+            migration = self.migration_for_group(&now_bound, group).await?;
             meta = self.parsed(path, GroupMeta::parse).await?.ok_or_else(missing)?;
             if meta.value.topic != now_bound {
                 return Ok(None);
             }
         }
         let target =
-            group_target(record_of(moving.as_ref()), &meta.value, &self.context.router.config.addresses);
+            group_target(record_of(migration.as_ref()), &meta.value, &self.context.router.config.addresses);
         let Target { cluster, traffic } = target;
         let cluster = self.cluster(&cluster).await?;
-        let moving = moving.map(|moving| ActiveMigration { node: Some(meta.clone()), ..moving });
-        let moving = self.with_clusters(moving, Vec::new()).await?;
+        let migration = migration.map(|migration| ActiveMigration { node: Some(meta.clone()), ..migration });
+        let migration = self.with_clusters(migration, Vec::new()).await?;
         let meta = meta.value;
         Ok(Some(Route::Group(Arc::new(GroupRoute {
             group: group.clone(),
@@ -172,7 +174,7 @@ impl RouteReader<'_> {
             broadcast: meta.broadcast,
             suspended: meta.suspend || traffic != Traffic::Open,
             consumer: meta.consumer,
-            moving,
+            moving: migration,
             session: self.context.session,
             changed: self.latest_change(),
             source: self.context.origin,
@@ -199,20 +201,20 @@ impl RouteReader<'_> {
         topic: &TopicName,
         group: &GroupName,
     ) -> Result<Option<ActiveMigration>, ReadAbort> {
-        let Some(mut moving) = self.migration(topic).await? else { return Ok(None) };
-        self.add_cutover_offsets(topic, &mut moving).await?;
-        moving.part = self.optional_node(&path::migration_group(topic, group), GroupRecord::parse).await?;
-        Ok(Some(moving))
+        let Some(mut migration) = self.migration(topic).await? else { return Ok(None) };
+        self.add_cutover_offsets(topic, &mut migration).await?;
+        migration.part = self.optional_node(&path::migration_group(topic, group), GroupRecord::parse).await?;
+        Ok(Some(migration))
     }
 
     async fn add_cutover_offsets(
         &mut self,
         topic: &TopicName,
-        moving: &mut ActiveMigration,
+        migration: &mut ActiveMigration,
     ) -> Result<(), ReadAbort> {
-        let marks = self.optional_node(&path::migration_offsets(topic), CutoverOffsets::parse).await?;
+        let offsets = self.optional_node(&path::migration_offsets(topic), CutoverOffsets::parse).await?;
         let history = self.optional_node(&path::migration_history(topic), History::parse).await?;
-        (moving.marks, moving.history) = (marks.map(|it| it.value), history.map(|it| it.value));
+        (migration.marks, migration.history) = (offsets.map(|it| it.value), history.map(|it| it.value));
         Ok(())
     }
 
@@ -220,22 +222,22 @@ impl RouteReader<'_> {
     /// others remain usable.
     async fn with_clusters(
         &mut self,
-        moving: Option<ActiveMigration>,
+        migration: Option<ActiveMigration>,
         former: Vec<ClusterName>,
     ) -> Result<Option<Arc<ActiveMigration>>, ReadAbort> {
-        let Some(mut moving) = moving else { return Ok(None) };
-        let record = &moving.record.value;
+        let Some(mut migration) = migration else { return Ok(None) };
+        let record = &migration.record.value;
         let mut clusters = Vec::new();
         if record.is_running() {
             clusters.extend([&record.from, &record.to, &record.tail].into_iter().flatten().cloned());
         }
         for cluster in clusters.into_iter().chain(former) {
-            if moving.spec(&cluster).is_none() {
+            if migration.spec(&cluster).is_none() {
                 let spec = self.cluster(&cluster).await.map(Some);
-                moving.specs.extend(self.skip_rejected(&path::cluster(&cluster), spec)?);
+                migration.specs.extend(self.skip_rejected(&path::cluster(&cluster), spec)?);
             }
         }
-        Ok(Some(Arc::new(moving)))
+        Ok(Some(Arc::new(migration)))
     }
 
     /// Reads a node, and returns `None` if it is missing, empty or invalid.
@@ -316,8 +318,8 @@ impl RouteReader<'_> {
     }
 }
 
-fn record_of(moving: Option<&ActiveMigration>) -> Option<&Record> {
-    moving.map(|moving| &moving.record.value)
+fn record_of(migration: Option<&ActiveMigration>) -> Option<&Record> {
+    migration.map(|migration| &migration.record.value)
 }
 
 fn missing() -> ReadAbort {

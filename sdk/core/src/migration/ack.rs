@@ -94,7 +94,6 @@ impl Ack {
     }
 }
 
-/// Returns the acknowledgement that `phase` requires from producers.
 pub(super) fn producers_ack(phase: &Phase) -> Option<AckPhase> {
     match phase {
         Phase::Prepare => Some(AckPhase::Prepare),

@@ -64,7 +64,6 @@ impl NodeWriter {
         self
     }
 
-    /// Adds the field unless `value` is `None`.
     pub(super) fn put_some(self, field: &str, value: Option<impl Into<Value>>) -> Self {
         match value {
             Some(value) => self.put(field, value),

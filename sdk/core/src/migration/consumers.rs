@@ -5,7 +5,6 @@
 use super::GroupRecord;
 use crate::metadata::json_tree::{Value, object};
 
-/// The field of a group record that stores its [`ObservedConsumers`].
 const CONSUMERS: &str = "consumers";
 const AWAITED_JAVA: &str = "awaitedJava";
 const RESUME_AT: &str = "resumeAt";

@@ -101,17 +101,17 @@ impl History {
 
     /// Encodes the znode's data.
     pub fn encode(&self) -> Bytes {
-        let moves: Vec<Value> = self.moves.iter().map(PastCutoverOffsets::to_value).collect();
-        NodeWriter::new().put("moves", moves).finish(&OtherFields::default())
+        let entries: Vec<Value> = self.moves.iter().map(PastCutoverOffsets::to_value).collect();
+        NodeWriter::new().put("moves", entries).finish(&OtherFields::default())
     }
 
     /// Returns the history with `ended` appended and the oldest entries evicted as needed.
     #[must_use]
     pub fn with(&self, ended: PastCutoverOffsets) -> Self {
-        let mut moves: Vec<_> = self.moves.iter().filter(|past| past.id != ended.id).cloned().collect();
-        moves.push(ended);
-        moves.drain(..moves.len().saturating_sub(Self::MAX_MOVES));
-        let mut history = Self { moves };
+        let mut entries: Vec<_> = self.moves.iter().filter(|past| past.id != ended.id).cloned().collect();
+        entries.push(ended);
+        entries.drain(..entries.len().saturating_sub(Self::MAX_MOVES));
+        let mut history = Self { moves: entries };
         while history.moves.len() > 1 && history.encode().len() > Self::MAX_BYTES {
             history.moves.remove(0);
         }

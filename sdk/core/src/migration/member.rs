@@ -367,11 +367,9 @@ mod tests {
         let both = Placement { guests: vec![draining, paused], held: None };
         let held = Placement { held: Some("why".to_owned()), ..on_a.clone() };
 
-        let marks = CommitMarks { cluster: a(), upto: Some(vec![7]) };
-        assert_eq!(
-            changes(&on_a, &both),
-            [marks, Join { cluster: b(), start: None }, Pause { cluster: b() }]
-        );
+        let commit = CommitMarks { cluster: a(), upto: Some(vec![7]) };
+        let expected = [commit, Join { cluster: b(), start: None }, Pause { cluster: b() }];
+        assert_eq!(changes(&on_a, &both), expected);
         assert_eq!(changes(&both, &both), []);
         assert_eq!(changes(&both, &Placement::at(b())), [Leave { cluster: a() }, Handle { cluster: b() }]);
         assert_eq!(changes(&Placement::at(b()), &both)[0], Pause { cluster: b() });

@@ -88,7 +88,6 @@ pub struct ProducerParticipant {
     topic: TopicName,
     delivery_timeout_ms: u64,
     view: Option<TopicView>,
-    /// The last routing instruction to the driver.
     instruction: Option<Instruction>,
     /// The migration whose target the driver is connecting to, and whether it has connected.
     warm: Option<(String, bool)>,
@@ -96,7 +95,6 @@ pub struct ProducerParticipant {
     quiet: Option<Round>,
     /// The round in which the producer has left the source.
     left: Option<Round>,
-    /// The round whose hold limit has elapsed.
     expired: Option<Round>,
     /// The forced migration for which [`ProducerEffect::TakeBack`] was issued.
     resent_for: Option<String>,
@@ -248,7 +246,6 @@ impl ProducerParticipant {
         effects
     }
 
-    /// Emits the effects of a route change.
     fn route(&mut self, effects: &mut Vec<ProducerEffect>) {
         let Some(view) = &self.view else { return };
         let instruction = match route_of(view) {

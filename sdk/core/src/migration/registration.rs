@@ -13,7 +13,6 @@ use crate::{
     migration::{Ack, PROTO},
 };
 
-/// Separates the parts of a name.
 const SEPARATOR: &str = "||";
 /// The exclusive upper bound of a name's random number.
 const NUMBERS: u64 = 100_000;

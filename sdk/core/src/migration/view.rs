@@ -43,7 +43,7 @@ impl ActiveMigration {
 
     /// Returns the cutover offsets, if they belong to the record's migration.
     pub fn current_marks(&self) -> Option<&CutoverOffsets> {
-        self.marks.as_ref().filter(|marks| marks.id == self.record.value.id)
+        self.marks.as_ref().filter(|offsets| offsets.id == self.record.value.id)
     }
 
     /// Returns the group record, if it belongs to the record's migration.
@@ -95,7 +95,7 @@ impl GroupView {
     /// Returns the cutover offsets of the running migration.
     pub fn current_marks(&self) -> Option<&CutoverOffsets> {
         let id = &self.running()?.value.id;
-        self.marks.as_deref().filter(|marks| marks.id == *id)
+        self.marks.as_deref().filter(|offsets| offsets.id == *id)
     }
 
     /// Returns the group record of the running migration.
@@ -197,9 +197,9 @@ impl Placement {
         // No member joins the target before its start offsets are fixed.
         if self.on(cluster).is_none() && (handled || start.is_some()) {
             let draining = view.running().and_then(|record| draining(&record.value, view.current_marks()?));
-            let marks =
+            let offsets =
                 draining.filter(|(source, _)| *source == cluster).map(|(_, offsets)| offsets.to_vec());
-            self.guests.push(ClusterPlacement { cluster: cluster.clone(), handled, start, marks });
+            self.guests.push(ClusterPlacement { cluster: cluster.clone(), handled, start, marks: offsets });
         }
     }
 }

@@ -11,7 +11,6 @@ use crate::metadata::{
 
 /// The record's field for the fences that may be in place, by cluster.
 const FENCES: &str = "fences";
-/// The record's field for the [`FencePlan`].
 const PLAN: &str = "fencePlan";
 
 /// The mechanism that stops writes to the cluster that a topic leaves.

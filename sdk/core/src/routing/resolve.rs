@@ -189,10 +189,6 @@ mod tests {
         group
     }
 
-    fn gate_for(address: &str) -> GrayRelease {
-        GrayRelease { addresses: vec![address.to_owned()], cluster: name("gray") }
-    }
-
     fn record(phase: &str, tail: &str) -> MigrationRecord {
         let data = format!(
             r#"{{"schema":1,"id":"m1","phase":"{phase}","mode":"ordered","round":2,"from":"a","to":"b","tail":"{tail}"}}"#
@@ -226,11 +222,8 @@ mod tests {
         for (phase, tail, sent, handled) in phases {
             let record = record(phase, tail);
             assert_eq!(shown(&topic_target(Some(&record), &topic("n", None), &[])), sent, "{phase} {tail}");
-            assert_eq!(
-                shown(&group_target(Some(&record), &group("n", None), &[])),
-                handled,
-                "{phase} {tail}"
-            );
+            let consumed = group_target(Some(&record), &group("n", None), &[]);
+            assert_eq!(shown(&consumed), handled, "{phase} {tail}");
         }
         assert_eq!(shown(&topic_target(None, &topic("n", None), &[])), "n");
         assert_eq!(shown(&group_target(None, &group("n", None), &[])), "n");
@@ -239,7 +232,7 @@ mod tests {
     #[test]
     fn gray_release_applies_to_listed_clients_unless_a_migration_runs() {
         let own = ["10.1.1.10".to_owned()];
-        let gate = Some(gate_for("10.1.1.10"));
+        let gate = Some(GrayRelease { addresses: own.to_vec(), cluster: name("gray") });
         let (topic, group) = (topic("n", gate.clone()), group("n", gate));
         assert_eq!(shown(&topic_target(None, &topic, &own)), "gray");
         assert_eq!(shown(&topic_target(Some(&record("idle", "")), &topic, &own)), "gray");
@@ -251,11 +244,8 @@ mod tests {
 
     #[test]
     fn a_held_topic_says_why() {
-        let Traffic::Held { reason } =
-            topic_target(Some(&record("fence", "")), &topic("a", None), &[]).traffic
-        else {
-            panic!("not held");
-        };
+        let target = topic_target(Some(&record("fence", "")), &topic("a", None), &[]);
+        let Traffic::Held { reason } = target.traffic else { panic!("not held") };
         assert_eq!(reason, "migration m1 is in phase fence, round 2");
     }
 

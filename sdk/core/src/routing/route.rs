@@ -62,7 +62,7 @@ impl TopicRoute {
     /// Returns whether an order-preserving migration is running. If so, a producer must not send to this route's cluster
     /// while it has records in flight to another.
     pub fn keeps_order(&self) -> bool {
-        let record = self.moving.as_ref().map(|moving| &moving.record.value);
+        let record = self.moving.as_ref().map(|migration| &migration.record.value);
         record.is_some_and(|record| record.is_running() && record.mode != Mode::Forced)
     }
 }

@@ -240,10 +240,8 @@ mod tests {
         assert!(matches!(write(&reader, true), Verdict::Denied(_)));
         assert!(matches!(write(&reader, false), Verdict::Unknown(_)));
         assert!(matches!(write(&[], true), Verdict::Unknown(_)));
-        assert!(matches!(
-            write(&[writer.clone(), acl("*", AclOperation::Write, false)], true),
-            Verdict::Denied(_)
-        ));
+        let deny_all = acl("*", AclOperation::Write, false);
+        assert!(matches!(write(&[writer.clone(), deny_all], true), Verdict::Denied(_)));
         assert!(matches!(write(&[writer], true), Verdict::Allowed(_)));
     }
 }

@@ -110,7 +110,6 @@ impl Context<'_> {
             .await
     }
 
-    /// Reads the current offsets of every partition.
     pub(super) async fn ends(&self, cluster: &ClusterName) -> Result<Vec<PartitionEnds>, String> {
         match self.clusters.answer(self.topic, BrokerQuery::ends(cluster)).await {
             BrokerResponse::Ends(ends) => Ok(ends),

@@ -136,7 +136,6 @@ fn commits(
     partitions.filter_map(|partition| group.offsets.get(topic)?.get(partition).copied()).collect()
 }
 
-/// Recognizes the default client ids of common Kafka libraries.
 fn is_library_default(client_id: &str) -> bool {
     let is_java =
         client_id.starts_with("consumer-") && client_id.ends_with(|last: char| last.is_ascii_digit());

@@ -63,7 +63,6 @@ pub(in crate::migration) fn min_in_sync(settings: &TopicSettings) -> i32 {
 pub(super) struct Comparison<'a> {
     pub(super) source: &'a TopicConfig,
     pub(super) target: &'a TopicConfig,
-    /// The target's cluster.
     pub(super) cluster: &'a ClusterName,
 }
 

@@ -258,7 +258,6 @@ fn number(settings: &TopicSettings, name: &str) -> Option<i64> {
     settings.get(name)?.trim().parse().ok()
 }
 
-/// Whether `cleanup.policy` includes `policy`.
 fn cleans_up_by(settings: &TopicSettings, policy: &str) -> bool {
     settings.get("cleanup.policy").is_some_and(|list| list.split(',').any(|item| item.trim() == policy))
 }

@@ -39,12 +39,8 @@ fn an_inherited_value_becomes_an_override_only_if_the_target_might_change_it() {
 fn only_a_definite_rejection_of_an_optional_setting_omits_it() {
     let source = settings("retention.ms=-1 segment.ms=5");
     let negotiate = |failing: &str, kind| {
-        let topic = NewTopic {
-            topic: TopicName::new("t").unwrap(),
-            partitions: 1,
-            replication: Some(1),
-            settings: source.clone(),
-        };
+        let topic = TopicName::new("t").unwrap();
+        let topic = NewTopic { topic, partitions: 1, replication: Some(1), settings: source.clone() };
         let validate = |topic: &NewTopic| {
             if topic.settings.contains_key(failing) {
                 Err(EngineError { kind, reason: String::new() })

@@ -24,12 +24,6 @@ async fn differences_are_reported_in_the_plan_and_before_the_cutover() {
     assert_eq!(plan.refusals, []);
     assert!(known.iter().all(|warning| plan.warnings.contains(warning)), "{:?}", plan.warnings);
 
-    let mut run = deployment.start(to_b());
-    let moving = loop {
-        let progress = run.changed().await.expect("it waits for billing");
-        if progress.phase == Phase::Drain {
-            break progress;
-        }
-    };
-    assert_eq!(moving.warnings, known);
+    let draining = next_progress(&mut deployment.start(to_b()), |it| it.phase == Phase::Drain).await;
+    assert_eq!(draining.warnings, known);
 }

@@ -62,6 +62,6 @@ impl ClusterAdmin for Cluster {
     }
 }
 
-fn no_response<T>() -> Response<T> {
+pub(super) fn no_response<T>() -> Response<T> {
     Err(EngineError { kind: FailureKind::Unreachable, reason: "no response".to_owned() })
 }

@@ -2,28 +2,25 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
-    time::Duration,
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
 use parking_lot::Mutex;
 use zms_core::{
-    metadata::{
-        ClusterSpec,
-        name::{ClusterName, GroupName, TopicName},
-    },
+    metadata::ClusterSpec,
     migration::{
-        Acl, BrokerAction, BrokerQuery, BrokerResponse, Commit, GroupMembers, PartitionEnds, TopicAccess,
-        TopicFacts, WriteState,
+        Acl, BrokerAction, BrokerResponse, Commit, GroupMembers, PartitionEnds, TopicAccess, TopicFacts,
+        WriteState,
     },
 };
 
-use super::failing::{FailingCopier, Fault, Request};
+use super::{
+    admin::no_response,
+    failing::{FailingCopier, Fault},
+    *,
+};
 use crate::engine::{
-    ClusterAdmin, EngineError, FailureKind, OpenError,
+    ClusterAdmin, EngineError, OpenError,
     migration::{HistoryCopier, MigrationClient, MigrationEngine},
 };
 
@@ -55,7 +52,6 @@ impl Brokers {
         self.topics.lock().insert((cluster.clone(), topic.clone()), added);
     }
 
-    /// Returns a copy of the topic, if it exists.
     pub(super) fn topic(&self, cluster: &ClusterName, topic: &TopicName) -> Option<Topic> {
         self.topics.lock().get(&(cluster.clone(), topic.clone())).cloned()
     }
@@ -69,7 +65,6 @@ impl Brokers {
         change(self.topics.lock().get_mut(&(cluster.clone(), topic.clone())).expect("the topic exists"))
     }
 
-    /// Returns the number of clients opened so far.
     pub(super) fn opened(&self) -> usize {
         self.opened.load(Relaxed)
     }
@@ -106,12 +101,12 @@ impl MigrationClient for Cluster {
         &self,
         topic: &TopicName,
         query: &BrokerQuery,
-        _limit: Duration,
+        _: Duration,
     ) -> Result<BrokerResponse, EngineError> {
         self.brokers.inject_fault(Request::Query(query))?;
         let found = self.brokers.topic(&self.name, topic);
         if found.as_ref().is_some_and(|topic| topic.is_down) {
-            return Err(EngineError { kind: FailureKind::Unreachable, reason: "no response".to_owned() });
+            return no_response();
         }
         let found = match (query, found) {
             (BrokerQuery::Identity { .. }, _) => {
@@ -131,7 +126,8 @@ impl MigrationClient for Cluster {
             })),
             BrokerQuery::Access { .. } => BrokerResponse::Access(TopicAccess::Acls(found.acls)),
             BrokerQuery::Ends { .. } => {
-                BrokerResponse::Ends(found.ends.iter().map(|end| ends(*end)).collect())
+                let ends = found.ends.iter().map(|&end| PartitionEnds { start: 0, high: end, stable: end });
+                BrokerResponse::Ends(ends.collect())
             }
             BrokerQuery::Writes { .. } if found.is_closed => BrokerResponse::Writes(WriteState::Closed),
             BrokerQuery::Writes { .. } => BrokerResponse::Writes(WriteState::Open { previous: None }),
@@ -150,12 +146,7 @@ impl MigrationClient for Cluster {
         })
     }
 
-    fn carry_out(
-        &self,
-        topic: &TopicName,
-        action: &BrokerAction,
-        _limit: Duration,
-    ) -> Result<(), EngineError> {
+    fn carry_out(&self, topic: &TopicName, action: &BrokerAction, _: Duration) -> Result<(), EngineError> {
         self.brokers.inject_fault(Request::Action(action))?;
         match action {
             BrokerAction::CreateTopic { partitions, .. } => {
@@ -180,8 +171,4 @@ impl MigrationClient for Cluster {
         }
         Ok(())
     }
-}
-
-fn ends(end: i64) -> PartitionEnds {
-    PartitionEnds { start: 0, high: end, stable: end }
 }

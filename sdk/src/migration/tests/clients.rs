@@ -1,27 +1,17 @@
 //! Minimal clients that follow the migration protocol.
 
-use std::time::Duration;
-
-use zms_core::{
-    metadata::{
-        name::{ClusterName, GroupName, TopicName},
-        path,
-    },
-    migration::{
-        Ack, AckPhase, Commit, CutoverOffsets, GroupRecord, PROTO, Phase, Record,
-        registration::{RegistrationData, Role},
-    },
+use zms_core::migration::{
+    Ack, AckPhase, Commit, CutoverOffsets, GroupRecord, PROTO, Record,
+    registration::{RegistrationData, Role},
 };
 
-use super::brokers::Brokers;
-use crate::registry::{MemoryRegistry, port::Registry};
+use super::*;
 
-/// How often a client reads the record.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Runs a producer that acknowledges every phase, until it is dropped.
-pub(super) fn producer(registry: &MemoryRegistry, topic: &TopicName, name: &str) -> Client {
-    let (registry, topic) = (registry.connect(), topic.clone());
+/// Runs a producer of `orders` that acknowledges every phase, until it is dropped.
+pub(super) fn producer(deployment: &Deployment, name: &str) -> Client {
+    let (registry, topic) = (deployment.registry.connect(), topic("orders"));
     let path = format!("{}/{name}", path::topic(&topic));
     Client(tokio::spawn(async move {
         loop {
@@ -39,21 +29,16 @@ pub(super) fn producer(registry: &MemoryRegistry, topic: &TopicName, name: &str)
     }))
 }
 
-/// Runs a consumer that consumes everything instantly, until it is dropped.
-pub(super) fn member(
-    registry: &MemoryRegistry,
-    brokers: &Brokers,
-    topic: &TopicName,
-    group: &GroupName,
-) -> Client {
-    let (registry, brokers) = (registry.connect(), brokers.clone());
-    let (topic, group) = (topic.clone(), group.clone());
+/// Runs a consumer of `billing` that consumes everything instantly, until it is dropped.
+pub(super) fn member(deployment: &Deployment) -> Client {
+    let (registry, brokers) = (deployment.registry.connect(), deployment.brokers.clone());
+    let (topic, group) = (topic("orders"), group("billing"));
     let path = format!("{}/member", path::group(&group));
     Client(tokio::spawn(async move {
         loop {
             let record = record(&registry, &topic).await;
             if let Some(record) = &record {
-                handle(&registry, &brokers, &topic, &group, record).await;
+                handle(&registry, &brokers, record).await;
             }
             let ready = record.filter(|record| record.phase == Phase::Prepare);
             publish(&registry, &path, Role::Member, ready.map(|record| Ack::of(&record, AckPhase::Prepare)))
@@ -82,39 +67,26 @@ async fn publish(registry: &MemoryRegistry, path: &str, role: Role, ack: Option<
 }
 
 /// Commits the start offsets on the target, and the cutover or final offsets on the source.
-async fn handle(
-    registry: &MemoryRegistry,
-    brokers: &Brokers,
-    topic: &TopicName,
-    group: &GroupName,
-    record: &Record,
-) {
+async fn handle(registry: &MemoryRegistry, brokers: &Brokers, record: &Record) {
+    let (topic, group) = (topic("orders"), group("billing"));
     let (Some(from), Some(to)) = (&record.from, &record.to) else { return };
-    let group_record = path::migration_group(topic, group);
+    let group_record = path::migration_group(&topic, &group);
     if record.phase == Phase::Prepare
         && let Some(node) = registry.read(&group_record).await.unwrap()
     {
         let group_record = GroupRecord::parse(&group_record, &node.data).unwrap().unwrap();
-        commit(brokers, to, topic, group, &group_record.start_at);
+        commit(brokers, to, &group_record.start_at);
     }
-    let offsets = path::migration_offsets(topic);
+    let offsets = path::migration_offsets(&topic);
     if let Some(node) = registry.read(&offsets).await.unwrap() {
         let offsets = CutoverOffsets::parse(&offsets, &node.data).unwrap().unwrap();
         for offsets in [offsets.drain_to, offsets.final_to].iter().filter(|offsets| !offsets.is_empty()) {
-            commit(brokers, from, topic, group, offsets);
+            commit(brokers, from, offsets);
         }
     }
 }
 
-pub(super) fn commit(
-    brokers: &Brokers,
-    cluster: &ClusterName,
-    topic: &TopicName,
-    group: &GroupName,
-    offsets: &[i64],
-) {
+pub(super) fn commit(brokers: &Brokers, cluster: &ClusterName, offsets: &[i64]) {
     let commits = offsets.iter().map(|offset| Some(Commit { offset: *offset, tag: None })).collect();
-    brokers.change(cluster, topic, |topic| {
-        topic.commits.insert(group.clone(), commits);
-    });
+    brokers.change(cluster, &topic("orders"), |topic| topic.commits.insert(group("billing"), commits));
 }

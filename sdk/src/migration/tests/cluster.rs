@@ -4,8 +4,7 @@ use super::*;
 
 #[tokio::test(start_paused = true)]
 async fn a_drain_continues_past_a_refused_topic() {
-    let deployment = Deployment::new().await;
-    deployment.billing_catches_up();
+    let deployment = Deployment::caught_up().await;
     for number in 0..20 {
         deployment.add(&format!("t{number}"), &[3]).await;
     }
@@ -34,23 +33,18 @@ async fn the_plan_of_a_drain_predicts_each_topic() {
     for to in ["b", "a"] {
         migrator.start(&topic("back"), MigrationOptions::to(cluster(to))).end().await.unwrap();
     }
-    let mut left = migrator.start(&topic("orders"), to_b());
-    while left.changed().await.expect("it waits for billing").phase != Phase::Drain {}
-    drop(left);
+    await_phase(&mut migrator.start(&topic("orders"), to_b()), Phase::Drain).await;
     deployment.add("wide", &[1, 1]).await;
     deployment.brokers.add(&cluster("b"), &topic("wide"), &[0]);
-    let odd = deployment.registry.create("/zms/topic/odd", "{".into());
-    odd.await.unwrap();
+    deployment.registry.create("/zms/topic/odd", "{".into()).await.unwrap();
 
     let plans = migrator.plan_drain(&cluster("a"), &to_b()).await.unwrap();
     let names: Vec<_> = plans.iter().map(|plan| plan.topic.as_str()).collect();
     assert_eq!(names, ["back", "odd", "orders", "wide"]);
     let [back, odd, orders, wide] = &plans[..] else { panic!("{plans:?}") };
     assert_eq!(back.survey.refusals, [], "it only has to wait");
-    assert!(
-        back.survey.warnings.iter().any(|warning| matches!(warning, Warning::WillRest { .. })),
-        "{back:?}"
-    );
+    let warnings = &back.survey.warnings;
+    assert!(warnings.iter().any(|warning| matches!(warning, Warning::WillRest { .. })), "{back:?}");
     assert!(matches!(odd.survey.refusals[..], [Blocker::Unreadable { .. }]), "{odd:?}");
     assert_eq!(orders.resumes.as_ref().map(|progress| &progress.phase), Some(&Phase::Drain));
     assert!(matches!(wide.survey.refusals[..], [Blocker::FewerPartitions { .. }]), "{wide:?}");
@@ -59,10 +53,7 @@ async fn the_plan_of_a_drain_predicts_each_topic() {
     let ended = migrator.drain_cluster(&cluster("a"), DrainOptions::new(to_b())).end().await.unwrap();
     for (plan, TopicDrain { topic, state }) in plans.iter().zip(&ended.topics) {
         assert_eq!(&plan.topic, topic);
-        assert_eq!(
-            plan.survey.refusals.is_empty(),
-            matches!(state, TopicState::Ended(_)),
-            "{topic}: {state:?}"
-        );
+        let has_ended = matches!(state, TopicState::Ended(_));
+        assert_eq!(plan.survey.refusals.is_empty(), has_ended, "{topic}: {state:?}");
     }
 }

@@ -1,8 +1,8 @@
 //! Faults that tests inject into the in-memory clusters.
 
-use std::{fmt, time::Duration};
+use std::fmt;
 
-use zms_core::migration::{BrokerAction, BrokerQuery};
+use zms_core::migration::BrokerAction;
 
 use super::*;
 use crate::engine::{

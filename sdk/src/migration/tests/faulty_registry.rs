@@ -18,7 +18,7 @@ use crate::registry::{
 pub(super) struct FaultyRegistry {
     inner: MemoryRegistry,
     writes_left: AtomicUsize,
-    died: Notify,
+    pub(super) died: Notify,
     max_ops: usize,
 }
 
@@ -36,10 +36,6 @@ impl FaultyRegistry {
     /// Never dies, and rejects transactions with more operations than this.
     pub(super) fn limited(max_ops: usize, registry: &MemoryRegistry) -> Self {
         Self { max_ops, ..Self::after(usize::MAX, registry) }
-    }
-
-    pub(super) async fn death(&self) {
-        self.died.notified().await;
     }
 }
 

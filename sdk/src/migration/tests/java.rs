@@ -1,20 +1,16 @@
 //! Java groups that return to the source, and switches by ZMS's console.
 
-use zms_core::migration::BrokerQuery;
-
 use super::*;
 
 const JAVA_CONSUMER: &str = "/zms/consumergroup/billing/10.0.0.1||DEFAULT_CONSUMER||1.0.0||t||2";
 const JAVA_MEMBER: &str = "billing--10.0.0.1--7 at /10.0.0.1";
 
-/// Advances the paused clock past all waits of a migration.
-async fn pass_all_waits() {
-    tokio::time::sleep(Duration::from_secs(120)).await;
-}
+/// Longer than all waits of a migration.
+const ALL_WAITS: Duration = Duration::from_secs(120);
 
 impl Deployment {
     async fn assert_group_ends_up_on(&self, name: &str) {
-        pass_all_waits().await;
+        tokio::time::sleep(ALL_WAITS).await;
         self.assert_group_is_on(name).await;
     }
 
@@ -49,9 +45,7 @@ impl Deployment {
         self.set_source_down(true);
         let run = migrator.start(&topic("orders"), to_b().mode(Mode::Forced).accept_legacy());
         self.assert_group_ends_up_on("b").await;
-        self.change("b", |topic| {
-            topic.members.insert((group("billing"), member.to_owned()));
-        });
+        self.join_billing("b", member);
         run
     }
 }
@@ -143,10 +137,7 @@ async fn an_unreadable_partition_neither_prevents_a_return_nor_keeps_the_group_o
 async fn a_group_returns_once_the_missing_read_right_is_granted() {
     let deployment = Deployment::new().await;
     deployment.register_java_consumer().await;
-    let migrator = deployment.failing(FailureKind::Denied, |request, _| {
-        matches!(request, Request::Query(BrokerQuery::Remainder { .. }))
-    });
-    let run = deployment.force_group(&migrator, JAVA_MEMBER).await;
+    let run = deployment.force_group(&deployment.without_read(), JAVA_MEMBER).await;
     deployment.set_source_down(false);
     let error = run.end().await.unwrap_err().to_string();
     assert!(error.contains("needs Read on topic orders"), "{error}");
@@ -163,25 +154,20 @@ async fn accepting_stragglers_does_not_separate_a_returned_group_from_its_topic(
     deployment.set_source_down(false);
     deployment.assert_group_ends_up_on("a").await;
     run.stop().await.unwrap();
-    deployment
-        .assert_group_waits_for_topic(SafetyOverrides {
-            accept_stragglers: true,
-            ..SafetyOverrides::default()
-        })
-        .await;
+    deployment.assert_group_waits_for_topic(accept_stragglers()).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_override_separates_a_draining_group_from_its_topic() {
     for overrides in [
         SafetyOverrides { source_is_dead: true, ..SafetyOverrides::default() },
-        SafetyOverrides { accept_stragglers: true, ..SafetyOverrides::default() },
-        SafetyOverrides { skip: vec![group("billing")], ..SafetyOverrides::default() },
+        accept_stragglers(),
+        skip_billing(),
     ] {
         let deployment = Deployment::new().await;
         deployment.register_java_consumer().await;
         let run = deployment.start(to_b().accept_legacy());
-        pass_all_waits().await;
+        tokio::time::sleep(ALL_WAITS).await;
         assert_eq!(run.stop().await.unwrap().phase, Phase::Drain);
         deployment.billing_catches_up();
         deployment.assert_group_waits_for_topic(overrides).await;
@@ -190,9 +176,8 @@ async fn no_override_separates_a_draining_group_from_its_topic() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unobserved_switch_to_the_target_and_back_aborts_the_migration() {
-    let deployment = Deployment::new().await;
-    deployment.billing_catches_up();
-    deployment.interrupt_in_prepare(to_b(), Duration::from_secs(120)).await;
+    let deployment = Deployment::caught_up().await;
+    deployment.interrupt_in_prepare(to_b(), ALL_WAITS).await;
 
     deployment.switch_in_console("b").await;
     deployment.switch_in_console("a").await;

@@ -17,9 +17,12 @@ mod verification;
 
 use std::{sync::Arc, time::Duration};
 
-use zms_core::metadata::{
-    name::{ClusterName, GroupName, TopicName},
-    path,
+use zms_core::{
+    metadata::{
+        name::{ClusterName, GroupName, TopicName},
+        path,
+    },
+    migration::BrokerQuery,
 };
 
 use self::{
@@ -54,6 +57,30 @@ fn to_b() -> MigrationOptions {
     MigrationOptions::to(cluster("b"))
 }
 
+fn skip_billing() -> SafetyOverrides {
+    SafetyOverrides { skip: vec![group("billing")], ..SafetyOverrides::default() }
+}
+
+fn accept_stragglers() -> SafetyOverrides {
+    SafetyOverrides { accept_stragglers: true, ..SafetyOverrides::default() }
+}
+
+async fn next_progress(
+    run: &mut MigrationHandle,
+    holds: impl Fn(&MigrationProgress) -> bool,
+) -> MigrationProgress {
+    loop {
+        let progress = run.changed().await.expect("the run continues");
+        if holds(&progress) {
+            return progress;
+        }
+    }
+}
+
+async fn await_phase(run: &mut MigrationHandle, phase: Phase) {
+    next_progress(run, |progress| progress.phase == phase).await;
+}
+
 /// Clusters `a` and `b`, the topic `orders` on `a` with 10 and 0 records in its two partitions, and its group
 /// `billing` without consumers.
 struct Deployment {
@@ -75,6 +102,17 @@ impl Deployment {
         deployment
     }
 
+    async fn caught_up() -> Self {
+        let deployment = Self::new().await;
+        deployment.billing_catches_up();
+        deployment
+    }
+
+    async fn overwrite(&self, path: &str, data: impl Into<bytes::Bytes>) {
+        let version = self.registry.read(path).await.unwrap().unwrap().version;
+        self.registry.set(path, data.into(), version).await.unwrap();
+    }
+
     async fn add(&self, name: &str, ends: &[i64]) {
         self.admin().add_topic(&topic(name), Format::Json, &cluster("a"), |_| ()).await.unwrap();
         self.brokers.add(&cluster("a"), &topic(name), ends);
@@ -91,6 +129,17 @@ impl Deployment {
 
     fn migrator_on(&self, brokers: Brokers) -> Migrator {
         Migrator::on(self.registry.connect().shared(), Arc::new(brokers), CoordinatorConfig::default())
+    }
+
+    fn migrator_with(&self, registry: SharedRegistry) -> Migrator {
+        Migrator::on(registry, Arc::new(self.brokers.clone()), CoordinatorConfig::default())
+    }
+
+    /// Returns a migrator that may not read records.
+    fn without_read(&self) -> Migrator {
+        self.failing(FailureKind::Denied, |request, _| {
+            matches!(request, Request::Query(BrokerQuery::Remainder { .. }))
+        })
     }
 
     fn failing(
@@ -124,19 +173,20 @@ impl Deployment {
     }
 
     async fn switch_in_console(&self, target: &str) {
-        let path = "/zms/topic/orders";
-        let version = self.registry.read(path).await.unwrap().unwrap().version;
-        self.registry.set(path, format!("clusterName={target}").into(), version).await.unwrap();
+        self.overwrite("/zms/topic/orders", format!("clusterName={target}")).await;
     }
 
-    /// Changes `orders` on a cluster.
     fn change<T>(&self, name: &str, change: impl FnOnce(&mut Topic) -> T) -> T {
         self.brokers.change(&cluster(name), &topic("orders"), change)
     }
 
+    fn join_billing(&self, name: &str, member: &str) {
+        self.change(name, |topic| topic.members.insert((group("billing"), member.to_owned())));
+    }
+
     /// Commits offsets for `billing` on a cluster.
     fn commit(&self, name: &str, offsets: &[i64]) {
-        clients::commit(&self.brokers, &cluster(name), &topic("orders"), &group("billing"), offsets);
+        clients::commit(&self.brokers, &cluster(name), offsets);
     }
 
     /// Asserts that the topic and its group are on cluster `name`, and that `left` is closed.
@@ -156,19 +206,13 @@ impl Deployment {
 #[tokio::test(start_paused = true)]
 async fn a_topic_migrates_with_its_clients_and_the_source_is_closed() {
     let deployment = Deployment::new().await;
-    let _clients = (
-        producer(&deployment.registry, &topic("orders"), "p1"),
-        producer(&deployment.registry, &topic("orders"), "p2"),
-        member(&deployment.registry, &deployment.brokers, &topic("orders"), &group("billing")),
-    );
+    let _clients = (producer(&deployment, "p1"), producer(&deployment, "p2"), member(&deployment));
     let report = deployment.start(to_b()).end().await.unwrap();
     assert_eq!(report.ending, MigrationOutcome::Moved(cluster("b")));
     assert_eq!((report.rounds, report.stragglers), (1, 0));
     assert!(report.longest_hold > Duration::ZERO);
-    assert_eq!(
-        report.followed.iter().map(|followed| &followed.group).collect::<Vec<_>>(),
-        [&group("billing")]
-    );
+    let followed: Vec<_> = report.followed.iter().map(|followed| &followed.group).collect();
+    assert_eq!(followed, [&group("billing")]);
     deployment.assert_on("b", "a").await;
     let past = deployment.migrator().history(&topic("orders")).await.unwrap();
     assert_eq!(past.len(), 1);
@@ -222,16 +266,10 @@ async fn a_mixed_group_is_refused_with_a_remedy() {
 async fn an_unready_producer_is_named_and_the_migration_can_be_aborted() {
     let deployment = Deployment::new().await;
     let silent = r#"{"proto":1,"role":"producer"}"#;
-    let registry = &deployment.registry;
-    registry.register("/zms/topic/orders/late", silent.into()).await.unwrap();
+    deployment.registry.register("/zms/topic/orders/late", silent.into()).await.unwrap();
     let migrator = deployment.migrator();
     let mut run = migrator.start(&topic("orders"), to_b());
-    let waiting = loop {
-        let progress = run.changed().await.expect("it waits");
-        if !progress.waits_for.is_empty() {
-            break progress;
-        }
-    };
+    let waiting = next_progress(&mut run, |progress| !progress.waits_for.is_empty()).await;
     assert_eq!(waiting.phase, Phase::Prepare);
     assert_eq!(waiting.waits_for, [Blocker::ProducerNotReady { client: "late".to_owned() }]);
     let late: Vec<_> = waiting.clients.iter().filter(|client| client.is_late()).collect();
@@ -243,29 +281,21 @@ async fn an_unready_producer_is_named_and_the_migration_can_be_aborted() {
     assert_eq!(run.end().await.unwrap().ending, MigrationOutcome::Aborted(None));
     assert_eq!(deployment.admin().topic(&topic("orders")).await.unwrap().cluster, cluster("a"));
     assert_eq!(migrator.running().await.unwrap(), []);
-    assert_eq!(
-        deployment.migrator().abort(&topic("orders")).end().await.unwrap().ending,
-        MigrationOutcome::NothingToDo
-    );
+    let again = deployment.migrator().abort(&topic("orders")).end().await.unwrap();
+    assert_eq!(again.ending, MigrationOutcome::NothingToDo);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_group_without_consumers_is_awaited_unless_skipped() {
     let deployment = Deployment::new().await;
     let mut run = deployment.start(to_b());
-    let behind = loop {
-        let progress = run.changed().await.expect("it waits");
-        if !progress.waits_for.is_empty() && progress.phase == Phase::Drain {
-            break progress;
-        }
-    };
+    let behind = next_progress(&mut run, |it| it.phase == Phase::Drain && !it.waits_for.is_empty()).await;
     assert_eq!(behind.groups[0].behind, Some(10));
     let words = behind.waits_for[0].to_string();
     assert!(words.contains("billing") && words.contains("10"), "{words}");
     drop(run);
 
-    let overrides = SafetyOverrides { skip: vec![group("billing")], ..SafetyOverrides::default() };
-    let report = deployment.resume(overrides).end().await.unwrap();
+    let report = deployment.resume(skip_billing()).end().await.unwrap();
     assert_eq!(report.skipped, [group("billing")]);
     deployment.assert_on("b", "a").await;
 }
@@ -274,9 +304,8 @@ async fn a_group_without_consumers_is_awaited_unless_skipped() {
 async fn accepted_legacy_producers_do_not_stall_the_migration() {
     for options in [to_b().mode(Mode::Strict), to_b().accept_legacy()] {
         let deployment = Deployment::new().await;
-        let register =
-            deployment.registry.register("/zms/topic/orders/10.0.0.1||java||1||t||2", bytes::Bytes::new());
-        register.await.unwrap();
+        let path = "/zms/topic/orders/10.0.0.1||java||1||t||2";
+        deployment.registry.register(path, bytes::Bytes::new()).await.unwrap();
         let brokers = deployment.brokers.clone();
         let java = tokio::spawn(async move {
             loop {
@@ -286,7 +315,7 @@ async fn accepted_legacy_producers_do_not_stall_the_migration() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         });
-        let member = member(&deployment.registry, &deployment.brokers, &topic("orders"), &group("billing"));
+        let member = member(&deployment);
         let report = deployment.start(options).end().await.unwrap();
         assert_eq!((report.ending, report.rounds), (MigrationOutcome::Moved(cluster("b")), 1));
         java.abort();
@@ -298,20 +327,15 @@ async fn accepted_legacy_producers_do_not_stall_the_migration() {
 #[tokio::test(start_paused = true)]
 async fn unreadable_or_missing_cutover_offsets_block_the_migration() {
     let deployment = Deployment::new().await;
-    let mut run = deployment.start(to_b());
-    while run.changed().await.expect("it waits for billing").phase != Phase::Drain {}
-    drop(run);
-    let registry: SharedRegistry = deployment.registry.shared();
+    await_phase(&mut deployment.start(to_b()), Phase::Drain).await;
     let path = "/zms/migration/orders/offsets";
-    let offsets = registry.read(path).await.unwrap().unwrap();
+    let offsets = deployment.registry.read(path).await.unwrap().unwrap();
     for (damage, words) in [("what?", "cannot parse"), ("", "lacks the cutover offsets")] {
-        let version = registry.read(path).await.unwrap().unwrap().version;
-        registry.set(path, damage.into(), version).await.unwrap();
+        deployment.overwrite(path, damage).await;
         let status = deployment.migrator().status(&topic("orders")).await.unwrap().unwrap();
         assert!(status.waits_for[0].to_string().contains(words), "{status:?}");
     }
-    let version = registry.read(path).await.unwrap().unwrap().version;
-    registry.set(path, offsets.data, version).await.unwrap();
+    deployment.overwrite(path, offsets.data).await;
     deployment.billing_catches_up();
     let report = deployment.resume(SafetyOverrides::default()).end().await.unwrap();
     assert_eq!(report.ending, MigrationOutcome::Moved(cluster("b")));
@@ -324,28 +348,23 @@ async fn stop_returns_the_stored_phase() {
     assert_eq!((early.phase, early.id.as_str()), (Phase::Idle, ""));
 
     let mut run = deployment.start(to_b());
-    while run.changed().await.expect("it waits for billing").phase != Phase::Drain {}
+    await_phase(&mut run, Phase::Drain).await;
     let left = run.stop().await.unwrap();
     assert_eq!((left.phase, left.from, left.to), (Phase::Drain, Some(cluster("a")), Some(cluster("b"))));
 }
 
 #[tokio::test(start_paused = true)]
 async fn accepting_stragglers_skips_the_linger() {
-    let deployment = Deployment::new().await;
-    deployment.billing_catches_up();
-    let mut run = deployment.start(to_b());
-    while run.changed().await.expect("the source stays watched").phase != Phase::Closing {}
-    drop(run);
-    let overrides = SafetyOverrides { accept_stragglers: true, ..SafetyOverrides::default() };
-    let report = deployment.resume(overrides).end().await.unwrap();
+    let deployment = Deployment::caught_up().await;
+    await_phase(&mut deployment.start(to_b()), Phase::Closing).await;
+    let report = deployment.resume(accept_stragglers()).end().await.unwrap();
     assert_eq!(report.ending, MigrationOutcome::Moved(cluster("b")));
     assert!(report.took < CoordinatorConfig::default().linger, "{report}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_cooldown_shows_the_requested_migration() {
-    let deployment = Deployment::new().await;
-    deployment.billing_catches_up();
+    let deployment = Deployment::caught_up().await;
     deployment.start(to_b()).end().await.unwrap();
     let mut run = deployment.start(MigrationOptions::to(cluster("a")).mode(Mode::Fast));
     let MigrationProgress { id, from, to, mode, waits_for, .. } = run.changed().await.unwrap();

@@ -1,7 +1,5 @@
 //! Changes that a running migration must notice, such as new credentials and unreadable entries.
 
-use zms_core::migration::{BrokerQuery, Phase};
-
 use super::*;
 use crate::migration::clusters::Clusters;
 
@@ -34,8 +32,8 @@ async fn an_unreadable_record_hides_no_other_migration() {
     deployment.add("refunds", &[1]).await;
     let broken = "/zms/migration/refunds";
     // Adding the topic may already have created the znode.
-    if let Some(node) = deployment.registry.read(broken).await.unwrap() {
-        deployment.registry.set(broken, "{".into(), node.version).await.unwrap();
+    if deployment.registry.read(broken).await.unwrap().is_some() {
+        deployment.overwrite(broken, "{").await;
     } else {
         deployment.registry.create(broken, "{".into()).await.unwrap();
     }
@@ -48,25 +46,19 @@ async fn an_unreadable_record_hides_no_other_migration() {
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     };
-    assert_eq!(
-        found.iter().map(|progress| progress.topic.as_str()).collect::<Vec<_>>(),
-        ["orders", "refunds"]
-    );
+    let topics: Vec<_> = found.iter().map(|progress| progress.topic.as_str()).collect();
+    assert_eq!(topics, ["orders", "refunds"]);
     drop(run);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_group_of_several_topics_blocks_only_those_topics() {
-    let deployment = Deployment::new().await;
-    deployment.billing_catches_up();
+    let deployment = Deployment::caught_up().await;
     for name in ["x", "orders2"] {
         deployment.add(name, &[1]).await;
     }
-    deployment
-        .registry
-        .create("/zms/consumergroup/java", "clusterName=a\nbindingTopic=x,y".into())
-        .await
-        .unwrap();
+    let entry = "clusterName=a\nbindingTopic=x,y";
+    deployment.registry.create("/zms/consumergroup/java", entry.into()).await.unwrap();
     let plan = deployment.migrator().plan(&topic("orders"), &to_b()).await.unwrap();
     assert_eq!(plan.refusals, []);
     let plan = deployment.migrator().plan(&topic("x"), &to_b()).await.unwrap();
@@ -75,25 +67,21 @@ async fn a_group_of_several_topics_blocks_only_those_topics() {
 
 #[tokio::test(start_paused = true)]
 async fn start_offsets_of_an_aborted_migration_do_not_stall_the_next() {
-    let deployment = Deployment::new().await;
-    deployment.billing_catches_up();
+    let deployment = Deployment::caught_up().await;
     deployment.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
     let tag = zms_core::consumer::commit_metadata::StartTag::new("m1").ok();
     let fixed = vec![Some(zms_core::migration::Commit { offset: 0, tag }); 2];
     deployment.change("b", |it| drop(it.commits.insert(group("billing"), fixed)));
     let record = r#"{"schema":1,"phase":"idle","history":[{"id":"m1","end":"aborted","at":1}]}"#;
-    let node = deployment.registry.read("/zms/migration/orders").await.unwrap().unwrap();
-    deployment.registry.set("/zms/migration/orders", record.into(), node.version).await.unwrap();
-    let ended = deployment.start(to_b());
-    let ended = tokio::time::timeout(Duration::from_secs(3600), ended.end()).await;
+    deployment.overwrite("/zms/migration/orders", record).await;
+    let ended = tokio::time::timeout(Duration::from_secs(3600), deployment.start(to_b()).end()).await;
     assert_eq!(ended.expect("the migration ends").unwrap().ending, MigrationOutcome::Moved(cluster("b")));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_java_producer_that_registers_during_the_pause_blocks_the_cutover() {
-    let deployment = Deployment::new().await;
-    deployment.billing_catches_up();
-    let _producer = producer(&deployment.registry, &topic("orders"), "p1");
+    let deployment = Deployment::caught_up().await;
+    let _producer = producer(&deployment, "p1");
     let migrator = deployment.migrator();
     let run = migrator.start(&topic("orders"), to_b());
     while migrator.status(&topic("orders")).await.unwrap().is_none_or(|it| it.phase != Phase::Fence) {

@@ -1,15 +1,16 @@
 //! Refusals and timeouts at exact points of a migration.
 
-use zms_core::migration::{BrokerAction, BrokerQuery};
+use zms_core::migration::BrokerAction;
 
 use super::*;
 
 /// Decides from a request and the state of the source whether it fails. A query has no action.
 type Fault = fn(&ClusterName, Option<&BrokerAction>, bool) -> bool;
 
+const CLOSES: Fault = |_, action, _| matches!(action, Some(BrokerAction::Close { .. }));
+
 async fn strict(kind: FailureKind, fault: Fault) -> (Deployment, MigrationHandle) {
-    let deployment = Deployment::new().await;
-    deployment.billing_catches_up();
+    let deployment = Deployment::caught_up().await;
     let migrator = deployment.failing(kind, move |request, source| match request {
         Request::Query(query) => fault(query.cluster(), None, source.is_closed),
         Request::Action(action) => fault(action.cluster(), Some(action), source.is_closed),
@@ -21,7 +22,7 @@ async fn strict(kind: FailureKind, fault: Fault) -> (Deployment, MigrationHandle
 #[tokio::test(start_paused = true)]
 async fn a_refused_creation_ends_the_run() {
     for kind in [FailureKind::Denied, FailureKind::Unsuited, FailureKind::Rejected] {
-        let (_estate, run) = strict(kind, |_, action, _| action.is_some()).await;
+        let (_deployment, run) = strict(kind, |_, action, _| action.is_some()).await;
         let error = run.end().await.unwrap_err().to_string();
         assert!(error.contains("cluster b refused creating the topic"), "{error}");
         assert_eq!(error.contains("needs Create on topic orders"), kind == FailureKind::Denied, "{error}");
@@ -33,10 +34,8 @@ async fn a_closed_source_that_refuses_queries_is_reopened() {
     let (deployment, run) =
         strict(FailureKind::Denied, |_, action, is_closed| is_closed && action.is_none()).await;
     let error = run.end().await.unwrap_err().to_string();
-    assert!(
-        error.contains("producers write to a") && error.ends_with("zmsctl migrate abort orders"),
-        "{error}"
-    );
+    assert!(error.contains("producers write to a"), "{error}");
+    assert!(error.ends_with("zmsctl migrate abort orders"), "{error}");
     assert!(!deployment.brokers.topic(&cluster("a"), &topic("orders")).unwrap().is_closed);
 }
 
@@ -61,8 +60,7 @@ async fn producers_leave_a_closed_source_that_refuses_or_ignores_every_request()
 
 #[tokio::test(start_paused = true)]
 async fn a_close_that_times_out_is_rolled_back_and_retried() {
-    let closes: Fault = |_, action, _| matches!(action, Some(BrokerAction::Close { .. }));
-    let (_estate, mut run) = strict(FailureKind::Unreachable, closes).await;
+    let (_deployment, mut run) = strict(FailureKind::Unreachable, CLOSES).await;
     let mut backed_off = false;
     while run.progress().round < 2 {
         let progress = run.changed().await.expect("a timeout does not end the run");
@@ -75,11 +73,8 @@ async fn a_close_that_times_out_is_rolled_back_and_retried() {
 async fn a_group_can_be_skipped_in_closing() {
     let deployment = Deployment::new().await;
     deployment.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
-    let mut run = deployment.start(to_b().mode(Mode::Forced));
-    while run.changed().await.expect("it waits for billing").phase != Phase::Closing {}
-    drop(run);
-    let overrides = SafetyOverrides { skip: vec![group("billing")], ..SafetyOverrides::default() };
-    let report = deployment.resume(overrides).end().await.unwrap();
+    await_phase(&mut deployment.start(to_b().mode(Mode::Forced)), Phase::Closing).await;
+    let report = deployment.resume(skip_billing()).end().await.unwrap();
     assert_eq!(report.skipped, [group("billing")]);
 }
 
@@ -96,20 +91,13 @@ async fn no_transaction_has_to_hold_all_groups() {
                 deployment.registry.shared().create(&path, entry.encode()).await.unwrap();
             }
         };
-        let migrator = || {
-            let registry = Arc::new(FaultyRegistry::limited(30, &deployment.registry));
-            Migrator::on(registry, Arc::new(deployment.brokers.clone()), CoordinatorConfig::default())
-        };
+        let migrator =
+            || deployment.migrator_with(Arc::new(FaultyRegistry::limited(30, &deployment.registry)));
         add_groups("early").await;
-        let mut run = migrator().start(&orders, to_b());
-        while run.changed().await.expect("it pauses producers").phase != Phase::Fence {}
-        drop(run);
+        await_phase(&mut migrator().start(&orders, to_b()), Phase::Fence).await;
         add_groups("late").await;
-        migrator()
-            .resume(&orders, SafetyOverrides { source_is_dead, ..SafetyOverrides::default() })
-            .end()
-            .await
-            .unwrap();
+        let overrides = SafetyOverrides { source_is_dead, ..SafetyOverrides::default() };
+        migrator().resume(&orders, overrides).end().await.unwrap();
         deployment.assert_on("b", "a").await;
         for entry in deployment.admin().groups().await.unwrap() {
             let path = format!("{}/{}", path::GROUPS, entry.name);
@@ -120,14 +108,8 @@ async fn no_transaction_has_to_hold_all_groups() {
 }
 
 async fn await_progress(run: &mut MigrationHandle, holds: impl Fn(&MigrationProgress) -> bool) {
-    let reached = async { while !holds(&run.changed().await.expect("the run continues")) {} };
+    let reached = next_progress(run, holds);
     tokio::time::timeout(Duration::from_secs(60), reached).await.expect("the migration advances");
-}
-
-fn without_read(deployment: &Deployment) -> Migrator {
-    deployment.failing(FailureKind::Denied, |request, _| {
-        matches!(request, Request::Query(BrokerQuery::Remainder { .. }))
-    })
 }
 
 #[tokio::test(start_paused = true)]
@@ -138,11 +120,9 @@ async fn a_lagging_group_with_members_is_awaited_without_read_on_the_source() {
             let path = "/zms/consumergroup/billing/10.0.0.1||java||1||t||2";
             deployment.registry.shared().register(path, bytes::Bytes::new()).await.unwrap();
         } else {
-            deployment.change("a", |source| {
-                source.members.insert((group("billing"), "java".to_owned()));
-            });
+            deployment.join_billing("a", "java");
         }
-        let mut run = without_read(&deployment).start(&topic("orders"), to_b().accept_legacy());
+        let mut run = deployment.without_read().start(&topic("orders"), to_b().accept_legacy());
         await_progress(&mut run, |progress| {
             matches!(&progress.waits_for[..], [cause, Blocker::GroupBehind { .. }] if cause.to_string().contains("injected"))
         })
@@ -156,18 +136,16 @@ async fn a_lagging_group_with_members_is_awaited_without_read_on_the_source() {
 #[tokio::test(start_paused = true)]
 async fn only_the_stopped_group_is_skipped_without_read_on_the_source() {
     let (deployment, orders) = (Deployment::new().await, topic("orders"));
-    let error = without_read(&deployment).start(&orders, to_b()).end().await.unwrap_err().to_string();
+    let error = deployment.without_read().start(&orders, to_b()).end().await.unwrap_err().to_string();
     assert!(error.contains("needs Read on topic orders"), "{error}");
     assert!(error.ends_with("zmsctl migrate resume orders --skip-group=billing"), "{error}");
-    let overrides = SafetyOverrides { skip: vec![group("billing")], ..SafetyOverrides::default() };
-    without_read(&deployment).resume(&orders, overrides).end().await.unwrap();
+    deployment.without_read().resume(&orders, skip_billing()).end().await.unwrap();
     deployment.assert_on("b", "a").await;
 }
 
 /// A request to close the source has timed out, and takes effect after the rollback has released the producers.
 async fn closed_during_rollback() -> Deployment {
-    let closes: Fault = |_, action, _| matches!(action, Some(BrokerAction::Close { .. }));
-    let (deployment, mut run) = strict(FailureKind::Unreachable, closes).await;
+    let (deployment, mut run) = strict(FailureKind::Unreachable, CLOSES).await;
     await_progress(&mut run, |progress| progress.phase == Phase::Prepare && progress.round == 1).await;
     drop(run);
     deployment.change("a", |source| source.is_closed = true);
@@ -202,19 +180,15 @@ async fn an_abort_keeps_the_saved_fence_of_a_source_that_may_be_closed() {
         if kind == FailureKind::Denied {
             let error =
                 migrator.resume(&orders, SafetyOverrides::default()).end().await.unwrap_err().to_string();
-            assert!(
-                error.contains("may still be closed") && error.ends_with("migrate abort orders"),
-                "{error}"
-            );
+            assert!(error.contains("may still be closed"), "{error}");
+            assert!(error.ends_with("migrate abort orders"), "{error}");
         }
         let error = migrator.abort(&orders).end().await.unwrap_err().to_string();
         assert!(error.contains("may still be closed"), "{error}");
         assert_eq!(deployment.migrator().running().await.unwrap(), []);
         assert!(has_saved_fence(&deployment).await);
-        assert_eq!(
-            deployment.migrator().reopen(&orders, &cluster("a")).await.unwrap(),
-            ReopenOutcome::Reopened
-        );
+        let outcome = deployment.migrator().reopen(&orders, &cluster("a")).await.unwrap();
+        assert_eq!(outcome, ReopenOutcome::Reopened);
         assert!(!has_saved_fence(&deployment).await);
     }
 }

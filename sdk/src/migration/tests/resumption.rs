@@ -16,16 +16,13 @@ async fn a_run_killed_at_any_write_can_be_resumed() {
 
 /// Kills a run after `writes` writes and resumes the migration. Returns `false` if the first run finished.
 async fn is_killed_after(writes: usize, mode: &Mode) -> bool {
-    let deployment = Deployment::new().await;
-    deployment.billing_catches_up();
-    let _producer = producer(&deployment.registry, &topic("orders"), "p1");
+    let deployment = Deployment::caught_up().await;
+    let _producer = producer(&deployment, "p1");
     let registry = Arc::new(FaultyRegistry::after(writes, &deployment.registry));
-    let brokers = Arc::new(deployment.brokers.clone());
-    let migrator =
-        Migrator::on(Arc::clone(&registry) as SharedRegistry, brokers, CoordinatorConfig::default());
+    let migrator = deployment.migrator_with(Arc::clone(&registry) as SharedRegistry);
     let run = migrator.start(&topic("orders"), to_b().mode(mode.clone()));
     let is_killed = tokio::select! {
-        () = registry.death() => true,
+        () = registry.died.notified() => true,
         report = run.end() => {
             assert_eq!(report.unwrap().ending, MigrationOutcome::Moved(cluster("b")));
             false
@@ -45,9 +42,8 @@ async fn is_killed_after(writes: usize, mode: &Mode) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn two_concurrent_runs_complete_one_migration() {
-    let deployment = Deployment::new().await;
-    deployment.billing_catches_up();
-    let _producer = producer(&deployment.registry, &topic("orders"), "p1");
+    let deployment = Deployment::caught_up().await;
+    let _producer = producer(&deployment, "p1");
     let mut first = deployment.start(to_b());
     while first.changed().await.expect("it begins").phase == Phase::Idle {}
     let second = deployment.resume(SafetyOverrides::default());
@@ -60,13 +56,11 @@ async fn two_concurrent_runs_complete_one_migration() {
 
 #[tokio::test(start_paused = true)]
 async fn a_run_survives_a_registry_outage() {
-    let deployment = Deployment::new().await;
-    deployment.billing_catches_up();
+    let deployment = Deployment::caught_up().await;
     let registry = deployment.registry.connect();
-    let migrator =
-        Migrator::on(registry.shared(), Arc::new(deployment.brokers.clone()), CoordinatorConfig::default());
+    let migrator = deployment.migrator_with(registry.shared());
     let mut run = migrator.start(&topic("orders"), to_b());
-    while run.changed().await.expect("it gets there").phase != Phase::Drain {}
+    await_phase(&mut run, Phase::Drain).await;
     registry.disconnect();
     while run.changed().await.expect("it stays").trouble.is_none() {}
     registry.reconnect();

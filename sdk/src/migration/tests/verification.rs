@@ -1,12 +1,8 @@
 //! The verification of a migration with a Java group.
 
-use std::{
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
-    time::Duration,
-};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use tokio::time::{Instant, sleep, timeout};
-use zms_core::migration::BrokerQuery;
 
 use super::*;
 
@@ -106,10 +102,8 @@ async fn until(condition: impl AsyncFn() -> bool) {
 
 async fn assert_unverified(run: MigrationHandle, words: &str) {
     let error = run.end().await.unwrap_err();
-    assert!(
-        matches!(error, MigrationError::Unverified { .. }) && error.to_string().contains(words),
-        "{error}"
-    );
+    assert!(matches!(error, MigrationError::Unverified { .. }), "{error}");
+    assert!(error.to_string().contains(words), "{error}");
 }
 
 async fn assert_warns(mut run: MigrationHandle, words: &str) {

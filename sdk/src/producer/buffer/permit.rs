@@ -47,11 +47,11 @@ impl BufferPermit {
             if let Some(charge) = unmerged
                 && let Some((pool, sum)) = run.replace((pool, charge))
             {
-                pool.give_back(sum);
+                pool.release(sum);
             }
         }
         if let Some((pool, sum)) = run {
-            pool.give_back(sum);
+            pool.release(sum);
         }
     }
 
@@ -59,7 +59,7 @@ impl BufferPermit {
     pub(super) fn release_block(&mut self, mut memory: BytesMut) {
         if let Self::Bytes { pool, charge } = self {
             let is_reusable = memory.try_reclaim(pool.block_size());
-            pool.give_back_block(charge.take(), is_reusable.then_some(memory));
+            pool.release_block(charge.take(), is_reusable.then_some(memory));
         }
     }
 }
@@ -69,7 +69,7 @@ impl Drop for BufferPermit {
         if let Self::Bytes { pool, charge } = self
             && !charge.is_empty()
         {
-            pool.give_back(charge.take());
+            pool.release(charge.take());
         }
     }
 }

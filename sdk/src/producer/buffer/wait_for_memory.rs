@@ -50,12 +50,12 @@ impl From<pool::AcquireError> for AcquireError {
 impl TopicQuota {
     /// Opens an account for a topic that has no cluster yet.
     pub(crate) fn open(pool: &Arc<BufferPool>) -> Self {
-        Self { pool: pool.clone(), key: pool.open(), blocks: OpenBlocks::default() }
+        Self { pool: pool.clone(), key: pool.open_topic(), blocks: OpenBlocks::default() }
     }
 
     /// Acquires `bytes` without waiting.
     pub(crate) fn try_acquire(&self, bytes: usize) -> Result<BufferPermit, AcquireError> {
-        match self.pool.try_take(self.key, bytes) {
+        match self.pool.try_acquire(self.key, bytes) {
             Ok(charge) => Ok(self.permit(charge)),
             Err(TryAcquireError::Wait) => Err(AcquireError::Full(self.wait_cause(bytes))),
             Err(TryAcquireError::TooLarge { limit, bound }) => Err(AcquireError::TooLarge { limit, bound }),
@@ -72,13 +72,13 @@ impl TopicQuota {
         bytes: usize,
         deadline: impl FnOnce() -> Instant,
     ) -> Result<BufferPermit, AcquireError> {
-        let mut pending = match self.pool.take(self.key, bytes, Instant::now)? {
+        let mut pending = match self.pool.acquire(self.key, bytes, Instant::now)? {
             Acquisition::Taken(charge) => return Ok(self.permit(charge)),
             Acquisition::Wait(pending) => pending,
         };
         let charge = match timeout_at(deadline(), &mut pending).await {
             Ok(result) => result?,
-            Err(_) => pending.give_up().map_err(AcquireError::Full)??,
+            Err(_) => pending.cancel(AcquireError::Full)?,
         };
         Ok(self.permit(charge))
     }
@@ -89,7 +89,7 @@ impl TopicQuota {
         bytes: usize,
         deadline: Instant,
     ) -> Result<BufferPermit, AcquireError> {
-        let mut pending = match self.pool.take(self.key, bytes, Instant::now)? {
+        let mut pending = match self.pool.acquire(self.key, bytes, Instant::now)? {
             Acquisition::Taken(charge) => return Ok(self.permit(charge)),
             Acquisition::Wait(pending) => pending,
         };
@@ -100,7 +100,7 @@ impl TopicQuota {
             }
             let remaining = deadline.saturating_duration_since(Instant::now());
             if remaining.is_zero() {
-                break pending.give_up().map_err(AcquireError::Full)??;
+                break pending.cancel(AcquireError::Full)?;
             }
             thread::park_timeout(remaining);
         };
@@ -109,7 +109,7 @@ impl TopicQuota {
 
     /// Returns the limit that a request for `bytes` would wait on now.
     pub(crate) fn wait_cause(&self, bytes: usize) -> Cause {
-        self.pool.cause(self.key, bytes)
+        self.pool.wait_cause(self.key, bytes)
     }
 
     /// Charges the topic's waiting and future requests to `cluster`.
@@ -119,7 +119,7 @@ impl TopicQuota {
 
     /// Gives the topic its whole cap again, so that records stuck on an abandoned client do not block new ones.
     pub(crate) fn reset(&self) {
-        self.pool.renew(self.key);
+        self.pool.reset_topic(self.key);
     }
 
     fn permit(&self, charge: Charge) -> BufferPermit {

@@ -160,7 +160,7 @@ impl Connector {
         let apply = |overrides: &BTreeMap<String, String>, on_unknown: &dyn Fn(&str)| {
             check_supported(overrides, &*clients.engine, on_unknown)?;
             let requested = config.options.requested.with_overrides(overrides, |_| ())?;
-            requested.resolve(&route.cluster.properties, pool.largest())
+            requested.resolve(&route.cluster.properties, pool.max_request_size())
         };
         let complete = apply(&route.producer, &|name| {
             tracing::warn!(%topic, name, "ignoring an unknown producer setting in the registry");

@@ -27,8 +27,8 @@ impl AckedByCluster {
         acked
     }
 
-    /// Like [`on`](Self::on), but starts afresh if no client uses the cluster's offsets. They are from an earlier stay on
-    /// that cluster, and the topic may have been recreated since.
+    /// Like [`on`](Self::on), but discards the cluster's offsets if no client uses them. They date from the last time
+    /// that the topic was on that cluster, and it may have been recreated since.
     pub(super) fn for_new_client(&self, cluster: &ClusterName) -> Arc<AckedOffsets> {
         self.0.lock().retain(|(name, acked)| name != cluster || Arc::strong_count(acked) > 1);
         self.on(cluster)

@@ -65,7 +65,7 @@ impl ProducerShared {
 
     /// Frees the pooled allocations if no send is in progress.
     pub(crate) fn trim_object_pools(&self) {
-        let level = self.pool.level();
+        let level = self.pool.memory_level();
         if level.free == level.total {
             self.completions.clear();
             self.callbacks.clear();

@@ -204,7 +204,7 @@ fn a_migration_writes_erased_settings_back() {
     let revocations = || service.subscription.inspect().counts.revocations;
     await_that("the consumer has left the source", || revocations() > 0);
 
-    // The runbook: the console repeats the move to update its database.
+    // The runbook: the console repeats the switch to update its database.
     service.round_trip();
     console.move_topic(&fixture.topic, "b");
     console.move_group(&fixture.topic, "b");

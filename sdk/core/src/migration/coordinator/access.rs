@@ -89,7 +89,6 @@ fn lost(source: &[Acl], target: &[Acl]) -> Vec<AclGrant> {
     lost.iter().filter(is_widest).map(|right| (*right).clone()).collect()
 }
 
-/// Returns the queries that [`ObservedState::access_warnings`] needs.
 pub(super) fn access_queries(from: &ClusterName, to: &ClusterName) -> [BrokerQuery; 2] {
     [from, to].map(BrokerQuery::access)
 }

@@ -316,7 +316,6 @@ impl ObservedState {
     }
 }
 
-/// Returns the differences in partition count and configuration.
 fn differences(source: &TopicFacts, target: &TopicFacts) -> Vec<Warning> {
     let mut found = Vec::new();
     if target.partitions > source.partitions {

@@ -69,7 +69,6 @@ impl StepContext<'_> {
         }
     }
 
-    /// Returns the step that removes the fence of `cluster`.
     pub(super) fn open(&self, cluster: &ClusterName, memory: &mut Memory) -> Step {
         let previous = self.migration().closed.previous.get(cluster).cloned().flatten();
         self.act(BrokerAction::Open { cluster: cluster.clone(), previous }, memory)

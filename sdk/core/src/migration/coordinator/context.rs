@@ -52,7 +52,6 @@ pub(super) fn wait_for_all(blockers: Vec<Blocker>) -> Decision<()> {
     if blockers.is_empty() { Ok(()) } else { Err(Step::Wait(blockers)) }
 }
 
-/// Returns a step that waits for a single blocker.
 pub(super) fn wait(blocker: Blocker) -> Step {
     Step::Wait(vec![blocker])
 }
@@ -111,7 +110,6 @@ impl ObservedState {
         Ok(*some)
     }
 
-    /// Returns the registered consumers of a group.
     pub(super) fn members_of(&self, group: &GroupName) -> impl Iterator<Item = (&String, &Client)> {
         self.members.get(group).into_iter().flatten()
     }
@@ -211,7 +209,6 @@ impl<'a> StepContext<'a> {
         format!("{what}, migration {} of {}", self.migration().id, self.topic)
     }
 
-    /// Returns a step that waits because the record lacks `what`.
     pub(super) fn incomplete(&self, what: &'static str) -> Step {
         wait(Blocker::Incomplete { phase: self.migration().phase.to_string(), what })
     }
@@ -220,7 +217,6 @@ impl<'a> StepContext<'a> {
         Duration::from_millis(self.migration().hold_limit_ms())
     }
 
-    /// Returns a copy of the record with another phase.
     pub(super) fn in_phase(&self, phase: Phase) -> Record {
         Record { phase, ..self.migration().clone() }
     }
@@ -244,7 +240,6 @@ impl<'a> StepContext<'a> {
         self.state.parts.get(group).unwrap_or(&NodeState::Missing).put(path, group_record.encode())
     }
 
-    /// Returns the operation that points the topic's entry at the target.
     pub(super) fn set_topic(&self) -> Decision<WriteOp> {
         let node = self.topic_node()?;
         let mut meta = node.value.clone();

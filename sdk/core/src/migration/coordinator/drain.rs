@@ -85,7 +85,6 @@ impl StepContext<'_> {
         self.switch_write(group, state)
     }
 
-    /// Returns the write that points the group at the target.
     pub(super) fn switch_write(&self, group: MigratingGroup<'_>, state: GroupState) -> Decision {
         switch_group(group.name, group.node, self.record, group.record, state)
             .map(Step::Commit)

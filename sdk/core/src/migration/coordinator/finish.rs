@@ -143,7 +143,6 @@ impl StepContext<'_> {
         Ok(self.commit(self.purpose("end"), record, others))
     }
 
-    /// Returns the idle record that follows `outcome`.
     pub(super) fn ended(&self, outcome: PastOutcome) -> Record {
         let mut record = self.in_phase(Phase::Idle);
         record.tail = None;

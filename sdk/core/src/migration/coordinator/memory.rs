@@ -10,7 +10,6 @@ pub(super) const FINAL_END: &str = "final end of";
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct Memory {
-    /// The migration that the coordinator is running.
     pub(super) id: Option<String>,
     pub(super) copy: super::copy::CopyMemory,
     /// The current cutover attempt, and when it was first observed.
@@ -22,9 +21,7 @@ pub(super) struct Memory {
     next_attempt: Option<Duration>,
     /// The migration in `closing`, and when that was first observed.
     closing: Option<(String, Duration)>,
-    /// The last failed broker action, and its error.
     failed: Option<(BrokerAction, String)>,
-    /// The start of the wait for the cooldown after the last migration.
     cooldown_since: Option<Duration>,
     /// When the last Java producer was observed to have left the source.
     pub(super) java_producers_left: Option<Duration>,
@@ -54,7 +51,6 @@ pub(super) enum Stability {
 }
 
 impl Memory {
-    /// Returns when `round` was first observed.
     pub(super) fn attempt_started(&mut self, round: &Round, now: Duration) -> Duration {
         match &self.fence {
             Some((seen, since)) if seen == round => *since,
@@ -102,7 +98,6 @@ impl Memory {
         reading
     }
 
-    /// Returns the log end offsets that were last read for `purpose`.
     pub(super) fn ends_of(&self, purpose: &str) -> Option<&[i64]> {
         self.ends.as_ref().filter(|still| still.purpose == purpose).map(|still| still.ends.as_slice())
     }
@@ -113,7 +108,6 @@ impl Memory {
         self.ends.as_ref().filter(|still| still.purpose.starts_with(FINAL_END)).map(|still| still.since)
     }
 
-    /// Returns the time since `closing` was first observed.
     pub(super) fn in_closing(&mut self, id: &str, now: Duration) -> Duration {
         match &self.closing {
             Some((seen, since)) if seen == id => now.saturating_sub(*since),

@@ -323,12 +323,10 @@ impl Coordinator {
         self
     }
 
-    /// Returns the start of the current timeout in `cut`.
     pub(crate) fn cut_since(&self) -> Option<Duration> {
         self.memory.recovery.timeout_since()
     }
 
-    /// Returns since when the final offsets have been unchanged.
     pub(crate) fn final_end_since(&self) -> Option<Duration> {
         self.memory.final_end_since()
     }

@@ -82,7 +82,6 @@ impl StepContext<'_> {
         Ok(groups.into_iter().map(|group| self.put_group_record(group, &group_record(group))).collect())
     }
 
-    /// Returns a blocker for each client that is not ready.
     fn unready_clients(&self) -> Vec<Blocker> {
         let id = &self.migration().id;
         let is_ready = |data: &RegistrationData| data.ack.as_ref().is_some_and(|ack| ack.is_ready(id));
@@ -182,7 +181,6 @@ impl StepContext<'_> {
         wait_for_all(self.open_transactions(cluster)?)
     }
 
-    /// Returns a blocker for each partition with an open transaction.
     fn open_transactions(&self, cluster: &ClusterName) -> Decision<Vec<Blocker>> {
         let open = self.state.ends(cluster)?.iter().enumerate().filter(|(_, ends)| ends.stable < ends.high);
         Ok(open

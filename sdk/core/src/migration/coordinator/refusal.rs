@@ -279,7 +279,6 @@ pub struct StoppedMigration {
 }
 
 impl StoppedMigration {
-    /// The number of refusals that the message lists.
     const LISTED: usize = 5;
 
     pub(super) fn before_start(topic: &TopicName, refusals: Vec<Refusal>) -> Self {

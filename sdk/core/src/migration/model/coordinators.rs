@@ -43,7 +43,7 @@ enum Stage {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Does {
+pub(super) enum Event {
     Begins,
     Resumes,
     BeginsToAbort,
@@ -59,45 +59,45 @@ pub(super) enum Does {
 }
 
 impl Scenario {
-    pub(super) fn coordinator_actions(state: &State, out: &mut Vec<(usize, Does)>) {
+    pub(super) fn coordinator_actions(state: &State, out: &mut Vec<(usize, Event)>) {
         for (who, actor) in state.coordinators.iter().enumerate() {
-            let mut may = |does: Does| out.push((who, does));
+            let mut may = |event: Event| out.push((who, event));
             // The operator can kill the coordinator in any stage and start one that aborts.
             let can_abort =
                 |phase: &Phase| matches!(phase, Phase::Init | Phase::Prepare | Phase::Fence | Phase::Cut);
             if state.budgets.aborts > 0
                 && state.running().is_some_and(|record| can_abort(&record.value.phase))
             {
-                may(Does::BeginsToAbort);
+                may(Event::BeginsToAbort);
             }
             if let Stage::Stopped(_) = actor.stage {
-                may(Does::GrantsRights);
+                may(Event::GrantsRights);
             } else if actor.machine.is_none() {
                 match state.running() {
-                    None if state.budgets.moves > 0 => may(Does::Begins),
+                    None if state.budgets.migrations > 0 => may(Event::Begins),
                     None => {}
-                    Some(_) => may(Does::Resumes),
+                    Some(_) => may(Event::Resumes),
                 }
                 continue;
             }
             may(match &actor.stage {
-                Stage::Idle => Does::Reads,
-                Stage::Looks(_) => Does::Looks,
-                Stage::Commits(_) => Does::Commits,
-                Stage::Copies(_) => Does::Copies,
-                Stage::Acts(..) => Does::Acts,
-                Stage::Stopped(_) => Does::RunsRemedy,
+                Stage::Idle => Event::Reads,
+                Stage::Looks(_) => Event::Looks,
+                Stage::Commits(_) => Event::Commits,
+                Stage::Copies(_) => Event::Copies,
+                Stage::Acts(..) => Event::Acts,
+                Stage::Stopped(_) => Event::RunsRemedy,
             });
             if state.budgets.crashes > 0 {
-                may(Does::Dies);
+                may(Event::Dies);
             }
         }
     }
 
-    pub(super) fn coordinator_step(&self, state: &mut State, who: usize, does: &Does) {
-        match does {
-            Does::Begins => {
-                state.budgets.moves -= 1;
+    pub(super) fn coordinator_step(&self, state: &mut State, who: usize, event: &Event) {
+        match event {
+            Event::Begins => {
+                state.budgets.migrations -= 1;
                 let id = StartTag::new(format!("m{}", state.next_id)).unwrap();
                 state.next_id += 1;
                 let task = Task::Move(MigrationRequest {
@@ -109,16 +109,16 @@ impl Scenario {
                 });
                 state.coordinators[who].machine = Some(self.coordinator(task, state));
             }
-            Does::Resumes => state.coordinators[who].machine = Some(self.coordinator(Task::Resume, state)),
-            Does::BeginsToAbort => {
+            Event::Resumes => state.coordinators[who].machine = Some(self.coordinator(Task::Resume, state)),
+            Event::BeginsToAbort => {
                 state.budgets.aborts -= 1;
                 *state.coordinators[who] = CoordinatorActor {
                     machine: Some(self.coordinator(Task::Abort, state)),
                     stage: Stage::Idle,
                 };
             }
-            Does::Reads => self.decide(state, who, state.observed()),
-            Does::Looks => {
+            Event::Reads => self.decide(state, who, state.observed()),
+            Event::Looks => {
                 let Stage::Looks(looking) = std::mem::take(&mut state.coordinators[who].stage) else {
                     return;
                 };
@@ -129,7 +129,7 @@ impl Scenario {
                 }
                 self.decide(state, who, observed);
             }
-            Does::Commits => {
+            Event::Commits => {
                 let Stage::Commits(mut write) = std::mem::take(&mut state.coordinators[who].stage) else {
                     return;
                 };
@@ -140,7 +140,7 @@ impl Scenario {
                 let written = Self::commit_as_coordinator(state, &write);
                 state.coordinators[who].machine.as_mut().expect("a coordinator").wrote(written);
             }
-            Does::Copies => {
+            Event::Copies => {
                 let Stage::Copies(copier) = std::mem::take(&mut state.coordinators[who].stage) else {
                     return;
                 };
@@ -151,7 +151,7 @@ impl Scenario {
                     Err(next) => state.coordinators[who].stage = Stage::Copies(next),
                 }
             }
-            Does::Acts => {
+            Event::Acts => {
                 let Stage::Acts(action, version) = std::mem::take(&mut state.coordinators[who].stage) else {
                     return;
                 };
@@ -162,18 +162,18 @@ impl Scenario {
                 };
                 state.coordinators[who].machine.as_mut().expect("a coordinator").acted(&action, outcome);
             }
-            Does::RunsRemedy | Does::GrantsRights => self.run_remedy(state, who, does),
-            Does::Dies => {
+            Event::RunsRemedy | Event::GrantsRights => self.run_remedy(state, who, event),
+            Event::Dies => {
                 state.budgets.crashes -= 1;
                 *state.coordinators[who] = CoordinatorActor::default();
             }
         }
     }
 
-    fn run_remedy(&self, state: &mut State, who: usize, does: &Does) {
+    fn run_remedy(&self, state: &mut State, who: usize, event: &Event) {
         let Stage::Stopped(remedies) = std::mem::take(&mut state.coordinators[who].stage) else { return };
         let (retry, alternative) = *remedies;
-        let remedy = alternative.filter(|_| *does == Does::RunsRemedy).unwrap_or_else(|| {
+        let remedy = alternative.filter(|_| *event == Event::RunsRemedy).unwrap_or_else(|| {
             state.outage.failing = 0;
             retry
         });

@@ -90,11 +90,11 @@ impl CopyScenario {
 impl State {
     /// At the cutover, the target holds the source's records once each, in order, below the start offsets.
     pub(super) fn check_copy(&mut self) {
-        let marks = self.marks().expect("written with the cutover");
-        for (partition, end) in marks.value.drain_to.iter().enumerate() {
+        let offsets = self.marks().expect("written with the cutover");
+        for (partition, end) in offsets.value.drain_to.iter().enumerate() {
             let copied = self.transactions.committed.iter().filter(|entry| entry.partition == partition);
             if !copied.map(|entry| entry.source).eq(0..usize::try_from(*end).unwrap()) {
-                self.blame("the copy differs from the source at the cutover");
+                self.record_violation("the copy differs from the source at the cutover");
             }
         }
     }
@@ -102,7 +102,7 @@ impl State {
     /// A run that ends with a refusal must not leave producers paused.
     pub(super) fn check_copy_refusal(&mut self) {
         if self.is_in(&Phase::Fence) || self.is_in(&Phase::Cut) {
-            self.blame("a refused copy left producers paused");
+            self.record_violation("a refused copy left producers paused");
         }
     }
 
@@ -132,12 +132,12 @@ impl State {
         }
         let offset = i64::try_from(entry.target).unwrap();
         if self.brokers[B].messages(entry.partition, 0, offset).next().is_some() {
-            self.blame("a copied record follows a newer record");
+            self.record_violation("a copied record follows a newer record");
         }
         if self.topic_on() == B
-            && self.marks().is_some_and(|marks| marks.value.base_start[entry.partition] <= offset)
+            && self.marks().is_some_and(|offsets| offsets.value.base_start[entry.partition] <= offset)
         {
-            self.blame("a copied record was committed above the start offsets");
+            self.record_violation("a copied record was committed above the start offsets");
         }
     }
 

@@ -55,12 +55,12 @@ impl Scenario {
     pub(super) fn check_close(&self, state: &mut State, at: usize) {
         let (Some(_), Some(record)) = (self.fence, state.running()) else { return };
         if record.value.write_fence(&super::state::cluster(at)).is_none() {
-            state.blame("a cluster was closed without a recorded fence");
+            state.record_violation("a cluster was closed without a recorded fence");
         }
         let has_java = state.producers.iter().any(|it| it.java && it.has_session() && it.route == Some(at));
         if has_java && record.value.mode != Mode::Strict && record.value.from.as_ref().map(index) == Some(at)
         {
-            state.blame(CLOSED_UNDER_JAVA);
+            state.record_violation(CLOSED_UNDER_JAVA);
         }
     }
 }
@@ -94,7 +94,7 @@ fn a_forced_migration_chooses_its_fence_when_the_source_is_back() {
 #[test]
 fn an_aborted_way_back_fences_the_target_again() {
     for mode in [Mode::Ordered, Mode::Strict] {
-        let budgets = Budgets { moves: 2, aborts: 1, ..Budgets::default() };
+        let budgets = Budgets { migrations: 2, aborts: 1, ..Budgets::default() };
         holds("way back", Scenario { mode, budgets, producers: 0, members: 0, ..with(FenceKind::Config) });
     }
 }

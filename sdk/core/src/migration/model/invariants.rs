@@ -5,7 +5,6 @@ use crate::migration::{
     AckPhase, FenceKind, GroupState, Mode, PastOutcome, Phase, Record, Safeguard, Write, WriteOp, without,
 };
 
-/// Returns `true` if the protocol allows this change of phase.
 fn is_transition(before: &Phase, after: &Phase, mode: &Mode) -> bool {
     use Phase::{Closing, Cut, Drain, Fence, Idle, Init, Prepare, Settle};
     let is_forced = matches!((before, after), (Cut | Settle, Closing)) && *mode == Mode::Forced;
@@ -24,13 +23,12 @@ fn is_transition(before: &Phase, after: &Phase, mode: &Mode) -> bool {
 }
 
 impl State {
-    /// Checks a committed write.
     pub(super) fn check_write(&mut self, before: &Self, write: &Write) {
         let record_path = crate::metadata::path::migration(&super::state::topic_name());
         let states_record = write.ops.iter().any(|op| op.path() == record_path);
-        let moves = before.topic_on() != self.topic_on() || before.group_on() != self.group_on();
-        if moves && !states_record && !without(Safeguard::CheckedGroupMove) {
-            self.blame("an entry changed its cluster without a check of the record's version");
+        let has_switched = before.topic_on() != self.topic_on() || before.group_on() != self.group_on();
+        if has_switched && !states_record && !without(Safeguard::CheckedGroupMove) {
+            self.record_violation("an entry changed its cluster without a check of the record's version");
         }
         self.check_record(before, write);
         if before.group_on() != self.group_on() {
@@ -52,12 +50,12 @@ impl State {
         let begins = was.phase == Phase::Idle && is.phase == Phase::Init;
         let stays = was.phase == is.phase;
         if !stays && !is_transition(&was.phase, &is.phase, &is.mode) {
-            self.blame("the phase transition is not in the protocol");
+            self.record_violation("the phase transition is not in the protocol");
         }
         if begins {
             self.check_start(before);
         } else if was.id != is.id {
-            self.blame("a write for one migration took effect on another");
+            self.record_violation("a write for one migration took effect on another");
         }
         let data = write.ops.iter().find_map(|op| match op {
             WriteOp::Set { path, data, .. } | WriteOp::Create { path, data } if path.ends_with("/t/g-g") => {
@@ -84,7 +82,9 @@ impl State {
         let record = self.record().expect("just written");
         let from = record.value.from.as_ref().map(index);
         if from != Some(before.topic_on()) || from != Some(before.group_on()) {
-            self.blame("a migration started from a cluster other than that of the topic and its group");
+            self.record_violation(
+                "a migration started from a cluster other than that of the topic and its group",
+            );
         }
     }
 
@@ -97,7 +97,7 @@ impl State {
             below.any(|message| self.acked >> message & 1 == 1 && self.handled >> message & 1 == 0)
         });
         if is_skipped {
-            self.blame("a start offset was stored above an unconsumed message");
+            self.record_violation("a start offset was stored above an unconsumed message");
         }
     }
 
@@ -109,11 +109,13 @@ impl State {
             producer.has_session() && producer.flight.iter().any(|send| send.bound && send.cluster == from)
         });
         if sends {
-            self.blame("the topic cut over while a registered producer had sends in flight on the source");
+            self.record_violation(
+                "the topic cut over while a registered producer had sends in flight on the source",
+            );
         }
-        let marks = self.marks().expect("written with the cutover");
-        if self.producers.iter().any(|producer| producer.has_acked_above(from, &marks.value.drain_to)) {
-            self.blame("the cutover offsets are below an acknowledged message");
+        let offsets = self.marks().expect("written with the cutover");
+        if self.producers.iter().any(|producer| producer.has_acked_above(from, &offsets.value.drain_to)) {
+            self.record_violation("the cutover offsets are below an acknowledged message");
         }
     }
 
@@ -126,13 +128,13 @@ impl State {
         {
             return;
         }
-        if let (Some(marks), Some(part)) = (self.marks(), self.part()) {
-            let is_early = marks.value.drain_to.iter().enumerate().any(|(partition, mark)| {
+        if let (Some(offsets), Some(part)) = (self.marks(), self.part()) {
+            let is_early = offsets.value.drain_to.iter().enumerate().any(|(partition, mark)| {
                 let mut below = self.brokers[from].messages(partition, 0, *mark);
                 below.any(|message| self.acked >> message & 1 == 1 && self.handled >> message & 1 == 0)
             });
             if is_early {
-                self.blame(
+                self.record_violation(
                     "the group switched with an acknowledged message unconsumed below the cutover offsets",
                 );
             }
@@ -140,7 +142,7 @@ impl State {
             let covered =
                 part.value.start_at.iter().zip(commits).all(|(start, commit)| commit >= Some(*start));
             if !covered {
-                self.blame("the group switched without its start offsets on the target");
+                self.record_violation("the group switched without its start offsets on the target");
             }
         }
         // SDK consumers keep reading the old cluster after the switch, even those that start later.
@@ -148,21 +150,21 @@ impl State {
         let is_unfenced =
             record.value.chosen_fence(&super::state::cluster(from)) == Some(FenceKind::Unfenced);
         if is_java && !is_unfenced && !self.lenient && !self.brokers[from].closed {
-            self.blame("a Java group switched while the source was open");
+            self.record_violation("a Java group switched while the source was open");
         }
     }
 
     /// When a migration ends, the old cluster is closed and has no unconsumed record.
     fn check_end(&mut self, was: &Record, is: &Record) {
         if self.topic_on() != self.group_on() {
-            self.blame("the migration ended with the topic and its group on different clusters");
+            self.record_violation("the migration ended with the topic and its group on different clusters");
         }
         let (Some(from), Some(to)) = (was.from.as_ref().map(index), was.to.as_ref().map(index)) else {
             return;
         };
         let stays = is.past.last().is_some_and(|past| past.outcome == PastOutcome::Aborted);
         if stays && was.was_closed && !self.brokers[to].closed {
-            self.blame("an aborted migration left the target open after reopening it");
+            self.record_violation("an aborted migration left the target open after reopening it");
         }
         if stays || self.lenient {
             return;
@@ -175,18 +177,17 @@ impl State {
         });
         let is_open = !left.closed;
         if is_left {
-            self.blame("the migration ended with messages unconsumed on the old cluster");
+            self.record_violation("the migration ended with messages unconsumed on the old cluster");
         }
         if is_open {
-            self.blame("the migration ended with the old cluster still open");
+            self.record_violation("the migration ended with the old cluster still open");
         }
     }
 
-    /// Checks the invariants of every state.
     pub(super) fn check_state(&mut self) {
         let is_cut = self.is_in(&Phase::Cut);
         if self.brokers[self.topic_on()].closed && !is_cut {
-            self.blame("the topic is closed on its current cluster");
+            self.record_violation("the topic is closed on its current cluster");
         }
         let Some(record) = self.running() else { return };
         let to = record.value.to.as_ref().map_or(B, index);
@@ -197,7 +198,7 @@ impl State {
             && record.value.was_closed
             && !self.brokers[to].closed
         {
-            self.blame("strict mode opened its target before the source was closed");
+            self.record_violation("strict mode opened its target before the source was closed");
         }
         if record.value.phase != Phase::Fence {
             return;
@@ -207,7 +208,7 @@ impl State {
             ack.is_some_and(|ack| ack.is_of(&record.value, AckPhase::Fence)) && !producer.flight.is_empty()
         });
         if has_false_ack {
-            self.blame("a producer has sends in flight although it acknowledges the fence");
+            self.record_violation("a producer has sends in flight although it acknowledges the fence");
         }
         let is_active = self.members.iter().any(|member| {
             member.has_session()
@@ -215,7 +216,7 @@ impl State {
                 && member.joined[to].as_ref().is_some_and(|joined| joined.handled)
         });
         if is_active {
-            self.blame("a member handles the target while the source is fenced");
+            self.record_violation("a member handles the target while the source is fenced");
         }
     }
 }

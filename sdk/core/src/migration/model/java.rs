@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{
     scenario::{Action, Scenario},
     state::{A, Budgets, State},
-    tests::{fails, holds, tell},
+    tests::{fails, find_stuck_state, holds},
 };
 use crate::migration::{FenceKind, Mode, Phase, Safeguard, Step, WriteOp};
 
@@ -55,18 +55,18 @@ impl Scenario {
     pub(super) fn check_java_step(&self, state: &mut State, step: &Step) {
         let Step::Commit(write) = step else { return };
         if self.budgets.rewrites > 0 && write.purpose.starts_with("abort") {
-            state.blame(ABORTED);
+            state.record_violation(ABORTED);
         }
         let sets_group = |op: &WriteOp| matches!(op, WriteOp::Set { path, .. } if path.starts_with(crate::metadata::path::GROUPS));
         let is_switched_back =
             self.switch_back.is_some() && state.budgets.foreign == 0 && state.topic_on() == A;
         if is_switched_back && write.ops.iter().any(sets_group) {
-            state.blame(LEFT_TOPIC);
+            state.record_violation(LEFT_TOPIC);
         }
         if self.confirms_replication && state.is_in(&Phase::Drain) && write.ops.iter().any(sets_group) {
             let has_unread = state.brokers[A].messages(0, 0, i64::MAX).any(|it| state.handled >> it & 1 == 0);
             if has_unread || state.is_java_flushing() {
-                state.blame(LEFT_EARLY);
+                state.record_violation(LEFT_EARLY);
             }
         }
     }
@@ -89,16 +89,14 @@ fn forced(fence: FenceKind, budgets: Budgets) -> Scenario {
 }
 
 fn one_migration() -> Budgets {
-    Budgets { moves: 1, ..Budgets::default() }
+    Budgets { migrations: 1, ..Budgets::default() }
 }
 
 /// Checks that the scenario holds, and that it can get stuck without `safeguard`.
 fn ends_only_with(name: &str, safeguard: Safeguard, scenario: Scenario) {
     holds(name, scenario.clone());
-    assert!(
-        tell(name, Scenario { without: Some(safeguard), ..scenario }, false).is_some(),
-        "{name} ends without {safeguard:?}"
-    );
+    let stuck = find_stuck_state(name, Scenario { without: Some(safeguard), ..scenario }, false);
+    assert!(stuck.is_some(), "{name} ends without {safeguard:?}");
 }
 
 #[test]
@@ -135,7 +133,7 @@ fn a_group_returns_for_its_backlog_after_a_forced_migration() {
 
 #[test]
 fn a_rewrite_in_any_phase_does_not_abort_the_migration() {
-    let budgets = Budgets { moves: 1, rewrites: 1, ..Budgets::default() };
+    let budgets = Budgets { migrations: 1, rewrites: 1, ..Budgets::default() };
     let scenario = Scenario { budgets, ..java_only(FenceKind::Config) };
     holds("rewrite", scenario.clone());
     fails("rewrite", (Safeguard::TolerateRewrite, ABORTED), scenario);

@@ -6,7 +6,7 @@
 use super::{
     scenario::{Action, Scenario},
     state::{Budgets, State},
-    tests::{fails, tell},
+    tests::{fails, find_stuck_state},
 };
 use crate::migration::Safeguard;
 
@@ -41,7 +41,7 @@ fn switching(switches: u8) -> Scenario {
 }
 
 fn holds(name: &str, scenario: Scenario) {
-    assert_eq!(tell(name, scenario, false), None);
+    assert_eq!(find_stuck_state(name, scenario, false), None);
 }
 
 #[test]
@@ -62,7 +62,8 @@ fn a_reverted_switch_loses_nothing() {
     holds("two members", Scenario { members: 2, messages: 1, ..switching(2) });
     holds("flapping", switching(3));
     assert!(
-        tell("no detour", Scenario { without: Some(Safeguard::Detour), ..switching(2) }, false).is_some()
+        find_stuck_state("no detour", Scenario { without: Some(Safeguard::Detour), ..switching(2) }, false)
+            .is_some()
     );
 }
 
@@ -79,6 +80,6 @@ fn a_log_that_ends_in_a_gap_is_left_after_the_timeout() {
 /// The migration can find a member still draining its target, so the order is not kept.
 #[test]
 fn a_migration_back_right_after_a_switch_loses_nothing() {
-    let budgets = Budgets { switches: 1, moves: 1, ..Budgets::default() };
+    let budgets = Budgets { switches: 1, migrations: 1, ..Budgets::default() };
     holds("switch, then migration", Scenario { budgets, messages: 1, checks_order: false, ..switching(1) });
 }

@@ -26,7 +26,7 @@ use crate::{
     },
 };
 
-/// Time stands still at zero, except in the step in which a drain times out.
+/// The clock stays at zero, except in the step in which a drain times out.
 const NOW: Duration = Duration::ZERO;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -124,7 +124,7 @@ impl ClientProgress for Client<'_> {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Does {
+pub(super) enum Event {
     Registers,
     Reads,
     ReadsHalf,
@@ -149,12 +149,12 @@ pub(super) enum Does {
 }
 
 impl Scenario {
-    pub(super) fn members_may(&self, state: &State, out: &mut Vec<(usize, Does)>) {
+    pub(super) fn members_may(&self, state: &State, out: &mut Vec<(usize, Event)>) {
         for (who, member) in state.members.iter().enumerate() {
-            let mut may = |does: Does| out.push((who, does));
+            let mut may = |event: Event| out.push((who, event));
             match member.status {
                 Status::Off if !self.copy.allows_consumer_start(state) => {}
-                Status::Off | Status::Lost => may(Does::Registers),
+                Status::Off | Status::Lost => may(Event::Registers),
                 Status::Registered => self.member_may_read(member, &mut may),
                 Status::Running => {
                     if member.seen != state.group_versions(member.java) || member.half_read.is_some() {
@@ -170,11 +170,11 @@ impl Scenario {
         }
     }
 
-    fn member_may_read(&self, member: &Member, may: &mut impl FnMut(Does)) {
-        may(if member.java || !self.members_read_in_halves { Does::Reads } else { Does::ReadsHalf });
+    fn member_may_read(&self, member: &Member, may: &mut impl FnMut(Event)) {
+        may(if member.java || !self.members_read_in_halves { Event::Reads } else { Event::ReadsHalf });
     }
 
-    fn running_member_may(state: &State, who: usize, may: &mut impl FnMut(Does)) {
+    fn running_member_may(state: &State, who: usize, may: &mut impl FnMut(Event)) {
         let member = &state.members[who];
         for (number, query) in state.queries(who).iter().enumerate() {
             let at = index(&query.clusters[0].name);
@@ -182,34 +182,34 @@ impl Scenario {
             let is_manual = matches!(query.condition, DrainCondition::StableLogEnd { .. });
             let is_dead = is_manual && state.down && at == A;
             if !is_dead && member.reading.is_none() {
-                may(Does::Probes(number));
+                may(Event::Probes(number));
             }
             // A timeout abandons records by design, so it is modelled only where the group cannot make progress.
             let next = |partition: usize| broker.committed()[partition].unwrap_or(0);
             let has_records = (0..broker.logs.len()).any(|it| broker.remains(it, next(it), i64::MAX));
             let has_lag = broker.ends().iter().enumerate().any(|(it, end)| next(it) < *end);
             if is_dead || (is_manual && has_lag && !has_records) {
-                may(Does::TimesOut(number));
+                may(Event::TimesOut(number));
             }
         }
         if member.reading.is_some() {
-            may(Does::ReceivesOffsets);
+            may(Event::ReceivesOffsets);
         }
         if member.pending.is_some() {
-            may(Does::Writes);
+            may(Event::Writes);
         }
         if state.budgets.member_losses > 0 && member.has_session() {
-            may(Does::LosesSession);
+            may(Event::LosesSession);
         }
         if state.budgets.member_crashes > 0 {
-            may(Does::Crashes);
+            may(Event::Crashes);
         }
         if state.budgets.stops > 0 {
-            may(Does::Stops);
+            may(Event::Stops);
         }
     }
 
-    fn may_handle(&self, state: &State, who: usize, may: &mut impl FnMut(Does)) {
+    fn may_handle(&self, state: &State, who: usize, may: &mut impl FnMut(Event)) {
         for at in [A, B] {
             let broker = &state.brokers[at];
             let Some(joined) = &state.members[who].joined[at] else { continue };
@@ -219,50 +219,50 @@ impl Scenario {
             for partition in 0..broker.logs.len() {
                 if broker.owners[partition] != Some(who) {
                     if self.rebalances && broker.owners[partition].is_some() {
-                        may(Does::Takes(at, partition));
+                        may(Event::Takes(at, partition));
                     }
                     continue;
                 }
                 if joined.handled && broker.at[partition] < broker.high[partition] {
-                    may(Does::Handles(at, partition));
+                    may(Event::Handles(at, partition));
                 }
                 let committed = broker.committed()[partition].unwrap_or(-1);
                 let position = i64::try_from(broker.at[partition]).unwrap();
                 if joined.handled && self.commits_later && committed < position {
-                    may(Does::Commits(at, partition));
+                    may(Event::Commits(at, partition));
                 }
-                let mark = joined.marks.as_ref().and_then(|marks| marks.get(partition).copied());
+                let mark = joined.marks.as_ref().and_then(|offsets| offsets.get(partition).copied());
                 if joined.handled && mark.is_some_and(|mark| committed < mark && position >= mark) {
-                    may(Does::CommitsCutoverOffset(at, partition));
+                    may(Event::CommitsCutoverOffset(at, partition));
                 }
             }
         }
     }
 
-    pub(super) fn member_does(&self, state: &mut State, who: usize, does: &Does) {
-        match does {
-            Does::Registers => {
+    pub(super) fn member_step(&self, state: &mut State, who: usize, event: &Event) {
+        match event {
+            Event::Registers => {
                 let member = &mut state.members[who];
                 member.session += 1;
                 member.register();
                 member.status = Status::Registered;
             }
-            Does::Reads => {
+            Event::Reads => {
                 let record = state.record();
                 self.read_route(state, who, record);
             }
-            Does::ReadsHalf => self.member_reads_half(state, who),
-            Does::Handles(at, partition) => self.handle(state, who, *at, *partition),
-            Does::Commits(at, partition) => {
+            Event::ReadsHalf => self.member_reads_half(state, who),
+            Event::Handles(at, partition) => self.handle(state, who, *at, *partition),
+            Event::Commits(at, partition) => {
                 let broker = &mut state.brokers[*at];
                 broker.commits[*partition] = Some((i64::try_from(broker.at[*partition]).unwrap(), None));
             }
-            Does::CommitsCutoverOffset(at, partition) => {
+            Event::CommitsCutoverOffset(at, partition) => {
                 let joined = state.members[who].joined[*at].as_ref();
                 let mark = joined.and_then(|joined| joined.marks.as_ref()?.get(*partition).copied());
                 state.brokers[*at].commits[*partition] = mark.map(|mark| (mark, None));
             }
-            Does::Probes(number) => {
+            Event::Probes(number) => {
                 let query = state.queries(who).swap_remove(*number);
                 let offsets = state.group_offsets(&query);
                 state.members[who].reading = Some((query, offsets));
@@ -271,8 +271,8 @@ impl Scenario {
                     self.receive_offsets(state, who);
                 }
             }
-            Does::ReceivesOffsets => self.receive_offsets(state, who),
-            Does::TimesOut(number) => {
+            Event::ReceivesOffsets => self.receive_offsets(state, who),
+            Event::TimesOut(number) => {
                 let query = state.queries(who).swap_remove(*number);
                 let is_dead = state.down && index(&query.clusters[0].name) == A;
                 let offsets = (!is_dead).then(|| state.group_offsets(&query));
@@ -281,12 +281,12 @@ impl Scenario {
                 }
                 self.run_machine(state, who);
             }
-            Does::Writes => {
+            Event::Writes => {
                 let write = state.members[who].pending.take().expect("a write");
                 state.commit(&write);
                 state.members[who].machine().handle_write_finished();
             }
-            Does::LosesSession => {
+            Event::LosesSession => {
                 state.budgets.member_losses -= 1;
                 let member = &mut state.members[who];
                 // A Java consumer keeps watching its entry.
@@ -297,16 +297,16 @@ impl Scenario {
                     member.machine().handle_write_finished();
                 }
             }
-            Does::Crashes => {
+            Event::Crashes => {
                 state.budgets.member_crashes -= 1;
                 state.dirty = true;
                 self.stop_member(state, who, false);
             }
-            Does::Stops => {
+            Event::Stops => {
                 state.budgets.stops -= 1;
                 self.stop_member(state, who, true);
             }
-            Does::Takes(at, partition) => {
+            Event::Takes(at, partition) => {
                 self.commit_at_release(state, *at, *partition);
                 self.assign(state, who, *at, *partition);
             }
@@ -324,7 +324,7 @@ impl Scenario {
 
     fn read_route(&self, state: &mut State, who: usize, record: Option<Arc<Versioned<Record>>>) {
         let (on, seen) = (state.group_on(), state.group_versions(state.members[who].java));
-        let (marks, part) = (state.marks(), state.part());
+        let (offsets, part) = (state.marks(), state.part());
         let part = part.filter(|part| self.copy != CopyScenario::OldConsumers || !part.value.is_pending());
         let node = state.group_node().expect("a group");
         let member = &mut state.members[who];
@@ -347,7 +347,7 @@ impl Scenario {
             moving: record.map(|record| {
                 Arc::new(ActiveMigration {
                     record: Versioned::clone(&record),
-                    marks: marks.map(|marks| marks.value.clone()),
+                    marks: offsets.map(|offsets| offsets.value.clone()),
                     history: None,
                     part: part.as_deref().cloned(),
                     node: Some(Versioned::clone(&node)),
@@ -534,7 +534,7 @@ impl Scenario {
         let is_lost = |message: u8| state.acked >> message & 1 == 1 && state.handled >> message & 1 == 0;
         let is_skipped = state.brokers[at].messages(partition, 0, position).any(is_lost);
         if is_skipped {
-            state.blame("a start offset skips an acknowledged record");
+            state.record_violation("a start offset skips an acknowledged record");
         }
     }
 
@@ -580,7 +580,7 @@ impl Scenario {
     fn check_handled(&self, state: &mut State, who: usize, at: usize, entry: u8) {
         if entry == OLD {
             if at == B {
-                state.blame("an old message of the target was handled again");
+                state.record_violation("an old message of the target was handled again");
             }
             return;
         }
@@ -588,12 +588,12 @@ impl Scenario {
         let bit = 1 << entry;
         if state.handled & bit != 0 {
             if self.checks_twice && state.unknown & bit == 0 && !state.dirty {
-                state.blame("a message was handled twice, though nothing crashed");
+                state.record_violation("a message was handled twice, though nothing crashed");
             }
             return;
         }
         if self.checks_order && state.before[usize::from(entry)] & !state.handled != 0 {
-            state.blame("a message was handled before one that precedes it");
+            state.record_violation("a message was handled before one that precedes it");
         }
         state.handled |= bit;
         for before in &mut state.before {
@@ -609,7 +609,7 @@ impl Scenario {
         let is_target = record.value.to.as_ref().is_some_and(|to| index(to) == at);
         let fenced = matches!(record.value.phase, Phase::Fence | Phase::Cut | Phase::Drain);
         if is_target && fenced && member.has_session() && !member.java && state.group_on() != at {
-            state.blame("a member consumed the target before its group had switched");
+            state.record_violation("a member consumed the target before its group had switched");
         }
     }
 }

@@ -92,15 +92,15 @@ impl Producer {
     }
 
     /// Returns `true` if the producer never lost its session, and has an acknowledged record at or above `offsets`.
-    pub(super) fn has_acked_above(&self, at: usize, marks: &[i64]) -> bool {
-        let is_above = self.max_acked[at].iter().zip(marks).any(|(acked, mark)| acked > mark);
+    pub(super) fn has_acked_above(&self, at: usize, offsets: &[i64]) -> bool {
+        let is_above = self.max_acked[at].iter().zip(offsets).any(|(acked, mark)| acked > mark);
         // A Java producer reports no offsets and has no ordering guarantee.
         !self.java && self.session == 1 && self.has_session() && is_above
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Does {
+pub(super) enum Event {
     /// Creates its session and registration.
     Registers,
     /// Reads and applies a whole view.
@@ -125,11 +125,11 @@ pub(super) enum Does {
 }
 
 impl Scenario {
-    pub(super) fn producers_may(&self, state: &State, out: &mut Vec<(usize, Does)>) {
+    pub(super) fn producers_may(&self, state: &State, out: &mut Vec<(usize, Event)>) {
         for (who, producer) in state.producers.iter().enumerate() {
-            let mut may = |does: Does| out.push((who, does));
+            let mut may = |event: Event| out.push((who, event));
             match producer.status {
-                Status::Off | Status::Lost => may(Does::Registers),
+                Status::Off | Status::Lost => may(Event::Registers),
                 Status::Registered => self.may_read(producer, &mut may),
                 Status::Running => {
                     if producer.seen != state.topic_seen() || producer.half_read.is_some() {
@@ -146,23 +146,23 @@ impl Scenario {
         }
     }
 
-    fn may_read(&self, producer: &Producer, may: &mut impl FnMut(Does)) {
+    fn may_read(&self, producer: &Producer, may: &mut impl FnMut(Event)) {
         if producer.java || !self.reads_in_halves {
-            may(Does::Reads);
+            may(Event::Reads);
         } else {
-            may(Does::ReadsHalf);
+            may(Event::ReadsHalf);
         }
     }
 
-    fn running_may(&self, state: &State, producer: &Producer, may: &mut impl FnMut(Does)) {
+    fn running_may(&self, state: &State, producer: &Producer, may: &mut impl FnMut(Event)) {
         let is_idle = producer.flight.is_empty();
         if producer.holding.is_some() && is_idle && !producer.java {
-            may(Does::SaysQuiet);
+            may(Event::SaysQuiet);
         }
         if let Some((_, from)) = &producer.leaving
             && producer.flight.iter().all(|send| send.cluster != *from)
         {
-            may(Does::SaysLeft);
+            may(Event::SaysLeft);
         }
         let waits = producer.route.is_none() && producer.next < self.messages;
         if waits
@@ -170,73 +170,73 @@ impl Scenario {
             && producer.pending.is_none()
             && producer.part.holds_for().is_some()
         {
-            may(Does::LimitIsOver);
+            may(Event::LimitIsOver);
         }
         if producer.is_unpublished {
-            may(Does::Acknowledges);
+            may(Event::Acknowledges);
         }
         if producer.pending.is_some() {
-            may(Does::Writes);
+            may(Event::Writes);
         }
         if state.budgets.losses > 0 {
-            may(Does::LosesSession);
+            may(Event::LosesSession);
         }
         if state.budgets.leaves > 0 && (is_idle || without(Safeguard::LeavingLast)) && !producer.java {
-            may(Does::Leaves);
+            may(Event::Leaves);
         }
     }
 
-    fn may_send(&self, producer: &Producer, may: &mut impl FnMut(Does)) {
+    fn may_send(&self, producer: &Producer, may: &mut impl FnMut(Event)) {
         let Some(route) = producer.route else { return };
         // A producer waits for its sends to another cluster.
         let is_free = producer.flight.len() < self.in_flight
             && producer.flight.iter().all(|send| send.cluster == route);
         let stops = self.lost_stop && producer.status == Status::Lost && !producer.java;
         if producer.next < self.messages && is_free && !stops {
-            may(Does::Sends);
+            may(Event::Sends);
         }
     }
 
-    fn flight_may(state: &State, producer: &Producer, may: &mut impl FnMut(Does)) {
+    fn flight_may(state: &State, producer: &Producer, may: &mut impl FnMut(Event)) {
         let mut behind = [false; 2];
         for (place, send) in producer.flight.iter().enumerate() {
             if state.down && send.cluster == A {
                 continue;
             }
             if send.stored.is_some() {
-                may(Does::Acked(place));
+                may(Event::Acked(place));
             } else if std::mem::replace(&mut behind[send.cluster], true) {
                 continue;
             } else if state.brokers[send.cluster].closed {
-                may(Does::Refused(place));
+                may(Event::Refused(place));
             } else {
-                may(Does::Stored(place));
+                may(Event::Stored(place));
             }
             if state.budgets.timeouts > 0 {
-                may(Does::TimesOut(place, false));
-                may(Does::TimesOut(place, true));
+                may(Event::TimesOut(place, false));
+                may(Event::TimesOut(place, true));
             }
         }
     }
 
     /// Returns `false` if the action is not possible.
-    pub(super) fn producer_does(&self, state: &mut State, who: usize, does: &Does) -> bool {
-        match does {
-            Does::Registers => {
+    pub(super) fn producer_step(&self, state: &mut State, who: usize, event: &Event) -> bool {
+        match event {
+            Event::Registers => {
                 let producer = &mut state.producers[who];
                 producer.session += 1;
                 producer.publish();
                 producer.status = Status::Registered;
             }
-            Does::Acknowledges => state.producers[who].publish(),
-            Does::Reads => self.read_topic(state, who),
-            Does::ReadsHalf => self.read_half(state, who),
-            Does::Sends => self.send(state, who),
-            Does::Stored(place) => self.store(state, who, *place),
-            Does::Refused(place) => Self::refuse(state, who, *place),
-            Does::Acked(place) => self.acknowledge(state, who, *place),
-            Does::TimesOut(place, again) => return self.time_out(state, who, *place, *again),
-            Does::SaysQuiet => {
+            Event::Acknowledges => state.producers[who].publish(),
+            Event::Reads => self.read_topic(state, who),
+            Event::ReadsHalf => self.read_half(state, who),
+            Event::Sends => self.send(state, who),
+            Event::Stored(place) => self.store(state, who, *place),
+            Event::Refused(place) => Self::refuse(state, who, *place),
+            Event::Acked(place) => self.acknowledge(state, who, *place),
+            Event::TimesOut(place, again) => return self.time_out(state, who, *place, *again),
+            Event::SaysQuiet => {
                 let source = state.source();
                 let producer = &mut state.producers[who];
                 let round = producer.holding.take().expect("holding");
@@ -244,27 +244,27 @@ impl Scenario {
                 let effects = producer.part.quiet(&round, &acked);
                 self.producer_effects(state, who, effects);
             }
-            Does::SaysLeft => {
+            Event::SaysLeft => {
                 let producer = &mut state.producers[who];
                 let (round, from) = producer.leaving.take().expect("leaving");
                 let acked = producer.max_acked[from].clone();
                 let effects = producer.part.left(&round, &acked);
                 self.producer_effects(state, who, effects);
             }
-            Does::LimitIsOver => {
+            Event::LimitIsOver => {
                 state.budgets.limits -= 1;
                 let producer = &mut state.producers[who];
                 let round = producer.part.holds_for().expect("holding");
                 let effects = producer.part.hold_limit_over(&round);
                 self.producer_effects(state, who, effects);
             }
-            Does::Writes => {
+            Event::Writes => {
                 let write = state.producers[who].pending.take().expect("a write");
                 let written = state.commit(&write);
                 let effects = state.producers[who].part.wrote(written);
                 self.producer_effects(state, who, effects);
             }
-            Does::LosesSession => {
+            Event::LosesSession => {
                 state.budgets.losses -= 1;
                 let producer = &mut state.producers[who];
                 (producer.status, producer.registered) = (Status::Lost, None);
@@ -274,7 +274,7 @@ impl Scenario {
                     send.bound = false;
                 }
             }
-            Does::Leaves => {
+            Event::Leaves => {
                 state.budgets.leaves -= 1;
                 let flight = std::mem::take(&mut state.producers[who].flight);
                 let producer = Producer::new(false);
@@ -422,15 +422,15 @@ impl Scenario {
         };
         let left = matches!(record.value.phase, Phase::Drain | Phase::Closing)
             && record.value.tail.as_ref() != record.value.to.as_ref();
-        let marks = state.marks().filter(|marks| marks.value.id == record.value.id);
+        let offsets = state.marks().filter(|offsets| offsets.value.id == record.value.id);
         let partition = self.partition(send.message, send.cluster);
-        let mark = marks.and_then(|marks| marks.value.drain_to.get(partition).copied());
+        let mark = offsets.and_then(|offsets| offsets.value.drain_to.get(partition).copied());
         let is_target = record.value.to.as_ref().is_some_and(|to| index(to) == send.cluster);
         if is_target && is_bound && record.value.phase.is_before_the_flip() {
-            state.blame("a message was stored on the target before the topic was there");
+            state.record_violation("a message was stored on the target before the topic was there");
         }
         if is_source && is_bound && left && mark.is_some_and(|mark| i64::try_from(offset).unwrap() >= mark) {
-            state.blame("a message was stored on the source at or above the cutover offsets");
+            state.record_violation("a message was stored on the source at or above the cutover offsets");
         }
     }
 
@@ -438,7 +438,7 @@ impl Scenario {
         let send = state.producers[who].flight.remove(place);
         state.forget(send.message);
         if state.topic_on() == send.cluster && !state.is_in(&Phase::Cut) {
-            state.blame("a send to the topic's own cluster was refused");
+            state.record_violation("a send to the topic's own cluster was refused");
         }
     }
 
@@ -459,7 +459,7 @@ impl Scenario {
             && state.handled >> send.message & 1 == 0
             && state.topic_on() != send.cluster
         {
-            state.blame("a message was acknowledged on an abandoned cluster");
+            state.record_violation("a message was acknowledged on an abandoned cluster");
         }
     }
 

@@ -84,7 +84,7 @@ impl Scenario {
     /// An outage begins at any point of the last migration. Timeouts are modelled in `cut`, and last until it ends.
     pub(super) fn outages_may(&self, state: &State, actions: &mut Vec<Action>) {
         let may_begin = if self.times_out { state.is_in(&Phase::Cut) } else { state.running().is_some() };
-        if may_begin && !state.outage.has_begun && state.budgets.moves == 0 {
+        if may_begin && !state.outage.has_begun && state.budgets.migrations == 0 {
             actions.extend(self.failing.iter().copied().map(Action::RequestsFail));
         }
     }
@@ -138,9 +138,9 @@ impl State {
             return;
         }
         if is_paused && !is_abort {
-            self.blame("a coordinator stopped while producers were paused");
+            self.record_violation("a coordinator stopped while producers were paused");
         } else if stopped.alternative.is_none() {
-            self.blame("a coordinator stopped without a remedy");
+            self.record_violation("a coordinator stopped without a remedy");
         }
     }
 }

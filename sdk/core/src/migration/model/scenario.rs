@@ -111,7 +111,7 @@ impl Default for Scenario {
             old_commit: None,
             gap: false,
             latest: false,
-            budgets: Budgets { moves: 1, ..Budgets::default() },
+            budgets: Budgets { migrations: 1, ..Budgets::default() },
             begins_in: Phase::Idle,
             mode: Mode::Ordered,
             fence: None,
@@ -146,9 +146,9 @@ impl Default for Scenario {
 /// One step of an actor or of the environment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Action {
-    Producer(usize, producers::Does),
-    Member(usize, members::Does),
-    Coordinator(usize, coordinators::Does),
+    Producer(usize, producers::Event),
+    Member(usize, members::Event),
+    Coordinator(usize, coordinators::Event),
     /// A timed-out send arrives after all, or is lost.
     LateSendArrives(usize),
     LateSendIsLost(usize),
@@ -173,18 +173,18 @@ pub(super) enum Action {
 impl Action {
     /// Returns `true` for faults and optional operator actions, on which liveness must not depend.
     pub(super) fn is_fault(&self) -> bool {
-        use producers::Does::{Leaves, LimitIsOver, LosesSession, TimesOut};
+        use producers::Event::{Leaves, LimitIsOver, LosesSession, TimesOut};
         match self {
-            Self::Producer(_, does) => {
-                matches!(does, Leaves | LimitIsOver | LosesSession | TimesOut(..))
+            Self::Producer(_, event) => {
+                matches!(event, Leaves | LimitIsOver | LosesSession | TimesOut(..))
             }
-            Self::Member(_, does) => {
-                use members::Does::{Crashes, LosesSession, Stops};
-                matches!(does, Crashes | LosesSession | Stops)
+            Self::Member(_, event) => {
+                use members::Event::{Crashes, LosesSession, Stops};
+                matches!(event, Crashes | LosesSession | Stops)
             }
-            Self::Coordinator(_, does) => {
-                use coordinators::Does::{Begins, BeginsToAbort, Dies, GrantsRights};
-                matches!(does, Begins | BeginsToAbort | Dies | GrantsRights)
+            Self::Coordinator(_, event) => {
+                use coordinators::Event::{Begins, BeginsToAbort, Dies, GrantsRights};
+                matches!(event, Begins | BeginsToAbort | Dies | GrantsRights)
             }
             Self::LateSendArrives(_)
             | Self::SourceDies
@@ -294,29 +294,29 @@ impl Scenario {
 
     fn start_clients(&self, state: &mut State) {
         for who in (0..self.producers).filter(|who| !is_in(self.late_producers, *who)) {
-            self.producer_does(state, who, &producers::Does::Registers);
-            self.producer_does(state, who, &producers::Does::Reads);
+            self.producer_step(state, who, &producers::Event::Registers);
+            self.producer_step(state, who, &producers::Event::Reads);
             if is_in(self.offline_producers, who) {
                 state.budgets.losses += 1;
-                self.producer_does(state, who, &producers::Does::LosesSession);
+                self.producer_step(state, who, &producers::Event::LosesSession);
             }
         }
         for who in (0..self.members).filter(|who| !is_in(self.late_members, *who)) {
-            self.member_does(state, who, &members::Does::Registers);
-            self.member_does(state, who, &members::Does::Reads);
+            self.member_step(state, who, &members::Event::Registers);
+            self.member_step(state, who, &members::Event::Reads);
         }
     }
 
     /// Advances to `begins_in` with the first coordinator alone, without faults or sends.
     fn advance_to_first_phase(&self, mut state: State) -> State {
         if self.begins_in != Phase::Idle {
-            self.coordinator_step(&mut state, 0, &coordinators::Does::Begins);
+            self.coordinator_step(&mut state, 0, &coordinators::Event::Begins);
         }
         while self.begins_in != Phase::Idle && !state.is_in(&self.begins_in) {
             let mut actions = Vec::new();
             self.actions(&state, &mut actions);
             let leads = |action: &Action| match action {
-                Action::Producer(_, does) => *does != producers::Does::Sends && !action.is_fault(),
+                Action::Producer(_, event) => *event != producers::Event::Sends && !action.is_fault(),
                 Action::Member(..) => !action.is_fault(),
                 Action::Coordinator(who, _) => *who == 0 && !action.is_fault(),
                 _ => false,
@@ -353,9 +353,9 @@ impl Model for Scenario {
         self.producers_may(state, &mut of_producers);
         self.members_may(state, &mut of_members);
         Self::coordinator_actions(state, &mut of_coordinators);
-        actions.extend(of_producers.into_iter().map(|(who, does)| Action::Producer(who, does)));
-        actions.extend(of_members.into_iter().map(|(who, does)| Action::Member(who, does)));
-        actions.extend(of_coordinators.into_iter().map(|(who, does)| Action::Coordinator(who, does)));
+        actions.extend(of_producers.into_iter().map(|(who, event)| Action::Producer(who, event)));
+        actions.extend(of_members.into_iter().map(|(who, event)| Action::Member(who, event)));
+        actions.extend(of_coordinators.into_iter().map(|(who, event)| Action::Coordinator(who, event)));
         for (send, (_, at)) in state.late_sends.iter().enumerate() {
             actions.push(Action::LateSendIsLost(send));
             let is_dead = state.down && *at == A;
@@ -390,13 +390,13 @@ impl Model for Scenario {
         self.enter();
         let mut next = state.clone();
         match &action {
-            Action::Producer(who, does) => {
-                if !self.producer_does(&mut next, *who, does) {
+            Action::Producer(who, event) => {
+                if !self.producer_step(&mut next, *who, event) {
                     return None;
                 }
             }
-            Action::Member(who, does) => self.member_does(&mut next, *who, does),
-            Action::Coordinator(who, does) => self.coordinator_step(&mut next, *who, does),
+            Action::Member(who, event) => self.member_step(&mut next, *who, event),
+            Action::Coordinator(who, event) => self.coordinator_step(&mut next, *who, event),
             Action::LateSendIsLost(send) => {
                 next.late_sends.remove(*send);
             }

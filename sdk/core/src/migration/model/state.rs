@@ -39,7 +39,7 @@ pub(super) struct Broker {
 /// The remaining number of migrations, and of each kind of fault.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct Budgets {
-    pub(super) moves: u8,
+    pub(super) migrations: u8,
     pub(super) aborts: u8,
     pub(super) limits: u8,
     pub(super) losses: u8,
@@ -188,7 +188,7 @@ impl State {
         }
     }
 
-    pub(super) fn blame(&mut self, wrong: &'static str) {
+    pub(super) fn record_violation(&mut self, wrong: &'static str) {
         self.wrong.push(wrong);
     }
 

@@ -10,13 +10,13 @@ use crate::migration::{FenceKind, Mode, Phase, Safeguard};
 
 /// Explores every interleaving. Panics with a shortest trace that violates an invariant or gets stuck.
 pub(super) fn holds(name: &str, scenario: Scenario) {
-    if let Some(stuck) = tell(name, scenario, true) {
+    if let Some(stuck) = find_stuck_state(name, scenario, true) {
         panic!("{name}: {stuck}");
     }
 }
 
 /// Checks the invariants, and describes a stuck state if there is one.
-pub(super) fn tell(name: &str, scenario: Scenario, moves: bool) -> Option<String> {
+pub(super) fn find_stuck_state(name: &str, scenario: Scenario, must_migrate: bool) -> Option<String> {
     let recorder = Recorder::default();
     let scenario = Scenario { recorder: Some(recorder.clone()), ..scenario };
     let checker = scenario.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
@@ -24,14 +24,13 @@ pub(super) fn tell(name: &str, scenario: Scenario, moves: bool) -> Option<String
     if let Some(path) = checker.discovery("the invariants hold") {
         panic!("{name}: {}", trace(path));
     }
-    if moves {
+    if must_migrate {
         checker.assert_any_discovery("the topic migrates");
     }
     let (count, path) = recorder.stuck(checker.model())?;
     Some(format!("{count} states have no good end, such as after\n{}", path.join("\n")))
 }
 
-/// Formats the violations and the trace that led to them.
 fn trace(path: stateright::Path<State, Action>) -> String {
     let wrong = path.last_state().wrong.join("; ");
     let steps: Vec<String> = path.into_actions().iter().map(|action| format!("{action:?}")).collect();
@@ -44,14 +43,12 @@ pub(super) fn fails(name: &str, (safeguard, expected): (Safeguard, &'static str)
     let checker = scenario.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     println!("{name}: {} states, depth {}", checker.unique_state_count(), checker.max_depth());
     let path = checker.discovery("the invariants hold");
-    println!(
-        "{}",
-        trace(path.unwrap_or_else(|| panic!("{name}: the expected violation is unreachable: {expected}")))
-    );
+    let path = path.unwrap_or_else(|| panic!("{name}: the expected violation is unreachable: {expected}"));
+    println!("{}", trace(path));
 }
 
-fn budgets(moves: u8) -> Budgets {
-    Budgets { moves, ..Budgets::default() }
+fn budgets(migrations: u8) -> Budgets {
+    Budgets { migrations, ..Budgets::default() }
 }
 
 /// One producer of one message, one member, one coordinator.
@@ -63,12 +60,10 @@ fn two() -> Scenario {
     Scenario::default()
 }
 
-/// One consumer and no producer.
 fn no_producer() -> Scenario {
     Scenario { producers: 0, ..Scenario::default() }
 }
 
-/// One producer and no consumer.
 fn no_member() -> Scenario {
     Scenario { members: 0, ..one() }
 }
@@ -192,13 +187,13 @@ mutations! {
 #[test]
 fn refusals_are_a_dead_end_unless_the_coordinator_stops() {
     let scenario = Scenario { without: Some(Safeguard::StopOnRefusal), ..strict_refusing(CLOSE) };
-    assert!(tell("a refused close", scenario, false).is_some());
+    assert!(find_stuck_state("a refused close", scenario, false).is_some());
 }
 
 #[test]
 fn timeouts_are_a_dead_end_unless_cut_has_a_limit() {
     let scenario = Scenario { times_out: true, without: Some(Safeguard::CutTimeout), ..strict_refusing(ALL) };
-    assert!(tell("a silent source", scenario, false).is_some());
+    assert!(find_stuck_state("a silent source", scenario, false).is_some());
 }
 
 // Larger scenarios, run by `./dev model`.
@@ -326,17 +321,16 @@ mutations! {
 #[test]
 fn a_java_group_is_stuck_unless_the_coordinator_switches_it() {
     let scenario = Scenario { java_members: 1, without: Some(Safeguard::CoordinatorMoves), ..one() };
-    assert!(tell("a group of Java members", scenario, false).is_some());
+    assert!(find_stuck_state("a group of Java members", scenario, false).is_some());
 }
 
 /// The group's entry and its group record have their own versions, which change with every switch. The
 /// additional check of the migration record costs nothing, but the model finds no violation without it.
 #[test]
 fn a_group_switch_is_safe_without_the_record_check() {
-    holds(
-        "group move",
-        Scenario { budgets: budgets(2), without: Some(Safeguard::CheckedGroupMove), ..no_producer() },
-    );
+    let scenario =
+        Scenario { budgets: budgets(2), without: Some(Safeguard::CheckedGroupMove), ..no_producer() };
+    holds("group switch", scenario);
 }
 
 /// The coordinator does not wait for a producer that has deregistered. Listing the producers again before the
@@ -368,7 +362,7 @@ mod history_copy {
     #[test]
     fn timeouts_are_a_dead_end_unless_the_final_copy_has_a_limit() {
         let scenario = Scenario { without: Some(Safeguard::FinalCopyTimeout), ..silent_source() };
-        assert!(tell("a silent source during a copy", scenario, false).is_some());
+        assert!(find_stuck_state("a silent source during a copy", scenario, false).is_some());
     }
 
     /// A producer without a session can write to the source during the cutover, where a second copier finds the record.
@@ -423,7 +417,7 @@ mod history_copy {
     #[test]
     #[ignore = "minutes"]
     fn a_stalled_coordinator_appends_nothing_after_the_cutover() {
-        tell("a stalled coordinator", competing(), false);
+        find_stuck_state("a stalled coordinator", competing(), false);
     }
 
     mutations! {

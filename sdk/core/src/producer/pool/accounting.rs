@@ -9,10 +9,10 @@ use crate::metadata::name::ClusterName;
 
 /// A state machine that applies the limits and fairness rules of the [module](super).
 ///
-/// [`open`](Self::open) an account for each topic, and call [`take`](Self::take) for each record. On
-/// [`TryAcquireError::Wait`], call [`enqueue`](Self::enqueue) under the same lock. [`give_back`](Self::give_back),
+/// Call [`open_topic`](Self::open_topic) for each topic, and [`acquire`](Self::acquire) for each record. On
+/// [`TryAcquireError::Wait`], call [`enqueue`](Self::enqueue) under the same lock. [`release`](Self::release),
 /// [`withdraw`](Self::withdraw) and every change of a limit return the waiters that can now proceed. The bytes of
-/// each [`Grant`] are already taken, so a waiter that no longer needs them must give them back. `W` is the caller's
+/// each [`Grant`] are already acquired, so a waiter that no longer needs them must release them. `W` is the caller's
 /// handle for a waiter.
 #[derive(Debug)]
 pub struct PoolAccounting<W> {
@@ -33,11 +33,11 @@ pub struct PoolAccounting<W> {
     oversize: u64,
 }
 
-/// Memory that was taken for a waiter, which has left the queue.
+/// Memory that was acquired for a waiter, which has left the queue.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use = "the bytes are taken: hand them over or give them back"]
 pub struct Grant<W> {
-    /// The caller's handle for the waiter.
+    /// The waiter's handle, as passed to [`PoolAccounting::enqueue`].
     pub reach: W,
     /// The memory, which the waiter now owns.
     pub charge: Charge,
@@ -46,7 +46,7 @@ pub struct Grant<W> {
 /// A waiter that was removed because its request can no longer be granted.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Rejection<W> {
-    /// The caller's handle for the waiter.
+    /// The waiter's handle, as passed to [`PoolAccounting::enqueue`].
     pub reach: W,
     /// The largest request that can be granted.
     pub limit: usize,
@@ -86,7 +86,7 @@ impl<W> PoolAccounting<W> {
     }
 
     /// Opens an account for a topic that has no cluster yet.
-    pub fn open(&mut self) -> TopicKey {
+    pub fn open_topic(&mut self) -> TopicKey {
         self.clusters[0].topics += 1;
         if let Some(index) = self.closed_topics.pop() {
             self.topics[index] = TopicAccount::new(0, self.topics[index].epoch);
@@ -96,7 +96,7 @@ impl<W> PoolAccounting<W> {
         TopicKey(self.topics.len() - 1)
     }
 
-    /// Closes a topic's account and returns its waiters. Its charges can still be given back, but the key must not be
+    /// Closes a topic's account and returns its waiters. Its charges can still be released, but the key must not be
     /// used again.
     pub fn close_topic(&mut self, key: TopicKey) -> (Vec<W>, Rebalanced<W>) {
         let waiters: Vec<_> = self.topics[key.0].queue.drain(..).map(|waiter| waiter.handle).collect();
@@ -125,28 +125,23 @@ impl<W> PoolAccounting<W> {
         self.update_limits(self.limits.total)
     }
 
-    #[doc(hidden)]
-    pub fn house(&mut self, key: TopicKey, cluster: &ClusterName) -> Rebalanced<W> {
-        self.assign_cluster(key, cluster)
-    }
-
     /// Gives a topic its whole cap again. The memory that it holds still counts against its cluster.
-    pub fn renew(&mut self, key: TopicKey) -> Vec<Grant<W>> {
+    pub fn reset_topic(&mut self, key: TopicKey) -> Vec<Grant<W>> {
         self.start_epoch(key.0);
         self.update_ready(key.0);
         self.serve()
     }
 
-    /// Changes the total. A reduction takes effect as memory is given back.
+    /// Changes the total. A reduction takes effect as memory is released.
     pub fn resize(&mut self, total: usize) -> Rebalanced<W> {
         self.update_limits(total)
     }
 
-    /// Takes `bytes` for a topic, if they are available and no earlier request has priority.
+    /// Acquires `bytes` for a topic, if they are available and no earlier request has priority.
     ///
     /// # Errors
     /// [`TryAcquireError`] tells whether waiting would help.
-    pub fn take(&mut self, key: TopicKey, bytes: usize) -> Result<Charge, TryAcquireError> {
+    pub fn acquire(&mut self, key: TopicKey, bytes: usize) -> Result<Charge, TryAcquireError> {
         if self.closed {
             return Err(TryAcquireError::Closed);
         }
@@ -172,8 +167,8 @@ impl<W> PoolAccounting<W> {
     }
 
     /// Releases a charge, and returns the waiters that can now proceed.
-    #[expect(clippy::needless_pass_by_value, reason = "a charge is given back once")]
-    pub fn give_back(&mut self, charge: Charge) -> Vec<Grant<W>> {
+    #[expect(clippy::needless_pass_by_value, reason = "a charge is released once")]
+    pub fn release(&mut self, charge: Charge) -> Vec<Grant<W>> {
         let Charge { bytes, topic, epoch, cluster } = charge;
         self.used -= bytes;
         let account = &mut self.clusters[cluster];
@@ -212,7 +207,7 @@ impl<W> PoolAccounting<W> {
         Some(self.serve())
     }
 
-    /// Closes the pool and returns all waiters. Charges can still be given back.
+    /// Closes the pool and returns all waiters. Charges can still be released.
     pub fn close(&mut self) -> Vec<W> {
         self.closed = true;
         let mut waiters = Vec::with_capacity(self.waiting);
@@ -230,14 +225,14 @@ impl<W> PoolAccounting<W> {
         first.min_by_key(|waiter| waiter.ticket).map(|waiter| &waiter.handle)
     }
 
-    /// Claims an idle block, and returns whether there was one. The caller must have taken the bytes for it.
+    /// Claims an idle block, and returns whether there was one. The caller must have acquired the bytes for it.
     pub fn reuse_block(&mut self) -> bool {
         let reuse = self.idle_blocks > 0;
         self.idle_blocks -= usize::from(reuse);
         reuse
     }
 
-    /// Counts a released block as idle if the free bytes cover it, and returns whether they do.
+    /// Counts a released block as idle and returns `true`, unless idle blocks would then exceed the free bytes.
     pub fn keep_block(&mut self) -> bool {
         let keep = !self.closed && (self.idle_blocks + 1).saturating_mul(self.block_size) <= self.free();
         self.idle_blocks += usize::from(keep);
@@ -253,7 +248,7 @@ impl<W> PoolAccounting<W> {
     }
 
     /// Returns the limit that a topic's request for `bytes` would wait on now.
-    pub fn cause(&self, key: TopicKey, bytes: usize) -> Cause {
+    pub fn wait_cause(&self, key: TopicKey, bytes: usize) -> Cause {
         let topic = &self.topics[key.0];
         let bytes = topic.queue.front().map_or(bytes, |first| first.bytes);
         let Limits { total, cap, ceiling, .. } = self.limits;
@@ -272,7 +267,7 @@ impl<W> PoolAccounting<W> {
     }
 
     /// Returns the largest request that can be granted on any cluster.
-    pub fn largest(&self) -> usize {
+    pub fn max_request_size(&self) -> usize {
         self.max_request(0).0
     }
 
@@ -282,7 +277,7 @@ impl<W> PoolAccounting<W> {
     }
 
     /// Returns the total and the free memory.
-    pub fn level(&self) -> Level {
+    pub fn memory_level(&self) -> Level {
         Level { total: self.limits.total, free: self.free(), topic_cap: self.limits.cap }
     }
 
@@ -379,7 +374,6 @@ impl<W> PoolAccounting<W> {
         self.rebalance()
     }
 
-    /// Updates the topic's entry in its cluster's `ready` set.
     fn update_ready(&mut self, index: usize) {
         let topic = &mut self.topics[index];
         let cap = self.limits.cap;
@@ -449,5 +443,41 @@ impl<W> PoolAccounting<W> {
             self.update_ready(index);
         }
         Rebalanced { grants: self.serve(), refused }
+    }
+}
+
+// Names of version 0.1.0.
+#[doc(hidden)]
+impl<W> PoolAccounting<W> {
+    pub fn take(&mut self, key: TopicKey, bytes: usize) -> Result<Charge, TryAcquireError> {
+        self.acquire(key, bytes)
+    }
+
+    pub fn give_back(&mut self, charge: Charge) -> Vec<Grant<W>> {
+        self.release(charge)
+    }
+
+    pub fn open(&mut self) -> TopicKey {
+        self.open_topic()
+    }
+
+    pub fn house(&mut self, key: TopicKey, cluster: &ClusterName) -> Rebalanced<W> {
+        self.assign_cluster(key, cluster)
+    }
+
+    pub fn renew(&mut self, key: TopicKey) -> Vec<Grant<W>> {
+        self.reset_topic(key)
+    }
+
+    pub fn cause(&self, key: TopicKey, bytes: usize) -> Cause {
+        self.wait_cause(key, bytes)
+    }
+
+    pub fn level(&self) -> Level {
+        self.memory_level()
+    }
+
+    pub fn largest(&self) -> usize {
+        self.max_request_size()
     }
 }

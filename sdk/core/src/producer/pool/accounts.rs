@@ -68,7 +68,6 @@ pub(super) struct ClusterAccount {
     pub(super) name: Option<ClusterName>,
     pub(super) used: usize,
     pub(super) floor: usize,
-    /// The number of topics that are assigned to the cluster.
     pub(super) topics: usize,
     /// The `(ticket, topic)` of each topic's first waiter, unless that waiter is blocked by the topic's cap.
     pub(super) ready: BTreeSet<(u64, usize)>,

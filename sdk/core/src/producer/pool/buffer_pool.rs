@@ -1,4 +1,4 @@
-//! The thread-safe buffer pool.
+//! The thread-safe buffer pool. This file locks and wakes; [`PoolAccounting`] in `accounting.rs` enforces the limits.
 
 #[cfg(not(loom))]
 use std::sync::{Mutex, MutexGuard};
@@ -22,7 +22,7 @@ use crate::metadata::name::ClusterName;
 
 /// A pool of memory kept under a given limit, shared by the topics of one producer handle.
 ///
-/// A send calls [`take`](Self::take) for the size of its record, and [`give_back`](Self::give_back) when the delivery
+/// A send calls [`acquire`](Self::acquire) for the size of its record, and [`release`](Self::release) when the delivery
 /// report arrives. The pool has these properties:
 ///
 /// 1. It is fair. Freed memory goes to the longest-waiting request, within the per-topic and per-cluster limits that the
@@ -41,7 +41,7 @@ pub struct BufferPool<B, S> {
 /// The result of a request that may have to wait.
 #[derive(Debug)]
 pub enum Acquisition<'a, B, S> {
-    /// The memory was available.
+    /// The memory was acquired without waiting.
     Taken(Charge),
     /// The request has been queued.
     Wait(PendingAcquire<'a, B, S>),
@@ -57,18 +57,18 @@ impl<B, S: Copy> BufferPool<B, S> {
         }
     }
 
-    /// Takes `bytes` for a topic, or queues the request if they are not available. `now` is called only in that case.
+    /// Acquires `bytes` for a topic, or queues the request if they are not available. `now` is called only in that case.
     ///
     /// # Errors
     /// Fails if the request could never be granted, or if the pool is closed.
-    pub fn take(
+    pub fn acquire(
         &self,
         topic: TopicKey,
         bytes: usize,
         now: impl FnOnce() -> S,
     ) -> Result<Acquisition<'_, B, S>, AcquireError> {
         self.update(|state, deferred| {
-            let acquisition = match state.accounting.take(topic, bytes) {
+            let acquisition = match state.accounting.acquire(topic, bytes) {
                 Ok(charge) => Acquisition::Taken(charge),
                 Err(TryAcquireError::Wait) => {
                     let slot = state.waiters.insert(Waiter { since: now(), waker: None, result: None });
@@ -88,31 +88,31 @@ impl<B, S: Copy> BufferPool<B, S> {
         })
     }
 
-    /// Takes `bytes` for a topic without waiting.
+    /// Acquires `bytes` for a topic without waiting.
     ///
     /// # Errors
     /// [`TryAcquireError`] tells whether waiting would help.
-    pub fn try_take(&self, topic: TopicKey, bytes: usize) -> Result<Charge, TryAcquireError> {
+    pub fn try_acquire(&self, topic: TopicKey, bytes: usize) -> Result<Charge, TryAcquireError> {
         self.update(|state, deferred| {
-            let result = state.accounting.take(topic, bytes);
+            let result = state.accounting.acquire(topic, bytes);
             state.shed_idle_blocks(deferred);
             result
         })
     }
 
-    /// Returns memory to the pool, and wakes the waiters that can now be served.
-    pub fn give_back(&self, charge: Charge) {
+    /// Releases a charge, and wakes the waiters that can now be served.
+    pub fn release(&self, charge: Charge) {
         self.update(|state, deferred| state.release(charge, deferred));
     }
 
-    /// Returns an idle block, if there is one. The caller must have taken the bytes for it.
+    /// Returns an idle block, if there is one. The caller must have acquired the bytes for it.
     pub fn reuse_block(&self) -> Option<B> {
         let mut state = self.lock();
         if state.accounting.reuse_block() { state.idle_blocks.pop() } else { None }
     }
 
-    /// Returns the bytes of a block to the pool, and keeps its memory for reuse if the free bytes cover it.
-    pub fn give_back_block(&self, charge: Charge, mut memory: Option<B>) {
+    /// Releases a block's charge. Keeps its memory for reuse, unless idle blocks would then exceed the pool's free bytes.
+    pub fn release_block(&self, charge: Charge, mut memory: Option<B>) {
         self.update(|state, deferred| {
             state.release(charge, deferred);
             state.idle_blocks.extend(memory.take_if(|_| state.accounting.keep_block()));
@@ -120,8 +120,8 @@ impl<B, S: Copy> BufferPool<B, S> {
     }
 
     /// Opens an account for a topic that has no cluster yet.
-    pub fn open(&self) -> TopicKey {
-        self.lock().accounting.open()
+    pub fn open_topic(&self) -> TopicKey {
+        self.lock().accounting.open_topic()
     }
 
     /// Closes a topic's account and fails its waiters. The key must not be used again.
@@ -138,23 +138,21 @@ impl<B, S: Copy> BufferPool<B, S> {
         self.rebalance(|accounting| accounting.assign_cluster(topic, cluster));
     }
 
-    #[doc(hidden)]
-    pub fn house(&self, topic: TopicKey, cluster: &ClusterName) {
-        self.assign_cluster(topic, cluster);
-    }
-
     /// Gives a topic its whole cap again. The memory that it holds still counts against its cluster.
-    pub fn renew(&self, topic: TopicKey) {
-        self.rebalance(|accounting| Rebalanced { grants: accounting.renew(topic), refused: Vec::new() });
+    pub fn reset_topic(&self, topic: TopicKey) {
+        self.rebalance(|accounting| Rebalanced {
+            grants: accounting.reset_topic(topic),
+            refused: Vec::new(),
+        });
     }
 
-    /// Changes the size of the pool. A reduction takes effect as memory is returned. Waiters that can no longer be served
+    /// Changes the size of the pool. A reduction takes effect as memory is released. Waiters that can no longer be served
     /// fail at once.
     pub fn resize(&self, total: usize) {
         self.rebalance(|accounting| accounting.resize(total));
     }
 
-    /// Closes the pool. All waiting and future requests fail, but memory can still be returned.
+    /// Closes the pool. All waiting and future requests fail, but memory can still be released.
     pub fn close(&self) {
         self.update(|state, deferred| {
             let waiters = state.accounting.close();
@@ -164,18 +162,18 @@ impl<B, S: Copy> BufferPool<B, S> {
     }
 
     /// Returns the limit that a topic's request for `bytes` would wait on now.
-    pub fn cause(&self, topic: TopicKey, bytes: usize) -> Cause {
-        self.lock().accounting.cause(topic, bytes)
+    pub fn wait_cause(&self, topic: TopicKey, bytes: usize) -> Cause {
+        self.lock().accounting.wait_cause(topic, bytes)
     }
 
     /// Returns the total and the free memory.
-    pub fn level(&self) -> Level {
-        self.lock().accounting.level()
+    pub fn memory_level(&self) -> Level {
+        self.lock().accounting.memory_level()
     }
 
     /// Returns the largest request that can be granted on any cluster.
-    pub fn largest(&self) -> usize {
-        self.lock().accounting.largest()
+    pub fn max_request_size(&self) -> usize {
+        self.lock().accounting.max_request_size()
     }
 
     /// Returns the size of a block in bytes.
@@ -217,7 +215,7 @@ impl<B, S> BufferPool<B, S> {
 
 /// A queued request. Tasks await it, and threads poll it with a waker of their own.
 ///
-/// Dropping it leaves the queue, and returns any memory that was granted in the meantime.
+/// Dropping it leaves the queue, and releases any memory that was granted in the meantime.
 #[derive(Debug)]
 #[must_use = "dropping this leaves the wait queue"]
 pub struct PendingAcquire<'a, B, S> {
@@ -237,13 +235,17 @@ impl<B, S: Copy> PendingAcquire<'_, B, S> {
     /// Stops waiting. Returns the request's result if that has arrived just now.
     ///
     /// # Errors
-    /// Returns the limit that the request was still waiting on.
-    pub fn give_up(mut self) -> Result<Result<Charge, AcquireError>, Cause> {
-        let Some(request) = self.request.take() else { return Ok(Err(AcquireError::Closed)) };
-        self.pool.update(|state, deferred| {
-            let cause = state.accounting.cause(request.id.topic, request.bytes);
-            state.cancel(request, deferred).ok_or(cause)
-        })
+    /// Fails with the error that has just ended the request, or else with `timed_out` of the limit that it was waiting on.
+    pub fn cancel<E: From<AcquireError>>(mut self, timed_out: impl FnOnce(Cause) -> E) -> Result<Charge, E> {
+        let request = self.request.take().ok_or(AcquireError::Closed)?;
+        let (cause, result) = self.pool.update(|state, deferred| {
+            let cause = state.accounting.wait_cause(request.id.topic, request.bytes);
+            (cause, state.cancel(request, deferred))
+        });
+        match result {
+            Some(result) => result.map_err(E::from),
+            None => Err(timed_out(cause)),
+        }
     }
 }
 
@@ -302,7 +304,7 @@ struct Deferred<B> {
 
 impl<B, S> State<B, S> {
     fn release(&mut self, charge: Charge, deferred: &mut Deferred<B>) {
-        let grants = self.accounting.give_back(charge);
+        let grants = self.accounting.release(charge);
         self.grant(grants, deferred);
     }
 
@@ -346,11 +348,72 @@ impl<B, S> State<B, S> {
         deferred.wake.extend(waiter.waker.take());
     }
 
-    /// Gives up the idle blocks that the free bytes no longer cover.
+    /// Frees idle blocks until their total size is within the pool's free bytes.
     fn shed_idle_blocks(&mut self, deferred: &mut Deferred<B>) {
         if !self.idle_blocks.is_empty() {
             let keep = self.idle_blocks.len() - self.accounting.shed_blocks();
             deferred.drop_blocks = self.idle_blocks.split_off(keep);
         }
+    }
+}
+
+// Names of version 0.1.0.
+#[doc(hidden)]
+impl<B, S: Copy> BufferPool<B, S> {
+    pub fn take(
+        &self,
+        topic: TopicKey,
+        bytes: usize,
+        now: impl FnOnce() -> S,
+    ) -> Result<Acquisition<'_, B, S>, AcquireError> {
+        self.acquire(topic, bytes, now)
+    }
+
+    pub fn try_take(&self, topic: TopicKey, bytes: usize) -> Result<Charge, TryAcquireError> {
+        self.try_acquire(topic, bytes)
+    }
+
+    pub fn give_back(&self, charge: Charge) {
+        self.release(charge);
+    }
+
+    pub fn give_back_block(&self, charge: Charge, memory: Option<B>) {
+        self.release_block(charge, memory);
+    }
+
+    pub fn open(&self) -> TopicKey {
+        self.open_topic()
+    }
+
+    pub fn house(&self, topic: TopicKey, cluster: &ClusterName) {
+        self.assign_cluster(topic, cluster);
+    }
+
+    pub fn renew(&self, topic: TopicKey) {
+        self.reset_topic(topic);
+    }
+
+    pub fn cause(&self, topic: TopicKey, bytes: usize) -> Cause {
+        self.wait_cause(topic, bytes)
+    }
+
+    pub fn level(&self) -> Level {
+        self.memory_level()
+    }
+
+    pub fn largest(&self) -> usize {
+        self.max_request_size()
+    }
+}
+
+#[doc(hidden)]
+impl<B, S: Copy> PendingAcquire<'_, B, S> {
+    pub fn give_up(self) -> Result<Result<Charge, AcquireError>, Cause> {
+        let mut waited_on = None;
+        let result = self.cancel(|cause| {
+            waited_on = Some(cause);
+            AcquireError::Closed
+        });
+        waited_on.map_or(Ok(result), Err)
     }
 }

@@ -38,18 +38,18 @@ fn block_on<F: Future>(future: F) -> F::Output {
     }
 }
 
-/// Returns a pool whose only topic has taken all of its memory.
+/// Returns a pool whose only topic has acquired all of its memory.
 fn full(total: usize) -> (Arc<TestPool>, TopicKey, Charge) {
     let part = |percent| Percent::new(percent).unwrap();
     let shares = Shares { topic_cap: part(100), cluster_floor: part(0), cluster_ceiling: part(100) };
     let pool = Arc::new(BufferPool::new(total, 1, shares));
-    let topic = pool.open();
-    let all = pool.try_take(topic, total).unwrap();
+    let topic = pool.open_topic();
+    let all = pool.try_acquire(topic, total).unwrap();
     (pool, topic, all)
 }
 
-fn take(pool: &TestPool, topic: TopicKey, bytes: usize) -> Result<Charge, AcquireError> {
-    match pool.take(topic, bytes, || ())? {
+fn acquire(pool: &TestPool, topic: TopicKey, bytes: usize) -> Result<Charge, AcquireError> {
+    match pool.acquire(topic, bytes, || ())? {
         Acquisition::Taken(charge) => Ok(charge),
         Acquisition::Wait(waiting) => block_on(waiting),
     }
@@ -57,7 +57,7 @@ fn take(pool: &TestPool, topic: TopicKey, bytes: usize) -> Result<Charge, Acquir
 
 fn release(pool: &TestPool, result: Result<Charge, AcquireError>) {
     if let Ok(charge) = result {
-        pool.give_back(charge);
+        pool.release(charge);
     }
 }
 
@@ -66,26 +66,26 @@ fn assert_all_returned(pool: &TestPool, total: usize) {
     assert_eq!((usage.free, usage.waiting, oldest), (total, 0, None));
 }
 
-/// Runs `give_up` while the memory is being returned. The next waiter must get that memory in every case.
-fn check_cancellation(give_up: fn(&TestPool, PendingAcquire<'_, (), ()>)) {
+/// Runs `cancel` while the memory is being returned. The next waiter must get that memory in every case.
+fn check_cancellation(cancel: fn(&TestPool, PendingAcquire<'_, (), ()>)) {
     ::loom::model(move || {
         let (pool, topic, all) = full(1);
         let first = {
             let pool = pool.clone();
             thread::spawn(move || {
-                let waiting = match pool.take(topic, 1, || ()) {
+                let waiting = match pool.acquire(topic, 1, || ()) {
                     Ok(Acquisition::Wait(waiting)) => waiting,
-                    Ok(Acquisition::Taken(charge)) => return pool.give_back(charge),
+                    Ok(Acquisition::Taken(charge)) => return pool.release(charge),
                     Err(error) => panic!("{error:?}"),
                 };
-                give_up(&pool, waiting);
+                cancel(&pool, waiting);
             })
         };
         let second = {
             let pool = pool.clone();
-            thread::spawn(move || release(&pool, Ok(take(&pool, topic, 1).unwrap())))
+            thread::spawn(move || release(&pool, Ok(acquire(&pool, topic, 1).unwrap())))
         };
-        pool.give_back(all);
+        pool.release(all);
         first.join().unwrap();
         second.join().unwrap();
         assert_all_returned(&pool, 1);
@@ -105,9 +105,12 @@ fn a_drop_that_races_with_the_grant_leaks_nothing() {
 
 #[test]
 fn a_timeout_that_races_with_the_grant_leaks_nothing() {
-    check_cancellation(|pool, waiting| match waiting.give_up() {
-        Ok(result) => release(pool, result),
-        Err(cause) => assert!(matches!(cause, Cause::Topic { .. } | Cause::Pool { .. })),
+    check_cancellation(|pool, waiting| {
+        let result = waiting.cancel(|cause| {
+            assert!(matches!(cause, Cause::Topic { .. } | Cause::Pool { .. }));
+            AcquireError::Closed
+        });
+        release(pool, result);
     });
 }
 
@@ -118,7 +121,7 @@ fn a_wait_ends_when_close_races_with_the_grant() {
         let waiter = {
             let pool = pool.clone();
             thread::spawn(move || {
-                let result = take(&pool, topic, 1);
+                let result = acquire(&pool, topic, 1);
                 assert!(!matches!(result, Err(AcquireError::TooLarge { .. })));
                 release(&pool, result);
             })
@@ -127,7 +130,7 @@ fn a_wait_ends_when_close_races_with_the_grant() {
             let pool = pool.clone();
             thread::spawn(move || pool.close())
         };
-        pool.give_back(all);
+        pool.release(all);
         waiter.join().unwrap();
         closer.join().unwrap();
         assert_all_returned(&pool, 1);
@@ -141,7 +144,7 @@ fn a_wait_ends_when_the_pool_becomes_too_small_for_it() {
         let waiter = {
             let pool = pool.clone();
             thread::spawn(move || {
-                let result = take(&pool, topic, 2);
+                let result = acquire(&pool, topic, 2);
                 assert_ne!(result, Err(AcquireError::Closed));
                 release(&pool, result);
             })
@@ -150,7 +153,7 @@ fn a_wait_ends_when_the_pool_becomes_too_small_for_it() {
             let pool = pool.clone();
             thread::spawn(move || pool.resize(1))
         };
-        pool.give_back(all);
+        pool.release(all);
         waiter.join().unwrap();
         resizer.join().unwrap();
         assert_all_returned(&pool, 1);
@@ -165,15 +168,15 @@ fn the_model_finds_an_unclaimed_grant() {
         let part = |percent| Percent::new(percent).unwrap();
         let shares = Shares { topic_cap: part(100), cluster_floor: part(0), cluster_ceiling: part(100) };
         let mut accounting = PoolAccounting::new(1, 1, shares);
-        let topic = accounting.open();
-        let all = accounting.take(topic, 1).unwrap();
+        let topic = accounting.open_topic();
+        let all = accounting.acquire(topic, 1).unwrap();
         let id = accounting.enqueue(topic, 1, ());
         let accounting = Arc::new(Mutex::new(accounting));
         let other = {
             let accounting = accounting.clone();
             thread::spawn(move || drop(accounting.lock().unwrap().withdraw(id)))
         };
-        drop(accounting.lock().unwrap().give_back(all));
+        drop(accounting.lock().unwrap().release(all));
         other.join().unwrap();
         assert_eq!(accounting.lock().unwrap().free(), 1, "bytes were lost");
     });

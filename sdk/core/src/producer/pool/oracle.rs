@@ -28,7 +28,7 @@ fn shares(topic_cap: u8, cluster_floor: u8, cluster_ceiling: u8) -> Shares {
 /// Returns a pool with one topic that may use all of it.
 fn undivided(total: usize) -> (PoolAccounting<&'static str>, TopicKey) {
     let mut pool = PoolAccounting::new(total, 10, shares(100, 0, 100));
-    let topic = pool.open();
+    let topic = pool.open_topic();
     (pool, topic)
 }
 
@@ -37,7 +37,7 @@ fn names<W>(grants: Vec<Grant<W>>) -> Vec<W> {
 }
 
 fn open_on(pool: &mut PoolAccounting<&'static str>, cluster: usize) -> TopicKey {
-    let topic = pool.open();
+    let topic = pool.open_topic();
     let _nobody_waits = pool.assign_cluster(topic, &name(cluster));
     topic
 }
@@ -45,19 +45,19 @@ fn open_on(pool: &mut PoolAccounting<&'static str>, cluster: usize) -> TopicKey 
 #[test]
 fn a_withdrawn_waiter_blocks_no_other() {
     let (mut pool, topic) = undivided(100);
-    let all = pool.take(topic, 100).unwrap();
+    let all = pool.acquire(topic, 100).unwrap();
     let a = pool.enqueue(topic, 60, "a");
     pool.enqueue(topic, 50, "b");
     assert_eq!(pool.withdraw(a), Some(vec![]));
     assert_eq!(pool.withdraw(a), None, "it has left");
-    assert_eq!(names(pool.give_back(all)), ["b"]);
+    assert_eq!(names(pool.release(all)), ["b"]);
     assert_eq!((pool.free(), pool.waiting()), (50, 0));
 }
 
 #[test]
 fn giving_up_at_the_head_lets_smaller_ones_through_at_once() {
     let (mut pool, topic) = undivided(100);
-    let _some = pool.take(topic, 60).unwrap();
+    let _some = pool.acquire(topic, 60).unwrap();
     let big = pool.enqueue(topic, 60, "big");
     pool.enqueue(topic, 40, "small");
     assert_eq!(pool.withdraw(big).map(names), Some(vec!["small"]));
@@ -66,51 +66,54 @@ fn giving_up_at_the_head_lets_smaller_ones_through_at_once() {
 #[test]
 fn a_large_request_at_the_head_is_not_overtaken() {
     let (mut pool, topic) = undivided(100);
-    let [a, b] = [50, 50].map(|bytes| pool.take(topic, bytes).unwrap());
+    let [a, b] = [50, 50].map(|bytes| pool.acquire(topic, bytes).unwrap());
     pool.enqueue(topic, 90, "large");
-    assert!(pool.give_back(a).is_empty());
-    assert_eq!(pool.take(topic, 10), Err(TryAcquireError::Wait));
-    assert_eq!(names(pool.give_back(b)), ["large"]);
+    assert!(pool.release(a).is_empty());
+    assert_eq!(pool.acquire(topic, 10), Err(TryAcquireError::Wait));
+    assert_eq!(names(pool.release(b)), ["large"]);
 }
 
 #[test]
 fn one_return_serves_several_in_order() {
     let (mut pool, topic) = undivided(100);
-    let all = pool.take(topic, 100).unwrap();
+    let all = pool.acquire(topic, 100).unwrap();
     for waiter in ["a", "b", "c"] {
         pool.enqueue(topic, 40, waiter);
     }
-    assert_eq!(names(pool.give_back(all)), ["a", "b"]);
+    assert_eq!(names(pool.release(all)), ["a", "b"]);
     assert_eq!(pool.waiting(), 1);
 }
 
 #[test]
 fn split_charges_are_released_separately() {
     let (mut pool, topic) = undivided(100);
-    let mut rest = pool.take(topic, 100).unwrap();
+    let mut rest = pool.acquire(topic, 100).unwrap();
     pool.enqueue(topic, 40, "a");
     pool.enqueue(topic, 40, "b");
     let parts = [30, 20, 0].map(|bytes| rest.split(bytes));
-    let served = parts.map(|part| names(pool.give_back(part)));
+    let served = parts.map(|part| names(pool.release(part)));
     assert_eq!(served, [vec![], vec!["a"], vec![]]);
     let all_that_is_left = rest.split(1_000);
-    assert!(pool.give_back(rest).is_empty(), "nothing is left of it");
-    assert_eq!(names(pool.give_back(all_that_is_left)), ["b"]);
+    assert!(pool.release(rest).is_empty(), "nothing is left of it");
+    assert_eq!(names(pool.release(all_that_is_left)), ["b"]);
     assert_eq!((pool.free(), pool.waiting()), (20, 0));
 }
 
 #[test]
 fn an_oversized_request_fails_at_once_and_names_the_limit() {
     let mut pool = PoolAccounting::<()>::new(1_000, 10, shares(50, 0, 75));
-    let topic = pool.open();
-    assert_eq!(pool.take(topic, 501), Err(TryAcquireError::TooLarge { limit: 500, bound: Bound::Topic }));
+    let topic = pool.open_topic();
+    assert_eq!(pool.acquire(topic, 501), Err(TryAcquireError::TooLarge { limit: 500, bound: Bound::Topic }));
     let mut pool = PoolAccounting::<()>::new(1_000, 10, shares(80, 0, 75));
-    let topic = pool.open();
-    assert_eq!(pool.take(topic, 751), Err(TryAcquireError::TooLarge { limit: 750, bound: Bound::Cluster }));
+    let topic = pool.open_topic();
+    assert_eq!(
+        pool.acquire(topic, 751),
+        Err(TryAcquireError::TooLarge { limit: 750, bound: Bound::Cluster })
+    );
     let mut pool = PoolAccounting::<()>::new(1_000, 10, shares(100, 20, 100));
-    let [here, there] = [pool.open(), pool.open()];
+    let [here, there] = [pool.open_topic(), pool.open_topic()];
     let _ = (pool.assign_cluster(here, &name(1)), pool.assign_cluster(there, &name(2)));
-    assert_eq!(pool.take(here, 801), Err(TryAcquireError::TooLarge { limit: 800, bound: Bound::Pool }));
+    assert_eq!(pool.acquire(here, 801), Err(TryAcquireError::TooLarge { limit: 800, bound: Bound::Pool }));
     assert_eq!(pool.free(), 1_000);
 }
 
@@ -118,78 +121,78 @@ fn an_oversized_request_fails_at_once_and_names_the_limit() {
 fn a_topic_at_its_cap_blocks_only_its_own_sends() {
     let mut pool = PoolAccounting::new(100, 10, shares(50, 0, 100));
     let [flood, other] = [1, 1].map(|cluster| open_on(&mut pool, cluster));
-    let flooding = pool.take(flood, 50).unwrap();
-    assert_eq!(pool.take(flood, 1), Err(TryAcquireError::Wait));
+    let flooding = pool.acquire(flood, 50).unwrap();
+    assert_eq!(pool.acquire(flood, 1), Err(TryAcquireError::Wait));
     pool.enqueue(flood, 1, "flood");
-    assert_eq!(pool.cause(flood, 1), Cause::Topic { used: 50, cap: 50 });
-    let _fits = pool.take(other, 50).unwrap();
-    assert_eq!(names(pool.give_back(flooding)), ["flood"]);
+    assert_eq!(pool.wait_cause(flood, 1), Cause::Topic { used: 50, cap: 50 });
+    let _fits = pool.acquire(other, 50).unwrap();
+    assert_eq!(names(pool.release(flooding)), ["flood"]);
 }
 
 #[test]
 fn a_cluster_within_its_floor_never_waits_for_the_messages_of_another() {
     let mut pool = PoolAccounting::new(100, 10, shares(100, 20, 100));
     let [dead, healthy] = [1, 2].map(|cluster| open_on(&mut pool, cluster));
-    let _stuck = pool.take(dead, 80).unwrap();
-    assert_eq!(pool.take(dead, 1), Err(TryAcquireError::Wait), "the rest is the other cluster's floor");
+    let _stuck = pool.acquire(dead, 80).unwrap();
+    assert_eq!(pool.acquire(dead, 1), Err(TryAcquireError::Wait), "the rest is the other cluster's floor");
     pool.enqueue(dead, 1, "dead");
     for _ in 0..1_000 {
-        let charge = pool.take(healthy, 20).unwrap();
-        assert_eq!(pool.take(healthy, 1), Err(TryAcquireError::Wait), "above its floor it would borrow");
-        assert!(pool.give_back(charge).is_empty(), "no other cluster can use this floor");
+        let charge = pool.acquire(healthy, 20).unwrap();
+        assert_eq!(pool.acquire(healthy, 1), Err(TryAcquireError::Wait), "above its floor it would borrow");
+        assert!(pool.release(charge).is_empty(), "no other cluster can use this floor");
     }
     let mostly = Some(name(1));
-    assert_eq!(pool.cause(healthy, 21), Cause::Pool { used: 80, total: 100, mostly, holds: 80 });
+    assert_eq!(pool.wait_cause(healthy, 21), Cause::Pool { used: 80, total: 100, mostly, holds: 80 });
 }
 
 #[test]
 fn a_cluster_at_its_ceiling_leaves_the_rest_to_others() {
     let mut pool = PoolAccounting::new(100, 10, shares(100, 0, 75));
     let [a, a_too, b] = [1, 1, 2].map(|cluster| open_on(&mut pool, cluster));
-    let stuck = pool.take(a, 70).unwrap();
-    assert_eq!(pool.take(a, 10), Err(TryAcquireError::Wait));
+    let stuck = pool.acquire(a, 70).unwrap();
+    assert_eq!(pool.acquire(a, 10), Err(TryAcquireError::Wait));
     pool.enqueue(a, 10, "a");
     assert_eq!(
-        pool.take(a_too, 5),
+        pool.acquire(a_too, 5),
         Err(TryAcquireError::Wait),
         "no request of the cluster overtakes the waiter"
     );
-    assert_eq!(pool.cause(a, 10), Cause::Cluster { cluster: Some(name(1)), used: 70, ceiling: 75 });
-    let _borrowed = pool.take(b, 30).unwrap();
-    assert_eq!(names(pool.give_back(stuck)), ["a"]);
+    assert_eq!(pool.wait_cause(a, 10), Cause::Cluster { cluster: Some(name(1)), used: 70, ceiling: 75 });
+    let _borrowed = pool.acquire(b, 30).unwrap();
+    assert_eq!(names(pool.release(stuck)), ["a"]);
 }
 
 #[test]
 fn no_request_takes_shared_memory_ahead_of_a_pool_waiter() {
     let mut pool = PoolAccounting::new(100, 10, shares(100, 10, 100));
     let [a, b] = [1, 2].map(|cluster| open_on(&mut pool, cluster));
-    let first = pool.take(a, 50).unwrap();
-    let _second = pool.take(b, 30).unwrap();
+    let first = pool.acquire(a, 50).unwrap();
+    let _second = pool.acquire(b, 30).unwrap();
     pool.enqueue(a, 40, "large");
-    assert_eq!(pool.take(b, 1), Err(TryAcquireError::Wait), "it would fit, and starve the large one");
-    assert_eq!(names(pool.give_back(first)), ["large"]);
-    let _now = pool.take(b, 1).unwrap();
+    assert_eq!(pool.acquire(b, 1), Err(TryAcquireError::Wait), "it would fit, and starve the large one");
+    assert_eq!(names(pool.release(first)), ["large"]);
+    let _now = pool.acquire(b, 1).unwrap();
 }
 
 #[test]
 fn shrinking_is_gradual_and_rejects_oversized_waiters_at_once() {
     let (mut pool, topic) = undivided(100);
-    let [a, b] = [60, 40].map(|bytes| pool.take(topic, bytes).unwrap());
+    let [a, b] = [60, 40].map(|bytes| pool.acquire(topic, bytes).unwrap());
     pool.enqueue(topic, 80, "too large");
     pool.enqueue(topic, 50, "fitting");
     let outcome = pool.resize(50);
     assert!(outcome.grants.is_empty());
     assert_eq!(outcome.refused, [Rejection { reach: "too large", limit: 50, bound: Bound::Topic }]);
     assert_eq!(pool.free(), 0);
-    assert!(pool.give_back(a).is_empty());
+    assert!(pool.release(a).is_empty());
     assert_eq!(pool.free(), 10);
-    assert_eq!(names(pool.give_back(b)), ["fitting"]);
+    assert_eq!(names(pool.release(b)), ["fitting"]);
 }
 
 #[test]
 fn growing_serves_waiters_at_once() {
     let (mut pool, topic) = undivided(100);
-    let _all = pool.take(topic, 100).unwrap();
+    let _all = pool.acquire(topic, 100).unwrap();
     pool.enqueue(topic, 50, "a");
     assert_eq!(names(pool.resize(150).grants), ["a"]);
 }
@@ -198,23 +201,23 @@ fn growing_serves_waiters_at_once() {
 fn waiters_follow_their_topic_to_a_new_cluster() {
     let mut pool = PoolAccounting::new(100, 10, shares(100, 0, 50));
     let [topic, other] = [1, 1].map(|cluster| open_on(&mut pool, cluster));
-    let stuck = pool.take(other, 50).unwrap();
+    let stuck = pool.acquire(other, 50).unwrap();
     pool.enqueue(topic, 10, "waits for the dead cluster");
     assert_eq!(names(pool.assign_cluster(topic, &name(2)).grants), ["waits for the dead cluster"]);
-    assert!(pool.give_back(stuck).is_empty());
+    assert!(pool.release(stuck).is_empty());
     assert_eq!(pool.usage().clusters.iter().map(|cluster| cluster.used).sum::<usize>(), 10);
 }
 
 #[test]
-fn charges_from_before_a_renewal_do_not_count_against_the_cap() {
+fn charges_from_before_a_reset_do_not_count_against_the_cap() {
     let mut pool = PoolAccounting::new(100, 10, shares(50, 0, 100));
     let topic = open_on(&mut pool, 1);
-    let left_behind = pool.take(topic, 50).unwrap();
+    let left_behind = pool.acquire(topic, 50).unwrap();
     pool.enqueue(topic, 40, "next");
-    assert_eq!(names(pool.renew(topic)), ["next"]);
-    assert!(pool.give_back(left_behind).is_empty());
+    assert_eq!(names(pool.reset_topic(topic)), ["next"]);
+    assert!(pool.release(left_behind).is_empty());
     assert_eq!(
-        pool.take(topic, 11),
+        pool.acquire(topic, 11),
         Err(TryAcquireError::Wait),
         "releasing old charges does not raise the cap"
     );
@@ -223,12 +226,12 @@ fn charges_from_before_a_renewal_do_not_count_against_the_cap() {
 #[test]
 fn closing_removes_waiters_and_still_accepts_releases() {
     let (mut pool, topic) = undivided(100);
-    let all = pool.take(topic, 100).unwrap();
+    let all = pool.acquire(topic, 100).unwrap();
     let a = pool.enqueue(topic, 10, "a");
     assert_eq!(pool.close(), ["a"]);
     assert_eq!(pool.withdraw(a), None);
-    assert_eq!(pool.take(topic, 1), Err(TryAcquireError::Closed));
-    assert!(pool.give_back(all).is_empty());
+    assert_eq!(pool.acquire(topic, 1), Err(TryAcquireError::Closed));
+    assert!(pool.release(all).is_empty());
     assert_eq!(pool.free(), 100);
 }
 
@@ -236,16 +239,16 @@ fn closing_removes_waiters_and_still_accepts_releases() {
 fn idle_blocks_and_what_is_taken_never_exceed_the_total() {
     let (mut pool, topic) = undivided(30);
     assert!(!pool.reuse_block(), "there is none yet");
-    let blocks = [(); 3].map(|()| pool.take(topic, 10).unwrap());
+    let blocks = [(); 3].map(|()| pool.acquire(topic, 10).unwrap());
     for block in blocks {
-        assert!(pool.give_back(block).is_empty());
+        assert!(pool.release(block).is_empty());
         assert!(pool.keep_block());
     }
     assert!(!pool.keep_block(), "the free bytes cover only three blocks");
-    let _bytes = pool.take(topic, 15).unwrap();
+    let _bytes = pool.acquire(topic, 15).unwrap();
     assert_eq!(pool.shed_blocks(), 2);
     assert_eq!(pool.usage().idle_blocks, 1);
-    let _block = pool.take(topic, 10).unwrap();
+    let _block = pool.acquire(topic, 10).unwrap();
     assert!(pool.reuse_block());
     assert!(!pool.reuse_block());
 }
@@ -253,10 +256,10 @@ fn idle_blocks_and_what_is_taken_never_exceed_the_total() {
 #[derive(Debug, Clone)]
 enum Op {
     Ask(usize, usize),
-    GiveBack(prop::sample::Index),
+    Release(prop::sample::Index),
     Withdraw(prop::sample::Index),
     AssignCluster(usize, usize),
-    Renew(usize),
+    ResetTopic(usize),
     Reopen(usize),
     Resize(usize),
 }
@@ -267,10 +270,10 @@ const TOTAL: usize = 100;
 fn op() -> impl Strategy<Value = Op> {
     prop_oneof![
         12 => (0..TOPICS, 0..70_usize).prop_map(|(topic, bytes)| Op::Ask(topic, bytes)),
-        9 => any::<prop::sample::Index>().prop_map(Op::GiveBack),
+        9 => any::<prop::sample::Index>().prop_map(Op::Release),
         4 => any::<prop::sample::Index>().prop_map(Op::Withdraw),
         2 => (0..TOPICS, 1..4_usize).prop_map(|(topic, cluster)| Op::AssignCluster(topic, cluster)),
-        1 => (0..TOPICS).prop_map(Op::Renew),
+        1 => (0..TOPICS).prop_map(Op::ResetTopic),
         1 => (0..TOPICS).prop_map(Op::Reopen),
         1 => (20..150_usize).prop_map(Op::Resize),
     ]
@@ -387,17 +390,17 @@ struct Pair {
 impl Pair {
     fn new(shares: Shares) -> Self {
         let mut pool = PoolAccounting::new(TOTAL, 10, shares);
-        let keys = [(); TOPICS].map(|()| pool.open());
+        let keys = [(); TOPICS].map(|()| pool.open_topic());
         let naive = Naive { shares, total: TOTAL, homes: [0; TOPICS], has: Vec::new(), queue: Vec::new() };
         Self { pool, keys, naive, charges: BTreeMap::new(), ids: BTreeMap::new() }
     }
 
     fn granted(&mut self, grants: Vec<Grant<usize>>) -> Vec<usize> {
         let mut served = Vec::new();
-        for Grant { reach, charge } in grants {
-            served.push(reach);
-            self.ids.remove(&reach);
-            self.charges.insert(reach, charge);
+        for Grant { reach: waiter, charge } in grants {
+            served.push(waiter);
+            self.ids.remove(&waiter);
+            self.charges.insert(waiter, charge);
         }
         served
     }
@@ -412,7 +415,7 @@ impl Pair {
         let hopeless = bytes > self.naive.largest(topic);
         self.naive.queue.push((name, topic, bytes));
         let served = if hopeless { Vec::new() } else { self.naive.serve() };
-        match self.pool.take(self.keys[topic], bytes) {
+        match self.pool.acquire(self.keys[topic], bytes) {
             Ok(charge) => {
                 assert_eq!(served, [name]);
                 self.charges.insert(name, charge);
@@ -429,10 +432,10 @@ impl Pair {
         }
     }
 
-    fn give_back(&mut self, name: usize) {
+    fn release(&mut self, name: usize) {
         let charge = self.charges.remove(&name).unwrap();
         self.naive.has.retain(|has| has.0 != name);
-        let grants = self.pool.give_back(charge);
+        let grants = self.pool.release(charge);
         assert_eq!(self.granted(grants), self.naive.serve());
     }
 
@@ -450,11 +453,11 @@ impl Pair {
         self.check(outcome);
     }
 
-    fn renew(&mut self, topic: usize) {
+    fn reset_topic(&mut self, topic: usize) {
         for has in self.naive.has.iter_mut().filter(|has| has.3 == Some(topic)) {
             has.3 = None;
         }
-        let grants = self.pool.renew(self.keys[topic]);
+        let grants = self.pool.reset_topic(self.keys[topic]);
         assert_eq!(self.granted(grants), self.naive.serve());
     }
 
@@ -470,7 +473,7 @@ impl Pair {
         }
         self.naive.homes[topic] = 0;
         self.check(outcome);
-        self.keys[topic] = self.pool.open();
+        self.keys[topic] = self.pool.open_topic();
     }
 
     fn resize(&mut self, total: usize) {
@@ -503,22 +506,22 @@ fn run(shares: Shares, ops: Vec<Op>) {
     for (name, op) in ops.into_iter().enumerate() {
         match op {
             Op::Ask(topic, bytes) => pair.ask(name, topic, bytes),
-            Op::GiveBack(index) if !pair.charges.is_empty() => {
-                pair.give_back(*pair.charges.keys().nth(index.index(pair.charges.len())).unwrap());
+            Op::Release(index) if !pair.charges.is_empty() => {
+                pair.release(*pair.charges.keys().nth(index.index(pair.charges.len())).unwrap());
             }
             Op::Withdraw(index) if !pair.ids.is_empty() => {
                 pair.withdraw(*pair.ids.keys().nth(index.index(pair.ids.len())).unwrap());
             }
             Op::AssignCluster(topic, cluster) => pair.assign_cluster(topic, cluster),
-            Op::Renew(topic) => pair.renew(topic),
+            Op::ResetTopic(topic) => pair.reset_topic(topic),
             Op::Reopen(topic) => pair.reopen(topic),
             Op::Resize(total) => pair.resize(total),
-            Op::GiveBack(_) | Op::Withdraw(_) => {}
+            Op::Release(_) | Op::Withdraw(_) => {}
         }
         pair.compare();
     }
     while let Some(name) = pair.charges.keys().next().copied() {
-        pair.give_back(name);
+        pair.release(name);
     }
     pair.compare();
     assert_eq!((pair.pool.free(), pair.pool.waiting()), (pair.naive.total, 0), "all is returned");

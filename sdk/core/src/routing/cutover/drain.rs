@@ -8,7 +8,7 @@ use crate::{
     migration::{Safeguard, Watch, without},
 };
 
-/// What must hold before a consumer leaves a cluster.
+/// The condition for a consumer to leave a cluster.
 ///
 /// Every member checks the offsets of the whole group, so that none starts on the new cluster while another is still
 /// consuming the old one.
@@ -169,7 +169,6 @@ impl DrainMonitor {
         self.lag
     }
 
-    /// Restarts both timeouts.
     pub(super) fn reset_timeouts(&mut self, now: Duration) {
         (self.progress_at, self.response_at) = (now, now);
     }

@@ -50,7 +50,6 @@ impl PendingClusters {
         Some(visit.target)
     }
 
-    /// Returns the next cluster if it is a detour.
     pub(super) fn next_detour(&self) -> Option<&ClientTarget> {
         self.visits.front().filter(|visit| visit.is_detour).map(|visit| &visit.target)
     }

@@ -1,4 +1,4 @@
-//! What a producer acknowledges and holds in each phase, and for how long.
+//! A producer's acknowledgements, held records and hold times in each phase.
 
 use super::*;
 

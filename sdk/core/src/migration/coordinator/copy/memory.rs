@@ -16,7 +16,6 @@ const REMAINDER_MARGIN: u64 = 1000;
 pub(in super::super) struct CopyMemory {
     /// The epoch in the write that is in flight.
     pub(super) claiming: Option<u64>,
-    /// The epoch that this coordinator wrote last.
     pub(super) epoch: Option<u64>,
     claims: u32,
     pub(super) copier: Copier,

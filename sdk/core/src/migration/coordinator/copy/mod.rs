@@ -27,7 +27,6 @@ pub(super) struct CopySettings {
 }
 
 impl CopySettings {
-    /// The state in the record of a new migration.
     pub(super) fn initial(self) -> Option<HistoryCopy> {
         self.is_requested.then(|| HistoryCopy { rate: self.rate, ..HistoryCopy::default() })
     }
@@ -141,7 +140,6 @@ impl StepContext<'_> {
         Err(wait(self.copy_progress(&offsets.source)?))
     }
 
-    /// Succeeds if the copy allows the cutover attempt to continue.
     pub(super) fn copy_is_ready(&self, memory: &mut Memory) -> Decision<()> {
         if self.migration().is_copying() {
             self.own_copier(memory)?;
