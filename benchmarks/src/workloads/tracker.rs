@@ -119,7 +119,7 @@ impl Partition {
 
     fn commit(&mut self) {
         if let Some(due) = self.tracker.due(METADATA) {
-            self.tracker.committed_to(due);
+            self.tracker.acknowledge(due);
         }
     }
 }

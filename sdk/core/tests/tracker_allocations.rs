@@ -29,7 +29,7 @@ fn allocations_of_a_flow(tracker: &mut Tracker) -> usize {
         batch(tracker);
         // Nothing is done above the position, so that the text is empty.
         let mark = tracker.due(4000).unwrap();
-        tracker.committed_to(mark);
+        tracker.acknowledge(mark);
     }
     let change = region.change();
     change.allocations + change.reallocations

@@ -67,8 +67,7 @@ impl PendingBinding {
     }
 
     pub(crate) async fn resolve(self, mode: &ModeOptions) -> Result<GroupBinding, SubscribeError> {
-        let binding = (self.0)(mode.is_manual_assign());
-        binding.await
+        (self.0)(mode.is_manual_assign()).await
     }
 }
 

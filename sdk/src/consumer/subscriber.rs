@@ -1,13 +1,6 @@
 //! The subscription builder.
 
-use std::{
-    future::Future,
-    num::NonZeroUsize,
-    ops::RangeInclusive,
-    sync::{Arc, atomic::AtomicU64},
-    thread,
-    time::{Duration, Instant},
-};
+use std::{future::Future, num::NonZeroUsize, ops::RangeInclusive, sync::Arc, thread, time::Duration};
 
 use tokio::sync::watch;
 use zms_core::{
@@ -27,15 +20,13 @@ use super::{
         retry_policy::RetryPolicy,
     },
     options::{Options, configured::Configured, mode::AssignmentStrategy, ordering::Ordering, tags::Tags},
-    partition::{assigned::SubscriptionShared, history::AssignmentHistory, pauses::Pauses},
-    status::{
-        counts::{Gauge, Stats},
-        error::SubscribeError,
-    },
+    partition::assigned::SubscriptionShared,
+    status::error::SubscribeError,
     subscription::Subscription,
     worker::{
         dead_letter_publisher::DeadLetterPublisher,
-        handlers::{BatchSize, PerBatch, PerMessage},
+        handlers::{PerBatch, PerMessage},
+        lanes::BatchSize,
         limiter::HandlerLimiter,
         outcome_processor::OutcomeProcessor,
         pool::PoolConfig,
@@ -457,16 +448,17 @@ fn start(
     let first = Arc::clone(&route.borrow());
     options.mode.check(&first).map_err(invalid)?;
     let offset_stores = options.mode.offset_stores().map_err(invalid)?;
-    let stats = Arc::new(Stats::default());
+    let shared = SubscriptionShared::new(options.drain_limit, offset_stores, options.mode.tags.clone());
     let sink = options.dead_letters.clone().or(dead_letters);
-    let publisher = DeadLetterPublisher::new(sink, &options.retry, &group, Arc::clone(&stats));
+    let publisher = DeadLetterPublisher::new(sink, &options.retry, &group, Arc::clone(&shared.stats));
     publisher
         .check(&options.retry, &first.topic)
         .map_err(|reason| invalid(format!("dead letters: {reason}")))?;
     let limiter =
         HandlerLimiter::new(options.rate().map_err(invalid)?, options.adaptive().map_err(invalid)?.as_ref());
     let sizer = PoolSizer::new(workers, limiter.is_adaptive(), options.stuck_after);
-    let processor = OutcomeProcessor::new(options.retry.clone(), publisher, limiter, Arc::clone(&stats));
+    let processor =
+        OutcomeProcessor::new(options.retry.clone(), publisher, limiter, Arc::clone(&shared.stats));
     let processor = Arc::new(processor);
     let pool_config = PoolConfig {
         ordering: options.ordering,
@@ -474,17 +466,6 @@ fn start(
         batch_size,
         runner,
         processor,
-    };
-    let shared = SubscriptionShared {
-        stats,
-        gauge: Arc::new(Gauge::default()),
-        epochs: AtomicU64::new(1),
-        drain_limit: options.drain_limit,
-        pauses: Pauses::default(),
-        offset_stores,
-        tags: options.mode.tags.clone(),
-        began: Instant::now(),
-        history: AssignmentHistory::default(),
     };
     let context = Arc::new(SubscriptionContext::new(Arc::new(shared), Arc::new(sizer), &first, registry));
     claim.started(SubscriptionControl(Arc::clone(&context)));

@@ -113,7 +113,7 @@ impl Subscription {
         let Some(workers) = NonZeroUsize::new(workers) else {
             return Err(ResizeError::None { group: group() });
         };
-        if self.context.sizer.is_adaptive() {
+        if self.context.sizer.is_adaptive {
             return Err(ResizeError::Adaptive { group: group() });
         }
         if matches!(*self.context.phase.borrow(), Phase::Closed(_)) {

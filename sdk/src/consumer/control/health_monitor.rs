@@ -23,7 +23,7 @@ const RECOVERY_TIME: Duration = Duration::from_secs(60);
 const UNKNOWN_TOPIC_GRACE: Duration = Duration::from_secs(30);
 
 /// Written by the poll thread and read by the handle.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct HealthMonitor {
     present: Mutex<ErrorState>,
     reported: watch::Sender<FailureLog>,
@@ -47,12 +47,6 @@ pub(crate) struct ErrorState {
     /// The failures reported since the last healthy period of [`RECOVERY_TIME`].
     episode: Vec<Failure>,
     healthy_since: Option<Instant>,
-}
-
-impl Default for HealthMonitor {
-    fn default() -> Self {
-        Self { present: Mutex::default(), reported: watch::Sender::new(FailureLog::default()) }
-    }
 }
 
 impl HealthMonitor {
@@ -124,11 +118,8 @@ impl ErrorState {
         if self.failure.as_ref().is_some_and(is_same) {
             return None;
         }
-        if self
-            .healthy_since
-            .take()
-            .is_some_and(|since| now.saturating_duration_since(since) >= RECOVERY_TIME)
-        {
+        let healthy_for = self.healthy_since.take().map(|since| now.saturating_duration_since(since));
+        if healthy_for >= Some(RECOVERY_TIME) {
             self.episode.clear();
         }
         self.error = None;
@@ -149,11 +140,8 @@ impl ErrorState {
 
     fn set_transient(&mut self, reason: &str) {
         self.failure = None;
-        match &mut self.error {
-            Some((present, _)) if present == reason => {}
-            Some((present, _)) => reason.clone_into(present),
-            None => self.error = Some((reason.to_owned(), SystemTime::now())),
-        }
+        let (present, _) = self.error.get_or_insert_with(|| (String::new(), SystemTime::now()));
+        reason.clone_into(present);
     }
 
     fn recover(&mut self, now: Instant) {

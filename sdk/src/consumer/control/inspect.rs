@@ -1,6 +1,6 @@
 //! Builds a subscription's inspection and health reports.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use zms_core::consumer::tracker::Tracker;
 
@@ -9,22 +9,15 @@ use super::{
     worker_monitor::stuck_handler,
 };
 use crate::consumer::{
-    partition::{assigned::AssignedPartitions, epoch::PartitionEpoch},
+    partition::assigned::{AssignedPartitions, PartitionState},
     status::{
         health::{Cause, Health},
-        inspection::{Inspection, OldestView, PartitionView, PauseReason, State},
+        inspection::{Inspection, OldestView, PartitionView, State},
     },
 };
 
 /// The poll thread counts as stalled after this long plus `drain_limit`, which a rebalance may block it for.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// A partition's state, copied so that the map's lock can be released.
-struct PartitionSnapshot {
-    partition: i32,
-    assignment: Option<Arc<PartitionEpoch>>,
-    paused: Option<PauseReason>,
-}
 
 /// Takes one lock at a time and only to copy, so neither the poll thread nor a worker waits for the whole report.
 pub(crate) fn inspect(context: &SubscriptionContext) -> Inspection {
@@ -54,8 +47,9 @@ pub(crate) fn inspect(context: &SubscriptionContext) -> Inspection {
         Phase::Running => State::Running,
     };
     let now = context.shared.now_ms();
-    let snapshots = assigned.as_deref().map(snapshot).unwrap_or_default();
-    inspection.partitions = snapshots.iter().map(|snapshot| partition_view(context, snapshot, now)).collect();
+    let states = assigned.as_ref().map(|assigned| assigned.states().clone()).unwrap_or_default();
+    inspection.partitions =
+        states.iter().map(|(&partition, state)| partition_view(context, partition, state, now)).collect();
     inspection.moving = migration.view(assigned.as_deref());
     let load = context.shared.gauge.load();
     (inspection.buffered_messages, inspection.buffered_bytes) = (load.messages, load.bytes);
@@ -103,8 +97,13 @@ pub(crate) fn health(context: &SubscriptionContext) -> Health {
     }
 }
 
-fn partition_view(context: &SubscriptionContext, snapshot: &PartitionSnapshot, now: u64) -> PartitionView {
-    let progress = snapshot.assignment.as_ref().map(|assignment| assignment.progress());
+fn partition_view(
+    context: &SubscriptionContext,
+    partition: i32,
+    state: &PartitionState,
+    now: u64,
+) -> PartitionView {
+    let progress = state.assignment.as_ref().map(|assignment| assignment.progress());
     let tracker = progress.as_ref().map(|progress| &progress.tracker);
     let trouble = progress.as_ref().and_then(|progress| progress.failing.clone());
     let load = tracker.map(Tracker::load).unwrap_or_default();
@@ -121,31 +120,21 @@ fn partition_view(context: &SubscriptionContext, snapshot: &PartitionSnapshot, n
         }
     });
     PartitionView {
-        partition: snapshot.partition,
+        partition,
         position: tracker.map(Tracker::position),
         committed: tracker.and_then(Tracker::committed),
-        log_end: snapshot.assignment.as_ref().and_then(|assignment| assignment.known_end()),
-        queued_messages: tracker.map_or(0, Tracker::span),
+        log_end: state.assignment.as_ref().and_then(|assignment| assignment.known_end()),
+        queued_messages: tracker.map_or(0, Tracker::window_len),
         queued_bytes: load.bytes,
         blocked_messages: progress.as_ref().map_or(0, |progress| progress.blocked.len()),
-        paused: snapshot.paused,
+        paused: state.paused,
         oldest,
         trouble,
     }
 }
 
-fn snapshot(assigned: &AssignedPartitions) -> Vec<PartitionSnapshot> {
-    let states = assigned.states();
-    let copy = states.iter().map(|(&partition, state)| PartitionSnapshot {
-        partition,
-        assignment: state.assignment.clone(),
-        paused: state.paused,
-    });
-    copy.collect()
-}
-
 fn blocked(assigned: &AssignedPartitions) -> Vec<i32> {
-    let assignments = assigned.assignments();
+    let assignments = assigned.epochs();
     let blocked = assignments.iter().filter(|assignment| !assignment.progress().blocked.is_empty());
     blocked.map(|assignment| assignment.partition).collect()
 }

@@ -104,12 +104,7 @@ fn truncate(text: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use zms_core::{
-        consumer::backpressure::Load,
-        metadata::name::{ClusterName, GroupName},
-    };
+    use zms_core::consumer::backpressure::Load;
 
     use super::*;
     use crate::{
@@ -118,17 +113,12 @@ mod tests {
     };
 
     fn delivery(message: &Message) -> Delivery {
-        let origin = Origin {
-            group: GroupName::new("billing").unwrap(),
-            cluster: ClusterName::new("a").unwrap(),
-            topic: TopicName::new("orders").unwrap(),
-        };
         let mut records = RecordsBuilder::with_capacity(3, Load::default());
         records.push(42, message.timestamp_ms, message.key.as_deref(), message.payload.as_deref());
         for header in &message.headers {
             records.header(&header.name, header.value.as_deref());
         }
-        RecordBatch::new(Arc::new(origin), records.build()).delivery(0, 5)
+        RecordBatch::new(Origin::example(), records.build()).delivery(0, 5)
     }
 
     fn letter(message: &Message, error: &str) -> Message {

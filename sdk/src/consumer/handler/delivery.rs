@@ -38,6 +38,17 @@ pub(crate) struct Origin {
     pub(crate) topic: TopicName,
 }
 
+#[cfg(test)]
+impl Origin {
+    pub(crate) fn example() -> Arc<Self> {
+        Arc::new(Self {
+            group: GroupName::new("billing").unwrap(),
+            cluster: ClusterName::new("a").unwrap(),
+            topic: TopicName::new("orders").unwrap(),
+        })
+    }
+}
+
 impl RecordBatch {
     pub(crate) fn new(origin: Arc<Origin>, records: Records) -> Self {
         Self(Arc::new(Contents { origin, records }))

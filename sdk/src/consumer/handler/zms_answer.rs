@@ -44,9 +44,11 @@ macro_rules! answers {
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $name,)* }
             }
+        }
 
-            const fn outcome(self) -> Outcome {
-                match self { $(Self::$variant => $outcome,)* }
+        impl From<ZmsAnswer> for Outcome {
+            fn from(answer: ZmsAnswer) -> Self {
+                match answer { $(ZmsAnswer::$variant => $outcome,)* }
             }
         }
     };
@@ -105,16 +107,10 @@ answers! {
     Retry2H = "RETRY_2H" => minutes(120);
 }
 
-impl From<ZmsAnswer> for Outcome {
-    fn from(answer: ZmsAnswer) -> Self {
-        answer.outcome()
-    }
-}
-
 impl IntoOutcome for ZmsAnswer {
     fn into_outcome(self) -> (Outcome, Option<String>) {
         let failed = self != Self::Succeed;
-        (self.outcome(), failed.then(|| format!("the handler answered {self}")))
+        (self.into(), failed.then(|| format!("the handler answered {self}")))
     }
 }
 

@@ -24,7 +24,7 @@ pub(super) fn update_pauses(
     let watermarks = Watermarks::new(limits.buffer, states.len());
     let total = assigned.shared.gauge.load();
     let hold = hold.or(buffer_full(&watermarks, total));
-    let requested = assigned.shared.pauses.now();
+    let requested = assigned.shared.pauses.lock().clone();
     let (mut pause, mut resume) = (Vec::new(), Vec::new());
     let mut waits_for_workers = hold == Some(PauseReason::Leaving);
     for (&partition, state) in states.iter_mut() {
@@ -66,7 +66,7 @@ fn update_load(
 ) -> Option<PauseReason> {
     let (load, window) = state.assignment.as_ref().map_or_else(Default::default, |assignment| {
         let tracker = &assignment.progress().tracker;
-        (watermarks.counted(tracker.load(), assignment.held(), total), tracker.span())
+        (watermarks.counted(tracker.load(), assignment.held(), total), tracker.window_len())
     });
     let within_share = state.buffer_backpressure.update(load, watermarks.high());
     let within_window = state.ahead.update_count(window, watermarks.ahead(max_ahead));

@@ -104,26 +104,19 @@ fn track(assignment: &PartitionEpoch, records: &mut Records, tags: Option<&Tags>
                 // A filtered record is done without a handler call.
                 progress.tracker.complete(offset);
                 tracked.filtered += 1;
-                false
             }
             Delivered::Accepted => {
                 tracked.bytes += bytes;
-                true
+                return true;
             }
-            Delivered::AlreadyDone => {
-                tracked.already_done += 1;
-                false
-            }
-            Delivered::Stopped => {
-                tracked.dropped += 1;
-                false
-            }
+            Delivered::AlreadyDone => tracked.already_done += 1,
+            Delivered::Stopped => tracked.dropped += 1,
             Delivered::Backwards => {
                 tracked.backwards = Some(offset);
                 tracked.dropped += 1;
-                false
             }
         }
+        false
     });
     tracked
 }

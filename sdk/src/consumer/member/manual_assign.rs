@@ -61,7 +61,7 @@ impl ManualAssignConsumer {
         let assigned =
             self.client.partitions(DISCOVERY_TIMEOUT).and_then(|partitions| self.assign_new(partitions));
         match &assigned {
-            Ok(()) => self.discovery.succeed(Instant::now() + DISCOVERY_INTERVAL),
+            Ok(()) => self.discovery.reset(Instant::now() + DISCOVERY_INTERVAL),
             Err(_) => self.discovery.fail(Instant::now()),
         }
         assigned
@@ -160,75 +160,14 @@ impl ConsumerClient for ManualAssignConsumer {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
-
     use super::*;
-    use crate::engine::{ConsumerControl, LogRange, Start};
+    use crate::{consumer::partition::test_client::Client, engine::ConsumerControl};
 
-    /// A topic's partition count, and the calls to `assign`.
-    #[derive(Default)]
-    struct Stub {
-        partitions: i32,
-        assigned: Vec<Vec<i32>>,
-        refusals: usize,
-    }
-
-    struct Client(Arc<Mutex<Stub>>);
-
-    impl ConsumerControl for Client {
-        fn pause(&self, _: &[i32]) {}
-        fn resume(&self, _: &[i32]) {}
-        fn seek(&self, _: i32, _: Start, _: Duration) -> Result<(), EngineError> {
-            unreachable!("not asked")
-        }
-        fn commit(&self, _: &[CommittedOffset]) -> Result<(), EngineError> {
-            unreachable!("nothing is kept at the broker")
-        }
-        fn committed(&self, _: &[i32], _: Duration) -> Result<Vec<CommittedOffset>, EngineError> {
-            unreachable!("nothing is kept at the broker")
-        }
-        fn log_ranges(&self, _: &[i32], _: Duration) -> Result<Vec<(i32, LogRange)>, EngineError> {
-            unreachable!("not asked")
-        }
-        fn offsets_for_times(
-            &self,
-            _: &[i32],
-            _: i64,
-            _: Duration,
-        ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
-            unreachable!("not asked")
-        }
-    }
-
-    impl ConsumerClient for Client {
-        fn poll(&mut self, _: Duration, _: usize, _: &mut Vec<Records>) -> Result<(), EngineError> {
-            Ok(())
-        }
-        fn begin_commit(&mut self, _: &[CommittedOffset]) -> Result<(), EngineError> {
-            unreachable!("nothing is kept at the broker")
-        }
-        fn poll_commit(&mut self) -> Option<Result<(), EngineError>> {
-            unreachable!("nothing is kept at the broker")
-        }
-        fn assign(&mut self, partitions: &[i32]) -> Result<(), EngineError> {
-            let mut stub = self.0.lock().unwrap();
-            if stub.refusals > 0 {
-                stub.refusals -= 1;
-                return Err(EngineError { kind: FailureKind::Other, reason: "refused".to_owned() });
-            }
-            stub.assigned.push(partitions.to_vec());
-            Ok(())
-        }
-        fn partitions(&self, _: Duration) -> Result<i32, EngineError> {
-            Ok(self.0.lock().unwrap().partitions)
-        }
-        fn close(self: Box<Self>) {}
-    }
-
-    fn consumer(partitions: i32, wanted: Option<&[i32]>) -> (ManualAssignConsumer, Arc<Mutex<Stub>>) {
-        let stub = Arc::new(Mutex::new(Stub { partitions, ..Stub::default() }));
+    fn consumer(partitions: i32, wanted: Option<&[i32]>) -> (ManualAssignConsumer, Client) {
+        let client = Client::default();
+        client.broker().partitions = partitions;
         let consumer = ManualAssignConsumer {
-            client: Box::new(Client(Arc::clone(&stub))),
+            client: Box::new(client.clone()),
             offset_store: Some(Arc::default()),
             topic: TopicName::new("orders").unwrap(),
             wanted: wanted.map(|wanted| wanted.iter().copied().collect()),
@@ -236,7 +175,7 @@ mod tests {
             discovery: Timer::new(Instant::now()),
             has_unreported_commit: false,
         };
-        (consumer, stub)
+        (consumer, client)
     }
 
     /// Polls with a check due.
@@ -247,44 +186,45 @@ mod tests {
 
     #[test]
     fn new_partitions_are_added_to_the_assignment() {
-        let (mut consumer, stub) = consumer(2, None);
+        let (mut consumer, client) = consumer(2, None);
         discover(&mut consumer).unwrap();
         discover(&mut consumer).unwrap();
-        stub.lock().unwrap().partitions = 4;
+        client.broker().partitions = 4;
         assert!(consumer.poll(Duration::ZERO, 1, &mut Vec::new()).is_ok(), "no check is due");
-        assert_eq!(stub.lock().unwrap().assigned, [[0, 1]]);
+        assert_eq!(client.broker().assigned, [[0, 1]]);
         discover(&mut consumer).unwrap();
-        assert_eq!(stub.lock().unwrap().assigned, [[0, 1], [2, 3]]);
+        assert_eq!(client.broker().assigned, [[0, 1], [2, 3]]);
     }
 
     #[test]
     fn a_failed_assignment_is_retried() {
-        let (mut consumer, stub) = consumer(1, None);
-        stub.lock().unwrap().refusals = 1;
+        let (mut consumer, client) = consumer(1, None);
+        client.broker().failures.push_back(FailureKind::Other);
         assert!(discover(&mut consumer).is_err());
         discover(&mut consumer).unwrap();
-        assert_eq!(stub.lock().unwrap().assigned, [[0]]);
+        assert_eq!(client.broker().assigned, [[0]]);
     }
 
     #[test]
     fn only_wanted_partitions_are_assigned_and_missing_ones_are_reported() {
-        let (mut consumer, stub) = consumer(0, Some(&[1, 5]));
+        let (mut consumer, client) = consumer(0, Some(&[1, 5]));
         assert!(discover(&mut consumer).unwrap_err().reason.contains("does not exist"));
-        stub.lock().unwrap().partitions = 3;
+        client.broker().partitions = 3;
         assert!(discover(&mut consumer).unwrap_err().reason.contains("no partition 5"));
-        stub.lock().unwrap().partitions = 6;
+        client.broker().partitions = 6;
         discover(&mut consumer).unwrap();
-        assert_eq!(stub.lock().unwrap().assigned, [[1], [5]]);
+        assert_eq!(client.broker().assigned, [[1], [5]]);
     }
 
     #[test]
     fn in_memory_commits_are_acknowledged_once_and_can_be_read_back() {
-        let (mut consumer, _) = consumer(1, None);
+        let (mut consumer, client) = consumer(1, None);
         assert!(consumer.poll_commit().is_none());
         let offset = CommittedOffset { partition: 0, offset: 7, metadata: String::new() };
         consumer.begin_commit(std::slice::from_ref(&offset)).unwrap();
         assert!(matches!(consumer.poll_commit(), Some(Ok(()))));
         assert!(consumer.poll_commit().is_none());
         assert_eq!(consumer.committed(&[0, 1], Duration::ZERO).unwrap(), [offset]);
+        assert_eq!(client.broker().history, [0; 0], "nothing is kept at the broker");
     }
 }

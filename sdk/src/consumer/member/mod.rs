@@ -12,6 +12,7 @@ pub(crate) mod start_offset_lookup;
 
 use std::{
     sync::Arc,
+    task::Poll,
     time::{Duration, Instant},
 };
 
@@ -29,7 +30,6 @@ use super::{
     partition::{
         assigned::AssignedPartitions,
         commit::{CommitScheduler, commit_timed_out},
-        epoch::PartitionEpoch,
         offset_reset::{detect_recreated_topic, report_gaps},
         timer::{ErrorStreak, Timer},
     },
@@ -189,21 +189,20 @@ impl Member {
     /// Stops fetching, discards queued messages and waits for running handlers until `deadline`. Keeps polling so that
     /// the group does not evict the member. Returns the number of handlers still running.
     pub(crate) fn drain(&mut self, deadline: impl Fn() -> Instant) -> usize {
-        let running = |assignments: &[Arc<PartitionEpoch>]| {
-            assignments.iter().map(|assignment| assignment.running()).sum::<usize>()
-        };
+        let running =
+            |member: &Self| member.assigned.epochs().iter().map(|epoch| epoch.running()).sum::<usize>();
         self.track_logs();
         self.assigned.stop_all();
         self.regulate(PollDirective::LEAVE);
         self.poll_timeout = MAX_BUSY_POLL;
-        while running(&self.assigned.assignments()) > 0 && Instant::now() < deadline() {
+        while running(self) > 0 && Instant::now() < deadline() {
             if self.poll_once(PollDirective::LEAVE).is_err() {
                 break;
             }
             // Also stop any partitions that this poll assigned.
             self.assigned.stop_all();
         }
-        running(&self.assigned.assignments())
+        running(self)
     }
 
     /// Makes the final commit.
@@ -218,22 +217,24 @@ impl Member {
             self.commits.refresh();
         }
         let error = loop {
-            let response = self.commits.finish(&mut *self.client, &self.assigned);
+            let response = self.commits.poll_final_commit(&mut *self.client, &self.assigned);
             let waited = started.elapsed();
             let in_time = Instant::now() < deadline();
             match response {
-                Some(Ok(())) => return,
+                Poll::Ready(Ok(())) => return,
                 // Only the refresh of unchanged offsets is outstanding, so no progress is lost.
-                _ if (response.is_some() || waited > REFRESH_TIMEOUT || !in_time)
-                    && self.assigned.committer.is_up_to_date(&self.assigned.assignments()) =>
+                _ if (response.is_ready() || waited > REFRESH_TIMEOUT || !in_time)
+                    && self.assigned.committer.is_up_to_date(&self.assigned.epochs()) =>
                 {
                     return;
                 }
-                Some(Err(error)) if error.kind != FailureKind::Superseded || !in_time => break error,
-                None if waited > MIN_FINAL_COMMIT_TIMEOUT && (!in_time || self.failure().is_some()) => {
+                Poll::Ready(Err(error)) if error.kind != FailureKind::Superseded || !in_time => break error,
+                Poll::Pending
+                    if waited > MIN_FINAL_COMMIT_TIMEOUT && (!in_time || self.failure().is_some()) =>
+                {
                     break commit_timed_out(waited);
                 }
-                Some(Err(_)) | None => {}
+                Poll::Ready(Err(_)) | Poll::Pending => {}
             }
             if let Err(error) = self.fetch(PollDirective::LEAVE) {
                 break error;
@@ -326,7 +327,7 @@ impl Member {
         }
         match self.probe_cluster() {
             Ok(()) => {
-                self.recovery.succeed(now);
+                self.recovery.reset(now);
                 if let Some((error, count)) = self.errors.end() {
                     let (group, cluster) = (&self.target.route.group, &self.target.route.cluster.name);
                     info!(%group, %cluster, %error, count, "client has recovered");
@@ -385,10 +386,10 @@ impl Member {
     /// Records each partition's log range, and advances idle partitions over offsets that hold no record to handle.
     fn track_logs(&mut self) {
         self.track_logs_at = Instant::now() + LOG_END_INTERVAL;
-        if self.assigned.new_topic_id.get().is_some() {
+        if self.assigned.is_topic_recreated() {
             return;
         }
-        for assignment in self.assigned.assignments() {
+        for assignment in self.assigned.epochs() {
             let partition = assignment.partition;
             if let Some(end) = self.client.known_end(partition) {
                 assignment.set_log_end(end);
@@ -400,8 +401,8 @@ impl Member {
             let Some(fetched) = fetched.filter(|_| is_positioned) else { continue };
             let mut progress = assignment.progress();
             let gap = progress.tracker.next()..fetched;
-            if !gap.is_empty() && progress.tracker.span() == 0 && !progress.tracker.is_stopped() {
-                progress.tracker.pass_to(fetched);
+            if !gap.is_empty() && progress.tracker.window_len() == 0 && !progress.tracker.is_stopped() {
+                progress.tracker.advance_to(fetched);
                 drop(progress);
                 report_gaps(&self.assigned, partition, &[gap], log_start);
             }

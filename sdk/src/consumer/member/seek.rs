@@ -64,7 +64,7 @@ pub(super) fn reposition_client(
             state.seek = false;
         }
     }
-    retry.succeed(Instant::now());
+    retry.reset(Instant::now());
 }
 
 fn resolve(control: &dyn ConsumerControl, partition: i32, to: SeekTo) -> Result<i64, EngineError> {

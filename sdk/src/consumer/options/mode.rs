@@ -60,7 +60,11 @@ impl Mode {
             }));
         }
         if options.broadcast || route.broadcast {
-            return broadcast(options, &route.group).map(Self::ManualAssign);
+            let group = &route.group;
+            let named =
+                options.instance.as_ref().map(|instance| GroupName::new(format!("{group}.{instance}")));
+            let positions = named.transpose().map_err(|error| format!("instance_id: {error}"))?;
+            return Ok(Self::ManualAssign(ManualAssign { partitions: None, positions }));
         }
         Ok(Self::Member)
     }
@@ -79,12 +83,6 @@ impl Mode {
             _ => &route.group,
         }
     }
-}
-
-fn broadcast(options: &ModeOptions, group: &GroupName) -> Result<ManualAssign, String> {
-    let named = options.instance.as_ref().map(|instance| GroupName::new(format!("{group}.{instance}")));
-    let positions = named.transpose().map_err(|error| format!("instance_id: {error}"))?;
-    Ok(ManualAssign { partitions: None, positions })
 }
 
 impl ModeOptions {

@@ -60,13 +60,9 @@ impl ConsumerControl for StoreControl<'_> {
     }
 
     fn commit(&self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {
-        match self.offset_store {
-            Some(offset_store) => {
-                offset_store.commit(offsets.iter().cloned());
-                Ok(())
-            }
-            None => self.control.commit(offsets),
-        }
+        let Some(offset_store) = self.offset_store else { return self.control.commit(offsets) };
+        offset_store.commit(offsets.iter().cloned());
+        Ok(())
     }
 
     fn committed(&self, partitions: &[i32], timeout: Duration) -> Result<Vec<CommittedOffset>, EngineError> {
@@ -102,15 +98,12 @@ pub(crate) struct StoreListener {
 
 impl AssignmentListener for StoreListener {
     fn assigned(&self, control: &dyn ConsumerControl, partitions: &[i32]) -> Vec<(i32, Start)> {
-        self.listener
-            .assigned(&StoreControl { control, offset_store: self.offset_store.as_deref() }, partitions)
+        let control = StoreControl { control, offset_store: self.offset_store.as_deref() };
+        self.listener.assigned(&control, partitions)
     }
 
     fn revoked(&self, control: &dyn ConsumerControl, partitions: &[i32], lost: bool) {
-        self.listener.revoked(
-            &StoreControl { control, offset_store: self.offset_store.as_deref() },
-            partitions,
-            lost,
-        );
+        let control = StoreControl { control, offset_store: self.offset_store.as_deref() };
+        self.listener.revoked(&control, partitions, lost);
     }
 }

@@ -24,7 +24,7 @@ use super::{
     epoch::PartitionEpoch,
     history::AssignmentHistory,
     offset_reset::report_starts,
-    pauses::Pauses,
+    pauses::Paused,
     start_offset::{StartOffsetPolicy, start_offsets},
 };
 use crate::{
@@ -45,10 +45,10 @@ pub(crate) struct SubscriptionShared {
     pub(crate) gauge: Arc<Gauge>,
     pub(crate) epochs: AtomicU64,
     pub(crate) drain_limit: Duration,
-    pub(crate) pauses: Pauses,
+    // Locked only to change or clone the set, which is nearly always empty.
+    pub(crate) pauses: Mutex<Paused>,
     /// For offsets that are not committed to the broker.
     pub(crate) offset_stores: OffsetStores,
-    /// The tag filter, if any.
     pub(crate) tags: Option<Tags>,
     /// The origin of [`now_ms`](Self::now_ms).
     pub(crate) began: Instant,
@@ -56,6 +56,20 @@ pub(crate) struct SubscriptionShared {
 }
 
 impl SubscriptionShared {
+    pub(crate) fn new(drain_limit: Duration, offset_stores: OffsetStores, tags: Option<Tags>) -> Self {
+        Self {
+            stats: Arc::default(),
+            gauge: Arc::default(),
+            epochs: AtomicU64::new(1),
+            drain_limit,
+            pauses: Mutex::default(),
+            offset_stores,
+            tags,
+            began: Instant::now(),
+            history: AssignmentHistory::default(),
+        }
+    }
+
     pub(crate) fn now_ms(&self) -> u64 {
         u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
@@ -67,8 +81,8 @@ pub(crate) struct AssignedPartitions {
     pub(crate) origin: Arc<Origin>,
     pub(crate) shared: Arc<SubscriptionShared>,
     pub(crate) committer: OffsetCommitter,
-    /// Set once the topic has been recreated. The client must then be replaced.
-    pub(crate) new_topic_id: OnceLock<TopicId>,
+    /// The id of the new topic, once the topic has been deleted and created again. The client must then be replaced.
+    pub(crate) recreated_topic_id: OnceLock<TopicId>,
     /// How long a revocation waits for running handlers.
     drain_limit: Duration,
     /// Cloned before use, because applying it queries the cluster.
@@ -84,6 +98,7 @@ pub(crate) struct AssignedPartitions {
 }
 
 /// The poll thread's state for one assigned partition.
+#[derive(Clone)]
 pub(crate) struct PartitionState {
     /// `None` until the start offset is known.
     pub(crate) assignment: Option<Arc<PartitionEpoch>>,
@@ -113,6 +128,10 @@ impl PartitionState {
             paused,
         }
     }
+
+    fn committed(&self) -> Option<i64> {
+        self.assignment.as_ref()?.progress().tracker.committed()
+    }
 }
 
 impl AssignedPartitions {
@@ -130,7 +149,7 @@ impl AssignedPartitions {
             origin,
             shared,
             committer,
-            new_topic_id: OnceLock::new(),
+            recreated_topic_id: OnceLock::new(),
             drain_limit,
             policy: Mutex::new(policy),
             hold: Mutex::default(),
@@ -168,23 +187,17 @@ impl AssignedPartitions {
     /// Returns `true` if every partition has committed its start under the rule with this tag.
     pub(crate) fn has_started(&self, tag: &StartTag) -> bool {
         let has_tag = self.policy().migration.as_ref().is_some_and(|start| start.tag == *tag);
-        let is_committed = |state: &PartitionState| {
-            state
-                .assignment
-                .as_ref()
-                .is_some_and(|assignment| assignment.progress().tracker.committed().is_some())
-        };
+        let is_committed = |state: &PartitionState| state.committed().is_some();
         has_tag && self.is_joined() && (self.awaits_cutover() || self.states().values().all(is_committed))
     }
 
     /// Returns `true` if every assigned partition is committed up to its offset in `targets`.
     pub(crate) fn has_committed(&self, targets: &[i64]) -> bool {
-        let has_reached = |(&partition, state): (&i32, &PartitionState)| {
-            let committed =
-                state.assignment.as_ref().and_then(|assignment| assignment.progress().tracker.committed());
-            committed >= target_of(targets, partition)
-        };
-        self.states().iter().all(has_reached)
+        self.states().iter().all(|(&partition, state)| state.committed() >= target_of(targets, partition))
+    }
+
+    pub(crate) fn is_topic_recreated(&self) -> bool {
+        self.recreated_topic_id.get().is_some()
     }
 
     /// Returns the partitions that have not been handled up to `targets`.
@@ -192,7 +205,7 @@ impl AssignedPartitions {
         let lag = |(&partition, state): (&i32, &PartitionState)| {
             let (mark, assignment) = (target_of(targets, partition)?, state.assignment.as_ref()?);
             let tracker = &assignment.progress().tracker;
-            let (position, has_in_flight) = (tracker.position(), tracker.span() > 0);
+            let (position, has_in_flight) = (tracker.position(), tracker.window_len() > 0);
             (position < mark).then_some(DrainLag { partition, position, mark, has_in_flight })
         };
         self.states().iter().filter_map(lag).collect()
@@ -204,7 +217,7 @@ impl AssignedPartitions {
         if let Some(assignment) = assignment {
             let tracker = &mut assignment.progress().tracker;
             if tracker.position() == gap.start {
-                tracker.pass_to(gap.end);
+                tracker.advance_to(gap.end);
             }
         }
     }
@@ -224,14 +237,14 @@ impl AssignedPartitions {
         self.last_error.lock().take()
     }
 
-    pub(crate) fn assignments(&self) -> Vec<Arc<PartitionEpoch>> {
+    /// Returns the current epoch of each partition whose start offset is known.
+    pub(crate) fn epochs(&self) -> Vec<Arc<PartitionEpoch>> {
         self.states().values().filter_map(|state| state.assignment.clone()).collect()
     }
 
     /// Returns each partition's committable offset.
     pub(crate) fn positions(&self) -> BTreeMap<i32, i64> {
-        let assignments = self.assignments();
-        assignments.iter().map(|epochs| (epochs.partition, epochs.progress().tracker.position())).collect()
+        self.epochs().iter().map(|epoch| (epoch.partition, epoch.progress().tracker.position())).collect()
     }
 
     /// Returns the partitions whose start offset is not known yet.
@@ -262,8 +275,7 @@ impl AssignedPartitions {
         let mut states = self.states();
         let Some(state) = states.get_mut(&partition) else { return false };
         if let Some(old) = state.assignment.take() {
-            old.stop();
-            old.progress().tracker.close();
+            old.close();
             let position = old.progress().tracker.position();
             if offset > position {
                 let records = offset.abs_diff(position);
@@ -285,7 +297,7 @@ impl AssignedPartitions {
 
     /// Prevents new handler calls on all partitions.
     pub(crate) fn stop_all(&self) {
-        for assignment in self.assignments() {
+        for assignment in self.epochs() {
             assignment.stop();
         }
     }
@@ -294,8 +306,10 @@ impl AssignedPartitions {
     pub(crate) fn abandon(&self) -> Vec<Arc<PartitionEpoch>> {
         let states = std::mem::take(&mut *self.states());
         let mut epochs: Vec<_> = states.into_values().filter_map(|state| state.assignment).collect();
-        Self::end(&epochs);
-        self.needs_purge.store(true, Relaxed);
+        for epoch in &epochs {
+            epoch.close();
+        }
+        self.request_purge();
         epochs.retain(|assignment| assignment.running() > 0);
         epochs
     }
@@ -305,14 +319,10 @@ impl AssignedPartitions {
         let mut tracker = Tracker::new(epoch, start.offset, start.committed);
         tracker.resume(start.done);
         if let Some(tag) = start.tag {
-            tracker.started_by(tag);
+            tracker.set_start_tag(tag);
         }
-        Arc::new(PartitionEpoch::new(
-            Arc::clone(&self.origin),
-            partition,
-            Arc::clone(&self.shared.gauge),
-            tracker,
-        ))
+        let (origin, gauge) = (Arc::clone(&self.origin), Arc::clone(&self.shared.gauge));
+        Arc::new(PartitionEpoch::new(origin, partition, gauge, tracker))
     }
 
     /// Stops and removes partitions under one lock, so no queued work starts once they are gone from inspections.
@@ -322,14 +332,6 @@ impl AssignedPartitions {
         let epochs: Vec<_> = epochs.inspect(|assignment| assignment.stop()).collect();
         states.retain(|partition, _| !partitions.contains(partition));
         epochs
-    }
-
-    /// Stops the assignments and ignores any later completions.
-    fn end(assignments: &[Arc<PartitionEpoch>]) {
-        for assignment in assignments {
-            assignment.stop();
-            assignment.progress().tracker.close();
-        }
     }
 
     fn commit(&self, control: &dyn ConsumerControl, assignments: &[Arc<PartitionEpoch>]) {
@@ -357,11 +359,13 @@ impl AssignmentListener for AssignedPartitions {
             return Vec::new();
         }
         // A partition can be assigned again without a revocation. Earlier work must not count in the new epoch.
-        Self::end(&self.take(partitions));
+        for epoch in self.take(partitions) {
+            epoch.close();
+        }
         let starts = start_offsets(self, control, partitions, self.drain_limit);
         report_starts(self, &starts);
         let hold = *self.hold.lock();
-        let paused = self.shared.pauses.now();
+        let paused = self.shared.pauses.lock().clone();
         let (mut assignments, mut pause) = (Vec::new(), Vec::new());
         for &partition in partitions {
             let assignment = starts.get(&partition).map(|start| self.open(partition, start.clone()));
@@ -399,8 +403,10 @@ impl AssignmentListener for AssignedPartitions {
             }
             self.commit(control, &revoked);
         }
-        Self::end(&revoked);
-        self.needs_purge.store(true, Relaxed);
+        for epoch in &revoked {
+            epoch.close();
+        }
+        self.request_purge();
     }
 }
 

@@ -136,24 +136,10 @@ impl PartitionEpoch {
         self.runs.is_held()
     }
 
-    fn complete(&self, offset: i64) -> Completed {
-        let mut progress = self.progress();
-        if progress.failing.as_ref().is_some_and(|failing| failing.offset == offset) {
-            progress.failing = None;
-        }
-        if !progress.blocked.is_empty() {
-            progress.blocked.remove(&offset);
-        }
-        progress.tracker.complete(offset)
-    }
-
-    fn end_run(&self) {
-        if self.runs.leave() {
-            // `drained_by` checks the count under this lock. Taking it here keeps the signal from arriving between that
-            // check and the wait.
-            drop(self.progress());
-            self.run_ended.notify_all();
-        }
+    /// Stops the epoch and ignores any later completions.
+    pub(crate) fn close(&self) {
+        self.stop();
+        self.progress().tracker.close();
     }
 }
 
@@ -163,7 +149,12 @@ pub(crate) struct RunGuard(Arc<PartitionEpoch>);
 impl RunGuard {
     /// Marks a message as done.
     pub(crate) fn complete(&self, offset: i64) -> Completed {
-        self.0.complete(offset)
+        let mut progress = self.0.progress();
+        progress.failing.take_if(|failing| failing.offset == offset);
+        if !progress.blocked.is_empty() {
+            progress.blocked.remove(&offset);
+        }
+        progress.tracker.complete(offset)
     }
 
     /// Returns `true` if the run must not start another handler call.
@@ -174,6 +165,11 @@ impl RunGuard {
 
 impl Drop for RunGuard {
     fn drop(&mut self) {
-        self.0.end_run();
+        if self.0.runs.leave() {
+            // `drained_by` checks the count under this lock. Taking it here keeps the signal from arriving between that
+            // check and the wait.
+            drop(self.0.progress());
+            self.0.run_ended.notify_all();
+        }
     }
 }

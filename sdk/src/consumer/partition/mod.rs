@@ -8,4 +8,6 @@ pub(crate) mod log_ranges;
 pub(crate) mod offset_reset;
 pub(crate) mod pauses;
 pub(crate) mod start_offset;
+#[cfg(test)]
+pub(crate) mod test_client;
 pub(crate) mod timer;

@@ -83,10 +83,9 @@ pub(crate) fn rewind(
     refetched: i64,
 ) {
     let Some(old) = state.assignment.take() else { return };
-    old.stop();
+    old.close();
     let (position, next) = {
-        let tracker = &mut old.progress().tracker;
-        tracker.close();
+        let tracker = &old.progress().tracker;
         (tracker.position(), tracker.next())
     };
     // The log is unchanged below `refetched`. Unfinished records there are dropped with the old assignment, so
@@ -106,10 +105,10 @@ pub(crate) fn rewind(
 
 /// Compares `current` with the topic id that this client started with. Returns whether it has ever differed.
 pub(crate) fn detect_recreated_topic(assigned: &AssignedPartitions, current: Option<TopicId>) -> bool {
-    if let Some(id) = current.filter(|_| assigned.committer.context().is_of_other_topic(current)) {
-        assigned.new_topic_id.get_or_init(|| id);
+    if let Some(id) = current.filter(|_| assigned.committer.common_metadata().is_of_other_topic(current)) {
+        assigned.recreated_topic_id.get_or_init(|| id);
     }
-    assigned.new_topic_id.get().is_some()
+    assigned.is_topic_recreated()
 }
 
 /// Reports the backlog of the deleted topic and commits offset 0 on the new one.
@@ -117,9 +116,9 @@ pub(crate) fn detect_recreated_topic(assigned: &AssignedPartitions, current: Opt
 /// The commit replaces any old offset that reached the broker after the deletion, which a member that does not
 /// compare topic ids would trust. It also keeps a restarted member from applying `consumeFrom`.
 pub(crate) fn reset_for_new_topic(assigned: &AssignedPartitions, control: &dyn ConsumerControl) {
-    let context = CommitContext { topic_id: assigned.new_topic_id.get().copied(), group_start: None };
+    let context = CommitContext { topic_id: assigned.recreated_topic_id.get().copied(), group_start: None };
     let (mut offsets, mut records) = (Vec::new(), 0);
-    for assignment in assigned.assignments() {
+    for assignment in assigned.epochs() {
         let tracker = &assignment.progress().tracker;
         records += assignment.known_end().unwrap_or(0).max(tracker.next()).abs_diff(tracker.position());
         offsets.push(CommittedOffset {

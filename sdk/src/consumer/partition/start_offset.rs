@@ -77,7 +77,7 @@ fn look_up(
         return Ok(BTreeMap::new());
     }
     if let Some(id) = topic_id {
-        assigned.committer.context().topic_id = Some(id);
+        assigned.committer.common_metadata().topic_id = Some(id);
         assigned.policy().topic_recreated |= assigned.shared.history.record_topic_id(&assigned.origin, id);
     }
     let policy = assigned.policy().clone();
@@ -132,7 +132,7 @@ fn group_history<'a>(
 ) -> GroupHistory<'static> {
     let contexts: Vec<_> =
         commits.map(|commit| CommitContext::decode(commit.offset, &commit.metadata)).collect();
-    let mut own = assigned.committer.context();
+    let mut own = assigned.committer.common_metadata();
     let current = contexts.iter().filter(|context| !context.is_of_other_topic(topic_id));
     let starts = current.filter_map(|context| context.group_start).chain(own.group_start);
     own.group_start = starts.min_by_key(|start| start.timestamp_ms);

@@ -38,7 +38,8 @@ impl Timer {
         }
     }
 
-    pub(crate) fn succeed(&mut self, next: Instant) {
+    /// Ends any backoff and sets the next due time.
+    pub(crate) fn reset(&mut self, next: Instant) {
         *self = Self::new(next);
     }
 
@@ -65,11 +66,10 @@ impl ErrorStreak {
     /// Records an error. Returns `true` if it should be logged: it is the streak's first error, or its first persistent
     /// one.
     pub(crate) fn take(&mut self, error: &EngineError, now: Instant) -> bool {
-        let is_persistent = |error: &EngineError| error.kind.is_lasting();
-        let should_log =
-            !self.error.as_ref().is_some_and(|present| is_persistent(present) || !is_persistent(error));
+        let has_persistent = self.error.as_ref().is_some_and(|present| present.kind.is_lasting());
+        let should_log = self.error.is_none() || (error.kind.is_lasting() && !has_persistent);
         // A rejected client also reports that all brokers are down, which must not hide the cause.
-        if !self.error.as_ref().is_some_and(is_persistent) || is_persistent(error) {
+        if error.kind.is_lasting() || !has_persistent {
             self.error = Some(error.clone());
         }
         self.count += 1;

@@ -76,14 +76,14 @@ pub struct MigrationView {
     /// The target cluster.
     #[serde(serialize_with = "serialize::text")]
     pub to: ClusterName,
-    /// What this subscription must do before the migration can continue.
+    /// The step of this subscription that the migration is waiting for.
     pub waits_for: MigrationWait,
     /// The subscription's client on the migration's other cluster. [`Inspection::partitions`] covers only
     /// [`Inspection::cluster`].
     pub beside: Option<SecondaryView>,
 }
 
-/// The step of one subscription that a migration is waiting for.
+/// A step that a subscription must complete before a migration can continue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "kind", rename_all = "camelCase")]
 #[non_exhaustive]

@@ -23,7 +23,8 @@ use crate::{
 /// Publishes, counts and logs the dead letters of one subscription.
 pub(crate) struct DeadLetterPublisher {
     sink: Option<Arc<dyn DeadLetterSink>>,
-    target: DeadLetterTopic,
+    /// The dead-letter topic and whether the application chose it, or the reason why its name is invalid.
+    topic: Result<(TopicName, bool), String>,
     stats: Arc<Stats>,
     published_log: LogThrottle,
     failure_log: Arc<LogThrottle>,
@@ -38,38 +39,6 @@ pub(crate) struct DeadLetterAttempt<'a> {
     pub(crate) failures: u32,
 }
 
-/// The dead-letter topic, or the reason why its name is invalid.
-struct DeadLetterTopic {
-    topic: Result<TopicName, String>,
-    is_explicit: bool,
-}
-
-impl DeadLetterTopic {
-    fn new(policy: &RetryPolicy, group: &GroupName) -> Self {
-        match policy.dead_letter_topic_for(group) {
-            Ok((topic, is_explicit)) => Self { topic: Ok(topic), is_explicit },
-            Err(error) => Self {
-                topic: Err(format!("{error}; choose a name with RetryPolicy::dead_letter_topic")),
-                is_explicit: false,
-            },
-        }
-    }
-
-    /// Returns the topic for dead letters from `source`.
-    fn topic(&self, source: &TopicName) -> Result<&TopicName, String> {
-        let topic = self.topic.as_ref().map_err(Clone::clone)?;
-        let is_same_topic = topic == source;
-        let is_dead_letter_topic = !self.is_explicit && source.as_str().starts_with(DEAD_LETTER_PREFIX);
-        if is_same_topic || is_dead_letter_topic {
-            return Err(format!(
-                "{source} is a dead-letter topic itself, so dead letters could loop forever; \
-                 choose another topic with RetryPolicy::dead_letter_topic, or let the message block or be skipped"
-            ));
-        }
-        Ok(topic)
-    }
-}
-
 impl DeadLetterPublisher {
     pub(crate) fn new(
         sink: Option<Arc<dyn DeadLetterSink>>,
@@ -77,8 +46,10 @@ impl DeadLetterPublisher {
         group: &GroupName,
         stats: Arc<Stats>,
     ) -> Self {
-        let target = DeadLetterTopic::new(policy, group);
-        Self { sink, target, stats, published_log: LogThrottle::default(), failure_log: Arc::default() }
+        let topic = policy
+            .dead_letter_topic_for(group)
+            .map_err(|error| format!("{error}; choose a name with RetryPolicy::dead_letter_topic"));
+        Self { sink, topic, stats, published_log: LogThrottle::default(), failure_log: Arc::default() }
     }
 
     /// Checks that messages from `source` can be dead-lettered, if the policy calls for it.
@@ -89,7 +60,7 @@ impl DeadLetterPublisher {
         if self.sink.is_none() {
             return Err(NO_SINK.to_owned());
         }
-        self.target.topic(source).map(drop)
+        self.topic_for(source).map(drop)
     }
 
     /// Publishes a dead letter without blocking. Calls `done` exactly once, on any thread, possibly before returning.
@@ -99,7 +70,7 @@ impl DeadLetterPublisher {
         done: impl FnOnce(Result<(), DeadLetterError>) + Send + 'static,
     ) {
         let done = self.instrument(attempt, done);
-        let topic = match self.target.topic(attempt.delivery.topic()) {
+        let topic = match self.topic_for(attempt.delivery.topic()) {
             Ok(topic) => topic.clone(),
             Err(reason) => return done(Err(DeadLetterError::new(reason))),
         };
@@ -115,6 +86,19 @@ impl DeadLetterPublisher {
             // Unwinding dropped the callback, which reported the failure.
             warn!(group = %attempt.delivery.group(), panic = panic_message(panic), "the dead-letter sink panicked");
         }
+    }
+
+    /// Returns the topic for dead letters from `source`.
+    fn topic_for(&self, source: &TopicName) -> Result<&TopicName, String> {
+        let (topic, is_explicit) = self.topic.as_ref().map_err(Clone::clone)?;
+        let is_dead_letter_topic = !is_explicit && source.as_str().starts_with(DEAD_LETTER_PREFIX);
+        if topic == source || is_dead_letter_topic {
+            return Err(format!(
+                "{source} is a dead-letter topic itself, so dead letters could loop forever; \
+                 choose another topic with RetryPolicy::dead_letter_topic, or let the message block or be skipped"
+            ));
+        }
+        Ok(topic)
     }
 
     /// Wraps `done` to count and log the result. Dropping the callback without calling it reports a failure.

@@ -2,7 +2,6 @@
 
 use std::{
     future::Future,
-    num::NonZeroUsize,
     panic::{AssertUnwindSafe, catch_unwind},
     slice::from_ref,
 };
@@ -39,13 +38,6 @@ pub(crate) struct PerMessage<H>(pub(crate) H);
 
 /// A handler that takes a batch.
 pub(crate) struct PerBatch<H>(pub(crate) H);
-
-/// How many messages a handler takes at once.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum BatchSize {
-    One,
-    UpTo(NonZeroUsize),
-}
 
 /// The `error.type` and status description for the span of a failed call.
 fn failure<T>(

@@ -3,6 +3,7 @@
 use std::{
     collections::{HashMap, VecDeque},
     hash::{BuildHasherDefault, Hasher},
+    num::NonZeroUsize,
     sync::Arc,
 };
 
@@ -23,12 +24,13 @@ pub(super) struct Lanes {
     shards: Box<[Mutex<Shard>]>,
 }
 
-/// How much of a lane a worker takes at once.
+/// How many messages a handler takes at once.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum TakeLimit {
-    Slice,
-    /// Up to this many messages of one assignment. Retries are not mixed with first attempts.
-    Messages(usize),
+pub(crate) enum BatchSize {
+    /// A run takes one slice from a lane, and passes its messages to the handler one by one.
+    One,
+    /// Up to this many messages of one assignment. A lane does not mix retries with first attempts.
+    UpTo(NonZeroUsize),
 }
 
 #[derive(Default)]
@@ -107,7 +109,7 @@ impl Lanes {
         &self,
         lane: Lane,
         ticket: u32,
-        take_limit: TakeLimit,
+        batch_size: BatchSize,
         into: &mut VecDeque<BatchSlice>,
     ) {
         let shard = &mut *self.shard(lane.id());
@@ -115,12 +117,12 @@ impl Lanes {
             return;
         };
         lane.state = State::Running;
-        let mut left = match take_limit {
-            TakeLimit::Slice => {
+        let mut left = match batch_size {
+            BatchSize::One => {
                 into.extend(shard.queues.pop_front(&mut lane.slices));
                 return;
             }
-            TakeLimit::Messages(limit) => limit,
+            BatchSize::UpTo(limit) => limit.get(),
         };
         while let Some(slice) = shard.queues.front_mut(lane.slices).filter(|_| left > 0) {
             if into.back().is_some_and(|last| !can_batch(last, slice)) {

@@ -3,7 +3,7 @@
 pub(crate) mod batch_slice;
 pub(crate) mod dead_letter_publisher;
 pub(crate) mod handlers;
-mod lanes;
+pub(crate) mod lanes;
 pub(crate) mod limiter;
 pub(crate) mod outcome_processor;
 pub(crate) mod pool;

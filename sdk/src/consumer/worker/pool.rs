@@ -12,8 +12,7 @@ use zms_core::consumer::run_queue::RunQueue;
 
 use super::{
     batch_slice::{BatchSlice, BufferedBatch, Entry, Lane},
-    handlers::BatchSize,
-    lanes::{Lanes, TakeLimit},
+    lanes::{BatchSize, Lanes},
     outcome_processor::OutcomeProcessor,
     runner::Runner,
     shared::PoolState,
@@ -67,19 +66,9 @@ impl Pool {
                 (RunQueue::default(), Lanes::new(Lane::Partition, 1))
             }
         };
-        let take_limit = match config.batch_size {
-            BatchSize::One => TakeLimit::Slice,
-            BatchSize::UpTo(limit) => TakeLimit::Messages(limit.get()),
-        };
-        let shared = PoolState::new(
-            Arc::clone(&config.runner),
-            Arc::clone(&config.processor),
-            queue,
-            lanes,
-            take_limit,
-        );
+        let (runner, processor) = (Arc::clone(&config.runner), Arc::clone(&config.processor));
         let pool = Self {
-            shared,
+            shared: PoolState::new(runner, processor, queue, lanes, config.batch_size),
             ordering: config.ordering,
             batch_size: config.batch_size,
             key_hasher: RandomState::new(),

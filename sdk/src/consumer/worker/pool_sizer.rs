@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use zms_core::metadata::name::GroupName;
 
 use super::{
@@ -17,12 +17,15 @@ use super::{
 };
 
 /// A subscription's number of workers and its live pools: usually one, and two during a migration.
-pub(crate) struct PoolSizer(Mutex<State>);
+pub(crate) struct PoolSizer {
+    pub(crate) is_adaptive: bool,
+    stuck_after: Duration,
+    // Held while workers start, which serializes resizes. Not used on the hot path.
+    state: Mutex<State>,
+}
 
 struct State {
     workers: NonZeroUsize,
-    is_adaptive: bool,
-    stuck_after: Duration,
     pools: Vec<Weak<PoolState>>,
 }
 
@@ -60,21 +63,12 @@ pub enum ResizeError {
 
 impl PoolSizer {
     pub(crate) fn new(workers: NonZeroUsize, is_adaptive: bool, stuck_after: Duration) -> Self {
-        Self(Mutex::new(State { workers, is_adaptive, stuck_after, pools: Vec::new() }))
-    }
-
-    pub(crate) fn is_adaptive(&self) -> bool {
-        self.state().is_adaptive
-    }
-
-    // Held while workers start, which serializes resizes. Not used on the hot path.
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
+        Self { is_adaptive, stuck_after, state: Mutex::new(State { workers, pools: Vec::new() }) }
     }
 
     /// Starts a pool that follows every later resize.
     pub(crate) fn start(&self, config: &PoolConfig) -> io::Result<Pool> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let pool = Pool::start(config, state.workers)?;
         state.pools.retain(|pool| pool.strong_count() > 0);
         state.pools.push(Arc::downgrade(&pool.shared));
@@ -82,7 +76,7 @@ impl PoolSizer {
     }
 
     pub(crate) fn resize(&self, workers: NonZeroUsize) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         for pool in state.pools.iter().filter_map(Weak::upgrade) {
             pool.resize(workers)?;
         }
@@ -92,22 +86,22 @@ impl PoolSizer {
 
     /// The configured number of workers.
     pub(crate) fn workers(&self) -> usize {
-        self.state().workers.get()
+        self.state.lock().workers.get()
     }
 
     /// Samples all workers and returns the handler calls that have run for `stuck_after` or longer.
     pub(crate) fn stuck_calls(&self, now: Instant) -> Vec<ActiveCall> {
-        let (pools, stuck_after) = {
-            let state = self.state();
-            (state.pools.iter().filter_map(Weak::upgrade).collect::<Vec<_>>(), state.stuck_after)
-        };
+        let pools = self.pools();
         let calls = pools.iter().flat_map(|pool| pool.active_calls(now));
-        calls.filter(|call| now.saturating_duration_since(call.first_seen) >= stuck_after).collect()
+        calls.filter(|call| now.saturating_duration_since(call.first_seen) >= self.stuck_after).collect()
     }
 
     /// Finds the worker that is handling a message.
     pub(crate) fn running(&self, epoch: u64, offset: i64) -> Option<(usize, Running)> {
-        let pools: Vec<_> = self.state().pools.iter().filter_map(Weak::upgrade).collect();
-        pools.iter().find_map(|pool| pool.running(epoch, offset))
+        self.pools().iter().find_map(|pool| pool.running(epoch, offset))
+    }
+
+    fn pools(&self) -> Vec<Arc<PoolState>> {
+        self.state.lock().pools.iter().filter_map(Weak::upgrade).collect()
     }
 }

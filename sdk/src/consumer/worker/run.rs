@@ -10,7 +10,7 @@ use std::{
 
 use super::{
     batch_slice::{BatchSlice, Entry, Lane, PendingDeadLetter},
-    lanes::{Lanes, TakeLimit},
+    lanes::{BatchSize, Lanes},
     limiter::Call,
     outcome_processor::{HandlerResult, NextAction, OutcomeProcessor},
     stopwatch::Stopwatch,
@@ -81,12 +81,12 @@ impl WorkerRun {
     }
 
     /// Starts a run on a queue entry. Returns `false` if there is nothing to handle.
-    pub(super) fn open(&mut self, entry: Entry, lanes: &Lanes, take_limit: TakeLimit) -> bool {
+    pub(super) fn open(&mut self, entry: Entry, lanes: &Lanes, batch_size: BatchSize) -> bool {
         (self.lane, self.resized) = (None, false);
         match entry {
             Entry::Lane(lane, ticket) => {
                 self.lane = Some(lane);
-                lanes.take(lane, ticket, take_limit, &mut self.slices);
+                lanes.take(lane, ticket, batch_size, &mut self.slices);
             }
             Entry::One(slice) => self.slices.push_back(slice),
             Entry::Many(slices) => self.slices.extend(slices),
@@ -118,9 +118,7 @@ impl WorkerRun {
             self.processor.stats.retries.increment();
         }
         let delivery = message.delivery();
-        self.show(offset..=offset, attempt);
-        self.call = self.processor.limiter.begin();
-        self.stopwatch.begin(Instant::now);
+        self.begin_call(offset..=offset, attempt);
         Some(delivery)
     }
 
@@ -161,9 +159,7 @@ impl WorkerRun {
             deliveries.push(message.delivery());
         }
         let (first, last) = (deliveries.first()?, deliveries.last()?);
-        self.show(first.offset()..=last.offset(), first.attempt());
-        self.call = self.processor.limiter.begin();
-        self.stopwatch.begin(Instant::now);
+        self.begin_call(first.offset()..=last.offset(), first.attempt());
         Some(Batch(deliveries))
     }
 
@@ -214,13 +210,7 @@ impl WorkerRun {
         if self.slices.is_empty() {
             return None;
         }
-        match self.processor.limiter.permits(max) {
-            Ok(permits) => Some(permits),
-            Err(until) => {
-                self.throttled_until = Some(until);
-                None
-            }
-        }
+        self.processor.limiter.permits(max).inspect_err(|until| self.throttled_until = Some(*until)).ok()
     }
 
     /// Defers all but the first `count` messages.
@@ -267,7 +257,7 @@ impl WorkerRun {
         }
     }
 
-    fn show(&self, offsets: RangeInclusive<i64>, attempt: u32) {
+    fn begin_call(&mut self, offsets: RangeInclusive<i64>, attempt: u32) {
         let key_hash = match self.lane {
             Some(Lane::Key(hash)) => Some(hash),
             Some(Lane::Partition(_) | Lane::StealablePartition(_)) | None => None,
@@ -275,5 +265,7 @@ impl WorkerRun {
         if let Some(slice) = self.slices.front() {
             self.status.show(slice.assignment(), offsets, Running { attempt, key_hash });
         }
+        self.call = self.processor.limiter.begin();
+        self.stopwatch.begin(Instant::now);
     }
 }

@@ -4,7 +4,7 @@ use std::{io, sync::Arc, thread, time::Instant};
 
 use crossbeam_utils::sync::{Parker, Unparker};
 use tokio::{sync::Notify, task::AbortHandle};
-use zms_core::consumer::run_queue::{Next, Seat};
+use zms_core::consumer::run_queue::{Next, WorkerHandle};
 
 use super::{
     batch_slice::Entry,
@@ -38,7 +38,7 @@ pub(crate) struct Tasks<H> {
 /// The state that one worker owns.
 pub(crate) struct Worker {
     pub(super) shared: Arc<PoolState>,
-    pub(super) seat: Seat<Entry>,
+    pub(super) handle: WorkerHandle<Entry>,
     pub(super) run: WorkerRun,
     /// Workers to wake; empty between calls.
     pub(super) wake: Vec<usize>,
@@ -71,12 +71,12 @@ enum Step {
 impl Worker {
     fn step(&mut self, clock: impl Fn() -> Instant) -> Step {
         loop {
-            let next = self.shared.queue.next(&mut self.seat, &clock, &mut self.wake);
+            let next = self.shared.queue.next(&mut self.handle, &clock, &mut self.wake);
             let woke_others = !self.wake.is_empty();
             self.shared.wake(&mut self.wake);
             match next {
                 Next::Run(entry) => {
-                    if self.run.open(entry, &self.shared.lanes, self.shared.take_limit) {
+                    if self.run.open(entry, &self.shared.lanes, self.shared.batch_size) {
                         return Step::Handle { woke_others };
                     }
                 }
@@ -89,11 +89,11 @@ impl Worker {
     fn finish_run(&mut self, clock: impl Fn() -> Instant) {
         let left = retry_scheduler::reschedule(&self.shared, self.run.close(), clock);
         if let Some(entry) = left {
-            self.shared.queue.put_back(&self.seat, entry, &mut self.wake);
+            self.shared.queue.put_back(&self.handle, entry, &mut self.wake);
             self.shared.wake(&mut self.wake);
         }
         if let Some(until) = self.run.take_throttled_until() {
-            self.shared.queue.hold(&mut self.seat, until, &mut self.wake);
+            self.shared.queue.hold(&mut self.handle, until, &mut self.wake);
             self.shared.wake(&mut self.wake);
         }
         self.shared.adapt();
@@ -104,10 +104,10 @@ impl<H: BlockingHandler> Runner for Threads<H> {
     fn start(&self, worker: Box<Worker>) -> Result<Option<AbortHandle>, (Box<Worker>, io::Error)> {
         let handler = Arc::clone(&self.handler);
         let parker = Parker::new();
-        worker.shared.set_waker(worker.seat.index(), WorkerWaker::Thread(parker.unparker().clone()));
+        worker.shared.set_waker(worker.handle.index(), WorkerWaker::Thread(parker.unparker().clone()));
         // A failed spawn drops its closure, so the worker is handed over only afterwards.
         let (sender, receiver) = crossbeam_channel::bounded::<Box<Worker>>(1);
-        let name = format!("{}-{}", self.name, worker.seat.index());
+        let name = format!("{}-{}", self.name, worker.handle.index());
         let started = thread::Builder::new().name(name).spawn(move || {
             if let Ok(worker) = receiver.recv() {
                 run_thread(worker, &parker, &*handler);
@@ -142,7 +142,7 @@ impl<H: AsyncHandler> Runner for Tasks<H> {
     fn start(&self, worker: Box<Worker>) -> Result<Option<AbortHandle>, (Box<Worker>, io::Error)> {
         let handler = Arc::clone(&self.handler);
         let notify = Arc::new(Notify::new());
-        worker.shared.set_waker(worker.seat.index(), WorkerWaker::Task(Arc::clone(&notify)));
+        worker.shared.set_waker(worker.handle.index(), WorkerWaker::Task(Arc::clone(&notify)));
         let task = self.runtime.spawn(async move { run_task(worker, &notify, &*handler).await });
         Ok(Some(task.abort_handle()))
     }

@@ -5,11 +5,11 @@ use std::{io, num::NonZeroUsize, sync::Arc, time::Instant};
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use tracing::{debug, warn};
-use zms_core::consumer::run_queue::{RunQueue, Seat};
+use zms_core::consumer::run_queue::{RunQueue, WorkerHandle};
 
 use super::{
     batch_slice::{BatchSlice, Entry},
-    lanes::{Lanes, TakeLimit},
+    lanes::{BatchSize, Lanes},
     outcome_processor::OutcomeProcessor,
     run::WorkerRun,
     runner::{Runner, Worker, WorkerWaker},
@@ -20,7 +20,7 @@ use crate::util::log_throttle::LogThrottle;
 pub(crate) struct PoolState {
     pub(super) queue: RunQueue<Entry>,
     pub(super) lanes: Lanes,
-    pub(super) take_limit: TakeLimit,
+    pub(super) batch_size: BatchSize,
     runner: Arc<dyn Runner>,
     pub(super) processor: Arc<OutcomeProcessor>,
     // Locked briefly, to wake or inspect a worker.
@@ -45,11 +45,11 @@ impl PoolState {
         processor: Arc<OutcomeProcessor>,
         queue: RunQueue<Entry>,
         lanes: Lanes,
-        take_limit: TakeLimit,
+        batch_size: BatchSize,
     ) -> Arc<Self> {
         let (slots, adapted, spawn_failure_log) =
             (Mutex::default(), Mutex::default(), LogThrottle::default());
-        Arc::new(Self { queue, lanes, take_limit, runner, processor, slots, adapted, spawn_failure_log })
+        Arc::new(Self { queue, lanes, batch_size, runner, processor, slots, adapted, spawn_failure_log })
     }
 
     /// Runs an operation on the run queue and wakes the workers that it asks for.
@@ -81,17 +81,17 @@ impl PoolState {
     pub(super) fn resize(self: &Arc<Self>, workers: NonZeroUsize) -> io::Result<()> {
         let before = NonZeroUsize::new(self.queue.workers());
         let mut wake = Vec::new();
-        let seats = self.queue.resize(workers, &mut wake);
+        let handles = self.queue.resize(workers, &mut wake);
         let mut failure = None;
-        for seat in seats {
+        for handle in handles {
             if failure.is_some() {
-                self.queue.vacate(seat, &mut wake);
+                self.queue.vacate(handle, &mut wake);
                 continue;
             }
-            failure = self.start_worker(seat, &mut wake).err();
+            failure = self.start_worker(handle, &mut wake).err();
         }
         if let (Some(_), Some(before)) = (&failure, before) {
-            // Every seat below the previous number already has a worker.
+            // Every handle below the previous number already has a worker.
             drop(self.queue.resize(before, &mut wake));
         }
         self.wake(&mut wake);
@@ -121,8 +121,8 @@ impl PoolState {
         }
     }
 
-    fn start_worker(self: &Arc<Self>, seat: Seat<Entry>, wake: &mut Vec<usize>) -> io::Result<()> {
-        let index = seat.index();
+    fn start_worker(self: &Arc<Self>, handle: WorkerHandle<Entry>, wake: &mut Vec<usize>) -> io::Result<()> {
+        let index = handle.index();
         let status = {
             let mut slots = self.slots.lock();
             if slots.len() <= index {
@@ -131,14 +131,14 @@ impl PoolState {
             Arc::clone(&slots[index].status)
         };
         let run = WorkerRun::new(Arc::clone(&self.processor), status, index);
-        let worker = Worker { shared: Arc::clone(self), seat, run, wake: Vec::new() };
+        let worker = Worker { shared: Arc::clone(self), handle, run, wake: Vec::new() };
         match self.runner.start(Box::new(worker)) {
             Ok(abort) => {
                 self.slots.lock()[index].abort = abort;
                 Ok(())
             }
             Err((worker, error)) => {
-                self.queue.vacate(worker.seat, wake);
+                self.queue.vacate(worker.handle, wake);
                 Err(error)
             }
         }

@@ -52,10 +52,10 @@ impl TestPool {
         *woken = false;
     }
 
-    fn work(&self, mut seat: Seat<Any>) {
+    fn work(&self, mut handle: WorkerHandle<Any>) {
         let mut wake = Vec::new();
         loop {
-            let next = self.queue.next(&mut seat, || unreachable!("nothing is parked"), &mut wake);
+            let next = self.queue.next(&mut handle, || unreachable!("nothing is parked"), &mut wake);
             self.wake_all(&mut wake);
             match next {
                 Next::Run(Any) => {
@@ -67,7 +67,7 @@ impl TestPool {
                         self.wake_all(&mut wake);
                     }
                 }
-                Next::Sleep(_) => self.wait(seat.index()),
+                Next::Sleep(_) => self.wait(handle.index()),
                 Next::End => return,
             }
         }
@@ -87,12 +87,12 @@ fn model(queue: fn() -> RunQueue<Any>, workers: usize, meet: usize, puts: &'stat
             meet,
         });
         let mut wake = Vec::new();
-        let seats = pool.queue.resize(NonZeroUsize::MIN.saturating_add(workers - 1), &mut wake);
-        let threads: Vec<_> = seats
+        let handles = pool.queue.resize(NonZeroUsize::MIN.saturating_add(workers - 1), &mut wake);
+        let threads: Vec<_> = handles
             .into_iter()
-            .map(|seat| {
+            .map(|handle| {
                 let pool = Arc::clone(&pool);
-                thread::spawn(move || pool.work(seat))
+                thread::spawn(move || pool.work(handle))
             })
             .collect();
         for &count in puts {

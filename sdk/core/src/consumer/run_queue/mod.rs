@@ -69,14 +69,18 @@ pub struct RunQueue<T> {
 
 /// A worker's handle to the queue. No other worker has the same index while it exists.
 #[derive(Debug)]
-pub struct Seat<T> {
+pub struct WorkerHandle<T> {
     index: usize,
     local: LocalQueue<T>,
     /// How many more tasks to take from the local queue before checking the global state.
     budget: usize,
 }
 
-impl<T> Seat<T> {
+// Names of version 0.1.0.
+#[doc(hidden)]
+pub use self::WorkerHandle as Seat;
+
+impl<T> WorkerHandle<T> {
     /// Returns the worker's index.
     pub fn index(&self) -> usize {
         self.index
@@ -151,9 +155,9 @@ impl<T: Homed> RunQueue<T> {
         queue
     }
 
-    /// Sets the number of workers and returns the seats that need a new worker. Surplus workers exit at their next call
+    /// Sets the number of workers and returns the handles that need a new worker. Surplus workers exit at their next call
     /// to [`next`](Self::next). Does nothing if the queue is closed.
-    pub fn resize(&self, workers: NonZeroUsize, wake: &mut Vec<usize>) -> Vec<Seat<T>> {
+    pub fn resize(&self, workers: NonZeroUsize, wake: &mut Vec<usize>) -> Vec<WorkerHandle<T>> {
         let mut state = lock(&self.state);
         if state.closed {
             return Vec::new();
@@ -161,7 +165,8 @@ impl<T: Homed> RunQueue<T> {
         state.workers = workers.get();
         self.workers.store(workers.get(), Relaxed);
         while state.slots.len() < workers.get() {
-            state.slots.push(WorkerSlot::new());
+            let local = Arc::new(Mutex::new(VecDeque::new()));
+            state.slots.push(WorkerSlot { pinned: VecDeque::new(), local, asleep: false, taken: false });
         }
         let displaced: Vec<T> = state.slots.iter_mut().flat_map(|slot| slot.pinned.drain(..)).collect();
         for work in displaced {
@@ -171,13 +176,13 @@ impl<T: Homed> RunQueue<T> {
             state.wake_worker(surplus, wake);
         }
         let vacant = state.slots[..workers.get()].iter_mut().enumerate().filter(|(_, slot)| !slot.taken);
-        let seat = |(index, slot): (usize, &mut WorkerSlot<T>)| {
+        let handle = |(index, slot): (usize, &mut WorkerSlot<T>)| {
             slot.taken = true;
-            Seat { index, local: Arc::clone(&slot.local), budget: 0 }
+            WorkerHandle { index, local: Arc::clone(&slot.local), budget: 0 }
         };
-        let seats = vacant.map(seat).collect();
+        let handles = vacant.map(handle).collect();
         state.wake_next(wake);
-        seats
+        handles
     }
 
     /// Returns the number of workers.
@@ -185,11 +190,10 @@ impl<T: Homed> RunQueue<T> {
         self.workers.load(Relaxed)
     }
 
-    /// Releases a seat whose worker could not be started.
-    #[expect(clippy::needless_pass_by_value, reason = "the seat must not be used again")]
-    pub fn vacate(&self, seat: Seat<T>, wake: &mut Vec<usize>) {
-        let mut state = lock(&self.state);
-        state.leave(&seat, wake);
+    /// Releases a handle whose worker could not be started.
+    #[expect(clippy::needless_pass_by_value, reason = "the handle must not be used again")]
+    pub fn vacate(&self, handle: WorkerHandle<T>, wake: &mut Vec<usize>) {
+        lock(&self.state).leave(&handle, wake);
     }
 
     /// Adds tasks, leaving `work` empty.
@@ -202,9 +206,9 @@ impl<T: Homed> RunQueue<T> {
     }
 
     /// Requeues the task that this worker has just run, behind all others.
-    pub fn put_back(&self, seat: &Seat<T>, work: T, wake: &mut Vec<usize>) {
+    pub fn put_back(&self, handle: &WorkerHandle<T>, work: T, wake: &mut Vec<usize>) {
         if work.home().is_none() {
-            lock(&seat.local).push_back(work);
+            lock(&handle.local).push_back(work);
             return;
         }
         lock(&self.state).push(work, wake);
@@ -222,9 +226,9 @@ impl<T: Homed> RunQueue<T> {
         state.wake_next(wake);
     }
 
-    /// Suspends all workers until `until`. The worker at `seat` must put its task back first.
-    pub fn hold(&self, seat: &mut Seat<T>, until: Instant, wake: &mut Vec<usize>) {
-        seat.budget = 0;
+    /// Suspends all workers until `until`. The calling worker must put its task back first.
+    pub fn hold(&self, handle: &mut WorkerHandle<T>, until: Instant, wake: &mut Vec<usize>) {
+        handle.budget = 0;
         let mut state = lock(&self.state);
         state.held_until = Some(until);
         state.wake_next(wake);
@@ -233,27 +237,27 @@ impl<T: Homed> RunQueue<T> {
     /// Returns the worker's next step.
     pub fn next(
         &self,
-        seat: &mut Seat<T>,
+        handle: &mut WorkerHandle<T>,
         clock: impl FnOnce() -> Instant,
         wake: &mut Vec<usize>,
     ) -> Next<T> {
-        if seat.budget > 0 && seat.index < self.workers.load(Relaxed) {
-            seat.budget -= 1;
-            if let Some(work) = lock(&seat.local).pop_front() {
+        if handle.budget > 0 && handle.index < self.workers.load(Relaxed) {
+            handle.budget -= 1;
+            if let Some(work) = lock(&handle.local).pop_front() {
                 return Next::Run(work);
             }
         }
         let mut state = lock(&self.state);
-        state.arrive(seat.index);
-        if state.closed || seat.index >= state.workers {
-            state.leave(seat, wake);
+        state.arrive(handle.index);
+        if state.closed || handle.index >= state.workers {
+            state.leave(handle, wake);
             return Next::End;
         }
         if state.next_deadline().is_some() {
             state.advance_clock(clock(), wake);
         }
-        let found = if state.held_until.is_none() { state.pick(seat) } else { None };
-        let next = found.map_or_else(|| Next::Sleep(state.fall_asleep(seat.index)), Next::Run);
+        let found = if state.held_until.is_none() { state.pick(handle) } else { None };
+        let next = found.map_or_else(|| Next::Sleep(state.fall_asleep(handle.index)), Next::Run);
         state.wake_next(wake);
         next
     }
@@ -282,13 +286,6 @@ impl<T: Homed> RunQueue<T> {
             lock(&state.slots[index].local).clear();
             state.wake_worker(index, wake);
         }
-    }
-}
-
-impl<T> WorkerSlot<T> {
-    fn new() -> Self {
-        let local = Arc::new(Mutex::new(VecDeque::new()));
-        Self { pinned: VecDeque::new(), local, asleep: false, taken: false }
     }
 }
 
@@ -333,9 +330,9 @@ impl<T: Homed> State<T> {
         }
     }
 
-    fn leave(&mut self, seat: &Seat<T>, wake: &mut Vec<usize>) {
-        self.slots[seat.index].taken = false;
-        let remaining = std::mem::take(&mut *lock(&seat.local));
+    fn leave(&mut self, handle: &WorkerHandle<T>, wake: &mut Vec<usize>) {
+        self.slots[handle.index].taken = false;
+        let remaining = std::mem::take(&mut *lock(&handle.local));
         if !self.closed {
             self.global.extend(remaining);
         }
@@ -365,38 +362,38 @@ impl<T: Homed> State<T> {
         }
     }
 
-    fn pick(&mut self, seat: &mut Seat<T>) -> Option<T> {
-        if let Some(pinned) = self.slots[seat.index].pinned.pop_front() {
+    fn pick(&mut self, handle: &mut WorkerHandle<T>) -> Option<T> {
+        if let Some(pinned) = self.slots[handle.index].pinned.pop_front() {
             return Some(pinned);
         }
         if !self.uses_local_queues {
             return None;
         }
-        let mut local = lock(&seat.local);
+        let mut local = lock(&handle.local);
         // Requeued tasks go to the back of the global queue, so that they cannot starve the others.
         self.global.extend(local.drain(..));
         let share = self.global.len() / (2 * self.workers.max(1));
         let chunk = share.clamp(*self.chunk.start(), *self.chunk.end());
         if let Some(first) = self.global.pop_front() {
-            seat.budget = (chunk - 1).min(self.global.len());
-            local.extend(self.global.drain(..seat.budget));
+            handle.budget = (chunk - 1).min(self.global.len());
+            local.extend(self.global.drain(..handle.budget));
             return Some(first);
         }
         drop(local);
-        self.steal(seat)
+        self.steal(handle)
     }
 
     /// Steals half of another worker's local queue.
-    fn steal(&mut self, seat: &mut Seat<T>) -> Option<T> {
+    fn steal(&mut self, handle: &mut WorkerHandle<T>) -> Option<T> {
         let count = self.slots.len();
-        for other in (1..count).map(|step| (seat.index + step) % count) {
+        for other in (1..count).map(|step| (handle.index + step) % count) {
             let mut local = lock(&self.slots[other].local);
             let half = local.len().div_ceil(2);
             let mut stolen: VecDeque<T> = local.drain(..half).collect();
             drop(local);
             if let Some(first) = stolen.pop_front() {
-                seat.budget = stolen.len();
-                lock(&seat.local).append(&mut stolen);
+                handle.budget = stolen.len();
+                lock(&handle.local).append(&mut stolen);
                 return Some(first);
             }
         }

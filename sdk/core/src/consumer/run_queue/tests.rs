@@ -17,10 +17,10 @@ impl Homed for Work {
     }
 }
 
-/// A queue, its workers' seats and its wake list.
+/// A queue, its workers' handles and its wake list.
 struct TestPool {
     queue: RunQueue<Work>,
-    seats: Vec<Seat<Work>>,
+    handles: Vec<WorkerHandle<Work>>,
     wake: Vec<usize>,
     now: Instant,
 }
@@ -28,10 +28,10 @@ struct TestPool {
 impl TestPool {
     fn new(workers: usize) -> Self {
         let queue = RunQueue::default();
-        let seats = queue.resize(NonZeroUsize::MIN.saturating_add(workers - 1), &mut Vec::new());
+        let handles = queue.resize(NonZeroUsize::MIN.saturating_add(workers - 1), &mut Vec::new());
         #[expect(clippy::disallowed_methods, reason = "any moment to count from")]
         let now = Instant::now();
-        Self { queue, seats, wake: Vec::new(), now }
+        Self { queue, handles, wake: Vec::new(), now }
     }
 
     fn put(&mut self, work: impl IntoIterator<Item = Work>) {
@@ -39,7 +39,7 @@ impl TestPool {
     }
 
     fn next(&mut self, worker: usize) -> Next<Work> {
-        self.queue.next(&mut self.seats[worker], || self.now, &mut self.wake)
+        self.queue.next(&mut self.handles[worker], || self.now, &mut self.wake)
     }
 
     fn run(&mut self, worker: usize) -> Option<Work> {
@@ -61,13 +61,13 @@ impl TestPool {
     }
 
     fn resize(&mut self, workers: usize) {
-        let seats = self.queue.resize(NonZeroUsize::MIN.saturating_add(workers - 1), &mut self.wake);
-        for seat in seats {
-            let index = seat.index();
-            if index < self.seats.len() {
-                self.seats[index] = seat;
+        let handles = self.queue.resize(NonZeroUsize::MIN.saturating_add(workers - 1), &mut self.wake);
+        for handle in handles {
+            let index = handle.index();
+            if index < self.handles.len() {
+                self.handles[index] = handle;
             } else {
-                self.seats.push(seat);
+                self.handles.push(handle);
             }
         }
     }
@@ -129,7 +129,7 @@ fn requeued_tasks_do_not_starve_the_others() {
     for _ in 0..100 {
         let work = pool.run(0).unwrap();
         seen.push(work);
-        pool.queue.put_back(&pool.seats[0], work, &mut pool.wake);
+        pool.queue.put_back(&pool.handles[0], work, &mut pool.wake);
     }
     for n in 0..3 {
         let runs = seen.iter().filter(|work| **work == Work::Any(n)).count();
@@ -165,8 +165,8 @@ fn no_task_is_handed_out_during_a_hold() {
     let until = pool.now + SOON;
     pool.put([Work::Any(1), Work::Any(2)]);
     assert_eq!(pool.run(0), Some(Work::Any(1)));
-    pool.queue.put_back(&pool.seats[0], Work::Any(1), &mut pool.wake);
-    pool.queue.hold(&mut pool.seats[0], until, &mut pool.wake);
+    pool.queue.put_back(&pool.handles[0], Work::Any(1), &mut pool.wake);
+    pool.queue.hold(&mut pool.handles[0], until, &mut pool.wake);
     assert_eq!(pool.sleep(0), Some(until));
     assert_eq!(pool.sleep(1), None);
     pool.put([Work::Any(3)]);
@@ -181,7 +181,7 @@ fn the_end_of_a_hold_wakes_workers_with_pinned_tasks() {
     let mut pool = TestPool::new(3);
     let until = pool.now + SOON;
     pool.put((0..3).map(Work::Of));
-    pool.queue.hold(&mut pool.seats[0], until, &mut pool.wake);
+    pool.queue.hold(&mut pool.handles[0], until, &mut pool.wake);
     assert_eq!(pool.sleep(0), Some(until));
     assert_eq!((pool.sleep(1), pool.sleep(2)), (None, None));
     pool.now = until;
@@ -209,13 +209,13 @@ fn an_index_is_not_reused_until_its_worker_exits() {
     pool.put([Work::Of(1), Work::Of(1)]);
     assert!(pool.run(1).is_some());
     pool.resize(1);
-    let seats = pool.queue.resize(NonZeroUsize::MIN.saturating_add(1), &mut pool.wake);
-    assert!(seats.is_empty(), "the second worker runs on");
+    let handles = pool.queue.resize(NonZeroUsize::MIN.saturating_add(1), &mut pool.wake);
+    assert!(handles.is_empty(), "the second worker runs on");
     assert!(pool.run(1).is_some());
     pool.resize(1);
     assert!(matches!(pool.next(1), Next::End));
-    let seats = pool.queue.resize(NonZeroUsize::MIN.saturating_add(1), &mut pool.wake);
-    assert_eq!(seats.iter().map(Seat::index).collect::<Vec<_>>(), [1]);
+    let handles = pool.queue.resize(NonZeroUsize::MIN.saturating_add(1), &mut pool.wake);
+    assert_eq!(handles.iter().map(WorkerHandle::index).collect::<Vec<_>>(), [1]);
 }
 
 #[test]
@@ -253,6 +253,6 @@ fn an_unbatched_queue_leaves_nothing_behind_a_blocked_worker_while_the_other_sta
     assert_eq!(pool.run(0), Some(Work::Any(0)));
     for expected in (1..16).chain(1..16).map(Work::Any) {
         assert_eq!(pool.run(1), Some(expected));
-        pool.queue.put_back(&pool.seats[1], expected, &mut pool.wake);
+        pool.queue.put_back(&pool.handles[1], expected, &mut pool.wake);
     }
 }

@@ -14,19 +14,22 @@ pub struct Epoch(pub u64);
 
 /// Tracks the messages of one partition assignment, which may complete out of order.
 ///
-/// The *position* is the committable offset: every message delivered below it is done. Completed offsets above the
-/// position are committed as [`CommitMetadata`], so the next owner can skip them.
+/// The *position* is the committable offset: every message delivered below it is done. It is not Kafka's fetch
+/// position, which is [`next`](Self::next). Done offsets above the position are committed as [`CommitMetadata`], so the
+/// next owner can skip them.
 ///
 /// ```text
-///   done  done | open  done  done  open |
-///   ───────────┼─────── window ─────────┼──▶ offsets
-///           position                   next
+///   done  done | unfinished  done  done  unfinished |
+///   ───────────┼────────────── window ──────────────┼──▶ offsets
+///           position                               next
 /// ```
 ///
-/// Call [`resume`](Self::resume) or [`started_by`](Self::started_by), if at all, before the first
-/// [`deliver`](Self::deliver). Report each result with [`complete`](Self::complete). To commit, send the result of
-/// [`due`](Self::due) and pass it to [`committed_to`](Self::committed_to) once it is acknowledged. On revocation, call
-/// [`stop`](Self::stop), wait for running handlers, commit, and [`close`](Self::close).
+/// Pass each fetched message to [`deliver`](Self::deliver), and to [`complete`](Self::complete) once it is done. To
+/// commit, send the result of [`due`](Self::due) and [`acknowledge`](Self::acknowledge) it when the broker has. On
+/// revocation, call [`stop`](Self::stop), wait for running handlers, commit, and [`close`](Self::close).
+///
+/// Counting handler calls with [`begin`](Self::begin), [`abandon`](Self::abandon) and [`running`](Self::running) is
+/// optional and does not affect offsets. The SDK counts them outside the tracker.
 ///
 /// The position follows the sequence of delivered messages rather than consecutive offsets, because compaction and
 /// transactions leave gaps in a log.
@@ -37,10 +40,13 @@ pub struct Tracker {
     epoch: Epoch,
     /// The messages delivered at or above `position`, in offset order. The first is always unfinished.
     window: VecDeque<TrackedMessage>,
+    /// The committable offset.
     position: i64,
+    /// The offset after the last delivered message.
     next: i64,
     done_in_window: usize,
     unfinished_bytes: usize,
+    /// The optional count of handler calls; see [`begin`](Self::begin).
     running: usize,
     resumed: ResumedOffsets,
     /// The start offset and the migration that fixed it, if any.
@@ -77,7 +83,7 @@ struct LastCommit {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd)]
 enum Stage {
-    Open,
+    Active,
     Stopped,
     Closed,
 }
@@ -145,7 +151,7 @@ impl Tracker {
             tagged_start: None,
             completions: 0,
             committed: LastCommit { position: committed, metadata: String::new(), completions: 0 },
-            stage: Stage::Open,
+            stage: Stage::Active,
         }
     }
 
@@ -155,13 +161,13 @@ impl Tracker {
     }
 
     /// Tags commits of the start offset with the migration that fixed it. Call it before the first delivery.
-    pub fn started_by(&mut self, tag: StartTag) {
+    pub fn set_start_tag(&mut self, tag: StartTag) {
         self.tagged_start = Some((self.position, tag));
     }
 
     /// Records a fetched message. `now` can be in any unit, and is returned by [`oldest`](Self::oldest).
     pub fn deliver(&mut self, offset: i64, bytes: usize, now: u64) -> Delivered {
-        if self.stage != Stage::Open {
+        if self.stage != Stage::Active {
             return Delivered::Stopped;
         }
         if offset < self.next {
@@ -178,22 +184,22 @@ impl Tracker {
         Delivered::Accepted
     }
 
-    /// Counts a handler call as running. Returns `false` if the tracker is stopped and the call must be skipped.
+    /// Optionally counts a handler call as running. Returns `false` if the tracker is stopped and the call must be skipped.
     #[must_use]
     pub fn begin(&mut self) -> bool {
-        let open = self.stage == Stage::Open;
-        self.running += usize::from(open);
-        open
+        let is_active = self.stage == Stage::Active;
+        self.running += usize::from(is_active);
+        is_active
     }
 
-    /// Ends a handler call without completing a message.
+    /// Ends a call that [`begin`](Self::begin) counted, without completing a message.
     pub fn abandon(&mut self) {
         self.running = self.running.saturating_sub(1);
     }
 
-    /// Ends a handler call and marks its message as done.
+    /// Marks a message as done. Also ends its handler call, if [`begin`](Self::begin) counted one.
     pub fn complete(&mut self, offset: i64) -> Completed {
-        self.abandon();
+        self.running = self.running.saturating_sub(1);
         if self.stage == Stage::Closed {
             return Completed::Late;
         }
@@ -216,16 +222,16 @@ impl Tracker {
 
     /// Records that every message below `end` has been delivered. The position advances over the gap, up to the first
     /// unfinished message.
-    pub fn pass_to(&mut self, end: i64) {
-        if self.stage == Stage::Open {
-            let open = self.window.front().map_or(end, |message| message.offset.min(end));
-            self.position = self.position.max(open);
+    pub fn advance_to(&mut self, end: i64) {
+        if self.stage == Stage::Active {
+            let first_unfinished = self.window.front().map_or(end, |message| message.offset.min(end));
+            self.position = self.position.max(first_unfinished);
             self.next = self.next.max(end);
         }
     }
 
     /// Records that the broker has acknowledged `commit`. An outdated acknowledgement is ignored.
-    pub fn committed_to(&mut self, commit: OffsetCommit) {
+    pub fn acknowledge(&mut self, commit: OffsetCommit) {
         let OffsetCommit { offset, metadata, completions } = commit;
         if Some(offset) >= self.committed.position && completions >= self.committed.completions {
             self.committed = LastCommit { position: Some(offset), metadata, completions };
@@ -240,23 +246,19 @@ impl Tracker {
         let has_advanced = Some(self.position) > committed.position;
         let has_completions =
             Some(self.position) == committed.position && self.completions > committed.completions;
-        if self.stage == Stage::Closed || !(has_advanced || has_completions) {
+        if !has_advanced && !has_completions {
             return None;
         }
-        let metadata = self.metadata(limit);
-        let has_changed = has_advanced || metadata != committed.metadata;
-        has_changed.then_some(OffsetCommit { offset: self.position, metadata, completions: self.completions })
+        self.current_commit(limit).filter(|commit| has_advanced || commit.metadata != committed.metadata)
     }
 
-    /// The current commit, even if the broker already has it. Committing it again keeps the offset from expiring.
-    /// Returns `None` once closed.
-    pub fn current(&self, limit: usize) -> Option<OffsetCommit> {
-        let commit = || OffsetCommit {
+    /// Like [`due`](Self::due), even if the broker already has the commit. Repeating it keeps the offset from expiring.
+    pub fn current_commit(&self, limit: usize) -> Option<OffsetCommit> {
+        (self.stage != Stage::Closed).then(|| OffsetCommit {
             offset: self.position,
             metadata: self.metadata(limit),
             completions: self.completions,
-        };
-        (self.stage != Stage::Closed).then(commit)
+        })
     }
 
     /// Returns the assignment's epoch.
@@ -279,14 +281,14 @@ impl Tracker {
         self.committed.position
     }
 
-    /// Returns the number of running handler calls.
+    /// Returns the number of calls that [`begin`](Self::begin) counted and that have not ended.
     pub fn running(&self) -> usize {
         self.running
     }
 
     /// Whether [`stop`](Self::stop) or [`close`](Self::close) was called.
     pub fn is_stopped(&self) -> bool {
-        self.stage != Stage::Open
+        self.stage != Stage::Active
     }
 
     /// Whether [`close`](Self::close) was called.
@@ -300,7 +302,7 @@ impl Tracker {
     }
 
     /// Returns the size of the window, which includes done messages that follow an unfinished one.
-    pub fn span(&self) -> usize {
+    pub fn window_len(&self) -> usize {
         self.window.len()
     }
 
@@ -373,12 +375,31 @@ impl Tracker {
         if index > 0 {
             return;
         }
-        while self.window.front().is_some_and(|message| message.done) {
-            if let Some(message) = self.window.pop_front() {
-                self.done_in_window -= 1;
-                self.position = message.end();
-            }
+        while let Some(message) = self.window.front().filter(|message| message.done) {
+            self.position = message.end();
+            self.done_in_window -= 1;
+            self.window.pop_front();
         }
+    }
+}
+
+// Names of version 0.1.0.
+#[doc(hidden)]
+impl Tracker {
+    pub fn started_by(&mut self, tag: StartTag) {
+        self.set_start_tag(tag);
+    }
+
+    pub fn pass_to(&mut self, end: i64) {
+        self.advance_to(end);
+    }
+
+    pub fn committed_to(&mut self, commit: OffsetCommit) {
+        self.acknowledge(commit);
+    }
+
+    pub fn span(&self) -> usize {
+        self.window_len()
     }
 }
 

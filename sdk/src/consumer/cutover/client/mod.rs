@@ -289,7 +289,7 @@ impl ClientDriver {
         ClientState::Connecting(match connected.member.poll_once(directive) {
             Err(error) if error.kind == FailureKind::Fenced => self.stop_fenced(connected.member, error),
             Err(error) => self.replace_failed(*connected, &error),
-            Ok(()) if connected.member.assigned.new_topic_id.get().is_some() => {
+            Ok(()) if connected.member.assigned.is_topic_recreated() => {
                 self.reopen_on_new_topic(connected.member)
             }
             Ok(()) => {

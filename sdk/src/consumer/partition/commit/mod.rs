@@ -6,13 +6,15 @@
 //! - [`OffsetCommitter::commit`] blocks, for use in rebalance callbacks.
 //! - [`CommitScheduler`] commits periodically between polls and never blocks the poll thread.
 //!
-//! A failed request is never resent. Its offsets remain due, so the next request carries the latest ones.
+//! A failed request is not resent as it was. Its offsets remain due, so the next request carries the latest ones.
+//! Blocking and final commits send that next request at once if the broker rejected only the size of the metadata.
 
 use std::{
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
+    task::Poll,
     time::{Duration, Instant},
 };
 
@@ -30,8 +32,9 @@ use crate::{
 const MAX_METADATA_BYTES: usize = 4000;
 /// An asynchronous commit does not block polling, so its timeout can allow for a slow coordinator.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Unchanged offsets are committed again at this interval. Brokers expire an offset by the time of its last commit if
-/// it was committed without group membership, and before Kafka 2.1 always. The shortest retention is one minute.
+/// Unchanged offsets are committed again at this interval. Brokers before Kafka 2.1 expire every offset by the time
+/// of its last commit. Later ones do so only for offsets committed without group membership. The shortest retention is
+/// one minute.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(20);
 /// Consecutive commit failures after which the client is reported as failing.
 const MAX_SILENT_FAILURES: u32 = 3;
@@ -41,71 +44,81 @@ pub(crate) struct OffsetCommitter {
     stats: Arc<Stats>,
     /// Set once the broker has rejected metadata as too large.
     omit_metadata: AtomicBool,
-    context: Mutex<CommitContext>,
+    common_metadata: Mutex<CommitContext>,
 }
 
-#[derive(Default)]
 struct CommitRequest {
     commits: Vec<(Arc<PartitionEpoch>, OffsetCommit)>,
-    /// The request includes unchanged offsets.
-    is_refresh: bool,
+    offsets: Offsets,
+}
+
+/// Selects the offsets that a request includes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Offsets {
+    Changed,
+    All,
 }
 
 impl OffsetCommitter {
     pub(crate) fn new(stats: Arc<Stats>) -> Self {
-        Self { stats, omit_metadata: AtomicBool::new(false), context: Mutex::default() }
+        Self { stats, omit_metadata: AtomicBool::new(false), common_metadata: Mutex::default() }
     }
 
-    /// Commits the due offsets of `assignments` and waits for the response.
+    /// Commits the due offsets of `epochs` and waits for the response.
     pub(crate) fn commit(
         &self,
         control: &dyn ConsumerControl,
-        assignments: &[Arc<PartitionEpoch>],
+        epochs: &[Arc<PartitionEpoch>],
     ) -> Result<(), EngineError> {
-        let attempt = || {
-            let request = self.build_request(assignments, false);
-            if request.commits.is_empty() {
-                return Ok(());
-            }
-            let response = control.commit(&self.encode(&request));
-            self.handle_response(request, response)
-        };
-        let had_metadata = self.sends_metadata();
-        let result = attempt();
-        if had_metadata && !self.sends_metadata() { attempt() } else { result }
+        let request = self.build_request(epochs, Offsets::Changed);
+        if request.commits.is_empty() {
+            return Ok(());
+        }
+        let response = control.commit(&self.encode(&request));
+        let retry_without_metadata = self.is_metadata_rejected(&response);
+        let result = self.handle_response(request, response);
+        if retry_without_metadata { self.commit(control, epochs) } else { result }
     }
 
-    /// Returns `true` if the broker has the latest offsets of `assignments`.
-    pub(crate) fn is_up_to_date(&self, assignments: &[Arc<PartitionEpoch>]) -> bool {
-        self.build_request(assignments, false).commits.is_empty()
+    /// Returns `true` if the broker has the latest offsets of `epochs`.
+    pub(crate) fn is_up_to_date(&self, epochs: &[Arc<PartitionEpoch>]) -> bool {
+        self.build_request(epochs, Offsets::Changed).commits.is_empty()
     }
 
-    /// Returns the metadata that is added to every commit.
-    pub(crate) fn context(&self) -> MutexGuard<'_, CommitContext> {
-        self.context.lock()
+    /// Locks the topic id and the group's start, which are appended to the metadata of every commit.
+    pub(crate) fn common_metadata(&self) -> MutexGuard<'_, CommitContext> {
+        self.common_metadata.lock()
+    }
+
+    /// Returns `true` for the first response that rejects the metadata as too large. Handling it turns metadata off.
+    fn is_metadata_rejected(&self, response: &Result<(), EngineError>) -> bool {
+        self.sends_metadata() && response.as_ref().is_err_and(|error| error.kind == FailureKind::TooLarge)
     }
 
     fn sends_metadata(&self) -> bool {
         !self.omit_metadata.load(Relaxed)
     }
 
-    fn build_request(&self, assignments: &[Arc<PartitionEpoch>], is_refresh: bool) -> CommitRequest {
+    fn build_request(&self, epochs: &[Arc<PartitionEpoch>], offsets: Offsets) -> CommitRequest {
         let max_bytes = if self.sends_metadata() { MAX_METADATA_BYTES - CommitContext::MAX_LEN } else { 0 };
-        let commits = assignments.iter().filter_map(|assignment| {
-            let tracker = &assignment.progress().tracker;
+        let commits = epochs.iter().filter_map(|epoch| {
+            let tracker = &epoch.progress().tracker;
             // An offset beyond the log end may belong to a deleted topic. It must not be stored for the new one.
-            let is_in_log = assignment.known_end().is_none_or(|end| tracker.position() <= end);
-            let commit =
-                if is_refresh && is_in_log { tracker.current(max_bytes) } else { tracker.due(max_bytes) };
-            Some((Arc::clone(assignment), commit?))
+            let is_in_log = epoch.known_end().is_none_or(|end| tracker.position() <= end);
+            let commit = if offsets == Offsets::All && is_in_log {
+                tracker.current_commit(max_bytes)
+            } else {
+                tracker.due(max_bytes)
+            };
+            Some((Arc::clone(epoch), commit?))
         });
-        CommitRequest { commits: commits.collect(), is_refresh }
+        CommitRequest { commits: commits.collect(), offsets }
     }
 
     fn encode(&self, request: &CommitRequest) -> Vec<CommittedOffset> {
-        let context = if self.sends_metadata() { *self.context() } else { CommitContext::default() };
-        let offsets = request.commits.iter().map(|(assignment, commit)| CommittedOffset {
-            partition: assignment.partition,
+        let context = if self.sends_metadata() { *self.common_metadata() } else { CommitContext::default() };
+        let offsets = request.commits.iter().map(|(epoch, commit)| CommittedOffset {
+            partition: epoch.partition,
             offset: commit.offset,
             metadata: context.append_to(commit.offset, &commit.metadata),
         });
@@ -127,8 +140,8 @@ impl OffsetCommitter {
             return Err(error);
         }
         self.stats.commits.increment();
-        for (assignment, commit) in request.commits {
-            assignment.progress().tracker.committed_to(commit);
+        for (epoch, commit) in request.commits {
+            epoch.progress().tracker.acknowledge(commit);
         }
         Ok(())
     }
@@ -145,6 +158,12 @@ pub(crate) struct CommitScheduler {
 struct InFlightCommit {
     request: CommitRequest,
     deadline: Instant,
+}
+
+enum SendResult {
+    NothingDue,
+    InFlight,
+    Failed(CommitRequest, EngineError),
 }
 
 impl CommitScheduler {
@@ -169,32 +188,34 @@ impl CommitScheduler {
             return;
         }
         match self.send(client, assigned) {
-            None => self.timer.succeed(Instant::now() + interval),
-            Some(Ok(())) => self.poll_response(client, assigned, interval),
-            Some(Err(error)) => self.complete(assigned, Err(error), interval),
+            SendResult::NothingDue => self.timer.reset(Instant::now() + interval),
+            SendResult::InFlight => self.poll_response(client, assigned, interval),
+            SendResult::Failed(request, error) => self.complete(assigned, request, Err(error), interval),
         }
     }
 
-    /// Drives the final commit of a closing member, ignoring the timer. Returns `None` while a response is pending.
-    pub(crate) fn finish(
+    /// Drives the final commit of a closing member, ignoring the timer.
+    pub(crate) fn poll_final_commit(
         &mut self,
         client: &mut dyn ConsumerClient,
         assigned: &AssignedPartitions,
-    ) -> Option<Result<(), EngineError>> {
+    ) -> Poll<Result<(), EngineError>> {
         let committer = &assigned.committer;
-        if self.in_flight.is_some() {
-            let response = client.poll_commit()?;
-            let had_metadata = committer.sends_metadata();
-            let result = committer.handle_response(self.in_flight.take()?.request, response);
-            // If only the metadata was rejected, commit again without it.
-            if result.is_err() && committer.sends_metadata() == had_metadata {
-                return Some(result);
+        if let Some(commit) = self.in_flight.take() {
+            let Some(response) = client.poll_commit() else {
+                self.in_flight = Some(commit);
+                return Poll::Pending;
+            };
+            let retry_without_metadata = committer.is_metadata_rejected(&response);
+            let result = committer.handle_response(commit.request, response);
+            if result.is_err() && !retry_without_metadata {
+                return Poll::Ready(result);
             }
         }
         match self.send(client, assigned) {
-            None => Some(Ok(())),
-            Some(Ok(())) => None,
-            Some(Err(error)) => Some(committer.handle_response(self.in_flight.take()?.request, Err(error))),
+            SendResult::NothingDue => Poll::Ready(Ok(())),
+            SendResult::InFlight => Poll::Pending,
+            SendResult::Failed(request, error) => Poll::Ready(committer.handle_response(request, Err(error))),
         }
     }
 
@@ -213,28 +234,25 @@ impl CommitScheduler {
         self.timer.failures() > 0
     }
 
-    /// Starts a commit. Returns `None` if no offset is due.
-    fn send(
-        &mut self,
-        client: &mut dyn ConsumerClient,
-        assigned: &AssignedPartitions,
-    ) -> Option<Result<(), EngineError>> {
-        if assigned.new_topic_id.get().is_some() {
+    fn send(&mut self, client: &mut dyn ConsumerClient, assigned: &AssignedPartitions) -> SendResult {
+        if assigned.is_topic_recreated() {
             // The offsets belong to the deleted topic.
-            return None;
+            return SendResult::NothingDue;
         }
         let now = Instant::now();
-        let is_refresh = now >= self.refresh_at;
-        if is_refresh {
+        let offsets = if now >= self.refresh_at { Offsets::All } else { Offsets::Changed };
+        if offsets == Offsets::All {
             self.refresh_at = now + REFRESH_INTERVAL;
         }
-        let request = assigned.committer.build_request(&assigned.assignments(), is_refresh);
+        let request = assigned.committer.build_request(&assigned.epochs(), offsets);
         if request.commits.is_empty() {
-            return None;
+            return SendResult::NothingDue;
         }
-        let result = client.begin_commit(&assigned.committer.encode(&request));
+        if let Err(error) = client.begin_commit(&assigned.committer.encode(&request)) {
+            return SendResult::Failed(request, error);
+        }
         self.in_flight = Some(InFlightCommit { request, deadline: Instant::now() + COMMIT_TIMEOUT });
-        Some(result)
+        SendResult::InFlight
     }
 
     fn poll_response(
@@ -245,21 +263,23 @@ impl CommitScheduler {
     ) {
         let Some(commit) = &self.in_flight else { return };
         let timed_out = || (Instant::now() >= commit.deadline).then(|| Err(commit_timed_out(COMMIT_TIMEOUT)));
-        if let Some(response) = client.poll_commit().or_else(timed_out) {
-            self.complete(assigned, response, interval);
+        if let Some(response) = client.poll_commit().or_else(timed_out)
+            && let Some(commit) = self.in_flight.take()
+        {
+            self.complete(assigned, commit.request, response, interval);
         }
     }
 
     fn complete(
         &mut self,
         assigned: &AssignedPartitions,
+        request: CommitRequest,
         response: Result<(), EngineError>,
         interval: Duration,
     ) {
-        let Some(InFlightCommit { request, .. }) = self.in_flight.take() else { return };
-        let (now, was_refresh) = (Instant::now(), request.is_refresh);
+        let (now, was_refresh) = (Instant::now(), request.offsets == Offsets::All);
         let Err(error) = assigned.committer.handle_response(request, response) else {
-            self.timer.succeed(now + interval);
+            self.timer.reset(now + interval);
             return;
         };
         self.timer.fail(now);

@@ -5,12 +5,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_core::{
-    consumer::{
-        backpressure::Load,
-        tracker::{Delivered, Epoch, Tracker},
-    },
-    metadata::name::{ClusterName, GroupName, TopicName},
+use zms_core::consumer::{
+    backpressure::Load,
+    tracker::{Delivered, Epoch, Tracker},
 };
 
 use super::*;
@@ -50,10 +47,10 @@ impl TestPool {
     where
         H: Fn(Delivery) -> Outcome + Send + Sync + 'static,
     {
-        let group = GroupName::new("billing").unwrap();
+        let origin = Origin::example();
         let (stats, gauge) = (Arc::new(Stats::default()), Arc::new(Gauge::default()));
         let policy = RetryPolicy::new();
-        let publisher = DeadLetterPublisher::new(None, &policy, &group, Arc::clone(&stats));
+        let publisher = DeadLetterPublisher::new(None, &policy, &origin.group, Arc::clone(&stats));
         let config = PoolConfig {
             ordering,
             work_stealing: false,
@@ -66,13 +63,8 @@ impl TestPool {
                 Arc::clone(&stats),
             )),
         };
-        let origin = Origin {
-            group,
-            cluster: ClusterName::new("a").unwrap(),
-            topic: TopicName::new("orders").unwrap(),
-        };
         let tracker = Tracker::new(Epoch(1), 0, None);
-        let assignment = Arc::new(PartitionEpoch::new(Arc::new(origin), 0, Arc::clone(&gauge), tracker));
+        let assignment = Arc::new(PartitionEpoch::new(origin, 0, Arc::clone(&gauge), tracker));
         let pool = Pool::start(&config, NonZeroUsize::new(workers).unwrap()).unwrap();
         Self { pool, assignment, gauge, stats, next: 0 }
     }

@@ -81,7 +81,7 @@ impl Simulation {
         let Some(due) = self.tracker.due(limit) else { return };
         assert!(due.offset >= self.stored.0 && due.metadata.len() <= limit);
         self.stored = (due.offset, due.metadata.clone());
-        self.tracker.committed_to(due);
+        self.tracker.acknowledge(due);
         let read = self.read();
         for offset in self.log.iter().filter(|offset| **offset >= self.stored.0) {
             let done = self.done.contains(offset);

@@ -35,35 +35,26 @@ fn due_offset(tracker: &Tracker) -> Option<i64> {
 
 fn commit(tracker: &mut Tracker) -> OffsetCommit {
     let due = tracker.due(UNLIMITED).unwrap();
-    tracker.committed_to(due.clone());
+    tracker.acknowledge(due.clone());
     due
 }
 
 #[test]
 fn gaps_in_the_log_do_not_block_the_position() {
     let mut t = tracker(0);
-    for offset in [0, 2, 4, 6] {
-        assert_eq!(t.deliver(offset, 1, 0), Delivered::Accepted);
-    }
-    let positions: Vec<i64> = [0, 2, 6, 4]
-        .into_iter()
-        .map(|offset| {
-            handle(&mut t, offset);
-            t.position()
-        })
-        .collect();
+    deliver_all(&mut t, [0, 2, 4, 6]);
+    let positions = [0, 2, 6, 4].map(|offset| {
+        handle(&mut t, offset);
+        t.position()
+    });
     assert_eq!(positions, [1, 3, 3, 7]);
 }
 
 #[test]
 fn delivery_alone_does_not_advance_the_position() {
     let mut t = tracker(0);
-    for offset in 0..10 {
-        t.deliver(offset, 1, 0);
-    }
-    for offset in 0..4 {
-        handle(&mut t, offset);
-    }
+    deliver_all(&mut t, 0..10);
+    handle_all(&mut t, 0..4);
     assert_eq!(due_offset(&t), Some(4));
     assert_eq!(t.oldest().map(|o| o.offset), Some(4));
 }
@@ -80,17 +71,16 @@ fn the_committed_offset_never_decreases() {
     t.deliver(0, 1, 0);
     handle(&mut t, 0);
     let higher = OffsetCommit { offset: 5, metadata: String::new(), completions: 1 };
-    t.committed_to(higher.clone());
+    t.acknowledge(higher.clone());
     assert_eq!(t.due(UNLIMITED), None);
-    t.committed_to(OffsetCommit { offset: 3, ..higher });
+    t.acknowledge(OffsetCommit { offset: 3, ..higher });
     assert_eq!(t.committed(), Some(5));
 }
 
 #[test]
 fn after_a_stop_queued_work_is_skipped_and_running_work_still_counts() {
     let mut t = tracker(0);
-    t.deliver(0, 1, 0);
-    t.deliver(1, 1, 0);
+    deliver_all(&mut t, 0..2);
     assert!(t.begin());
     t.stop();
     assert!(!t.begin());
@@ -119,7 +109,7 @@ fn a_second_completion_does_not_count() {
     assert_eq!(handle(&mut t, 1), Completed::Counted);
     assert_eq!(handle(&mut t, 1), Completed::Unknown);
     assert_eq!(handle(&mut t, 9), Completed::Unknown);
-    assert_eq!((t.load(), t.span()), (Load { messages: 1, bytes: 5 }, 2));
+    assert_eq!((t.load(), t.window_len()), (Load { messages: 1, bytes: 5 }, 2));
 }
 
 #[test]
@@ -143,9 +133,7 @@ fn done_offsets_above_the_position_are_committed_once_and_skipped_by_the_next_ow
     assert_eq!(next.due(UNLIMITED), None, "resuming is not progress");
     let again: Vec<i64> = (0..6).filter(|o| next.deliver(*o, 1, 0) == Delivered::Accepted).collect();
     assert_eq!(again, [0, 1, 3, 5]);
-    for offset in again {
-        handle(&mut next, offset);
-    }
+    handle_all(&mut next, again);
     assert_eq!(next.position(), 6);
 }
 
@@ -177,7 +165,7 @@ fn progress_that_does_not_fit_in_the_metadata_is_not_due() {
     handle_all(&mut t, late);
     let due = t.due(100).unwrap();
     assert!(!due.metadata.is_empty() && due.metadata.len() <= 100);
-    t.committed_to(due);
+    t.acknowledge(due);
     handle(&mut t, last);
     assert_eq!(t.due(100), None);
     assert!(t.due(4000).is_some());
@@ -186,7 +174,7 @@ fn progress_that_does_not_fit_in_the_metadata_is_not_due() {
 #[test]
 fn only_the_commit_of_the_start_offset_has_the_migration_tag() {
     let mut t = tracker(5);
-    t.started_by(StartTag::new("m1").unwrap());
+    t.set_start_tag(StartTag::new("m1").unwrap());
     assert_eq!(commit(&mut t).metadata, "zms1 start:m1");
     assert_eq!(t.due(UNLIMITED), None);
     deliver_all(&mut t, 5..8);
@@ -197,19 +185,19 @@ fn only_the_commit_of_the_start_offset_has_the_migration_tag() {
 #[test]
 fn the_position_advances_over_a_gap_at_the_log_end() {
     let mut t = tracker(0);
-    t.pass_to(3);
+    t.advance_to(3);
     assert_eq!(due_offset(&t), Some(3), "nothing was ever there");
     deliver_all(&mut t, [4, 5]);
     handle(&mut t, 5);
-    t.pass_to(9);
+    t.advance_to(9);
     assert_eq!(t.position(), 4, "a message is not done");
     handle(&mut t, 4);
-    t.pass_to(9);
+    t.advance_to(9);
     assert_eq!(due_offset(&t), Some(9));
-    t.pass_to(7);
+    t.advance_to(7);
     assert_eq!(t.position(), 9);
     deliver_all(&mut t, [12]);
-    t.pass_to(11);
+    t.advance_to(11);
     assert_eq!(t.position(), 11, "the unfinished message is above the gap");
 }
 
@@ -221,8 +209,8 @@ fn an_outdated_acknowledgement_is_ignored() {
     let first = t.due(UNLIMITED).unwrap();
     handle(&mut t, 3);
     let second = t.due(UNLIMITED).unwrap();
-    t.committed_to(second);
-    t.committed_to(first);
+    t.acknowledge(second);
+    t.acknowledge(first);
     assert_eq!(t.due(UNLIMITED), None);
 }
 

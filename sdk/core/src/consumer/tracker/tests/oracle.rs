@@ -96,7 +96,7 @@ impl Oracle {
         assert_eq!(t.position(), self.position());
         assert_eq!(t.next(), self.next());
         assert_eq!(t.load(), self.load());
-        assert_eq!(t.span(), self.all.range(self.first_unfinished()..).count());
+        assert_eq!(t.window_len(), self.all.range(self.first_unfinished()..).count());
         assert_eq!(t.running(), self.running);
         assert_eq!(t.is_stopped(), self.stopped);
         assert_eq!(t.oldest().map_or(i64::MAX, |o| o.offset), self.first_unfinished());
@@ -146,7 +146,7 @@ fn apply(op: &Op, t: &mut Tracker, oracle: &mut Oracle) {
             if let Some(due) = t.due(UNLIMITED) {
                 oracle.committed = Some((due.offset, due.metadata.clone()));
                 oracle.has_changed = false;
-                t.committed_to(due);
+                t.acknowledge(due);
             }
         }
         Op::Stop => {
