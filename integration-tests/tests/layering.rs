@@ -54,9 +54,9 @@ const CORE: Rules = Rules {
 impl Rules {
     /// Returns whether code in the module `from` may name the absolute path `to`.
     fn allow(&self, from: &[String], to: &[String]) -> bool {
-        let (Some(importer), Some(imported)) = (from.first(), to.first()) else { return true };
+        let (Some(source), Some(target)) = (from.first(), to.first()) else { return true };
         let is_excluded = |&(module, importers): &(&str, &str)| {
-            module == imported && module != importer && !importers.split(' ').any(|name| name == importer)
+            module == target && module != source && !importers.split(' ').any(|name| name == source)
         };
         !self.restricted.iter().any(is_excluded) && self.layers.iter().all(|layers| layers.allow(from, to))
     }
