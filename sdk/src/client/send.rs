@@ -62,7 +62,7 @@ impl Zms {
     /// Sends a message without waiting and without a result. Drops it if the send buffer is full.
     ///
     /// Until the topic has a route, its messages wait in the send buffer in call order. Up to 1,000 topics can wait at a
-    /// time. [`Status::sends`] counts the messages that are dropped or fail.
+    /// time. [`Status::sends`](super::Status::sends) counts the messages that are dropped or fail.
     pub fn send_oneway(&self, topic: &str, message: Message) {
         let Inner { resolver, producers, .. } = &*self.inner;
         match resolver.resolve(topic, Demand::Background).map(Producer::new) {
