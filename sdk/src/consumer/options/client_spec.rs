@@ -40,3 +40,19 @@ pub(crate) fn set_assignor(spec: &mut ConsumerSpec, assignor: Assignor) {
         spec.properties.push((ASSIGNOR_PROPERTY.to_owned(), assignor.offer().to_owned()));
     }
 }
+
+/// Returns whether neither a setting nor the broker determines the assignor.
+pub(crate) fn negotiates(spec: &ConsumerSpec) -> bool {
+    property(spec, ASSIGNOR_PROPERTY).is_none()
+        && !property(spec, "group.protocol").is_some_and(|protocol| protocol.eq_ignore_ascii_case("consumer"))
+}
+
+pub(crate) fn is_static_member(spec: &ConsumerSpec) -> bool {
+    property(spec, "group.instance.id").is_some()
+}
+
+/// Returns a property's effective value: the consumer's own, or else its cluster's.
+pub(crate) fn property<'a>(spec: &'a ConsumerSpec, name: &str) -> Option<&'a str> {
+    let own = spec.properties.iter().rfind(|(known, _)| known == name).map(|(_, value)| value);
+    own.or_else(|| spec.cluster.properties.get(name)).map(String::as_str)
+}

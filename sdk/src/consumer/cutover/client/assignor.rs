@@ -21,7 +21,10 @@ use crate::{
             connect::Connecting,
             group_lookup::{GroupLookup, GroupQuery},
         },
-        options::{client_spec::consumer_spec, mode::Mode},
+        options::{
+            client_spec::{consumer_spec, is_static_member, negotiates, property},
+            mode::Mode,
+        },
     },
     engine::{ConsumerSpec, EngineError, FailureKind, Membership},
     routing::PeerReader,
@@ -170,7 +173,7 @@ impl ClientDriver {
             check.due = Instant::now() + CHECK_INTERVAL;
             let spec = self.member_spec(route)?;
             // A static member cannot switch: it stays in the group, with its assignor, after its client has closed.
-            if joined_with.is_some() && property(&spec, "group.instance.id").is_some() {
+            if joined_with.is_some() && is_static_member(&spec) {
                 return Some(GroupFacts::default());
             }
             check.lookup = Some(self.look_up(route, spec, joined_with));
@@ -226,15 +229,4 @@ impl ClientDriver {
             route.group
         )
     }
-}
-
-/// Whether neither a setting nor the broker determines the assignor.
-fn negotiates(spec: &ConsumerSpec) -> bool {
-    property(spec, ASSIGNOR_PROPERTY).is_none()
-        && !property(spec, "group.protocol").is_some_and(|protocol| protocol.eq_ignore_ascii_case("consumer"))
-}
-
-fn property<'a>(spec: &'a ConsumerSpec, name: &str) -> Option<&'a str> {
-    let own = spec.properties.iter().rfind(|(known, _)| known == name).map(|(_, value)| value);
-    own.or_else(|| spec.cluster.properties.get(name)).map(String::as_str)
 }
