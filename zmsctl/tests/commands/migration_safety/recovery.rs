@@ -20,12 +20,12 @@ use zms_integration_tests::{
         KafkaCluster, Shared, ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion, require_services,
         require_services_and_jdk,
     },
-    wait::await_that,
+    wait::{TIMEOUT, await_that},
 };
 use zms_sdk::spi::{Op, Registry};
 
 use crate::support::{
-    Background, Deployment, Exited, Operator, QUICK, block_on, end, interrupt, messages_of,
+    Background, Deployment, Exited, Operator, QUICK, block_on, end, end_within, interrupt, messages_of,
 };
 
 /// The starts of the lines that offer a command.
@@ -268,7 +268,8 @@ fn many_groups_migrate_under_a_small_zookeeper_request_limit() {
         for number in 1..=30 {
             operator.done(&["group", "add", &format!("{name}-{number}"), "--topic", name, "--broadcast"]);
         }
-        fixture.migrate(flag).expect(0);
+        // The groups switch one after another, so the time grows with their number.
+        end_within(fixture.start(flag).0.take().unwrap(), 5 * TIMEOUT).expect(0);
         let groups = operator.json(&["group", "list", "-o", "json"]);
         assert_eq!(groups.as_array().unwrap().iter().filter(|group| group["cluster"] == "b").count(), 31);
         fixture.assert_idle_and_writable_on("b");
