@@ -132,7 +132,7 @@ pub(crate) fn request_log_ends(
     // librdkafka up to 2.15.
     with_main_thread_paused(client, timeout, || {
         // SAFETY: all four are alive; the call copies list and options and answers with an event on `queue`. The main
-        // thread, which alone takes up such searches, stands still.
+        // thread, the only one that handles these lookups, is paused.
         unsafe { sys::rd_kafka_ListOffsets(client.native_ptr(), list.ptr(), options.0, queue.0) };
     })?;
     Ok(LogEnds { queue, timeout })
