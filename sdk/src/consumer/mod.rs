@@ -47,7 +47,9 @@ pub use self::{
     handler::{
         batch::{Batch, IntoOutcomes, Outcomes},
         dead_letter::{DeadLetter, DeadLetterCallback, DeadLetterError, DeadLetterSink},
+        json::JsonHandler,
         outcome::IntoOutcome,
+        permanent::PermanentError,
         retry_policy::Exhausted,
         zms_answer::{UnknownAnswer, ZmsAnswer},
     },

@@ -2,6 +2,7 @@
 
 use std::{future::Future, num::NonZeroUsize, ops::RangeInclusive, sync::Arc, thread, time::Duration};
 
+use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use zms_core::{
     metadata::{ConsumeFrom, name::GroupName},
@@ -16,7 +17,9 @@ use super::{
         batch::{Batch, IntoOutcomes},
         dead_letter::DeadLetterSink,
         delivery::Delivery,
+        json::JsonHandler,
         outcome::IntoOutcome,
+        permanent::PermanentError,
         retry_policy::RetryPolicy,
     },
     options::{Options, configured::Configured, mode::AssignmentStrategy, ordering::Ordering, tags::Tags},
@@ -255,6 +258,25 @@ impl Subscriber {
         let runtime = runtime_of(&binding)?;
         let runner = Tasks { runtime, handler: Arc::new(PerMessage(handler)) };
         start(binding, self.options, BatchSize::One, Arc::new(runner))
+    }
+
+    /// Like [`handle`](Self::handle), with a handler that takes the payload, decoded by [`Delivery::json`], and the
+    /// delivery.
+    ///
+    /// A message that is not a `T` does not reach the handler. It fails with a [`PermanentError`], so the
+    /// [last step](RetryPolicy::then) of the retry policy applies at once. Use `Option<T>` to accept tombstones.
+    ///
+    /// # Errors
+    /// See [`handle`](Self::handle).
+    pub async fn handle_json<T: DeserializeOwned>(
+        self,
+        handler: impl JsonHandler<T>,
+    ) -> Result<Subscription, SubscribeError> {
+        self.handle(move |delivery: Delivery| {
+            let call = delivery.json().map(|value| handler(value, delivery));
+            async move { Ok::<_, PermanentError>(call?.await) }
+        })
+        .await
     }
 
     /// Like [`handle`](Self::handle), with a blocking handler. Each worker is a thread.

@@ -4,7 +4,6 @@ use std::{fmt::Display, slice, vec};
 
 use super::{
     delivery::Delivery,
-    error_chain,
     outcome::{IntoOutcome, Outcome},
 };
 
@@ -53,6 +52,9 @@ impl<'a> IntoIterator for &'a Batch {
 /// Any [`IntoOutcome`] type gives one outcome for the whole batch. A `Vec<Outcome>` gives one per message, in order,
 /// and may be wrapped in a `Result` whose error fails them all. Messages without an outcome are retried, and surplus
 /// outcomes are ignored.
+///
+/// A permanent failure of a whole batch does not say which message caused it. Each message is therefore passed to the
+/// handler again in a batch of its own, and the failed call does not count as an attempt.
 pub trait IntoOutcomes {
     /// Converts the value into outcomes.
     fn into_outcomes(self) -> Outcomes;
@@ -129,7 +131,7 @@ impl<E: Display> IntoOutcomes for Result<Vec<Outcome>, E> {
     fn into_outcomes(self) -> Outcomes {
         match self {
             Ok(outcomes) => Outcomes::Each(outcomes),
-            Err(error) => Outcomes::Same(Outcome::Retry, Some(format!("{error:#}"))),
+            Err(error) => Err::<(), E>(error).into_outcomes(),
         }
     }
 
@@ -137,7 +139,10 @@ impl<E: Display> IntoOutcomes for Result<Vec<Outcome>, E> {
     where
         Self: 'static,
     {
-        self.map_err(|error| error_chain::describe(&error)).into_outcomes()
+        match self {
+            Ok(outcomes) => Outcomes::Each(outcomes),
+            Err(error) => Err::<(), E>(error).into_outcomes_with_causes(),
+        }
     }
 }
 

@@ -4,6 +4,8 @@ pub(crate) mod batch;
 pub(crate) mod dead_letter;
 pub(crate) mod delivery;
 pub(crate) mod error_chain;
+pub(crate) mod json;
 pub(crate) mod outcome;
+pub(crate) mod permanent;
 pub(crate) mod retry_policy;
 pub(crate) mod zms_answer;

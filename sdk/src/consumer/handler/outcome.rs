@@ -2,7 +2,7 @@
 
 use std::{fmt::Display, time::Duration};
 
-use super::error_chain;
+use super::{error_chain, permanent::classify};
 
 /// The result of handling a message.
 ///
@@ -25,6 +25,10 @@ pub enum Outcome {
     /// [`RetryPolicy::then`](crate::RetryPolicy::then). Its offset can be committed once the dead letter is
     /// acknowledged. The reason is truncated to 1 KiB.
     DeadLetter(String),
+    /// The message has failed for this reason, and another attempt cannot fix it. The remaining attempts are skipped, and
+    /// [`RetryPolicy::then`](crate::RetryPolicy::then) applies at once. A
+    /// [`PermanentError`](crate::consumer::PermanentError) converts into this.
+    Permanent(String),
 }
 
 impl Outcome {
@@ -35,7 +39,8 @@ impl Outcome {
 }
 
 /// A return type for handlers: [`Outcome`], [`ZmsAnswer`](crate::consumer::ZmsAnswer), `()` for done, or a `Result` of
-/// one of these, whose error means [`Outcome::Retry`].
+/// one of these, whose error means [`Outcome::Retry`] unless it is a
+/// [`PermanentError`](crate::consumer::PermanentError).
 ///
 /// Logs, [`Inspection`](crate::consumer::Inspection) and dead letters show the error with its causes, as in `decoding order: expected
 /// value`. That works for errors that print their causes with `{:#}`, such as `anyhow::Error`, and for the `source()` chain
@@ -71,7 +76,7 @@ impl<O: IntoOutcome, E: Display> IntoOutcome for Result<O, E> {
     fn into_outcome(self) -> (Outcome, Option<String>) {
         match self {
             Ok(outcome) => outcome.into_outcome(),
-            Err(error) => (Outcome::Retry, Some(format!("{error:#}"))),
+            Err(error) => classify(|| format!("{error:#}")),
         }
     }
 
@@ -81,7 +86,7 @@ impl<O: IntoOutcome, E: Display> IntoOutcome for Result<O, E> {
     {
         match self {
             Ok(outcome) => outcome.into_outcome_with_causes(),
-            Err(error) => (Outcome::Retry, Some(error_chain::describe(&error))),
+            Err(error) => classify(|| error_chain::describe(&error)),
         }
     }
 }

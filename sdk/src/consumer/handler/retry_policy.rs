@@ -58,7 +58,7 @@ pub(crate) enum RetryDecision {
     Done,
     Skip,
     DeadLetter,
-    /// `blocks` is set only for the call that exhausts the attempts.
+    /// `blocks` is set for the call that exhausts the attempts, and for a permanent failure before that.
     Retry {
         delay: Duration,
         blocks: bool,
@@ -97,7 +97,7 @@ impl RetryPolicy {
         self
     }
 
-    /// Sets the action after the last attempt. Default: [`Exhausted::Block`].
+    /// Sets the action after the last attempt or a [permanent error](crate::consumer::PermanentError). Default: [`Exhausted::Block`].
     #[must_use]
     pub const fn then(mut self, exhausted: Exhausted) -> Self {
         self.exhausted = exhausted;
@@ -134,13 +134,14 @@ impl RetryPolicy {
 
     /// Decides what follows attempt number `attempt`, counted from 1. `random` provides the jitter.
     pub(crate) fn decide(&self, attempt: u32, outcome: &Outcome, random: u64) -> RetryDecision {
-        let requested = match outcome {
+        let last = self.attempts.max(1);
+        let (attempt, requested) = match outcome {
             Outcome::Done => return RetryDecision::Done,
             Outcome::DeadLetter(_) => return RetryDecision::DeadLetter,
-            Outcome::Retry => None,
-            Outcome::RetryAfter(delay) => Some(*delay),
+            Outcome::Retry => (attempt, None),
+            Outcome::RetryAfter(delay) => (attempt, Some(*delay)),
+            Outcome::Permanent(_) => (attempt.max(last), None),
         };
-        let last = self.attempts.max(1);
         if attempt >= last {
             match self.exhausted {
                 Exhausted::Skip => return RetryDecision::Skip,

@@ -111,8 +111,9 @@ impl PartitionEpoch {
         self.progress().failing = Some(failing);
     }
 
-    pub(crate) fn mark_blocked(&self, offset: i64) {
-        self.progress().blocked.insert(offset);
+    /// Returns `false` if the message was blocked already.
+    pub(crate) fn mark_blocked(&self, offset: i64) -> bool {
+        self.progress().blocked.insert(offset)
     }
 
     /// Skips all queued work from now on. Running handlers continue.

@@ -51,6 +51,7 @@ fn failure<T>(
         Outcome::Done => return None,
         Outcome::Retry | Outcome::RetryAfter(_) => "retry",
         Outcome::DeadLetter(_) => "dead_letter",
+        Outcome::Permanent(_) => "permanent",
     };
     Some((error_type, reason.unwrap_or_else(|| format!("{outcome:?}"))))
 }

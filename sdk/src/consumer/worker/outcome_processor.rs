@@ -77,6 +77,10 @@ impl OutcomeProcessor {
             return NextAction::Done;
         }
         self.stats.failures.increment();
+        let reason = match &outcome {
+            Outcome::DeadLetter(reason) | Outcome::Permanent(reason) => Some(reason.clone()),
+            _ => reason,
+        };
         match self.retry.decide(message.attempt, &outcome, fastrand::u64(..)) {
             RetryDecision::Done => self.complete(message, guard, worker),
             RetryDecision::Skip => {
@@ -93,8 +97,7 @@ impl OutcomeProcessor {
                 self.complete(message, guard, worker);
             }
             RetryDecision::DeadLetter => {
-                let result = if let Outcome::DeadLetter(result) = outcome { Some(result) } else { reason };
-                return NextAction::DeadLetter(result.unwrap_or_else(|| DEFAULT_REASON.to_owned()));
+                return NextAction::DeadLetter(reason.unwrap_or_else(|| DEFAULT_REASON.to_owned()));
             }
             RetryDecision::Retry { delay, blocks } => {
                 // The guard is still held, so the assignment cannot end before the failure is recorded.
@@ -143,9 +146,8 @@ impl OutcomeProcessor {
     fn record_failure(&self, message: QueuedMessage<'_>, blocks: bool, reason: Option<String>) {
         let reason = reason.unwrap_or_else(|| DEFAULT_REASON.to_owned());
         log_of!(debug, message.delivery(), reason, "handler failed");
-        if blocks {
+        if blocks && message.assignment().mark_blocked(message.offset()) {
             self.stats.blocked.increment();
-            message.assignment().mark_blocked(message.offset());
             if let Some(not_logged) = self.blocked.pass() {
                 log_of!(
                     warn,
