@@ -75,9 +75,13 @@ impl Admin {
 
     async fn convert_group(&self, name: &GroupName, format: Format) -> Result<bool, AdminError> {
         let found = self.store.find::<GroupMeta>(name.as_str()).await?;
+        if format == Format::Properties && found.meta.has_several_topics() {
+            let reason = format!("group {name} has several topics, and an entry in ZMS's format holds one");
+            return Err(AdminError::invalid("format", reason));
+        }
         let meta = found.meta.converted(format).map_err(|error| not_convertible(&error))?;
         let (_, mut guards) = self.store.clusters(&meta).await?;
-        guards.push(self.store.no_migration_guard(&meta.topic).await?);
+        guards.extend(self.store.no_migration_guards(&meta.topic_names()).await?);
         self.protect_java(Some(&JavaRoute::group(name, &found.meta)), &JavaRoute::group(name, &meta)).await?;
         self.store.replace(name.as_str(), &found, &meta, &guards).await
     }

@@ -1,7 +1,7 @@
 //! Operations on consumer group entries, `/zms/consumergroup/<group>`.
 
 use zms_core::metadata::{
-    ClusterMeta, Format, GroupMeta, PLACEHOLDER_NAMES, TopicMeta,
+    ClusterMeta, Format, GroupMeta, MetaError, PLACEHOLDER_NAMES, TopicMeta,
     name::{GroupName, TopicName},
     property::{self, Dropped, Scope},
 };
@@ -18,11 +18,12 @@ use crate::registry::port::Op;
 
 impl Admin {
     /// Adds a group that is bound to `topic`, on the topic's cluster. `fill` sets its other fields, and is called again
-    /// after a concurrent write.
+    /// after a concurrent write. For a group on several topics, use [`Format::Json`] and call [`GroupMeta::set_topics`]
+    /// in `fill`.
     ///
     /// # Errors
     /// [`AdminError::Exists`]; [`AdminError::Missing`] if the topic does not exist; [`AdminError::Moving`];
-    /// [`AdminError::Invalid`]; [`AdminError::Misplaced`] if `fill` sets another cluster.
+    /// [`AdminError::Invalid`]; [`AdminError::Misplaced`] if `fill` sets another cluster, or a topic of one.
     pub async fn add_group(
         &self,
         name: &GroupName,
@@ -35,7 +36,7 @@ impl Admin {
             let empty = GroupMeta::new(&GroupMeta::path(name.as_str()), format, topic.clone(), cluster);
             let mut meta = empty.clone();
             fill(&mut meta);
-            self.check_group(&empty, &meta).await?;
+            self.check_group(name, &empty, &meta).await?;
             let guards = self.placement_guards(name, &meta, Safety::Checked).await?;
             self.protect_java(None, &JavaRoute::group(name, &meta)).await?;
             if self.store.add(name.as_str(), &meta, &guards).await? {
@@ -45,19 +46,40 @@ impl Admin {
         Err(contended::<GroupMeta>(name.as_str()))
     }
 
-    /// Returns a group.
+    /// Returns a group that has one topic. [`group_entry`](Self::group_entry) returns any group.
+    ///
+    /// # Errors
+    /// [`AdminError::Missing`]; [`AdminError::Unreadable`], including for a group with several topics.
+    pub async fn group(&self, name: &GroupName) -> Result<GroupMeta, AdminError> {
+        Ok(with_one_topic(name.as_str(), self.group_entry(name).await?)?)
+    }
+
+    /// Returns a group with any number of topics. [`GroupMeta::per_topic`] lists them with their clusters.
     ///
     /// # Errors
     /// [`AdminError::Missing`], [`AdminError::Unreadable`].
-    pub async fn group(&self, name: &GroupName) -> Result<GroupMeta, AdminError> {
+    pub async fn group_entry(&self, name: &GroupName) -> Result<GroupMeta, AdminError> {
         Ok(self.store.find::<GroupMeta>(name.as_str()).await?.meta)
     }
 
-    /// Lists all groups, sorted by name.
+    /// Lists all groups, sorted by name. One with several topics is listed as unreadable;
+    /// [`group_entries`](Self::group_entries) reads those too.
     ///
     /// # Errors
     /// [`AdminError::Registry`].
     pub async fn groups(&self) -> Result<Vec<Entry<GroupMeta>>, AdminError> {
+        let entries = self.group_entries().await?.into_iter().map(|Entry { name, meta }| {
+            let meta = meta.and_then(|meta| meta.map(|meta| with_one_topic(&name, meta)).transpose());
+            Entry { name, meta }
+        });
+        Ok(entries.collect())
+    }
+
+    /// Lists all groups, with any number of topics, sorted by name.
+    ///
+    /// # Errors
+    /// [`AdminError::Registry`].
+    pub async fn group_entries(&self) -> Result<Vec<Entry<GroupMeta>>, AdminError> {
         self.store.list().await
     }
 
@@ -68,7 +90,7 @@ impl Admin {
     /// # Errors
     /// [`AdminError::Missing`] if the group, its topic or its cluster does not exist; [`AdminError::Moving`] if it
     /// would change the topic, cluster or gray release during a migration; [`AdminError::Invalid`]. Unless forced,
-    /// [`AdminError::InUse`] if it would change the topic while members are connected, and [`AdminError::Misplaced`] if
+    /// [`AdminError::InUse`] if it would change the topics while members are connected, and [`AdminError::Misplaced`] if
     /// the cluster is not the topic's.
     pub async fn set_group(
         &self,
@@ -80,7 +102,7 @@ impl Admin {
             let found = self.store.find_for_edit::<GroupMeta>(name.as_str(), &mut change).await?;
             let mut meta = found.meta.clone();
             change(&mut meta);
-            self.check_group(&found.meta, &meta).await?;
+            self.check_group(name, &found.meta, &meta).await?;
             let guards = self.change_guards(name, &found.meta, &meta, safety).await?;
             self.protect_java(Some(&JavaRoute::group(name, &found.meta)), &JavaRoute::group(name, &meta))
                 .await?;
@@ -101,7 +123,7 @@ impl Admin {
                 self.refuse_if_group_used(name).await?;
             }
             let guards = match self.store.find::<GroupMeta>(name.as_str()).await {
-                Ok(found) => vec![self.store.no_migration_guard(&found.meta.topic).await?],
+                Ok(found) => self.store.no_migration_guards(&found.meta.topic_names()).await?,
                 // An empty node has no topic. The store reports a node that does not exist.
                 Err(AdminError::Missing { .. }) => Vec::new(),
                 // The topic is unknown, so only a forced removal is possible.
@@ -131,41 +153,44 @@ impl Admin {
         after: &GroupMeta,
         safety: Safety,
     ) -> Result<Vec<Op>, AdminError> {
-        let rebound = before.topic != after.topic;
-        if !rebound && before.cluster == after.cluster && before.gate == after.gate {
+        let (mut left, topics) = (before.topic_names(), after.topic_names());
+        if left == topics && before.topic_clusters() == after.topic_clusters() && before.gate == after.gate {
             return Ok(Vec::new());
         }
+        let rebound = left.len() != topics.len() || left.iter().any(|topic| !topics.contains(topic));
         // Members can follow their topic to another cluster, but their handlers do not expect another topic.
         if safety == Safety::Checked && rebound {
             self.refuse_if_group_used(name).await?;
         }
         let mut guards = self.placement_guards(name, after, safety).await?;
-        if rebound && !PLACEHOLDER_NAMES.contains(&before.topic.as_str()) {
-            guards.push(self.store.no_migration_guard(&before.topic).await?);
-        }
+        left.retain(|topic| !topics.contains(topic) && !PLACEHOLDER_NAMES.contains(&topic.as_str()));
+        guards.extend(self.store.no_migration_guards(&left).await?);
         Ok(guards)
     }
 
-    /// Returns checks that the topic is unchanged and not being migrated, and that the group's clusters exist.
+    /// Returns checks that the topics are unchanged and not being migrated, and that the group's clusters exist.
     async fn placement_guards(
         &self,
         name: &GroupName,
         group: &GroupMeta,
         safety: Safety,
     ) -> Result<Vec<Op>, AdminError> {
-        let topic = self.store.find::<TopicMeta>(group.topic.as_str()).await?;
-        if safety == Safety::Checked && topic.meta.cluster != group.cluster {
-            return Err(AdminError::Misplaced {
-                group: name.to_string(),
-                topic: group.topic.to_string(),
-                cluster: group.cluster.to_string(),
-                lives_on: topic.meta.cluster.to_string(),
-            });
+        let mut checks = Vec::new();
+        for group in group.per_topic() {
+            let topic = self.store.find::<TopicMeta>(group.topic.as_str()).await?;
+            if safety == Safety::Checked && topic.meta.cluster != group.cluster {
+                return Err(AdminError::Misplaced {
+                    group: name.to_string(),
+                    topic: group.topic.to_string(),
+                    cluster: group.cluster.to_string(),
+                    lives_on: topic.meta.cluster.to_string(),
+                });
+            }
+            checks.push(Op::Check { path: TopicMeta::path(group.topic.as_str()), version: topic.version });
         }
-        let path = TopicMeta::path(group.topic.as_str());
         let (_, mut guards) = self.store.clusters(group).await?;
-        guards.push(Op::Check { path, version: topic.version });
-        guards.push(self.store.no_migration_guard(&group.topic).await?);
+        guards.extend(checks);
+        guards.extend(self.store.no_migration_guards(&group.topic_names()).await?);
         Ok(guards)
     }
 
@@ -175,7 +200,19 @@ impl Admin {
     }
 
     /// Refuses only new faults: an existing one must not block the fix of another.
-    async fn check_group(&self, before: &GroupMeta, after: &GroupMeta) -> Result<(), AdminError> {
+    async fn check_group(
+        &self,
+        name: &GroupName,
+        before: &GroupMeta,
+        after: &GroupMeta,
+    ) -> Result<(), AdminError> {
+        if after.format() == Format::Properties && after.has_several_topics() {
+            let reason = format!(
+                "an entry in ZMS's format holds one topic; group {name} needs the format json for several, which ZMS's \
+                 Java clients cannot read"
+            );
+            return Err(AdminError::invalid("topic", reason));
+        }
         check_gate(after.gate.as_ref())?;
         for (name, _) in
             after.consumer.iter().filter(|(name, value)| before.consumer.get(*name) != Some(value))
@@ -204,4 +241,12 @@ impl Admin {
         }
         Ok(refused)
     }
+}
+
+/// Fails for a group with several topics, of which a caller that reads only the field `topic` would see the first.
+fn with_one_topic(name: &str, meta: GroupMeta) -> Result<GroupMeta, MetaError> {
+    if meta.has_several_topics() {
+        GroupMeta::parse(&GroupMeta::path(name), &meta.encode())?;
+    }
+    Ok(meta)
 }

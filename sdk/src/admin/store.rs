@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use futures_util::stream::{self, StreamExt, TryStreamExt};
+use futures_util::{
+    future::try_join_all,
+    stream::{self, StreamExt, TryStreamExt},
+};
 use zms_core::{
     metadata::{
         ClusterMeta, GrayRelease, GroupMeta, MetaError, Repairable, TopicMeta,
@@ -45,12 +48,12 @@ pub(super) trait EntryKind: Clone + PartialEq {
 }
 
 macro_rules! kind {
-    ($meta:ty, $what:literal, $root:expr) => {
+    ($meta:ty, $parse:ident, $what:literal, $root:expr) => {
         impl EntryKind for $meta {
             const LABEL: &'static str = $what;
             const ROOT: &'static str = $root;
             fn parse(path: &str, data: &[u8]) -> Result<Option<Self>, MetaError> {
-                <$meta>::parse(path, data)
+                <$meta>::$parse(path, data)
             }
             fn encode(&self) -> Bytes {
                 <$meta>::encode(self)
@@ -59,9 +62,9 @@ macro_rules! kind {
     };
 }
 
-kind!(ClusterMeta, "cluster", path::CLUSTERS);
-kind!(TopicMeta, "topic", path::TOPICS);
-kind!(GroupMeta, "group", path::GROUPS);
+kind!(ClusterMeta, parse, "cluster", path::CLUSTERS);
+kind!(TopicMeta, parse, "topic", path::TOPICS);
+kind!(GroupMeta, parse_entry, "group", path::GROUPS);
 
 /// A topic or group.
 pub(super) trait RoutedEntry: EntryKind {
@@ -77,7 +80,13 @@ impl RoutedEntry for TopicMeta {
 
 impl RoutedEntry for GroupMeta {
     fn clusters(&self) -> Vec<&ClusterName> {
-        clusters_of(&self.cluster, self.gate.as_ref())
+        let mut clusters = clusters_of(&self.cluster, self.gate.as_ref());
+        for cluster in self.topic_clusters() {
+            if !clusters.contains(&cluster) {
+                clusters.push(cluster);
+            }
+        }
+        clusters
     }
 }
 
@@ -285,6 +294,11 @@ impl Store {
             Some(record) if record.is_running() => Err(migration_running(topic, &record)),
             _ => Ok(Op::Check { path, version: node.version }),
         }
+    }
+
+    /// Returns [`no_migration_guard`](Self::no_migration_guard) of each topic.
+    pub(super) async fn no_migration_guards(&self, topics: &[TopicName]) -> Result<Vec<Op>, AdminError> {
+        try_join_all(topics.iter().map(|topic| self.no_migration_guard(topic))).await
     }
 
     /// Returns the topic's migration if it is in a phase in which a second write to the topic's entry aborts it.

@@ -104,7 +104,7 @@ impl Admin {
     ) -> Result<(), AdminError> {
         let bound = groups.iter().filter(|entry| match &entry.meta {
             Ok(None) => false,
-            Ok(Some(group)) => &group.topic == name,
+            Ok(Some(group)) => group.topic_names().contains(name),
             Err(_) => true,
         });
         let producers = self.store.registered::<TopicMeta>(name.as_str()).await?;

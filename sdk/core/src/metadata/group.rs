@@ -8,6 +8,7 @@ use super::{
     document::{Document, Format, Key},
     error::MetaError,
     gray_release::{self, GrayRelease, cluster_name},
+    group_topics::{self, TopicList},
     java::JavaFault,
     warning::MetaWarning,
 };
@@ -16,9 +17,9 @@ use crate::metadata::{
     name::{ClusterName, TopicName},
 };
 
-const CLUSTER: Key = Key { properties: "clusterName", json: &["cluster"] };
+pub(super) const CLUSTER: Key = Key { properties: "clusterName", json: &["cluster"] };
 const TYPE: Key = Key { properties: "type", json: &["type"] };
-const TOPIC: Key = Key { properties: "bindingTopic", json: &["topic"] };
+pub(super) const TOPIC: Key = Key { properties: "bindingTopic", json: &["topic"] };
 const BROADCAST: Key = Key { properties: "broadcast", json: &["broadcast"] };
 const CONSUME_FROM: Key = Key { properties: "consumeFrom", json: &["consumeFrom"] };
 const SUSPEND: Key = Key { properties: "suspend", json: &["suspend"] };
@@ -31,6 +32,7 @@ pub(super) const KEYS: &[Key] = &[
     CONSUME_FROM,
     SUSPEND,
     CONSUMER,
+    group_topics::TOPIC_CLUSTERS,
     gray_release::ADDRESSES,
     gray_release::CLUSTER,
 ];
@@ -51,7 +53,7 @@ const ZMS_KEYS: &[(Key, &str)] = &[
 pub struct GroupMeta {
     /// The cluster that the group reads from.
     pub cluster: ClusterName,
-    /// The group's topic. ZMS also allows a list of topics, which this SDK rejects.
+    /// The group's topic, or the first of [`topic_names`](Self::topic_names). Assigning another name replaces them all.
     pub topic: TopicName,
     /// The gray release, if any.
     pub gate: Option<GrayRelease>,
@@ -64,6 +66,7 @@ pub struct GroupMeta {
     /// Consumer overrides, not yet validated. In `.properties` format their keys start with `consumer.`, and Java
     /// clients ignore them.
     pub consumer: BTreeMap<String, String>,
+    pub(super) list: Option<TopicList>,
     document: Document,
 }
 
@@ -83,16 +86,26 @@ impl GroupMeta {
             consume_from: ConsumeFrom::Earliest,
             suspend: false,
             consumer: BTreeMap::new(),
+            list: None,
             document,
         }
     }
 
-    /// Parses a node's data. Returns `None` if the node is empty.
+    /// Parses the node of a group that has one topic. Returns `None` if the node is empty.
+    ///
+    /// # Errors
+    /// [`MetaError`] with the path and field, including for a list of topics.
+    pub fn parse(path: &str, data: &[u8]) -> Result<Option<Self>, MetaError> {
+        Document::parse(path, data)?.map(|document| Self::read(document, false)).transpose()
+    }
+
+    /// Like [`parse`](Self::parse), and also accepts a JSON entry with several topics. The fields `topic` and `cluster`
+    /// then describe the first one, and [`per_topic`](Self::per_topic) returns all.
     ///
     /// # Errors
     /// [`MetaError`] with the path and field.
-    pub fn parse(path: &str, data: &[u8]) -> Result<Option<Self>, MetaError> {
-        Document::parse(path, data)?.map(Self::read).transpose()
+    pub fn parse_entry(path: &str, data: &[u8]) -> Result<Option<Self>, MetaError> {
+        Document::parse(path, data)?.map(|document| Self::read(document, true)).transpose()
     }
 
     /// Returns the topics that a group's node names, even if there are several or other fields are invalid. Returns
@@ -103,22 +116,27 @@ impl GroupMeta {
         Some(topics.split(',').map(|topic| topic.trim().to_owned()).collect())
     }
 
-    fn read(document: Document) -> Result<Self, MetaError> {
+    fn read(document: Document, allows_list: bool) -> Result<Self, MetaError> {
         document.check_schema()?;
-        let topic =
-            document.parsed(&TOPIC, "the name of one topic, not a list", |text| TopicName::new(text).ok())?;
+        let topics = group_topics::read_names(&document, allows_list)?;
         let cluster = cluster_name(&document, &CLUSTER)?;
         let consume_from = document.parsed(&CONSUME_FROM, ConsumeFrom::ACCEPTED, |text| text.parse().ok())?;
-        Ok(Self {
-            cluster: cluster.ok_or_else(|| document.missing(&CLUSTER, "the name of the group's cluster"))?,
-            topic: topic.ok_or_else(|| document.missing(&TOPIC, "the name of the group's topic"))?,
+        let cluster = cluster.ok_or_else(|| document.missing(&CLUSTER, "the name of the group's cluster"))?;
+        let topics = topics.ok_or_else(|| document.missing(&TOPIC, "the name of the group's topic"))?;
+        let bindings = group_topics::read(&document, topics, &cluster)?;
+        let mut entry = Self {
+            cluster,
+            topic: bindings[0].0.clone(),
             gate: GrayRelease::read(&document)?,
             broadcast: document.flag(&BROADCAST)?,
             consume_from: consume_from.unwrap_or_default(),
             suspend: document.flag(&SUSPEND)?,
             consumer: document.table(&CONSUMER)?,
+            list: None,
             document,
-        })
+        };
+        entry.bind(bindings);
+        Ok(entry)
     }
 
     /// Encodes the entry in its original format, including unknown fields.
@@ -129,13 +147,14 @@ impl GroupMeta {
     /// Returns the entry in `format`, including unknown fields. `.properties` text gets every key that ZMS writes.
     ///
     /// # Errors
-    /// [`MetaError::Invalid`] if an unknown field has a name that `format` interprets.
+    /// [`MetaError::Invalid`] if an unknown field has a name that `format` interprets, or if `format` cannot hold
+    /// several topics.
     pub fn converted(&self, format: Format) -> Result<Self, MetaError> {
         let mut document = self.document.converted(format, KEYS)?;
         gray_release::copy(&self.document, &mut document)?;
         let mut document = self.written_to(document);
         document.complete_for_java(ZMS_KEYS);
-        Self::read(document)
+        Self::read(document, true)
     }
 
     /// Returns the reason why ZMS's Java client cannot use this entry, if there is one.
@@ -144,8 +163,7 @@ impl GroupMeta {
     }
 
     fn written_to(&self, mut document: Document) -> Document {
-        document.set_text(&CLUSTER, Some(self.cluster.as_str()));
-        document.set_text(&TOPIC, Some(self.topic.as_str()));
+        group_topics::write(&self.bindings(), &mut document);
         GrayRelease::write(self.gate.as_ref(), &mut document);
         document.set_flag(&BROADCAST, self.broadcast);
         document.set_flag(&SUSPEND, self.suspend);

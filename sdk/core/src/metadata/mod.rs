@@ -14,6 +14,7 @@ mod edit;
 mod error;
 mod gray_release;
 mod group;
+mod group_topics;
 pub mod input;
 mod java;
 mod json;

@@ -26,21 +26,21 @@ pub trait Repairable {
 }
 
 macro_rules! repairable {
-    ($meta:ty, $keys:expr) => {
+    ($meta:ty, $parse:ident, $keys:expr) => {
         impl Repairable for $meta {
             fn with_placeholders(path: &str, data: &[u8]) -> Option<[Bytes; 2]> {
                 let document = Document::parse(path, data).ok()??;
                 let version =
-                    |index| document.clone().fill($keys, index, |data| Self::parse(path, data).err());
+                    |index| document.clone().fill($keys, index, |data| Self::$parse(path, data).err());
                 Some([version(0)?, version(1)?])
             }
         }
     };
 }
 
-repairable!(ClusterMeta, cluster::KEYS);
-repairable!(TopicMeta, topic::KEYS);
-repairable!(GroupMeta, group::KEYS);
+repairable!(ClusterMeta, parse, cluster::KEYS);
+repairable!(TopicMeta, parse, topic::KEYS);
+repairable!(GroupMeta, parse_entry, group::KEYS);
 
 impl Document {
     fn fill(
