@@ -10,7 +10,7 @@ use zms_sdk::{
     admin::{Admin, AdminError, ClusterMeta},
     migration::{CoordinatorConfig, Migrator},
     registry::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls},
-    spi::{ClusterAdmin, Engine, Engines, SharedRegistry},
+    spi::{ClusterAdmin, ClusterSpec, Engine, Engines, MigrationClient, MigrationEngine, SharedRegistry},
 };
 
 use crate::{error::CommandError, output::view::Output, time::parse_duration};
@@ -45,13 +45,14 @@ pub(crate) struct RegistryArgs {
     #[arg(long, global = true, env = "ZMS_ZK_KEY", value_name = "FILE")]
     zk_key: Option<String>,
 
-    /// The ACL for new znodes: open, guarded or scheme:id:permissions,…. With guarded, this identity has all
-    /// permissions, and others can read, register, and delete registrations under entries in properties format.
-    /// Existing znodes keep their ACL. Default: guarded with --zk-auth or --zk-sasl, otherwise open.
+    /// Who may change the ZooKeeper nodes that this command creates; not a Kafka ACL. open: everyone. guarded: only the
+    /// user of --zk-auth or --zk-sasl, while services can still read and register. Or a list as in zkCli.sh, such as
+    /// auth::cdrwa,world:anyone:r. Default: guarded if a user is given, otherwise open.
     #[arg(long, global = true, env = "ZMS_ACL", value_name = "ACL")]
     acl: Option<NodeAcl>,
 
-    /// The timeout for each request to ZooKeeper or Kafka.
+    /// How long to wait for ZooKeeper or Kafka to answer one request, such as 30s. It does not limit how long the whole
+    /// command runs.
     #[arg(long, global = true, default_value = "10s", value_parser = parse_duration, value_name = "DURATION")]
     wait: Duration,
 }
@@ -136,6 +137,29 @@ impl Context {
     ) -> Result<Arc<dyn ClusterAdmin>, CommandError> {
         match &self.source {
             RegistrySource::ZooKeeper(_) => open_cluster(name, meta),
+            #[cfg(test)]
+            RegistrySource::Memory(_) => {
+                Err(CommandError::Other("an in-memory registry has no brokers".to_owned()))
+            }
+        }
+    }
+
+    /// Opens a client that can also list a cluster's groups, and a topic's replicas and own settings.
+    pub(crate) async fn cluster_inspector(
+        &self,
+        admin: &Admin,
+        name: &ClusterName,
+    ) -> Result<Arc<dyn MigrationClient>, CommandError> {
+        let spec = self.cluster_spec(admin, name).await?;
+        Engines::default().open_for_moves(&spec).map_err(|error| CommandError::Refused(error.to_string()))
+    }
+
+    async fn cluster_spec(&self, admin: &Admin, name: &ClusterName) -> Result<ClusterSpec, CommandError> {
+        let meta = admin.connectable_cluster(name).await?;
+        match &self.source {
+            RegistrySource::ZooKeeper(_) => Engines::default()
+                .resolve(name, &meta)
+                .map_err(|fault| CommandError::Refused(fault.to_string())),
             #[cfg(test)]
             RegistrySource::Memory(_) => {
                 Err(CommandError::Other("an in-memory registry has no brokers".to_owned()))

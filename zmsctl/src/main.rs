@@ -20,7 +20,9 @@ mod java_entries;
 mod metrics;
 mod offsets;
 mod output;
+mod pattern;
 mod signal;
+mod suggest;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -43,7 +45,8 @@ fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
         // Usage errors quote the arguments.
-        Err(error) if error.use_stderr() => {
+        Err(mut error) if error.use_stderr() => {
+            suggest::add_tip(&mut error, std::env::args_os().map(|word| word.to_string_lossy().into_owned()));
             print::note(error.to_string().trim_end());
             return CommandError::Usage(error.to_string()).code().into();
         }

@@ -59,6 +59,21 @@ pub(crate) fn consume_from(text: &str) -> Result<ConsumeFrom, String> {
     }
 }
 
+/// Like [`consume_from`], and also parses a time before now: `-2h` or `2h ago`.
+pub(crate) fn position(text: &str) -> Result<ConsumeFrom, String> {
+    const RELATIVE: &str = "-2h or '2h ago'";
+    let duration = zms_core::metadata::input::duration;
+    let ago = text.trim().strip_prefix('-').or_else(|| text.trim().strip_suffix("ago"));
+    match ago.and_then(duration) {
+        Some(ago) => {
+            let millis = u128::from(now_ms()).saturating_sub(ago.as_millis());
+            Ok(ConsumeFrom::Timestamp(i64::try_from(millis).unwrap_or(i64::MAX)))
+        }
+        None if text.parse::<ConsumeFrom>().is_ok() => consume_from(text),
+        None => Err(format!("expected a time before now such as {RELATIVE}, or {}", ConsumeFrom::ACCEPTED)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -70,6 +85,19 @@ mod tests {
         assert_eq!(parse_duration("500ms"), Ok(Duration::from_millis(500)));
         for invalid in ["", "5", "s", "-1s", "0s", "1 week", "9999h"] {
             assert!(parse_duration(invalid).is_err(), "{invalid}");
+        }
+    }
+
+    #[test]
+    fn a_relative_time_is_before_now() {
+        for text in ["-2h", "2h ago", "1h 60m ago"] {
+            let before = now_ms();
+            let Ok(ConsumeFrom::Timestamp(millis)) = position(text) else { panic!("{text}") };
+            assert!((before..=now_ms()).contains(&(millis.unsigned_abs() + 7_200_000)), "{text}");
+        }
+        assert_eq!(position("-99999d"), Ok(ConsumeFrom::Timestamp(0)));
+        for invalid in ["2h", "-2", "ago", "--2h"] {
+            assert!(position(invalid).unwrap_err().contains("'2h ago'"), "{invalid}");
         }
     }
 

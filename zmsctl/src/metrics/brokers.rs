@@ -58,14 +58,19 @@ impl Brokers {
         Self { admin, timeout, clients: Mutex::default() }
     }
 
-    /// Reads a group's progress on the cluster that its entry names.
-    pub(crate) async fn progress(&self, name: &GroupName) -> Result<GroupProgress, CommandError> {
+    /// Reads a group's progress on `cluster`, or else on the one that its entry names.
+    pub(crate) async fn progress(
+        &self,
+        name: &GroupName,
+        cluster: Option<&ClusterName>,
+    ) -> Result<GroupProgress, CommandError> {
         let group = self.admin.group(name).await?;
         if group.broadcast {
             return Err(CommandError::Refused(broadcast_notice(name)));
         }
-        let client = self.client(&group.cluster).await?;
-        let (name, topic, cluster) = (name.clone(), group.topic.clone(), group.cluster.clone());
+        let cluster = cluster.unwrap_or(&group.cluster).clone();
+        let client = self.client(&cluster).await?;
+        let (name, topic) = (name.clone(), group.topic.clone());
         let timeout = self.timeout;
         run_blocking(move || match GroupOffsets::fetch(&client, &name, &topic, timeout) {
             Ok(offsets) => Ok(GroupProgress { lag: offsets.lag(), committed_sum: offsets.committed_sum() }),

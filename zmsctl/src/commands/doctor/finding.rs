@@ -97,6 +97,16 @@ impl Finding {
 
 /// Formats findings in order, merging those that say the same about several entries of one kind.
 pub(super) fn list(findings: &[Finding]) -> String {
+    merge(findings).iter().map(|(finding, subjects)| finding.text(subjects) + "\n").collect()
+}
+
+/// Counts the findings of a severity as [`list`] prints them.
+pub(super) fn count_listed(findings: &[Finding], severity: Severity) -> u64 {
+    merge(findings).iter().filter(|(finding, _)| finding.severity == severity).count() as u64
+}
+
+/// Returns the first of each set of equal findings, with the subjects of the set.
+fn merge(findings: &[Finding]) -> Vec<(&Finding, Vec<&str>)> {
     let mut merged: Vec<(&Finding, Vec<&str>)> = Vec::new();
     let mut indexes = BTreeMap::new();
     for finding in findings {
@@ -110,7 +120,7 @@ pub(super) fn list(findings: &[Finding]) -> String {
             subjects.push(&finding.subject);
         }
     }
-    merged.iter().map(|(finding, subjects)| finding.text(subjects) + "\n").collect()
+    merged
 }
 
 /// Splits a subject such as `topic orders`.
@@ -129,6 +139,10 @@ mod tests {
         let findings: Vec<_> = errors.chain(notes).chain([Finding::note("topic x", "is closed")]).collect();
         let text = list(&findings);
         assert_eq!(text.lines().count(), 14, "{text}");
+        assert_eq!(
+            [Severity::Error, Severity::Note].map(|severity| count_listed(&findings, severity)),
+            [1, 2]
+        );
         for expected in [
             "groups: g0, g1, g2, g3, g4, g5, g6\n",
             "each of 200 topics: has a single replica\n",

@@ -27,7 +27,10 @@ use self::{
 use crate::{
     context::Context,
     error::CommandError,
-    output::{text::plural, view::View},
+    output::{
+        text::plural,
+        view::{Output, View},
+    },
 };
 
 pub(crate) const ABOUT: &str = "\
@@ -43,8 +46,8 @@ Also reports:
   - unregistered topics and groups, and consumers that a migration has left behind
   - settings that the ZMS console has erased, or that have no current backup
 
-Nothing is changed. A finding that applies to several entries is printed once; --output json lists each. Clusters are
-checked in parallel, so unreachable ones cost one --wait in total.
+Nothing is changed. A finding that applies to several entries is printed and counted once; --output json lists and counts
+each. Clusters are checked in parallel, so unreachable ones cost one --wait in total.
 
 Exit codes: 0 no errors (there may be warnings and notes), 20 at least one error, 6 the registry is unreachable.
 
@@ -73,8 +76,8 @@ pub(crate) struct DoctorArgs {
 impl DoctorArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         match self.examine(context).await {
-            Ok((scope, findings)) => Ok(report(&scope, &findings)),
-            Err(failure) if failure.code() == 6 => Ok(no_registry(failure)),
+            Ok((scope, findings)) => Ok(report(&scope, &findings, context.output())),
+            Err(failure) if failure.code() == 6 => Ok(no_registry(failure, context.output())),
             Err(failure) => Err(failure),
         }
     }
@@ -101,8 +104,11 @@ impl DoctorArgs {
     }
 }
 
-fn report(scope: &Scope, findings: &[Finding]) -> View {
-    let number = |severity| findings.iter().filter(|finding| finding.severity == severity).count() as u64;
+fn report(scope: &Scope, findings: &[Finding], output: Output) -> View {
+    let number = |severity| match output {
+        Output::Table => finding::count_listed(findings, severity),
+        Output::Json => findings.iter().filter(|finding| finding.severity == severity).count() as u64,
+    };
     let (errors, warnings, notes) =
         (number(Severity::Error), number(Severity::Warning), number(Severity::Note));
     let (clusters, topics, groups) = (scope.clusters.len(), scope.topics.len(), scope.groups.len());
@@ -130,11 +136,11 @@ fn report(scope: &Scope, findings: &[Finding]) -> View {
 }
 
 /// Reports an unreachable registry as a finding, so that the JSON output keeps its shape.
-fn no_registry(failure: CommandError) -> View {
+fn no_registry(failure: CommandError, output: Output) -> View {
     let finding = Finding::error("registry", failure.to_string())
         .means("running clients keep their current routes; changes do not reach them, and new clients may not start")
         .action("check that ZooKeeper is up and that --zk is correct, or increase --wait");
-    let View::Report { value, text, .. } = report(&Scope::default(), &[finding]) else {
+    let View::Report { value, text, .. } = report(&Scope::default(), &[finding], output) else {
         return View::Printed;
     };
     View::Report { value, text, failure: Some(failure) }

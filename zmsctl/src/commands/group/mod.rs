@@ -2,6 +2,7 @@
 
 pub(crate) mod java;
 mod lag;
+mod lag_totals;
 mod reset;
 
 use clap::{ArgGroup, Args, Subcommand};
@@ -43,6 +44,7 @@ Examples:
 const LAG_EXAMPLES: &str = "\
 Examples:
   zmsctl group lag billing
+  zmsctl group lag 'billing-*'      # one row for each matching group
   zmsctl group lag billing --cluster a --output json
 ";
 
@@ -67,7 +69,7 @@ pub(crate) enum Command {
     /// counts as lag.
     #[command(after_help = LAG_EXAMPLES)]
     Lag {
-        /// The group name.
+        /// The group name. With the wildcards *, ? or [a-z], the total lag of each matching group is shown.
         name: GroupName,
         /// Query this cluster instead of the group's, for example the source of a migration.
         #[arg(long)]
@@ -158,7 +160,10 @@ impl Command {
                 Ok(View::One(json(name.as_str(), &group)))
             }
             Self::List => Ok(View::entries(COLUMNS, &admin.groups().await?, json)),
-            Self::Lag { name, cluster } => lag::run(admin, name, cluster, timeout).await,
+            Self::Lag { name, cluster } => match lag_totals::matching(admin, &name).await? {
+                None => lag::run(admin, name, cluster, timeout).await,
+                Some(groups) => Ok(lag_totals::run(admin.clone(), groups, cluster.as_ref(), timeout).await),
+            },
             Self::ResetOffsets(args) => args.run(admin, timeout).await,
             Self::Remove { name, force } => {
                 admin.remove_group(&name, force.safety()).await?;

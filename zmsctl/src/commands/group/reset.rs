@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, str::FromStr, sync::Arc, time::Duration};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
@@ -16,7 +16,11 @@ use crate::{
     context::{connect_cluster, run_blocking},
     error::CommandError,
     offsets::{broadcast_notice, retry_coordinator_lookup},
-    output::{print::note, view::View},
+    output::{
+        print::note,
+        text::plural,
+        view::{View, table},
+    },
     time,
 };
 
@@ -24,7 +28,9 @@ pub(super) const EXAMPLES: &str = "\
 Examples:
   zmsctl group reset-offsets billing --to earliest --dry-run
   zmsctl group reset-offsets billing --to 2024-05-01T12:00:00Z
+  zmsctl group reset-offsets billing --to -2h                      # two hours ago
   zmsctl group reset-offsets billing --to 1234 --partition 3
+  zmsctl group reset-offsets billing --shift-by 1 --partition 3    # skip one message
 ";
 
 const COLUMNS: &[&str] = &["partition", "committed", "reset", "end", "lag"];
@@ -33,13 +39,18 @@ const COLUMNS: &[&str] = &["partition", "committed", "reset", "end", "lag"];
 const CLOCK_SKEW_MS: u64 = 60_000;
 
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("target").required(true).args(["to", "shift_by"])))]
 pub(crate) struct ResetArgs {
     /// The group name.
     name: GroupName,
     /// The new offset: earliest, latest, an offset, or the first message at or after a time. A time is a date (UTC),
-    /// 2024-05-01T12:00Z or timestamp:MILLISECONDS; a bare number is an offset.
-    #[arg(long, value_name = "earliest|latest|TIME|OFFSET")]
-    to: ResetTarget,
+    /// 2024-05-01T12:00Z, -2h (two hours ago) or timestamp:MILLISECONDS; a bare number is an offset.
+    #[arg(long, allow_hyphen_values = true, value_name = "earliest|latest|TIME|OFFSET")]
+    to: Option<ResetTarget>,
+    /// Add this number to each committed offset, within the log. A negative number repeats messages, and a positive one
+    /// skips them.
+    #[arg(long, allow_negative_numbers = true, value_name = "NUMBER")]
+    shift_by: Option<i64>,
     /// Reset only this partition. Repeatable.
     #[arg(long = "partition", value_name = "PARTITION")]
     partitions: Vec<i32>,
@@ -55,6 +66,8 @@ pub(crate) struct ResetArgs {
 enum ResetTarget {
     From(ConsumeFrom),
     Offset(i64),
+    /// Relative to the committed offset.
+    Shift(i64),
 }
 
 impl FromStr for ResetTarget {
@@ -63,39 +76,49 @@ impl FromStr for ResetTarget {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         if let Ok(offset) = text.parse::<i64>() {
             let offset = Some(offset).filter(|offset| *offset >= 0);
-            return offset.map(Self::Offset).ok_or_else(|| "an offset cannot be negative".to_owned());
+            return offset.map(Self::Offset).ok_or_else(|| {
+                "an offset cannot be negative; to go back by a number of messages use --shift-by".to_owned()
+            });
         }
-        time::consume_from(text).map(Self::From).map_err(|reason| format!("not an offset, and {reason}"))
+        time::position(text).map(Self::From).map_err(|reason| format!("not an offset, and {reason}"))
     }
 }
 
 impl ResetTarget {
-    /// Resolves the target within a partition's log. `timed` is the result of the timestamp lookup; a timestamp target
-    /// without one resolves to `None`.
-    fn offset(self, log: LogRange, timed: Option<i64>) -> Option<i64> {
+    /// Resolves the target within a partition's log. `base` is the result of the timestamp lookup, or for a shift the
+    /// committed offset. A target that needs it and has none resolves to `None`.
+    fn offset(self, log: LogRange, base: Option<i64>) -> Option<i64> {
         let offset = match self {
             Self::From(ConsumeFrom::Earliest) => log.low,
-            Self::From(ConsumeFrom::Timestamp(_)) => timed?,
+            Self::From(ConsumeFrom::Timestamp(_)) => base?,
             Self::From(_) => log.high,
             Self::Offset(offset) => offset,
+            Self::Shift(shift) => base?.clamp(log.low, log.high).saturating_add(shift),
         };
         Some(offset.clamp(log.low, log.high))
     }
 
     /// Refuses a target beyond the end of a partition, which would skip its whole backlog. `resolved` is the result of
-    /// [`Self::offset`].
-    fn check(self, partition: i32, log: LogRange, resolved: i64) -> Result<(), CommandError> {
+    /// [`Self::offset`], and `is_one_of_all` means that the topic has several partitions and none was selected.
+    fn check(
+        self,
+        partition: i32,
+        log: LogRange,
+        resolved: i64,
+        is_one_of_all: bool,
+    ) -> Result<(), CommandError> {
         let reason = match self {
             Self::Offset(offset) if offset > log.high => {
                 let hint = match offset {
                     1_000_000_000..10_000_000_000 => {
-                        format!("for a time in seconds use --to timestamp:{offset}000")
+                        format!(" (for a time in seconds use --to timestamp:{offset}000)")
                     }
-                    1_000_000_000_000.. => format!("for a time use --to timestamp:{offset}"),
-                    _ => "--partition selects partitions".to_owned(),
+                    1_000_000_000_000.. => format!(" (for a time use --to timestamp:{offset})"),
+                    _ if is_one_of_all => " (the offset applies to every partition; to reset only one, add --partition with its number)".to_owned(),
+                    _ => String::new(),
                 };
                 format!(
-                    "offset {offset} is beyond the end offset {} of partition {partition} ({hint})",
+                    "offset {offset} is beyond the end offset {} of partition {partition}{hint}",
                     log.high
                 )
             }
@@ -123,7 +146,8 @@ impl ResetArgs {
         let cluster = self.cluster.clone().unwrap_or(group.cluster);
         let client = connect_cluster(admin, &cluster).await?;
         let reset = OffsetReset { client, group: self.name, topic: group.topic, cluster, timeout };
-        run_blocking(move || reset.reset(self.to, &self.partitions, self.dry_run)).await
+        let target = self.to.unwrap_or(ResetTarget::Shift(self.shift_by.unwrap_or_default()));
+        run_blocking(move || reset.reset(target, &self.partitions, self.dry_run)).await
     }
 }
 
@@ -150,7 +174,7 @@ impl OffsetReset {
         });
         let committed = committed.map_err(|error| self.failed("cannot read its committed offsets", error))?;
         let committed: BTreeMap<i32, i64> = committed.iter().map(|at| (at.partition, at.offset)).collect();
-        let plan = self.plan(target, partitions)?;
+        let plan = self.plan(target, partitions, &committed)?;
         if !dry_run {
             self.commit(&plan)?;
         }
@@ -161,10 +185,18 @@ impl OffsetReset {
                 "reset": reset,
                 "end": log.high,
                 "lag": log.high - reset,
+                "dryRun": dry_run,
             })
         };
         let rows: Vec<Value> = plan.iter().map(row).collect();
-        Ok(View::Many { columns: COLUMNS, rows })
+        let count = plural(rows.len() as u64, "partition");
+        let result = if dry_run {
+            format!("Dry run: nothing was changed. Without --dry-run, {count} would be reset.")
+        } else {
+            format!("Reset {count} of group {} on cluster {}.", self.group, self.cluster)
+        };
+        let text = format!("{}{result}\n", table(COLUMNS, &rows));
+        Ok(View::Report { value: Value::Array(rows), text, failure: None })
     }
 
     /// Returns each selected partition with its new offset and its log range.
@@ -172,16 +204,18 @@ impl OffsetReset {
         &self,
         target: ResetTarget,
         partitions: &[i32],
+        committed: &BTreeMap<i32, i64>,
     ) -> Result<Vec<(i32, i64, LogRange)>, CommandError> {
         let unknown = |error| self.failed("cannot look up the topic's offsets", error);
         let logs = self.client.log_ranges(&self.topic, self.timeout).map_err(unknown)?;
-        let times: BTreeMap<i32, i64> = match target {
+        let bases: BTreeMap<i32, i64> = match target {
             ResetTarget::From(ConsumeFrom::Timestamp(millis)) => {
                 let found = self.client.offsets_for_times(&self.topic, millis, self.timeout);
                 let found = found.map_err(unknown)?.into_iter();
                 // A partition without a message that recent resolves to its log end.
                 found.map(|(partition, offset)| (partition, offset.unwrap_or(i64::MAX))).collect()
             }
+            ResetTarget::Shift(_) => committed.clone(),
             _ => BTreeMap::new(),
         };
         if let Some(missing) = partitions.iter().find(|it| !(0..).zip(&logs).any(|(id, _)| id == **it)) {
@@ -191,13 +225,17 @@ impl OffsetReset {
             )));
         }
         let wanted = |partition: &i32| partitions.is_empty() || partitions.contains(partition);
+        let is_one_of_all = partitions.is_empty() && logs.len() > 1;
         let plan = (0..).zip(logs).filter(|(partition, _)| wanted(partition)).map(|(partition, log)| {
-            let offset = target.offset(log, times.get(&partition).copied()).ok_or_else(|| {
-                let reason = "its leader did not respond; nothing was changed, try again".to_owned();
-                let error = EngineError { kind: FailureKind::Unreachable, reason };
-                self.failed(&format!("cannot look up the timestamp in partition {partition}"), error)
-            })?;
-            target.check(partition, log, offset)?;
+            let base = bases.get(&partition).copied();
+            let offset = target.offset(log, base).ok_or_else(|| self.unresolved(target, partition))?;
+            target.check(partition, log, offset, is_one_of_all)?;
+            if matches!((target, base), (ResetTarget::Shift(shift), Some(base)) if base.saturating_add(shift) != offset) {
+                let LogRange { low, high } = log;
+                note(&format!(
+                    "warning: the log of partition {partition} spans offsets {low} to {high}, so the shift ends at {offset}"
+                ));
+            }
             if matches!(target, ResetTarget::Offset(wanted) if wanted < offset) {
                 note(&format!(
                     "warning: partition {partition} starts at offset {offset}; earlier messages are deleted"
@@ -206,6 +244,19 @@ impl OffsetReset {
             Ok((partition, offset, log))
         });
         plan.collect()
+    }
+
+    fn unresolved(&self, target: ResetTarget, partition: i32) -> CommandError {
+        if matches!(target, ResetTarget::Shift(_)) {
+            return CommandError::Refused(format!(
+                "group {} has no committed offset to shift in partition {partition} of topic {}; nothing was changed. Use \
+                 --to, or name other partitions with --partition",
+                self.group, self.topic
+            ));
+        }
+        let reason = "its leader did not respond; nothing was changed, try again".to_owned();
+        let error = EngineError { kind: FailureKind::Unreachable, reason };
+        self.failed(&format!("cannot look up the timestamp in partition {partition}"), error)
     }
 
     /// The broker rejects the commit if a member has joined since the check.

@@ -1,6 +1,9 @@
 //! `zmsctl topic create`: creates a topic in Kafka, and optionally registers it.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use clap::Args;
 use serde_json::json;
@@ -16,7 +19,7 @@ use crate::{
     context::{Context, connect_cluster, run_blocking},
     error::CommandError,
     java_entries,
-    output::view::View,
+    output::view::{View, fields},
 };
 
 pub(super) const EXAMPLES: &str = "\
@@ -60,23 +63,29 @@ impl CreateArgs {
             Err(error) => return Err(error.into()),
         };
         let cluster = self.cluster(registered.as_ref())?;
-        if self.register && registered.is_none() {
+        let replicas = if self.register && registered.is_none() {
             let format = self.entry.format(&admin, Some(&cluster)).await?;
             admin.check_format(format, &cluster).await?;
-            self.create(&admin, &cluster, context.timeout()).await?;
+            let replicas = self.create(&admin, &cluster, context.timeout()).await?;
             self.register(&admin, &cluster, format).await?;
             java_entries::warn(&admin, [EntryName::Topic(self.name.clone())]).await;
+            replicas
         } else {
-            self.create(&admin, &cluster, context.timeout()).await?;
-        }
+            self.create(&admin, &cluster, context.timeout()).await?
+        };
         let registered = registered.or_else(|| self.register.then(|| cluster.clone()));
-        Ok(View::One(json!({
+        let mut value = json!({
             "created": self.name.as_str(),
             "cluster": cluster.as_str(),
             "partitions": self.partitions,
-            "replication": self.replication.map_or_else(|| json!("default"), |replicas| json!(replicas)),
+            "replication": replicas.map_or_else(|| json!("the brokers' default"), |replicas| json!(replicas)),
             "registeredOn": registered.as_ref().map(ClusterName::as_str),
-        })))
+        });
+        let text = fields(&value);
+        // In JSON, `replication` is the request and `replicationFactor` the result.
+        value["replication"] = self.replication.map_or_else(|| json!("default"), |replicas| json!(replicas));
+        value["replicationFactor"] = json!(replicas);
+        Ok(View::Report { value, text, failure: None })
     }
 
     fn cluster(&self, registered: Option<&ClusterName>) -> Result<ClusterName, CommandError> {
@@ -97,12 +106,13 @@ impl CreateArgs {
         }
     }
 
+    /// Returns the new topic's replication factor, if it is known.
     async fn create(
         &self,
         admin: &Admin,
         cluster: &ClusterName,
         timeout: Duration,
-    ) -> Result<(), CommandError> {
+    ) -> Result<Option<i32>, CommandError> {
         let client = connect_cluster(admin, cluster).await?;
         let topic = NewTopic {
             topic: self.name.clone(),
@@ -111,7 +121,11 @@ impl CreateArgs {
             settings: self.config.iter().cloned().collect(),
         };
         let cluster = cluster.clone();
-        run_blocking(move || create_new(&client, &topic, &cluster, timeout)).await
+        run_blocking(move || {
+            create_new(&client, &topic, &cluster, timeout)?;
+            Ok(topic.replication.or_else(|| replication_factor(&*client, &topic.topic, timeout)))
+        })
+        .await
     }
 
     async fn register(
@@ -153,6 +167,19 @@ fn create_new(
         )));
     }
     client.create_topic(topic, timeout).map_err(failed)
+}
+
+/// Waits until the brokers report a topic that was just created. Blocking.
+fn replication_factor(client: &dyn ClusterAdmin, topic: &TopicName, timeout: Duration) -> Option<i32> {
+    const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+    let deadline = Instant::now() + timeout;
+    loop {
+        match client.topic(topic, timeout).ok()? {
+            Some(found) if found.replication > 0 => return Some(found.replication),
+            _ if Instant::now() >= deadline => return None,
+            _ => std::thread::sleep(RETRY_BACKOFF),
+        }
+    }
 }
 
 fn hint(topic: &NewTopic, error: &EngineError) -> &'static str {

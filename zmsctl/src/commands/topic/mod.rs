@@ -2,6 +2,7 @@
 
 mod create;
 mod reopen;
+mod show;
 
 use std::collections::BTreeMap;
 
@@ -67,7 +68,8 @@ pub(crate) enum Command {
     /// Remove the write fence that a migration has left on a cluster.
     #[command(after_help = reopen::EXAMPLES)]
     Reopen(reopen::ReopenArgs),
-    /// Show a topic.
+    /// Show a topic with its groups, partitions, replicas and Kafka settings. If its cluster does not answer within
+    /// --wait, the registry's part is still shown.
     Show {
         /// The topic name.
         name: TopicName,
@@ -149,10 +151,7 @@ impl Command {
             Self::Migrate(args) => args.run(context).await,
             Self::Reopen(args) => args.run(context).await,
             Self::Java(command) => command.run(&admin.await?, EntryName::Topic).await,
-            Self::Show { name } => {
-                let topic = admin.await?.topic(&name).await?;
-                Ok(View::One(json(name.as_str(), &topic)))
-            }
+            Self::Show { name } => show::run(context, name).await,
             Self::List => Ok(View::entries(COLUMNS, &admin.await?.topics().await?, json)),
             Self::Remove { name, force } => {
                 admin.await?.remove_topic(&name, force.safety()).await?;

@@ -116,7 +116,7 @@ impl MetricReader {
 
     async fn progress(&self, rule: &Rule) -> Result<GroupProgress, CommandError> {
         let group = GroupName::new(&rule.name)?;
-        self.sources.brokers.progress(&group).await
+        self.sources.brokers.progress(&group, None).await
     }
 
     fn stats(&self, kind: Kind, name: &str) -> Result<ClientStats, CommandError> {

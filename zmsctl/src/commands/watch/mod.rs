@@ -3,6 +3,7 @@
 mod alert;
 mod metric;
 mod rule;
+mod wildcard;
 
 use std::{io::stderr, process::Stdio, sync::Arc, time::Duration};
 
@@ -10,6 +11,7 @@ use clap::Args;
 use serde_json::json;
 use tokio::{
     process::Command,
+    sync::Semaphore,
     task::JoinSet,
     time::{Instant, timeout},
 };
@@ -22,6 +24,7 @@ use self::{
     alert::{AlertState, Transition},
     metric::{Measurement, MetricReader, Sources},
     rule::{Metric, Rule},
+    wildcard::WildcardRule,
 };
 use crate::{
     context::Context,
@@ -32,6 +35,7 @@ use crate::{
         print::{self, note},
         view::{Output, View},
     },
+    pattern::has_wildcard,
     signal::Interrupt,
     time::{parse_duration, ticker},
 };
@@ -50,12 +54,15 @@ Kafka client. The first rate from offsets takes 10 s, or --window. Failures come
 for Java consumers and plain Kafka clients. A rule whose value is not known neither fires nor resolves. Services report
 every 10 s by default; --once does not wait for those that report less often than every 25 s.
 Broadcast groups have no lag or age, because each instance keeps its own offsets.
+A name with the wildcards *, ? or [a-z] stands for one rule for each matching entry in the registry, including those that
+are added later. For lag and age it leaves out broadcast groups.
 
 The --exec command receives ZMS_ALERT_STATE (firing or resolved), ZMS_ALERT_RULE, ZMS_ALERT_NAME and ZMS_ALERT_VALUE.
 It is killed after a minute. Its output goes to stderr, and a failure is only reported.
 
 Examples:
   zmsctl watch --rule 'lag(billing) > 10000 for 2m' --exec 'mail -s \"$ZMS_ALERT_RULE: $ZMS_ALERT_STATE\" ops@example.org </dev/null'
+  zmsctl watch --rule 'lag(billing-*) > 10000' --rule 'send_failures(*) > 0 for 1m'
   zmsctl watch --once --rule 'lag(billing) > 0'      # exit code 22 if it fires
 ";
 
@@ -86,42 +93,84 @@ impl WatchArgs {
         let mut interrupt = Interrupt::install()?;
         let sources = Arc::new(self.sources(context).await?);
         let mut tasks = JoinSet::new();
-        for rule in &self.rules {
-            let sampler = Sampler::new(context.registry().await?, Arc::clone(&sources.brokers), self.window);
-            let task = RuleTask {
-                rule: rule.clone(),
-                metric_reader: MetricReader::new(Arc::clone(&sources), sampler, self.once),
-                alert: AlertState::default(),
-                command: self.exec.clone(),
-                output: context.output(),
-            };
-            let once_timeout = self.once.then_some(context.timeout());
-            tasks.spawn(task.watch(self.every, once_timeout));
-        }
-        let firing = tokio::select! {
+        let ended = tokio::select! {
             () = interrupt.received() => self.interrupted(),
-            firing = count_firing(&mut tasks) => firing,
+            ended = self.evaluate(context, &sources, &mut tasks) => ended,
         };
         // Aborting the tasks kills the commands that are still running.
         tasks.shutdown().await;
         if let Some(reader) = Arc::into_inner(sources).and_then(|sources| sources.reader) {
             reader.close(context.timeout()).await;
         }
-        match firing? {
-            0 => Ok(View::Printed),
-            firing => Err(CommandError::WithCode {
-                message: format!("{firing} of {} rules are firing", self.rules.len()),
-                code: FIRING,
-            }),
+        ended.map(|()| View::Printed)
+    }
+
+    /// Runs a task for each rule and each match of a wildcard. Ends only with `--once` or an error.
+    async fn evaluate(
+        &self,
+        context: &Context,
+        sources: &Arc<Sources>,
+        tasks: &mut JoinSet<Result<bool, CommandError>>,
+    ) -> Result<(), CommandError> {
+        let (registry, admin) = (context.registry().await?, context.admin().await?);
+        let watch = |rule, permits| {
+            let sampler = Sampler::new(Arc::clone(&registry), Arc::clone(&sources.brokers), self.window);
+            let task = RuleTask {
+                rule,
+                metric_reader: MetricReader::new(Arc::clone(sources), sampler, self.once),
+                permits,
+                alert: AlertState::default(),
+                command: self.exec.clone(),
+                output: context.output(),
+            };
+            task.watch(self.every, self.once.then_some(context.timeout()))
+        };
+        let mut wildcards = Vec::new();
+        for rule in self.rules.iter().cloned() {
+            if !has_wildcard(&rule.name) {
+                tasks.spawn(watch(rule, Arc::new(Semaphore::new(1))));
+                continue;
+            }
+            let mut wildcard = WildcardRule::new(rule);
+            wildcard.update(&admin, |rule, permits| tasks.spawn(watch(rule, permits))).await?;
+            if !wildcard.has_matches() {
+                let missing = format!("{}: nothing in the registry matches", wildcard.rule);
+                if self.once {
+                    return Err(CommandError::Missing(missing));
+                }
+                note(&format!("warning: {missing} yet"));
+            }
+            wildcards.push(wildcard);
         }
+        let (mut tick, rules, mut firing) = (ticker(self.every), tasks.len(), 0);
+        tick.reset();
+        while !(self.once && tasks.is_empty()) {
+            tokio::select! {
+                Some(ended) = tasks.join_next() => match ended {
+                    Ok(holds) => firing += usize::from(holds?),
+                    Err(error) if error.is_cancelled() => {}
+                    Err(error) => return Err(CommandError::Other(format!("a rule's task failed: {error}"))),
+                },
+                _ = tick.tick(), if !self.once => for wildcard in &mut wildcards {
+                    let updated = wildcard.update(&admin, |rule, permits| tasks.spawn(watch(rule, permits))).await;
+                    if let Err(error) = updated {
+                        note(&format!("{}: cannot look for new matches: {error}", wildcard.rule));
+                    }
+                },
+            }
+        }
+        if firing == 0 {
+            return Ok(());
+        }
+        Err(CommandError::WithCode { message: format!("{firing} of {rules} rules are firing"), code: FIRING })
     }
 
     /// A signal is the normal way to stop, except with `--once`.
-    fn interrupted(&self) -> Result<usize, CommandError> {
+    fn interrupted(&self) -> Result<(), CommandError> {
         if self.once {
             Err(CommandError::Other("interrupted before all rules were evaluated".to_owned()))
         } else {
-            Ok(0)
+            Ok(())
         }
     }
 
@@ -137,7 +186,8 @@ impl WatchArgs {
         if let Some(reader) = &reader {
             for (rule, kind) in needed {
                 let target = Target::read(&admin, kind, &rule.name).await;
-                if matches!(target, Err(CommandError::Admin(AdminError::Missing { .. }))) {
+                let is_missing = matches!(target, Err(CommandError::Admin(AdminError::Missing { .. })));
+                if is_missing && !has_wildcard(&rule.name) {
                     let missing = format!("{rule}: {} is not in the registry", rule.name);
                     if !reader.has(kind) {
                         return Err(CommandError::Missing(missing));
@@ -166,21 +216,12 @@ impl WatchArgs {
     }
 }
 
-/// Waits for all rule tasks, and returns how many fired.
-async fn count_firing(tasks: &mut JoinSet<Result<bool, CommandError>>) -> Result<usize, CommandError> {
-    let mut firing = 0;
-    while let Some(ended) = tasks.join_next().await {
-        let holds =
-            ended.map_err(|error| CommandError::Other(format!("a rule's task failed: {error}")))??;
-        firing += usize::from(holds);
-    }
-    Ok(firing)
-}
-
 /// Evaluates one rule in its own task, so that a slow `--exec` command does not delay the others.
 struct RuleTask {
     rule: Rule,
     metric_reader: MetricReader,
+    /// Shared by the matches of one wildcard, to limit their requests in flight.
+    permits: Arc<Semaphore>,
     alert: AlertState,
     command: Option<String>,
     output: Output,
@@ -194,7 +235,10 @@ impl RuleTask {
         let mut unknown_since: Option<Instant> = None;
         loop {
             tick.tick().await;
-            let (value, source) = match self.metric_reader.measure(&self.rule).await {
+            let permit = self.permits.acquire().await;
+            let measured = self.metric_reader.measure(&self.rule).await;
+            drop(permit);
+            let (value, source) = match measured {
                 Ok(Measurement::Ready(value, source)) => (value, source),
                 Ok(Measurement::Pending(until)) => {
                     tick.reset_at(until.min(Instant::now() + every));

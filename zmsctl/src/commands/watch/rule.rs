@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr, time::Duration};
 
 use zms_sdk::{GroupName, TopicName};
 
-use crate::{metrics::Kind, time::parse_duration};
+use crate::{metrics::Kind, pattern::has_wildcard, time::parse_duration};
 
 /// An alert rule.
 #[derive(Debug, Clone, PartialEq)]
@@ -12,7 +12,7 @@ pub(super) struct Rule {
     /// The source text.
     text: String,
     pub(super) metric: Metric,
-    /// The topic's or the group's name.
+    /// The topic's or the group's name, which may have wildcards.
     pub(super) name: String,
     comparison: Comparison,
     /// In messages, messages per second, or seconds.
@@ -27,6 +27,16 @@ pub(super) enum Metric {
     Age,
     Rate(Kind),
     Failures(Kind),
+}
+
+impl Metric {
+    /// Whether the metric is one of a topic or of a group.
+    pub(super) fn kind(self) -> Kind {
+        match self {
+            Self::Lag | Self::Age => Kind::Group,
+            Self::Rate(kind) | Self::Failures(kind) => kind,
+        }
+    }
 }
 
 const METRICS: [(&str, Metric); 6] = [
@@ -89,6 +99,13 @@ impl fmt::Display for ParseError {
 impl std::error::Error for ParseError {}
 
 impl Rule {
+    /// Returns this rule with `name` in place of its own.
+    pub(super) fn for_name(&self, name: &str) -> Self {
+        let (metric, rest) = self.text.split_once('(').unwrap_or_default();
+        let text = format!("{metric}({}", rest.replacen(&self.name, name, 1));
+        Self { text, name: name.to_owned(), ..self.clone() }
+    }
+
     /// Returns whether the condition holds, or `None` if a lower bound does not decide it.
     pub(super) fn evaluate(&self, value: Value) -> Option<bool> {
         let holds = self.holds(value.number());
@@ -144,13 +161,13 @@ impl<'a> Parser<'a> {
     }
 
     fn name(&mut self, metric: Metric) -> Result<String, ParseError> {
-        let is_topic = matches!(metric, Metric::Rate(Kind::Topic) | Metric::Failures(Kind::Topic));
+        let is_topic = metric.kind() == Kind::Topic;
         let what = if is_topic { "a topic" } else { "a group" };
         self.one_of(&[("(", ())], || format!("( and {what}"))?;
         let start = self.skip_blanks();
         let name = self.word(|char| char != ')').trim_end().to_owned();
         let is_name = if is_topic { TopicName::new(&name).is_ok() } else { GroupName::new(&name).is_ok() };
-        if !is_name {
+        if !is_name && !has_wildcard(&name) {
             return Err(self.unexpected(start, format!("the name of {what}")));
         }
         self.one_of(&[(")", ())], || ")".to_owned())?;
