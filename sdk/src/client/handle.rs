@@ -231,7 +231,12 @@ impl Zms {
 
     fn binding(&self, group: GroupName, guard: SubscriptionGuard, lease: GroupLease) -> GroupBinding {
         let router = Arc::downgrade(&self.inner.router);
+        let nodes = Arc::downgrade(&self.inner.registry);
         let registry = RegistryProbe {
+            has_topic: Arc::new(move |topic| {
+                let (registry, path) = (nodes.upgrade(), zms_core::metadata::path::topic(&topic));
+                Box::pin(async move { Some(registry?.read(&path).await.ok()?.is_some()) })
+            }),
             away_since: Arc::new(move || router.upgrade()?.away_since()),
             stale_reason: Arc::new(lease.stale_probe()),
         };

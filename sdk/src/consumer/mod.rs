@@ -54,7 +54,10 @@ pub use self::{
         zms_answer::{UnknownAnswer, ZmsAnswer},
     },
     options::{mode::AssignmentStrategy, ordering::Ordering},
-    worker::pool_sizer::ResizeError,
+    worker::{
+        pool_sizer::ResizeError,
+        stream::{DeliveryStream, PendingDelivery},
+    },
 };
 // Documented at the crate root or in `status`.
 #[doc(hidden)]

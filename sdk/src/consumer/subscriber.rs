@@ -1,5 +1,9 @@
 //! The subscription builder.
 
+#[cfg(feature = "tower")]
+mod service;
+mod stream;
+
 use std::{future::Future, num::NonZeroUsize, ops::RangeInclusive, sync::Arc, thread, time::Duration};
 
 use serde::de::DeserializeOwned;
@@ -10,7 +14,7 @@ use zms_core::{
 };
 
 use super::{
-    control::context::SubscriptionContext,
+    control::{context::SubscriptionContext, dead_letter_check::watch_dead_letter_topic},
     cutover::{ClientDriver, CloseGuard, CutoverDriver},
     group_binding::{GroupBinding, PendingBinding, SubscriptionControl},
     handler::{
@@ -134,6 +138,32 @@ impl Subscriber {
         self
     }
 
+    /// Limits one attempt to `timeout`. Default: no limit.
+    ///
+    /// An async handler's future is then dropped, and the attempt counts as failed; for a batch, that of each message.
+    /// A delivery of a [`stream`](Self::stream) fails in the same way if it is not acknowledged in time.
+    ///
+    /// A blocking handler cannot be interrupted. Its call is logged, counted and reported as
+    /// [stuck](Self::stuck_after). No retry and no message ordered after it starts before it returns, and its result
+    /// counts.
+    #[must_use]
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.options.timeout = Some(bounded(timeout));
+        self
+    }
+
+    /// Lets a message wait for up to `wait` after its fetch, until its partition has enough messages for a full batch.
+    /// Only for [`handle_batch`](Self::handle_batch) and its blocking form. Default: 0.
+    ///
+    /// Waiting messages occupy no worker, and a shutdown or revocation leaves them to the next owner. The wait ends
+    /// early when the partition is paused, for example by the buffer limits, and while the subscription drains a
+    /// cluster. Retries do not wait.
+    #[must_use]
+    pub fn batch_wait(mut self, wait: Duration) -> Self {
+        self.options.batch_wait = bounded(wait);
+        self
+    }
+
     /// Sets the retry policy for failed messages. Default: [`RetryPolicy::new`].
     #[must_use]
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
@@ -240,7 +270,8 @@ impl Subscriber {
     /// is dropped before that, nothing is started.
     ///
     /// A message is passed to one call at a time until it is done. A panic counts as a failure. The handler's future is
-    /// cancelled only when a shutdown reaches its deadline. The runtime must have its timer enabled.
+    /// dropped only at its [`timeout`](Self::timeout), or when a shutdown reaches its deadline. To stop earlier, it can
+    /// await [`Delivery::cancelled`]. The runtime must have its timer enabled.
     ///
     /// Use [`handle_blocking`](Self::handle_blocking) for a handler that sleeps, does blocking I/O or computes for
     /// long. Here it would occupy the runtime's threads and stall other handlers, timers and the registry session.
@@ -290,13 +321,13 @@ impl Subscriber {
     {
         let binding = self.pending.resolve(&self.options.mode).await?;
         let runner = Threads { name: thread_name(&binding), handler: Arc::new(PerMessage(handler)) };
-        start(binding, self.options, BatchSize::One, Arc::new(runner))
+        start(binding, self.options.for_blocking(), BatchSize::One, Arc::new(runner))
     }
 
     /// Like [`handle`](Self::handle), with an async handler that takes up to `max` messages.
     ///
-    /// A batch holds buffered messages of one partition and never waits for more. They are consecutive with
-    /// [`Ordering::Partition`], and consecutive for one key with [`Ordering::Key`].
+    /// A batch holds buffered messages of one partition, and waits for more only with
+    /// [`batch_wait`](Self::batch_wait). They are consecutive with [`Ordering::Partition`], and consecutive for one key with [`Ordering::Key`].
     ///
     /// Each message has its own outcome. The failed ones are retried together, in order, after the longest of their
     /// delays. Messages ordered after them wait.
@@ -332,7 +363,7 @@ impl Subscriber {
         let binding = self.pending.resolve(&self.options.mode).await?;
         let batch_size = batch_size_of(&binding, max)?;
         let runner = Threads { name: thread_name(&binding), handler: Arc::new(PerBatch(handler)) };
-        start(binding, self.options, batch_size, Arc::new(runner))
+        start(binding, self.options.for_blocking(), batch_size, Arc::new(runner))
     }
 
     /// Sets where a group without committed offsets starts. Overrides the registry, whose default is the earliest
@@ -466,6 +497,11 @@ fn start(
     let GroupBinding { group, engine, route, registration, dead_letters, registry, peers, claim } = binding;
     let invalid = |reason| SubscribeError::Option { group: group.clone(), reason };
     let workers = options.check().map_err(invalid)?;
+    if matches!(batch_size, BatchSize::One) && !options.batch_wait.is_zero() {
+        return Err(invalid(
+            "batch_wait needs a batch handler; use handle_batch or handle_batch_blocking".to_owned(),
+        ));
+    }
     engine.check_consumer_properties(&options.properties).map_err(invalid)?;
     let first = Arc::clone(&route.borrow());
     options.mode.check(&first).map_err(invalid)?;
@@ -476,16 +512,24 @@ fn start(
     publisher
         .check(&options.retry, &first.topic)
         .map_err(|reason| invalid(format!("dead letters: {reason}")))?;
+    let sends_dead_letters = options.retry.uses_dead_letters() && options.dead_letters.is_none();
+    let dead_letter_topic = publisher.topic().filter(|_| sends_dead_letters).cloned();
     let limiter =
         HandlerLimiter::new(options.rate().map_err(invalid)?, options.adaptive().map_err(invalid)?.as_ref());
     let sizer = PoolSizer::new(workers, limiter.is_adaptive(), options.stuck_after);
-    let processor =
-        OutcomeProcessor::new(options.retry.clone(), publisher, limiter, Arc::clone(&shared.stats));
+    let processor = OutcomeProcessor::new(
+        options.retry.clone(),
+        options.timeout,
+        publisher,
+        limiter,
+        Arc::clone(&shared.stats),
+    );
     let processor = Arc::new(processor);
     let pool_config = PoolConfig {
         ordering: options.ordering,
         work_stealing: options.work_stealing,
         batch_size,
+        batch_wait: options.batch_wait,
         runner,
         processor,
     };
@@ -506,5 +550,8 @@ fn start(
             drop(close_guard);
         })
         .map_err(|source| SubscribeError::Thread { group, source })?;
+    if let Some(topic) = dead_letter_topic {
+        watch_dead_letter_topic(&context, topic);
+    }
     Ok(Subscription::new(context, drop_limit))
 }

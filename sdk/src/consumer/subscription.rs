@@ -46,6 +46,30 @@ impl Subscription {
         Self { context, drop_limit, awaited: AtomicBool::new(false) }
     }
 
+    /// Returns a future that completes when the subscription starts to shut down. If `handler_ended` completes first, the
+    /// future ends the subscription: with that fault, or else as if it were dropped.
+    pub(super) fn stop_after<F>(&self, handler_ended: F) -> impl Future<Output = ()> + use<F>
+    where
+        F: Future<Output = Option<Fault>>,
+    {
+        let (context, drop_limit) = (Arc::clone(&self.context), self.drop_limit);
+        async move {
+            let fault = tokio::select! {
+                biased;
+                () = context.stopping() => return,
+                fault = handler_ended => fault,
+            };
+            if let Some(fault) = fault {
+                tracing::error!(group = %context.group, "{fault}; the subscription ends");
+                context.fail(fault);
+            } else {
+                tracing::warn!(group = %context.group, "the stream was dropped, so its subscription ends");
+                context.dropped.get_or_init(|| Dropped::AfterUse);
+            }
+            context.stop.request(StopDeadline::after(drop_limit));
+        }
+    }
+
     /// Waits for the first assignment.
     ///
     /// A member beyond the number of partitions gets none until another member leaves, and an unreachable cluster is

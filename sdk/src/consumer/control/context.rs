@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
+use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use zms_core::{
@@ -56,6 +57,8 @@ pub(crate) struct PollStatus {
     pub(crate) failure: Option<String>,
     /// Why settings from the registry are not in use.
     pub(crate) unused_settings: Option<String>,
+    /// Why the dead-letter topic cannot be used.
+    pub(crate) dead_letter_topic: Option<String>,
     pub(crate) migration: MigrationStatus,
     /// The subscription has received an assignment at some point.
     pub(crate) has_run: bool,
@@ -72,6 +75,8 @@ pub(crate) struct RegistryProbe {
     pub(crate) away_since: Arc<dyn Fn() -> Option<SystemTime> + Send + Sync>,
     /// Returns the reason why the subscription cannot follow its entry.
     pub(crate) stale_reason: Arc<dyn Fn() -> Option<String> + Send + Sync>,
+    /// Returns whether a topic is registered, or `None` if the registry does not answer.
+    pub(crate) has_topic: Arc<dyn Fn(TopicName) -> BoxFuture<'static, Option<bool>> + Send + Sync>,
 }
 
 /// The state in which the application dropped a subscription that it had not shut down.
@@ -108,6 +113,7 @@ impl SubscriptionContext {
                 assigned: None,
                 failure: None,
                 unused_settings: None,
+                dead_letter_topic: None,
                 migration: MigrationStatus::default(),
                 has_run: false,
                 unassigned_since: Some(SystemTime::now()),
@@ -142,6 +148,15 @@ impl SubscriptionContext {
             }
             changed
         });
+    }
+
+    /// Waits until the subscription starts to shut down or has ended.
+    pub(crate) async fn stopping(&self) {
+        let mut phase = self.phase.subscribe();
+        tokio::select! {
+            () = self.stop.requested() => {}
+            _ = phase.wait_for(|phase| matches!(phase, Phase::Closed(_))) => {}
+        }
     }
 
     /// Records a fault that ends the subscription.

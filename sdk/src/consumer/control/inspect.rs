@@ -76,10 +76,12 @@ pub(crate) fn health(context: &SubscriptionContext) -> Health {
     let stale = context.registry.as_ref().and_then(|probe| (probe.stale_reason)());
     let stalled = seen.0.elapsed() >= STALL_TIMEOUT + context.shared.drain_limit;
     let settings = context.view().unused_settings.clone().map(|reason| Cause::Settings { reason });
+    let dead_letter_topic = context.view().dead_letter_topic.clone();
     let causes: Vec<Cause> = [
         error,
         settings,
         blocked,
+        dead_letter_topic.map(|reason| Cause::DeadLetterTopic { reason }),
         stuck_handler(&context.sizer),
         migration.failure().map(|(cluster, reason)| Cause::Move { cluster, reason }),
         joining,

@@ -1,6 +1,7 @@
 //! State that the `Subscription` handle and the poll thread share: stop and seek requests, health and inspection.
 
 pub(crate) mod context;
+pub(crate) mod dead_letter_check;
 pub(crate) mod health_monitor;
 pub(crate) mod inspect;
 pub(crate) mod migration_status;

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
+use tokio_util::sync::CancellationToken;
 
 use crate::util::timeout::bounded;
 
@@ -11,6 +12,8 @@ use crate::util::timeout::bounded;
 pub(crate) struct StopSignal {
     deadline: Mutex<Option<StopDeadline>>,
     requested: Condvar,
+    /// Like `requested`, for tasks.
+    token: CancellationToken,
 }
 
 /// The deadlines of a shutdown.
@@ -38,6 +41,13 @@ impl StopSignal {
         let mut requested = self.deadline.lock();
         *requested = Some(requested.map_or(deadline, |earlier| earlier.min(deadline)));
         self.requested.notify_all();
+        drop(requested);
+        self.token.cancel();
+    }
+
+    /// Waits for a stop request.
+    pub(crate) async fn requested(&self) {
+        self.token.cancelled().await;
     }
 
     /// Returns the deadline if a stop has been requested.

@@ -46,18 +46,29 @@ impl WorkerMonitor {
         if now < self.last_check + INTERVAL {
             return;
         }
-        self.warn_if_stuck(context, options.stuck_after, now);
+        self.warn_if_stuck(context, options, now);
         self.warn_if_idle(context, options);
         self.last_check = now;
     }
 
-    fn warn_if_stuck(&self, context: &SubscriptionContext, stuck_after: Duration, now: Instant) {
+    fn warn_if_stuck(&self, context: &SubscriptionContext, options: &Options, now: Instant) {
+        let stuck_after = options.stuck_after;
         for call in context.sizer.stuck_calls(now) {
             let is_new = call.first_seen + stuck_after > self.last_check;
             if is_new && let Some(not_logged) = self.stuck_log.pass() {
+                let (problem, advice) = match (call.is_unacknowledged, options.timeout) {
+                    (true, _) => (
+                        "a delivery has not been acknowledged",
+                        "do not hold deliveries while waiting for more without a time limit, or raise `stuck_after`",
+                    ),
+                    (false, None) => {
+                        ("the handler has not returned", "set `timeout`, or raise `stuck_after`")
+                    }
+                    (false, Some(_)) => ("the handler has not returned", "messages ordered after it wait"),
+                };
                 warn!(
                     group = %context.group, partition = call.partition, offset = call.offset, not_logged,
-                    "the handler has not returned for {stuck_after:?}; add a timeout to it, or raise `stuck_after`"
+                    "{problem} for {stuck_after:?}; {advice}"
                 );
             }
         }

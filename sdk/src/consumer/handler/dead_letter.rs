@@ -118,7 +118,7 @@ mod tests {
         for header in &message.headers {
             records.header(&header.name, header.value.as_deref());
         }
-        RecordBatch::new(Origin::example(), records.build()).delivery(0, 5)
+        RecordBatch::new(Origin::example(), std::sync::Arc::default(), records.build()).delivery(0, 5)
     }
 
     fn letter(message: &Message, error: &str) -> Message {

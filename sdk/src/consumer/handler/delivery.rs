@@ -5,6 +5,7 @@ use std::{fmt, sync::Arc};
 use bytes::Bytes;
 use zms_core::metadata::name::{ClusterName, GroupName, TopicName};
 
+use super::cancellation::Cancellation;
 use crate::{engine::Records, message::headers::Headers};
 
 /// A message passed to a handler. Cloning is cheap and does not copy the data.
@@ -27,6 +28,7 @@ pub(crate) struct RecordBatch(Arc<Contents>);
 
 struct Contents {
     origin: Arc<Origin>,
+    cancellation: Arc<Cancellation>,
     records: Records,
 }
 
@@ -50,8 +52,8 @@ impl Origin {
 }
 
 impl RecordBatch {
-    pub(crate) fn new(origin: Arc<Origin>, records: Records) -> Self {
-        Self(Arc::new(Contents { origin, records }))
+    pub(crate) fn new(origin: Arc<Origin>, cancellation: Arc<Cancellation>, records: Records) -> Self {
+        Self(Arc::new(Contents { origin, cancellation, records }))
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -78,6 +80,10 @@ impl Delivery {
 
     fn origin(&self) -> &Origin {
         &self.batch.0.origin
+    }
+
+    pub(super) fn cancellation(&self) -> &Arc<Cancellation> {
+        &self.batch.0.cancellation
     }
 
     /// Returns the consumer group.

@@ -1,6 +1,7 @@
 //! Types that a handler receives and returns.
 
 pub(crate) mod batch;
+pub(crate) mod cancellation;
 pub(crate) mod dead_letter;
 pub(crate) mod delivery;
 pub(crate) mod error_chain;

@@ -1,12 +1,11 @@
 //! Hands polled records to the worker pool.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{collections::BTreeMap, ops::Range};
 
 use zms_core::consumer::{backpressure::Load, tracker::Delivered};
 
 use crate::{
     consumer::{
-        handler::delivery::RecordBatch,
         options::tags::Tags,
         partition::{
             assigned::{AssignedPartitions, PartitionState},
@@ -65,7 +64,7 @@ fn deliver(
         let load = Load { messages: records.len(), bytes: tracked.bytes };
         // Count the batch before a worker can drop it, or the gauge would underflow.
         assignment.take(load);
-        let records = RecordBatch::new(Arc::clone(&assignment.origin), records);
+        let records = assignment.batch_of(records);
         pool.add(BufferedBatch { assignment, records, load });
     }
     if let Some(offset) = tracked.backwards {

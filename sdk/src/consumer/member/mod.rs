@@ -183,7 +183,18 @@ impl Member {
         }
         self.resolve_start_offsets();
         self.regulate(directive);
+        self.submit_waiting_batches(directive);
         Ok(())
+    }
+
+    /// Ends the wait of batches that are due, that a cutover waits for, or that a paused partition cannot fill.
+    fn submit_waiting_batches(&mut self, directive: PollDirective) {
+        let is_paused =
+            |partition| self.assigned.states().get(&partition).is_none_or(|state| state.paused.is_some());
+        if let Some(due) = self.pool.submit_waiting(|partition| directive.urgent || is_paused(partition)) {
+            let left = due.saturating_duration_since(Instant::now());
+            self.poll_timeout = self.poll_timeout.min(left.max(MIN_BUSY_POLL));
+        }
     }
 
     /// Stops fetching, discards queued messages and waits for running handlers until `deadline`. Keeps polling so that

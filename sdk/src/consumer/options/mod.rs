@@ -53,6 +53,8 @@ pub(crate) struct Options {
     pub(crate) ordering: Ordering,
     pub(crate) work_stealing: bool,
     pub(crate) stuck_after: Duration,
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) batch_wait: Duration,
     /// Overrides `workers`.
     pub(crate) adaptive: Option<RangeInclusive<usize>>,
     /// Messages per second, and the burst size.
@@ -89,6 +91,8 @@ impl fmt::Debug for Options {
             .field("ordering", &self.ordering)
             .field("work_stealing", &self.work_stealing)
             .field("stuck_after", &self.stuck_after)
+            .field("timeout", &self.timeout)
+            .field("batch_wait", &self.batch_wait)
             .field("adaptive", &self.adaptive)
             .field("rate", &self.rate)
             .field("retry", &self.retry)
@@ -112,6 +116,8 @@ impl Default for Options {
             ordering: Ordering::default(),
             work_stealing: false,
             stuck_after: Duration::from_secs(60),
+            timeout: None,
+            batch_wait: Duration::ZERO,
             adaptive: None,
             rate: None,
             retry: RetryPolicy::new(),
@@ -152,6 +158,9 @@ impl Options {
                 "stuck_after is 0; set it to the longest time that a handler call may take".to_owned()
             );
         }
+        if self.timeout == Some(Duration::ZERO) {
+            return Err("timeout is 0; set it to the longest time that an attempt may take".to_owned());
+        }
         if let Some((name, reason)) = self.reserved() {
             return Err(format!("property {name}: the SDK sets it itself; {reason}"));
         }
@@ -166,6 +175,20 @@ impl Options {
         self.rate()?;
         let adaptive = self.adaptive()?;
         Ok(adaptive.map_or(workers, |workers| *workers.start()))
+    }
+
+    /// Adapts the options to a blocking handler. A call cannot be cancelled at its timeout, so it is reported as stuck.
+    pub(crate) fn for_blocking(self) -> Self {
+        let timeout = self.timeout.filter(|timeout| !timeout.is_zero());
+        Self {
+            stuck_after: timeout.map_or(self.stuck_after, |timeout| timeout.min(self.stuck_after)),
+            ..self
+        }
+    }
+
+    /// Adapts the options to a stream, which stands in for the one worker of each pool.
+    pub(crate) fn for_stream(self) -> Self {
+        Self { workers: 1, explicit_workers: false, adaptive: None, ..self }
     }
 
     /// Returns the first reserved property that is set, with its advice.
@@ -237,6 +260,7 @@ mod tests {
         assert!(refused(|o| o.adaptive = reversed).contains("adaptive"));
         assert!(refused(|o| o.buffer.bytes = 0).contains("max_buffered_bytes"));
         assert!(refused(|o| o.stuck_after = Duration::ZERO).contains("stuck_after"));
+        assert!(refused(|o| o.timeout = Some(Duration::ZERO)).contains("timeout"));
         assert!(refused(|o| o.ahead = 0).contains("max_ahead"));
         assert!(refused(|o| o.commit_interval = Duration::ZERO).contains("commit_interval"));
         assert!(refused(|o| o.drain_limit = Duration::from_secs(151)).contains("300s"));

@@ -2,6 +2,8 @@
 
 /// Selects which messages are handled one at a time, in offset order. The order holds across retries, resizes,
 /// rebalances and client replacements.
+///
+/// For a stream, see [`Subscriber::stream`](crate::Subscriber::stream).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Ordering {

@@ -18,9 +18,15 @@ use zms_core::{
     producer::gate::TopicGate,
 };
 
-use crate::consumer::{
-    handler::delivery::Origin,
-    status::{counts::Gauge, inspection::FailingRecord},
+use crate::{
+    consumer::{
+        handler::{
+            cancellation::Cancellation,
+            delivery::{Origin, RecordBatch},
+        },
+        status::{counts::Gauge, inspection::FailingRecord},
+    },
+    engine::Records,
 };
 
 /// One period of ownership of a partition, from its assignment to its revocation.
@@ -41,6 +47,8 @@ pub(crate) struct PartitionEpoch {
     runs: TopicGate,
     /// Signalled when a run ends after the stop.
     run_ended: Condvar,
+    /// Tells running handlers of the stop.
+    cancellation: Arc<Cancellation>,
     /// The last known log end offset, or -1.
     end: AtomicI64,
 }
@@ -50,6 +58,8 @@ pub(crate) struct Progress {
     pub(crate) failing: Option<FailingRecord>,
     /// The offsets of messages that have exhausted their attempts and are still being retried.
     pub(crate) blocked: BTreeSet<i64>,
+    /// The latest retry time of the messages that failed in a stream.
+    pub(crate) retry_at: Option<Instant>,
 }
 
 impl PartitionEpoch {
@@ -62,11 +72,22 @@ impl PartitionEpoch {
             epoch: tracker.epoch(),
             gauge,
             held: Gauge::default(),
-            progress: Mutex::new(Progress { tracker, failing: None, blocked: BTreeSet::new() }),
+            progress: Mutex::new(Progress {
+                tracker,
+                failing: None,
+                blocked: BTreeSet::new(),
+                retry_at: None,
+            }),
             runs,
             run_ended: Condvar::new(),
+            cancellation: Arc::default(),
             end: AtomicI64::new(-1),
         }
+    }
+
+    /// Wraps records that were fetched in this epoch.
+    pub(crate) fn batch_of(&self, records: Records) -> RecordBatch {
+        RecordBatch::new(Arc::clone(&self.origin), Arc::clone(&self.cancellation), records)
     }
 
     /// Counts messages as buffered.
@@ -116,10 +137,11 @@ impl PartitionEpoch {
         self.progress().blocked.insert(offset)
     }
 
-    /// Skips all queued work from now on. Running handlers continue.
+    /// Skips all queued work from now on. Running handlers get the cancellation signal, and continue.
     pub(crate) fn stop(&self) {
         self.progress().tracker.stop();
         self.runs.hold();
+        self.cancellation.cancel();
     }
 
     /// Waits for running handlers after [`stop`](Self::stop). Returns `false` if `deadline` passes first.
@@ -161,6 +183,11 @@ impl RunGuard {
     /// Returns `true` if the run must not start another handler call.
     pub(crate) fn is_stopped(&self) -> bool {
         self.0.is_stopped()
+    }
+
+    /// Returns `true` if the handler of one of these messages has seen the cancellation signal.
+    pub(crate) fn was_cancelled(&self, offsets: impl IntoIterator<Item = i64>) -> bool {
+        self.is_stopped() && offsets.into_iter().any(|offset| self.0.cancellation.was_seen(offset))
     }
 }
 

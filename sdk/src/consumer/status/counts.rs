@@ -51,6 +51,8 @@ counters! {
     retries,
     /// Handler calls that panicked.
     panics,
+    /// Handler calls, and deliveries of a stream, that exceeded the [`timeout`](crate::Subscriber::timeout).
+    timeouts,
     /// Messages that exhausted their attempts and continued to be retried. Each is counted once.
     blocked,
     /// Messages skipped under [`Exhausted::Skip`](crate::consumer::Exhausted::Skip).

@@ -98,6 +98,15 @@ pub enum Fault {
         /// The group.
         group: GroupName,
     },
+    /// The handler is a `tower::Service` whose `poll_ready` failed, so it accepts no more calls. No message is counted
+    /// as failed.
+    #[error("group {group}: the service's poll_ready failed: {reason}")]
+    Service {
+        /// The group.
+        group: GroupName,
+        /// The service's error.
+        reason: String,
+    },
 }
 
 /// Error from an unclean shutdown. The subscription has still ended, or is closing in the background.

@@ -72,6 +72,11 @@ pub enum Cause {
         /// The affected partitions, in ascending order.
         partitions: Vec<i32>,
     },
+    /// The retry policy needs a dead-letter topic that is not registered. A message that fails would block.
+    DeadLetterTopic {
+        /// The topic, and how to create it.
+        reason: String,
+    },
     /// The subscription's client on the other cluster of a migration is failing. Messages are still handled, but the
     /// migration waits.
     Move {
@@ -99,7 +104,8 @@ pub enum Cause {
         #[serde(rename = "sinceMs", serialize_with = "serialize::time")]
         since: SystemTime,
     },
-    /// A handler call has not returned within [`stuck_after`](crate::consumer::Subscriber::stuck_after).
+    /// A handler call has not returned within [`stuck_after`](crate::consumer::Subscriber::stuck_after), or a
+    /// delivery of a stream has not been acknowledged within that time.
     StuckHandler {
         /// The partitions of all such calls, in order.
         partitions: Vec<i32>,

@@ -33,6 +33,8 @@ pub(crate) struct BatchSlice {
     attempt: u32,
     /// Set if the first message must be dead-lettered.
     dead_letter: Option<Box<PendingDeadLetter>>,
+    /// The slice has one message, which a batch handler must get by itself.
+    is_isolated: bool,
 }
 
 /// Why a message is dead-lettered, and how often publishing it has failed.
@@ -66,16 +68,24 @@ impl<'a> QueuedMessage<'a> {
 
 impl BatchSlice {
     /// Returns a slice of the whole batch.
-    pub(super) fn whole(batch: &Arc<BufferedBatch>) -> Self {
+    pub(super) fn whole(batch: BufferedBatch) -> Self {
         // A batch has a few dozen messages.
         let to = u32::try_from(batch.records.len()).unwrap_or(u32::MAX);
-        Self { batch: Arc::clone(batch), from: 0, to, attempt: 1, dead_letter: None }
+        Self { batch: Arc::new(batch), from: 0, to, attempt: 1, dead_letter: None, is_isolated: false }
     }
 
     /// Returns one slice per message.
-    pub(super) fn singles(batch: &Arc<BufferedBatch>) -> impl Iterator<Item = Self> {
-        let Self { from, to, .. } = Self::whole(batch);
-        (from..to).map(|index| Self { from: index, to: index + 1, ..Self::whole(batch) })
+    pub(super) fn singles(&self) -> impl Iterator<Item = Self> {
+        (0..self.len()).map(|nth| self.nth(nth))
+    }
+
+    /// Like [`singles`](Self::singles), but the messages are never batched again.
+    pub(super) fn isolate(&self) -> impl Iterator<Item = Self> {
+        self.singles().map(|single| Self { is_isolated: true, ..single })
+    }
+
+    pub(super) fn is_isolated(&self) -> bool {
+        self.is_isolated
     }
 
     pub(super) fn assignment(&self) -> &Arc<PartitionEpoch> {
@@ -144,7 +154,14 @@ impl BatchSlice {
     pub(super) fn nth(&self, nth: usize) -> Self {
         let index = self.from + u32::try_from(nth).unwrap_or(0);
         let attempt = if nth == 0 { self.attempt } else { 1 };
-        Self { batch: Arc::clone(&self.batch), from: index, to: index + 1, attempt, dead_letter: None }
+        Self {
+            batch: Arc::clone(&self.batch),
+            from: index,
+            to: index + 1,
+            attempt,
+            dead_letter: None,
+            ..*self
+        }
     }
 
     /// Splits off the first `count` messages, or returns `None` if that would leave nothing.

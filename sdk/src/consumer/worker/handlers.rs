@@ -3,7 +3,9 @@
 use std::{
     future::Future,
     panic::{AssertUnwindSafe, catch_unwind},
+    pin::{Pin, pin},
     slice::from_ref,
+    time::Duration,
 };
 
 use futures_util::FutureExt;
@@ -40,7 +42,7 @@ pub(crate) struct PerMessage<H>(pub(crate) H);
 pub(crate) struct PerBatch<H>(pub(crate) H);
 
 /// The `error.type` and status description for the span of a failed call.
-fn failure<T>(
+pub(super) fn failure<T>(
     ended: &CallResult<T>,
     said: impl FnOnce(&T) -> HandlerResult,
 ) -> Option<(&'static str, String)> {
@@ -65,7 +67,7 @@ where
         while let Some(delivery) = run.next() {
             let trace = ProcessSpan::begin(from_ref(&delivery), traced);
             let ended = catch_unwind(AssertUnwindSafe(|| {
-                trace.call(|| (self.0)(delivery).into_outcome_with_causes())
+                run.call_blocking(|| trace.call(|| (self.0)(delivery).into_outcome_with_causes()))
             }));
             trace.end(|| failure(&ended, HandlerResult::clone));
             run.end(ended);
@@ -81,8 +83,9 @@ where
     fn handle(&self, run: &mut WorkerRun) {
         if let Some(batch) = run.batch() {
             let trace = ProcessSpan::begin(batch.as_slice(), traced);
-            let ended =
-                catch_unwind(AssertUnwindSafe(|| trace.call(|| (self.0)(batch).into_outcomes_with_causes())));
+            let ended = catch_unwind(AssertUnwindSafe(|| {
+                run.call_blocking(|| trace.call(|| (self.0)(batch).into_outcomes_with_causes()))
+            }));
             trace.end(|| failure(&ended, Outcomes::worst));
             run.end_batch(ended);
         }
@@ -97,13 +100,39 @@ where
 {
     async fn handle(&self, run: &mut WorkerRun) {
         while let Some(delivery) = run.next() {
-            // The handler can panic before it returns a future, so it is called inside the async block.
-            let trace = ProcessSpan::begin(from_ref(&delivery), traced);
-            let call = async { (self.0)(delivery).await.into_outcome_with_causes() };
-            let ended = AssertUnwindSafe(trace.wait(call)).catch_unwind().await;
-            trace.end(|| failure(&ended, HandlerResult::clone));
-            run.end(ended);
+            call_async(run, delivery, &self.0).await;
         }
+    }
+}
+
+/// Calls an async handler with the run's current message, and ends the call.
+pub(super) async fn call_async<F>(
+    run: &mut WorkerRun,
+    delivery: Delivery,
+    handler: impl FnOnce(Delivery) -> F,
+) where
+    F: Future<Output: IntoOutcome + 'static>,
+{
+    let trace = ProcessSpan::begin(from_ref(&delivery), traced);
+    let processor = run.processor();
+    // The handler can panic before it returns a future, so it is called inside the async block.
+    let call = async {
+        let call = pin!(handler(delivery));
+        match within(processor.timeout, call).await {
+            Some(outcome) => outcome.into_outcome_with_causes(),
+            None => processor.timed_out(),
+        }
+    };
+    let ended = AssertUnwindSafe(trace.wait(call)).catch_unwind().await;
+    trace.end(|| failure(&ended, HandlerResult::clone));
+    run.end(ended);
+}
+
+/// Returns `None` if `timeout` passes first.
+async fn within<F: Future>(timeout: Option<Duration>, call: Pin<&mut F>) -> Option<F::Output> {
+    match timeout {
+        None => Some(call.await),
+        Some(timeout) => tokio::time::timeout(timeout, call).await.ok(),
     }
 }
 
@@ -116,7 +145,15 @@ where
     async fn handle(&self, run: &mut WorkerRun) {
         if let Some(batch) = run.batch() {
             let trace = ProcessSpan::begin(batch.as_slice(), traced);
-            let call = async { (self.0)(batch).await.into_outcomes_with_causes() };
+            let processor = run.processor();
+            let call = async {
+                let call = pin!((self.0)(batch));
+                if let Some(outcomes) = within(processor.timeout, call).await {
+                    return outcomes.into_outcomes_with_causes();
+                }
+                let (outcome, reason) = processor.timed_out();
+                Outcomes::Same(outcome, reason)
+            };
             let ended = AssertUnwindSafe(trace.wait(call)).catch_unwind().await;
             trace.end(|| failure(&ended, Outcomes::worst));
             run.end_batch(ended);
@@ -124,7 +161,7 @@ where
     }
 }
 
-fn traced(delivery: &Delivery) -> ConsumedRecord<'_> {
+pub(super) fn traced(delivery: &Delivery) -> ConsumedRecord<'_> {
     ConsumedRecord {
         cluster: delivery.cluster().as_str(),
         topic: delivery.topic().as_str(),

@@ -137,6 +137,37 @@ impl Lanes {
         }
     }
 
+    /// Takes the first message of a lane without marking the lane as running. Also returns whether the lane has more
+    /// messages, in which case the ticket stays valid. Returns `None` if the ticket is stale.
+    pub(super) fn take_first(&self, lane: Lane, ticket: u32) -> Option<(BatchSlice, bool)> {
+        let id = lane.id();
+        let shard = &mut *self.shard(id);
+        let lane = shard.lanes.get_mut(&id).filter(|lane| lane.has_ticket(ticket))?;
+        lane.state = State::Ready(ticket);
+        let part = shard.queues.front_mut(lane.slices)?.split(1);
+        let first = part.or_else(|| shard.queues.pop_front(&mut lane.slices))?;
+        let has_more = lane.slices.is_some();
+        if !has_more {
+            shard.lanes.remove(&id);
+        }
+        Some((first, has_more))
+    }
+
+    /// Returns a message from [`take_first`](Self::take_first) to its place in offset order, and parks the lane. Returns
+    /// the new ticket.
+    pub(super) fn park_with(&self, lane: Lane, message: &BatchSlice) -> u32 {
+        let shard = &mut *self.shard(lane.id());
+        let lane = shard.lanes.entry(lane.id()).or_default();
+        let is_earlier = |other: &BatchSlice| {
+            Arc::ptr_eq(other.assignment(), message.assignment())
+                && other.first().offset() < message.first().offset()
+        };
+        shard.queues.insert(&mut lane.slices, is_earlier, message.clone());
+        shard.tickets = shard.tickets.wrapping_add(1);
+        lane.state = State::Parked(shard.tickets);
+        shard.tickets
+    }
+
     /// Returns slices to the front of a lane, which stays running.
     pub(super) fn put_back(&self, lane: Lane, rest: &mut VecDeque<BatchSlice>) {
         let shard = &mut *self.shard(lane.id());
@@ -184,8 +215,11 @@ impl Lanes {
 
 /// Returns `true` if two slices may go into one handler call.
 fn can_batch(one: &BatchSlice, next: &BatchSlice) -> bool {
-    let has_dead_letter = one.has_dead_letter() || next.has_dead_letter();
-    Arc::ptr_eq(one.assignment(), next.assignment()) && one.is_retry() == next.is_retry() && !has_dead_letter
+    let is_separate = |slice: &BatchSlice| slice.has_dead_letter() || slice.is_isolated();
+    Arc::ptr_eq(one.assignment(), next.assignment())
+        && one.is_retry() == next.is_retry()
+        && !is_separate(one)
+        && !is_separate(next)
 }
 
 impl Queue {

@@ -11,7 +11,11 @@ pub(crate) mod pool_sizer;
 mod retry_scheduler;
 pub(crate) mod run;
 pub(crate) mod runner;
+#[cfg(feature = "tower")]
+pub(crate) mod service;
 pub(crate) mod shared;
 mod slice_queues;
 mod stopwatch;
+pub(crate) mod stream;
+mod waiting_batches;
 pub(crate) mod worker_status;

@@ -41,7 +41,10 @@ pub(crate) struct OutcomeProcessor {
     pub(crate) stats: Arc<Stats>,
     pub(crate) publisher: DeadLetterPublisher,
     pub(crate) limiter: HandlerLimiter,
+    /// The limit for one attempt.
+    pub(super) timeout: Option<Duration>,
     retry: RetryPolicy,
+    overrun: LogThrottle,
     late: LogThrottle,
     skipped: LogThrottle,
     blocked: LogThrottle,
@@ -50,18 +53,49 @@ pub(crate) struct OutcomeProcessor {
 impl OutcomeProcessor {
     pub(crate) fn new(
         retry: RetryPolicy,
+        timeout: Option<Duration>,
         publisher: DeadLetterPublisher,
         limiter: HandlerLimiter,
         stats: Arc<Stats>,
     ) -> Self {
         let throttle = LogThrottle::default;
-        Self { stats, publisher, limiter, retry, late: throttle(), skipped: throttle(), blocked: throttle() }
+        Self {
+            stats,
+            publisher,
+            limiter,
+            timeout,
+            retry,
+            overrun: throttle(),
+            late: throttle(),
+            skipped: throttle(),
+            blocked: throttle(),
+        }
     }
 
     /// Converts a handler's panic into a failure.
     pub(crate) fn panicked(&self, panic: Box<dyn Any + Send>) -> HandlerResult {
         self.stats.panics.increment();
         (Outcome::Retry, Some(format!("the handler panicked: {}", panic_message(panic))))
+    }
+
+    /// Returns the failure of an attempt that was ended by the timeout.
+    pub(super) fn timed_out(&self) -> HandlerResult {
+        self.stats.timeouts.increment();
+        (Outcome::Retry, Some(format!("the handler timed out after {:?}", self.timeout.unwrap_or_default())))
+    }
+
+    /// Reports a blocking call that has returned after the timeout.
+    pub(super) fn overran(&self, message: QueuedMessage<'_>, elapsed: Duration) {
+        self.stats.timeouts.increment();
+        if let Some(not_logged) = self.overrun.pass() {
+            log_of!(
+                warn,
+                message.delivery(),
+                ?elapsed,
+                not_logged,
+                "the blocking handler exceeded its timeout; its result still counts"
+            );
+        }
     }
 
     /// Processes the result of a handler call on `worker`.

@@ -5,7 +5,7 @@ use std::{
     io,
     num::NonZeroUsize,
     sync::Arc,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use zms_core::consumer::run_queue::RunQueue;
@@ -16,6 +16,7 @@ use super::{
     outcome_processor::OutcomeProcessor,
     runner::Runner,
     shared::PoolState,
+    waiting_batches::WaitingBatches,
 };
 use crate::consumer::{options::ordering::Ordering, partition::epoch::PartitionEpoch};
 
@@ -28,6 +29,8 @@ pub(crate) struct PoolConfig {
     pub(crate) ordering: Ordering,
     pub(crate) work_stealing: bool,
     pub(crate) batch_size: BatchSize,
+    /// How long a message may wait for a fuller batch.
+    pub(crate) batch_wait: Duration,
     pub(crate) runner: Arc<dyn Runner>,
     pub(crate) processor: Arc<OutcomeProcessor>,
 }
@@ -46,6 +49,8 @@ pub(crate) struct Pool {
     key_hasher: RandomState,
     /// Empty between dispatches.
     batches: Vec<BufferedBatch>,
+    /// `None` unless batches wait for more messages.
+    waiting: Option<WaitingBatches>,
     ready: Vec<Entry>,
     /// The batch of unordered messages being assembled. Empty between dispatches.
     unordered: Vec<BatchSlice>,
@@ -73,6 +78,12 @@ impl Pool {
             batch_size: config.batch_size,
             key_hasher: RandomState::new(),
             batches: Vec::new(),
+            waiting: match config.batch_size {
+                BatchSize::UpTo(max) if !config.batch_wait.is_zero() => {
+                    Some(WaitingBatches::new(max, config.batch_wait))
+                }
+                BatchSize::UpTo(_) | BatchSize::One => None,
+            },
             ready: Vec::new(),
             unordered: Vec::new(),
             wake: Vec::new(),
@@ -91,18 +102,39 @@ impl Pool {
     pub(crate) fn submit(&mut self) {
         let mut batches = std::mem::take(&mut self.batches);
         for batch in batches.drain(..) {
-            let batch = Arc::new(batch);
-            match self.ordering {
-                Ordering::Partition => {
-                    // Partition numbers are never negative.
-                    let id = u64::from(batch.assignment.partition.unsigned_abs());
-                    self.ready.extend(self.shared.lanes.append(id, BatchSlice::whole(&batch)));
-                }
-                Ordering::Key => BatchSlice::singles(&batch).for_each(|slice| self.add_by_key(slice)),
-                Ordering::Unordered => self.add_unordered(&batch),
+            let slice = BatchSlice::whole(batch);
+            match &mut self.waiting {
+                Some(waiting) => waiting.add(slice, Instant::now()),
+                None => self.add_slice(slice),
             }
         }
         self.batches = batches;
+        self.queue_ready();
+    }
+
+    /// Queues the waiting messages that fill a batch, have waited long enough, or belong to a partition for which
+    /// `flush` returns `true`. Returns the time at which the next wait ends.
+    pub(crate) fn submit_waiting(&mut self, flush: impl Fn(i32) -> bool) -> Option<Instant> {
+        for slice in self.waiting.as_mut()?.take_ready(Instant::now(), flush) {
+            self.add_slice(slice);
+        }
+        self.queue_ready();
+        self.waiting.as_ref()?.next_due()
+    }
+
+    fn add_slice(&mut self, slice: BatchSlice) {
+        match self.ordering {
+            Ordering::Partition => {
+                // Partition numbers are never negative.
+                let id = u64::from(slice.assignment().partition.unsigned_abs());
+                self.ready.extend(self.shared.lanes.append(id, slice));
+            }
+            Ordering::Key => slice.singles().for_each(|single| self.add_by_key(single)),
+            Ordering::Unordered => self.add_unordered(slice),
+        }
+    }
+
+    fn queue_ready(&mut self) {
         self.end_batch();
         if !self.ready.is_empty() {
             self.shared.queue.put(&mut self.ready, &mut self.wake);
@@ -111,8 +143,8 @@ impl Pool {
     }
 
     /// Frees the queued messages of stopped assignments and returns their number.
-    pub(crate) fn purge(&self) -> usize {
-        self.shared.purge()
+    pub(crate) fn purge(&mut self) -> usize {
+        self.shared.purge() + self.waiting.as_mut().map_or(0, WaitingBatches::purge)
     }
 
     /// Takes over the assignments of a closed client whose handlers are still running.
@@ -145,10 +177,10 @@ impl Pool {
         }
     }
 
-    fn add_unordered(&mut self, batch: &Arc<BufferedBatch>) {
+    fn add_unordered(&mut self, slice: BatchSlice) {
         match self.batch_size {
-            BatchSize::One => self.ready.extend(BatchSlice::singles(batch).map(Entry::One)),
-            BatchSize::UpTo(_) => self.add_to_batch(BatchSlice::whole(batch)),
+            BatchSize::One => self.ready.extend(slice.singles().map(Entry::One)),
+            BatchSize::UpTo(_) => self.add_to_batch(slice),
         }
     }
 

@@ -62,6 +62,13 @@ fn reschedule_unordered(
         }
     }
     drop(guard);
+    if remaining.len() > 1 {
+        let mut isolated =
+            remaining.extract_if(.., |slice| slice.is_isolated()).map(Entry::One).collect::<Vec<_>>();
+        if !isolated.is_empty() {
+            pool.schedule(|queue, wake| queue.put(&mut isolated, wake));
+        }
+    }
     let first = remaining.first()?.clone();
     let entry = match <[BatchSlice; 1]>::try_from(remaining) {
         Ok([one]) => Entry::One(one),
@@ -70,6 +77,17 @@ fn reschedule_unordered(
     let Some(delay) = retry_delay else { return Some(entry) };
     schedule_retry(pool, entry, clock() + delay, Some(first));
     None
+}
+
+/// Returns a failed message to a partition's lane that has continued without it, as it does in a stream. The lane is
+/// parked until the retries of all its failed messages are due.
+pub(super) fn retry_in_lane(pool: &PoolState, lane: Lane, message: BatchSlice, retry_at: Instant) {
+    let retry_at = {
+        let latest = &mut message.assignment().progress().retry_at;
+        *latest.insert(latest.map_or(retry_at, |latest| latest.max(retry_at)))
+    };
+    let ticket = pool.lanes.park_with(lane, &message);
+    schedule_retry(pool, Entry::Lane(lane, ticket), retry_at, Some(message));
 }
 
 /// Ends a lane's run. Parks the lane until `retry_at`, or else returns its entry if it has more messages.

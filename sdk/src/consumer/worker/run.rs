@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{
-    batch_slice::{BatchSlice, Entry, Lane, PendingDeadLetter},
+    batch_slice::{BatchSlice, Entry, Lane, PendingDeadLetter, QueuedMessage},
     lanes::{BatchSize, Lanes},
     limiter::Call,
     outcome_processor::{HandlerResult, NextAction, OutcomeProcessor},
@@ -20,6 +20,7 @@ use crate::consumer::{
     handler::{
         batch::{Batch, Outcomes},
         delivery::Delivery,
+        outcome::Outcome,
     },
     partition::epoch::RunGuard,
 };
@@ -126,6 +127,10 @@ impl WorkerRun {
         self.end_call();
         let (Some(slice), Some(guard)) = (self.slices.front_mut(), &self.guard) else { return };
         let result = ended.unwrap_or_else(|panic| self.processor.panicked(panic));
+        if guard.was_cancelled([slice.first().offset()]) {
+            // The message is dropped with the others of its assignment.
+            return;
+        }
         match self.processor.process(slice.first(), guard, self.worker, result) {
             NextAction::Done if slice.advance() => {}
             NextAction::Done => {
@@ -170,6 +175,15 @@ impl WorkerRun {
             let (outcome, reason) = self.processor.panicked(panic);
             Outcomes::Same(outcome, reason)
         });
+        let messages = || self.slices.iter().flat_map(BatchSlice::messages);
+        if guard.was_cancelled(messages().map(QueuedMessage::offset)) {
+            return;
+        }
+        if matches!(outcomes, Outcomes::Same(Outcome::Permanent(_), _)) && messages().nth(1).is_some() {
+            // One bad message must not take the others with it to the last step of the retry policy.
+            self.slices = self.slices.iter().flat_map(BatchSlice::isolate).collect();
+            return;
+        }
         let (mut failed, mut index) = (VecDeque::new(), 0);
         for slice in &self.slices {
             for (nth, message) in slice.messages().enumerate() {
@@ -190,6 +204,23 @@ impl WorkerRun {
             }
         }
         self.slices = failed;
+    }
+
+    pub(super) fn processor(&self) -> &OutcomeProcessor {
+        &self.processor
+    }
+
+    /// Calls a blocking handler, which cannot be interrupted, and reports the call if it has exceeded the timeout.
+    pub(super) fn call_blocking<T>(&self, call: impl FnOnce() -> T) -> T {
+        let began = self.processor.timeout.map(|timeout| (Instant::now(), timeout));
+        let result = call();
+        if let Some((began, timeout)) = began
+            && began.elapsed() > timeout
+            && let Some(slice) = self.slices.front()
+        {
+            self.processor.overran(slice.first(), began.elapsed());
+        }
+        result
     }
 
     /// Ends the run.

@@ -3,6 +3,7 @@
 use std::{io, sync::Arc, thread, time::Instant};
 
 use crossbeam_utils::sync::{Parker, Unparker};
+use futures_util::task::AtomicWaker;
 use tokio::{sync::Notify, task::AbortHandle};
 use zms_core::consumer::run_queue::{Next, WorkerHandle};
 
@@ -12,6 +13,7 @@ use super::{
     retry_scheduler,
     run::WorkerRun,
     shared::PoolState,
+    worker_status::ActiveCall,
 };
 
 /// A task yields to the runtime after this many handler calls, in case none of them awaited.
@@ -21,6 +23,11 @@ const YIELD_AFTER: usize = 64;
 pub(crate) trait Runner: Send + Sync {
     /// Starts a worker and returns its abort handle, if it has one. On failure, returns the worker.
     fn start(&self, worker: Box<Worker>) -> Result<Option<AbortHandle>, (Box<Worker>, io::Error)>;
+
+    /// Returns the oldest message of `pool` that the application holds outside a worker, as it does with a stream.
+    fn oldest_unacknowledged(&self, _pool: &PoolState) -> Option<ActiveCall> {
+        None
+    }
 }
 
 /// Runs a blocking handler, with one thread per worker.
@@ -48,6 +55,7 @@ pub(crate) struct Worker {
 pub(super) enum WorkerWaker {
     Thread(Unparker),
     Task(Arc<Notify>),
+    Stream(Arc<AtomicWaker>),
 }
 
 impl WorkerWaker {
@@ -55,6 +63,7 @@ impl WorkerWaker {
         match self {
             Self::Thread(thread) => thread.unpark(),
             Self::Task(task) => task.notify_one(),
+            Self::Stream(stream) => stream.wake(),
         }
     }
 }

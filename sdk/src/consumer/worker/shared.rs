@@ -177,7 +177,8 @@ impl PoolState {
             slot.last_sample = slot.status.sample(slot.last_sample, now);
             slot.last_sample
         };
-        self.slots.lock().iter_mut().filter_map(sample).collect()
+        let unacknowledged = self.runner.oldest_unacknowledged(self);
+        self.slots.lock().iter_mut().filter_map(sample).chain(unacknowledged).collect()
     }
 
     /// Cancels async handlers. Blocking handlers cannot be cancelled.

@@ -1,5 +1,7 @@
 //! Linked queues of slices that share one slab.
 
+use std::iter::successors;
+
 use slab::Slab;
 
 use super::batch_slice::BatchSlice;
@@ -29,6 +31,23 @@ impl SliceQueues {
     pub(super) fn push_front(&mut self, ends: &mut Ends, slice: BatchSlice) {
         let node = self.0.insert(Node { slice, next: ends.map(|(first, _)| first) });
         *ends = Some((node, ends.map_or(node, |(_, last)| last)));
+    }
+
+    /// Inserts `slice` behind the leading slices that are earlier.
+    pub(super) fn insert(
+        &mut self,
+        ends: &mut Ends,
+        is_earlier: impl Fn(&BatchSlice) -> bool,
+        slice: BatchSlice,
+    ) {
+        let nodes = successors(ends.map(|(first, _)| first), |node| self.0[*node].next);
+        let Some(previous) = nodes.take_while(|node| is_earlier(&self.0[*node].slice)).last() else {
+            return self.push_front(ends, slice);
+        };
+        match self.0[previous].next {
+            None => self.push_back(ends, slice),
+            next => self.0[previous].next = Some(self.0.insert(Node { slice, next })),
+        }
     }
 
     pub(super) fn front_mut(&mut self, ends: Ends) -> Option<&mut BatchSlice> {

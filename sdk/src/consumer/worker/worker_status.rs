@@ -36,6 +36,15 @@ pub(crate) struct ActiveCall {
     pub(crate) first_seen: Instant,
     /// `first_seen` as wall-clock time.
     pub(crate) since: SystemTime,
+    /// The call is a delivery of a stream that has not been acknowledged.
+    pub(crate) is_unacknowledged: bool,
+}
+
+impl ActiveCall {
+    pub(super) fn unacknowledged(partition: i32, offset: i64, yielded: Instant) -> Self {
+        let since = SystemTime::now() - yielded.elapsed();
+        Self { number: 0, partition, offset, first_seen: yielded, since, is_unacknowledged: true }
+    }
 }
 
 /// Details of a message that is being handled.
@@ -70,7 +79,14 @@ impl WorkerStatus {
         let (partition, offset) = (self.partition.load(Relaxed), self.first.load(Relaxed));
         Some(match previous {
             Some(call) if call.number == number => ActiveCall { partition, offset, ..call },
-            _ => ActiveCall { number, partition, offset, first_seen: now, since: SystemTime::now() },
+            _ => ActiveCall {
+                number,
+                partition,
+                offset,
+                first_seen: now,
+                since: SystemTime::now(),
+                is_unacknowledged: false,
+            },
         })
     }
 

@@ -14,7 +14,7 @@ use super::*;
 use crate::{
     consumer::{
         handler::{
-            delivery::{Delivery, Origin, RecordBatch},
+            delivery::{Delivery, Origin},
             outcome::Outcome,
             retry_policy::RetryPolicy,
         },
@@ -55,9 +55,11 @@ impl TestPool {
             ordering,
             work_stealing: false,
             batch_size: BatchSize::One,
+            batch_wait: Duration::ZERO,
             runner: Arc::new(Threads { name: "test".to_owned(), handler: Arc::new(PerMessage(handler)) }),
             processor: Arc::new(OutcomeProcessor::new(
                 policy,
+                None,
                 publisher,
                 HandlerLimiter::new(None, None),
                 Arc::clone(&stats),
@@ -81,7 +83,7 @@ impl TestPool {
         drop(progress);
         let load = records.load();
         self.gauge.take(load);
-        let records = RecordBatch::new(Arc::clone(&self.assignment.origin), records.build());
+        let records = self.assignment.batch_of(records.build());
         self.pool.add(BufferedBatch { assignment: Arc::clone(&self.assignment), records, load });
     }
 

@@ -1,0 +1,67 @@
+//! The signal that tells handlers that their partition's assignment is ending.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use super::{batch::Batch, delivery::Delivery};
+
+/// The cancellation signal of one assignment of a partition.
+#[derive(Default)]
+pub(crate) struct Cancellation {
+    token: CancellationToken,
+    /// The offsets of the deliveries through which a handler has seen the signal.
+    seen: Mutex<BTreeSet<i64>>,
+}
+
+impl Cancellation {
+    pub(crate) fn cancel(&self) {
+        self.token.cancel();
+    }
+
+    /// Returns `true` if the handler of this message has seen the signal, and may therefore have stopped halfway.
+    pub(crate) fn was_seen(&self, offset: i64) -> bool {
+        self.seen.lock().contains(&offset)
+    }
+}
+
+impl Delivery {
+    /// Completes when this subscription stops handling the message's partition: at a shutdown, a revocation or a seek,
+    /// or when it replaces its client.
+    ///
+    /// Once a handler has seen the signal, here or through [`is_cancelled`](Self::is_cancelled), its result is ignored.
+    /// The message is not committed, dead-lettered or counted as failed, and the partition's next owner handles it.
+    /// The handler can therefore return anything.
+    ///
+    /// This method is cancel safe.
+    pub fn cancelled(&self) -> impl Future<Output = ()> + Send + use<> {
+        let (cancellation, offset) = (Arc::clone(self.cancellation()), self.offset());
+        async move {
+            cancellation.token.cancelled().await;
+            cancellation.seen.lock().insert(offset);
+        }
+    }
+
+    /// Returns `true` if [`cancelled`](Self::cancelled) would complete at once. The handler's result is then ignored.
+    pub fn is_cancelled(&self) -> bool {
+        let cancellation = self.cancellation();
+        let is_cancelled = cancellation.token.is_cancelled();
+        if is_cancelled {
+            cancellation.seen.lock().insert(self.offset());
+        }
+        is_cancelled
+    }
+}
+
+impl Batch {
+    /// Like [`Delivery::cancelled`]. A handler that has seen the signal leaves the whole batch to the next owner.
+    pub fn cancelled(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.0[0].cancelled()
+    }
+
+    /// Like [`Delivery::is_cancelled`], for the whole batch.
+    pub fn is_cancelled(&self) -> bool {
+        self.0[0].is_cancelled()
+    }
+}

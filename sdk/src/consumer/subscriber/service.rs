@@ -1,0 +1,44 @@
+//! Starts a subscription with a `tower::Service`.
+
+use std::{fmt::Display, future::pending, sync::Arc};
+
+use tower_service::Service;
+
+use super::{Subscriber, runtime_of, start};
+use crate::consumer::{
+    handler::{delivery::Delivery, outcome::IntoOutcome},
+    status::error::{Fault, SubscribeError},
+    subscription::Subscription,
+    worker::{lanes::BatchSize, runner::Tasks, service::SharedService},
+};
+
+impl Subscriber {
+    /// Like [`handle`](Self::handle), with a `tower::Service` as the handler. Needs the feature `tower`.
+    ///
+    /// All workers share the one service, which need not be `Clone`. Each waits for `poll_ready` before its call. That
+    /// wait does not count towards the [`timeout`](Self::timeout), and ends at a shutdown or revocation.
+    ///
+    /// The error of a call is a failed attempt. An error from `poll_ready` means that the service cannot be used any
+    /// more, and ends the subscription with [`Fault::Service`].
+    ///
+    /// # Errors
+    /// See [`handle`](Self::handle).
+    pub async fn handle_service<S>(self, service: S) -> Result<Subscription, SubscribeError>
+    where
+        S: Service<Delivery> + Send + 'static,
+        S::Response: IntoOutcome + 'static,
+        S::Error: Display + 'static,
+        S::Future: Send,
+    {
+        let binding = self.pending.resolve(&self.options.mode).await?;
+        let (runtime, group) = (runtime_of(&binding)?, binding.group.clone());
+        let (service, failed) = SharedService::new(service);
+        let runner = Tasks { runtime: runtime.clone(), handler: Arc::new(service) };
+        let subscription = start(binding, self.options, BatchSize::One, Arc::new(runner))?;
+        runtime.spawn(subscription.stop_after(async {
+            let Ok(reason) = failed.await else { return pending().await };
+            Some(Fault::Service { group, reason })
+        }));
+        Ok(subscription)
+    }
+}

@@ -1,0 +1,64 @@
+//! Starts a subscription as a stream.
+
+use std::sync::Arc;
+
+use super::{Subscriber, runtime_of, start};
+use crate::consumer::{
+    status::error::SubscribeError,
+    subscription::Subscription,
+    worker::{
+        lanes::BatchSize,
+        stream::{DeliveryStream, shared::StreamShared},
+    },
+};
+
+impl Subscriber {
+    /// Starts the subscription, and returns it with a stream of its messages. Keep both: dropping either ends it.
+    ///
+    /// Each message must be [acknowledged](crate::consumer::PendingDelivery::ack). The application can hold as many as
+    /// the [buffer limits](Self::max_buffered_messages) allow, and acknowledge them in any order. It also decides how
+    /// many to process at once, so [`workers`](Self::workers) and [`adaptive`](Self::adaptive) have no effect.
+    ///
+    /// | [`ordering`](Self::ordering) | The stream yields | While a failed message waits for its retry |
+    /// |---|---|---|
+    /// | `Partition` | a partition's messages in offset order, without waiting for acknowledgements | its partition yields nothing, and then continues with the retry |
+    /// | `Key` | a key's next message once the previous one is done | its key yields nothing |
+    /// | `Unordered` | any message | all others continue |
+    ///
+    /// Limit the time for which you hold deliveries while you wait for more: use `ready_chunks` or `chunks_timeout`
+    /// rather than `chunks`. A migration yields no message from the target until the source's last ones are acknowledged.
+    ///
+    /// ```no_run
+    /// use futures_util::StreamExt;
+    ///
+    /// # async fn run(zms: zms_sdk::Zms) -> Result<(), Box<dyn std::error::Error>> {
+    /// let (subscription, mut orders) = zms.subscribe("billing").stream().await?;
+    /// while let Some(order) = orders.next().await {
+    ///     println!("offset {}", order.offset());
+    ///     order.ack();
+    /// }
+    /// subscription.ended().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// See [`handle`](Self::handle).
+    pub async fn stream(self) -> Result<(Subscription, DeliveryStream), SubscribeError> {
+        let binding = self.pending.resolve(&self.options.mode).await?;
+        let runtime = runtime_of(&binding)?;
+        let (shared, timeout) = (Arc::new(StreamShared::default()), self.options.timeout);
+        let subscription = start(binding, self.options.for_stream(), BatchSize::One, shared.runner())?;
+        let stream = DeliveryStream::new(Arc::clone(&shared));
+        let watched = Arc::clone(&shared);
+        let stopping = subscription.stop_after(async move {
+            watched.enforce_timeout(timeout).await;
+            None
+        });
+        runtime.spawn(async move {
+            stopping.await;
+            shared.end();
+        });
+        Ok((subscription, stream))
+    }
+}

@@ -1,0 +1,103 @@
+//! A stream of deliveries that the application acknowledges.
+//!
+//! The stream takes the place of each pool's worker, and takes a message from the run queue only when it is polled.
+//! There is no channel in between, so a message counts as running exactly while the application holds it.
+
+mod in_flight;
+mod pending;
+pub(crate) mod shared;
+
+use std::{
+    collections::VecDeque,
+    fmt,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use futures_util::Stream;
+use tokio::{task::coop, time::Sleep};
+
+pub use self::pending::PendingDelivery;
+use self::{
+    in_flight::{InFlight, Pulled},
+    shared::StreamShared,
+};
+use super::runner::Worker;
+
+/// The messages of a subscription, from [`Subscriber::stream`](crate::Subscriber::stream).
+///
+/// The stream ends when the subscription starts to shut down. Deliveries that it has yielded can still be acknowledged
+/// until the shutdown's deadline. Dropping the stream ends the subscription, as dropping the
+/// [`Subscription`](crate::Subscription) does.
+///
+/// Waiting for the next delivery is cancel safe.
+#[must_use = "dropping the stream ends its subscription"]
+pub struct DeliveryStream {
+    shared: Arc<StreamShared>,
+    /// One for each pool, polled in turn.
+    workers: VecDeque<Box<Worker>>,
+    /// Expires when a retry is due or the rate limit allows another message.
+    timer: Pin<Box<Sleep>>,
+}
+
+impl DeliveryStream {
+    pub(crate) fn new(shared: Arc<StreamShared>) -> Self {
+        Self { shared, workers: VecDeque::new(), timer: Box::pin(tokio::time::sleep(Duration::ZERO)) }
+    }
+
+    fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Option<InFlight>> {
+        self.shared.register(cx.waker());
+        loop {
+            let Some(inbox) = self.shared.take_inbox() else {
+                self.workers.clear();
+                return Poll::Ready(None);
+            };
+            self.workers.extend(inbox.workers);
+            inbox.dropped.into_iter().for_each(InFlight::fail_dropped);
+            let mut due = None;
+            for _ in 0..self.workers.len() {
+                let Some(mut worker) = self.workers.pop_front() else { break };
+                match InFlight::pull(&mut worker) {
+                    Pulled::Message(message) => {
+                        self.workers.push_back(worker);
+                        return Poll::Ready(Some(message));
+                    }
+                    Pulled::Nothing { until } => {
+                        self.workers.push_back(worker);
+                        due = due.into_iter().chain(until).min();
+                    }
+                    Pulled::End => {}
+                }
+            }
+            let Some(due) = due else { return Poll::Pending };
+            self.timer.as_mut().reset(due.into());
+            ready!(self.timer.as_mut().poll(cx));
+        }
+    }
+}
+
+impl Stream for DeliveryStream {
+    type Item = PendingDelivery;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<PendingDelivery>> {
+        // With a backlog the stream is always ready, and its task would never yield to the runtime.
+        let budget = ready!(coop::poll_proceed(cx));
+        let message = ready!(self.poll_message(cx));
+        budget.made_progress();
+        Poll::Ready(message.map(|message| PendingDelivery::new(Arc::clone(&self.shared), message)))
+    }
+}
+
+impl Drop for DeliveryStream {
+    fn drop(&mut self) {
+        self.shared.end();
+    }
+}
+
+impl fmt::Debug for DeliveryStream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DeliveryStream").finish_non_exhaustive()
+    }
+}
