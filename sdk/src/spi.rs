@@ -21,9 +21,9 @@ pub use crate::{
     engine::{
         AssignmentListener, Batch, BrokerSettings, COPIED, ClusterAdmin, CommittedOffset, Completion,
         ConsumerClient, ConsumerControl, ConsumerSpec, DeferredWork, Engine, EngineError, Engines,
-        GroupDescription, GroupMember, LogRange, Membership, NewTopic, OpenError, Outcome, ProducerClient,
-        ProducerSpec, Record, Records, RecordsBuilder, Refused, Start, Ticket, TopicId, TopicInfo,
-        TopicMetadata,
+        GroupDescription, GroupMember, LogRange, Membership, NewTopic, OpenError, Outcome, Partitioner,
+        ProducerClient, ProducerSpec, Record, Records, RecordsBuilder, Refused, Start, Ticket, TopicId,
+        TopicInfo, TopicMetadata,
         migration::{
             BrokerVersion, CopyError, CopyOffsets, HistoryCopier, MigrationClient, MigrationEngine,
             TopicConfig,

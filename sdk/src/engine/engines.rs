@@ -17,6 +17,7 @@ use super::{
     failure::EngineError,
     migration::{HistoryCopier, MigrationClient, MigrationEngine},
     open::{ConsumerSpec, Engine, OpenError, ProducerSpec},
+    partitioner::Partitioner,
     producer::ProducerClient,
 };
 
@@ -90,6 +91,16 @@ impl Engine for Engines {
     fn open_producer(&self, spec: &ProducerSpec) -> Result<Arc<dyn ProducerClient>, OpenError> {
         let (engine, cluster) = self.clients.select(&spec.cluster)?;
         engine.open_producer(&ProducerSpec { cluster: Arc::new(cluster), ..spec.clone() })
+    }
+
+    fn open_producer_with_partitioner(
+        &self,
+        spec: &ProducerSpec,
+        partitioner: Partitioner,
+    ) -> Result<Arc<dyn ProducerClient>, OpenError> {
+        let (engine, cluster) = self.clients.select(&spec.cluster)?;
+        let spec = ProducerSpec { cluster: Arc::new(cluster), ..spec.clone() };
+        engine.open_producer_with_partitioner(&spec, partitioner)
     }
 
     fn open_consumer(

@@ -14,6 +14,7 @@ mod failure;
 pub(crate) mod inspect;
 pub(crate) mod migration;
 mod open;
+mod partitioner;
 mod producer;
 mod records;
 pub(crate) mod standby;
@@ -33,5 +34,6 @@ pub use self::{
     engines::Engines,
     failure::{EngineError, FailureKind},
     open::{ConsumerSpec, Engine, Membership, OpenError, ProducerSpec},
+    partitioner::Partitioner,
     producer::{Batch, COPIED, Completion, DeferredWork, Outcome, ProducerClient, Refused, Ticket},
 };

@@ -14,6 +14,7 @@ use super::{
     admin::ClusterAdmin,
     consumer::{AssignmentListener, ConsumerClient},
     failure::{EngineError, FailureKind},
+    partitioner::Partitioner,
     producer::ProducerClient,
 };
 
@@ -24,6 +25,20 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// # Errors
     /// [`OpenError`] if the configuration is invalid or the cluster id does not match.
     fn open_producer(&self, spec: &ProducerSpec) -> Result<Arc<dyn ProducerClient>, OpenError>;
+
+    /// Blocking: like [`open_producer`](Self::open_producer), for a producer that asks `partitioner` about every record
+    /// with a key and no partition. If that fails, the record fails with the same error.
+    ///
+    /// # Errors
+    /// As for `open_producer`. An engine that does not implement this always fails.
+    fn open_producer_with_partitioner(
+        &self,
+        spec: &ProducerSpec,
+        _partitioner: Partitioner,
+    ) -> Result<Arc<dyn ProducerClient>, OpenError> {
+        let reason = "its engine does not support a custom partitioner".to_owned();
+        Err(OpenError::Config { cluster: spec.cluster.name.to_string(), reason })
+    }
 
     /// Blocking: opens a consumer of `spec.topic`. Waits like [`open_producer`](Self::open_producer).
     ///

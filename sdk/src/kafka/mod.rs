@@ -37,7 +37,7 @@ use zms_core::metadata::{
 use self::tokens::TokenCache;
 use crate::engine::{
     AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError, Engines,
-    GroupDescription, OpenError, ProducerClient, ProducerSpec,
+    GroupDescription, OpenError, Partitioner, ProducerClient, ProducerSpec,
     migration::{HistoryCopier, MigrationClient, MigrationEngine},
 };
 
@@ -95,7 +95,16 @@ impl Default for Engines {
 impl Engine for KafkaEngine {
     fn open_producer(&self, spec: &ProducerSpec) -> Result<Arc<dyn ProducerClient>, OpenError> {
         admin::identity::check(&spec.cluster, &self.tokens)?;
-        Ok(Arc::new(producer::KafkaProducer::open(spec, &self.tokens)?))
+        Ok(Arc::new(producer::KafkaProducer::open(spec, &self.tokens, None)?))
+    }
+
+    fn open_producer_with_partitioner(
+        &self,
+        spec: &ProducerSpec,
+        partitioner: Partitioner,
+    ) -> Result<Arc<dyn ProducerClient>, OpenError> {
+        admin::identity::check(&spec.cluster, &self.tokens)?;
+        Ok(Arc::new(producer::KafkaProducer::open(spec, &self.tokens, Some(partitioner))?))
     }
 
     fn open_consumer(

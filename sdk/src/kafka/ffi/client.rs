@@ -5,7 +5,7 @@ use std::{iter, time::Duration};
 use rdkafka::{
     ClientConfig,
     client::{Client, ClientContext, DefaultClientContext},
-    config::FromClientConfigAndContext,
+    config::{FromClientConfigAndContext, NativeClientConfig},
     error::KafkaResult,
     types::RDKafkaType,
 };
@@ -44,12 +44,17 @@ pub(super) fn create<C: ClientContext>(
     events: i32,
     context: C,
 ) -> KafkaResult<Client<C>> {
+    Client::new(config, native_config(config, events)?, kind, context)
+}
+
+/// Returns the configuration that [`create`] uses.
+pub(super) fn native_config(config: &ClientConfig, events: i32) -> KafkaResult<NativeClientConfig> {
     let common =
         sys::RD_KAFKA_EVENT_ERROR | sys::RD_KAFKA_EVENT_STATS | sys::RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH;
     let native = config.create_native_config()?;
     // SAFETY: the configuration is alive and not shared.
     unsafe { sys::rd_kafka_conf_set_events(native.ptr(), events | common) };
-    Client::new(config, native, kind, context)
+    Ok(native)
 }
 
 /// The cluster id from the last metadata response. Waits up to `timeout` for the first one.

@@ -22,6 +22,7 @@ mod main_thread;
 mod metadata;
 #[cfg(feature = "testing")]
 mod mock;
+mod partitioner;
 mod produce;
 mod queue;
 mod raw;
@@ -54,6 +55,7 @@ pub(super) use self::{
     metadata::{
         PartitionMetadata, TopicOverview, broker_ids, partition_counts, topic_overview, topic_partitions,
     },
+    partitioner::PartitionerContext,
     produce::{DeliveryOpaque, DeliveryReport, NativeProducer, RecordView, Rejected},
     queue::{Messages, Wake, WatchedQueue},
     record::{MessageRef, Persistence, flush_slice},

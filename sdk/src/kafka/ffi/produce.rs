@@ -22,21 +22,25 @@ use rdkafka::{
 use zms_core::metadata::name::TopicName;
 
 use super::{
-    client::create,
+    client::native_config,
     code::ErrorCode,
     event::{ClientError, Event},
+    partitioner::{PartitionerContext, set_partitioner},
     record::{MessageRef, Persistence},
     request::Queue,
     sys::{self, rd_kafka_vtype_t as Tag},
     topic_handles::TopicHandles,
 };
-use crate::message::Header;
+use crate::{engine::EngineError, message::Header};
 
 /// A record's data, together with the state that the caller needs for its delivery report.
 pub(crate) trait DeliveryOpaque: Send + Sync + 'static {
     /// Passes the record to `read`. The payload and key must not move or change between the produce call and the delivery
     /// report or rejection.
     fn with_record<R>(&self, read: impl FnOnce(&RecordView<'_>) -> R) -> R;
+
+    /// Records why the partitioner has failed for this record, which librdkafka then fails as `UnknownPartition`.
+    fn set_partitioner_error(&self, error: EngineError);
 }
 
 /// A borrowed record in librdkafka's terms.
@@ -77,9 +81,17 @@ pub(crate) struct NativeProducer<C: ClientContext, T> {
     record: PhantomData<fn(Arc<T>) -> Arc<T>>,
 }
 
-impl<C: ClientContext, T> FromClientConfigAndContext<C> for NativeProducer<C, T> {
+impl<C: ClientContext + PartitionerContext, T: DeliveryOpaque> FromClientConfigAndContext<C>
+    for NativeProducer<C, T>
+{
     fn from_config_and_context(config: &ClientConfig, context: C) -> KafkaResult<Self> {
-        let client = create(config, RDKafkaType::RD_KAFKA_PRODUCER, sys::RD_KAFKA_EVENT_DR, context)?;
+        let native = native_config(config, sys::RD_KAFKA_EVENT_DR)?;
+        if let Some(partitioner) = context.partitioner() {
+            // SAFETY: the configuration is ours. `Client` drops its context after it has destroyed librdkafka's client, and
+            // every opaque value of this client is a `T`.
+            unsafe { set_partitioner::<T>(native.ptr(), partitioner) };
+        }
+        let client = Client::new(config, native, RDKafkaType::RD_KAFKA_PRODUCER, context)?;
         Ok(Self { topics: TopicHandles::default(), queue: Queue::main(&client), client, record: PhantomData })
     }
 }

@@ -18,11 +18,11 @@ use super::{
     rejected_batch::retryable_records,
 };
 use crate::{
-    engine::{Batch, EngineError, FailureKind, Outcome, Ticket},
+    engine::{Batch, EngineError, FailureKind, Outcome, Partitioner, Ticket},
     kafka::{
         connection::ConnectionMonitor,
         error::{failure, from_code},
-        ffi::{DeliveryReport, ErrorCode, Persistence},
+        ffi::{DeliveryReport, ErrorCode, PartitionerContext, Persistence},
         logging::ClientLog,
         tokens::ClusterTokenSource,
     },
@@ -41,6 +41,14 @@ pub(super) struct Counters {
 pub(super) struct ProducerContext {
     pub(super) log: Arc<ClientLog>,
     pub(super) token_source: ClusterTokenSource,
+    /// Boxed because librdkafka keeps its address.
+    pub(super) partitioner: Option<Box<Partitioner>>,
+}
+
+impl PartitionerContext for ProducerContext {
+    fn partitioner(&self) -> Option<&Partitioner> {
+        self.partitioner.as_deref()
+    }
 }
 
 impl ClientContext for ProducerContext {
@@ -107,6 +115,11 @@ impl DeliveryReportHandler {
                 (retry_reason, &mut outcome)
             {
                 *error = failure(FailureKind::Other, format!("{reason}, so a retry may succeed: {error}"));
+            }
+            if let Outcome::NotSent(error) = &mut outcome
+                && let Some(cause) = slot.take_partitioner_error()
+            {
+                *error = cause;
             }
             if let Some(ticket) = ticket {
                 // A panic must not keep the other reports from being served.

@@ -44,8 +44,8 @@ use super::{
 };
 use crate::{
     engine::{
-        Batch, Completion, EngineError, FailureKind, OpenError, ProducerClient, ProducerSpec, Refused,
-        Ticket, TopicInfo, TopicMetadata,
+        Batch, Completion, EngineError, FailureKind, OpenError, Partitioner, ProducerClient, ProducerSpec,
+        Refused, Ticket, TopicInfo, TopicMetadata,
     },
     message::Message,
 };
@@ -80,7 +80,11 @@ const POOLED_SLOTS: usize = 1 << 16;
 const MIN_STAGING_LINGER_MS: f64 = 2.0;
 
 impl KafkaProducer {
-    pub(super) fn open(spec: &ProducerSpec, tokens: &TokenCache) -> Result<Self, OpenError> {
+    pub(super) fn open(
+        spec: &ProducerSpec,
+        tokens: &TokenCache,
+        partitioner: Option<Partitioner>,
+    ) -> Result<Self, OpenError> {
         let counters = Arc::new(Counters::default());
         let log = Arc::new(ClientLog::new(spec.cluster.name.as_str(), &spec.client_id));
         let mut settings = ClientSettings::producer(spec)?;
@@ -91,7 +95,11 @@ impl KafkaProducer {
                 settings.put(property, &value.to_string());
             }
         }
-        let context = ProducerContext { log: Arc::clone(&log), token_source: tokens.of(&spec.cluster.name) };
+        let context = ProducerContext {
+            log: Arc::clone(&log),
+            token_source: tokens.of(&spec.cluster.name),
+            partitioner: partitioner.map(Box::new),
+        };
         let native: Arc<Native> = Arc::new(settings.open(context)?);
         let monitor = Arc::new(settings.monitor());
         let lingers = settings.value("linger.ms").is_some_and(|linger: f64| linger >= MIN_STAGING_LINGER_MS);
@@ -304,6 +312,7 @@ impl fmt::Debug for KafkaProducer {
 
 /// Returns a refused record to its caller, unless it was recalled.
 fn refusal((error, slot): (EngineError, Arc<RecordSlot>)) -> Option<Refused> {
+    let error = slot.take_partitioner_error().unwrap_or(error);
     let (message, ticket) = slot.take_message();
     ticket.map(|ticket| Refused { error, message, ticket })
 }

@@ -12,7 +12,7 @@ use bytes::{BufMut, Bytes};
 use parking_lot::Mutex;
 
 use crate::{
-    engine::{COPIED, Completion, Ticket},
+    engine::{COPIED, Completion, EngineError, Ticket},
     kafka::ffi::{DeliveryOpaque, RecordView},
     message::Message,
     util::object_pool::ObjectPool,
@@ -35,6 +35,8 @@ struct SlotState {
     /// The sequence number of the produce call.
     number: u64,
     message: StoredMessage,
+    /// Set only for a record that is about to fail.
+    partitioner_error: Option<Box<EngineError>>,
 }
 
 /// A message, kept until its delivery report.
@@ -198,6 +200,10 @@ impl RecordSlot {
         let message = self.0.lock().message.message();
         (message, self.clear())
     }
+
+    pub(super) fn take_partitioner_error(&self) -> Option<EngineError> {
+        self.0.lock().partitioner_error.take().map(|error| *error)
+    }
 }
 
 impl SlotState {
@@ -212,6 +218,10 @@ impl DeliveryOpaque for RecordSlot {
         let state = self.0.lock();
         read(&state.message.view())
     }
+
+    fn set_partitioner_error(&self, error: EngineError) {
+        self.0.lock().partitioner_error = Some(Box::new(error));
+    }
 }
 
 #[cfg(test)]
@@ -223,6 +233,11 @@ mod tests {
 
     impl Completion for Noop {
         fn complete(self: Box<Self>, _: Outcome) {}
+    }
+
+    #[test]
+    fn a_slot_occupies_three_cache_lines() {
+        assert!(size_of::<RecordSlot>() <= 3 * 64);
     }
 
     #[test]

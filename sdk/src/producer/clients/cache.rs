@@ -93,7 +93,12 @@ impl ClientCache {
             client_id: self.client_id.clone(),
             properties: key.properties.clone(),
         };
-        let opened = self.runtime.spawn_blocking(move || engine.open_producer(&spec)).await;
+        let partitioner = key.partitioner.clone();
+        let open = move || match partitioner {
+            Some(partitioner) => engine.open_producer_with_partitioner(&spec, partitioner),
+            None => engine.open_producer(&spec),
+        };
+        let opened = self.runtime.spawn_blocking(open).await;
         let client = opened.map_err(|error| LeaseError::Crashed {
             cluster: key.cluster.name.clone(),
             reason: error.to_string(),

@@ -22,7 +22,7 @@ use zms_core::metadata::{
 
 use super::early_flush::{FlushDemand, FlushGuard};
 use crate::{
-    engine::{EngineError, FailureKind, ProducerClient},
+    engine::{EngineError, FailureKind, Partitioner, ProducerClient},
     producer::status::ClientMeter,
 };
 
@@ -41,6 +41,8 @@ pub(crate) struct ClientKey {
     pub(crate) properties: Vec<(String, String)>,
     /// Gives a topic that was created again a client that has not seen it before.
     pub(crate) generation: usize,
+    /// A partitioner applies to a whole client, so its topic gets its own.
+    pub(crate) partitioner: Option<Partitioner>,
 }
 
 impl ClientKey {
@@ -51,7 +53,9 @@ impl ClientKey {
 
 impl PartialEq for ClientKey {
     fn eq(&self, other: &Self) -> bool {
-        self.same_settings(other) && self.generation == other.generation
+        self.same_settings(other)
+            && self.generation == other.generation
+            && self.partitioner == other.partitioner
     }
 }
 

@@ -181,7 +181,8 @@ impl Connector {
     }
 
     fn key(&self, cluster: Arc<ClusterSpec>, properties: Vec<(String, String)>) -> ClientKey {
-        ClientKey { cluster, properties, generation: self.generation.load(Ordering::Acquire) }
+        let partitioner = self.pipeline.shared.config.options.partitioners.get(&self.pipeline.name).cloned();
+        ClientKey { cluster, properties, generation: self.generation.load(Ordering::Acquire), partitioner }
     }
 
     /// Returns the current binding if it is on the same client, or else a new one.

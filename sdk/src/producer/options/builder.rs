@@ -2,14 +2,20 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use zms_core::producer::pool::{Percent, Shares};
+use zms_core::{
+    metadata::name::TopicName,
+    producer::pool::{Percent, Shares},
+};
 
 use super::{
     client_config::{EffectiveConfig, RequestedConfig},
     error::{ProducerConfigError, conflict, invalid},
     profile::Profile,
 };
-use crate::{engine::Engine, util::timeout::bounded};
+use crate::{
+    engine::{Engine, Partitioner},
+    util::timeout::bounded,
+};
 
 /// Builder for the settings that all producers of one handle share. They are fixed once built, except for what a
 /// topic overrides in the registry.
@@ -39,6 +45,7 @@ pub struct ProducerOptions {
     pub(crate) switch_stall: Duration,
     pub(crate) switch_limit: Duration,
     pub(crate) metadata_timeout: Duration,
+    pub(crate) partitioners: BTreeMap<TopicName, Partitioner>,
     pub(crate) error: Option<ProducerConfigError>,
 }
 
@@ -68,6 +75,7 @@ impl Default for ProducerOptions {
             switch_stall: Duration::from_secs(1),
             switch_limit: Duration::from_secs(5),
             metadata_timeout: Duration::from_secs(1),
+            partitioners: BTreeMap::new(),
             error: None,
         }
     }
@@ -111,6 +119,39 @@ impl ProducerOptions {
     pub fn property(mut self, name: &str, value: &str) -> Self {
         if let Err(error) = self.requested.set(name, value) {
             self.error.get_or_insert(error);
+        }
+        self
+    }
+
+    /// Sets the function that chooses the partitions of `topic`. It overrides the property `partitioner`, also in the
+    /// registry. [`build`](Self::build) rejects an invalid topic name.
+    ///
+    /// The function gets a message's key and the topic's partition count on the cluster that the message is sent to, and
+    /// returns a partition below that count. If it returns anything else or panics, the send fails with
+    /// [`SendError::NotSent`](crate::SendError::NotSent). It is not called for a message that has no key or names its
+    /// partition.
+    ///
+    /// It runs on any thread while the client holds a lock, so it must neither block nor send. It is called again for a
+    /// message that is resent. The topic gets a client of its own.
+    ///
+    /// ```
+    /// // Keep the keys of a tenant, such as `7:order-42`, in one partition.
+    /// let options = zms_sdk::producer::ProducerOptions::new().partitioner("orders", |key, partitions| {
+    ///     let tenant = key.iter().take_while(|byte| **byte != b':');
+    ///     tenant.fold(0_i32, |hash, byte| hash.wrapping_mul(31).wrapping_add(i32::from(*byte))).rem_euclid(partitions)
+    /// });
+    /// # let _ = options;
+    /// ```
+    #[must_use]
+    pub fn partitioner(
+        mut self,
+        topic: &str,
+        partitioner: impl Fn(&[u8], i32) -> i32 + Send + Sync + 'static,
+    ) -> Self {
+        if let Ok(topic) = TopicName::new(topic) {
+            self.partitioners.insert(topic, Partitioner::new(partitioner));
+        } else {
+            self.error.get_or_insert(invalid("the topic of a partitioner", topic, "a topic name"));
         }
         self
     }
