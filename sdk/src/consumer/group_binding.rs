@@ -119,6 +119,12 @@ impl SubscriptionControl {
         self.0.fault.get().cloned()
     }
 
+    /// Returns how often a client was closed without committing its final offsets.
+    #[cfg(feature = "signal")]
+    pub(crate) fn failed_final_commits(&self) -> u64 {
+        self.0.shared.stats.failed_final_commits.value()
+    }
+
     /// Set if the application dropped the subscription without shutting it down.
     pub(crate) fn dropped(&self) -> Option<Dropped> {
         self.0.dropped.get().copied()

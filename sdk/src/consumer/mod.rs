@@ -45,6 +45,7 @@ pub use zms_core::metadata::ConsumeFrom;
 pub use self::{
     control::seek_queue::{SeekError, SeekTo},
     handler::{
+        assignment::{AssignmentChange, AssignmentKind},
         batch::{Batch, IntoOutcomes, Outcomes},
         dead_letter::{DeadLetter, DeadLetterCallback, DeadLetterError, DeadLetterSink},
         json::JsonHandler,

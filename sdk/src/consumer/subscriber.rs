@@ -18,6 +18,7 @@ use super::{
     cutover::{ClientDriver, CloseGuard, CutoverDriver},
     group_binding::{GroupBinding, PendingBinding, SubscriptionControl},
     handler::{
+        assignment::{AssignmentCallback, AssignmentChange},
         batch::{Batch, IntoOutcomes},
         dead_letter::DeadLetterSink,
         delivery::Delivery,
@@ -106,7 +107,7 @@ impl Subscriber {
     /// resolution of about 1 ms, so a burst below 1% of the rate may not reach the rate.
     #[must_use]
     pub fn rate_limit(mut self, messages_per_second: u32, burst: u32) -> Self {
-        self.options.rate = Some((messages_per_second, burst));
+        (self.options.rate, self.options.burst) = (Some(messages_per_second), Some(burst));
         self
     }
 
@@ -164,7 +165,8 @@ impl Subscriber {
         self
     }
 
-    /// Sets the retry policy for failed messages. Default: [`RetryPolicy::new`].
+    /// Sets the retry policy for failed messages, replacing all retry and dead-letter settings from the file and the
+    /// environment. Default: [`RetryPolicy::new`] with those settings.
     #[must_use]
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.options.retry = policy;
@@ -239,6 +241,43 @@ impl Subscriber {
     #[must_use]
     pub fn unreachable_limit(mut self, limit: Duration) -> Self {
         self.options.drain_timeouts.unreachable = bounded(limit);
+        self
+    }
+
+    /// Sets an async callback for partitions that are assigned, revoked or lost, so that a service can load and flush their
+    /// state. [`AssignmentKind`](crate::consumer::AssignmentKind) tells what holds during each call.
+    ///
+    /// Calls run on the Tokio runtime, one at a time. Like a handler, the callback returns `()` or a `Result`, and a panic
+    /// counts as a failure. Failures are logged and counted.
+    ///
+    /// - `Assigned` may take any time, and is retried until it succeeds. Its partitions stay paused meanwhile. A revocation
+    ///   cancels it, and it is repeated for the partitions that remain.
+    /// - `Revoked` and `Lost` are cancelled when [`drain_limit`](Self::drain_limit) or a shutdown's deadline has passed, but
+    ///   get at least 1 s. The poll thread waits for them, so they must not await this subscription's `seek` or `shutdown`.
+    ///   If `Revoked` fails, the final commit is skipped. Periodic commits never wait for the callback.
+    ///
+    /// In a migration, the source's partitions are revoked when the group switches, and then the target's are assigned.
+    /// Members switch independently of one another. A source partition that receives a late record is assigned again, until
+    /// the migration ends.
+    ///
+    /// ```no_run
+    /// use zms_sdk::consumer::{AssignmentChange, AssignmentKind};
+    ///
+    /// # fn subscribe(zms: &zms_sdk::Zms) -> zms_sdk::Subscriber {
+    /// zms.subscribe("billing").on_assignment(|change: AssignmentChange| async move {
+    ///     if change.kind == AssignmentKind::Revoked {
+    ///         println!("flush {:?} of {} on {}", change.partitions, change.topic, change.cluster);
+    ///     }
+    /// })
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn on_assignment<F, O>(mut self, callback: impl FnMut(AssignmentChange) -> F + Send + 'static) -> Self
+    where
+        F: Future<Output = O> + Send + 'static,
+        O: IntoOutcome + 'static,
+    {
+        self.options.on_assignment = Some(AssignmentCallback::new(callback));
         self
     }
 
@@ -490,10 +529,13 @@ fn batch_size_of(binding: &GroupBinding, max: usize) -> Result<BatchSize, Subscr
 
 fn start(
     binding: GroupBinding,
-    options: Options,
+    mut options: Options,
     batch_size: BatchSize,
     runner: Arc<dyn Runner>,
 ) -> Result<Subscription, SubscribeError> {
+    if options.on_assignment.is_some() {
+        options.runtime = Some(runtime_of(&binding)?);
+    }
     let GroupBinding { group, engine, route, registration, dead_letters, registry, peers, claim } = binding;
     let invalid = |reason| SubscribeError::Option { group: group.clone(), reason };
     let workers = options.check().map_err(invalid)?;

@@ -8,7 +8,7 @@ use zms_core::metadata::name::{ClusterName, TopicName};
 /// A message to send.
 ///
 /// The key, headers, timestamp and partition reach the broker unchanged. A null payload (a tombstone) is distinct from
-/// an empty one.
+/// an empty one. `Message::from` converts a [`Delivery`](crate::Delivery) for forwarding.
 ///
 /// ```
 /// use zms_sdk::Message;
@@ -58,10 +58,24 @@ impl Message {
     }
 
     /// Sets the key. Messages with the same key go to the same partition, in order.
+    ///
+    /// Takes an owned or `'static` value without copying it. For a borrowed one, use [`key_copied`](Self::key_copied).
     #[must_use]
     pub fn key(mut self, key: impl Into<Bytes>) -> Self {
         self.key = Some(key.into());
         self
+    }
+
+    /// Like [`key`](Self::key), with a copy of a borrowed value such as a `&str`, a `&String` or a `&[u8]`.
+    ///
+    /// ```
+    /// fn paid(order_id: &str) -> zms_sdk::Message {
+    ///     zms_sdk::Message::new("paid").key_copied(order_id)
+    /// }
+    /// ```
+    #[must_use]
+    pub fn key_copied(self, key: impl AsRef<[u8]>) -> Self {
+        self.key(Bytes::copy_from_slice(key.as_ref()))
     }
 
     /// Adds a [`TAG_HEADER`](Self::TAG_HEADER) header, which subscriptions can filter on with

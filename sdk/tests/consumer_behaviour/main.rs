@@ -1,6 +1,7 @@
 //! Subscriptions on a fake engine, which makes rebalances, failures and migrations happen in a known order.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod assignment;
 mod backpressure;
 mod batch;
 #[cfg(feature = "testing")]

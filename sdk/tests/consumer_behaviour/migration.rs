@@ -8,7 +8,7 @@ use crate::{
     fixture::{Fixture, ScriptedHandler, TIMEOUT, until},
 };
 
-fn cutover(drain_to: &[i64], base_start: &[i64]) -> CutoverOffsets {
+pub(crate) fn cutover(drain_to: &[i64], base_start: &[i64]) -> CutoverOffsets {
     CutoverOffsets {
         id: "m1".to_owned(),
         drain_to: drain_to.to_vec(),

@@ -1,8 +1,11 @@
 use std::{ffi::OsString, io::Write};
 
+use zms_core::consumer::rate::Rate;
+
 use super::*;
 #[cfg(not(feature = "zookeeper-tls"))]
 use crate::config::ConfigFault;
+use crate::{RetryPolicy, consumer::Exhausted};
 
 const EXAMPLE: &str = include_str!("../../../../examples/zms.toml");
 
@@ -85,7 +88,7 @@ connect = 'zk1'
         "5: producer.max_blok: unknown setting; did you mean max_block?".to_owned(),
         "8: consumer.linger: unknown setting; valid settings are workers, ordering, work_stealing, stuck_after, max_buffered_messages, \
          max_buffered_bytes, max_ahead, commit_interval, drain_limit, switch_limit, unreachable_limit, attempts, \
-         exhausted, properties; Kafka client properties such as fetch.min.bytes belong in [consumer.properties]"
+         backoff, max_backoff, exhausted, dead_letter_topic, rate_limit, rate_burst, properties; Kafka client properties such as fetch.min.bytes belong in [consumer.properties]"
             .to_owned(),
         "10: zookeper.connect: unknown setting; did you mean zookeeper.connect?".to_owned(),
     ]);
@@ -197,6 +200,48 @@ fn work_stealing_and_stuck_after_come_from_the_file_and_the_environment() {
     let file = "[group.billing]\nwork_stealing = true\nstuck_after = '1.5s'";
     assert!(settings(file, &[]).contains("work_stealing: true, stuck_after: 1.5s"));
     assert!(refused("consumer.work_stealing = 'maybe'", &[])[0].ends_with("expected true or false"));
+}
+
+#[test]
+fn a_group_inherits_and_overrides_retry_and_rate_settings() {
+    const ENVIRONMENT: &[(&str, &str)] =
+        &[("ZMS_CONSUMER_MAX_BACKOFF", "2min"), ("ZMS_CONSUMER_RATE_LIMIT", "500")];
+    let file = "\
+[consumer]
+attempts = 3
+backoff = '1s'
+max_backoff = '10s'
+rate_limit = 100
+[group.billing]
+backoff = '1min'
+exhausted = 'dead-letter'
+dead_letter_topic = 'failed-orders'
+rate_limit = 'off'
+[group.mail]
+rate_burst = 7";
+    let consumers = read(file, ENVIRONMENT).unwrap().consumers;
+    let (all, billing, mail) =
+        (consumers.of(None), consumers.of(Some("billing")), consumers.of(Some("mail")));
+    let policy =
+        |secs| RetryPolicy::new().attempts(3).backoff(Duration::from_secs(secs), Duration::from_secs(120));
+    assert_eq!((&all.retry, &mail.retry), (&policy(1), &policy(1)));
+    assert_eq!(billing.retry, policy(60).then(Exhausted::DeadLetter).dead_letter_topic("failed-orders"));
+    let rate = |burst: u32| Rate::per_second(500.try_into().unwrap()).burst(burst.try_into().unwrap());
+    assert_eq!([all.rate(), billing.rate(), mail.rate()], [Ok(Some(rate(50))), Ok(None), Ok(Some(rate(7)))]);
+}
+
+#[test]
+fn invalid_retry_and_rate_settings_are_reported() {
+    let file = "[group.g]\nrate_limit = 0\ndead_letter_topic = 'a b'\nbackoff = '1min'";
+    assert_eq!(
+        refused(file, &[("ZMS_CONSUMER_RATE_BURST", "0")]),
+        [
+            "ZMS_CONSUMER_RATE_BURST: consumer.rate_burst = \"0\": expected a number from 1 to 1000000000",
+            "2: group.g.rate_limit = \"0\": expected off, or messages per second from 1 to 1000000000",
+            "3: group.g.dead_letter_topic = \"a b\": expected a topic name",
+            " [group.g] backoff 60s exceeds max_backoff 30s",
+        ]
+    );
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Builds a subscription's inspection and health reports.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use zms_core::consumer::tracker::Tracker;
 
@@ -83,6 +83,11 @@ pub(crate) fn health(context: &SubscriptionContext) -> Health {
         blocked,
         dead_letter_topic.map(|reason| Cause::DeadLetterTopic { reason }),
         stuck_handler(&context.sizer),
+        callback_problem(assigned),
+        migration
+            .secondary
+            .as_ref()
+            .and_then(|secondary| callback_problem(secondary.view().assigned.clone())),
         migration.failure().map(|(cluster, reason)| Cause::Move { cluster, reason }),
         joining,
         outage.map(|since| Cause::RegistryAway { since }),
@@ -133,6 +138,10 @@ fn partition_view(
         oldest,
         trouble,
     }
+}
+
+fn callback_problem(assigned: Option<Arc<AssignedPartitions>>) -> Option<Cause> {
+    assigned?.notifier.as_ref()?.problem()
 }
 
 fn blocked(assigned: &AssignedPartitions) -> Vec<i32> {

@@ -213,6 +213,10 @@ impl CutoverDriver {
                     self.start_secondary(ClientState::Connecting(Connecting::new(target, true)));
                 }
                 CutoverEffect::UpdateSecondary { target, rejoin } => {
+                    // The update that precedes a promotion already resumes the secondary.
+                    if target.cluster() == self.machine.primary().cluster() {
+                        primary.assigned().inspect(|assigned| assigned.notify_demoted());
+                    }
                     if let Some(secondary) = &self.secondary {
                         secondary.update(self.with_latest_settings(target), rejoin);
                     }
@@ -244,6 +248,7 @@ impl CutoverDriver {
 
     /// Swaps the two clients. The primary keeps polling until the secondary's thread has handed its client over.
     fn promote(&mut self, mut primary: ClientState, target: ClientTarget) -> ClientState {
+        primary.assigned().inspect(|assigned| assigned.notify_demoted());
         let mut promoted = ClientState::Connecting(Connecting::new(target, true));
         if let Some(secondary) = self.secondary.take() {
             secondary.recall();
@@ -267,6 +272,7 @@ impl CutoverDriver {
         info!(group = %self.client.context.group, %from, %to, "the group has switched to the new cluster");
         self.client.context.shared.stats.switches.increment();
         self.start_secondary(primary);
+        promoted.assigned().inspect(|assigned| assigned.notify_promoted());
         // The promoted client may still be waiting for new settings to be probed.
         self.receive_route(&promoted, Arc::clone(self.machine.route()));
         promoted

@@ -1,10 +1,12 @@
 //! Types that a handler receives and returns.
 
+pub(crate) mod assignment;
 pub(crate) mod batch;
 pub(crate) mod cancellation;
 pub(crate) mod dead_letter;
 pub(crate) mod delivery;
 pub(crate) mod error_chain;
+mod forward;
 pub(crate) mod json;
 pub(crate) mod outcome;
 pub(crate) mod permanent;

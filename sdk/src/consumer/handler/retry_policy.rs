@@ -25,7 +25,8 @@ use super::outcome::Outcome;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetryPolicy {
     attempts: u32,
-    backoff: Backoff,
+    pub(crate) initial_backoff: Duration,
+    pub(crate) max_backoff: Duration,
     exhausted: Exhausted,
     dead_letter_topic: Option<String>,
 }
@@ -76,7 +77,8 @@ impl RetryPolicy {
     pub const fn new() -> Self {
         Self {
             attempts: 5,
-            backoff: Backoff::new(Duration::from_millis(100), Duration::from_secs(30)),
+            initial_backoff: Duration::from_millis(100),
+            max_backoff: Duration::from_secs(30),
             exhausted: Exhausted::Block,
             dead_letter_topic: None,
         }
@@ -93,7 +95,7 @@ impl RetryPolicy {
     /// Default: 100 ms to 30 s.
     #[must_use]
     pub const fn backoff(mut self, initial: Duration, max: Duration) -> Self {
-        self.backoff = Backoff::new(initial, max);
+        (self.initial_backoff, self.max_backoff) = (initial, max);
         self
     }
 
@@ -127,9 +129,13 @@ impl RetryPolicy {
         self.exhausted == Exhausted::DeadLetter || self.dead_letter_topic.is_some()
     }
 
+    fn delay(&self, failures: u32, random: u64) -> Duration {
+        Backoff::new(self.initial_backoff, self.max_backoff).delay(failures, random)
+    }
+
     /// Returns the delay before a dead letter is published again.
     pub(crate) fn dead_letter_delay(&self, failures: u32, random: u64) -> Duration {
-        self.backoff.delay(failures, random).min(MAX_DELAY)
+        self.delay(failures, random).min(MAX_DELAY)
     }
 
     /// Decides what follows attempt number `attempt`, counted from 1. `random` provides the jitter.
@@ -149,7 +155,7 @@ impl RetryPolicy {
                 Exhausted::Block => {}
             }
         }
-        let delay = requested.unwrap_or_else(|| self.backoff.delay(attempt, random)).min(MAX_DELAY);
+        let delay = requested.unwrap_or_else(|| self.delay(attempt, random)).min(MAX_DELAY);
         RetryDecision::Retry { delay, blocks: attempt == last }
     }
 }

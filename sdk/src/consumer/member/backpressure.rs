@@ -13,7 +13,7 @@ use crate::{
 
 /// Decides which partitions may fetch and applies the changes to the client. `hold` pauses all partitions.
 ///
-/// Returns `true` if the member is waiting for its workers.
+/// Returns `true` if the member is waiting for its workers or for the assignment callback.
 pub(super) fn update_pauses(
     assigned: &AssignedPartitions,
     control: &dyn ConsumerControl,
@@ -32,7 +32,9 @@ pub(super) fn update_pauses(
         let reason = if state.assignment.is_none() || state.seek {
             Some(PauseReason::Starting)
         } else {
-            hold.or_else(|| requested.reason(partition)).or(overload)
+            let awaits_callback = state.notification.pauses().then_some(PauseReason::Starting);
+            waits_for_workers |= awaits_callback.is_some() && hold.is_none();
+            hold.or_else(|| requested.reason(partition)).or(awaits_callback).or(overload)
         };
         waits_for_workers |=
             matches!(reason, Some(PauseReason::BufferFull | PauseReason::ShareFull | PauseReason::FarAhead));

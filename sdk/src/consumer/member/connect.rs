@@ -27,7 +27,9 @@ use crate::{
             mode::Mode,
             overrides::usable,
         },
-        partition::{assigned::AssignedPartitions, start_offset::StartOffsetPolicy},
+        partition::{
+            assigned::AssignedPartitions, notifier::AssignmentNotifier, start_offset::StartOffsetPolicy,
+        },
         worker::pool::Pool,
     },
     engine::{ConsumerClient, ConsumerSpec, Engine, Membership},
@@ -134,12 +136,13 @@ impl Connecting {
         if let Some(negotiation) = &self.negotiation {
             set_assignor(&mut spec, negotiation.assignor());
         }
-        let assigned = AssignedPartitions::new(
+        let mut assigned = AssignedPartitions::new(
             origin,
             Arc::clone(&context.shared),
             policy,
             max_poll_interval(&spec.properties),
         );
+        assigned.notifier = AssignmentNotifier::new(options, &assigned.origin, &context.shared.stats);
         let assigned = Arc::new(assigned);
         let offset_store = match &mode {
             Mode::ManualAssign(manual) if manual.positions.is_none() => {

@@ -10,6 +10,7 @@ use crate::{
         partition::{
             assigned::{AssignedPartitions, PartitionState},
             epoch::PartitionEpoch,
+            notifier::Notification,
             offset_reset::rewind,
         },
         worker::{batch_slice::BufferedBatch, pool::Pool},
@@ -27,6 +28,11 @@ pub(super) fn dispatch(assigned: &AssignedPartitions, polled: &mut Vec<Records>,
     let mut states = assigned.states();
     for records in polled.drain(..) {
         let dropped = match states.get_mut(&records.partition()) {
+            // The records are fetched again after the assignment callback.
+            Some(state) if state.notification != Notification::Done => {
+                (state.notification, state.seek) = (Notification::Due, true);
+                records.len()
+            }
             Some(state) if !state.fresh && state.assignment.is_some() => {
                 deliver(assigned, state, records, pool, now, &mut gaps)
             }

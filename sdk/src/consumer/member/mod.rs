@@ -26,6 +26,7 @@ use self::{
 };
 use super::{
     control::seek_queue::SeekRequest,
+    handler::assignment::AssignmentKind,
     options::MemberLimits,
     partition::{
         assigned::AssignedPartitions,
@@ -89,6 +90,8 @@ pub(crate) struct Member {
     /// Size of the largest record in the last batch that had any.
     record_size: usize,
     commits: CommitScheduler,
+    /// Set if the assignment callback has failed in [`drain`](Self::drain).
+    skips_final_commit: bool,
     seek_retry: Timer,
     errors: ErrorStreak,
     /// The revision of the assignment at which the coordinator last rejected the client's assignors.
@@ -123,6 +126,7 @@ impl Member {
             records: Vec::new(),
             record_size: INITIAL_RECORD_SIZE,
             commits: CommitScheduler::new(now + limits.commit_interval),
+            skips_final_commit: false,
             seek_retry: Timer::new(now),
             errors: ErrorStreak::default(),
             rejected_at: None,
@@ -198,7 +202,7 @@ impl Member {
     }
 
     /// Stops fetching, discards queued messages and waits for running handlers until `deadline`. Keeps polling so that
-    /// the group does not evict the member. Returns the number of handlers still running.
+    /// the group does not evict the member. Then runs the assignment callback. Returns the number of handlers still running.
     pub(crate) fn drain(&mut self, deadline: impl Fn() -> Instant) -> usize {
         let running =
             |member: &Self| member.assigned.epochs().iter().map(|epoch| epoch.running()).sum::<usize>();
@@ -213,6 +217,7 @@ impl Member {
             // Also stop any partitions that this poll assigned.
             self.assigned.stop_all();
         }
+        self.skips_final_commit |= !self.assigned.notify_all_released(AssignmentKind::Revoked, deadline());
         running(self)
     }
 
@@ -222,6 +227,9 @@ impl Member {
     /// member's requests in order and the join is one of them. The member waits for that until `deadline` and keeps
     /// polling, as the rebalance may depend on it. It does not wait for an unreachable cluster.
     pub(crate) fn final_commit(&mut self, deadline: impl Fn() -> Instant) {
+        if self.skips_final_commit {
+            return self.assigned.shared.stats.failed_final_commits.increment();
+        }
         let started = Instant::now();
         self.poll_timeout = MAX_BUSY_POLL;
         if self.failure().is_none() {
@@ -252,6 +260,7 @@ impl Member {
             }
             self.assigned.stop_all();
         };
+        self.assigned.shared.stats.failed_final_commits.increment();
         warn!(group = %self.target.route.group, cluster = %self.target.route.cluster.name, %error,
               "final commit failed; messages handled since the previous commit will be redelivered");
     }

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use zms_core::metadata::input::keyword;
+use zms_core::metadata::{
+    input::{count, flag, keyword},
+    name::TopicName,
+};
 
 use super::{Options, ordering::Ordering};
 use crate::{
@@ -56,6 +59,10 @@ fn finish(source: &mut ConfigSource<'_>, section: &[&str], options: &mut Options
     if let Err(reason) = checked {
         source.reject_section(section, reason);
     }
+    let (initial, max) = (options.retry.initial_backoff, options.retry.max_backoff);
+    if initial > max {
+        source.reject_section(section, format!("backoff {initial:?} exceeds max_backoff {max:?}"));
+    }
 }
 
 /// Documented on the setters of [`Subscriber`](crate::Subscriber) and [`RetryPolicy`](crate::RetryPolicy).
@@ -105,6 +112,14 @@ const KEYS: &[Key<Options>] = &[
         options.retry = options.retry.attempts(u32::try_from(attempts).unwrap_or(u32::MAX));
         options
     }),
+    Key::time("backoff", Duration::ZERO..=DAY, |mut options, delay| {
+        options.retry.initial_backoff = delay;
+        options
+    }),
+    Key::time("max_backoff", Duration::ZERO..=DAY, |mut options, delay| {
+        options.retry.max_backoff = delay;
+        options
+    }),
     Key::text("exhausted", "block, skip or dead-letter", |mut options, name| {
         let exhausted = match keyword(name).as_str() {
             "block" => Exhausted::Block,
@@ -114,6 +129,23 @@ const KEYS: &[Key<Options>] = &[
         };
         options.retry = options.retry.then(exhausted);
         Some(options)
+    }),
+    Key::text("dead_letter_topic", "a topic name", |mut options, name| {
+        options.retry = options.retry.dead_letter_topic(TopicName::new(name.trim()).ok()?.as_str());
+        Some(options)
+    }),
+    Key::text("rate_limit", "off, or messages per second from 1 to 1000000000", |options, text| {
+        // As a switch, 0 would lift the limit that its author meant to tighten.
+        let rate = match count(text) {
+            Some(rate @ 1..=BILLION) => u32::try_from(rate).ok(),
+            None if flag(text) == Some(false) => None,
+            _ => return None,
+        };
+        Some(Options { rate, ..options })
+    }),
+    Key::count("rate_burst", 1..=BILLION, |options, burst| Options {
+        burst: u32::try_from(burst).ok(),
+        ..options
     }),
 ];
 

@@ -16,13 +16,16 @@ use std::{
     time::Duration,
 };
 
+use tokio::runtime::Handle;
 use zms_core::{
     consumer::{backpressure::Load, rate::Rate},
     routing::cutover::DrainTimeouts,
 };
 
 use self::{mode::ModeOptions, ordering::Ordering};
-use super::handler::{dead_letter::DeadLetterSink, retry_policy::RetryPolicy};
+use super::handler::{
+    assignment::AssignmentCallback, dead_letter::DeadLetterSink, retry_policy::RetryPolicy,
+};
 
 /// librdkafka's default of `max.poll.interval.ms`.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(300);
@@ -57,8 +60,10 @@ pub(crate) struct Options {
     pub(crate) batch_wait: Duration,
     /// Overrides `workers`.
     pub(crate) adaptive: Option<RangeInclusive<usize>>,
-    /// Messages per second, and the burst size.
-    pub(crate) rate: Option<(u32, u32)>,
+    /// Messages per second.
+    pub(crate) rate: Option<u32>,
+    /// The burst size of `rate`. Defaults to a tenth of it.
+    pub(crate) burst: Option<u32>,
     pub(crate) retry: RetryPolicy,
     /// Overrides the handle's dead-letter sink.
     pub(crate) dead_letters: Option<Arc<dyn DeadLetterSink>>,
@@ -69,6 +74,9 @@ pub(crate) struct Options {
     pub(crate) drain_limit: Duration,
     pub(crate) drain_timeouts: DrainTimeouts,
     pub(crate) mode: ModeOptions,
+    pub(crate) on_assignment: Option<AssignmentCallback>,
+    /// The runtime of `on_assignment`, set when the subscription starts.
+    pub(crate) runtime: Option<Handle>,
     pub(crate) client_id: String,
     pub(crate) properties: Vec<(String, String)>,
 }
@@ -95,6 +103,7 @@ impl fmt::Debug for Options {
             .field("batch_wait", &self.batch_wait)
             .field("adaptive", &self.adaptive)
             .field("rate", &self.rate)
+            .field("burst", &self.burst)
             .field("retry", &self.retry)
             .field("buffer", &self.buffer)
             .field("ahead", &self.ahead)
@@ -120,6 +129,7 @@ impl Default for Options {
             batch_wait: Duration::ZERO,
             adaptive: None,
             rate: None,
+            burst: None,
             retry: RetryPolicy::new(),
             dead_letters: None,
             buffer: Load { messages: 50_000, bytes: 64 << 20 },
@@ -132,6 +142,8 @@ impl Default for Options {
                 unreachable: Duration::from_secs(10),
             },
             mode: ModeOptions::default(),
+            on_assignment: None,
+            runtime: None,
             client_id: "zms-sdk".to_owned(),
             properties: Vec::new(),
         }
@@ -209,7 +221,8 @@ impl Options {
 
     /// Returns the rate limit, if there is one.
     pub(crate) fn rate(&self) -> Result<Option<Rate>, String> {
-        let Some((messages, burst)) = self.rate else { return Ok(None) };
+        let Some(messages) = self.rate else { return Ok(None) };
+        let burst = self.burst.unwrap_or(messages.div_ceil(10));
         match (NonZeroU32::new(messages), NonZeroU32::new(burst)) {
             (Some(messages), Some(burst)) => Ok(Some(Rate::per_second(messages).burst(burst))),
             _ => Err(format!(
@@ -252,8 +265,8 @@ mod tests {
     #[test]
     fn invalid_options_are_rejected_by_name() {
         assert!(refused(|o| o.workers = 0).contains("workers"));
-        assert!(refused(|o| o.rate = Some((0, 1))).contains("rate_limit"));
-        assert!(refused(|o| o.rate = Some((1, 0))).contains("rate_limit"));
+        assert!(refused(|o| o.rate = Some(0)).contains("rate_limit"));
+        assert!(refused(|o| (o.rate, o.burst) = (Some(1), Some(0))).contains("rate_limit"));
         assert!(refused(|o| o.adaptive = Some(0..=1)).contains("adaptive"));
         #[expect(clippy::reversed_empty_ranges, reason = "the test is that this is rejected")]
         let reversed = Some(3..=2);

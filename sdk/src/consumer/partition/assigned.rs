@@ -1,5 +1,7 @@
 //! The partitions assigned to one client, and the rebalance listener that maintains them.
 
+mod notify;
+
 use std::{
     collections::BTreeMap,
     ops::Range,
@@ -23,13 +25,14 @@ use super::{
     commit::OffsetCommitter,
     epoch::PartitionEpoch,
     history::AssignmentHistory,
+    notifier::{AssignmentNotifier, Notification},
     offset_reset::report_starts,
     pauses::Paused,
     start_offset::{StartOffsetPolicy, start_offsets},
 };
 use crate::{
     consumer::{
-        handler::delivery::Origin,
+        handler::{assignment::AssignmentKind, delivery::Origin},
         options::{offset_store::OffsetStores, tags::Tags},
         status::{
             counts::{Gauge, Stats},
@@ -83,6 +86,8 @@ pub(crate) struct AssignedPartitions {
     pub(crate) committer: OffsetCommitter,
     /// The id of the new topic, once the topic has been deleted and created again. The client must then be replaced.
     pub(crate) recreated_topic_id: OnceLock<TopicId>,
+    /// `None` without an assignment callback.
+    pub(crate) notifier: Option<AssignmentNotifier>,
     /// How long a revocation waits for running handlers.
     drain_limit: Duration,
     /// Cloned before use, because applying it queries the cluster.
@@ -113,6 +118,7 @@ pub(crate) struct PartitionState {
     pub(crate) ahead: Backpressure,
     /// The pause state last applied to the client. A new partition fetches unless the listener pauses it.
     pub(crate) paused: Option<PauseReason>,
+    pub(crate) notification: Notification,
 }
 
 impl PartitionState {
@@ -126,6 +132,7 @@ impl PartitionState {
             buffer_backpressure: Backpressure::default(),
             ahead: Backpressure::default(),
             paused,
+            notification: Notification::Done,
         }
     }
 
@@ -150,6 +157,7 @@ impl AssignedPartitions {
             shared,
             committer,
             recreated_topic_id: OnceLock::new(),
+            notifier: None,
             drain_limit,
             policy: Mutex::new(policy),
             hold: Mutex::default(),
@@ -304,6 +312,8 @@ impl AssignedPartitions {
 
     /// Ends all assignments without committing. Returns those that still have running handlers.
     pub(crate) fn abandon(&self) -> Vec<Arc<PartitionEpoch>> {
+        self.stop_all();
+        self.notify_all_released(AssignmentKind::Lost, Instant::now() + self.drain_limit);
         let states = std::mem::take(&mut *self.states());
         let mut epochs: Vec<_> = states.into_values().filter_map(|state| state.assignment).collect();
         for epoch in &epochs {
@@ -362,6 +372,7 @@ impl AssignmentListener for AssignedPartitions {
         for epoch in self.take(partitions) {
             epoch.close();
         }
+        self.notify_released(partitions, AssignmentKind::Lost, Instant::now());
         let starts = start_offsets(self, control, partitions, self.drain_limit);
         report_starts(self, &starts);
         let hold = *self.hold.lock();
@@ -370,7 +381,11 @@ impl AssignmentListener for AssignedPartitions {
         for &partition in partitions {
             let assignment = starts.get(&partition).map(|start| self.open(partition, start.clone()));
             assignments.extend(assignment.clone());
-            let state = PartitionState::new(assignment, hold.or_else(|| paused.reason(partition)));
+            let mut state = PartitionState::new(assignment, hold.or_else(|| paused.reason(partition)));
+            if self.notifier.is_some() {
+                state.notification = Notification::New;
+                state.paused.get_or_insert(PauseReason::Starting);
+            }
             pause.extend(state.paused.map(|_| partition));
             self.states().insert(partition, state);
         }
@@ -389,10 +404,11 @@ impl AssignmentListener for AssignedPartitions {
         let stats = &self.shared.stats;
         let revoked = self.take(partitions);
         stats.revocations.increment();
+        let deadline = Instant::now() + self.drain_limit;
         if lost {
             stats.losses.increment();
+            self.notify_released(partitions, AssignmentKind::Lost, deadline);
         } else {
-            let deadline = Instant::now() + self.drain_limit;
             let busy: Vec<i32> =
                 revoked.iter().filter(|a| !a.drained_by(deadline)).map(|a| a.partition).collect();
             if !busy.is_empty() {
@@ -401,7 +417,9 @@ impl AssignmentListener for AssignedPartitions {
                       partitions = ?busy, limit = ?self.drain_limit,
                       "partitions were revoked while handlers were still running; their messages will be handled again");
             }
-            self.commit(control, &revoked);
+            if self.notify_released(partitions, AssignmentKind::Revoked, deadline) {
+                self.commit(control, &revoked);
+            }
         }
         for epoch in &revoked {
             epoch.close();

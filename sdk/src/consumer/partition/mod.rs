@@ -5,6 +5,7 @@ pub(crate) mod commit;
 pub(crate) mod epoch;
 pub(crate) mod history;
 pub(crate) mod log_ranges;
+pub(crate) mod notifier;
 pub(crate) mod offset_reset;
 pub(crate) mod pauses;
 pub(crate) mod start_offset;

@@ -20,6 +20,8 @@ macro_rules! counters {
             pub(crate) handled_by: ByWorker,
             /// Handler latency in microseconds.
             pub(crate) times: Histogram,
+            /// Clients that were closed without committing their final offsets.
+            pub(crate) failed_final_commits: Counter,
         }
 
         /// Counters since the subscription started.
@@ -77,6 +79,8 @@ counters! {
     revocations,
     /// Times that partitions were lost, which leaves no chance to commit.
     losses,
+    /// Calls of the assignment callback that failed, panicked or were cancelled.
+    callback_failures,
     /// Times that handlers were still running when `drain_limit` expired.
     drain_timeouts,
     /// Times that a partition was rewound because its log was truncated or replaced.

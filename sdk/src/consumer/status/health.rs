@@ -124,6 +124,14 @@ pub enum Cause {
         /// The fault in the registry.
         reason: String,
     },
+    /// Partitions are paused because the [assignment callback](crate::Subscriber::on_assignment) has failed for them, or has
+    /// run for [`stuck_after`](crate::Subscriber::stuck_after).
+    AssignmentCallback {
+        /// The affected partitions, in ascending order.
+        partitions: Vec<i32>,
+        /// The callback's error.
+        reason: String,
+    },
 }
 
 /// A failure that persists until its cause is fixed.

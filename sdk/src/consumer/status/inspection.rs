@@ -172,7 +172,7 @@ pub struct OldestView {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub enum PauseReason {
-    /// The start offset is not known yet, or a seek is pending.
+    /// The start offset is not known yet, or a seek or the assignment callback is pending.
     Starting,
     /// The subscription is shutting down or leaving the cluster.
     Leaving,

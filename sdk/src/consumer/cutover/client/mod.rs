@@ -62,6 +62,7 @@ pub(crate) struct ClientDriver {
     open_failure: Option<Duration>,
     pending_settings: Option<PendingSettings>,
     assignor_hints: Arc<AssignorHints>,
+    is_secondary: bool,
 }
 
 #[expect(clippy::large_enum_variant, reason = "each thread has one")]
@@ -119,13 +120,14 @@ impl ClientDriver {
             open_failure: None,
             pending_settings: None,
             assignor_hints: Arc::new(AssignorHints::new(peers)),
+            is_secondary: false,
         }
     }
 
     pub(super) fn for_secondary(&self, route: &GroupRoute) -> Self {
         let (context, engine) = (Arc::new(self.context.for_secondary(route)), Arc::clone(&self.engine));
         let driver = Self::new(context, engine, self.options.clone(), self.pool_config.clone(), None);
-        Self { assignor_hints: Arc::clone(&self.assignor_hints), ..driver }
+        Self { assignor_hints: Arc::clone(&self.assignor_hints), is_secondary: true, ..driver }
     }
 
     /// Tries to open the client, or polls it once. `latest` is the latest route, which may name another cluster.
@@ -142,6 +144,9 @@ impl ClientDriver {
             ClientState::Connected(connected) => {
                 let placement = &connected.member.target.placement;
                 let suspended = latest.suspended.then_some(PauseReason::Suspended);
+                if placement.handled {
+                    connected.member.assigned.notify_assigned(self.is_secondary);
+                }
                 let directive = PollDirective {
                     hold: if placement.handled { suspended } else { Some(PauseReason::Ahead) },
                     urgent: is_switching || !placement.handled || placement.marks.is_some(),

@@ -1,0 +1,108 @@
+//! The assignment callback, and the changes that it receives.
+
+use std::{
+    panic::AssertUnwindSafe,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
+use futures_util::{FutureExt, future::BoxFuture};
+use tokio::{runtime::Handle, sync::Mutex, task::AbortHandle};
+use zms_core::metadata::name::{ClusterName, TopicName};
+
+use super::outcome::{IntoOutcome, Outcome};
+use crate::util::panic::panic_message;
+
+/// A change of the partitions that a subscription handles. See [`Subscriber::on_assignment`](crate::Subscriber::on_assignment).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AssignmentChange {
+    /// What has happened to the partitions.
+    pub kind: AssignmentKind,
+    /// The cluster. In a migration, a subscription can have the same partition number on two clusters.
+    pub cluster: ClusterName,
+    /// The topic.
+    pub topic: TopicName,
+    /// The affected partitions, in ascending order. Never empty.
+    pub partitions: Vec<i32>,
+}
+
+/// The kind of an [`AssignmentChange`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AssignmentKind {
+    /// The subscription starts to handle the partitions once the callback has succeeded. Load their state.
+    Assigned,
+    /// The partitions' handlers have finished, or have overrun [`drain_limit`](crate::Subscriber::drain_limit). The final
+    /// commit and the next owner wait for the callback. Flush their state.
+    Revoked,
+    /// Another member may own the partitions already, and handlers may still be running. Discard their state.
+    ///
+    /// This happens when the group evicts the member or its client fails, and in place of `Revoked` if the callback has not
+    /// succeeded for `Assigned`.
+    Lost,
+}
+
+type Function = dyn FnMut(AssignmentChange) -> BoxFuture<'static, Result<(), String>> + Send;
+
+/// The application's callback. The lock keeps its calls from overlapping, across all clients of a subscription.
+#[derive(Clone)]
+pub(crate) struct AssignmentCallback(Arc<Mutex<Box<Function>>>);
+
+impl AssignmentCallback {
+    pub(crate) fn new<F, O>(mut callback: impl FnMut(AssignmentChange) -> F + Send + 'static) -> Self
+    where
+        F: Future<Output = O> + Send + 'static,
+        O: IntoOutcome + 'static,
+    {
+        let to_result = |output: O| match output.into_outcome_with_causes() {
+            (Outcome::Done, _) => Ok(()),
+            (outcome, reason) => Err(reason.unwrap_or_else(|| format!("it returned {outcome:?}"))),
+        };
+        Self(Arc::new(Mutex::new(Box::new(move |change| callback(change).map(to_result).boxed()))))
+    }
+
+    /// Starts a call as a task of `runtime`.
+    pub(crate) fn spawn(&self, runtime: &Handle, change: AssignmentChange) -> CallbackTask {
+        let (sender, result) = bounded(1);
+        let function = Arc::clone(&self.0);
+        let task = runtime.spawn(async move {
+            let mut function = function.lock().await;
+            let caught = AssertUnwindSafe(async { function(change).await }).catch_unwind().await;
+            // The poll thread may have stopped waiting.
+            let _ = sender
+                .send(caught.unwrap_or_else(|panic| Err(format!("it panicked: {}", panic_message(panic)))));
+        });
+        CallbackTask { result, task: task.abort_handle(), started: Instant::now() }
+    }
+}
+
+/// One call of the callback. Dropping it cancels the call.
+pub(crate) struct CallbackTask {
+    result: Receiver<Result<(), String>>,
+    task: AbortHandle,
+    pub(crate) started: Instant,
+}
+
+impl CallbackTask {
+    /// Blocks until the call ends, and returns its result. Returns `None` after `timeout`.
+    pub(crate) fn wait(&self, timeout: Duration) -> Option<Result<(), String>> {
+        match self.result.recv_timeout(timeout) {
+            Ok(result) => Some(result),
+            Err(RecvTimeoutError::Timeout) => None,
+            Err(RecvTimeoutError::Disconnected) => Some(Err("its runtime has shut down".to_owned())),
+        }
+    }
+
+    /// Like [`wait`](Self::wait), and cancels the call after `timeout`.
+    pub(crate) fn finish(self, timeout: Duration) -> Result<(), String> {
+        self.wait(timeout)
+            .unwrap_or_else(|| Err(format!("it was cancelled after {:.1?}", self.started.elapsed())))
+    }
+}
+
+impl Drop for CallbackTask {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}

@@ -1,0 +1,27 @@
+//! Converts a consumed message into one to send.
+
+use super::delivery::Delivery;
+use crate::message::{Header, Message};
+
+impl From<&Delivery> for Message {
+    /// Creates a message with the same key, payload and headers. A null value stays null.
+    ///
+    /// The headers include `traceparent`, so the message stays in the original's trace. The partition is not kept, because
+    /// another topic may not have it. Nor is the timestamp, because retention could then delete an old message at once. Set
+    /// them with [`Message::partition`] and [`Message::timestamp_ms`] if you need them.
+    fn from(delivery: &Delivery) -> Self {
+        Self {
+            payload: delivery.payload_bytes(),
+            key: delivery.key_bytes(),
+            headers: delivery.headers().iter().map(Header::from).collect(),
+            ..Self::default()
+        }
+    }
+}
+
+impl From<Delivery> for Message {
+    /// Converts like `Message::from(&delivery)`.
+    fn from(delivery: Delivery) -> Self {
+        Self::from(&delivery)
+    }
+}

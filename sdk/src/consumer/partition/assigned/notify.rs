@@ -1,0 +1,75 @@
+//! Decides which of a client's partitions the assignment callback is told of, and when.
+
+use std::time::Instant;
+
+use super::{AssignedPartitions, PartitionState};
+use crate::consumer::{handler::assignment::AssignmentKind, partition::notifier::Notification};
+
+impl AssignedPartitions {
+    /// Advances the callback for partitions that wait for `Assigned`.
+    ///
+    /// A migration's secondary client rarely gets a record, so its partitions wait until one arrives.
+    pub(crate) fn notify_assigned(&self, is_secondary: bool) {
+        let Some(notifier) = &self.notifier else { return };
+        self.replace_notifications(
+            Notification::New,
+            if is_secondary { Notification::OnDemand } else { Notification::Due },
+        );
+        let due = self.partitions_where(|state| state.notification == Notification::Due);
+        self.set_notifications(&notifier.poll_assigned(due), Notification::Done);
+    }
+
+    /// Calls `Revoked` or `Lost`, and waits for it until `deadline`. Returns `false` if the partitions' offsets must not be
+    /// committed, because the application may not have stored their effects.
+    pub(super) fn notify_released(
+        &self,
+        partitions: &[i32],
+        kind: AssignmentKind,
+        deadline: Instant,
+    ) -> bool {
+        let Some(notifier) = &self.notifier else { return true };
+        // The client is not polled meanwhile.
+        let timeout = deadline.saturating_duration_since(Instant::now()).min(self.drain_limit);
+        notifier.release(partitions, kind, timeout)
+    }
+
+    /// Like [`notify_released`](Self::notify_released), for all partitions.
+    pub(crate) fn notify_all_released(&self, kind: AssignmentKind, deadline: Instant) -> bool {
+        self.notify_released(&self.partitions_where(|_| true), kind, deadline)
+    }
+
+    /// Calls `Revoked` when the group leaves a migration's source. A partition with unfinished messages is revoked later,
+    /// when the client closes.
+    pub(crate) fn notify_demoted(&self) {
+        if self.notifier.is_none() {
+            return;
+        }
+        let idle = self.partitions_where(|state| {
+            state.assignment.as_ref().is_none_or(|epoch| epoch.progress().tracker.window_len() == 0)
+        });
+        self.set_notifications(&idle, Notification::OnDemand);
+        self.notify_released(&idle, AssignmentKind::Revoked, Instant::now() + self.drain_limit);
+    }
+
+    /// Makes `Assigned` due for all partitions, when the group arrives on a migration's target.
+    pub(crate) fn notify_promoted(&self) {
+        self.replace_notifications(Notification::OnDemand, Notification::Due);
+    }
+
+    fn partitions_where(&self, matches: impl Fn(&PartitionState) -> bool) -> Vec<i32> {
+        self.states().iter().filter(|(_, state)| matches(state)).map(|(partition, _)| *partition).collect()
+    }
+
+    fn set_notifications(&self, partitions: &[i32], notification: Notification) {
+        let mut states = self.states();
+        for partition in partitions {
+            states.entry(*partition).and_modify(|state| state.notification = notification);
+        }
+    }
+
+    fn replace_notifications(&self, old: Notification, new: Notification) {
+        for state in self.states().values_mut().filter(|state| state.notification == old) {
+            state.notification = new;
+        }
+    }
+}
