@@ -96,6 +96,9 @@ mod util;
 #[doc(inline)]
 pub use zms_core::metadata::name::{ClusterName, GroupName, NameError, TopicName};
 
+#[cfg(feature = "signal")]
+#[doc(inline)]
+pub use crate::client::{RunError, ShutdownSignal};
 #[doc(inline)]
 pub use crate::{
     client::{CloseError, ConnectError, Zms, ZmsBuilder},
@@ -123,5 +126,6 @@ pub use crate::{
 #[doc = include_str!("../../docs/getting-started.md")]
 #[doc = include_str!("../../docs/producing.md")]
 #[doc = include_str!("../../docs/retries-and-dead-letters.md")]
+#[cfg_attr(feature = "signal", doc = include_str!("../../docs/running-a-service.md"))]
 #[doc = include_str!("../../docs/testing.md")]
 struct Documents;

@@ -7,6 +7,8 @@ mod error;
 
 mod handle;
 mod health;
+#[cfg(feature = "signal")]
+mod run;
 mod send;
 mod status;
 mod subscriptions;
@@ -15,4 +17,6 @@ pub use builder::ZmsBuilder;
 pub use error::{CloseError, ConnectError};
 pub use handle::Zms;
 pub use health::{StaleTopic, SubscriptionHealth, UnusableTopic, ZmsHealth};
+#[cfg(feature = "signal")]
+pub use run::{RunError, ShutdownSignal};
 pub use status::Status;

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use zms_core::metadata::name::GroupName;
 
 use super::health::SubscriptionHealth;
@@ -23,6 +24,8 @@ const MAX_ENDED: usize = 64;
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
     table: Mutex<SubscriptionTable>,
+    /// Notified when a subscription has failed, and when the handle starts to close.
+    ending: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -93,6 +96,7 @@ impl Subscriptions {
             table.closed = true;
             table.running.values().flatten().cloned().collect()
         };
+        self.ending.notify_waiters();
         let ended = join_all(controls.iter().map(|control| control.shutdown(timeout))).await;
         ended.into_iter().filter(Result::is_err).count()
     }
@@ -127,6 +131,29 @@ impl Subscriptions {
     }
 }
 
+#[cfg(feature = "signal")]
+impl Subscriptions {
+    pub(super) fn running(&self) -> Vec<SubscriptionControl> {
+        self.table.lock().running.values().flatten().cloned().collect()
+    }
+
+    /// Returns the fault of the first subscription that has ended with one and was not restarted.
+    pub(super) fn fault(&self) -> Option<Fault> {
+        self.table.lock().failed.iter().find_map(|(_, fault)| fault.clone())
+    }
+
+    /// Waits until there is a [`fault`](Self::fault) or the handle starts to close.
+    pub(super) async fn failed_or_closed(&self) {
+        loop {
+            let ending = self.ending.notified();
+            if self.fault().is_some() || self.table.lock().closed {
+                return;
+            }
+            ending.await;
+        }
+    }
+}
+
 impl SubscriptionGuard {
     /// Records that the subscription has started. Stops it at once if the handle is closing.
     pub(super) fn started(&self, control: SubscriptionControl) {
@@ -151,6 +178,7 @@ impl Drop for SubscriptionGuard {
         let fault = ended.fault().or(panicked);
         if fault.is_some() || ended.dropped() == Some(Dropped::Unused) {
             push_bounded(&mut table.failed, (group.clone(), fault));
+            self.subscriptions.ending.notify_waiters();
         }
         if ended.dropped().is_some() && !table.dropped.contains(group) {
             push_bounded(&mut table.dropped, group.clone());

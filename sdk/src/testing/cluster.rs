@@ -157,6 +157,8 @@ pub enum BrokerError {
     OffsetMetadataTooLarge,
     /// The broker closes the connection without a response.
     Disconnect,
+    /// Another member has joined with the same instance id. The subscription ends.
+    FencedInstanceId,
 }
 
 impl BrokerError {
@@ -179,6 +181,7 @@ impl BrokerError {
             Self::UnknownMember => Native::RD_KAFKA_RESP_ERR_UNKNOWN_MEMBER_ID,
             Self::RebalanceInProgress => Native::RD_KAFKA_RESP_ERR_REBALANCE_IN_PROGRESS,
             Self::OffsetMetadataTooLarge => Native::RD_KAFKA_RESP_ERR_OFFSET_METADATA_TOO_LARGE,
+            Self::FencedInstanceId => Native::RD_KAFKA_RESP_ERR_FENCED_INSTANCE_ID,
             Self::Disconnect => Native::RD_KAFKA_RESP_ERR__TRANSPORT,
         }
     }

@@ -11,7 +11,7 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
     ("toml", &["preserve_order", "fast_hash", "unbounded"]),
     ("tracing", &["log", "max_level_", "release_max_level_"]),
     ("log", &["max_level_", "release_max_level_"]),
-    ("tokio", &["test-util", "parking_lot", "tracing", "signal", "process"]),
+    ("tokio", &["test-util", "parking_lot", "tracing", "process"]),
     ("rdkafka", &["tracing"]),
     ("rdkafka-sys", &["dynamic-linking", "static-linking", "cmake"]),
     ("libz-sys", &["static", "zlib-ng"]),
@@ -59,6 +59,13 @@ fn the_application_parses_its_own_tagged_json() {
 
     let event: Event = serde_json::from_str(r#"{"type":"Paid","amount":19.99}"#).unwrap();
     assert_eq!(event, Event::Paid { amount: 19.99 });
+}
+
+/// With tokio's signal support, every runtime of the program opens a socket for it.
+#[test]
+fn only_the_feature_signal_enables_signals() {
+    let features = "--features=testing,opentelemetry,tower,ssl,zstd,zookeeper-sasl,zookeeper-tls";
+    assert!(!linked_crates(features)["tokio"].contains("signal"));
 }
 
 /// rustls selects its process-wide crypto provider by the features that are enabled.

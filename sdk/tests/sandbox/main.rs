@@ -11,13 +11,17 @@ mod consumer;
 mod dead_letter;
 mod engines;
 mod first_route;
+mod forwarding;
 mod handle;
 mod host;
 mod lazy_topics;
 mod migration;
 mod panics;
+mod partitioner;
 mod producer_faults;
 mod registry;
+#[cfg(feature = "signal")]
+mod run;
 mod send_api;
 mod settings;
 mod shutdown;

@@ -1,10 +1,12 @@
 //! Migrations on in-process clusters. `coordinator` runs the real coordinator; in the other modules the fixture writes
 //! the migration's records step by step.
 
+mod assignment;
 mod consumers;
 mod coordinator;
 mod faults;
 mod fixture;
+mod partitioner;
 mod producers;
 mod rebalances;
 mod standalone;

@@ -1,0 +1,48 @@
+//! Forwarding a delivery to another topic.
+
+use std::sync::{Arc, Mutex};
+
+use zms_sdk::{Delivery, Message};
+
+use crate::support::{TIMEOUT, orders_and_billing, until};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn forwarded_messages_keep_key_payload_and_headers_through_a_migration() {
+    let sandbox = orders_and_billing(4).await;
+    sandbox.topic("audit", 1, "a").await.unwrap();
+    let zms = sandbox.connect().await.unwrap();
+    let audit = zms.producer("audit").await.unwrap();
+    let forward = move |order: Delivery| {
+        let audit = audit.clone();
+        async move { audit.send(order.into()).await.map(drop) }
+    };
+    let _billing = zms.subscribe("billing").handle(forward).await.unwrap();
+    let copies = Arc::<Mutex<Vec<Delivery>>>::default();
+    let keep = Arc::clone(&copies);
+    let _audit =
+        zms.standalone("audit").handle_blocking(move |copy| keep.lock().unwrap().push(copy)).await.unwrap();
+
+    let key = String::from("borrowed");
+    let originals = [
+        Message::new(vec![0, 0xff])
+            .key_copied(key.as_str())
+            .header("h", "1")
+            .null_header("n")
+            .header("h", ""),
+        Message::tombstone("k"),
+        Message::new("").key(""),
+        Message::default(),
+        Message::new(vec![7; 100_000]).key_copied(&key),
+    ];
+    for (index, original) in originals.iter().enumerate() {
+        if index == 3 {
+            sandbox.migrate("orders", "b").await.unwrap();
+        }
+        zms.send("orders", original.clone().partition(3).timestamp_ms(1_000)).await.unwrap();
+    }
+    until("all are forwarded", || copies.lock().unwrap().len() == originals.len()).await;
+    zms.close(TIMEOUT).await.unwrap();
+    let copies = copies.lock().unwrap();
+    assert_eq!(copies.iter().map(Message::from).collect::<Vec<_>>(), originals);
+    assert!(copies.iter().all(|copy| copy.timestamp_ms() > Some(1_000)));
+}

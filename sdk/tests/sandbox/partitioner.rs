@@ -1,0 +1,102 @@
+//! Custom partitioners.
+
+use std::time::Instant;
+
+use futures_util::future::join_all;
+use zms_sdk::{ConnectError, Message, Receipt, SendError, Zms, producer::ProducerOptions, testing::Sandbox};
+
+use crate::support::TIMEOUT;
+
+/// Counts partitions from the last one, so that a result shows the partition count. Fails for some keys.
+fn from_the_end(key: &[u8], partitions: i32) -> i32 {
+    match key {
+        b"high" => partitions,
+        b"negative" => -1,
+        b"panic" => panic!("no tenant"),
+        _ => partitions - 1 - key.first().map_or(0, |byte| i32::from(*byte)),
+    }
+}
+
+async fn connect(sandbox: &Sandbox, options: ProducerOptions) -> Zms {
+    sandbox.builder().producer(options.partitioner("orders", from_the_end)).connect().await.unwrap()
+}
+
+fn keyed(key: u8) -> Message {
+    Message::new("x").key(vec![key])
+}
+
+#[track_caller]
+fn assert_rejected(result: Result<Receipt, SendError>, reason: &str) -> SendError {
+    let error = result.unwrap_err();
+    assert!(matches!(error, SendError::NotSent { .. }) && !error.is_retryable(), "{error}");
+    assert!(error.to_string().contains(reason), "{error}");
+    error
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_partitioner_decides_for_the_keyed_messages_of_its_topic() {
+    let sandbox = crate::common::sandbox(8, &[("orders", "a"), ("other", "a")]).await;
+    for sticky in ["10", "0"] {
+        let zms =
+            connect(&sandbox, ProducerOptions::new().property("sticky.partitioning.linger.ms", sticky)).await;
+        let partition = async |topic, message| zms.send(topic, message).await.unwrap().partition;
+        assert_eq!(partition("orders", keyed(1)).await, 6);
+        assert_eq!(partition("orders", keyed(2).header("h", "v")).await, 5);
+        assert_eq!(partition("orders", Message::new("x").key("")).await, 7);
+        assert_eq!(partition("orders", keyed(1).partition(0)).await, 0);
+        assert_eq!(zms.send_json("orders", keyed(3), &1).await.unwrap().partition, 4);
+        let batch =
+            zms.producer("orders").await.unwrap().send_batch((0..8).map(keyed).collect::<Vec<_>>()).await;
+        assert!(batch.into_iter().map(|sent| sent.unwrap().partition).eq((0..8).rev()));
+        // The partitioner would choose 7 for every message without a key, and panic for this key.
+        let deadline = Instant::now() + TIMEOUT;
+        while partition("orders", Message::new("x")).await == 7 {
+            assert!(Instant::now() < deadline);
+        }
+        zms.send("other", Message::new("x").key("panic")).await.unwrap();
+        zms.close(TIMEOUT).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failing_partitioner_fails_only_its_message() {
+    let sandbox = crate::common::sandbox(4, &[("orders", "a")]).await;
+    let zms = connect(&sandbox, ProducerOptions::new()).await;
+    for (key, reason) in [
+        ("high", "the partitioner chose partition 4, but the topic has 4 partitions"),
+        ("negative", "the partitioner chose partition -1"),
+        ("panic", "the partitioner panicked: no tenant"),
+    ] {
+        let bad = Message::new("x").key(key);
+        assert_rejected(zms.send("orders", bad.clone()).await, reason);
+        assert_rejected(zms.send("orders", bad.clone().header("h", "v")).await, reason);
+        let mut batch = zms.producer("orders").await.unwrap().send_batch(vec![keyed(0), bad, keyed(1)]).await;
+        assert_rejected(batch.remove(1), reason);
+        assert!(batch.into_iter().map(|sent| sent.unwrap().partition).eq([3, 2]));
+    }
+
+    // Under load records are staged. One that fails there is not returned to its sender.
+    let (orders, deadline) = (zms.producer("orders").await.unwrap(), Instant::now() + TIMEOUT);
+    loop {
+        let sent = join_all((0..200).map(|_| orders.send(keyed(2)))).await;
+        assert!(sent.into_iter().all(|sent| sent.unwrap().partition == 1));
+        let error = assert_rejected(orders.send(Message::new("x").key("high")).await, "chose partition 4");
+        if error.into_message().is_none() {
+            break;
+        }
+        assert!(Instant::now() < deadline, "no record was staged");
+    }
+    assert_eq!(orders.send(keyed(2)).await.unwrap().partition, 1);
+    zms.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partitioner_for_an_invalid_topic_name_is_refused() {
+    let sandbox = Sandbox::start(["a"]).await.unwrap();
+    let refused =
+        sandbox.builder().producer(ProducerOptions::new().partitioner("a b", from_the_end)).connect().await;
+    assert!(
+        matches!(&refused, Err(ConnectError::Producer(error)) if error.to_string().contains("a b")),
+        "{refused:?}"
+    );
+}
