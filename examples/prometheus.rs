@@ -7,7 +7,7 @@
 use std::{error::Error, net::SocketAddr, time::Duration};
 
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
-use zms_sdk::{Delivery, Message, Zms, testing::Sandbox};
+use zms_sdk::{Delivery, Message, SendError, ShutdownSignal, Zms, testing::Sandbox};
 
 /// Histogram buckets in seconds. Unlike summaries, histograms can be aggregated across instances.
 const BUCKETS: [f64; 12] = [0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 5.0, 30.0];
@@ -28,7 +28,7 @@ fn install(address: Option<SocketAddr>) -> Result<PrometheusHandle, Box<dyn Erro
 }
 
 /// Sends 100 orders.
-async fn send_orders(zms: &Zms) -> Result<(), Box<dyn Error>> {
+async fn send_orders(zms: &Zms) -> Result<(), SendError> {
     for order in 0..100 {
         zms.send("orders", Message::new("paid").key(format!("order-{order}"))).await?;
     }
@@ -59,18 +59,17 @@ async fn main() -> Result<(), Box<dyn Error>> {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         println!("{}", metrics.render());
+        zms.close(Duration::from_secs(10)).await?;
     } else {
         println!("http://{address}/metrics");
-        let interrupted = tokio::signal::ctrl_c();
-        tokio::pin!(interrupted);
-        loop {
+        let send = async |mut shutdown: ShutdownSignal| loop {
             tokio::select! {
-                done = send_orders(&zms) => done?,
-                interrupted = &mut interrupted => break interrupted?,
+                sent = send_orders(&zms) => sent?,
+                () = &mut shutdown => return Ok::<(), SendError>(()),
             }
-        }
+        };
+        zms.serve_until_signal(Duration::from_secs(10), send).await?;
     }
-    zms.close(Duration::from_secs(10)).await?;
     Ok(())
 }
 

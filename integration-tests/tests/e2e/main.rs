@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod assumptions;
+mod axum_orders;
 mod broker_failures;
 mod cluster_outage;
 mod consumer_modes;

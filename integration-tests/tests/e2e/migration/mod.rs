@@ -9,7 +9,7 @@ mod java;
 mod modes;
 mod round_trip;
 mod stragglers;
-mod support;
+pub(crate) mod support;
 mod target_outage;
 
 use std::path::Path;
