@@ -53,6 +53,10 @@ pub enum Risk {
     CleanupPolicy,
     /// The topic has a smaller size limit on the target, so that large sends fail.
     SmallerMessageLimit,
+    /// Clients that take no part in a partition increase may send or handle the records of a key out of order.
+    UnorderedClients,
+    /// After a partition increase, compaction never removes the earlier records of a key that has changed its partition.
+    UncompactedKeys,
 }
 
 impl Check {

@@ -19,9 +19,10 @@ const DATA: &[u8] = br#"{"schema":2,"guard":1}"#;
 impl Record {
     /// Whether a coordinator of version 0.1.0 would do harm. It reads a fenced topic as open, and would set its own fence.
     /// It would also cut over without finishing a history copy.
-    /// During a rollback it would close the source again.
+    /// During a rollback it would close the source again, and in a partition increase it would close the live topic.
     fn needs_guard(&self) -> bool {
         self.rollback().is_some()
+            || self.mode.is_grow()
             || self.has_write_fences()
             || (self.is_running() && (self.fence_plan().is_some() || self.history_copy().is_some()))
     }
@@ -76,6 +77,7 @@ mod tests {
     fn the_guard_lasts_as_long_as_a_fence_or_its_migration() {
         assert!(record(r#""phase":"init","fencePlan":{"id":"m2"}"#).needs_guard());
         assert!(!record(r#""phase":"idle","fencePlan":{"id":"m2"}"#).needs_guard());
+        assert!(record(r#""phase":"prepare","mode":"grow""#).needs_guard());
         assert!(!record(r#""phase":"init","fencePlan":{"id":"m1"}"#).needs_guard());
 
         let mut fenced = record(r#""phase":"idle","fences":{"a":{"config":null,"acl":{"deny":true}}}"#);

@@ -1,11 +1,14 @@
 //! The consumer's side of the migration protocol: its placement, its acknowledgements and the switch of its group.
 
+use std::time::Duration;
+
 use super::{
-    ack::{Ack, AckPhase},
+    ack::{Ack, AckPhase, Round, producers_ack},
     coordinator::{Safeguard, without},
-    copy::COPY_PROTO,
     group_record::{GroupRecord, GroupState},
+    growth::GROW_PROTO,
     phase::Phase,
+    producer::end_of_round,
     record::Record,
     registration::{RegistrationData, Role},
     view::{GroupView, Placement, member_plan},
@@ -15,7 +18,7 @@ use crate::{
     consumer::start_offset::StartRule,
     metadata::{
         GroupMeta,
-        name::{ClusterName, GroupName},
+        name::{ClusterName, GroupName, TopicName},
         path,
     },
 };
@@ -196,7 +199,7 @@ impl ConsumerParticipant {
     /// Returns the registration data for `session`.
     pub fn data(&self, session: u64) -> RegistrationData {
         let ack = self.acked.as_ref().filter(|(of, _)| *of == session).map(|(_, ack)| ack.clone());
-        RegistrationData { proto: COPY_PROTO, ack, ..RegistrationData::new(Role::Member) }
+        RegistrationData { proto: GROW_PROTO, ack, ..RegistrationData::new(Role::Member) }
     }
 
     /// Returns the placement that the protocol prescribes. While it is held, it keeps the clusters that it had before.
@@ -261,6 +264,18 @@ impl ConsumerParticipant {
         switch_group(&self.group, &view.node, view.running()?, view.current_part()?, GroupState::Moved)
     }
 
+    /// Returns the round in which a partition increase pauses this member, and its hold limit.
+    pub(crate) fn fenced_in(&self) -> Option<(Round, Duration)> {
+        let record = self.record().filter(|record| record.mode.is_grow() && record.phase == Phase::Fence)?;
+        Some((Round::of(record), Duration::from_millis(record.hold_limit_ms())))
+    }
+
+    /// Returns the write that ends that round for all clients.
+    pub(crate) fn end_round(&self, topic: &TopicName) -> Option<Write> {
+        let view = self.view.as_ref().filter(|view| view.session.is_some())?;
+        Some(end_of_round(topic, view.running()?))
+    }
+
     fn record(&self) -> Option<&Record> {
         Some(&self.view.as_ref()?.running()?.value)
     }
@@ -277,6 +292,10 @@ impl ConsumerParticipant {
 
     fn due_ack(&self) -> Option<(u64, Ack)> {
         let (session, record) = (self.view.as_ref()?.session?, self.record()?);
+        if record.mode.is_grow() {
+            // `ConsumerBarriers` applies the same record before the next delivery, so there is no work to wait for.
+            return producers_ack(&record.phase).map(|phase| (session, Ack::of(record, phase)));
+        }
         let (phase, completed) = match (&record.phase, self.membership) {
             (Phase::Prepare | Phase::Fence, _) => (AckPhase::Prepare, &self.joined),
             (Phase::Drain, Membership::Broadcast) => (AckPhase::Drain, &self.drained),

@@ -25,7 +25,7 @@
 //! # Znodes
 //! | path | content | written by |
 //! |---|---|---|
-//! | `<record>` | [`Record`], under 2 KiB, never deleted | all three machines |
+//! | `<record>` | [`Record`], under 2 KiB apart from its [`Barrier`]s, never deleted | all three machines |
 //! | `<record>/offsets` | [`CutoverOffsets`] | the coordinator |
 //! | `<record>/g-<group>` | [`GroupRecord`] | the coordinator, and consumers when the group switches |
 //! | `<record>/g-upgrade-zmsctl-to-migrate-this-topic` | the guard against coordinators of version 0.1.0 | the driver, through [`Write::guarded`] |
@@ -36,6 +36,7 @@
 
 mod accepted_risks;
 mod ack;
+mod barrier;
 mod check;
 mod codec;
 mod consumers;
@@ -43,6 +44,7 @@ mod coordinator;
 mod copy;
 mod cutover_offsets;
 mod group_record;
+mod growth;
 mod guard;
 mod member;
 #[cfg(test)]
@@ -61,15 +63,18 @@ pub use self::cutover_offsets::{CutoverOffsets, History, PastCutoverOffsets};
 pub use self::group_record::{GroupKind, GroupRecord, GroupState};
 pub use crate::consumer::start_offset::StartRule;
 pub use ack::{Ack, AckPhase, Round};
+pub use barrier::{Barrier, ConsumerBarriers};
 pub use check::{Check, CheckStatus, Risk};
 pub use codec::OtherFields;
 pub use consumers::ObservedConsumers;
 pub use coordinator::{
     Acl, AclGrant, AclOperation, Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit,
     Coordinator, CoordinatorConfig, FenceQuery, FenceResponse, GroupMembers, MigrationPlan, MigrationRequest,
-    NodeState, Now, ObservedState, PartitionEnds, Refusal, ReplicationQuery, SafetyOverrides, Step,
-    StoppedMigration, Task, TaskOutcome, TopicAccess, TopicFacts, Warning, WriteState,
+    NodeState, Now, ObservedState, PartitionEnds, PartitionRequest, PartitionResponse, Refusal,
+    ReplicationQuery, SafetyOverrides, Step, StoppedMigration, Task, TaskOutcome, TopicAccess, TopicFacts,
+    Warning, WriteState,
 };
+pub use growth::{GROW_PROTO, GrowRequest, Growth};
 
 pub use copy::{COPY_PROTO, CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy};
 pub use member::{ConsumerParticipant, MemberEffect, Membership, Watch};

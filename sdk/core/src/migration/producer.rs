@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{
-    Ack, AckPhase, Mode, PROTO, Phase, ProducerRoute, Record, Round, TopicView, Versioned, Write, WriteOp,
-    Written, ack::producers_ack, producer_route,
+    Ack, AckPhase, GROW_PROTO, Mode, Phase, ProducerRoute, Record, Round, TopicView, Versioned, Write,
+    WriteOp, Written, ack::producers_ack, producer_route,
 };
 use crate::{
     metadata::{
@@ -201,7 +201,7 @@ impl ProducerParticipant {
     pub fn data(&self, session: u64) -> RegistrationData {
         let acked = self.acked.as_ref().filter(|acked| acked.session == session);
         RegistrationData {
-            proto: PROTO,
+            proto: GROW_PROTO,
             role: Role::Producer,
             broadcast: false,
             ack: acked.map(|acked| acked.ack.clone()),

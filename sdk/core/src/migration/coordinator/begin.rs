@@ -117,16 +117,7 @@ impl StartContext<'_> {
         if self.request.mode == Mode::Ordered && is_internal(self.topic.as_str()) {
             found.push(Blocker::NotRegistered);
         }
-        let gated = node.gate.is_some().then(|| path::topic(self.topic));
-        let gated_groups = self.state.groups.iter().filter(|(_, group)| group.value.gate.is_some());
-        let gated = gated.into_iter().chain(gated_groups.map(|(name, _)| path::group(name)));
-        found.extend(gated.map(|path| Blocker::Gated { path }));
-        let elsewhere = self.state.groups.iter().filter(|(_, group)| group.value.cluster != *from);
-        found.extend(elsewhere.map(|(group, node)| Blocker::GroupElsewhere {
-            group: group.clone(),
-            cluster: node.value.cluster.clone(),
-            topic_on: from.clone(),
-        }));
+        found.extend(self.state.routing_refusals(self.topic, node));
         if !self.is_forced() {
             found.extend(self.state.mixed_groups());
         }
@@ -306,6 +297,22 @@ impl StartContext<'_> {
 }
 
 impl ObservedState {
+    /// Finds the gray releases and the groups that send some clients to another cluster than the topic's.
+    pub(super) fn routing_refusals(&self, topic: &TopicName, node: &TopicMeta) -> Vec<Blocker> {
+        let (from, mut found) = (&node.cluster, Vec::new());
+        let gated = node.gate.is_some().then(|| path::topic(topic));
+        let gated_groups = self.groups.iter().filter(|(_, group)| group.value.gate.is_some());
+        let gated = gated.into_iter().chain(gated_groups.map(|(name, _)| path::group(name)));
+        found.extend(gated.map(|path| Blocker::Gated { path }));
+        let elsewhere = self.groups.iter().filter(|(_, group)| group.value.cluster != *from);
+        found.extend(elsewhere.map(|(group, node)| Blocker::GroupElsewhere {
+            group: group.clone(),
+            cluster: node.value.cluster.clone(),
+            topic_on: from.clone(),
+        }));
+        found
+    }
+
     /// Returns the differences in topic configuration and ACLs that may affect clients after a change from
     /// `from` to `to`, or `None` until both clusters have been queried.
     pub fn warnings_between(&self, from: &ClusterName, to: &ClusterName) -> Option<Vec<Warning>> {

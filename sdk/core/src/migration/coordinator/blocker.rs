@@ -461,6 +461,56 @@ pub enum Blocker {
         /// The client's role and registration name.
         client: String,
     },
+
+    // Conditions of a partition increase.
+    /// The requested partition count is not above the current one.
+    #[error("the topic has {current} partitions, so it cannot grow to {requested}")]
+    NotMorePartitions {
+        /// The current count.
+        current: usize,
+        /// The requested count.
+        requested: usize,
+    },
+    /// The migration record has no room for another barrier.
+    #[error("the migration record has no room for the offsets of {partitions} partitions")]
+    BarrierTooLarge {
+        /// The current partition count.
+        partitions: usize,
+    },
+    /// A registered client does not keep order when partitions are added.
+    #[error(
+        "{client}, {role}, is a Java client or an older SDK, and does not keep order when partitions are added"
+    )]
+    UnorderedClient {
+        /// A description of the client's role.
+        role: String,
+        /// The client's registration name.
+        client: String,
+    },
+    /// A consumer has not acknowledged the current phase of a partition increase.
+    #[error("consumer {client} of group {group} has not acknowledged this phase yet")]
+    MemberSilent {
+        /// The group.
+        group: GroupName,
+        /// The consumer's registration name.
+        client: String,
+    },
+    /// Another tool has changed the partition count.
+    #[error("the partition count went from {was} to {is} outside this command, which does not keep order")]
+    PartitionsChanged {
+        /// The count at the start.
+        was: usize,
+        /// The current count.
+        is: usize,
+    },
+    /// The brokers have not answered the request for the partitions yet.
+    #[error("cluster {cluster} has not accepted {partitions} partitions yet")]
+    AddingPartitions {
+        /// The cluster.
+        cluster: ClusterName,
+        /// The new partition count.
+        partitions: usize,
+    },
 }
 
 /// Formats a duration coarsely, such as `0.2 s` or `35 s`.

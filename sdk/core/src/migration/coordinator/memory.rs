@@ -15,6 +15,7 @@ pub(super) struct Memory {
     /// The current cutover attempt, and when it was first observed.
     fence: Option<(Round, Duration)>,
     pub(super) fence_inputs: super::broker_fence_choice::FenceInputs,
+    pub(super) grow: super::grow::GrowMemory,
     ends: Option<Stable>,
     /// The number of failed cutover attempts, and the earliest time of the next one.
     failed_attempts: u32,

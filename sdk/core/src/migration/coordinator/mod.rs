@@ -8,6 +8,7 @@
 //! | `fence`, `cut`, `settle` | `pause_producers.rs` |
 //! | `drain` | `drain.rs`, `java_groups.rs` |
 //! | `closing` | `finish.rs`, `final_offsets.rs` |
+//! | a partition increase | `grow_start.rs`, `grow.rs` |
 //!
 //! `broker_fence.rs` closes a cluster for writes, in `cut`, `drain` or `closing`. `recovery.rs` wraps every
 //! step and releases paused producers if it cannot succeed.
@@ -25,6 +26,8 @@ mod drain;
 mod final_offsets;
 mod finish;
 mod group_offsets;
+mod grow;
+mod grow_start;
 mod init;
 mod java_groups;
 mod memory;
@@ -44,6 +47,7 @@ pub use self::observed::{
     TopicFacts, WriteState,
 };
 pub use access::{Acl, AclGrant, AclOperation, TopicAccess};
+pub use grow::{PartitionRequest, PartitionResponse};
 pub use java_groups::ReplicationQuery;
 pub use refusal::{Refusal, StoppedMigration};
 pub use step::{
@@ -66,7 +70,7 @@ use self::{
     context::{Decision, StepContext},
     memory::Memory,
 };
-use super::{PastOutcome, Phase, Record, Versioned, Write, Written};
+use super::{GrowRequest, PastOutcome, Phase, Record, Versioned, Write, Written};
 use crate::metadata::{
     name::{GroupName, TopicName},
     path,
@@ -95,6 +99,7 @@ pub struct Coordinator {
     overrides: SafetyOverrides,
     settings: CoordinatorConfig,
     copy: copy::CopySettings,
+    grow: Option<GrowRequest>,
     memory: Memory,
     without_offsets: Vec<GroupName>,
     write_limit: WriteLimit,
@@ -110,6 +115,7 @@ impl Coordinator {
             overrides: SafetyOverrides::default(),
             settings,
             copy: copy::CopySettings::default(),
+            grow: None,
             memory: Memory::default(),
             without_offsets: Vec::new(),
             write_limit: WriteLimit::default(),
@@ -155,13 +161,17 @@ impl Coordinator {
             return context::wait(Blocker::Unreadable { path, reason: reason.clone() });
         }
         match state.current().filter(|record| record.value.is_running()) {
+            None if self.is_growing() => self.grow_while_idle(now, state).unwrap_or_else(|early| early),
             None => self.while_idle(now, state),
             Some(record) => self.while_running(now, state, record),
         }
     }
 
-    /// Returns the dry run of a [`Task::Move`]. `now` is as in [`step`](Self::step).
+    /// Returns the dry run of a [`Task::Move`] or of a partition increase. `now` is as in [`step`](Self::step).
     pub fn survey(&self, now: Now, state: &ObservedState) -> MigrationPlan {
+        if let Some(request) = &self.grow {
+            return self.survey_growth(request, now, state);
+        }
         let Task::Move(request) = &self.task else { return MigrationPlan::default() };
         let running = state.current().filter(|record| record.value.is_running());
         if let Some(record) = running {
@@ -274,6 +284,7 @@ impl Coordinator {
             return Step::Wait(unreadable);
         }
         self.memory.begin(&migration.id);
+        self.memory.grow.is_observed = migration.mode.is_grow();
         let mut memory = std::mem::take(&mut self.memory);
         let context = StepContext {
             copy: self.copy,
@@ -307,8 +318,8 @@ impl Coordinator {
         match &self.task {
             Task::Move(request) => (request.id.as_str() != record.id).then(|| another_migration(record)),
             Task::Resume | Task::Abort => {
-                let own = self.memory.id.as_ref();
-                own.is_some_and(|id| *id != record.id).then(|| another_migration(record))
+                let own = self.grow.as_ref().map(|request| request.id.as_str()).or(self.memory.id.as_deref());
+                own.is_some_and(|id| id != record.id).then(|| another_migration(record))
             }
         }
     }
@@ -338,6 +349,9 @@ fn another_migration(record: &Record) -> Blocker {
 
 impl StepContext<'_> {
     fn step(&self, task: &Task, memory: &mut Memory) -> Decision {
+        if self.migration().mode.is_grow() {
+            return self.grow(task, memory);
+        }
         let can_abort = matches!(self.migration().phase, Phase::Init | Phase::Prepare | Phase::Fence);
         if *task == Task::Abort {
             if can_abort {

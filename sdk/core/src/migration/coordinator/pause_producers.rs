@@ -36,6 +36,9 @@ impl StepContext<'_> {
     }
 
     fn try_cutover(&self, memory: &mut Memory) -> Decision {
+        if let Some(growth) = self.migration().growth() {
+            return self.store_barrier(growth, memory);
+        }
         wait_for_all(self.group_conflicts(&[self.from]))?;
         self.await_producer_acks(AckPhase::Fence)?;
         let [source, target] = [self.from, self.to].map(BrokerQuery::topic);
@@ -62,7 +65,7 @@ impl StepContext<'_> {
     /// Succeeds once every registered producer has acknowledged this round. A producer that has deregistered
     /// had nothing in flight or lost its session. One that registered during the round has read the phase
     /// before its first send.
-    fn await_producer_acks(&self, phase: AckPhase) -> Decision<()> {
+    pub(super) fn await_producer_acks(&self, phase: AckPhase) -> Decision<()> {
         let round = self.migration().round;
         let late = self.state.sdk_producers().filter(|(_, data)| !self.has_acknowledged(data, phase));
         let mut blockers: Vec<_> = late
@@ -76,7 +79,7 @@ impl StepContext<'_> {
         wait_for_all(blockers)
     }
 
-    fn has_acknowledged(&self, data: &RegistrationData, phase: AckPhase) -> bool {
+    pub(super) fn has_acknowledged(&self, data: &RegistrationData, phase: AckPhase) -> bool {
         let Some(ack) = &data.ack else { return false };
         if without(Safeguard::AckOfRound) {
             return ack.phase == phase && ack.round.id == self.migration().id;
@@ -90,7 +93,7 @@ impl StepContext<'_> {
 
     /// Returns the source's log end offsets once they are unchanged over two readings. This detects an
     /// unregistered producer if it sends often enough.
-    fn stable_source_ends(&self, what: &str, memory: &mut Memory) -> Decision<Vec<i64>> {
+    pub(super) fn stable_source_ends(&self, what: &str, memory: &mut Memory) -> Decision<Vec<i64>> {
         let purpose = format!("{what} {} {}", self.migration().id, self.migration().round);
         let since_closed = memory.ends_of(&purpose).filter(|_| self.migration().phase == Phase::Cut);
         let ends = self.ends_without_markers(self.from, since_closed)?;
@@ -146,10 +149,14 @@ impl StepContext<'_> {
         Ok(self.commit(purpose, record, others))
     }
 
-    /// Returns the cutover offsets: `ends`, raised to the offsets that producers report as acknowledged. With
-    /// `acks=1` those can exceed the high watermark.
     pub(super) fn with_drain_to(&self, ends: &[i64]) -> Decision<CutoverOffsets> {
         let offsets = self.cutover_offsets().ok_or_else(|| self.incomplete("the cutover offsets"))?;
+        Ok(CutoverOffsets { drain_to: self.with_acked_offsets(ends), ..offsets.clone() })
+    }
+
+    /// Returns `ends`, raised to the offsets that producers report as acknowledged. With `acks=1` those can exceed the
+    /// high watermark.
+    pub(super) fn with_acked_offsets(&self, ends: &[i64]) -> Vec<i64> {
         let mut drain_to = ends.to_vec();
         let acked = self.state.sdk_producers().filter(|(_, data)| {
             let ack = data.ack.as_ref();
@@ -160,7 +167,7 @@ impl StepContext<'_> {
                 *mark = (*mark).max(*acked);
             }
         }
-        Ok(CutoverOffsets { drain_to, ..offsets.clone() })
+        drain_to
     }
 }
 
@@ -175,5 +182,6 @@ pub(super) fn aborts_attempt(blocker: &Blocker) -> bool {
             | Blocker::OpenTransaction { .. }
             | Blocker::Incomplete { .. }
             | Blocker::Legacy { .. }
+            | Blocker::UnorderedClient { .. }
     )
 }

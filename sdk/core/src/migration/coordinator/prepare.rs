@@ -82,12 +82,14 @@ impl StepContext<'_> {
         Ok(groups.into_iter().map(|group| self.put_group_record(group, &group_record(group))).collect())
     }
 
-    fn unready_clients(&self) -> Vec<Blocker> {
-        let id = &self.migration().id;
-        let is_ready = |data: &RegistrationData| data.ack.as_ref().is_some_and(|ack| ack.is_ready(id));
+    pub(super) fn is_ready(&self, data: &RegistrationData) -> bool {
+        data.ack.as_ref().is_some_and(|ack| ack.is_ready(&self.migration().id))
+    }
+
+    pub(super) fn unready_producers(&self) -> Vec<Blocker> {
         let mut found = Vec::new();
         for (client, data) in self.state.sdk_producers() {
-            if !is_ready(data) {
+            if !self.is_ready(data) {
                 found.push(Blocker::ProducerNotReady { client: client.clone() });
             } else if RegistrationData::is_slow(data.oldest_in_flight_ms, self.migration().hold_limit_ms()) {
                 found.push(Blocker::SlowProducer {
@@ -97,8 +99,13 @@ impl StepContext<'_> {
                 });
             }
         }
+        found
+    }
+
+    fn unready_clients(&self) -> Vec<Blocker> {
+        let mut found = self.unready_producers();
         for group in self.state.groups.keys() {
-            let late = self.state.sdk_consumers(group).filter(|(_, data)| !is_ready(data));
+            let late = self.state.sdk_consumers(group).filter(|(_, data)| !self.is_ready(data));
             let late = late.filter(|_| !without(Safeguard::ReadyMembers));
             found.extend(
                 late.map(|(client, _)| Blocker::MemberNotReady {

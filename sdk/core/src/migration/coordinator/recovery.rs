@@ -135,6 +135,10 @@ impl StepContext<'_> {
     /// Takes the next step of the migration, or a step that recovers from its failure.
     pub(super) fn step_or_recover(&self, task: &Task, memory: &mut Memory) -> Decision {
         let record = self.migration();
+        if record.mode.is_grow() && record.phase == Phase::Cut {
+            // No source is closed, and the partitions cannot be rolled back.
+            return self.grow(task, memory);
+        }
         memory.recovery.observe(self.record, self.now.monotonic);
         let rollback = record.rollback();
         if record.phase == Phase::Cut {

@@ -91,6 +91,20 @@ pub(crate) enum Safeguard {
     DrainBeforeSwitch,
     /// A consumer visits the target of a reverted manual switch.
     Detour,
+    /// Consumers deliver nothing in the `fence` of a partition increase.
+    FencedMembers,
+    /// The barrier is stored only after every consumer has acknowledged that `fence`.
+    MembersAcknowledgeFence,
+    /// The barrier applies to the partitions that existed before.
+    BarrierInOldPartitions,
+    /// It applies to the added partitions.
+    BarrierInNewPartitions,
+    /// A producer resumes only once its client knows the added partitions.
+    RefreshedProducers,
+    /// The partitions are requested only in `cut`.
+    CutBeforePartitions,
+    /// An abort in `cut` waits until every request for the partitions has expired.
+    PartitionRequestsExpire,
 }
 
 /// Returns `true` if a test has disabled the rule, which never happens in this build.

@@ -15,9 +15,9 @@ use crate::{
     consumer::commit_metadata::StartTag,
     migration::{
         Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit, Coordinator, CoordinatorConfig,
-        GroupMembers, MigrationRequest, NodeState, Now, ObservedState, PartitionEnds, Phase, Refusal,
-        Safeguard, SafetyOverrides, Step, Task, TopicAccess, TopicFacts, Versioned, Write, WriteState,
-        Written,
+        GroupMembers, MigrationRequest, NodeState, Now, ObservedState, PartitionEnds, PartitionRequest,
+        Phase, Refusal, Safeguard, SafetyOverrides, Step, Task, TopicAccess, TopicFacts, Versioned, Write,
+        WriteState, Written,
         coordinator::{Overrides, Remedy},
         without,
     },
@@ -38,6 +38,7 @@ enum Stage {
     Commits(Write),
     Copies(CopierStage),
     Acts(BrokerAction, Option<i32>),
+    RequestsPartitions(PartitionRequest),
     /// Has printed the command for after a fix, and possibly one that needs none.
     Stopped(Box<(Remedy, Option<Remedy>)>),
 }
@@ -45,6 +46,7 @@ enum Stage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Event {
     Begins,
+    BeginsToGrow,
     Resumes,
     BeginsToAbort,
     Reads,
@@ -59,7 +61,7 @@ pub(super) enum Event {
 }
 
 impl Scenario {
-    pub(super) fn coordinator_actions(state: &State, out: &mut Vec<(usize, Event)>) {
+    pub(super) fn coordinator_actions(&self, state: &State, out: &mut Vec<(usize, Event)>) {
         for (who, actor) in state.coordinators.iter().enumerate() {
             let mut may = |event: Event| out.push((who, event));
             // The operator can kill the coordinator in any stage and start one that aborts.
@@ -74,6 +76,11 @@ impl Scenario {
                 may(Event::GrantsRights);
             } else if actor.machine.is_none() {
                 match state.running() {
+                    None if state.budgets.grows > 0
+                        && !(self.migrates_first && state.budgets.migrations > 0) =>
+                    {
+                        may(Event::BeginsToGrow);
+                    }
                     None if state.budgets.migrations > 0 => may(Event::Begins),
                     None => {}
                     Some(_) => may(Event::Resumes),
@@ -85,7 +92,7 @@ impl Scenario {
                 Stage::Looks(_) => Event::Looks,
                 Stage::Commits(_) => Event::Commits,
                 Stage::Copies(_) => Event::Copies,
-                Stage::Acts(..) => Event::Acts,
+                Stage::Acts(..) | Stage::RequestsPartitions(_) => Event::Acts,
                 Stage::Stopped(_) => Event::RunsRemedy,
             });
             if state.budgets.crashes > 0 {
@@ -108,6 +115,10 @@ impl Scenario {
                     hold_limit: Duration::from_secs(10),
                 });
                 state.coordinators[who].machine = Some(self.coordinator(task, state));
+            }
+            Event::BeginsToGrow => {
+                let coordinator = self.coordinator(Task::Resume, state).growing(state.next_grow_request());
+                state.coordinators[who].machine = Some(coordinator);
             }
             Event::Resumes => state.coordinators[who].machine = Some(self.coordinator(Task::Resume, state)),
             Event::BeginsToAbort => {
@@ -149,6 +160,14 @@ impl Scenario {
                         state.coordinators[who].machine.as_mut().expect("a coordinator").copy_ended(outcome);
                     }
                     Err(next) => state.coordinators[who].stage = Stage::Copies(next),
+                }
+            }
+            Event::Acts if matches!(state.coordinators[who].stage, Stage::RequestsPartitions(_)) => {
+                if let Stage::RequestsPartitions(request) = std::mem::take(&mut state.coordinators[who].stage)
+                    && let Some(response) = self.request_partitions(state, who, &request)
+                {
+                    let machine = state.coordinators[who].machine.as_mut().expect("a coordinator");
+                    machine.partitions_answered(&request, response);
                 }
             }
             Event::Acts => {
@@ -292,6 +311,9 @@ impl Scenario {
                 actor.stage = order.map_or(Stage::Idle, |(order, record)| {
                     Stage::Copies(CopierStage::Ordered(order, Box::new(record.value.clone())))
                 });
+                if let Some(request) = actor.machine.as_mut().and_then(Coordinator::take_partition_request) {
+                    actor.stage = Stage::RequestsPartitions(request);
+                }
                 if self.times_out && state.outage.failing != 0 && has_just_begun {
                     state.outage.clock += Duration::from_secs(10);
                 }
@@ -319,6 +341,8 @@ impl Scenario {
         let passes = if self.confirms_replication { state.time_unchanged() } else { passes };
         let monotonic = machine.final_end_since().map_or(Duration::ZERO, |since| since + passes);
         let monotonic = machine.stall_deadline().filter(|_| state.down).unwrap_or(monotonic);
+        let has_no_requests = state.brokers.iter().all(|broker| broker.requested.is_none());
+        let monotonic = machine.abort_deadline().filter(|_| has_no_requests).unwrap_or(monotonic);
         Now { monotonic: monotonic.max(state.outage.clock), unix_ms: 0 }
     }
 

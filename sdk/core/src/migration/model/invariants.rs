@@ -47,6 +47,9 @@ impl State {
             return;
         }
         let (was, is) = (&old.value, &new.value);
+        if was.mode.is_grow() || is.mode.is_grow() {
+            return self.check_growth(was, is);
+        }
         let begins = was.phase == Phase::Idle && is.phase == Phase::Init;
         let stays = was.phase == is.phase;
         if !stays && !is_transition(&was.phase, &is.phase, &is.mode) {
@@ -215,7 +218,7 @@ impl State {
                 && !member.java
                 && member.joined[to].as_ref().is_some_and(|joined| joined.handled)
         });
-        if is_active {
+        if is_active && !record.value.mode.is_grow() {
             self.record_violation("a member handles the target while the source is fenced");
         }
     }

@@ -13,8 +13,8 @@ use crate::{
     consumer::commit_metadata::StartTag,
     metadata::{ChangeId, ClusterSpec, SecretsMark, name::ClusterName},
     migration::{
-        ActiveMigration, ClusterPlacement, ConsumerParticipant, Membership, Phase, Record, Safeguard,
-        StartRule, Versioned, Write, registration::RegistrationData, without,
+        ActiveMigration, ClusterPlacement, ConsumerBarriers, ConsumerParticipant, Membership, Phase, Record,
+        Safeguard, StartRule, Versioned, Write, registration::RegistrationData, without,
     },
     routing::{
         cutover::{
@@ -51,6 +51,7 @@ pub(super) struct Member {
     half_read: Option<RecordRead>,
     pub(super) joined: [Option<ClusterPlacement>; 2],
     pub(super) pending: Option<Write>,
+    barriers: [ConsumerBarriers; 2],
 }
 
 impl Member {
@@ -68,6 +69,7 @@ impl Member {
             half_read: None,
             joined: [None, None],
             pending: None,
+            barriers: Default::default(),
         }
     }
 
@@ -81,6 +83,11 @@ impl Member {
 
     pub(super) fn is_switching(&self) -> bool {
         self.cutover.as_ref().is_some_and(ConsumerCutover::is_switching)
+    }
+
+    fn is_fenced(&self) -> bool {
+        let migration = self.cutover.as_ref().and_then(|cutover| cutover.route().moving.as_ref());
+        migration.is_some_and(|it| it.record.value.mode.is_grow() && it.record.value.phase == Phase::Fence)
     }
 
     fn register(&mut self) {
@@ -140,6 +147,12 @@ pub(super) enum Event {
     ReceivesOffsets,
     /// Waits for one of the machine's queries until the drain times out.
     TimesOut(usize),
+    /// Finds that its group has passed the first barrier on this cluster.
+    PassesBarrier(usize),
+    /// Finds the partitions that were added on this cluster.
+    Discovers(usize),
+    /// The hold limit of a partition increase expires.
+    LimitIsOver,
     Writes,
     LosesSession,
     Crashes,
@@ -197,6 +210,8 @@ impl Scenario {
         }
         if member.pending.is_some() {
             may(Event::Writes);
+        } else if state.budgets.limits > 0 && member.is_fenced() {
+            may(Event::LimitIsOver);
         }
         if state.budgets.member_losses > 0 && member.has_session() {
             may(Event::LosesSession);
@@ -216,6 +231,13 @@ impl Scenario {
             if state.down && at == A {
                 continue;
             }
+            let barriers = &state.members[who].barriers[at];
+            if barriers.pending().first().is_some_and(|barrier| broker.has_passed(barrier)) {
+                may(Event::PassesBarrier(at));
+            }
+            if broker.owners.contains(&None) {
+                may(Event::Discovers(at));
+            }
             for partition in 0..broker.logs.len() {
                 if broker.owners[partition] != Some(who) {
                     if self.rebalances && broker.owners[partition].is_some() {
@@ -223,7 +245,8 @@ impl Scenario {
                     }
                     continue;
                 }
-                if joined.handled && broker.at[partition] < broker.high[partition] {
+                let limit = barriers.limit(partition).map_or(usize::MAX, |limit| limit.try_into().unwrap());
+                if joined.handled && broker.at[partition] < broker.high[partition].min(limit) {
                     may(Event::Handles(at, partition));
                 }
                 let committed = broker.committed()[partition].unwrap_or(-1);
@@ -281,6 +304,17 @@ impl Scenario {
                 }
                 self.run_machine(state, who);
             }
+            Event::PassesBarrier(at) => {
+                let barriers = &mut state.members[who].barriers[*at];
+                barriers.pass(&barriers.pending()[0].id.clone());
+            }
+            Event::Discovers(at) => self.assign_unowned(state, who, *at),
+            Event::LimitIsOver => {
+                state.budgets.limits -= 1;
+                state.members[who].machine().poll(TIMEOUT, CutoverStatus::default());
+                self.perform_effects(state, who);
+                assert!(state.members[who].pending.is_some(), "the member ends the round");
+            }
             Event::Writes => {
                 let write = state.members[who].pending.take().expect("a write");
                 state.commit(&write);
@@ -335,6 +369,9 @@ impl Scenario {
             return self.follow_group_entry(state, who, on);
         }
         member.seen[0] = record.as_ref().map(|record| record.version);
+        for (at, barriers) in member.barriers.iter_mut().enumerate() {
+            barriers.adopt(record.as_ref().map(|record| &record.value), &cluster(at));
+        }
         let at = index(&group_target(record.as_ref().map(|record| &record.value), &node.value, &[]).cluster);
         let route = Arc::new(GroupRoute {
             group: group_name(),
@@ -516,7 +553,8 @@ impl Scenario {
             }
             (None, Some((offset, _))) => *offset,
             // ZMS's Java client ignores `latest` here, and so does a member that comes from another cluster.
-            (None, None) if self.latest && !java && !has_switched => {
+            // A partition that was added after the group's start is read from its beginning.
+            (None, None) if self.latest && !java && !has_switched && partition < self.partitions[at] => {
                 i64::try_from(broker.high[partition]).unwrap()
             }
             (None, None) => 0,

@@ -4,6 +4,7 @@
 mod coordinators;
 mod copy;
 mod fences;
+mod growth;
 mod invariants;
 mod java;
 mod liveness;

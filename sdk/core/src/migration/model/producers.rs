@@ -27,6 +27,8 @@ pub(super) enum Status {
 pub(super) struct Send {
     pub(super) message: u8,
     pub(super) cluster: usize,
+    /// The number of added partitions that the producer knew.
+    added: usize,
     /// The offset, once the broker has appended it.
     pub(super) stored: Option<usize>,
     /// The producer has kept its session since the send.
@@ -55,6 +57,10 @@ pub(super) struct Producer {
     pub(super) next: u8,
     pub(super) flight: Vec<Send>,
     max_acked: [Vec<i64>; 2],
+    /// The number of added partitions that its client knows on each cluster. A late starter meets a stale broker.
+    added: [usize; 2],
+    /// The partition count that the record requires on the current cluster.
+    required: usize,
 }
 
 impl Producer {
@@ -75,6 +81,8 @@ impl Producer {
             next: 0,
             flight: Vec::new(),
             max_acked: [Vec::new(), Vec::new()],
+            added: [0; 2],
+            required: 0,
         }
     }
 
@@ -107,6 +115,8 @@ pub(super) enum Event {
     Reads,
     /// Reads one half of a view.
     ReadsHalf,
+    /// Its client receives current metadata from this cluster.
+    Refreshes(usize),
     Sends,
     /// The broker appends, rejects or acknowledges the send with this index in flight.
     Stored(usize),
@@ -141,6 +151,9 @@ impl Scenario {
             }
             if producer.runs() {
                 self.may_send(producer, &mut may);
+                let is_stale =
+                    |at: &usize| self.partitions[*at] + producer.added[*at] < state.brokers[*at].logs.len();
+                (0..2).filter(is_stale).for_each(|at| may(Event::Refreshes(at)));
             }
             Self::flight_may(state, producer, &mut may);
         }
@@ -192,7 +205,9 @@ impl Scenario {
         let is_free = producer.flight.len() < self.in_flight
             && producer.flight.iter().all(|send| send.cluster == route);
         let stops = self.lost_stop && producer.status == Status::Lost && !producer.java;
-        if producer.next < self.messages && is_free && !stops {
+        let is_stale = self.partitions[route] + producer.added[route] < producer.required
+            && !without(Safeguard::RefreshedProducers);
+        if producer.next < self.messages && is_free && !stops && !is_stale {
             may(Event::Sends);
         }
     }
@@ -231,6 +246,9 @@ impl Scenario {
             Event::Acknowledges => state.producers[who].publish(),
             Event::Reads => self.read_topic(state, who),
             Event::ReadsHalf => self.read_half(state, who),
+            Event::Refreshes(at) => {
+                state.producers[who].added[*at] = state.brokers[*at].logs.len() - self.partitions[*at];
+            }
             Event::Sends => self.send(state, who),
             Event::Stored(place) => self.store(state, who, *place),
             Event::Refused(place) => Self::refuse(state, who, *place),
@@ -307,6 +325,8 @@ impl Scenario {
             state.nodes[TOPIC].as_ref().map(|node| node.version),
         );
         producer.status = Status::Running;
+        let growth = record.as_ref().and_then(|record| record.value.last_growth_on(&on));
+        producer.required = growth.map_or(0, |barrier| barrier.partitions);
         let view = TopicView { session: Some(producer.session), record, cluster: on };
         let effects = producer.part.adopt(view);
         self.producer_effects(state, who, effects);
@@ -401,19 +421,20 @@ impl Scenario {
         state.before[usize::from(message)] = if is_known { 0 } else { before };
         let producer = &mut state.producers[who];
         let bound = producer.has_session() && !producer.java;
-        producer.flight.push(Send { message, cluster: route, stored: None, bound });
+        let added = producer.added[route];
+        producer.flight.push(Send { message, cluster: route, added, stored: None, bound });
         producer.next += 1;
     }
 
     fn store(&self, state: &mut State, who: usize, place: usize) {
         let send = state.producers[who].flight[place].clone();
-        let offset = self.append(state, send.message, send.cluster);
+        let offset = self.append(state, send.message, send.cluster, send.added);
         state.producers[who].flight[place].stored = Some(offset);
         self.check_stored(state, &send, offset);
     }
 
     fn check_stored(&self, state: &mut State, send: &Send, offset: usize) {
-        let Some(record) = state.running() else { return };
+        let Some(record) = state.running().filter(|record| !record.value.mode.is_grow()) else { return };
         let is_source = record.value.from.as_ref().is_some_and(|from| index(from) == send.cluster);
         let is_bound = match record.value.mode {
             Mode::Ordered => send.bound,
@@ -423,7 +444,7 @@ impl Scenario {
         let left = matches!(record.value.phase, Phase::Drain | Phase::Closing)
             && record.value.tail.as_ref() != record.value.to.as_ref();
         let offsets = state.marks().filter(|offsets| offsets.value.id == record.value.id);
-        let partition = self.partition(send.message, send.cluster);
+        let partition = self.partition(send.message, send.cluster, send.added);
         let mark = offsets.and_then(|offsets| offsets.value.drain_to.get(partition).copied());
         let is_target = record.value.to.as_ref().is_some_and(|to| index(to) == send.cluster);
         if is_target && is_bound && record.value.phase.is_before_the_flip() {
@@ -447,7 +468,7 @@ impl Scenario {
         let send = state.producers[who].flight.remove(place);
         state.acked |= 1 << send.message;
         if self.acks_one {
-            let partition = self.partition(send.message, send.cluster);
+            let partition = self.partition(send.message, send.cluster, send.added);
             let acked = &mut state.producers[who].max_acked[send.cluster];
             acked.resize(partitions[send.cluster], 0);
             let end = i64::try_from(send.stored.expect("stored")).unwrap() + 1;

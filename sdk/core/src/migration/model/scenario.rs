@@ -34,6 +34,10 @@ pub(super) struct Scenario {
     pub(super) messages: u8,
     pub(super) in_flight: usize,
     pub(super) keys: u8,
+    pub(super) first_key: u8,
+    pub(super) migrates_first: bool,
+    /// The cluster validates the first coordinator's request for partitions, and then refuses it.
+    pub(super) refuses_partitions: bool,
     pub(super) members: usize,
     pub(super) late_members: Set,
     pub(super) java_members: Set,
@@ -102,6 +106,9 @@ impl Default for Scenario {
             messages: 1,
             in_flight: 1,
             keys: 1,
+            first_key: 0,
+            migrates_first: false,
+            refuses_partitions: false,
             members: 1,
             late_members: 0,
             java_members: 0,
@@ -154,6 +161,8 @@ pub(super) enum Action {
     LateSendIsLost(usize),
     /// A follower replicates one record.
     Replicates(usize, usize),
+    /// A cluster applies a request for partitions.
+    AddsPartitions(usize),
     SourceReturns,
     /// The source dies during a migration, and the operator continues without it.
     SourceDies,
@@ -179,12 +188,12 @@ impl Action {
                 matches!(event, Leaves | LimitIsOver | LosesSession | TimesOut(..))
             }
             Self::Member(_, event) => {
-                use members::Event::{Crashes, LosesSession, Stops};
-                matches!(event, Crashes | LosesSession | Stops)
+                use members::Event::{Crashes, LimitIsOver, LosesSession, Stops};
+                matches!(event, Crashes | LimitIsOver | LosesSession | Stops)
             }
             Self::Coordinator(_, event) => {
-                use coordinators::Event::{Begins, BeginsToAbort, Dies, GrantsRights};
-                matches!(event, Begins | BeginsToAbort | Dies | GrantsRights)
+                use coordinators::Event::{Begins, BeginsToAbort, BeginsToGrow, Dies, GrantsRights};
+                matches!(event, Begins | BeginsToAbort | BeginsToGrow | Dies | GrantsRights)
             }
             Self::LateSendArrives(_)
             | Self::SourceDies
@@ -195,6 +204,7 @@ impl Action {
             | Self::RequestsFail(_) => true,
             Self::LateSendIsLost(_)
             | Self::Replicates(..)
+            | Self::AddsPartitions(_)
             | Self::SourceReturns
             | Self::RestoreTopic
             | Self::SwitchGroup => false,
@@ -211,12 +221,13 @@ impl Scenario {
         self.java_producers | self.java_members != 0
     }
 
-    pub(super) fn partition(&self, message: u8, at: usize) -> usize {
-        usize::from(self.key(message)) % self.partitions[at]
+    /// `added` is the number of added partitions that the producer knows.
+    pub(super) fn partition(&self, message: u8, at: usize, added: usize) -> usize {
+        usize::from(self.key(message)) % (self.partitions[at] + added)
     }
 
     fn key(&self, message: u8) -> u8 {
-        (message % self.messages) % self.keys
+        self.first_key + (message % self.messages) % self.keys
     }
 
     fn all_messages(&self) -> u8 {
@@ -232,8 +243,8 @@ impl Scenario {
         (0..self.all_messages()).filter(is_same).map(|other| 1 << other).sum()
     }
 
-    pub(super) fn append(&self, state: &mut State, message: u8, at: usize) -> usize {
-        let partition = self.partition(message, at);
+    pub(super) fn append(&self, state: &mut State, message: u8, at: usize, added: usize) -> usize {
+        let partition = self.partition(message, at, added);
         let broker = &mut state.brokers[at];
         broker.logs[partition].push(message);
         if !self.acks_one {
@@ -352,7 +363,7 @@ impl Model for Scenario {
         let (mut of_producers, mut of_members, mut of_coordinators) = (Vec::new(), Vec::new(), Vec::new());
         self.producers_may(state, &mut of_producers);
         self.members_may(state, &mut of_members);
-        Self::coordinator_actions(state, &mut of_coordinators);
+        self.coordinator_actions(state, &mut of_coordinators);
         actions.extend(of_producers.into_iter().map(|(who, event)| Action::Producer(who, event)));
         actions.extend(of_members.into_iter().map(|(who, event)| Action::Member(who, event)));
         actions.extend(of_coordinators.into_iter().map(|(who, event)| Action::Coordinator(who, event)));
@@ -367,6 +378,7 @@ impl Model for Scenario {
             let behind = (0..broker.logs.len())
                 .filter(|partition| broker.high[*partition] < broker.logs[*partition].len());
             actions.extend(behind.map(|partition| Action::Replicates(at, partition)));
+            actions.extend(broker.requested.map(|_| Action::AddsPartitions(at)));
         }
         self.outages_may(state, actions);
         if state.down && (!self.for_good || state.budgets.deaths > 0) {
@@ -402,9 +414,10 @@ impl Model for Scenario {
             }
             Action::LateSendArrives(send) => {
                 let (message, at) = next.late_sends.remove(*send);
-                self.append(&mut next, message, at);
+                self.append(&mut next, message, at, 0);
             }
             Action::Replicates(at, partition) => next.brokers[*at].high[*partition] += 1,
+            Action::AddsPartitions(at) => next.brokers[*at].add_partitions(),
             Action::SourceReturns => next.down = false,
             Action::SourceDies => {
                 next.budgets.deaths -= 1;
@@ -442,7 +455,13 @@ impl Model for Scenario {
         vec![
             Property::always("the invariants hold", |_, state: &State| state.wrong.is_empty()),
             Property::sometimes("the topic migrates", |scenario: &Self, state: &State| {
-                scenario.is_good(state) && state.next_id > 1 && state.topic_on() == B
+                let has_migrated = state.next_id > 1 && state.topic_on() == B;
+                let has_changed = match scenario.budgets {
+                    Budgets { grows: 0, .. } => has_migrated,
+                    Budgets { migrations: 0, .. } => state.has_grown(),
+                    _ => state.has_grown() && has_migrated,
+                };
+                scenario.is_good(state) && has_changed
             }),
         ]
     }

@@ -30,6 +30,8 @@ pub(super) struct Broker {
     /// The high watermark of each partition.
     pub(super) high: Vec<usize>,
     pub(super) closed: bool,
+    /// The partition count of a request that the cluster has received and not applied yet.
+    pub(super) requested: Option<usize>,
     pub(super) commits: Vec<Option<(i64, Option<StartTag>)>>,
     pub(super) owners: Vec<Option<usize>>,
     /// The fetch position of each partition's owner.
@@ -40,6 +42,8 @@ pub(super) struct Broker {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
 pub(super) struct Budgets {
     pub(super) migrations: u8,
+    /// Increases by one partition. They follow the migrations if `Scenario::migrates_first` is set.
+    pub(super) grows: u8,
     pub(super) aborts: u8,
     pub(super) limits: u8,
     pub(super) losses: u8,
@@ -222,7 +226,7 @@ impl Broker {
         logs[0] = vec![OLD; old];
         let high = logs.iter().map(Vec::len).collect();
         let (commits, owners, at) = (vec![None; partitions], vec![None; partitions], vec![0; partitions]);
-        Self { logs, high, closed: false, commits, owners, at }
+        Self { logs, high, closed: false, requested: None, commits, owners, at }
     }
 
     pub(super) fn ends(&self) -> Vec<i64> {

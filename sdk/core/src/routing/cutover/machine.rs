@@ -11,7 +11,7 @@ use crate::{
     consumer::commit_metadata::StartTag,
     metadata::name::ClusterName,
     migration::{
-        AckPhase, ConsumerParticipant, Membership, Phase, Placement, Watch, Write,
+        AckPhase, ConsumerParticipant, Membership, Phase, Placement, Round, Watch, Write,
         registration::RegistrationData,
     },
     routing::route::GroupRoute,
@@ -48,8 +48,10 @@ pub struct ConsumerCutover {
     drain: Option<DrainMonitor>,
     detour: Option<Detour>,
     drain_epoch: u32,
-    /// Whether the write that switches the group is in flight.
+    /// Whether a write is in flight.
     is_writing: bool,
+    /// The round in which a partition increase pauses the member, and since when.
+    fenced: Option<(Round, Duration)>,
     effects: VecDeque<CutoverEffect>,
 }
 
@@ -203,6 +205,7 @@ impl ConsumerCutover {
             detour: None,
             drain_epoch: 0,
             is_writing: false,
+            fenced: None,
             effects: VecDeque::new(),
         }
     }
@@ -280,6 +283,10 @@ impl ConsumerCutover {
     pub fn handle_progress(&mut self, clients: [Option<&impl ClientProgress>; 2]) {
         let Some(migration) = &self.route.moving else { return };
         let record = &migration.record.value;
+        if record.mode.is_grow() {
+            // The machine may have been created with this route.
+            return self.acknowledge();
+        }
         let has_started = || {
             let target = record.to.as_ref().and_then(|to| client_on(clients, to));
             target.zip(record.tag()).is_some_and(|(client, tag)| client.has_started(&tag))
@@ -314,6 +321,7 @@ impl ConsumerCutover {
         }
         self.place_secondary(now, status.registry_outage);
         self.start_draining(now);
+        self.expire_fence(now);
         // A consumer that is told not to consume cannot be expected to make progress.
         if let Some(drain) = self.drain.as_mut().filter(|_| self.route.suspended || status.is_paused) {
             drain.reset_timeouts(now);
@@ -451,6 +459,20 @@ impl ConsumerCutover {
         if let Some(session) = self.participant.update_ack() {
             self.effects
                 .push_back(CutoverEffect::Acknowledge { session, data: self.participant.data(session) });
+        }
+    }
+
+    /// Ends a round of a partition increase at the hold limit. The topic may have no producer that would do so.
+    fn expire_fence(&mut self, now: Duration) {
+        let Some((round, limit)) = self.participant.fenced_in() else { return self.fenced = None };
+        self.fenced.take_if(|(known, _)| *known != round);
+        let (_, since) = self.fenced.get_or_insert((round, now));
+        if now.saturating_sub(*since) >= limit
+            && !self.is_writing
+            && let Some(write) = self.participant.end_round(&self.route.topic)
+        {
+            self.is_writing = true;
+            self.effects.push_back(CutoverEffect::Write(write));
         }
     }
 

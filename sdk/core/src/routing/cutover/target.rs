@@ -35,7 +35,7 @@ impl ClientTarget {
     pub fn arrival_offsets(&self) -> Vec<i64> {
         let Some(migration) = &self.route.moving else { return Vec::new() };
         let record = &migration.record.value;
-        if record.is_running() && record.to.as_ref() == Some(self.cluster()) {
+        if record.is_running() && !record.mode.is_grow() && record.to.as_ref() == Some(self.cluster()) {
             return migration.current_marks().map(|offsets| offsets.base_start.clone()).unwrap_or_default();
         }
         let last = migration.history.as_ref().and_then(|history| history.moves.last());
@@ -116,7 +116,8 @@ pub(super) fn former_route(route: &GroupRoute, clusters: &[&str]) -> Option<Arc<
     let migration = route.moving.as_ref().filter(|_| !clusters.contains(&route.cluster.name.as_str()))?;
     let record = &migration.record.value;
     // A migration enters the history only when it ends.
-    let has_cut_over = record.is_running() && record.to.as_ref() == Some(&route.cluster.name);
+    let has_cut_over =
+        record.is_running() && !record.mode.is_grow() && record.to.as_ref() == Some(&route.cluster.name);
     let current = record.from.as_ref().filter(|_| has_cut_over);
     let past = migration.history.iter().flat_map(|history| history.moves.iter().rev()).map(|past| &past.from);
     route_on(route, current.into_iter().chain(past).find(|source| clusters.contains(&source.as_str()))?)
