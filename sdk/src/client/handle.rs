@@ -6,7 +6,7 @@ use tokio::{runtime::Handle, time::Instant};
 use zms_core::{
     metadata::name::{GroupName, TopicName},
     migration::{
-        COPY_PROTO,
+        GROW_PROTO,
         registration::{RegistrationData, Role},
     },
 };
@@ -209,7 +209,7 @@ impl Zms {
         let group = GroupName::new(group)?;
         let guard = self.inner.subscriptions.reserve(Some(&group))?;
         let registration =
-            RegistrationData { proto: COPY_PROTO, broadcast, ..RegistrationData::new(Role::Member) };
+            RegistrationData { proto: GROW_PROTO, broadcast, ..RegistrationData::new(Role::Member) };
         let lease = self.inner.router.member(&group, registration).await?;
         let peers = Some(lease.peers());
         let registration = Some(RegistrationHandle {

@@ -155,6 +155,21 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
         Ok(None)
     }
 
+    /// Raises a topic's partition count to `total` unless it has that many, or only validates the request; `None` if the
+    /// engine does not offer this.
+    ///
+    /// # Errors
+    /// [`EngineError`], of kind `Denied` or `Rejected` when the request has had no effect.
+    fn add_partitions(
+        &self,
+        _topic: &TopicName,
+        _total: usize,
+        _validate_only: bool,
+        _timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        Ok(None)
+    }
+
     /// Returns the version of the oldest live broker, or `None` if the engine has no such versions.
     ///
     /// # Errors

@@ -138,7 +138,7 @@ impl Clusters {
     }
 
     /// Runs a blocking call on a client that is at most `max_age` old.
-    async fn call<T: Send + 'static>(
+    pub(super) async fn call<T: Send + 'static>(
         &self,
         cluster: &ClusterName,
         max_age: Duration,

@@ -12,8 +12,8 @@ use tokio::{
 use zms_core::{
     metadata::{name::TopicName, path},
     migration::{
-        Blocker, BrokerAction, Coordinator, FenceKind, NodeState, ObservedState, Phase, Record, Step, Task,
-        Warning, Write,
+        Blocker, BrokerAction, Coordinator, FenceKind, Mode, NodeState, ObservedState, PartitionRequest,
+        Phase, Record, Step, Task, Warning, Write,
     },
 };
 
@@ -21,6 +21,7 @@ use super::{
     copy,
     error::MigrationError,
     group_timer::GroupTimer,
+    grow::request_partitions,
     migrator::Migrator,
     options::MigrationOptions,
     pause_timer::PauseTimer,
@@ -66,6 +67,8 @@ pub(super) struct Driver {
     warnings: Vec<Warning>,
     /// The number of consecutive write conflicts.
     conflicts: u32,
+    /// The last round of a partition increase that this run has read.
+    grow_rounds: u64,
 }
 
 impl Driver {
@@ -92,6 +95,7 @@ impl Driver {
             standbys: Standbys::default(),
             java_wait: None,
             conflicts: 0,
+            grow_rounds: 0,
         }
     }
 
@@ -100,17 +104,18 @@ impl Driver {
         Self { gate: Some(gate), ..self }
     }
 
-    /// Runs the task, then verifies the result unless the task is an abort.
+    /// Runs the task, then verifies the result of a migration to another cluster.
     pub(super) async fn run_verified(
         mut self,
         migrator: Migrator,
     ) -> Result<MigrationReport, MigrationError> {
-        let (progress, is_abort) = (self.progress.clone(), self.is_abort());
+        let progress = self.progress.clone();
         let report = self.run().await;
+        let has_nothing_to_verify = self.is_abort() || self.coordinator.is_growing();
         std::mem::take(&mut self.standbys).leave().await;
         drop(self);
         let report = report?;
-        if is_abort { Ok(report) } else { migrator.verified(report, &progress).await }
+        if has_nothing_to_verify { Ok(report) } else { migrator.verified(report, &progress).await }
     }
 
     fn is_abort(&self) -> bool {
@@ -152,14 +157,23 @@ impl Driver {
                 self.pause_permit = None;
             }
             let has_copied = copier.serve(&mut self.coordinator, &state, &step).await;
+            let partitions = self.coordinator.take_partition_request();
             match step {
                 Step::Wait(_) if has_copied => {}
                 Step::Look(_) => {}
                 Step::Commit(write) => self.write(&state, write, options.as_ref()).await?,
                 Step::Broker { action, record_version } => self.act(action, record_version).await?,
-                Step::Wait(blockers) => self.wait(&state, &blockers).await,
+                Step::Wait(blockers) => match partitions {
+                    Some(request) => self.request_partitions(&request).await?,
+                    None => self.wait(&state, &blockers).await,
+                },
                 Step::Done(ending) => {
-                    let report = MigrationReport::new(&self.topic, ending, &state);
+                    let mut report = MigrationReport::new(&self.topic, ending, &state);
+                    if self.coordinator.is_growing() {
+                        // The record describes the last migration again.
+                        (report.rounds, report.stragglers, report.skipped) =
+                            (self.grow_rounds, 0, Vec::new());
+                    }
                     return Ok(MigrationReport {
                         longest_hold: self.pause_timer.longest(report.rounds),
                         took: begun.elapsed(),
@@ -211,7 +225,9 @@ impl Driver {
         options: Option<&MigrationOptions>,
     ) -> Result<(), MigrationError> {
         let after = write.stored_record(&self.topic);
-        if after.as_ref().is_some_and(|after| matches!(after.phase, Phase::Fence | Phase::Settle)) {
+        let cuts_over =
+            |after: &Record| matches!(after.phase, Phase::Fence | Phase::Settle) && !after.mode.is_grow();
+        if after.as_ref().is_some_and(cuts_over) {
             if self.join_java_groups(state).await {
                 return Ok(());
             }
@@ -283,6 +299,8 @@ impl Driver {
             self.pause_permit = None;
         }
         self.pause_timer.observe(record.map_or(0, |record| record.round), is_held);
+        self.grow_rounds =
+            record.filter(|record| record.mode.is_grow()).map_or(self.grow_rounds, |it| it.round);
     }
 
     async fn create_parent(&mut self) -> Result<(), MigrationError> {
@@ -312,6 +330,23 @@ impl Driver {
             turn.act(&self.topic, action.clone()).await
         };
         action_ended(&mut self.coordinator, &action, outcome);
+        Ok(())
+    }
+
+    /// Like [`act`](Self::act), for the request of a partition increase.
+    async fn request_partitions(&mut self, request: &PartitionRequest) -> Result<(), MigrationError> {
+        let (shared, version) = (Arc::clone(&self.shared), Some(request.record_version));
+        let _turn = shared.clusters.turn().await;
+        match is_current(&*shared.registry, path::migration(&self.topic), version).await {
+            Ok(true) => {}
+            Ok(false) => return Ok(()),
+            Err(error) => return self.retry_or_fail(error).await,
+        }
+        tracing::info!(topic = %self.topic, ?request, "requesting partitions");
+        let PartitionRequest { cluster, partitions, validate_only, .. } = request;
+        let response =
+            request_partitions(&shared.clusters, &self.topic, (cluster, *partitions), *validate_only);
+        self.coordinator.partitions_answered(request, response.await);
         Ok(())
     }
 
@@ -350,6 +385,10 @@ impl Driver {
             && !matches!(step, Step::Done(_))
         {
             progress = progress.before_start(request, state);
+        }
+        if self.coordinator.is_growing() && progress.phase == Phase::Idle {
+            let idle = MigrationProgress::of(&self.topic, None);
+            progress = MigrationProgress { mode: Mode::grow(), waits_for: progress.waits_for, ..idle };
         }
         progress.warnings = [&self.warnings, of_copy].concat();
         self.progress.send_if_modified(|known| {

@@ -261,13 +261,18 @@ impl Migrator {
         inventory::read(self, cluster).await
     }
 
-    fn run(&self, topic: &TopicName, coordinator: Coordinator) -> MigrationHandle {
+    pub(super) fn run(&self, topic: &TopicName, coordinator: Coordinator) -> MigrationHandle {
         MigrationHandle::begin(self, topic, |progress| {
             Driver::new(Arc::clone(&self.shared), topic, coordinator, progress)
         })
     }
 
-    fn coordinator(&self, topic: &TopicName, task: Task, overrides: SafetyOverrides) -> Coordinator {
+    pub(super) fn coordinator(
+        &self,
+        topic: &TopicName,
+        task: Task,
+        overrides: SafetyOverrides,
+    ) -> Coordinator {
         Coordinator::new(topic.clone(), task, self.shared.settings.clone())
             .with(overrides)
             .choosing_fence(None)

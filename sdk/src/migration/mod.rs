@@ -53,6 +53,7 @@
 //! | show progress | [`Migrator::status`], [`Migrator::running`] |
 //! | check again that the target accepts writes and the consumers have followed | [`Migrator::verify`] |
 //! | list finished migrations | [`Migrator::history`] |
+//! | add partitions and keep the order per key | [`Migrator::grow`], [`Migrator::preflight_grow`] |
 //! | remove a write fence | [`Migrator::reopen`] |
 //! | migrate all topics of a cluster | [`Migrator::drain_cluster`], [`Migrator::plan_drain`] |
 //!
@@ -65,6 +66,7 @@ mod driver;
 mod error;
 mod group_timer;
 mod groups;
+mod grow;
 mod handle;
 mod history;
 mod inventory;
@@ -99,6 +101,7 @@ pub use zms_core::migration::{Acl, GroupState, TopicAccess};
 pub use self::{
     drain::{ClusterDrain, DrainOptions, DrainProgress, TopicDrain, TopicPlan, TopicState},
     error::MigrationError,
+    grow::GrowOptions,
     handle::MigrationHandle,
     history::PastMigration,
     inventory::Inventory,

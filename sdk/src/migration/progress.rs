@@ -269,6 +269,9 @@ fn answer(client: &RegistrationData, record: &Record, role: &ClientRole) -> AckS
     let ack = client.ack.as_ref();
     let given = match (&record.phase, role) {
         (Phase::Prepare, _) => ack.is_some_and(|ack| ack.is_ready(&record.id)),
+        (Phase::Fence, _) if record.mode.is_grow() => {
+            ack.is_some_and(|ack| ack.is_of(record, AckPhase::Fence))
+        }
         (Phase::Fence, ClientRole::Producer) => ack.is_some_and(|ack| ack.is_of(record, AckPhase::Fence)),
         (Phase::Settle, ClientRole::Producer) => ack.is_some_and(|ack| ack.is_of(record, AckPhase::Settle)),
         _ => return AckStatus::NotNeeded,

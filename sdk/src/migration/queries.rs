@@ -75,9 +75,14 @@ pub(super) fn action_ended(
 }
 
 fn report(coordinator: &mut Coordinator, refusal: Refusal, error: EngineError) -> String {
-    use FailureKind::{Denied, Rejected, TooLarge, Undecodable, Unsuited};
-    if matches!(error.kind, Denied | Rejected | TooLarge | Undecodable | Unsuited) {
-        coordinator.refused(refusal.denied(error.kind == Denied));
+    if is_refusal(&error) {
+        coordinator.refused(refusal.denied(error.kind == FailureKind::Denied));
     }
     error.reason
+}
+
+/// Returns `true` if the request was not carried out and would fail again.
+pub(super) fn is_refusal(error: &EngineError) -> bool {
+    use FailureKind::{Denied, Rejected, TooLarge, Undecodable, Unsuited};
+    matches!(error.kind, Denied | Rejected | TooLarge | Undecodable | Unsuited)
 }

@@ -1,15 +1,12 @@
 //! The clients, caches and limits that concurrent migrations share.
 
-use std::{
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::sync::Arc;
 
 use tokio::{sync::Semaphore, time::Instant};
 use zms_core::migration::{CoordinatorConfig, Now};
 
 use super::{clusters::Clusters, copy::CopyLimits, groups::Groups, inventory::ScanCache};
-use crate::{engine::Engines, registry::port::SharedRegistry};
+use crate::{engine::Engines, registry::port::SharedRegistry, util::clock::unix_ms};
 
 /// The maximum number of topics whose producers one process pauses at a time. A pause takes a few tenths of a
 /// second, during which held records use buffer memory.
@@ -44,7 +41,6 @@ impl Shared {
     }
 
     pub(super) fn now(&self) -> Now {
-        let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Now { monotonic: self.begun.elapsed(), unix_ms: u64::try_from(unix.as_millis()).unwrap_or(u64::MAX) }
+        Now { monotonic: self.begun.elapsed(), unix_ms: unix_ms() }
     }
 }

@@ -1,6 +1,7 @@
 //! Helpers that depend on no other module of the crate.
 
 pub(crate) mod background;
+pub(crate) mod clock;
 pub(crate) mod counter;
 pub(crate) mod error;
 pub(crate) mod log_throttle;

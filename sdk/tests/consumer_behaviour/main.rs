@@ -3,6 +3,7 @@
 
 mod assignment;
 mod backpressure;
+mod barrier;
 mod batch;
 #[cfg(feature = "testing")]
 #[path = "../common/mod.rs"]

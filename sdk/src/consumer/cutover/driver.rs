@@ -408,6 +408,7 @@ fn running_migration(route: &GroupRoute) -> Option<(MigrationView, Awaited)> {
     let migration = route.moving.as_ref().filter(|_| is_migrating(route))?;
     let record = &migration.record.value;
     let awaited = match (&record.phase, migration.draining()) {
+        _ if record.mode.is_grow() => Awaited::Nothing,
         (MigrationPhase::Prepare | MigrationPhase::Fence, _) => Awaited::Start(record.tag()),
         (_, Some((cluster, offsets))) => Awaited::Offsets(cluster.clone(), offsets.to_vec()),
         _ => Awaited::Nothing,

@@ -1,7 +1,11 @@
 //! Pauses and resumes partitions.
 
-use zms_core::consumer::backpressure::{Load, Watermarks};
+use zms_core::{
+    consumer::backpressure::{Load, Watermarks},
+    migration::ConsumerBarriers,
+};
 
+use super::barrier;
 use crate::{
     consumer::{
         options::MemberLimits,
@@ -18,6 +22,7 @@ pub(super) fn update_pauses(
     assigned: &AssignedPartitions,
     control: &dyn ConsumerControl,
     limits: &MemberLimits,
+    barriers: &ConsumerBarriers,
     hold: Option<PauseReason>,
 ) -> bool {
     let mut states = assigned.states();
@@ -34,7 +39,10 @@ pub(super) fn update_pauses(
         } else {
             let awaits_callback = state.notification.pauses().then_some(PauseReason::Starting);
             waits_for_workers |= awaits_callback.is_some() && hold.is_none();
-            hold.or_else(|| requested.reason(partition)).or(awaits_callback).or(overload)
+            hold.or_else(|| requested.reason(partition))
+                .or(awaits_callback)
+                .or_else(|| at_barrier(state, barriers, partition))
+                .or(overload)
         };
         waits_for_workers |=
             matches!(reason, Some(PauseReason::BufferFull | PauseReason::ShareFull | PauseReason::FarAhead));
@@ -53,6 +61,11 @@ pub(super) fn update_pauses(
         control.resume(&resume);
     }
     waits_for_workers
+}
+
+fn at_barrier(state: &PartitionState, barriers: &ConsumerBarriers, partition: i32) -> Option<PauseReason> {
+    let limit = barrier::limit(barriers, partition)?;
+    (state.assignment.as_ref()?.progress().tracker.next() >= limit).then_some(PauseReason::Barrier)
 }
 
 pub(super) fn buffer_full(watermarks: &Watermarks, total: Load) -> Option<PauseReason> {

@@ -2,8 +2,12 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use zms_core::consumer::{backpressure::Load, tracker::Delivered};
+use zms_core::{
+    consumer::{backpressure::Load, tracker::Delivered},
+    migration::ConsumerBarriers,
+};
 
+use super::barrier;
 use crate::{
     consumer::{
         options::tags::Tags,
@@ -22,11 +26,16 @@ use crate::{
 type Gaps = BTreeMap<i32, Vec<Range<i64>>>;
 
 /// Drains `polled` into the pool, and returns the gaps between the records.
-pub(super) fn dispatch(assigned: &AssignedPartitions, polled: &mut Vec<Records>, pool: &mut Pool) -> Gaps {
+pub(super) fn dispatch(
+    assigned: &AssignedPartitions,
+    barriers: &ConsumerBarriers,
+    polled: &mut Vec<Records>,
+    pool: &mut Pool,
+) -> Gaps {
     let now = assigned.shared.now_ms();
     let mut gaps = Gaps::new();
     let mut states = assigned.states();
-    for records in polled.drain(..) {
+    for mut records in polled.drain(..) {
         let dropped = match states.get_mut(&records.partition()) {
             // The records are fetched again after the assignment callback.
             Some(state) if state.notification != Notification::Done => {
@@ -34,7 +43,13 @@ pub(super) fn dispatch(assigned: &AssignedPartitions, polled: &mut Vec<Records>,
                 records.len()
             }
             Some(state) if !state.fresh && state.assignment.is_some() => {
-                deliver(assigned, state, records, pool, now, &mut gaps)
+                let reached = barrier::limit(barriers, records.partition())
+                    .filter(|limit| truncate(&mut records, *limit));
+                let dropped = deliver(assigned, state, records, pool, now, &mut gaps);
+                if let Some(limit) = reached {
+                    stop_at(state, limit, &mut gaps);
+                }
+                dropped
             }
             Some(state) => {
                 state.seek = true;
@@ -47,6 +62,26 @@ pub(super) fn dispatch(assigned: &AssignedPartitions, polled: &mut Vec<Records>,
     drop(states);
     pool.submit();
     gaps
+}
+
+/// Removes the records from `limit` on. Returns `true` if there were any.
+fn truncate(records: &mut Records, limit: i64) -> bool {
+    let count = records.len();
+    records.retain(|offset, _, _| offset < limit);
+    records.len() < count
+}
+
+/// Makes the client fetch again from a barrier that it has passed. Every record before the barrier has been delivered.
+fn stop_at(state: &mut PartitionState, limit: i64, gaps: &mut Gaps) {
+    // Until a pending seek is done, the client's position is unrelated to the assignment's.
+    if let (false, Some(assignment)) = (state.seek, &state.assignment) {
+        let tracker = &mut assignment.progress().tracker;
+        if tracker.next() < limit && !tracker.is_stopped() {
+            gaps.entry(assignment.partition).or_default().push(tracker.next()..limit);
+            tracker.advance_to(limit);
+        }
+    }
+    state.seek = true;
 }
 
 /// Tracks one partition's records and adds them to the pool. Returns the number dropped.

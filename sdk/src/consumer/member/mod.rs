@@ -1,6 +1,8 @@
 //! The poll loop of one Kafka client.
 
 mod backpressure;
+mod barrier;
+mod barrier_check;
 pub(crate) mod close;
 pub(crate) mod connect;
 mod dispatch;
@@ -18,16 +20,24 @@ use std::{
 
 use crossbeam_channel::TryRecvError;
 use tracing::{debug, info, warn};
-use zms_core::{consumer::backpressure::Watermarks, routing::cutover::ClientTarget};
+use zms_core::{
+    consumer::backpressure::Watermarks,
+    routing::{cutover::ClientTarget, route::GroupRoute},
+};
 
 use self::{
+    barrier::BarrierGate,
+    barrier_check::BarrierCheck,
     connect::OpenedClient,
     start_offset_lookup::{LookupClientFactory, StartOffsetLookup},
 };
 use super::{
     control::seek_queue::SeekRequest,
     handler::assignment::AssignmentKind,
-    options::MemberLimits,
+    options::{
+        MemberLimits,
+        mode::{Mode, ModeOptions},
+    },
     partition::{
         assigned::AssignedPartitions,
         commit::{CommitScheduler, commit_timed_out},
@@ -103,6 +113,7 @@ pub(crate) struct Member {
     /// When log end offsets are next recorded.
     track_logs_at: Instant,
     metadata: metadata::MetadataRefresh,
+    gate: BarrierGate,
 }
 
 impl Member {
@@ -135,6 +146,7 @@ impl Member {
             fetched: false,
             track_logs_at: now,
             metadata: metadata::MetadataRefresh::new(now),
+            gate: BarrierGate::new(now),
         }
     }
 
@@ -142,6 +154,28 @@ impl Member {
     pub(crate) fn follow(&mut self, target: ClientTarget) {
         self.assigned.set_start_rule(target.placement.start.clone());
         self.target = target;
+    }
+
+    /// Applies the barriers in the latest route, which must precede every poll. Returns the directive for that poll.
+    pub(crate) fn follow_barriers(
+        &mut self,
+        latest: &GroupRoute,
+        options: &ModeOptions,
+        directive: PollDirective,
+    ) -> PollDirective {
+        let has_changed = self.gate.update(latest, &self.assigned, |barriers| BarrierCheck {
+            barriers,
+            assigned: Arc::clone(&self.assigned),
+            clients: self.lookup_clients.clone(),
+            // The client was opened in this mode, so it is valid.
+            mode: Mode::of(options, &self.target.route).unwrap_or(Mode::Member),
+        });
+        let directive =
+            PollDirective { urgent: directive.urgent || self.gate.barriers.is_active(), ..directive };
+        if has_changed {
+            self.regulate(directive);
+        }
+        directive
     }
 
     /// Returns the client's current error and the time at which its errors began.
@@ -161,6 +195,7 @@ impl Member {
         self.commit_if_due(directive);
         if self.failure().is_none() {
             self.metadata.poll(&mut *self.client, &self.target, &self.assigned);
+            self.gate.refresh_partitions(&mut *self.client);
         }
         if Instant::now() >= self.track_logs_at {
             self.track_logs();
@@ -295,7 +330,9 @@ impl Member {
         let sizes =
             self.records.iter().flat_map(|records| (0..records.len()).map(|index| records.size(index)));
         self.record_size = sizes.max().unwrap_or(1).max(1);
-        for (partition, gaps) in dispatch::dispatch(&self.assigned, &mut self.records, &mut self.pool) {
+        for (partition, gaps) in
+            dispatch::dispatch(&self.assigned, &self.gate.barriers, &mut self.records, &mut self.pool)
+        {
             report_gaps(&self.assigned, partition, &gaps, self.log_start(partition));
         }
     }
@@ -303,8 +340,13 @@ impl Member {
     /// Applies pending seeks and pauses, and chooses the timeout of the next poll.
     fn regulate(&mut self, directive: PollDirective) {
         seek::reposition_client(&self.assigned, &*self.client, &mut self.seek_retry);
-        let waits_for_workers =
-            backpressure::update_pauses(&self.assigned, self.control(), &self.limits, directive.hold);
+        let waits_for_workers = backpressure::update_pauses(
+            &self.assigned,
+            self.control(),
+            &self.limits,
+            &self.gate.barriers,
+            directive.hold,
+        );
         self.poll_timeout = if !waits_for_workers {
             if directive.urgent { URGENT_POLL } else { IDLE_POLL }
         } else if self.fetched || self.poll_timeout > MAX_BUSY_POLL {

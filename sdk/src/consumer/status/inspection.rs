@@ -189,6 +189,9 @@ pub enum PauseReason {
     ShareFull,
     /// Too many messages, most of them done, follow an unfinished one. See [`PartitionView::oldest`].
     FarAhead,
+    /// Partitions were added, or are being added. The next message waits until the whole group has handled those that were
+    /// sent before.
+    Barrier,
 }
 
 /// A partition that a migration is waiting to see drained.

@@ -23,6 +23,7 @@ mod metadata;
 #[cfg(feature = "testing")]
 mod mock;
 mod partitioner;
+mod partitions;
 mod produce;
 mod queue;
 mod raw;
@@ -56,6 +57,7 @@ pub(super) use self::{
         PartitionMetadata, TopicOverview, broker_ids, partition_counts, topic_overview, topic_partitions,
     },
     partitioner::PartitionerContext,
+    partitions::create_partitions,
     produce::{DeliveryOpaque, DeliveryReport, NativeProducer, RecordView, Rejected},
     queue::{Messages, Wake, WatchedQueue},
     record::{MessageRef, Persistence, flush_slice},

@@ -117,7 +117,11 @@ pub(super) fn stranded(detail: String) -> Check {
 
 /// A manually assigned consumer has no session. It counts as stopped only if it has left old records unread in all of its
 /// partitions and commits nothing during the window.
-async fn is_active(context: &Context<'_>, name: &str, offsets: &BTreeMap<i32, GroupOffset>) -> bool {
+pub(super) async fn is_active(
+    context: &Context<'_>,
+    name: &str,
+    offsets: &BTreeMap<i32, GroupOffset>,
+) -> bool {
     let (Ok(ends), Ok(recent)) = join(context.ends(context.source), context.written_within(RECENT)).await
     else {
         return true;

@@ -84,7 +84,7 @@ async fn check_group(context: &Context<'_>, name: &GroupName) -> Option<Check> {
 }
 
 /// Returns the members that may lack a registration; none if there are enough registrations for all.
-fn unexplained<'a>(
+pub(super) fn unexplained<'a>(
     group: &'a BrokerGroup,
     topic: &str,
     registrations: &BTreeMap<String, Client>,

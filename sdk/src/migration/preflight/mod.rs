@@ -5,6 +5,7 @@ mod client_access;
 mod consumers;
 mod context;
 mod fence;
+pub(super) mod grow;
 mod history;
 mod java;
 mod java_entries;
@@ -104,16 +105,7 @@ pub(super) async fn run(
     mut state: ObservedState,
     batch: &DrainCache,
 ) -> Preflight {
-    let mut survey = loop {
-        let survey = coordinator.survey(shared.now(), &state);
-        if survey.look.is_empty() {
-            break survey;
-        }
-        state.facts.extend(shared.clusters.ask(topic, survey.look).await);
-    };
-    for refusal in &mut survey.refusals {
-        plan::name_missing_right(topic, refusal);
-    }
+    let survey = survey(shared, topic, coordinator, &mut state).await;
     let is_checkable = !survey.refusals.iter().any(plan::prevents_checks);
     let mut preflight = Preflight { checks: plan::results(topic, &survey), survey, fence: None };
     let Some(entry) = state.topic.as_ref().filter(|_| is_checkable) else { return preflight };
@@ -149,6 +141,26 @@ pub(super) async fn run(
     }
     preflight.checks.sort_by_key(|check| (check.name == "history", check.name.starts_with("target-")));
     preflight
+}
+
+/// Returns the coordinator's own dry run, and adds the brokers' responses to `state`.
+async fn survey(
+    shared: &Shared,
+    topic: &TopicName,
+    coordinator: &Coordinator,
+    state: &mut ObservedState,
+) -> MigrationPlan {
+    let mut survey = loop {
+        let survey = coordinator.survey(shared.now(), state);
+        if survey.look.is_empty() {
+            break survey;
+        }
+        state.facts.extend(shared.clusters.ask(topic, survey.look).await);
+    };
+    for refusal in &mut survey.refusals {
+        plan::name_missing_right(topic, refusal);
+    }
+    survey
 }
 
 /// Runs the checks at the start of a run, and publishes their results.

@@ -67,7 +67,7 @@ pub(super) fn results(topic: &TopicName, survey: &MigrationPlan) -> Vec<Check> {
     checks
 }
 
-fn from_refusal(topic: &TopicName, refusal: &Blocker) -> Check {
+pub(super) fn from_refusal(topic: &TopicName, refusal: &Blocker) -> Check {
     let (name, remedy) = match refusal {
         Blocker::Check(check) => return (**check).clone(),
         Blocker::AnotherMove { .. } => (REGISTRY, format!("zmsctl migrate status {topic}")),

@@ -12,12 +12,12 @@ use zms_core::{
 use super::context::{Context, RECENT};
 use crate::migration::text::unreadable;
 
-const NAME: &str = "producers";
+pub(super) const NAME: &str = "producers";
 /// A producer that has been silent for this long may have exited, so it only causes a warning.
 const SILENCE: Duration = Duration::from_secs(4);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-enum Activity {
+pub(super) enum Activity {
     None,
     Registered,
     /// There are recent records, but none arrived during the check.
@@ -85,7 +85,7 @@ fn has_zms_format(context: &Context<'_>) -> bool {
 }
 
 /// Watches the log end offsets until they advance or the last record is older than [`SILENCE`].
-async fn observe(context: &Context<'_>) -> Result<Activity, String> {
+pub(super) async fn observe(context: &Context<'_>) -> Result<Activity, String> {
     let has_recent = !context.written_within(RECENT).await?.is_empty();
     if !context.state.producers.is_empty() {
         return Ok(if has_recent { Activity::Registered } else { Activity::None });

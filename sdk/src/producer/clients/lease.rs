@@ -22,7 +22,7 @@ use zms_core::metadata::{
 
 use super::early_flush::{FlushDemand, FlushGuard};
 use crate::{
-    engine::{EngineError, FailureKind, Partitioner, ProducerClient},
+    engine::{EngineError, FailureKind, Partitioner, ProducerClient, TopicInfo},
     producer::status::ClientMeter,
 };
 
@@ -183,7 +183,7 @@ impl ClientLease {
         topic: &TopicName,
         timeout: Duration,
         runtime: &Handle,
-    ) -> Result<(), EngineError> {
+    ) -> Result<TopicInfo, EngineError> {
         let (client, topic) = (self.client.clone(), topic.clone());
         let fetch = async move {
             let permit = self.entry.0.metadata_requests.clone().acquire_owned().await;
@@ -195,7 +195,7 @@ impl ClientLease {
         };
         match tokio::time::timeout(timeout * 2, fetch).await {
             Ok(Ok(response)) => {
-                response.map(|_| *self.entry.0.last_metadata_response.lock() = Some(Instant::now()))
+                response.inspect(|_| *self.entry.0.last_metadata_response.lock() = Some(Instant::now()))
             }
             Ok(Err(error)) => Err(EngineError { kind: FailureKind::Other, reason: error.to_string() }),
             Err(_) => Err(EngineError {

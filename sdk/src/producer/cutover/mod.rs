@@ -6,8 +6,10 @@
 //! - `route_swap` adopts a route: it holds the pipeline, drains the old client, swaps the route and releases.
 //! - `fence` performs the producer's part of a planned migration.
 //! - `rejected` reviews the records that a cluster has rejected.
+//! - `added_partitions` keeps a topic held until its client knows the partitions that were added.
 //! - `connector` opens and validates the client for a route.
 
+mod added_partitions;
 mod connector;
 mod fence;
 mod rejected;

@@ -18,6 +18,7 @@ use zms_core::{
 };
 
 use super::{
+    added_partitions::AddedPartitions,
     connector::{ClientRejection, Connector},
     fence::{self, MigrationState},
     rejected,
@@ -51,6 +52,12 @@ pub(super) struct CutoverState {
     pub(super) migration: MigrationState,
     /// Dropped to tell the router that it may deliver the next route.
     busy: Option<oneshot::Sender<()>>,
+}
+
+impl CutoverState {
+    pub(super) fn allow_next_route(&mut self) {
+        self.busy = None;
+    }
 }
 
 impl Cutover {
@@ -120,6 +127,10 @@ impl Cutover {
         state.route.as_ref().is_some_and(|route| route.traffic == Traffic::Open && !self.follows(route))
     }
 
+    pub(super) fn has_newer_route(&self) -> bool {
+        self.queued_routes.load(Ordering::Acquire) > 0
+    }
+
     fn follows(&self, route: &TopicRoute) -> bool {
         let is_current =
             |active: &ActiveRoute| *active.route == *route && !self.connector.is_stale(&active.binding);
@@ -161,7 +172,18 @@ impl Cutover {
             }
             pipeline.shared.counters.switches.increment();
         }
+        let added = AddedPartitions::unconfirmed(pipeline.active_owned().as_deref(), &next);
+        if added.is_some() {
+            pipeline.hold(HoldReason::Route(format!(
+                "cluster {cluster} has not reported the added partitions yet"
+            )));
+        }
         pipeline.swap(next);
+        if let Some(added) = added
+            && !added.confirm(self, state).await
+        {
+            return;
+        }
         // If this cluster has just rejected a record, the review releases the topic.
         if pipeline.hold_reason() != HoldReason::Rejected(cluster) {
             pipeline.release().await;
@@ -173,7 +195,7 @@ impl Cutover {
     async fn drain_in_order(&self, state: &mut CutoverState) -> bool {
         let CutoverState { abandoned, busy, .. } = state;
         let has_newer_route = |_| {
-            let is_queued = self.queued_routes.load(Ordering::Acquire) > 0;
+            let is_queued = self.has_newer_route();
             *busy = None;
             is_queued
         };

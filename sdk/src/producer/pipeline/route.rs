@@ -165,6 +165,8 @@ pub(crate) struct ClientBinding {
     has_metadata: AtomicBool,
     /// Whether the client has recorded the topic's id, by which it recognizes a recreated topic.
     pub(crate) has_topic_id: AtomicBool,
+    /// The partition count of the last increase that the client is known to have applied, or 0.
+    pub(crate) confirmed_partitions: AtomicUsize,
 }
 
 impl ClientBinding {
@@ -176,6 +178,7 @@ impl ClientBinding {
             activity: LastActivity::default(),
             has_metadata: AtomicBool::new(false),
             has_topic_id: AtomicBool::new(false),
+            confirmed_partitions: AtomicUsize::new(0),
         }
     }
 

@@ -585,7 +585,7 @@ impl TopicPipeline {
 
     pub(crate) async fn fetch_metadata(&self, lease: &ClientLease) -> Result<(), EngineError> {
         let timeout = self.shared.config.options.metadata_timeout;
-        lease.fetch_metadata(&self.name, timeout, &self.shared.runtime).await
+        lease.fetch_metadata(&self.name, timeout, &self.shared.runtime).await.map(drop)
     }
 
     // Inspection

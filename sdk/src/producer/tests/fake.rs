@@ -5,7 +5,7 @@ use std::{
     fmt,
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -86,6 +86,7 @@ pub(super) struct FakeCluster {
     close_with: Mutex<Option<(Arc<TimedBarrier>, usize)>>,
     met: AtomicBool,
     pub(super) closed: AtomicUsize,
+    pub(super) added_partitions: AtomicI32,
 }
 
 #[derive(Debug, Default)]
@@ -321,7 +322,8 @@ impl ProducerClient for FakeClient {
         {
             return Err(failure(FailureKind::Unreachable, &format!("no answer in {limit:?}")));
         }
-        Ok(TopicInfo { partitions: 1, leaderless: Vec::new(), replication: 1 })
+        let partitions = 1 + self.cluster.added_partitions.load(Ordering::SeqCst);
+        Ok(TopicInfo { partitions, leaderless: Vec::new(), replication: 1 })
     }
 
     fn outstanding(&self) -> usize {

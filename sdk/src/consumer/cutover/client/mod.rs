@@ -141,7 +141,7 @@ impl ClientDriver {
         self.open_failure = None;
         let state = match state {
             ClientState::Connecting(connecting) => self.try_open(connecting),
-            ClientState::Connected(connected) => {
+            ClientState::Connected(mut connected) => {
                 let placement = &connected.member.target.placement;
                 let suspended = latest.suspended.then_some(PauseReason::Suspended);
                 if placement.handled {
@@ -151,6 +151,7 @@ impl ClientDriver {
                     hold: if placement.handled { suspended } else { Some(PauseReason::Ahead) },
                     urgent: is_switching || !placement.handled || placement.marks.is_some(),
                 };
+                let directive = connected.member.follow_barriers(latest, &self.options.mode, directive);
                 self.poll_member(connected, directive)
             }
         };

@@ -5,6 +5,7 @@ mod fence_support;
 mod inspect;
 pub(super) mod log_scan;
 mod member;
+mod partitions;
 mod queries;
 
 mod topic_config;
@@ -26,6 +27,7 @@ use self::{
     fence_support::available_fences,
     log_scan::has_records,
     member::{StartOffsets, commit_as_member, standby::join_as_standby},
+    partitions::ensure_partitions,
     queries::{committed_offsets, ensure_topic, group_consumers, partition_ends, topic_facts},
     topic_config::{read_topic_config, validate_topic},
     version::oldest_broker_version,
@@ -109,6 +111,16 @@ impl MigrationClient for KafkaAdmin {
     ) -> Result<Option<()>, EngineError> {
         let request = if validate_only { validate_topic } else { ensure_topic };
         request(self, topic, timeout).map(Some)
+    }
+
+    fn add_partitions(
+        &self,
+        topic: &TopicName,
+        total: usize,
+        validate_only: bool,
+        timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        ensure_partitions(self, topic, total, validate_only, timeout).map(Some)
     }
 
     fn broker_version(

@@ -1,6 +1,7 @@
 //! Producers during a migration. Each test plays the coordinator in an in-memory registry, and controls the delivery
 //! reports.
 
+mod added_partitions;
 mod concurrency;
 mod dead_source;
 mod denied;

@@ -1,0 +1,38 @@
+//! Adds partitions to a topic.
+
+use std::time::Duration;
+
+use rdkafka::error::RDKafkaErrorCode as Code;
+use zms_core::metadata::name::TopicName;
+
+use crate::{
+    engine::{EngineError, FailureKind},
+    kafka::{admin::KafkaAdmin, error::from_client_error, ffi},
+};
+
+/// How controllers describe a count that the topic has reached, with `ZooKeeper` and with `KRaft`.
+const REACHED: [&str; 2] = ["already has", "currently has"];
+
+pub(super) fn ensure_partitions(
+    admin: &KafkaAdmin,
+    topic: &TopicName,
+    total: usize,
+    validate_only: bool,
+    timeout: Duration,
+) -> Result<(), EngineError> {
+    admin.request(timeout, |client, left| {
+        let Err(error) = ffi::create_partitions(client, topic.as_str(), total, validate_only, left) else {
+            return Ok(());
+        };
+        match error.code.known() {
+            Some(Code::InvalidPartitions) if REACHED.iter().any(|text| error.text.contains(text)) => Ok(()),
+            Some(
+                Code::InvalidArgument
+                | Code::InvalidRequest
+                | Code::ReassignmentInProgress
+                | Code::UnknownTopicOrPartition,
+            ) => Err(EngineError { kind: FailureKind::Rejected, ..from_client_error(&error) }),
+            _ => Err(from_client_error(&error)),
+        }
+    })
+}

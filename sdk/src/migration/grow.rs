@@ -1,0 +1,122 @@
+//! Adds partitions to a topic and keeps the order per key. `docs/adding-partitions.md` describes the protocol.
+
+use std::time::Duration;
+
+use tokio::sync::watch;
+use zms_core::{
+    consumer::commit_metadata::StartTag,
+    metadata::name::{ClusterName, TopicName},
+    migration::{
+        BrokerAction, Coordinator, GrowRequest, PartitionResponse, Record, Risk, SafetyOverrides, Task,
+    },
+};
+
+use super::{
+    clusters::Clusters, error::MigrationError, handle::MigrationHandle, migrator::Migrator, preflight,
+    preflight::Preflight, queries::is_refusal,
+};
+use crate::engine::{EngineError, FailureKind};
+
+/// Options for [`Migrator::grow`].
+#[derive(Debug, Clone)]
+pub struct GrowOptions {
+    pub(super) partitions: usize,
+    pub(super) accepted_risks: Vec<Risk>,
+    hold_limit: Duration,
+}
+
+impl GrowOptions {
+    /// Creates the default options for an increase to `partitions` in all.
+    pub fn to(partitions: usize) -> Self {
+        let hold_limit = Duration::from_millis(Record::DEFAULT_HOLD_LIMIT_MS);
+        Self { partitions, accepted_risks: Vec::new(), hold_limit }
+    }
+
+    /// Accepts [`Risk::UnorderedClients`] or [`Risk::UncompactedKeys`]: the checks that would block because of it only warn.
+    #[must_use]
+    pub fn accept(mut self, risk: Risk) -> Self {
+        self.accepted_risks.push(risk);
+        self
+    }
+
+    /// Sets the longest time that clients pause while the coordinator waits for all of them. Defaults to 10 s.
+    #[must_use]
+    pub fn hold_limit(mut self, limit: Duration) -> Self {
+        self.hold_limit = limit;
+        self
+    }
+
+    /// Returns a request with a new random id.
+    fn to_request(&self) -> GrowRequest {
+        let id = StartTag::new(format!("g{:016x}", fastrand::u64(..))).expect("letters and digits");
+        let mut request = GrowRequest::new(id, self.partitions);
+        request.accepts_unordered = self.accepted_risks.contains(&Risk::UnorderedClients);
+        request.hold_limit = self.hold_limit;
+        request
+    }
+}
+
+impl Migrator {
+    /// Runs the checks that precede [`grow`](Self::grow), and returns every result by name. Writes nothing. Cancel safe.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`].
+    pub async fn preflight_grow(
+        &self,
+        topic: &TopicName,
+        options: &GrowOptions,
+    ) -> Result<Preflight, MigrationError> {
+        let state = self.reader().read(topic).await?;
+        let coordinator = self.growing(topic, options);
+        Ok(Box::pin(preflight::grow::run(&self.shared, topic, options, &coordinator, state)).await)
+    }
+
+    /// Adds partitions to a topic, and keeps the order per key. The increase is a migration in [`Mode::grow`](super::Mode::grow)
+    /// from the topic's cluster to itself, so [`status`](Self::status), [`resume`](Self::resume) and
+    /// [`abort`](Self::abort) apply to it.
+    ///
+    /// The run ends once the partitions exist, with [`MigrationOutcome::Moved`](super::MigrationOutcome::Moved). It waits for
+    /// no group, because each group passes the barrier by itself. If an earlier increase has reached this count, the outcome
+    /// is [`MigrationOutcome::NothingToDo`](super::MigrationOutcome::NothingToDo).
+    ///
+    /// # Errors
+    /// [`MigrationError::Refused`] if a preflight check blocks, and [`MigrationError::Registry`].
+    pub async fn grow(
+        &self,
+        topic: &TopicName,
+        options: &GrowOptions,
+    ) -> Result<MigrationHandle, MigrationError> {
+        let preflight = self.preflight_grow(topic, options).await?;
+        if !preflight.can_begin() {
+            return Err(MigrationError::Refused(preflight.survey.refusals));
+        }
+        Ok(self.run(topic, self.growing(topic, options)).with_preflight(watch::channel(Some(preflight)).1))
+    }
+
+    fn growing(&self, topic: &TopicName, options: &GrowOptions) -> Coordinator {
+        self.coordinator(topic, Task::Resume, SafetyOverrides::default()).growing(options.to_request())
+    }
+}
+
+/// Sends a `CreatePartitions` request without queueing.
+pub(super) async fn request_partitions(
+    clusters: &Clusters,
+    topic: &TopicName,
+    (cluster, partitions): (&ClusterName, usize),
+    validate_only: bool,
+) -> PartitionResponse {
+    let name = topic.clone();
+    let result = clusters.call(cluster, Duration::MAX, move |client| {
+        let result = client.add_partitions(&name, partitions, validate_only, BrokerAction::LIMIT)?;
+        let reason = "this engine cannot add partitions".to_owned();
+        result.ok_or(EngineError { kind: FailureKind::Unsuited, reason })
+    });
+    match result.await {
+        Ok(()) => PartitionResponse::Accepted,
+        Err(EngineError { kind: FailureKind::Denied, reason }) => {
+            PartitionResponse::Refused(format!("{reason}; this needs Alter on topic {topic}"))
+        }
+        Err(error) if is_refusal(&error) => PartitionResponse::Refused(error.reason),
+        Err(error) => PartitionResponse::Failed(error.reason),
+    }
+}
