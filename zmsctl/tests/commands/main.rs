@@ -9,6 +9,7 @@ mod doctor;
 mod escaping;
 mod getting_started;
 mod group_names;
+mod grow;
 mod inspection;
 mod java_zms;
 mod messages;

@@ -293,7 +293,8 @@ fn unfinished_migration(topic: &str, record: &MigrationRecord) -> Finding {
         0 => "at an unknown time".to_owned(),
         started => format!("{} ago", time::since(started)),
     };
-    let found = format!("has an unfinished migration in phase {}, started {started}", record.phase);
+    let what = if record.mode.is_grow() { "partition increase" } else { "migration" };
+    let found = format!("has an unfinished {what} in phase {}, started {started}", record.phase);
     Finding::warning(format!("topic {topic}"), found)
         .means("a migration advances only while a command runs it; until it ends, groups may not receive new messages")
         .action(format!(

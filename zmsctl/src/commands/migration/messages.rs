@@ -13,6 +13,7 @@ const ABORTABLE: [Phase; 4] = [Phase::Init, Phase::Prepare, Phase::Fence, Phase:
 pub(super) fn phases(mode: &Mode) -> &'static [Phase] {
     use Phase::{Closing, Cut, Drain, Fence, Init, Prepare, Settle};
     match mode {
+        _ if mode.is_grow() => &[Prepare, Fence, Cut],
         Mode::Strict => &[Init, Prepare, Fence, Cut, Drain, Closing],
         Mode::Fast => &[Init, Prepare, Settle, Drain, Closing],
         Mode::Forced => &[Init, Prepare, Closing],
@@ -22,6 +23,13 @@ pub(super) fn phases(mode: &Mode) -> &'static [Phase] {
 
 pub(super) fn describe_phase(mode: &Mode, phase: &Phase, from: &str, to: &str) -> String {
     match phase {
+        Phase::Prepare if mode.is_grow() => "clients confirm that they can pause".to_owned(),
+        Phase::Fence if mode.is_grow() => "clients pause, and the end offsets become the barrier".to_owned(),
+        Phase::Cut if mode.is_grow() => {
+            format!(
+                "{to} adds the partitions, and producers resume; each group then handles its messages before the barrier first"
+            )
+        }
         Phase::Prepare if *mode == Mode::Forced => {
             format!("all clients switch to {to} at once, without waiting for {from}")
         }
@@ -82,6 +90,11 @@ pub(super) fn stopped(seen: &MigrationProgress, now: &MigrationProgress) -> Stri
         Phase::Idle if seen.phase == Phase::Idle => {
             return format!("interrupted; no migration of {topic} is in progress, and nothing has changed");
         }
+        Phase::Idle if seen.mode.is_grow() => {
+            return format!(
+                "interrupted; the partition increase of {topic} has ended, and the same command shows its outcome or repeats it"
+            );
+        }
         Phase::Idle => {
             return format!(
                 "interrupted; the migration of {topic} has ended\n  history: zmsctl migrate history {topic}\n  \
@@ -115,6 +128,11 @@ pub(super) fn rollback_command(progress: &MigrationProgress) -> String {
 /// Returns the remedy for a blocker of a running migration. For unresponsive brokers, it depends on the phase.
 pub(super) fn remedy_in_phase(progress: &MigrationProgress, blocker: &Blocker) -> Option<String> {
     let topic = &progress.topic;
+    if progress.mode.is_grow() && matches!(blocker, Blocker::UnknownWriter { .. }) {
+        return Some(format!(
+            "stop that producer, or zmsctl migrate abort {topic} and use --accept-unordered-clients"
+        ));
+    }
     let check = remedy(topic, blocker)?;
     let cluster = match blocker {
         Blocker::NoAnswer { fact, .. } => fact.cluster(),
@@ -170,6 +188,7 @@ pub(super) fn remedy(topic: &TopicName, blocker: &Blocker) -> Option<String> {
         }
         Blocker::ProducerNotReady { .. }
         | Blocker::MemberNotReady { .. }
+        | Blocker::MemberSilent { .. }
         | Blocker::ProducerNotQuiet { .. }
         | Blocker::ProducerNotLeft { .. } => "check the log of that instance, or restart it".to_owned(),
         Blocker::SlowProducer { .. } => {
@@ -205,7 +224,9 @@ pub(super) fn remedy(topic: &TopicName, blocker: &Blocker) -> Option<String> {
         Blocker::Conflict { needed, .. } => {
             format!("set the entry to {needed} with the tool that changed it, such as ZMS's console")
         }
-        Blocker::TooOldToCopy { .. } => "update or stop that client".to_owned(),
+        Blocker::TooOldToCopy { .. } | Blocker::UnorderedClient { .. } => {
+            "update or stop that client".to_owned()
+        }
         Blocker::OpenTransaction { .. } => "end the transaction, or wait for its timeout".to_owned(),
         Blocker::GroupBehind { group, suspended: true, .. } => {
             format!("zmsctl group set {} --suspend false", shell_quoted(group))

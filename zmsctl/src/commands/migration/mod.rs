@@ -1,4 +1,4 @@
-//! The migration commands: `topic migrate`, `cluster drain` and `migrate`.
+//! The migration commands: `topic migrate`, `topic grow`, `cluster drain` and `migrate`.
 //!
 //! The protocol and its coordinator are in [`zms_sdk::migration`]. This module parses the [`options`], runs the
 //! coordinator under a [`mod@monitor`] that shows its [`progress`] on a [`display`], and prints the final [`report`].
@@ -7,6 +7,7 @@ mod display;
 pub(crate) mod drain;
 mod drain_display;
 mod fence;
+pub(crate) mod grow;
 mod messages;
 mod monitor;
 mod options;

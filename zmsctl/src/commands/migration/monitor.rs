@@ -76,7 +76,7 @@ pub(super) async fn monitor(
             return Err(stop(run, &last_running).await);
         }
         if checklist_is_due && let Some(preflight) = run.preflight() {
-            display.print(&Checklist::new(topic, &preflight).text());
+            display.print(&Checklist::new(topic, &preflight).text_for(subject(&run.progress())));
             warned = preflight.survey.warnings;
             checklist_is_due = false;
         }
@@ -89,9 +89,10 @@ pub(super) async fn monitor(
         }
     }
     if checklist_is_due && let Some(preflight) = run.preflight() {
-        display.print(&Checklist::new(topic, &preflight).text());
+        display.print(&Checklist::new(topic, &preflight).text_for(subject(&run.progress())));
     }
     drop(display);
+    let view = if run.progress().mode.is_grow() { super::grow::report } else { report::view };
     let report = match run.end().await {
         Err(MigrationError::Unverified { report, failures, .. }) => {
             return Ok(super::verify::unverified(&report, failures));
@@ -104,7 +105,11 @@ pub(super) async fn monitor(
         MigrationOutcome::Aborted(Some(_)) => expected == Expected::Aborted,
         MigrationOutcome::NothingToDo => true,
     };
-    Ok(report::view(&report, is_expected))
+    Ok(view(&report, is_expected))
+}
+
+fn subject(progress: &MigrationProgress) -> &'static str {
+    if progress.mode.is_grow() { "the increase" } else { "the migration" }
 }
 
 /// Producers stay paused in these phases until the coordinator advances or a timeout expires.
@@ -135,7 +140,7 @@ fn not_started(topic: &TopicName) -> CommandError {
 }
 
 /// Adds the remedies to the error of a refused migration.
-fn refused(topic: &TopicName, error: MigrationError) -> CommandError {
+pub(super) fn refused(topic: &TopicName, error: MigrationError) -> CommandError {
     let MigrationError::Refused(blockers) = error else { return error.into() };
     if let [Blocker::Stopped(stopped)] = &blockers[..] {
         let lines: Vec<_> = stopped.lines().iter().map(|line| sanitize(line)).collect();

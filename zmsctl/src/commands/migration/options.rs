@@ -124,6 +124,8 @@ pub(super) fn override_flag(risk: Risk) -> Option<&'static str> {
         Risk::ShorterRetention => Some("--accept-shorter-retention"),
         Risk::CleanupPolicy => Some("--accept-cleanup-policy"),
         Risk::SmallerMessageLimit => Some("--accept-smaller-message-limit"),
+        Risk::UnorderedClients => Some("--accept-unordered-clients"),
+        Risk::UncompactedKeys => Some("--accept-uncompacted-keys"),
         _ => None,
     }
 }
@@ -179,6 +181,12 @@ impl TimingArgs {
         let config = CoordinatorConfig { name, lag, linger, ..CoordinatorConfig::default() };
         Ok(Migrator::with(context.registry().await?, config).verify_timeout(self.verify.verify_timeout))
     }
+}
+
+/// Returns a migrator with the default waiting periods.
+pub(super) async fn migrator(context: &Context) -> Result<Migrator, CommandError> {
+    let config = CoordinatorConfig { name: coordinator_name(), ..CoordinatorConfig::default() };
+    Ok(Migrator::with(context.registry().await?, config))
 }
 
 pub(super) fn copy_rate(text: &str) -> Result<NonZeroU64, String> {

@@ -59,7 +59,12 @@ impl Checklist {
     }
 
     pub(super) fn text(&self) -> String {
-        format!("Checks:\n{}\n{}", self.lines().join("\n"), self.summary())
+        self.text_for("the migration")
+    }
+
+    /// Like [`text`](Self::text), for another operation.
+    pub(super) fn text_for(&self, subject: &str) -> String {
+        format!("Checks:\n{}\n{}", self.lines().join("\n"), self.summary_for(subject))
     }
 
     /// The summary and the results that did not pass, for one of many topics.
@@ -71,16 +76,20 @@ impl Checklist {
 
     /// Counts the verdicts, and states their consequence.
     pub(super) fn summary(&self) -> String {
+        self.summary_for("the migration")
+    }
+
+    fn summary_for(&self, subject: &str) -> String {
         let [pass, warn, unknown, block] =
             [CheckStatus::Pass, CheckStatus::Warn, CheckStatus::Unknown, CheckStatus::Block]
                 .map(|status| self.0.iter().filter(|check| check.status == status).count());
         let verdict = match (block, unknown, warn) {
-            (1.., _, _) => "the migration cannot start",
-            (0, 1.., _) => "the migration can start, but the unknown risks have not been ruled out",
-            (0, 0, 1..) => "the migration can start, with warnings",
-            (0, 0, 0) => "the migration can start",
+            (1.., _, _) => "cannot start",
+            (0, 1.., _) => "can start, but the unknown risks have not been ruled out",
+            (0, 0, 1..) => "can start, with warnings",
+            (0, 0, 0) => "can start",
         };
-        format!("{pass} pass, {warn} warn, {unknown} unknown, {block} block: {verdict}.")
+        format!("{pass} pass, {warn} warn, {unknown} unknown, {block} block: {subject} {verdict}.")
     }
 }
 

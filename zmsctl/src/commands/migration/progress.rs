@@ -15,6 +15,7 @@ const MAX_BLOCKERS: usize = 6;
 pub(super) fn headline(progress: &MigrationProgress) -> String {
     let MigrationProgress { topic, from, to, mode, .. } = progress;
     match (from, to) {
+        (Some(on), _) if mode.is_grow() => format!("{topic}  on {on}  {mode}  {}", current_phase(progress)),
         (Some(from), Some(to)) => format!("{topic}  {from} -> {to}  {mode}  {}", current_phase(progress)),
         _ => format!("{topic}  {}", current_phase(progress)),
     }

@@ -61,7 +61,7 @@ pub(super) fn text(report: &MigrationReport) -> String {
     lines.join("\n")
 }
 
-fn pauses(report: &MigrationReport) -> String {
+pub(super) fn pauses(report: &MigrationReport) -> String {
     let times = plural(report.rounds, "time");
     if report.is_hold_measured() {
         format!("{times}, {} at most", seconds(report.longest_hold))
@@ -83,6 +83,6 @@ fn stragglers(number: u64) -> String {
 }
 
 /// Formats a duration as `0.21 s`.
-fn seconds(duration: Duration) -> String {
+pub(super) fn seconds(duration: Duration) -> String {
     format!("{:.2} s", duration.as_secs_f64())
 }

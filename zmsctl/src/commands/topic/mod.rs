@@ -20,7 +20,10 @@ use crate::{
         ForceArgs, GrayReleaseArgs, GrayReleaseChangeArgs, NewEntryArgs, gray_release_json, parse_setting,
         update_settings,
     },
-    commands::migration::start::{self, MigrateArgs},
+    commands::migration::{
+        grow::{self, GrowArgs},
+        start::{self, MigrateArgs},
+    },
     context::Context,
     error::CommandError,
     java_entries,
@@ -65,6 +68,9 @@ pub(crate) enum Command {
     /// Migrate a topic and its consumer groups to another cluster while services keep running.
     #[command(after_help = start::EXAMPLES)]
     Migrate(MigrateArgs),
+    /// Add partitions to a topic while services keep running, and keep the order per key.
+    #[command(after_help = grow::EXAMPLES)]
+    Grow(GrowArgs),
     /// Remove the write fence that a migration has left on a cluster.
     #[command(after_help = reopen::EXAMPLES)]
     Reopen(reopen::ReopenArgs),
@@ -149,6 +155,7 @@ impl Command {
             Self::Add(args) => args.run(&admin.await?).await,
             Self::Set(args) => args.run(context).await,
             Self::Migrate(args) => args.run(context).await,
+            Self::Grow(args) => args.run(context).await,
             Self::Reopen(args) => args.run(context).await,
             Self::Java(command) => command.run(&admin.await?, EntryName::Topic).await,
             Self::Show { name } => show::run(context, name).await,

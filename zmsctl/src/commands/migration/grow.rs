@@ -1,0 +1,173 @@
+//! `zmsctl topic grow`.
+
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::json;
+use zms_sdk::{
+    TopicName,
+    admin::AdminError,
+    migration::{
+        GrowOptions, MigrationHandle, MigrationOutcome, MigrationReport, Mode, Phase, Risk, SafetyOverrides,
+    },
+};
+
+use super::{
+    messages::{describe_phase, phases},
+    monitor::{Expected, monitor, refused},
+    options::migrator,
+    preflight::Checklist,
+    report::{pauses, seconds},
+};
+use crate::{
+    context::Context,
+    error::CommandError,
+    output::{text::sanitize, view::View},
+    time::parse_duration,
+};
+
+pub(crate) const EXAMPLES: &str = "\
+Examples:
+  zmsctl topic grow orders --partitions 12 --plan   # the steps and the preflight checks; changes nothing
+  zmsctl topic grow orders --partitions 12          # adds the partitions and shows the progress
+
+The same command resumes an interrupted run, and `zmsctl migrate abort orders` ends it unless the partitions exist.
+";
+
+#[derive(Debug, Args)]
+pub(crate) struct GrowArgs {
+    /// The topic.
+    name: TopicName,
+    /// The new number of partitions, including the existing ones. Kafka cannot remove partitions.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000), value_name = "NUMBER")]
+    partitions: u32,
+    /// Only print the steps and the preflight checks, with their remedies.
+    #[arg(long)]
+    plan: bool,
+    /// The longest time that clients pause while the command waits for all of them. After it they resume until the next
+    /// attempt.
+    #[arg(long, default_value = "10s", value_parser = parse_duration, value_name = "DURATION")]
+    hold_limit: Duration,
+    /// Add the partitions even if Java clients, older SDKs or plain Kafka clients use the topic. They may send or handle
+    /// the messages of a key out of order.
+    #[arg(long)]
+    accept_unordered_clients: bool,
+    /// Add partitions to a compacted topic, even though a key that changes its partition keeps its last message in the old one.
+    #[arg(long)]
+    accept_uncompacted_keys: bool,
+}
+
+impl GrowArgs {
+    pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
+        if self.plan {
+            return self.plan(context).await;
+        }
+        let run = Box::pin(self.start_or_resume(context));
+        monitor(&self.name, run, Expected::Migrated, context.output()).await
+    }
+
+    async fn start_or_resume(&self, context: &Context) -> Result<MigrationHandle, CommandError> {
+        let migrator = migrator(context).await?;
+        if self.unfinished(context).await?.is_some() {
+            return Ok(migrator.resume(&self.name, SafetyOverrides::default()));
+        }
+        context.admin().await?.topic(&self.name).await?;
+        migrator.grow(&self.name, &self.options()).await.map_err(|error| refused(&self.name, error))
+    }
+
+    /// Returns the phase of the topic's unfinished increase if it has the requested count.
+    async fn unfinished(&self, context: &Context) -> Result<Option<Phase>, CommandError> {
+        let record = match context.admin().await?.migration(&self.name).await {
+            // The coordinator refuses these, with advice.
+            Err(AdminError::Missing { .. } | AdminError::Unreadable(_)) => None,
+            record => record?,
+        };
+        let is_requested = |growth: zms_core::migration::Growth| growth.after == self.partitions as usize;
+        Ok(record.filter(|record| record.growth().is_some_and(is_requested)).map(|record| record.phase))
+    }
+
+    fn options(&self) -> GrowOptions {
+        let risks = [
+            self.accept_unordered_clients.then_some(Risk::UnorderedClients),
+            self.accept_uncompacted_keys.then_some(Risk::UncompactedKeys),
+        ];
+        let options = GrowOptions::to(self.partitions as usize).hold_limit(self.hold_limit);
+        risks.into_iter().flatten().fold(options, GrowOptions::accept)
+    }
+
+    async fn plan(&self, context: &Context) -> Result<View, CommandError> {
+        let (topic, partitions, mode) = (&self.name, self.partitions, Mode::grow());
+        let cluster = context.admin().await?.topic(topic).await?.cluster;
+        let resumes = self.unfinished(context).await?;
+        let preflight = match resumes {
+            Some(_) => zms_sdk::migration::Preflight::default(),
+            None => migrator(context).await?.preflight_grow(topic, &self.options()).await?,
+        };
+        let checklist = Checklist::new(topic, &preflight);
+        let steps = phases(&mode).iter().skip_while(|phase| resumes.as_ref().is_some_and(|it| it != *phase));
+        let steps: Vec<_> = steps
+            .map(|phase| {
+                (phase.to_string(), describe_phase(&mode, phase, cluster.as_str(), cluster.as_str()))
+            })
+            .collect();
+
+        let mut lines = vec![format!("{topic} on {cluster} to {partitions} partitions; nothing was changed")];
+        lines.push("Steps:".to_owned());
+        lines.extend(
+            steps.iter().zip(1..).map(|((phase, what), number)| format!("  {number}. {phase:8} {what}")),
+        );
+        lines.push(match &resumes {
+            Some(phase) => {
+                format!("This increase has already started, and would be resumed in phase {phase}.")
+            }
+            None => checklist.text_for("the increase"),
+        });
+        let value = json!({
+            "topic": topic.as_str(),
+            "cluster": cluster.as_str(),
+            "partitions": partitions,
+            "canBegin": preflight.can_begin(),
+            "resumes": resumes.as_ref().map(ToString::to_string),
+            "steps": steps.iter().map(|(phase, what)| json!({ "phase": phase, "what": what })).collect::<Vec<_>>(),
+            "checks": checklist.value(),
+        });
+        let reason = format!("{topic} cannot grow to {partitions} partitions; see the blocking checks");
+        let failure = (!preflight.can_begin()).then_some(CommandError::Refused(reason));
+        Ok(View::Report { value, text: lines.join("\n") + "\n", failure })
+    }
+}
+
+/// Returns the final report of an increase, which is a failure unless the outcome is the expected one.
+pub(super) fn report(report: &MigrationReport, is_expected: bool) -> View {
+    let topic = &report.topic;
+    let (outcome, reason, summary) = match &report.ending {
+        MigrationOutcome::Moved(cluster) => {
+            ("grown", None, format!("the partitions of {topic} were added on {cluster}"))
+        }
+        MigrationOutcome::NothingToDo => ("unchanged", None, format!("{topic} has these partitions already")),
+        MigrationOutcome::Aborted(reason) => {
+            let cause = reason.as_deref().map_or_else(|| "the increase was aborted".to_owned(), sanitize);
+            ("aborted", reason.as_ref(), format!("{topic} has not grown: {cause}"))
+        }
+    };
+    let mut lines = vec![summary.clone()];
+    if report.ending != MigrationOutcome::NothingToDo {
+        lines.push(format!("  took            {}", seconds(report.took)));
+        lines.extend((report.rounds > 0).then(|| format!("  clients paused  {}", pauses(report))));
+    }
+    if let MigrationOutcome::Moved(_) = report.ending {
+        lines.push("Each group handles its earlier messages before any newer one.".to_owned());
+    }
+    let all = json!(report);
+    let value = json!({
+        "topic": topic.as_str(),
+        "outcome": outcome,
+        "reason": reason,
+        "rounds": report.rounds,
+        "longestHold": all["longestHold"],
+        "holdMeasured": all["holdMeasured"],
+        "took": all["took"],
+    });
+    let failure = (!is_expected).then_some(CommandError::WithCode { message: summary, code: 31 });
+    View::Report { value, text: lines.join("\n") + "\n", failure }
+}

@@ -1,0 +1,365 @@
+//! `topic grow`, under load and beside a plain partition increase.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use rdkafka::{
+    admin::{AdminOptions, NewPartitions},
+    consumer::{BaseConsumer, Consumer},
+};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use tokio::task::JoinHandle;
+use zms_integration_tests::{
+    services::{Shared, require_services, require_services_and_jdk},
+    wait::await_that,
+};
+use zms_sdk::{
+    Delivery, Message, Subscriber, Subscription, Zms,
+    status::{PartitionView, PauseReason},
+};
+
+use crate::support::{
+    Deployment, Operator, Repeating, admin, assert_contains, assert_found, block_on, check, client,
+};
+
+const KEYS: u64 = 24;
+const GROW: &str = "topic grow $T --partitions 5";
+const RECORD: &str = "/zms/migration/$T";
+const GUARD: &str = "/zms/migration/$T/g-upgrade-zmsctl-to-migrate-this-topic";
+/// The registration of a producer whose acknowledgements the test writes.
+const SCRIPTED: &str = "/zms/topic/$T/scripted";
+
+/// A topic with two partitions, and a group of the same name.
+fn deployment() -> Deployment<'static> {
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    fixture.done("group add $T --topic $T");
+    fixture
+}
+
+fn connect(fixture: &Deployment<'_>) -> Zms {
+    let builder =
+        Zms::builder().zookeeper(&fixture.operator.registry).without_snapshot().without_statistics();
+    block_on(builder.connect()).unwrap()
+}
+
+fn record(fixture: &Deployment<'_>) -> Value {
+    fixture.node(RECORD).and_then(|data| serde_json::from_str(&data).ok()).unwrap_or_default()
+}
+
+/// Waits until the increase is in `phase`, and lets the scripted producer acknowledge it.
+fn acknowledge(fixture: &Deployment<'_>, phase: &str) {
+    await_that(phase, || record(fixture)["phase"] == phase);
+    let record = record(fixture);
+    let ack = json!({ "id": record["id"], "round": record["round"], "phase": phase });
+    fixture.register(SCRIPTED, &json!({ "proto": 3, "role": "producer", "ack": ack }).to_string());
+}
+
+/// Two producers that take turns with every key. A round sends its number once for each key, after the last round's
+/// acknowledgements.
+struct Load {
+    rounds: Arc<AtomicU64>,
+    stop: Arc<AtomicBool>,
+    task: JoinHandle<()>,
+}
+
+impl Load {
+    fn start(fixture: &Deployment<'_>, first_round: u64) -> Self {
+        let (producers, topic) = ([connect(fixture), connect(fixture)], fixture.topic.clone());
+        let (rounds, stop) = (Arc::new(AtomicU64::new(first_round)), Arc::new(AtomicBool::new(false)));
+        let (done, is_stopped) = (Arc::clone(&rounds), Arc::clone(&stop));
+        let run = async move {
+            while !is_stopped.load(SeqCst) {
+                let round = done.load(SeqCst);
+                let sends = (0..KEYS).map(|key| {
+                    let message = Message::new(round.to_string()).key(format!("key-{key}"));
+                    producers[usize::from((key + round) % 2 == 1)].send(&topic, message)
+                });
+                for result in join_all(sends).await {
+                    result.expect("no send fails");
+                }
+                done.fetch_add(1, SeqCst);
+            }
+            for producer in producers {
+                producer.close(Duration::from_secs(30)).await.unwrap();
+            }
+        };
+        let task = block_on(async { tokio::runtime::Handle::current() }).spawn(run);
+        Self { rounds, stop, task }
+    }
+
+    fn await_more_rounds(&self) {
+        let target = self.rounds.load(SeqCst) + 20;
+        await_that("more rounds are sent", || self.rounds.load(SeqCst) >= target || self.task.is_finished());
+    }
+
+    /// Returns the number of rounds.
+    fn stop(self) -> u64 {
+        self.stop.store(true, SeqCst);
+        block_on(self.task).unwrap();
+        self.rounds.load(SeqCst)
+    }
+}
+
+/// The subscriptions of one group, and the rounds that they have handled for each key.
+#[derive(Default)]
+struct Group {
+    members: Vec<(Subscription, Zms)>,
+    handled: Arc<Mutex<BTreeMap<Vec<u8>, Vec<u64>>>>,
+}
+
+#[derive(Debug, Default, PartialEq)]
+struct Faults {
+    lost: usize,
+    duplicated: usize,
+    reordered: usize,
+}
+
+impl Group {
+    fn join(&mut self, fixture: &Deployment<'_>, subscriber: impl Fn(&Zms) -> Subscriber) {
+        let (zms, handled) = (connect(fixture), Arc::clone(&self.handled));
+        let subscription = block_on(subscriber(&zms).handle_blocking(move |delivery: Delivery| {
+            let round = std::str::from_utf8(delivery.payload().unwrap()).unwrap().parse().unwrap();
+            handled.lock().unwrap().entry(delivery.key().unwrap().to_vec()).or_default().push(round);
+            zms_sdk::Outcome::Done
+        }));
+        self.members.push((subscription.unwrap(), zms));
+    }
+
+    /// Two members that own one partition each, and do not consume partition 0.
+    fn lagging(fixture: &Deployment<'_>, tune: impl Fn(Subscriber) -> Subscriber) -> Self {
+        let mut group = Self::default();
+        for _ in 0..2 {
+            group.join(fixture, |zms| tune(zms.subscribe(&fixture.topic)));
+        }
+        group.members.iter().for_each(|(member, _)| member.pause_partitions(&[0]));
+        await_that("each member has a partition", || {
+            group.members.iter().all(|(member, _)| member.inspect().partitions.len() == 1)
+        });
+        group.await_paused(2, |view| view.partition == 1 || view.paused == Some(PauseReason::Requested));
+        group
+    }
+
+    fn await_paused(&self, count: usize, is_paused: impl Fn(&PartitionView) -> bool) {
+        await_that("the partitions are assigned and paused", || {
+            let views = self.members.iter().flat_map(|(member, _)| member.inspect().partitions);
+            views.filter(&is_paused).count() == count
+        });
+    }
+
+    /// Waits until every partition but the lagging one is at the barrier.
+    fn await_barrier(&self) {
+        self.await_paused(4, |view| view.paused == Some(PauseReason::Barrier));
+    }
+
+    fn catch_up(&self) {
+        self.members.iter().for_each(|(member, _)| member.resume_partitions(&[0]));
+    }
+
+    /// Waits until the group has handled `rounds` rounds, and stops it.
+    fn faults(self, rounds: u64) -> Faults {
+        let expected = usize::try_from(rounds * KEYS).unwrap();
+        let distinct = || -> usize {
+            self.handled.lock().unwrap().values().map(|it| it.iter().collect::<BTreeSet<_>>().len()).sum()
+        };
+        await_that("every message is handled", || distinct() >= expected);
+        for (_, zms) in &self.members {
+            block_on(zms.close(Duration::from_secs(30))).unwrap();
+        }
+        let (distinct, handled) = (distinct(), self.handled.lock().unwrap());
+        Faults {
+            lost: expected - distinct,
+            duplicated: handled.values().map(Vec::len).sum::<usize>() - distinct,
+            reordered: handled.values().flat_map(|it| it.windows(2)).filter(|it| it[0] > it[1]).count(),
+        }
+    }
+}
+
+#[test]
+fn a_lagging_group_keeps_the_order_of_every_key() {
+    if !require_services() {
+        return;
+    }
+    let fixture = deployment();
+    fixture.done("group set $T --consume-from latest");
+    fixture.done("group add $T-stopped --topic $T --consume-from earliest");
+    fixture.done("group add $T-all --topic $T --consume-from earliest --broadcast true");
+    let group = Group::lagging(&fixture, |subscriber| subscriber);
+    let mut broadcast = Group::default();
+    broadcast.join(&fixture, |zms| zms.subscribe(&fixture.expand("$T-all")));
+    broadcast.members[0].0.pause_partitions(&[0]);
+    broadcast.await_paused(1, |view| view.paused == Some(PauseReason::Requested));
+    let load = Load::start(&fixture, 0);
+    load.await_more_rounds();
+
+    let report = fixture.run(&format!("{GROW} -o json")).expect(0).json();
+    assert_eq!(report["outcome"], "grown");
+    load.await_more_rounds();
+    group.await_barrier();
+    broadcast.await_barrier();
+    group.catch_up();
+    load.await_more_rounds();
+    let rounds = load.stop();
+    assert_eq!(group.faults(rounds), Faults::default());
+    broadcast.catch_up();
+    assert_eq!(broadcast.faults(rounds), Faults::default());
+
+    let mut stopped = Group::default();
+    stopped.join(&fixture, |zms| zms.subscribe(&fixture.expand("$T-stopped")));
+    assert_eq!(stopped.faults(rounds), Faults::default());
+    assert_eq!(fixture.replicas(fixture.source()).len(), 5);
+    assert_eq!(fixture.overrides(fixture.source()), [""; 0]);
+    assert_eq!(fixture.run(&format!("{GROW} -o json")).expect(0).json()["outcome"], "unchanged");
+}
+
+#[test]
+fn a_plain_increase_reorders_keys() {
+    if !require_services() {
+        return;
+    }
+    let fixture = deployment();
+    let group = Group::lagging(&fixture, |it| it.property("topic.metadata.refresh.interval.ms", "1000"));
+    let load = Load::start(&fixture, 0);
+    load.await_more_rounds();
+    let (admin, partitions) = (admin(fixture.source()), NewPartitions::new(&fixture.topic, 5));
+    block_on(admin.create_partitions([&partitions], &AdminOptions::new())).unwrap().remove(0).unwrap();
+    await_that("the partitions exist", || fixture.replicas(fixture.source()).len() == 5);
+
+    // A new producer uses the partitions at once, and a running one at its next periodic refresh.
+    let load = Load::start(&fixture, load.stop());
+    load.await_more_rounds();
+    let rounds = load.stop();
+    await_that("a message overtakes those in partition 0", || {
+        group.handled.lock().unwrap().values().any(|rounds| !rounds.contains(&0))
+    });
+    group.catch_up();
+    let faults = group.faults(rounds);
+    assert!(faults.lost == 0 && faults.reordered > 0, "{faults:?}");
+}
+
+#[test]
+fn a_killed_increase_is_resumed_and_the_topic_then_migrates() {
+    if !require_services() {
+        return;
+    }
+    let fixture = deployment();
+    let group = Group::lagging(&fixture, |subscriber| subscriber);
+    let load = Load::start(&fixture, 0);
+    load.await_more_rounds();
+
+    fixture.register(SCRIPTED, r#"{"proto":3,"role":"producer"}"#);
+    let mut killed = fixture.background(&format!("{GROW} --hold-limit 3s"));
+    acknowledge(&fixture, "prepare");
+    await_that("clients have paused", || record(&fixture)["round"].as_u64() > Some(0));
+    killed.signal(Signal::KILL);
+    drop(killed);
+    await_that("clients end the round", || record(&fixture)["phase"] == "prepare");
+    load.await_more_rounds();
+    assert_eq!(fixture.status()["mode"], "grow");
+    assert_eq!(fixture.replicas(fixture.source()).len(), 2);
+    assert_contains(&fixture.node(GUARD).unwrap(), "guard");
+    assert_contains(&fixture.migrate("").expect(5).stderr, "must end first");
+    let report = fixture.run("doctor --topic $T -o json").json();
+    assert_found(&report, "warning", &fixture.expand("topic $T"), "unfinished partition increase");
+
+    fixture.unregister(SCRIPTED);
+    assert_contains(&fixture.done(GROW), "were added on a");
+    assert_eq!(fixture.node(GUARD).unwrap(), "");
+    assert_contains(&fixture.done("migrate status $T"), "never migrated");
+    load.await_more_rounds();
+    group.await_barrier();
+
+    let migration = fixture.start("");
+    await_that("producers have cut over", || record(&fixture)["phase"] == "drain");
+    load.await_more_rounds();
+    group.catch_up();
+    migration.wait().expect(0);
+    assert_eq!(fixture.replicas(fixture.target()).len(), 5);
+
+    let (before, history) = (record(&fixture), fixture.done("migrate history $T"));
+    fixture.done("topic grow $T --partitions 7");
+    load.await_more_rounds();
+    assert_eq!(group.faults(load.stop()), Faults::default());
+    let after = record(&fixture);
+    for field in ["id", "phase", "mode", "from", "to", "closed", "fences"] {
+        assert_eq!(after[field], before[field], "{field}");
+    }
+    assert_eq!(fixture.done("migrate history $T"), history);
+}
+
+#[test]
+fn a_plan_names_what_cannot_keep_order() {
+    if !require_services() {
+        return;
+    }
+    let fixture = deployment();
+    let plan = |code, flags: &str| fixture.run(&format!("{GROW} --plan -o json {flags}")).expect(code).json();
+    check(&plan(0, ""), "pass", "from 2 to 5 partitions");
+    for count in [1, 2] {
+        let refused = fixture.run(&format!("topic grow $T --partitions {count}")).expect(5);
+        assert_contains(&refused.stderr, "has 2 partitions");
+    }
+    fixture.run("topic grow nothing --partitions 3").expect(3);
+
+    fixture.configure(fixture.source(), "cleanup.policy", "compact");
+    fixture.register("/zms/topic/$T/java", "");
+    fixture.register("/zms/consumergroup/$T/released", r#"{"proto":1,"role":"member"}"#);
+    let consumer: Arc<BaseConsumer> =
+        Arc::new(client(fixture.source()).set("group.id", fixture.expand("$T-plain")).create().unwrap());
+    consumer.subscribe(&[&fixture.topic]).unwrap();
+    let member = Arc::clone(&consumer);
+    let _polling = Repeating::every(Duration::from_millis(50), move || drop(member.poll(Duration::ZERO)));
+    await_that("the plain consumer has joined", || consumer.assignment().unwrap().count() == 2);
+    let blocked = plan(5, "");
+    assert_eq!(check(&blocked, "block", "is compacted")["overrideFlag"], "--accept-uncompacted-keys");
+    for words in ["java, a producer", "released, a consumer", "-plain is not registered"] {
+        assert_eq!(check(&blocked, "block", words)["overrideFlag"], "--accept-unordered-clients");
+    }
+    fixture.run(GROW).expect(5);
+    assert_eq!((&record(&fixture)["grow"], fixture.replicas(fixture.source()).len()), (&Value::Null, 2));
+
+    fixture.done(&format!("{GROW} --accept-unordered-clients --accept-uncompacted-keys"));
+    await_that("the partitions exist", || fixture.replicas(fixture.source()).len() == 5);
+}
+
+#[test]
+fn an_abort_and_a_refused_request_leave_the_topic_as_it_was() {
+    if !require_services_and_jdk() {
+        return;
+    }
+    let (cluster, fixture) = (Shared::authorized(), Deployment::on(Operator::new()));
+    fixture.operator.add_cluster_as(fixture.user(), "a", cluster);
+    cluster.create_topic(&fixture.topic, 2).unwrap();
+    let acl = |operation: &str| fixture.expand(&format!("allow $U {operation} topic $T"));
+    for operation in ["Write", "DescribeConfigs"] {
+        cluster.acls().add(&acl(operation));
+    }
+    fixture.done("topic add $T --cluster a");
+    assert_contains(&fixture.run(GROW).expect(5).stderr, &fixture.expand("Alter on topic $T"));
+    assert_eq!(fixture.node(RECORD), None);
+
+    cluster.acls().add(&acl("Alter"));
+    fixture.register(SCRIPTED, r#"{"proto":3,"role":"producer"}"#);
+    let aborted = fixture.background(GROW);
+    await_that("the increase has started", || record(&fixture)["phase"] == "prepare");
+    assert_contains(&fixture.done("migrate abort $T"), "has not grown");
+    aborted.wait().expect(31);
+
+    let refused = fixture.background(&format!("{GROW} --hold-limit 60s"));
+    acknowledge(&fixture, "prepare");
+    await_that("clients pause", || record(&fixture)["phase"] == "fence");
+    cluster.acls().remove(&acl("Alter"));
+    acknowledge(&fixture, "fence");
+    assert_contains(&refused.wait().expect(31).stderr, &fixture.expand("Alter on topic $T"));
+    let ended = record(&fixture);
+    assert_eq!((&ended["phase"], &ended["barriers"]), (&json!("idle"), &Value::Null));
+    assert_eq!(fixture.replicas(cluster).len(), 2);
+    fixture.produce("after\n");
+}
