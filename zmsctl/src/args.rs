@@ -37,6 +37,11 @@ pub(crate) struct NewEntryArgs {
 }
 
 impl NewEntryArgs {
+    /// Returns the format that the operator has chosen, if any.
+    pub(crate) fn requested(&self) -> Option<Format> {
+        self.format.map(Into::into)
+    }
+
     /// Returns the format for an entry on `cluster`, or for a new cluster.
     pub(crate) async fn format(
         &self,

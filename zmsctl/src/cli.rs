@@ -5,8 +5,8 @@ use clap_complete::Shell;
 
 use crate::{
     commands::{
-        clients, cluster, config, consume, doctor, group, migration, produce, settings, top, topic, verify,
-        watch,
+        clients, cluster, config, consume, doctor, group, migration, produce, registry, settings, top, topic,
+        verify, watch,
     },
     context::{Context, RegistryArgs},
     error::{CommandError, EXIT_CODES},
@@ -68,6 +68,12 @@ pub(crate) enum Command {
     /// Inspect and control migrations. Start one with `topic migrate`.
     #[command(subcommand)]
     Migrate(migration::Command),
+    /// Print the registry as a TOML file, for a backup or for version control.
+    #[command(after_help = registry::export::HELP)]
+    Export,
+    /// Add and change the entries of a file that `export` has written, or of a request for new topics and groups.
+    #[command(after_help = registry::apply::HELP)]
+    Apply(registry::apply::ApplyArgs),
     /// Back up and restore the settings that the ZMS console erases from entries.
     #[command(subcommand)]
     Settings(settings::Command),
@@ -104,6 +110,8 @@ impl Command {
             Self::Topic(command) => command.run(context).await,
             Self::Group(command) => command.run(context).await,
             Self::Migrate(command) => command.run(context).await,
+            Self::Export => registry::export::run(context).await,
+            Self::Apply(args) => args.run(context).await,
             Self::Settings(command) => command.run(context).await,
             Self::Config(command) => Ok(command.run()),
             Self::Clients(args) => args.run(&context.admin().await?).await,

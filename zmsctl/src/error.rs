@@ -27,7 +27,7 @@ Exit codes:
   13  verify: several of 10, 11 and 12
   14  verify: timed out or interrupted before all messages were consumed
   20  doctor: found at least one error
-  21  config check: the file is invalid
+  21  config check, apply: the file is invalid
   22  watch --once: a rule is firing
   30  topic migrate, migrate: interrupted; the migration can be resumed
   31  topic migrate, migrate: the topic did not end up on the requested cluster

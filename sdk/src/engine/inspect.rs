@@ -15,6 +15,12 @@ pub trait Inspector {
 
     fn groups(&self, timeout: Duration) -> Result<Listing, EngineError>;
 
+    /// Returns the protocol type of each group that is not a consumer group, such as `connect`. It may be empty.
+    fn other_groups(&self, timeout: Duration) -> Result<BTreeMap<String, String>, EngineError>;
+
+    /// Returns whether the settings or the ACLs of an existing topic are those of a write fence. Needs no record of it.
+    fn has_write_fence(&self, topic: &TopicName, timeout: Duration) -> Result<bool, EngineError>;
+
     /// A group that does not exist has no members and no offsets.
     fn group(&self, group: &str, timeout: Duration) -> Result<BrokerGroup, EngineError>;
 
@@ -71,6 +77,8 @@ pub trait Inspector {
 #[derive(Debug)]
 pub struct Listing {
     pub names: BTreeSet<String>,
+    /// The topics that brokers create for themselves, which `names` lacks.
+    pub internal: BTreeSet<String>,
     /// `false` if the brokers may have omitted names that this client is not allowed to describe.
     pub is_complete: bool,
 }

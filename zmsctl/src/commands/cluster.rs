@@ -11,7 +11,10 @@ use zms_sdk::{
 
 use crate::{
     args::{ForceArgs, NewEntryArgs, parse_setting, update_settings},
-    commands::migration::drain::{self, DrainArgs},
+    commands::{
+        migration::drain::{self, DrainArgs},
+        registry::import::{self, ImportArgs},
+    },
     context::{Context, open_cluster, run_blocking},
     error::CommandError,
     java_entries,
@@ -36,6 +39,9 @@ pub(crate) enum Command {
     /// Register a cluster, with the cluster id that its brokers report.
     #[command(after_help = ADD_EXAMPLES)]
     Add(AddArgs),
+    /// Register the topics and consumer groups that a cluster already has. Safe to repeat.
+    #[command(after_help = import::HELP)]
+    Import(ImportArgs),
     /// Change a cluster. Running clients apply the change.
     Set(SetArgs),
     #[command(flatten)]
@@ -112,6 +118,7 @@ impl Command {
         match self {
             Self::Add(args) => args.run(&admin.await?, context.timeout()).await,
             Self::Set(args) => args.run(&admin.await?).await,
+            Self::Import(args) => args.run(context).await,
             Self::Drain(args) => args.run(context).await,
             Self::Java(command) => command.run(&admin.await?, EntryName::Cluster).await,
             Self::Show { name } => {

@@ -8,6 +8,7 @@ pub(crate) mod doctor;
 pub(crate) mod group;
 pub(crate) mod migration;
 pub(crate) mod produce;
+pub(crate) mod registry;
 pub(crate) mod settings;
 pub(crate) mod top;
 pub(crate) mod topic;

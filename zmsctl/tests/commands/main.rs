@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod access;
+mod backup;
 mod client_errors;
 mod compatibility;
 mod doctor;
@@ -10,6 +11,7 @@ mod escaping;
 mod getting_started;
 mod group_names;
 mod grow;
+mod import;
 mod inspection;
 mod java_zms;
 mod messages;

@@ -15,7 +15,7 @@ const BOOTSTRAP: Key = Key { properties: "bootAddr", json: &["bootstrap"] };
 const BROKER: Key = Key { properties: "brokerType", json: &["broker"] };
 pub(super) const KAFKA_ID: Key = Key { properties: "clusterId", json: &["clusterId"] };
 pub(super) const PROPERTIES: Key = Key { properties: "properties.", json: &["properties"] };
-const SERVER_IPS: Key = Key { properties: "serverIps", json: &["serverIps"] };
+pub(super) const SERVER_IPS: Key = Key { properties: "serverIps", json: &["serverIps"] };
 
 pub(super) const KEYS: &[Key] = &[BOOTSTRAP, BROKER, KAFKA_ID, PROPERTIES];
 /// The keys that ZMS's console writes, with their defaults.

@@ -29,6 +29,7 @@ pub mod settings;
 #[cfg(test)]
 mod tests;
 mod topic;
+mod unknown_fields;
 mod warning;
 
 pub use cluster::{BrokerKind, ClusterMeta};
@@ -42,6 +43,8 @@ pub use java::JavaFault;
 #[doc(hidden)]
 pub use repair::{PLACEHOLDER_NAMES, Repairable};
 pub use topic::{StatisticsLogger, TopicMeta};
+#[doc(hidden)]
+pub use unknown_fields::{unknown_fields, with_unknown_fields};
 pub use warning::MetaWarning;
 
 pub(crate) use document::{Document, Key};

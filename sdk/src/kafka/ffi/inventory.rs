@@ -1,6 +1,10 @@
 //! Lists a cluster's groups, with their members and offsets on every topic.
 
-use std::{collections::BTreeSet, ptr, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ptr,
+    time::Duration,
+};
 
 use rdkafka::client::{Client, ClientContext};
 use zms_core::consumer::commit_metadata::CommitMetadata;
@@ -10,9 +14,10 @@ use super::{
     group_offsets::with_offsets,
     groups::with_description,
     list::{elements, entry},
-    raw::{array, error, succeeded, text},
+    raw::{array, error, pointers, succeeded, text},
     request::{Options, Queue},
     sys,
+    timeout::milliseconds,
 };
 use crate::engine::inspect::{BrokerGroup, BrokerMember, Committer, GroupOffset};
 
@@ -40,6 +45,27 @@ pub(crate) fn group_names(
         }
         let groups = array(|count| sys::rd_kafka_ListConsumerGroups_result_valid(result, count).cast_const());
         Ok(groups.into_iter().map(|group| text(sys::rd_kafka_ConsumerGroupListing_group_id(group))).collect())
+    }
+}
+
+/// Returns the protocol type of every group. Unlike [`group_names`], this includes groups that are not consumer groups.
+pub(crate) fn protocol_types(
+    client: &Client<impl ClientContext>,
+    timeout: Duration,
+) -> Result<BTreeMap<String, String>, ErrorCode> {
+    let mut list = ptr::null();
+    // SAFETY: the client is alive. The call sets `list` only to a list that the caller owns, also with a partial result.
+    // Its array has the stated length, and no `err` field is read.
+    unsafe {
+        let code =
+            sys::rd_kafka_list_groups(client.native_ptr(), ptr::null(), &raw mut list, milliseconds(timeout));
+        if list.is_null() {
+            return succeeded(code).and(Err(ErrorCode::FAIL));
+        }
+        let groups = pointers((*list).groups.cast_const(), (*list).group_cnt);
+        let types = groups.map(|group| (text((*group).group), text((*group).protocol_type))).collect();
+        sys::rd_kafka_group_list_destroy(list);
+        succeeded(code).map(|()| types)
     }
 }
 

@@ -51,7 +51,7 @@ pub(super) use self::{
     fence_acls::FenceAcl,
     group_offsets::{alter_group_offsets, fetch_group_offsets},
     groups::{describe_group, describe_protocol, is_member},
-    inventory::{group_names, inspect_group},
+    inventory::{group_names, inspect_group, protocol_types},
     list::{End, ListEntry, LogEnds, entries, position, request_log_ends, watermarks},
     metadata::{
         PartitionMetadata, TopicOverview, broker_ids, partition_counts, topic_overview, topic_partitions,

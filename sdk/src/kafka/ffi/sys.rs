@@ -45,6 +45,12 @@ unsafe extern "C" {
         rk: *mut rd_kafka_t,
         partitions: *const rd_kafka_topic_partition_list_t,
     ) -> ErrorCode;
+    pub(super) fn rd_kafka_list_groups(
+        rk: *mut rd_kafka_t,
+        group: *const c_char,
+        grplistp: *mut *const rd_kafka_group_list,
+        timeout_ms: c_int,
+    ) -> ErrorCode;
     pub(super) fn rd_kafka_commit_queue(
         rk: *mut rd_kafka_t,
         offsets: *const rd_kafka_topic_partition_list_t,

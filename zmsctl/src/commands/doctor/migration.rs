@@ -79,12 +79,12 @@ fn differences(cluster: &ClusterName, inventory: &Inventory, args: &DoctorArgs) 
     findings.extend(inventory.unregistered_topics.iter().map(|topic| {
         Finding::note(format!("topic {topic}"), &found)
             .means("`zmsctl cluster drain` does not migrate it")
-            .action(format!("`zmsctl topic add {topic} --cluster {cluster}`, if it should be managed"))
+            .action(format!("`zmsctl cluster import {cluster}` registers all such topics and their groups; `zmsctl topic add {topic} --cluster {cluster}` only this one"))
     }));
     findings.extend(inventory.unregistered_groups.iter().map(|group| {
         Finding::note(format!("group {group}"), &found)
             .means("unless it belongs to a standalone reader, its consumers do not follow a migration")
-            .action("register it and port its consumers to this SDK before its topics migrate")
+            .action(format!("register it with `zmsctl cluster import {cluster}`, and port its consumers to this SDK before its topics migrate"))
     }));
     findings
 }

@@ -103,11 +103,9 @@ impl DrainArgs {
                 lines.push(format!("not in the registry, and left on {from}: {count}: {}", names.join(", ")));
             }
         }
-        if let Some(topic) =
-            inventory.unregistered_topics.first().filter(|_| !self.accept_unregistered_topics)
-        {
+        if !inventory.unregistered_topics.is_empty() && !self.accept_unregistered_topics {
             lines.push(format!(
-                "  do: accept this with --accept-unregistered-topics, or register each topic: zmsctl topic add {topic} --cluster {from}"
+                "  do: accept this with --accept-unregistered-topics, or register them: zmsctl cluster import {from}"
             ));
         }
         for (topic, groups) in &inventory.stranded_groups {

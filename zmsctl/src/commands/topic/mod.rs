@@ -1,6 +1,7 @@
 //! `zmsctl topic`.
 
 mod create;
+mod presence;
 mod reopen;
 mod show;
 
@@ -152,7 +153,7 @@ impl Command {
         let admin = context.admin();
         match self {
             Self::Create(args) => args.run(context).await,
-            Self::Add(args) => args.run(&admin.await?).await,
+            Self::Add(args) => args.run(context).await,
             Self::Set(args) => args.run(context).await,
             Self::Migrate(args) => args.run(context).await,
             Self::Grow(args) => args.run(context).await,
@@ -169,7 +170,8 @@ impl Command {
 }
 
 impl AddArgs {
-    async fn run(self, admin: &Admin) -> Result<View, CommandError> {
+    async fn run(self, context: &Context) -> Result<View, CommandError> {
+        let admin = &context.admin().await?;
         let fill = |topic: &mut TopicMeta| {
             self.gate.apply(&mut topic.gate);
             self.settings.apply(topic, &[]);
@@ -177,6 +179,7 @@ impl AddArgs {
         let format = self.entry.format(admin, Some(&self.cluster)).await?;
         let topic = admin.add_topic(&self.name, format, &self.cluster, fill).await?;
         java_entries::warn(admin, [EntryName::Topic(self.name.clone())]).await;
+        presence::warn(context, &self.cluster, [&self.name]).await;
         Ok(View::One(json(self.name.as_str(), &topic)))
     }
 }
@@ -206,6 +209,9 @@ impl SetArgs {
         });
         java_entries::warn(&admin, rerouted.map(|(name, _)| EntryName::Topic(name.clone()))).await;
         let view = self.report(&admin, results).await;
+        if let Some(cluster) = &self.cluster {
+            presence::warn(context, cluster, changes.keys()).await;
+        }
         unread::warn_after_topic_change(context, &changes).await;
         view
     }

@@ -269,7 +269,8 @@ fn a_drain_that_leaves_unregistered_topics_fails_unless_accepted() {
         source.create_topic(&stray, 1).unwrap();
         let _consumer = plain_member(source, &stray, &[("group.id", &stray)]);
         let drain = [&["cluster", "drain", "a", "--to", "b"], &QUICK_ARGS[..]].concat();
-        assert!(operator.done(&[&drain[..], &["--plan"]].concat()).contains(&stray));
+        let plan = operator.done(&[&drain[..], &["--plan"]].concat());
+        assert!(plan.contains(&stray) && plan.contains("zmsctl cluster import a"), "{plan}");
         assert!(operator.run(&drain).expect(32).stdout.contains(&stray));
 
         let report = operator.json(&[&drain[..], &["--accept-unregistered-topics", "-o", "json"]].concat());
@@ -278,6 +279,7 @@ fn a_drain_that_leaves_unregistered_topics_fails_unless_accepted() {
         assert!(has("topics", &stray) && has("groups", &stray), "{report}");
         assert!(!has("topics", topic) && !has("topics", "__consumer_offsets"), "{report}");
         let report = operator.json(&["doctor", "--cluster", "a", "-o", "json"]);
+        assert!(report.to_string().contains("zmsctl cluster import a"), "{report}");
         for kind in ["topic", "group"] {
             assert_found(&report, "note", &format!("{kind} {stray}"), "is not in the registry");
         }

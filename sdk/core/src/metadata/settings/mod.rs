@@ -20,7 +20,7 @@ use super::{
 use crate::metadata::path;
 
 /// Holds the version that the entry had when the marker was added. The console has not written the entry since.
-const MARKER: Key = Key { properties: "sdkSettingsSince", json: &["sdkSettingsSince"] };
+pub(super) const MARKER: Key = Key { properties: "sdkSettingsSince", json: &["sdkSettingsSince"] };
 
 /// The keys that the console does not write, by the parent of the entry.
 const ERASED_KEYS: [(&str, &[Key]); 3] = [

@@ -1,9 +1,17 @@
 //! The queries of the preflight checks.
 
-use std::{collections::BTreeMap, ops::Range, thread, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    thread,
+    time::Duration,
+};
 
 use rdkafka::{client::Client, error::RDKafkaErrorCode as Code};
-use zms_core::{metadata::name::TopicName, migration::Acl};
+use zms_core::{
+    metadata::name::TopicName,
+    migration::{Acl, AclOperation, is_fence_config},
+};
 
 use super::{
     log_scan::{logs_end_at, open_reader},
@@ -68,8 +76,13 @@ impl Inspector for KafkaAdmin {
     fn topics(&self, timeout: Duration) -> Result<Listing, EngineError> {
         self.request(timeout, |client, left| {
             let topics = ffi::partition_counts(client, left).map_err(from_code)?;
-            let names = topics.into_keys().filter(|name| !INTERNAL_TOPICS.contains(&name.as_str())).collect();
-            Ok(Listing { names, is_complete: is_authorized(topic_info(client, UNUSED_NAME, left))? })
+            let (internal, names) =
+                topics.into_keys().partition(|name| INTERNAL_TOPICS.contains(&name.as_str()));
+            Ok(Listing {
+                names,
+                internal,
+                is_complete: is_authorized(topic_info(client, UNUSED_NAME, left))?,
+            })
         })
     }
 
@@ -79,7 +92,31 @@ impl Inspector for KafkaAdmin {
         // Brokers before Kafka 2.3 do not report rights on the cluster.
         let is_complete =
             self.may_describe_cluster(timeout)? || is_authorized(self.group(UNUSED_NAME, timeout))?;
-        Ok(Listing { names, is_complete })
+        Ok(Listing { names, internal: BTreeSet::new(), is_complete })
+    }
+
+    fn other_groups(&self, timeout: Duration) -> Result<BTreeMap<String, String>, EngineError> {
+        self.request(timeout, |client, left| {
+            let mut groups = ffi::protocol_types(client, left).map_err(from_code)?;
+            let consumers = ffi::group_names(client, left).map_err(from_code)?;
+            groups.retain(|name, protocol| protocol != "consumer" && !consumers.contains(name));
+            Ok(groups)
+        })
+    }
+
+    fn has_write_fence(&self, topic: &TopicName, timeout: Duration) -> Result<bool, EngineError> {
+        if is_fence_config(&self.topic_settings(topic, timeout)?) {
+            return Ok(true);
+        }
+        let acls = self.request(timeout, |client, left| {
+            ffi::topic_acls(client, topic.as_str(), left).map_err(from_code)
+        })?;
+        Ok(acls.iter().any(|Acl { right, allows }| {
+            !allows
+                && right.operation == AclOperation::Write
+                && right.principal == "User:*"
+                && right.host == "*"
+        }))
     }
 
     fn group(&self, group: &str, timeout: Duration) -> Result<BrokerGroup, EngineError> {

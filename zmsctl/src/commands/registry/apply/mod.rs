@@ -1,0 +1,102 @@
+//! `zmsctl apply`.
+//!
+//! [`plan`] compares the file with the registry, and [`routes`] checks new routes against migration records and brokers.
+//! Nothing is written before both have found the whole file valid.
+
+mod entries;
+pub(super) mod plan;
+mod report;
+mod routes;
+mod step;
+#[cfg(test)]
+mod tests;
+
+use std::{io::Read, path::PathBuf};
+
+use clap::Args;
+
+use self::plan::Plan;
+use super::file::RegistryFile;
+use crate::{
+    args::NewEntryArgs,
+    context::{Context, run_blocking},
+    error::CommandError,
+    output::view::View,
+};
+
+pub(crate) const HELP: &str = "\
+Entries that are not in the file are left alone. An invalid file changes nothing (exit code 21). A difference that this
+command does not make, such as another cluster or partition count for an existing topic, is reported with exit code 5,
+and the other entries are applied.
+
+A request for a new topic and its group:
+  [topics.orders]
+  cluster = \"a\"
+  partitions = 12
+  replication = 3
+  config.\"retention.ms\" = 604800000
+
+  [groups.billing]
+  topics = [\"orders\"]
+
+Examples:
+  zmsctl apply registry.toml --plan
+  zmsctl apply registry.toml
+";
+
+#[derive(Debug, Args)]
+pub(crate) struct ApplyArgs {
+    /// The TOML file, or - for standard input.
+    file: PathBuf,
+    /// Show the differences, and write nothing.
+    #[arg(long)]
+    plan: bool,
+    /// Do not connect to any cluster. Only migration records then show that a topic is closed on a cluster, and requests
+    /// for topics are neither checked nor carried out.
+    #[arg(long)]
+    no_broker_checks: bool,
+    #[command(flatten)]
+    entry: NewEntryArgs,
+}
+
+impl ApplyArgs {
+    pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
+        let name = self.file.display().to_string();
+        let file = match RegistryFile::parse(&self.read().await?) {
+            Ok(file) => file,
+            Err(faults) => return Ok(report::invalid(&name, faults)),
+        };
+        let mut plan = Plan::new(&file, context.registry().await?, self.entry.requested()).await?;
+        if plan.faults.is_empty() {
+            if self.no_broker_checks {
+                plan.check_records();
+                plan.skip_requests(self.plan);
+            } else {
+                plan.check_routes(context).await;
+            }
+        }
+        if !plan.faults.is_empty() {
+            return Ok(report::invalid(&name, plan.faults));
+        }
+        plan.refuse_dependents();
+        if !self.plan {
+            plan.carry_out(context).await;
+        }
+        Ok(report::outcome(&name, &plan.steps, self.plan))
+    }
+
+    async fn read(&self) -> Result<Vec<u8>, CommandError> {
+        let path = self.file.clone();
+        run_blocking(move || {
+            let mut data = Vec::new();
+            let read = if path.as_os_str() == "-" {
+                std::io::stdin().read_to_end(&mut data).map(|_| data)
+            } else {
+                std::fs::read(&path)
+            };
+            let message = |error| format!("cannot read {}: {error}", path.display());
+            read.map_err(|error| CommandError::WithCode { message: message(error), code: report::INVALID })
+        })
+        .await
+    }
+}

@@ -1,0 +1,166 @@
+//! The steps that bring the registry in line with a file, validated by a dry run.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::{StreamExt, stream};
+use zms_sdk::{
+    admin::{Admin, AdminError, EntryName, Format},
+    spi::SharedRegistry,
+};
+
+use super::{
+    entries::Comparison,
+    step::{Change, Edit, Step, explained},
+};
+use crate::{
+    commands::registry::{
+        CONCURRENCY,
+        dry_run::DryRun,
+        file::{Fault, Place, RegistryFile},
+        problem::{CircuitBreaker, Problem},
+        snapshot::Snapshot,
+    },
+    context::Context,
+    error::CommandError,
+    java_entries,
+    unread::{self, TopicChange, clusters_of},
+};
+
+pub(crate) struct Plan<'a> {
+    pub(super) file: &'a RegistryFile,
+    pub(super) registry: SharedRegistry,
+    pub(super) snapshot: Snapshot,
+    /// Ordered by kind. A step depends only on those of earlier kinds.
+    pub(super) steps: Vec<Step<'a>>,
+    /// With any fault, nothing may be written.
+    pub(crate) faults: Vec<Fault>,
+}
+
+impl<'a> Plan<'a> {
+    pub(crate) async fn new(
+        file: &'a RegistryFile,
+        registry: SharedRegistry,
+        format: Option<Format>,
+    ) -> Result<Self, CommandError> {
+        let (snapshot, mut faults) = (Snapshot::read(&registry).await?, Vec::new());
+        let mut steps = Comparison { file, snapshot: &snapshot, format }.steps(&mut faults);
+        for (path, (place, ())) in &file.unreadable {
+            let mut step = Step::new(place);
+            if registry.read(path).await.map_err(AdminError::from)?.is_none() {
+                let message = "could not be parsed when it was exported; add it again by hand".to_owned();
+                step.problem = Some(Problem { message, code: CommandError::Unreadable(1).code() });
+            }
+            steps.push(step);
+        }
+        let mut plan = Self { file, registry, snapshot, steps, faults };
+        plan.dry_run().await?;
+        Ok(plan)
+    }
+
+    /// Includes the steps that are already refused, whose values must be valid too.
+    async fn dry_run(&mut self) -> Result<(), CommandError> {
+        let admin = &Admin::new(DryRun::over(self.registry.clone()));
+        for kind in self.steps.chunk_by_mut(|one, other| one.place.kind == other.place.kind) {
+            let writes = stream::iter(kind).map(|step| async move {
+                let result = if let Some(edit) = &step.edit { edit.write(admin).await } else { Ok(true) };
+                (step, result)
+            });
+            let mut writes = writes.buffer_unordered(CONCURRENCY);
+            while let Some((step, result)) = writes.next().await {
+                match result {
+                    Ok(_) => {}
+                    Err(AdminError::Invalid { field, reason }) => {
+                        self.faults.push(invalid(step.place, &field, &reason));
+                    }
+                    Err(error @ AdminError::Secret { .. }) => {
+                        self.faults.push(step.place.fault("properties", error));
+                    }
+                    // The entry that it needs has a fault or a problem of its own.
+                    Err(AdminError::Missing { .. }) if !step.needs.is_empty() => {}
+                    Err(error) => match explained(error) {
+                        outage if outage.is_timeout() => return Err(outage.into()),
+                        problem => step.check(Err(problem)),
+                    },
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the problems of the steps as faults.
+    pub(crate) fn refusals(&self) -> impl Iterator<Item = Fault> {
+        self.steps.iter().filter_map(|step| Some(step.place.fault("", step.problem.as_ref()?)))
+    }
+
+    /// Refuses the steps that need an entry that is not going to be added.
+    pub(super) fn refuse_dependents(&mut self) {
+        let mut refused = BTreeSet::new();
+        for step in &mut self.steps {
+            if let Some((kind, name)) = step.needs.iter().find(|need| refused.contains(*need)) {
+                step.refuse(format!("needs {kind} {name}, which is not added"));
+            }
+            if step.problem.is_some() {
+                refused.insert((step.place.kind, step.place.name.clone()));
+            }
+        }
+    }
+
+    pub(super) async fn carry_out(&mut self, context: &Context) {
+        let (registry, breaker) = (&self.registry.clone(), &CircuitBreaker::default());
+        let mut kinds: Vec<_> = self.steps.iter().map(|step| step.place.kind).collect();
+        kinds.dedup();
+        for kind in kinds {
+            let steps = self
+                .steps
+                .iter_mut()
+                .filter(|it| it.place.kind == kind && it.problem.is_none() && it.has_writes());
+            let writes = stream::iter(steps).for_each_concurrent(CONCURRENCY, |step| async move {
+                let result = breaker.call(step.carry_out(registry)).await;
+                step.check(result);
+            });
+            writes.await;
+            self.refuse_dependents();
+        }
+        self.warn(context).await;
+    }
+
+    /// Prints the warnings that `add` and `set` print.
+    async fn warn(&self, context: &Context) {
+        let (mut written, mut topics) = (Vec::new(), BTreeMap::new());
+        for edit in
+            self.steps.iter().filter(|step| step.problem.is_none()).filter_map(|step| step.edit.as_ref())
+        {
+            match edit {
+                Edit::Cluster(name, _) => written.push(EntryName::Cluster(name.clone())),
+                Edit::Topic(name, Change { before, after }) => {
+                    written.push(EntryName::Topic(name.clone()));
+                    if let Some(before) = before {
+                        let [old, new] = [before, after].map(|it| clusters_of(&it.cluster, it.gate.as_ref()));
+                        topics.insert(name.clone(), TopicChange { meta: after.clone(), left: &old - &new });
+                    }
+                }
+                Edit::Group(name, Change { before, after }) => {
+                    written.push(EntryName::Group(name.clone()));
+                    if let Some(before) = before {
+                        unread::warn_after_group_change(context, name, before, after).await;
+                    }
+                }
+            }
+        }
+        java_entries::warn(&Admin::new(self.registry.clone()), written).await;
+        unread::warn_after_topic_change(context, &topics).await;
+    }
+}
+
+/// Finds the line of a field that `Admin` has rejected.
+fn invalid(place: &Place, field: &str, reason: &str) -> Fault {
+    let Some(name) = field.strip_prefix("property ") else {
+        return place.fault(field, format!("{field}: {reason}"));
+    };
+    let table = match place.kind {
+        "cluster" => "properties",
+        "topic" => "producer",
+        _ => "consumer",
+    };
+    place.fault(&format!("{table}.{name}"), format!("{table}.{name}: {reason}"))
+}

@@ -1,0 +1,126 @@
+//! The result of `apply`.
+
+use std::fmt::Write as _;
+
+use serde_json::{Value, json};
+
+use super::step::{Difference, Edit, Step};
+use crate::{
+    commands::registry::file::{Fault, Place, write},
+    error::CommandError,
+    output::{
+        text::{plural, sanitize},
+        view::{PROBLEM, View},
+    },
+};
+
+/// The exit code for an invalid file.
+pub(super) const INVALID: u8 = 21;
+
+pub(super) fn invalid(file: &str, mut faults: Vec<Fault>) -> View {
+    faults.sort();
+    let faults: Vec<_> =
+        faults.iter().map(|Fault { line, message }| format!("{file}:{line}: {message}")).collect();
+    let message = format!("{} in {file}; nothing was changed", plural(faults.len() as u64, "error"));
+    View::Report {
+        text: faults.iter().map(|fault| sanitize(fault) + "\n").collect(),
+        value: json!({ "file": file, "ok": false, "faults": faults }),
+        failure: Some(CommandError::WithCode { message, code: INVALID }),
+    }
+}
+
+/// Lists the entries that are not unchanged, or have a warning.
+pub(super) fn outcome(file: &str, steps: &[Step<'_>], is_plan: bool) -> View {
+    let (mut text, mut entries) = (String::new(), Vec::new());
+    for step in steps.iter().filter(|step| action(step) != "none" || !step.warnings.is_empty()) {
+        let (Place { kind, name, line, .. }, differences) = (step.place, differences(step));
+        let _ = writeln!(text, "{kind} {} (line {line}): {}", sanitize(name), verb(action(step), is_plan));
+        let notes = step.problem.iter().map(ToString::to_string);
+        for note in notes.chain(step.warnings.iter().map(|warning| format!("warning: {warning}"))) {
+            let _ = writeln!(text, "  {}", sanitize(&note));
+        }
+        for Difference { key, from, to } in &differences {
+            for (sign, value) in [('-', from), ('+', to)] {
+                if let Some(value) = value {
+                    let _ =
+                        writeln!(text, "  {sign} {key} = {}", write::value(value).replace('\n', "\n    "));
+                }
+            }
+        }
+        let changes =
+            differences.into_iter().map(|it| json!({ "key": it.key, "from": it.from, "to": it.to }));
+        let mut entry = json!({
+            "kind": kind,
+            "name": name,
+            "line": line,
+            "action": action(step),
+            "changes": changes.collect::<Value>(),
+            "warnings": step.warnings,
+        });
+        if let Some(problem) = &step.problem {
+            entry[PROBLEM] = problem.message.as_str().into();
+        }
+        entries.push(entry);
+    }
+    let count = |wanted: &str| steps.iter().filter(|step| action(step) == wanted).count();
+    let totals = ["add", "change", "none", "skip"]
+        .map(|action| format!("{} {}", count(action), verb(action, is_plan)));
+    let _ = writeln!(text, "{}", totals.join(", "));
+    let failure = steps.iter().find_map(|step| step.problem.as_ref()).map(|first| CommandError::WithCode {
+        message: format!(
+            "{} of the {} entries in {file} {} applied",
+            count("skip"),
+            steps.len(),
+            if is_plan { "would not be" } else { "were not" }
+        ),
+        code: first.code,
+    });
+    let value = json!({ "file": file, "ok": failure.is_none(), "plan": is_plan, "entries": entries, "unchanged": count("none") });
+    View::Report { value, text, failure }
+}
+
+fn action(step: &Step<'_>) -> &'static str {
+    if step.problem.is_some() {
+        "skip"
+    } else if !step.has_writes() {
+        "none"
+    } else if step.edit.as_ref().is_some_and(Edit::is_new) || step.place.kind == "migration" {
+        "add"
+    } else {
+        "change"
+    }
+}
+
+fn verb(action: &str, is_plan: bool) -> &'static str {
+    match (action, is_plan) {
+        ("add", true) => "to add",
+        ("add", false) => "added",
+        ("change", true) => "to change",
+        ("change", false) => "changed",
+        ("none", _) => "unchanged",
+        _ => "not applied",
+    }
+}
+
+/// Returns the changes of the entry, the Kafka topic to create and the record to restore.
+fn differences(step: &Step<'_>) -> Vec<Difference> {
+    if step.problem.is_some() {
+        return Vec::new();
+    }
+    let mut differences = step.edit.as_ref().map(Edit::differences).unwrap_or_default();
+    let mut add =
+        |key: &str, value| differences.push(Difference { key: key.to_owned(), from: None, to: Some(value) });
+    if let Some((_, request)) = step.request {
+        add("partitions", json!(request.partitions));
+        if let Some(replication) = request.replication {
+            add("replication", json!(replication));
+        }
+        for (name, value) in &request.settings {
+            add(&format!("config.{}", json!(name)), json!(value));
+        }
+    }
+    if let Some((_, nodes)) = step.migration {
+        add("migration", json!(nodes.record.id));
+    }
+    differences
+}

@@ -1,0 +1,319 @@
+//! Keeps a stale file from routing clients to a cluster that a topic has left, and checks requests against the brokers.
+//!
+//! The registry's migration record is consulted first. It may have been lost with the registry, so the brokers are asked too.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use futures_util::{StreamExt, future::join_all, stream};
+use zms_sdk::{
+    ClusterName, TopicName,
+    admin::{Admin, BrokerKind},
+    spi::{NewTopic, TopicInfo},
+};
+
+use super::{
+    plan::Plan,
+    step::{Change, Edit, Step},
+};
+use crate::{
+    commands::registry::{
+        CONCURRENCY,
+        brokers::Brokers,
+        dry_run::DryRun,
+        file::{Fault, RegistryFile},
+        problem::Problem,
+        snapshot::Snapshot,
+    },
+    context::Context,
+};
+
+/// A cluster that has responded, with the names of its topics.
+struct Connection {
+    brokers: Arc<Brokers>,
+    topics: BTreeSet<String>,
+}
+
+/// The Kafka clusters that the checks need. No other kind of cluster can be migrated.
+struct Clusters(BTreeMap<ClusterName, Result<Connection, Problem>>);
+
+impl Plan<'_> {
+    /// Checks the new routes against migration records only.
+    pub(crate) fn check_records(&mut self) {
+        for step in &mut self.steps {
+            for (topic, cluster) in new_routes(step) {
+                step.check(ensure_not_left(self.file, &self.snapshot, &topic, &cluster));
+                let filed = self.file.migrations.get(&topic).map(|(_, nodes)| nodes);
+                if self
+                    .snapshot
+                    .migrations
+                    .get(&topic)
+                    .ok()
+                    .flatten()
+                    .or(filed)
+                    .is_some_and(|it| it.is_fenced(&cluster))
+                {
+                    step.check(Err(closed(&topic, &cluster)));
+                }
+            }
+        }
+    }
+
+    /// Reports the requests that cannot be handled without the brokers. A plan only warns, so that it can validate a file.
+    pub(super) fn skip_requests(&mut self, is_plan: bool) {
+        for step in self.steps.iter_mut().filter(|step| step.request.is_some()) {
+            let reason =
+                "partitions, replication and config need the brokers; omit --no-broker-checks".to_owned();
+            if is_plan { step.warnings.push(reason) } else { step.refuse(reason) }
+        }
+    }
+
+    /// Checks the new routes against migration records and brokers, and decides which Kafka topics to create.
+    pub(super) async fn check_routes(&mut self, context: &Context) {
+        for step in &mut self.steps {
+            for (topic, cluster) in new_routes(step) {
+                step.check(ensure_not_left(self.file, &self.snapshot, &topic, &cluster));
+            }
+            // A migration changes the topic's configs, so they cannot be compared until it ends.
+            if let Some(running) = step.request.and_then(|(_, it)| self.snapshot.ensure_idle(&it.topic).err())
+            {
+                step.check(Err(running));
+            }
+        }
+        self.refuse_dependents();
+        let (clusters, file) = (&self.connect(context).await, self.file);
+        let steps = self.steps.iter_mut().filter(|step| step.problem.is_none());
+        let checks = stream::iter(steps).map(|step| async move {
+            let result = clusters.check(file, step).await;
+            result.unwrap_or_else(|problem| {
+                step.check(Err(problem));
+                None
+            })
+        });
+        let faults: Vec<_> = checks.buffer_unordered(CONCURRENCY).collect().await;
+        self.faults.extend(faults.into_iter().flatten());
+    }
+
+    async fn connect(&self, context: &Context) -> Clusters {
+        let admin = &Admin::new(DryRun::over(self.registry.clone()));
+        let (mut needed, mut all) = (BTreeSet::new(), BTreeSet::new());
+        for step in self.steps.iter().filter(|step| step.problem.is_none()) {
+            needed.extend(new_routes(step).into_iter().map(|(_, cluster)| cluster));
+            needed.extend(step.request.map(|(cluster, _)| cluster.clone()));
+            // Connect as the file says. The plan has made this write before, and `carry_out` reports its errors.
+            if let Some(edit @ Edit::Cluster(name, _)) = &step.edit {
+                let _ = edit.write(admin).await;
+                all.insert(name.clone());
+            }
+        }
+        // A topic may have been migrated to any cluster.
+        if self.steps.iter().any(|step| step.problem.is_none() && new_topic(step).is_some()) {
+            needed
+                .extend(self.snapshot.clusters.readable().flat_map(|(name, _)| name.parse::<ClusterName>()));
+            needed.append(&mut all);
+        }
+        let connect = async |name: &ClusterName| {
+            if admin.cluster(name).await?.broker != BrokerKind::Kafka {
+                return Ok::<_, Problem>(None);
+            }
+            let brokers = Arc::new(Brokers::connect(context, admin, name, context.timeout()).await?);
+            Ok(Some(Connection { topics: brokers.topics().await?.names, brokers }))
+        };
+        let connections = join_all(needed.iter().map(&connect)).await;
+        Clusters(
+            needed
+                .into_iter()
+                .zip(connections)
+                .filter_map(|(name, it)| Some((name, it.transpose()?)))
+                .collect(),
+        )
+    }
+}
+
+impl Clusters {
+    fn brokers(&self, cluster: &ClusterName) -> Result<Option<&Arc<Brokers>>, Problem> {
+        let connection = self.0.get(cluster).map(Result::as_ref).transpose().map_err(Clone::clone)?;
+        Ok(connection.map(|it| &it.brokers))
+    }
+
+    /// Returns a fault if the brokers reject a requested topic.
+    async fn check(&self, file: &RegistryFile, step: &mut Step<'_>) -> Result<Option<Fault>, Problem> {
+        for (topic, cluster) in new_routes(step) {
+            let unverified = |problem: Problem| Problem {
+                message: format!("{problem}; if {topic} is known to be on {cluster}, add --no-broker-checks"),
+                ..problem
+            };
+            let Some(brokers) = self.brokers(&cluster).map_err(unverified)? else { continue };
+            let exists = brokers.topic(&topic).await.map_err(unverified)?.is_some();
+            if exists && brokers.is_closed(&topic).await.map_err(unverified)? {
+                return Err(closed(&topic, &cluster));
+            }
+            if new_topic(step) == Some(&cluster) {
+                self.check_other_clusters(file, step, &topic, exists)?;
+            }
+        }
+        let Some((cluster, request)) = step.request else { return Ok(None) };
+        let not_kafka = || {
+            Problem::refused(format!(
+                "cluster {cluster} is not a Kafka cluster; create the topic there by hand"
+            ))
+        };
+        let brokers = self.brokers(cluster)?.ok_or_else(not_kafka)?;
+        if let Some(found) = brokers.topic(&request.topic).await? {
+            step.request = None;
+            return compare(request, &found, brokers).await.map(|()| None);
+        }
+        step.brokers = Some(Arc::clone(brokers));
+        let rejection = brokers.validate(request).await?;
+        Ok(rejection.map(|reason| {
+            let key = if reason.to_lowercase().replace(' ', "").contains("replicationfactor") {
+                "replication"
+            } else {
+                "config"
+            };
+            step.place.fault(key, format!("cluster {cluster} rejects the topic: {reason}"))
+        }))
+    }
+
+    /// Looks for a migration that has left no fence: the source had none, or the topic has been deleted there.
+    fn check_other_clusters(
+        &self,
+        file: &RegistryFile,
+        step: &mut Step<'_>,
+        topic: &TopicName,
+        exists: bool,
+    ) -> Result<(), Problem> {
+        let routes = new_routes(step);
+        let cluster = &routes[0].1;
+        let is_explained = |other: &ClusterName| {
+            routes.iter().any(|(_, routed)| routed == other)
+                || file.migrations.get(topic).is_some_and(|(_, nodes)| nodes.has_left(other))
+        };
+        let others = self.0.iter().filter(|(name, _)| !is_explained(name));
+        let other =
+            others.clone().find(|(_, it)| it.as_ref().is_ok_and(|it| it.topics.contains(topic.as_str())));
+        match (other, exists) {
+            (Some((other, _)), false) => {
+                return Err(Problem::refused(format!(
+                    "exists on cluster {other} but not on {cluster}, so it may have been migrated; correct the file, or \
+                     create it with `zmsctl topic create {topic} --cluster {cluster}`"
+                )));
+            }
+            (Some((other, _)), true) => step.warnings.push(format!(
+                "also exists on cluster {other}; if it was migrated there without a write fence, the file is out of date"
+            )),
+            (None, false) if step.request.is_none() => {
+                step.warnings.push(format!("does not exist on cluster {cluster}; `partitions` in the file creates it"));
+            }
+            (None, _) => {}
+        }
+        for (name, _) in others.filter(|(_, connection)| connection.is_err()) {
+            step.warnings.push(format!(
+                "not checked whether it also exists on cluster {name}, which cannot be reached"
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the cluster of a topic that the step adds.
+fn new_topic<'s>(step: &'s Step<'_>) -> Option<&'s ClusterName> {
+    match &step.edit {
+        Some(Edit::Topic(_, Change { before: None, after })) => Some(&after.cluster),
+        _ => None,
+    }
+}
+
+/// Returns each topic and cluster to which the step starts to route clients. A new topic's own cluster is first.
+///
+/// A group's own cluster is never among them: it is that of its topic.
+fn new_routes(step: &Step<'_>) -> Vec<(TopicName, ClusterName)> {
+    match &step.edit {
+        Some(Edit::Topic(name, Change { before, after })) => {
+            let gate = after.gate.as_ref().filter(|_| before.as_ref().is_none_or(|it| it.gate != after.gate));
+            let clusters = new_topic(step)
+                .into_iter()
+                .chain(gate.map(|it| &it.cluster).filter(|it| **it != after.cluster));
+            clusters.map(|cluster| (name.clone(), cluster.clone())).collect()
+        }
+        Some(Edit::Group(_, Change { before, after })) => {
+            let is_new = before
+                .as_ref()
+                .is_none_or(|it| it.gate != after.gate || it.topic_names() != after.topic_names());
+            let Some(gate) = after.gate.as_ref().filter(|gate| is_new && gate.cluster != after.cluster)
+            else {
+                return Vec::new();
+            };
+            after.topic_names().into_iter().map(|topic| (topic, gate.cluster.clone())).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Fails if the registry knows of a migration away from `cluster` that the file does not. A file with the same record may
+/// describe a manual switch back.
+fn ensure_not_left(
+    file: &RegistryFile,
+    snapshot: &Snapshot,
+    topic: &TopicName,
+    cluster: &ClusterName,
+) -> Result<(), Problem> {
+    let Some(stored) = snapshot.migrations.get(topic)? else { return Ok(()) };
+    let is_known = file
+        .migrations
+        .get(topic)
+        .is_some_and(|(_, filed)| filed.record.id == stored.record.id && !filed.record.is_running());
+    if is_known || !stored.has_left(cluster) {
+        return Ok(());
+    }
+    Err(Problem::refused(format!(
+        "a migration has taken {topic} from cluster {cluster}; see `zmsctl migrate status {topic}`, and correct the file"
+    )))
+}
+
+fn closed(topic: &TopicName, cluster: &ClusterName) -> Problem {
+    Problem::refused(format!(
+        "{topic} is closed on cluster {cluster} by the write fence of a migration; correct the file to name the cluster that \
+         it was migrated to"
+    ))
+}
+
+/// Fails if an existing topic differs from the request.
+async fn compare(request: &NewTopic, found: &TopicInfo, brokers: &Brokers) -> Result<(), Problem> {
+    let mut differences = Vec::new();
+    if found.partitions != request.partitions {
+        differences.push(format!("{} partitions, not {}", found.partitions, request.partitions));
+    }
+    if let Some(wanted) = request.replication.filter(|wanted| *wanted != found.replication) {
+        differences.push(format!("replication {}, not {wanted}", found.replication));
+    }
+    if !request.settings.is_empty() {
+        let settings = brokers.settings(&request.topic).await?;
+        for (name, wanted) in &request.settings {
+            match settings.get(name) {
+                Some(value) if is_same_config(value, wanted) => {}
+                Some(value) => differences.push(format!("{name}={value}, not {wanted}")),
+                None => differences.push(format!("no config {name}")),
+            }
+        }
+    }
+    if differences.is_empty() {
+        return Ok(());
+    }
+    let differences = differences.join("; ");
+    Err(Problem::refused(format!(
+        "exists in Kafka with {differences}; `apply` does not alter existing topics"
+    )))
+}
+
+/// Brokers report a value in their own spelling: `0.5` for `0.50`, and lists without spaces.
+fn is_same_config(one: &str, other: &str) -> bool {
+    let [one, other] = [one, other].map(|text| text.replace(' ', "").to_ascii_lowercase());
+    let number = |text: &str| text.parse().ok().map(f64::to_bits);
+    one == other
+        || ((one.contains('.') || other.contains('.'))
+            && number(&one).is_some()
+            && number(&one) == number(&other))
+}

@@ -1,0 +1,213 @@
+//! The writes for one table of the file.
+
+use std::sync::Arc;
+
+use serde_json::Value;
+use zms_core::metadata::path;
+use zms_sdk::{
+    ClusterName, GroupName, TopicName,
+    admin::{Admin, AdminError, ClusterMeta, GroupMeta, Safety, TopicMeta},
+    spi::{NewTopic, SharedRegistry},
+};
+
+use crate::{
+    commands::registry::{
+        brokers::Brokers,
+        file::{
+            Place,
+            fields::{self, Fields},
+            write::flatten,
+        },
+        migration::MigrationNodes,
+        problem::Problem,
+    },
+    error::CommandError,
+};
+
+pub(crate) struct Step<'a> {
+    pub(super) place: &'a Place,
+    /// `None` if the entry is unchanged.
+    pub(super) edit: Option<Edit>,
+    /// The migration record to restore.
+    pub(super) migration: Option<(&'a TopicName, &'a MigrationNodes)>,
+    /// The Kafka topic that the file requests. Reset once it is known to exist.
+    pub(super) request: Option<(&'a ClusterName, &'a NewTopic)>,
+    /// The brokers that have validated the request.
+    pub(super) brokers: Option<Arc<Brokers>>,
+    /// The kinds and names of the entries that must be added first.
+    pub(super) needs: Vec<(&'static str, String)>,
+    pub(super) warnings: Vec<String>,
+    /// Why the step is not carried out, or has failed.
+    pub(super) problem: Option<Problem>,
+}
+
+pub(super) enum Edit {
+    Cluster(ClusterName, Change<ClusterMeta>),
+    Topic(TopicName, Change<TopicMeta>),
+    Group(GroupName, Change<GroupMeta>),
+}
+
+pub(super) struct Change<M> {
+    /// `None` for a new entry.
+    pub(super) before: Option<M>,
+    pub(super) after: M,
+}
+
+/// A key whose value changes.
+pub(super) struct Difference {
+    pub(super) key: String,
+    pub(super) from: Option<Value>,
+    pub(super) to: Option<Value>,
+}
+
+impl<'a> Step<'a> {
+    pub(super) fn new(place: &'a Place) -> Self {
+        let (needs, warnings) = Default::default();
+        Self {
+            place,
+            edit: None,
+            migration: None,
+            request: None,
+            brokers: None,
+            needs,
+            warnings,
+            problem: None,
+        }
+    }
+
+    /// Keeps the first problem.
+    pub(super) fn refuse(&mut self, reason: String) {
+        self.check(Err(Problem::refused(reason)));
+    }
+
+    pub(super) fn check(&mut self, result: Result<(), Problem>) {
+        self.problem = self.problem.take().or(result.err());
+    }
+
+    pub(super) fn has_writes(&self) -> bool {
+        self.edit.is_some() || self.migration.is_some() || self.brokers.is_some()
+    }
+
+    /// The entry comes last, so that clients find the topic and its record as soon as they find the entry.
+    pub(super) async fn carry_out(&self, registry: &SharedRegistry) -> Result<(), Problem> {
+        let admin = Admin::new(registry.clone());
+        // `Admin` permits some changes of settings during a migration, and one may have started since the plan.
+        for topic in self.topics() {
+            if admin.migration(&topic).await?.is_some_and(|record| record.is_running()) {
+                return Err(AdminError::Moving {
+                    topic: topic.to_string(),
+                    state: "just started".to_owned(),
+                }
+                .into());
+            }
+        }
+        if let Some((brokers, (_, request))) = self.brokers.as_ref().zip(self.request) {
+            brokers.create(request).await?;
+        }
+        if let Some((topic, nodes)) = self.migration {
+            nodes.restore(&**registry, topic).await?;
+        }
+        let Some(edit) = &self.edit else { return Ok(()) };
+        match edit.write(&admin).await {
+            Ok(true) => Ok(()),
+            Ok(false) | Err(AdminError::Exists { .. }) => {
+                Err(CommandError::Exists("was changed concurrently; run this again".to_owned()).into())
+            }
+            Err(error) => Err(explained(error)),
+        }
+    }
+
+    /// The topics whose migrations the step must not interfere with.
+    pub(super) fn topics(&self) -> Vec<TopicName> {
+        match &self.edit {
+            Some(Edit::Topic(name, _)) => vec![name.clone()],
+            Some(Edit::Group(_, Change { before, after })) => {
+                before.iter().chain([after]).flat_map(GroupMeta::topic_names).collect()
+            }
+            _ => self.request.iter().map(|(_, request)| request.topic.clone()).collect(),
+        }
+    }
+}
+
+impl Edit {
+    pub(super) fn is_new(&self) -> bool {
+        match self {
+            Self::Cluster(_, change) => change.before.is_none(),
+            Self::Topic(_, change) => change.before.is_none(),
+            Self::Group(_, change) => change.before.is_none(),
+        }
+    }
+
+    pub(super) fn differences(&self) -> Vec<Difference> {
+        match self {
+            Self::Cluster(name, change) => {
+                change.differences(|it| fields::of_cluster(&path::cluster(name), it))
+            }
+            Self::Topic(name, change) => change.differences(|it| fields::of_topic(&path::topic(name), it)),
+            Self::Group(name, change) => change.differences(|it| fields::of_group(&path::group(name), it)),
+        }
+    }
+
+    /// Returns `false` if the entry is no longer the one that the plan has read.
+    ///
+    /// `Admin` writes at the version that it passed to the closure, and calls it again after a conflict.
+    pub(super) async fn write(&self, admin: &Admin) -> Result<bool, AdminError> {
+        let (mut is_current, safety) = (true, Safety::Checked);
+        match self {
+            Self::Cluster(name, Change { before: None, after }) => {
+                admin.add_cluster(name, after.format(), |it| it.clone_from(after)).await?;
+            }
+            Self::Topic(name, Change { before: None, after }) => {
+                admin.add_topic(name, after.format(), &after.cluster, |it| it.clone_from(after)).await?;
+            }
+            Self::Group(name, Change { before: None, after }) => {
+                admin.add_group(name, after.format(), &after.topic, |it| it.clone_from(after)).await?;
+            }
+            Self::Cluster(name, change) => {
+                admin.set_cluster(name, |it| is_current = change.replace(it)).await?;
+            }
+            Self::Topic(name, change) => {
+                admin.set_topic(name, safety, |it| is_current = change.replace(it)).await?;
+            }
+            Self::Group(name, change) => {
+                admin.set_group(name, safety, |it| is_current = change.replace(it)).await?;
+            }
+        }
+        Ok(is_current)
+    }
+}
+
+impl<M: Clone + PartialEq> Change<M> {
+    fn replace(&self, found: &mut M) -> bool {
+        let is_current = self.before.as_ref() == Some(&*found);
+        if is_current {
+            found.clone_from(&self.after);
+        }
+        is_current
+    }
+
+    fn differences(&self, fields: impl Fn(&M) -> Fields) -> Vec<Difference> {
+        let (before, after) = (self.before.as_ref().map(&fields).unwrap_or_default(), fields(&self.after));
+        let (before, after) = (flatten(&before), flatten(&after));
+        let find =
+            |side: &[(String, &Value)], key: &str| side.iter().find(|it| it.0 == key).map(|it| it.1.clone());
+        let removed = before.iter().filter(|(key, _)| find(&after, key).is_none());
+        let all = after.iter().chain(removed);
+        all.map(|(key, _)| Difference { key: key.clone(), from: find(&before, key), to: find(&after, key) })
+            .filter(|it| it.from != it.to)
+            .collect()
+    }
+}
+
+/// Replaces the advice to use `--force`, which this command does not have.
+pub(super) fn explained(error: AdminError) -> Problem {
+    match error {
+        AdminError::InUse { users, .. } => {
+            Problem::refused(format!("in use by {}; stop them first", users.join(", ")))
+        }
+        AdminError::Misplaced { topic, cluster, lives_on, .. } => Problem::refused(format!(
+            "would read {topic} from cluster {cluster}, but the topic is on {lives_on}"
+        )),
+        error => error.into(),
+    }
+}

@@ -1,0 +1,145 @@
+//! Asks one cluster about its topics and groups, off the async threads.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use zms_sdk::{
+    ClusterName, TopicName,
+    admin::Admin,
+    producer::FailureKind,
+    spi::{BrokerGroup, ClusterAdmin, EngineError, Inspector, Listing, MigrationClient, NewTopic, TopicInfo},
+};
+
+use super::problem::{CircuitBreaker, Problem};
+use crate::{
+    context::{Context, run_blocking},
+    error::CommandError,
+};
+
+/// The interval between checks whether a new topic has reached the brokers' metadata.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+pub(crate) struct Brokers {
+    cluster: ClusterName,
+    client: Arc<dyn MigrationClient>,
+    timeout: Duration,
+    breaker: CircuitBreaker,
+}
+
+/// The interfaces of an engine's client.
+struct Client<'a> {
+    migration: &'a dyn MigrationClient,
+    admin: &'a dyn ClusterAdmin,
+    inspector: &'a dyn Inspector,
+    timeout: Duration,
+}
+
+impl Brokers {
+    /// Fails unless the brokers respond, with the cluster id that the entry expects.
+    pub(crate) async fn connect(
+        context: &Context,
+        admin: &Admin,
+        cluster: &ClusterName,
+        timeout: Duration,
+    ) -> Result<Self, Problem> {
+        let client = context.cluster_inspector(admin, cluster).await?;
+        let brokers = Self { cluster: cluster.clone(), client, timeout, breaker: CircuitBreaker::default() };
+        let id = brokers.request("cannot connect", |it| it.admin.cluster_id(it.timeout)).await?;
+        match &admin.cluster(cluster).await?.kafka_id {
+            Some(expected) if *expected != id => Err(Problem::refused(format!(
+                "cluster {cluster} should have the id {expected}, but its brokers report {id}; check its bootstrap servers"
+            ))),
+            _ => Ok(brokers),
+        }
+    }
+
+    pub(crate) async fn topics(&self) -> Result<Listing, Problem> {
+        self.request("cannot list the topics", |it| it.inspector.topics(it.timeout)).await
+    }
+
+    pub(crate) async fn topic(&self, topic: &TopicName) -> Result<Option<TopicInfo>, Problem> {
+        let topic = topic.clone();
+        self.request("cannot describe the topic", move |it| it.admin.topic(&topic, it.timeout)).await
+    }
+
+    /// Returns whether an existing topic has a write fence.
+    pub(crate) async fn is_closed(&self, topic: &TopicName) -> Result<bool, Problem> {
+        let (topic, what) = (topic.clone(), "cannot tell whether a migration has closed the topic");
+        self.request(what, move |it| it.inspector.has_write_fence(&topic, it.timeout)).await
+    }
+
+    pub(super) async fn settings(&self, topic: &TopicName) -> Result<BTreeMap<String, String>, Problem> {
+        let topic = topic.clone();
+        self.request("cannot read the topic's configs", move |it| it.admin.topic_settings(&topic, it.timeout))
+            .await
+    }
+
+    pub(super) async fn groups(&self) -> Result<Listing, Problem> {
+        self.request("cannot list the groups", |it| it.inspector.groups(it.timeout)).await
+    }
+
+    /// Returns the protocol type of each group that is not a consumer group.
+    pub(super) async fn other_groups(&self) -> Result<BTreeMap<String, String>, Problem> {
+        let what = "cannot list the groups that are not consumer groups";
+        self.request(what, |it| it.inspector.other_groups(it.timeout)).await
+    }
+
+    pub(super) async fn group(&self, group: &str) -> Result<BrokerGroup, Problem> {
+        let group = group.to_owned();
+        self.request("cannot describe the group", move |it| it.inspector.group(&group, it.timeout)).await
+    }
+
+    /// Returns the reason why the brokers would reject a new topic, if they would.
+    pub(super) async fn validate(&self, topic: &NewTopic) -> Result<Option<String>, Problem> {
+        let topic = topic.clone();
+        self.request("cannot create the topic", move |it| {
+            let validate = |topic: &NewTopic| it.migration.create_topic(topic, true, it.timeout);
+            let result = match validate(&topic) {
+                // Before Kafka 2.4 a request cannot leave the replication factor to the brokers.
+                Err(error) if error.kind == FailureKind::Unsuited && topic.replication.is_none() => {
+                    validate(&NewTopic { replication: Some(1), ..topic })
+                }
+                result => result,
+            };
+            match result {
+                Err(error) if error.kind == FailureKind::Rejected => Ok(Some(error.reason)),
+                result => result.map(|_| None),
+            }
+        })
+        .await
+    }
+
+    /// Creates a topic, and waits until a broker reports it.
+    pub(super) async fn create(&self, topic: &NewTopic) -> Result<(), Problem> {
+        let new = topic.clone();
+        self.request("cannot create the topic", move |it| it.admin.create_topic(&new, it.timeout)).await?;
+        let appears = async {
+            while self.topic(&topic.topic).await?.is_none() {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            Ok(())
+        };
+        tokio::time::timeout(self.timeout, appears).await.unwrap_or_else(|_| {
+            let message =
+                format!("cluster {} has created the topic, but does not report it yet", self.cluster);
+            Err(CommandError::Unavailable(message).into())
+        })
+    }
+
+    async fn request<T: Send + 'static>(
+        &self,
+        what: &'static str,
+        send: impl FnOnce(Client<'_>) -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, Problem> {
+        let (migration, cluster, timeout) = (Arc::clone(&self.client), self.cluster.clone(), self.timeout);
+        let request = run_blocking(move || {
+            let Some((admin, inspector)) = migration.admin().zip(migration.inspector()) else {
+                return Err(CommandError::Refused(format!(
+                    "cluster {cluster}: {what}: its engine does not offer this"
+                )));
+            };
+            send(Client { migration: &*migration, admin, inspector, timeout })
+                .map_err(|error| CommandError::Cluster { cluster, what: what.to_owned(), error })
+        });
+        self.breaker.call(async { Ok(request.await?) }).await
+    }
+}

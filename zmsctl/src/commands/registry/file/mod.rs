@@ -1,0 +1,75 @@
+//! The file that `export` writes and `apply` reads.
+
+pub(super) mod fields;
+mod parse;
+mod table;
+pub(super) mod write;
+
+use std::collections::BTreeMap;
+
+use zms_sdk::{
+    ClusterName, GroupName, TopicName,
+    admin::{BrokerKind, Format, GrayRelease, StatisticsLogger},
+    consumer::ConsumeFrom,
+    spi::NewTopic,
+};
+
+pub(super) use self::table::{Fault, Place};
+use super::migration::MigrationNodes;
+
+/// The version of the file's layout.
+pub(super) const SCHEMA: i32 = 1;
+
+type Settings = BTreeMap<String, String>;
+
+#[derive(Default)]
+pub(super) struct RegistryFile {
+    pub(super) clusters: BTreeMap<ClusterName, (Place, ClusterTable)>,
+    pub(super) topics: BTreeMap<TopicName, (Place, TopicTable)>,
+    pub(super) groups: BTreeMap<GroupName, (Place, GroupTable)>,
+    pub(super) migrations: BTreeMap<TopicName, (Place, MigrationNodes)>,
+    /// The znodes that the export could not parse, by path.
+    pub(super) unreadable: BTreeMap<String, (Place, ())>,
+}
+
+/// The keys of every kind of entry. `None` keeps what the registry has.
+pub(super) struct Encoding {
+    pub(super) format: Option<Format>,
+    /// The unknown fields.
+    pub(super) extra: Option<String>,
+}
+
+pub(super) struct ClusterTable {
+    pub(super) bootstrap: String,
+    pub(super) broker: BrokerKind,
+    pub(super) cluster_id: Option<String>,
+    pub(super) server_ips: Option<String>,
+    pub(super) properties: Settings,
+    /// The properties that the export has left out, and `extra` if it has left that out.
+    pub(super) omitted_secrets: Vec<String>,
+    pub(super) encoding: Encoding,
+}
+
+pub(super) struct TopicTable {
+    pub(super) cluster: ClusterName,
+    pub(super) gate: Option<GrayRelease>,
+    pub(super) statistics: StatisticsLogger,
+    pub(super) producer: Settings,
+    /// The topic to create in Kafka.
+    pub(super) request: Option<NewTopic>,
+    pub(super) encoding: Encoding,
+}
+
+pub(super) struct GroupTable {
+    /// Never empty.
+    pub(super) topics: Vec<TopicName>,
+    pub(super) cluster: Option<ClusterName>,
+    /// The topics that the group reads from another cluster than `cluster`.
+    pub(super) topic_clusters: BTreeMap<TopicName, ClusterName>,
+    pub(super) gate: Option<GrayRelease>,
+    pub(super) consume_from: ConsumeFrom,
+    pub(super) broadcast: bool,
+    pub(super) suspend: bool,
+    pub(super) consumer: Settings,
+    pub(super) encoding: Encoding,
+}

@@ -1,0 +1,71 @@
+//! Decides which of a cluster's topics to register, and registers them.
+
+use futures_util::{StreamExt, stream};
+use zms_core::stats::statistics;
+use zms_sdk::{TopicName, admin::TopicMeta, spi::Listing};
+
+use super::{
+    Import, left_out,
+    report::{Outcome, Report},
+};
+use crate::commands::registry::{CONCURRENCY, problem::Problem};
+
+/// The prefixes of the topics that Kafka and the services around it keep their own state in.
+const INTERNAL_PREFIXES: [&str; 3] = ["__", "_schemas", "_confluent"];
+
+impl Import<'_> {
+    pub(super) async fn topics(&self, listing: &Listing, report: &mut Report) {
+        if !listing.is_complete {
+            report.warn_of_hidden("topics", self.cluster);
+        }
+        let names = listing.names.iter().chain(&listing.internal).filter(|name| self.matches(name));
+        let outcomes = stream::iter(names).map(|name| async move {
+            (name.clone(), self.topic(name).await.unwrap_or_else(Outcome::Failed))
+        });
+        report.topics.0 = outcomes.buffer_unordered(CONCURRENCY).collect().await;
+    }
+
+    async fn topic(&self, name: &str) -> Result<Outcome, Problem> {
+        let (cluster, topic) = match TopicName::new(name) {
+            Ok(topic) => (self.cluster, topic),
+            Err(error) => return Ok(left_out(error.to_string())),
+        };
+        let migration = self.snapshot.migrations.get(name)?;
+        if let Err(running) = self.snapshot.ensure_idle(&topic) {
+            return Ok(left_out(running.message));
+        }
+        let has_left = migration.is_some_and(|it| it.has_left(cluster));
+        match self.snapshot.topics.get(name)? {
+            Some(entry) if has_left && entry.cluster != *cluster => {
+                return Ok(left_out(format!("the source of a migration; the topic is on {}", entry.cluster)));
+            }
+            Some(entry) => return Ok(self.registered_topic(entry)),
+            None if has_left => return Ok(left_out("the source of a migration")),
+            None => {}
+        }
+        if INTERNAL_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
+            return Ok(left_out("an internal topic"));
+        }
+        if statistics::is_internal(name) {
+            return Ok(left_out(
+                "one of ZMS's statistics topics; `zmsctl topic add` makes clients report to it",
+            ));
+        }
+        // The migration may have been recorded in another registry, or in one that was lost.
+        if self.brokers.is_closed(&topic).await? {
+            return Ok(left_out("closed by a write fence, like the source of a migration"));
+        }
+        if self.add(self.admin.add_topic(&topic, self.format, cluster, |_| ())).await? {
+            return Ok(Outcome::Added(Vec::new()));
+        }
+        Ok(self.registered_topic(&self.admin.topic(&topic).await?))
+    }
+
+    fn registered_topic(&self, entry: &TopicMeta) -> Outcome {
+        if entry.cluster == *self.cluster {
+            Outcome::Registered
+        } else {
+            left_out(format!("registered on cluster {}", entry.cluster))
+        }
+    }
+}

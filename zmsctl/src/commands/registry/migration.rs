@@ -1,0 +1,108 @@
+//! The nodes that a topic's migrations leave in the registry. They say which clusters are closed, and how to reopen them.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use zms_core::{
+    metadata::{MetaError, path},
+    migration::{FenceKind, History, Record},
+};
+use zms_sdk::{
+    ClusterName, TopicName,
+    spi::{Node, Op, Registry, RegistryError},
+};
+
+use super::problem::Problem;
+use crate::error::CommandError;
+
+#[derive(Debug, Clone)]
+pub(super) struct MigrationNodes {
+    pub(super) record: Record,
+    history: History,
+    /// The record as it is stored.
+    pub(super) data: String,
+    /// The record's children, by name.
+    pub(super) children: BTreeMap<String, String>,
+}
+
+impl MigrationNodes {
+    /// Returns `None` if the topic was never migrated.
+    pub(super) fn parse(
+        path: &str,
+        data: String,
+        children: BTreeMap<String, String>,
+    ) -> Result<Option<Self>, MetaError> {
+        let Some(record) = Record::parse(path, data.as_bytes())?.filter(has_content) else { return Ok(None) };
+        let history = children.get("history").map_or(&[][..], String::as_bytes);
+        let history = History::parse(&format!("{path}/history"), history)?.unwrap_or_default();
+        Ok(Some(Self { record, history, data, children }))
+    }
+
+    pub(super) async fn read(
+        registry: &dyn Registry,
+        path: &str,
+    ) -> Result<Result<Option<Self>, MetaError>, RegistryError> {
+        let text = |node: Node| String::from_utf8_lossy(&node.data).into_owned();
+        let data = registry.read(path).await?.map(text).unwrap_or_default();
+        let mut children = BTreeMap::new();
+        if Record::parse(path, data.as_bytes()).is_ok_and(|record| record.as_ref().is_some_and(has_content)) {
+            for name in registry.children(path).await?.unwrap_or_default() {
+                let data = registry.read(&format!("{path}/{name}")).await?.map(text);
+                children.extend(data.filter(|data| !data.is_empty()).map(|data| (name, data)));
+            }
+        }
+        Ok(Self::parse(path, data, children))
+    }
+
+    /// Whether a migration has set a write fence on `cluster` that has not been removed since.
+    pub(super) fn is_fenced(&self, cluster: &ClusterName) -> bool {
+        self.record.closed.previous.contains_key(cluster)
+            || self.record.write_fence(cluster).is_some_and(|fence| fence.kind() != FenceKind::Unfenced)
+    }
+
+    /// Whether a migration has taken the topic from `cluster`, with or without a fence, and none has brought it back.
+    pub(super) fn has_left(&self, cluster: &ClusterName) -> bool {
+        let mut moves =
+            self.history.moves.iter().filter(|it| it.from != it.to && !self.record.was_aborted(&it.id));
+        let last = moves.rfind(|it| it.from == *cluster || it.to == *cluster);
+        self.is_fenced(cluster) || last.is_some_and(|last| last.from == *cluster)
+    }
+
+    /// Writes the nodes of a topic that the registry knows no migration of.
+    ///
+    /// The children may not fit into one request. The record is therefore written last, so that an interrupted restore can
+    /// be repeated, and every write checks the record's version.
+    pub(super) async fn restore(&self, registry: &dyn Registry, topic: &TopicName) -> Result<(), Problem> {
+        let path = path::migration(topic);
+        match registry.create(&path, Bytes::new()).await {
+            Ok(()) | Err(RegistryError::Exists { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let conflict = || {
+            let message = format!("the migration record of {topic} was changed concurrently; run this again");
+            Problem::from(CommandError::Exists(message))
+        };
+        let node = registry.read(&path).await?.ok_or_else(conflict)?;
+        if !Record::parse(&path, &node.data).is_ok_and(|record| !record.as_ref().is_some_and(has_content)) {
+            return Err(conflict());
+        }
+        let commit = async |ops| match registry.commit(ops).await {
+            Err(RegistryError::Conflict { .. } | RegistryError::Exists { .. }) => Err(conflict()),
+            result => Ok(result?),
+        };
+        for (name, data) in &self.children {
+            let (child, data) = (format!("{path}/{name}"), Bytes::from(data.clone()));
+            let write = match registry.read(&child).await? {
+                Some(Node { version, .. }) => Op::Set { path: child, data, version },
+                None => Op::Create { path: child, data },
+            };
+            commit(vec![Op::Check { path: path.clone(), version: node.version }, write]).await?;
+        }
+        commit(vec![Op::Set { path, data: self.data.clone().into(), version: node.version }]).await
+    }
+}
+
+/// Edits create an idle record without an id, only to have a version to check.
+fn has_content(record: &Record) -> bool {
+    record.is_running() || !record.id.is_empty()
+}

@@ -1,0 +1,76 @@
+//! Reads every entry and migration record of the registry.
+
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use zms_core::metadata::path;
+use zms_sdk::{
+    TopicName,
+    admin::{Admin, AdminError, ClusterMeta, Entry, GroupMeta, MetaError, TopicMeta},
+    spi::{RegistryError, SharedRegistry},
+};
+
+use super::{CONCURRENCY, migration::MigrationNodes, problem::Problem};
+
+pub(super) struct Snapshot {
+    pub(super) migrations: Entries<MigrationNodes>,
+    pub(super) clusters: Entries<ClusterMeta>,
+    pub(super) topics: Entries<TopicMeta>,
+    pub(super) groups: Entries<GroupMeta>,
+}
+
+/// The entries of one kind by name, without empty nodes.
+pub(super) struct Entries<M>(pub(super) BTreeMap<String, Result<M, MetaError>>);
+
+impl Snapshot {
+    /// Reads the records first, as clients do, so that no route is older than its record.
+    pub(super) async fn read(registry: &SharedRegistry) -> Result<Self, AdminError> {
+        let names = registry.children(path::MIGRATIONS).await?.unwrap_or_default();
+        let migrations = stream::iter(names).map(|name| async move {
+            let meta = MigrationNodes::read(&**registry, &format!("{}/{name}", path::MIGRATIONS)).await?;
+            Ok::<_, RegistryError>(Entry { name, meta })
+        });
+        let migrations: Vec<_> = migrations.buffered(CONCURRENCY).try_collect().await?;
+        let admin = Admin::new(registry.clone());
+        let (clusters, topics, groups) =
+            tokio::try_join!(admin.clusters(), admin.topics(), admin.group_entries())?;
+        Ok(Self {
+            migrations: migrations.into(),
+            clusters: clusters.into(),
+            topics: topics.into(),
+            groups: groups.into(),
+        })
+    }
+
+    /// Fails if the topic is being migrated, or its record cannot be read.
+    pub(super) fn ensure_idle(&self, topic: &TopicName) -> Result<(), Problem> {
+        match self.migrations.get(topic)? {
+            Some(MigrationNodes { record, .. }) if record.is_running() => {
+                let state = format!("migration {}, phase {}", record.id, record.phase);
+                Err(AdminError::Moving { topic: topic.to_string(), state }.into())
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl<M> Entries<M> {
+    pub(super) fn get(&self, name: impl AsRef<str>) -> Result<Option<&M>, Problem> {
+        let entry = self.0.get(name.as_ref()).map(Result::as_ref).transpose();
+        entry.map_err(|error| AdminError::Unreadable(error.clone()).into())
+    }
+
+    pub(super) fn contains(&self, name: impl AsRef<str>) -> bool {
+        self.0.contains_key(name.as_ref())
+    }
+
+    pub(super) fn readable(&self) -> impl Iterator<Item = (&str, &M)> {
+        self.0.iter().filter_map(|(name, meta)| Some((name.as_str(), meta.as_ref().ok()?)))
+    }
+}
+
+impl<M> From<Vec<Entry<M>>> for Entries<M> {
+    fn from(entries: Vec<Entry<M>>) -> Self {
+        Self(entries.into_iter().filter_map(|entry| Some((entry.name, entry.meta.transpose()?))).collect())
+    }
+}

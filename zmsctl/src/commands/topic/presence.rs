@@ -1,0 +1,53 @@
+//! Warns if a topic has been routed to a cluster that lacks it, or on which it is closed.
+
+use std::time::Duration;
+
+use zms_core::metadata::property::nearest;
+use zms_sdk::{ClusterName, TopicName, admin::BrokerKind};
+
+use crate::{
+    commands::registry::{brokers::Brokers, problem::Problem},
+    context::Context,
+    output::print::note,
+};
+
+/// The entry is already written, so an unreachable cluster must not delay the command for long.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) async fn warn(
+    context: &Context,
+    cluster: &ClusterName,
+    topics: impl IntoIterator<Item = &TopicName>,
+) {
+    let topics: Vec<_> = topics.into_iter().collect();
+    if !topics.is_empty()
+        && let Err(problem) = check(context, cluster, &topics).await
+    {
+        note(&format!("note: not checked that the topic exists and accepts writes: {problem}"));
+    }
+}
+
+async fn check(context: &Context, cluster: &ClusterName, topics: &[&TopicName]) -> Result<(), Problem> {
+    let admin = context.admin().await?;
+    if admin.cluster(cluster).await?.broker != BrokerKind::Kafka {
+        return Ok(());
+    }
+    let brokers = Brokers::connect(context, &admin, cluster, context.timeout().min(TIMEOUT)).await?;
+    for topic in topics {
+        if brokers.topic(topic).await?.is_none() {
+            let existing = brokers.topics().await.map(|listing| listing.names).unwrap_or_default();
+            let similar = nearest(existing.iter().map(String::as_str), topic.as_str());
+            let similar = similar.map(|name| format!(" (did you mean {name}?)")).unwrap_or_default();
+            note(&format!(
+                "warning: topic {topic} does not exist on cluster {cluster}{similar}; create it with `zmsctl topic create \
+                 {topic} --partitions 1`, or remove the entry with `zmsctl topic remove {topic}`"
+            ));
+        } else if brokers.is_closed(topic).await? {
+            note(&format!(
+                "warning: topic {topic} has a write fence on cluster {cluster}, so every send fails; if it belongs there, \
+                 run `zmsctl topic reopen {topic} --cluster {cluster}`"
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,131 @@
+//! `zmsctl export` and `zmsctl apply` with real brokers and migrations, following `docs/import-and-backup.md`.
+
+use std::{fs, path::PathBuf};
+
+use zms_integration_tests::{
+    documents::{project, scripts},
+    services::{Shared, require_services},
+    wait::await_that,
+};
+
+use crate::support::{Deployment, Exited, Operator, assert_contains, end};
+
+const MANUAL: &str = "docs/import-and-backup.md";
+
+impl Deployment<'_> {
+    fn apply(&self, file: &str, flags: &[&str]) -> Exited {
+        self.operator.feed(&[&["apply", "-"], flags].concat(), &self.expand(file))
+    }
+
+    /// The same topic and clusters with an empty registry.
+    fn after_losing_the_registry(&self) -> Self {
+        let mut fixture = Self::between(Operator::new(), self.source(), self.target());
+        fixture.topic.clone_from(&self.topic);
+        fixture
+    }
+
+    fn directory(&self) -> PathBuf {
+        let directory = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(&self.topic);
+        fs::create_dir_all(&directory).unwrap();
+        directory
+    }
+
+    /// Runs the manual's script that contains `words`.
+    fn follow_manual(&self, words: &str) -> Exited {
+        let script = scripts(MANUAL).into_iter().find(|script| script.contains(words)).expect(words);
+        end(self.operator.shell(&script).current_dir(self.directory()).spawn().unwrap())
+    }
+}
+
+#[test]
+fn a_backup_restores_a_migrated_topic_and_a_stale_one_is_refused() {
+    if !require_services() {
+        return;
+    }
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "--config max.message.bytes=50000");
+    fixture.done("group add $T --topic $T");
+    let stale = fixture.done("export");
+    fixture.migrate("").expect(0);
+    fixture.follow_manual("zmsctl export >").expect(0);
+    assert_contains(&fixture.apply(&stale, &[]).expect(5).stdout, "is on cluster b, but the file says a");
+    assert_contains(
+        &fixture.done("cluster import a --match $T"),
+        "the source of a migration; the topic is on b",
+    );
+
+    let lost = fixture.after_losing_the_registry();
+    for flags in [&["--plan"][..], &[]] {
+        assert_contains(&lost.apply(&stale, flags).expect(5).stdout, "is closed on cluster a");
+    }
+    assert_contains(&lost.done("cluster import a --match $T"), "closed by a write fence");
+    assert_eq!((lost.node("/zms/topic/$T"), lost.node("/zms/consumergroup/$T")), (None, None));
+    assert_contains(&lost.run("topic add $T --cluster a").expect(0).stderr, "has a write fence on cluster a");
+
+    let restored = fixture.after_losing_the_registry();
+    restored.follow_manual("zmsctl apply registry.toml").expect(0);
+    assert_eq!(restored.status()["phase"], "idle");
+    restored.produce("after the restore\n");
+    assert_contains(&restored.done("consume $T --max 1"), "after the restore");
+    restored.done("topic reopen $T --cluster a");
+    await_that("the source has its own settings", || {
+        fixture.overrides(fixture.source()) == ["max.message.bytes=50000"]
+    });
+
+    // Without a fence, only the topic's presence on both clusters hints at the migration.
+    let lost = fixture.after_losing_the_registry();
+    assert_contains(&lost.apply(&stale, &["--plan"]).expect(0).stdout, "also exists on cluster b");
+    fixture.source().delete_topic(&fixture.topic).unwrap();
+    assert_contains(&lost.apply(&stale, &[]).expect(5).stdout, "exists on cluster b but not on a");
+    fs::remove_dir_all(fixture.directory()).unwrap();
+}
+
+#[test]
+fn a_request_creates_its_topic_once_and_reports_what_it_cannot_change() {
+    if !require_services() {
+        return;
+    }
+    let manual = fs::read_to_string(project().join(MANUAL)).unwrap();
+    let request = manual.split("```toml\n").nth(1).unwrap().split("```").next().unwrap();
+    let request = request.replace("orders", "$T").replace("replication = 3\n", "");
+    for cluster in [Shared::get().a(), Shared::oldest()] {
+        let fixture = Deployment::empty();
+        fixture.done(&format!("cluster add a --bootstrap {}", cluster.direct_bootstrap()));
+        for (bad, words) in [
+            (request.replace("retention.ms", "retention.sec"), "-:4: topic $T: cluster a rejects"),
+            (
+                request.replace("partitions = 12", "partitions = 12\nreplication = 9"),
+                "-:4: topic $T: cluster a rejects",
+            ),
+        ] {
+            assert_contains(&fixture.apply(&bad, &[]).expect(21).stdout, &fixture.expand(words));
+        }
+        assert_contains(&fixture.apply(&request, &["--plan"]).expect(0).stdout, "+ partitions = 12");
+        assert!(fixture.replicas(cluster).is_empty() && fixture.node("/zms/topic/$T").is_none());
+
+        fs::write(fixture.directory().join("requests.toml"), fixture.expand(&request)).unwrap();
+        assert_contains(&fixture.follow_manual("zmsctl apply requests.toml").expect(0).stdout, "2 added");
+        fs::remove_dir_all(fixture.directory()).unwrap();
+        assert_eq!(fixture.replicas(cluster), [1; 12]);
+        assert_eq!(fixture.overrides(cluster), ["retention.ms=604800000"]);
+        assert_contains(&fixture.node("/zms/consumergroup/billing").unwrap(), &fixture.topic);
+        let again = fixture.apply(&request, &["-o", "json"]).expect(0).json();
+        assert_eq!((&again["entries"], &again["unchanged"]), (&serde_json::json!([]), &2.into()));
+
+        let changed = request.replace("partitions = 12", "partitions = 24").replace("604800000", "1000");
+        let refused = fixture.apply(&changed, &[]).expect(5);
+        assert_contains(&refused.stdout, "12 partitions, not 24; retention.ms=604800000, not 1000");
+    }
+}
+
+#[test]
+fn topics_of_a_silent_cluster_are_restored_only_on_request() {
+    if !require_services() {
+        return;
+    }
+    let (fixture, silent) = (Deployment::empty(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let file =
+        format!("[clusters.a]\nbootstrap = '{}'\n[topics.t]\ncluster = 'a'", silent.local_addr().unwrap());
+    assert_contains(&fixture.apply(&file, &["--wait", "3s"]).expect(8).stdout, "--no-broker-checks");
+    assert_eq!(fixture.node("/zms/topic/t"), None);
+    assert_contains(&fixture.apply(&file, &["--no-broker-checks"]).expect(0).stdout, "1 added");
+}
