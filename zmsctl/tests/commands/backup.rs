@@ -114,6 +114,15 @@ fn a_request_creates_its_topic_once_and_reports_what_it_cannot_change() {
         let changed = request.replace("partitions = 12", "partitions = 24").replace("604800000", "1000");
         let refused = fixture.apply(&changed, &[]).expect(5);
         assert_contains(&refused.stdout, "12 partitions, not 24; retention.ms=604800000, not 1000");
+        fixture.paste(&refused.stdout).expect(0);
+        await_that("the topic has grown", || fixture.replicas(cluster).len() == 24);
+        fixture.apply(&request.replace("partitions = 12", "partitions = 24"), &[]).expect(0);
+
+        let restored = Deployment::empty();
+        restored.apply(&fixture.done("export"), &[]).expect(0);
+        let record = fixture.expand("/zms/migration/$T");
+        assert_contains(&restored.node(&record).unwrap(), "barriers");
+        assert_eq!(restored.node(&record), fixture.node(&record));
     }
 }
 

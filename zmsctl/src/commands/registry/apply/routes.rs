@@ -302,10 +302,13 @@ async fn compare(request: &NewTopic, found: &TopicInfo, brokers: &Brokers) -> Re
     if differences.is_empty() {
         return Ok(());
     }
-    let differences = differences.join("; ");
-    Err(Problem::refused(format!(
-        "exists in Kafka with {differences}; `apply` does not alter existing topics"
-    )))
+    let mut differences = differences.join("; ") + "; `apply` does not alter existing topics";
+    if found.partitions < request.partitions {
+        let NewTopic { topic, partitions, .. } = request;
+        differences =
+            format!("{differences}; to add partitions: zmsctl topic grow {topic} --partitions {partitions}");
+    }
+    Err(Problem::refused(format!("exists in Kafka with {differences}")))
 }
 
 /// Brokers report a value in their own spelling: `0.5` for `0.50`, and lists without spaces.

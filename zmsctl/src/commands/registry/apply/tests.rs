@@ -37,7 +37,7 @@ impl Operator {
 
     async fn run(&self, line: &str) -> Exited {
         let cli = Cli::try_parse_from(["zmsctl"].into_iter().chain(line.split_whitespace())).unwrap();
-        let view = cli.command.run(&Context::memory(&self.0, cli.output)).await.unwrap();
+        let view = Box::pin(cli.command.run(&Context::memory(&self.0, cli.output))).await.unwrap();
         let (text, json) = (view.render(Output::Table), view.render(Output::Json).parse().unwrap());
         Exited { code: view.outcome().map_or_else(|error| error.code(), |()| 0), text, json }
     }
