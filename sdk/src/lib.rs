@@ -127,5 +127,6 @@ pub use crate::{
 #[doc = include_str!("../../docs/producing.md")]
 #[doc = include_str!("../../docs/retries-and-dead-letters.md")]
 #[cfg_attr(feature = "signal", doc = include_str!("../../docs/running-a-service.md"))]
+#[doc = include_str!("../../docs/several-topics.md")]
 #[doc = include_str!("../../docs/testing.md")]
 struct Documents;

@@ -64,7 +64,7 @@ pub(crate) async fn warn_after_topic_change(context: &Context, topics: &BTreeMap
     if topics.values().all(|topic| topic.left.is_empty()) {
         return;
     }
-    let groups = match async { Ok::<_, CommandError>(context.admin().await?.groups().await?) }.await {
+    let groups = match async { Ok::<_, CommandError>(context.admin().await?.group_entries().await?) }.await {
         Ok(groups) => groups,
         Err(failure) => return warn_unchecked(&failure),
     };
@@ -72,8 +72,10 @@ pub(crate) async fn warn_after_topic_change(context: &Context, topics: &BTreeMap
     for entry in groups {
         let meta = entry.meta.inspect_err(|error| warn_unchecked(error));
         let (Ok(group), Ok(Some(meta))) = (GroupName::new(&entry.name), meta) else { continue };
-        let Some(topic) = topics.get(&meta.topic) else { continue };
-        queries.extend(Query::for_clusters(&group, &meta, &topic.meta, &topic.left));
+        for meta in meta.per_topic() {
+            let Some(topic) = topics.get(&meta.topic) else { continue };
+            queries.extend(Query::for_clusters(&group, &meta, &topic.meta, &topic.left));
+        }
     }
     if !queries.is_empty() {
         warn(context, queries).await;

@@ -1,6 +1,9 @@
 //! Connected clients, as described by their registrations.
 
-use zms_core::migration::registration::{RegistrationData, RegistrationName};
+use zms_core::{
+    metadata::name::TopicName,
+    migration::registration::{RegistrationData, RegistrationName},
+};
 
 /// A producer registered under a topic, or a consumer registered under a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,7 +26,7 @@ pub struct LiveClient {
 
 impl LiveClient {
     /// Parses a name of the form `<ip>||<instance>||<version>||<started>||<random>`. Missing parts become `None`.
-    pub(super) fn new(node: String, data: &[u8]) -> Self {
+    pub(crate) fn new(node: String, data: &[u8]) -> Self {
         let name = RegistrationName::parse(&node);
         let part = |text: String| Some(text.trim().to_owned()).filter(|text| !text.is_empty());
         Self {
@@ -35,6 +38,12 @@ impl LiveClient {
             data: serde_json::from_slice(data).ok(),
             node,
         }
+    }
+
+    /// Returns `false` if this registration is for another of its group's topics. A subscription to several topics
+    /// registers once for each.
+    pub fn is_for_topic(&self, topic: &TopicName) -> bool {
+        self.data.as_ref().and_then(|data| data.get("topic")).is_none_or(|own| own == topic.as_str())
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::{fmt, panic::resume_unwind, path::PathBuf, sync::Arc, time::Duration};
 
+use futures_util::future::try_join_all;
 use tokio::{runtime::Handle, time::Instant};
 use zms_core::{
     metadata::name::{GroupName, TopicName},
@@ -27,7 +28,7 @@ use crate::{
     engine::Engine,
     producer::{ProducerConfigError, Producers, Resolver},
     registry::port::SharedRegistry,
-    routing::{GroupLease, Router},
+    routing::{GroupLease, Router, TopicShare},
     telemetry::statistics::Statistics,
     util::timeout::bounded,
 };
@@ -59,7 +60,8 @@ pub(super) struct Inner {
 
 /// Keeps a subscription registered, in the handle and in the registry, until it has left its group.
 struct Registration {
-    guard: SubscriptionGuard,
+    /// Shared by the subscription's topics.
+    guard: Arc<SubscriptionGuard>,
     /// Deregisters when dropped.
     _lease: GroupLease,
 }
@@ -94,7 +96,7 @@ impl Zms {
         ZmsBuilder::new()
     }
 
-    /// Returns a builder for a subscription of a consumer group. The registry maps the group to its topic and cluster.
+    /// Returns a builder for a subscription of a consumer group. The registry maps the group to its topics and cluster.
     ///
     /// [`Subscriber::handle`], [`Subscriber::handle_batch`] or their blocking forms start the subscription and report any
     /// error. A handle runs one subscription per group at a time; add workers for more concurrency.
@@ -207,17 +209,39 @@ impl Zms {
 
     async fn bind_group(&self, group: &str, broadcast: bool) -> Result<GroupBinding, SubscribeError> {
         let group = GroupName::new(group)?;
-        let guard = self.inner.subscriptions.reserve(Some(&group))?;
+        let guard = Arc::new(self.inner.subscriptions.reserve(Some(&group))?);
         let registration =
             RegistrationData { proto: GROW_PROTO, broadcast, ..RegistrationData::new(Role::Member) };
-        let lease = self.inner.router.member(&group, registration).await?;
+        let lease = self.inner.router.member(&group, registration.clone()).await?;
+        let all = lease.topics();
+        let mut leases = if all.len() > 1 {
+            let shares = all.iter().map(|topic| TopicShare { topic: topic.clone(), all: all.clone() });
+            let leases =
+                shares.map(|share| self.inner.router.member_for(&group, share, registration.clone()));
+            // The first lease has only served to find the topics.
+            try_join_all(leases).await?
+        } else {
+            vec![lease]
+        };
+        let bind = |lease| self.member_binding(group.clone(), Arc::clone(&guard), lease, broadcast);
+        let first = bind(leases.remove(0));
+        Ok(GroupBinding { other_topics: leases.into_iter().map(bind).collect(), ..first })
+    }
+
+    fn member_binding(
+        &self,
+        group: GroupName,
+        guard: Arc<SubscriptionGuard>,
+        lease: GroupLease,
+        broadcast: bool,
+    ) -> GroupBinding {
         let peers = Some(lease.peers());
         let registration = Some(RegistrationHandle {
             writer: Arc::clone(&lease.writer),
             runtime: Handle::current(),
             broadcast,
         });
-        Ok(GroupBinding { registration, peers, ..self.binding(group, guard, lease) })
+        GroupBinding { registration, peers, ..self.binding(group, guard, lease) }
     }
 
     /// Migrations do not wait for a standalone reader, so it does not register.
@@ -226,10 +250,10 @@ impl Zms {
         let group = GroupName::new(topic.as_str())?;
         let guard = self.inner.subscriptions.reserve(None)?;
         let lease = self.inner.router.reader(&topic, &group).await?;
-        Ok(self.binding(group, guard, lease))
+        Ok(self.binding(group, Arc::new(guard), lease))
     }
 
-    fn binding(&self, group: GroupName, guard: SubscriptionGuard, lease: GroupLease) -> GroupBinding {
+    fn binding(&self, group: GroupName, guard: Arc<SubscriptionGuard>, lease: GroupLease) -> GroupBinding {
         let router = Arc::downgrade(&self.inner.router);
         let nodes = Arc::downgrade(&self.inner.registry);
         let registry = RegistryProbe {
@@ -249,6 +273,7 @@ impl Zms {
             registry: Some(registry),
             peers: None,
             claim: Box::new(Registration { guard, _lease: lease }),
+            other_topics: Vec::new(),
         }
     }
 }

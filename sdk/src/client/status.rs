@@ -44,7 +44,7 @@ pub struct Status {
 pub(super) fn metrics_sampler(inner: &Arc<Inner>) -> impl Fn() -> Option<MetricsSample> + Send + use<> {
     let inner = Arc::downgrade(inner);
     let member = |control: &SubscriptionControl| Member {
-        figures: control.figures(),
+        figures: control.figures_by_topic().collect(),
         inspection: control.inspect(),
         is_ready: control.health().is_ready(),
     };

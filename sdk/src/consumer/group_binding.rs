@@ -11,6 +11,7 @@ use zms_core::{metadata::name::GroupName, routing::route::GroupRoute, stats::sta
 
 use super::{
     control::{
+        combine,
         context::{Dropped, Phase, RegistryProbe, SubscriptionContext},
         inspect,
         stop::StopDeadline,
@@ -40,6 +41,8 @@ pub(crate) struct GroupBinding {
     /// Reads the group's registrations; `None` without a registry or a group.
     pub(crate) peers: Option<PeerReader>,
     pub(crate) claim: Box<dyn GroupClaim>,
+    /// The bindings of the group's further topics.
+    pub(crate) other_topics: Vec<GroupBinding>,
 }
 
 /// A subscription's claim on its group. The poll thread drops it after leaving the group.
@@ -86,70 +89,101 @@ pub(crate) struct GroupMetrics {
     pub(crate) totals: Totals,
 }
 
-/// A cloneable handle that observes and stops a subscription.
+impl GroupMetrics {
+    fn of(SubscriptionContext { group, shared, .. }: &SubscriptionContext) -> Self {
+        Self { group: group.clone(), began: shared.began, totals: shared.stats.totals() }
+    }
+}
+
+/// A cloneable handle that observes and stops a subscription. It holds one context for each topic, and at least one.
 #[derive(Clone)]
-pub(crate) struct SubscriptionControl(pub(crate) Arc<SubscriptionContext>);
+pub(crate) struct SubscriptionControl(pub(crate) Arc<[Arc<SubscriptionContext>]>);
 
 impl SubscriptionControl {
+    /// Returns the first topic's context, which also has the state that all topics share.
+    pub(crate) fn first(&self) -> &SubscriptionContext {
+        &self.0[0]
+    }
+
+    fn others(&self) -> impl ExactSizeIterator<Item = &SubscriptionContext> {
+        self.0[1..].iter().map(AsRef::as_ref)
+    }
+
     /// Requests a shutdown within `timeout`, without waiting for it.
     pub(crate) fn order(&self, timeout: Duration) {
-        self.0.stop.request(StopDeadline::after(timeout));
+        self.first().stop.request(StopDeadline::after(timeout));
     }
 
     /// Returns the group, or the topic's name for a standalone subscription.
     pub(crate) fn group(&self) -> &GroupName {
-        &self.0.group
+        &self.first().group
     }
 
     pub(crate) fn health(&self) -> Health {
-        inspect::health(&self.0)
+        self.others().map(inspect::health).fold(inspect::health(self.first()), combine::health)
     }
 
     pub(crate) fn inspect(&self) -> Inspection {
-        inspect::inspect(&self.0)
+        combine::inspections(inspect::inspect(self.first()), self.others().map(inspect::inspect))
     }
 
+    /// Returns the totals of all topics together.
     pub(crate) fn figures(&self) -> GroupMetrics {
-        let shared = &self.0.shared;
-        GroupMetrics { group: self.0.group.clone(), began: shared.began, totals: shared.stats.totals() }
+        let mut all = GroupMetrics::of(self.first());
+        for GroupMetrics { totals, .. } in self.others().map(GroupMetrics::of) {
+            all.totals.succeeded += totals.succeeded;
+            all.totals.failed += totals.failed;
+            all.totals.times.merge(&totals.times);
+        }
+        all
+    }
+
+    pub(crate) fn figures_by_topic(&self) -> impl Iterator<Item = GroupMetrics> {
+        self.0.iter().map(|context| GroupMetrics::of(context))
     }
 
     /// Returns the fault that ended the subscription, if any.
     pub(crate) fn fault(&self) -> Option<Fault> {
-        self.0.fault.get().cloned()
+        self.0.iter().find_map(|context| context.fault.get().cloned())
     }
 
     /// Returns how often a client was closed without committing its final offsets.
     #[cfg(feature = "signal")]
     pub(crate) fn failed_final_commits(&self) -> u64 {
-        self.0.shared.stats.failed_final_commits.value()
+        self.0.iter().map(|context| context.shared.stats.failed_final_commits.value()).sum()
     }
 
     /// Set if the application dropped the subscription without shutting it down.
     pub(crate) fn dropped(&self) -> Option<Dropped> {
-        self.0.dropped.get().copied()
+        self.first().dropped.get().copied()
+    }
+
+    /// Waits until every topic has ended, and returns the number of handlers that were still running.
+    pub(crate) async fn closed(&self) -> usize {
+        let mut running = 0;
+        for context in self.0.iter() {
+            let mut phase = context.phase.subscribe();
+            let last = phase.wait_for(|phase| matches!(phase, Phase::Closed(_))).await;
+            if let Ok(&Phase::Closed(handlers)) = last.as_deref() {
+                running += handlers;
+            }
+        }
+        running
     }
 
     /// Shuts the subscription down and waits for up to `timeout`.
     pub(crate) async fn shutdown(&self, timeout: Duration) -> Result<(), ShutdownError> {
         self.order(timeout);
-        let group = || self.0.group.clone();
-        let mut phase = self.0.phase.subscribe();
-        let closed = phase.wait_for(|phase| matches!(phase, Phase::Closed(_)));
-        let Ok(last) = tokio::time::timeout(timeout, closed).await else {
-            return Err(ShutdownError::Unfinished { group: group(), limit: timeout });
-        };
-        match last.as_deref() {
-            Ok(&Phase::Closed(running)) if running > 0 => {
-                Err(ShutdownError::HandlersRunning { group: group(), running })
-            }
-            _ => Ok(()),
+        match tokio::time::timeout(timeout, self.closed()).await {
+            Ok(0) => Ok(()),
+            Ok(running) => Err(ShutdownError::HandlersRunning { group: self.group().clone(), running }),
+            Err(_) => Err(ShutdownError::Unfinished { group: self.group().clone(), limit: timeout }),
         }
     }
 }
 
 impl fmt::Debug for SubscriptionControl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SubscriptionControl({})", self.0.group)
+        write!(f, "SubscriptionControl({})", self.group())
     }
 }

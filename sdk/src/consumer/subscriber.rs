@@ -9,14 +9,17 @@ use std::{future::Future, num::NonZeroUsize, ops::RangeInclusive, sync::Arc, thr
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use zms_core::{
-    metadata::{ConsumeFrom, name::GroupName},
+    metadata::{
+        ConsumeFrom,
+        name::{GroupName, TopicName},
+    },
     routing::route::GroupRoute,
 };
 
 use super::{
     control::{context::SubscriptionContext, dead_letter_check::watch_dead_letter_topic},
     cutover::{ClientDriver, CloseGuard, CutoverDriver},
-    group_binding::{GroupBinding, PendingBinding, SubscriptionControl},
+    group_binding::{GroupBinding, GroupClaim, PendingBinding, SubscriptionControl},
     handler::{
         assignment::{AssignmentCallback, AssignmentChange},
         batch::{Batch, IntoOutcomes},
@@ -32,6 +35,7 @@ use super::{
     status::error::SubscribeError,
     subscription::Subscription,
     worker::{
+        call_slots::CallSlots,
         dead_letter_publisher::DeadLetterPublisher,
         handlers::{PerBatch, PerMessage},
         lanes::BatchSize,
@@ -64,6 +68,7 @@ impl Subscriber {
                 registry: None,
                 peers: None,
                 claim: Box::new(()),
+                other_topics: Vec::new(),
             })
         }))
     }
@@ -79,7 +84,7 @@ impl Subscriber {
     }
 
     /// Sets the number of workers, which is the number of concurrent handler calls. [`Subscription::resize`] changes it
-    /// later. Default: the number of CPUs.
+    /// later. The topics of a group that has several share them. Default: the number of CPUs.
     #[must_use]
     pub fn workers(mut self, workers: usize) -> Self {
         self.options.workers = workers;
@@ -527,8 +532,9 @@ fn batch_size_of(binding: &GroupBinding, max: usize) -> Result<BatchSize, Subscr
     })
 }
 
+/// Starts one poll thread for each of the group's topics. They share the handler and its limits.
 fn start(
-    binding: GroupBinding,
+    mut binding: GroupBinding,
     mut options: Options,
     batch_size: BatchSize,
     runner: Arc<dyn Runner>,
@@ -536,7 +542,7 @@ fn start(
     if options.on_assignment.is_some() {
         options.runtime = Some(runtime_of(&binding)?);
     }
-    let GroupBinding { group, engine, route, registration, dead_letters, registry, peers, claim } = binding;
+    let (group, others) = (binding.group.clone(), std::mem::take(&mut binding.other_topics));
     let invalid = |reason| SubscribeError::Option { group: group.clone(), reason };
     let workers = options.check().map_err(invalid)?;
     if matches!(batch_size, BatchSize::One) && !options.batch_wait.is_zero() {
@@ -544,6 +550,40 @@ fn start(
             "batch_wait needs a batch handler; use handle_batch or handle_batch_blocking".to_owned(),
         ));
     }
+    let options = options.for_each_of(1 + others.len()).map_err(invalid)?;
+    let mut limiter =
+        HandlerLimiter::new(options.rate().map_err(invalid)?, options.adaptive().map_err(invalid)?.as_ref());
+    limiter.slots = options.is_one_of_several.then(|| Arc::new(CallSlots::new(workers)));
+    let limiter = Arc::new(limiter);
+    let runners = std::iter::repeat_n(runner, 1 + others.len());
+    let mut threads: Vec<PollThread> = Vec::new();
+    for (binding, runner) in std::iter::once(binding).chain(others).zip(runners) {
+        let beside = threads.first().map(|first| &*first.close_guard.context);
+        let limiter = Arc::clone(&limiter);
+        let thread = prepare(binding, options.clone(), workers, batch_size, runner, limiter, beside)?;
+        threads.push(thread);
+    }
+    let control = SubscriptionControl(threads.iter().map(|it| Arc::clone(&it.close_guard.context)).collect());
+    threads[0].claim.started(control.clone());
+    for thread in threads {
+        thread.spawn()?;
+    }
+    Ok(Subscription::new(control, limiter.slots.clone(), options.drain_limit * 2))
+}
+
+/// Prepares the consumer of one topic. `beside` is the subscription's first topic, unless this is the first.
+fn prepare(
+    binding: GroupBinding,
+    options: Options,
+    workers: NonZeroUsize,
+    batch_size: BatchSize,
+    runner: Arc<dyn Runner>,
+    limiter: Arc<HandlerLimiter>,
+    beside: Option<&SubscriptionContext>,
+) -> Result<PollThread, SubscribeError> {
+    let GroupBinding { group, engine, route, registration, dead_letters, registry, peers, claim, .. } =
+        binding;
+    let invalid = |reason| SubscribeError::Option { group: group.clone(), reason };
     engine.check_consumer_properties(&options.properties).map_err(invalid)?;
     let first = Arc::clone(&route.borrow());
     options.mode.check(&first).map_err(invalid)?;
@@ -555,9 +595,7 @@ fn start(
         .check(&options.retry, &first.topic)
         .map_err(|reason| invalid(format!("dead letters: {reason}")))?;
     let sends_dead_letters = options.retry.uses_dead_letters() && options.dead_letters.is_none();
-    let dead_letter_topic = publisher.topic().filter(|_| sends_dead_letters).cloned();
-    let limiter =
-        HandlerLimiter::new(options.rate().map_err(invalid)?, options.adaptive().map_err(invalid)?.as_ref());
+    let dead_letter_topic = publisher.topic().filter(|_| sends_dead_letters && beside.is_none()).cloned();
     let sizer = PoolSizer::new(workers, limiter.is_adaptive(), options.stuck_after);
     let processor = OutcomeProcessor::new(
         options.retry.clone(),
@@ -575,25 +613,44 @@ fn start(
         runner,
         processor,
     };
-    let context = Arc::new(SubscriptionContext::new(Arc::new(shared), Arc::new(sizer), &first, registry));
-    claim.started(SubscriptionControl(Arc::clone(&context)));
-    let drop_limit = options.drain_limit * 2;
+    let context = SubscriptionContext::new(Arc::new(shared), Arc::new(sizer), &first, registry);
+    let context = Arc::new(match beside {
+        Some(first) => context.beside(first),
+        None => context,
+    });
     let client = ClientDriver::new(Arc::clone(&context), engine, options, pool_config, peers);
     let driver = CutoverDriver::new(client, route, registration);
-    let close_guard = CloseGuard { context: Arc::clone(&context), running: 0 };
-    thread::Builder::new()
-        .name(format!("zms-{group}-poll"))
-        .spawn(move || {
-            // A caller that sees the subscription end may resubscribe immediately, so the registration must be released
-            // first. The bindings also drop in this order if the thread panics.
-            let (mut close_guard, claim) = (close_guard, claim);
-            close_guard.running = driver.run();
-            drop(claim);
-            drop(close_guard);
-        })
-        .map_err(|source| SubscribeError::Thread { group, source })?;
-    if let Some(topic) = dead_letter_topic {
-        watch_dead_letter_topic(&context, topic);
+    Ok(PollThread { driver, claim, close_guard: CloseGuard { context, running: 0 }, dead_letter_topic })
+}
+
+/// The poll thread of one topic, before it starts. Dropping it stops the subscription.
+struct PollThread {
+    driver: CutoverDriver,
+    claim: Box<dyn GroupClaim>,
+    close_guard: CloseGuard,
+    /// The topic to check for, if the handle sends this subscription's dead letters.
+    dead_letter_topic: Option<TopicName>,
+}
+
+impl PollThread {
+    fn spawn(self) -> Result<(), SubscribeError> {
+        let Self { driver, claim, close_guard, dead_letter_topic } = self;
+        let context = Arc::clone(&close_guard.context);
+        let group = context.group.clone();
+        thread::Builder::new()
+            .name(format!("zms-{group}-poll"))
+            .spawn(move || {
+                // A caller that sees the subscription end may resubscribe immediately, so the registration must be released
+                // first. The bindings also drop in this order if the thread panics.
+                let (mut close_guard, claim) = (close_guard, claim);
+                close_guard.running = driver.run();
+                drop(claim);
+                drop(close_guard);
+            })
+            .map_err(|source| SubscribeError::Thread { group, source })?;
+        if let Some(topic) = dead_letter_topic {
+            watch_dead_letter_topic(&context, topic);
+        }
+        Ok(())
     }
-    Ok(Subscription::new(context, drop_limit))
 }

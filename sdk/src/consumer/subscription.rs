@@ -10,21 +10,23 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::try_join_all;
+
 use super::{
     control::{
         context::{Dropped, Phase, SubscriptionContext},
         health_monitor::Failures,
-        inspect,
         seek_queue::{SeekError, SeekRequest, SeekTo},
         stop::StopDeadline,
     },
     group_binding::SubscriptionControl,
+    partition::pauses::Paused,
     status::{
         error::{Fault, NotReady, ShutdownError},
         health::Health,
         inspection::Inspection,
     },
-    worker::pool_sizer::ResizeError,
+    worker::{call_slots::CallSlots, pool_sizer::ResizeError},
 };
 
 /// A running subscription.
@@ -35,15 +37,21 @@ use super::{
 /// Such a drop is often a mistake, so it logs a warning and shows in [`ZmsHealth::dropped`](crate::ZmsHealth::dropped).
 #[must_use = "dropping a subscription ends it; keep it in a variable for as long as messages should be handled"]
 pub struct Subscription {
-    pub(crate) context: Arc<SubscriptionContext>,
+    control: SubscriptionControl,
+    /// Set if the group has several topics.
+    slots: Option<Arc<CallSlots>>,
     drop_limit: Duration,
     /// Whether the application has waited for `ready` or `ended`.
     awaited: AtomicBool,
 }
 
 impl Subscription {
-    pub(crate) fn new(context: Arc<SubscriptionContext>, drop_limit: Duration) -> Self {
-        Self { context, drop_limit, awaited: AtomicBool::new(false) }
+    pub(crate) fn new(
+        control: SubscriptionControl,
+        slots: Option<Arc<CallSlots>>,
+        drop_limit: Duration,
+    ) -> Self {
+        Self { control, slots, drop_limit, awaited: AtomicBool::new(false) }
     }
 
     /// Returns a future that completes when the subscription starts to shut down. If `handler_ended` completes first, the
@@ -52,7 +60,7 @@ impl Subscription {
     where
         F: Future<Output = Option<Fault>>,
     {
-        let (context, drop_limit) = (Arc::clone(&self.context), self.drop_limit);
+        let (context, drop_limit) = (Arc::clone(&self.control.0[0]), self.drop_limit);
         async move {
             let fault = tokio::select! {
                 biased;
@@ -70,7 +78,7 @@ impl Subscription {
         }
     }
 
-    /// Waits for the first assignment.
+    /// Waits for the first assignment, of every topic if the group has several.
     ///
     /// A member beyond the number of partitions gets none until another member leaves, and an unreachable cluster is
     /// retried forever, so consider a timeout.
@@ -82,13 +90,17 @@ impl Subscription {
     /// members, or if the subscription has ended.
     pub async fn ready(&self) -> Result<(), NotReady> {
         self.awaited.store(true, Relaxed);
-        let group = || self.context.group.clone();
-        let mut phase = self.context.phase.subscribe();
+        try_join_all(self.control.0.iter().map(|context| self.topic_ready(context))).await.map(drop)
+    }
+
+    async fn topic_ready(&self, context: &SubscriptionContext) -> Result<(), NotReady> {
+        let group = || context.group.clone();
+        let mut phase = context.phase.subscribe();
         let settled = phase.wait_for(|phase| !matches!(phase, Phase::Opening | Phase::Joining)).await;
         match settled.as_deref() {
             Ok(Phase::Refused(reason)) => Err(NotReady::Refused { group: group(), reason: reason.clone() }),
-            Ok(Phase::Closed(_)) | Err(_) => Err(match self.context.fault.get() {
-                Some(fault) => NotReady::Failed(fault.clone()),
+            Ok(Phase::Closed(_)) | Err(_) => Err(match self.control.fault() {
+                Some(fault) => NotReady::Failed(fault),
                 None => NotReady::Closed { group: group() },
             }),
             Ok(_) => Ok(()),
@@ -103,9 +115,8 @@ impl Subscription {
     /// Returns the [`Fault`] if the subscription ended without being shut down.
     pub async fn ended(&self) -> Result<(), Fault> {
         self.awaited.store(true, Relaxed);
-        // A closed channel also means that the subscription has ended.
-        let _ = self.context.phase.subscribe().wait_for(|phase| matches!(phase, Phase::Closed(_))).await;
-        self.context.fault.get().map_or(Ok(()), |fault| Err(fault.clone()))
+        self.control.closed().await;
+        self.control.fault().map_or(Ok(()), Err)
     }
 
     /// Shuts the subscription down and returns within `deadline`.
@@ -120,7 +131,7 @@ impl Subscription {
     /// # Errors
     /// Fails if the handlers or the broker did not finish in time.
     pub async fn shutdown(&self, deadline: Duration) -> Result<(), ShutdownError> {
-        SubscriptionControl(Arc::clone(&self.context)).shutdown(deadline).await
+        self.control.shutdown(deadline).await
     }
 
     /// Changes the number of workers while the subscription runs, without affecting message order.
@@ -133,22 +144,33 @@ impl Subscription {
     /// # Errors
     /// See [`ResizeError`]. The number of workers is then unchanged.
     pub fn resize(&self, workers: usize) -> Result<(), ResizeError> {
-        let group = || self.context.group.clone();
+        let first = self.control.first();
+        let group = || first.group.clone();
         let Some(workers) = NonZeroUsize::new(workers) else {
             return Err(ResizeError::None { group: group() });
         };
-        if self.context.sizer.is_adaptive {
+        if first.sizer.is_adaptive {
             return Err(ResizeError::Adaptive { group: group() });
         }
-        if matches!(*self.context.phase.borrow(), Phase::Closed(_)) {
+        if matches!(*first.phase.borrow(), Phase::Closed(_)) {
             return Err(ResizeError::Closed { group: group() });
         }
-        self.context.sizer.resize(workers).map_err(|source| ResizeError::Thread { group: group(), source })
+        let resize = |workers| self.control.0.iter().try_for_each(|context| context.sizer.resize(workers));
+        let before = NonZeroUsize::new(first.sizer.workers());
+        if let Err(source) = resize(workers) {
+            // Shrinking starts no thread, so it cannot fail.
+            drop(before.map(resize));
+            return Err(ResizeError::Thread { group: group(), source });
+        }
+        if let Some(slots) = &self.slots {
+            slots.resize(workers);
+        }
+        Ok(())
     }
 
     /// Returns the subscription's health. It is as cheap as [`inspect`](Self::inspect).
     pub fn health(&self) -> Health {
-        inspect::health(&self.context)
+        self.control.health()
     }
 
     /// Returns a receiver that reports each persistent failure once.
@@ -168,12 +190,12 @@ impl Subscription {
     /// # }
     /// ```
     pub fn failures(&self) -> Failures {
-        self.context.health_monitor.failures()
+        self.control.first().health_monitor.failures()
     }
 
     /// Returns a snapshot of the subscription. It takes only short locks and is cheap enough to call every second.
     pub fn inspect(&self) -> Inspection {
-        inspect::inspect(&self.context)
+        self.control.inspect()
     }
 
     /// Pauses fetching on all current and future partitions until [`resume`](Self::resume).
@@ -182,23 +204,29 @@ impl Subscription {
     /// [`max_buffered_messages`](crate::Subscriber::max_buffered_messages). The subscription stays in its group, and
     /// the pause survives rebalances. A switch to another cluster waits for it to end.
     pub fn pause(&self) {
-        self.context.shared.pauses.lock().all = true;
+        self.change_pauses(|pauses| pauses.all = true);
     }
 
     /// Undoes [`pause`](Self::pause). Individually paused partitions stay paused.
     pub fn resume(&self) {
-        self.context.shared.pauses.lock().all = false;
+        self.change_pauses(|pauses| pauses.all = false);
     }
 
     /// Like [`pause`](Self::pause), for these partitions whenever they are assigned to this subscription. Unknown
-    /// partitions are ignored.
+    /// partitions are ignored. If the group has several topics, this pauses these partitions of each.
     pub fn pause_partitions(&self, partitions: &[i32]) {
-        self.context.shared.pauses.lock().partitions.extend(partitions);
+        self.change_pauses(|pauses| pauses.partitions.extend(partitions));
     }
 
     /// Undoes [`pause_partitions`](Self::pause_partitions).
     pub fn resume_partitions(&self, partitions: &[i32]) {
-        self.context.shared.pauses.lock().partitions.retain(|partition| !partitions.contains(partition));
+        self.change_pauses(|pauses| pauses.partitions.retain(|partition| !partitions.contains(partition)));
+    }
+
+    fn change_pauses(&self, change: impl Fn(&mut Paused)) {
+        for context in self.control.0.iter() {
+            change(&mut context.shared.pauses.lock());
+        }
     }
 
     /// Seeks an assigned partition and returns the new offset.
@@ -210,33 +238,52 @@ impl Subscription {
     ///
     /// # Errors
     /// Fails if the partition is not assigned to this subscription, the offset lookup fails, or the subscription has
-    /// ended. The partition's offset is then unchanged.
+    /// ended. The partition's offset is then unchanged. If the group has several topics, it fails with
+    /// [`SeekError::SeveralTopics`]: use [`seek_topic`](Self::seek_topic).
     pub async fn seek(&self, partition: i32, to: SeekTo) -> Result<i64, SeekError> {
-        let closed = || SeekError::Closed { group: self.context.group.clone() };
+        match &*self.control.0 {
+            [only] => Self::seek_in(only, partition, to).await,
+            _ => Err(SeekError::SeveralTopics { group: self.control.group().clone() }),
+        }
+    }
+
+    /// Like [`seek`](Self::seek), for a partition of `topic`.
+    ///
+    /// # Errors
+    /// See [`seek`](Self::seek). Also fails if the subscription does not consume `topic`.
+    pub async fn seek_topic(&self, topic: &str, partition: i32, to: SeekTo) -> Result<i64, SeekError> {
+        let context = self.control.0.iter().find(|context| context.view().topic.as_str() == topic);
+        let unknown =
+            || SeekError::UnknownTopic { group: self.control.group().clone(), topic: topic.to_owned() };
+        Self::seek_in(context.ok_or_else(unknown)?, partition, to).await
+    }
+
+    async fn seek_in(context: &SubscriptionContext, partition: i32, to: SeekTo) -> Result<i64, SeekError> {
+        let closed = || SeekError::Closed { group: context.group.clone() };
         let (answer, answered) = tokio::sync::oneshot::channel();
         let order = SeekRequest { partition, to, answer };
-        self.context.seeks.sender.send(order).await.map_err(|_| closed())?;
+        context.seeks.sender.send(order).await.map_err(|_| closed())?;
         answered.await.map_err(|_| closed())?
     }
 }
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        let context = &self.context;
-        if context.stop.deadline().is_none() && context.fault.get().is_none() {
-            let is_used = *self.awaited.get_mut() || context.view().has_run;
+        let context = self.control.first();
+        if context.stop.deadline().is_none() && self.control.fault().is_none() {
+            let is_used = *self.awaited.get_mut() || self.control.0.iter().any(|topic| topic.view().has_run);
             context.dropped.get_or_init(|| if is_used { Dropped::AfterUse } else { Dropped::Unused });
             tracing::warn!(
                 group = %context.group,
                 "the subscription was dropped and handles no more messages; keep it in a variable, or end it with `shutdown`"
             );
         }
-        self.context.stop.request(StopDeadline::after(self.drop_limit));
+        self.control.order(self.drop_limit);
     }
 }
 
 impl fmt::Debug for Subscription {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Subscription").field("group", &self.context.group).finish_non_exhaustive()
+        f.debug_struct("Subscription").field("group", self.control.group()).finish_non_exhaustive()
     }
 }

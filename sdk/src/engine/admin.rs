@@ -149,6 +149,8 @@ pub trait ClusterAdmin: Send + Sync + fmt::Debug {
 
     /// Returns the members of a group with their partitions of `topic`. Empty if the engine does not support this.
     ///
+    /// A subscription to several topics has one member for each. The Kafka engine returns only the one for `topic`.
+    ///
     /// # Errors
     /// [`EngineError`] if no broker responds.
     fn members(

@@ -101,6 +101,15 @@ pub struct BrokerMember {
     pub host: String,
     /// Partitions by topic.
     pub assignment: BTreeMap<String, Vec<i32>>,
+    /// Set for a member that consumes this one of its subscription's several topics.
+    pub only_topic: Option<String>,
+}
+
+impl BrokerMember {
+    /// Returns `false` if the member is known to consume only another topic.
+    pub fn may_consume(&self, topic: &str) -> bool {
+        self.only_topic.as_ref().is_none_or(|only| only == topic)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -144,7 +153,7 @@ impl BrokerGroup {
         let consumes = |member: &&BrokerMember| {
             member.assignment.contains_key(topic) || (is_rejoining && member.assignment.is_empty())
         };
-        self.members.iter().filter(consumes).collect()
+        self.members.iter().filter(|member| member.may_consume(topic)).filter(consumes).collect()
     }
 
     pub fn has_commit_by(&self, topic: &str, committer: Committer) -> bool {

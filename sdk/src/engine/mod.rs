@@ -4,6 +4,7 @@
 //! and must not run on an async worker thread.
 
 mod admin;
+pub(crate) mod client_id;
 mod compat;
 mod consumer;
 pub(crate) mod controlled;

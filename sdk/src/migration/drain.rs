@@ -1,6 +1,6 @@
-//! Migrates all topics of a cluster to another cluster.
+//! Migrates several topics to one cluster: all topics of another cluster, or named ones.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use futures_util::{
     StreamExt, TryStreamExt,
@@ -26,7 +26,7 @@ use super::{
     json,
     migrator::Migrator,
     options::MigrationOptions,
-    preflight::{DrainCache, Preflight},
+    preflight::{DrainCache, Preflight, preflight_linked},
     progress::MigrationProgress,
     report::MigrationReport,
 };
@@ -115,11 +115,27 @@ pub struct ClusterDrain {
     task: JoinHandle<Result<(), MigrationError>>,
 }
 
+/// The topics to migrate.
+pub(super) enum Selection {
+    Cluster(ClusterName),
+    Topics(Vec<TopicName>),
+}
+
+impl Selection {
+    /// Returns `true` if `topic` is selected while it is on `cluster`.
+    fn includes(&self, topic: &TopicName, cluster: Option<&ClusterName>) -> bool {
+        match self {
+            Self::Cluster(from) => cluster == Some(from),
+            Self::Topics(topics) => topics.contains(topic),
+        }
+    }
+}
+
 /// At most one entry for each topic.
 type Preflights = Mutex<Vec<(TopicName, Preflight)>>;
 
 impl ClusterDrain {
-    pub(super) fn begin(migrator: Migrator, from: ClusterName, options: DrainOptions) -> Self {
+    pub(super) fn begin(migrator: Migrator, from: Selection, options: DrainOptions) -> Self {
         let (sender, progress) = watch::channel(DrainProgress::default());
         let slots = Arc::new(Semaphore::new(options.concurrency));
         let preflights = Arc::<Preflights>::default();
@@ -163,14 +179,14 @@ impl Drop for ClusterDrain {
 
 async fn drain(
     migrator: &Migrator,
-    from: &ClusterName,
+    from: &Selection,
     each: &MigrationOptions,
     slots: &Semaphore,
     progress: &watch::Sender<DrainProgress>,
     preflights: &Preflights,
 ) -> Result<(), MigrationError> {
-    let batch = &Arc::<DrainCache>::default();
     let topics = topics_of(migrator, from, each).await?;
+    let batch = &Arc::new(DrainCache::of(topics.iter().map(|(topic, _)| topic)));
     let waiting = topics.iter().map(|it| TopicDrain { topic: it.0.clone(), state: TopicState::Waiting });
     progress.send_replace(DrainProgress { topics: waiting.collect() });
     let mut all: FuturesUnordered<_> = topics
@@ -180,7 +196,15 @@ async fn drain(
             let publish = |state| progress.send_modify(|progress| progress.topics[place].state = state);
             let Ok(slot) = slots.acquire().await else { return };
             let mut run = match action {
-                TopicAction::Move => migrator.start_in(&topic, each.clone(), Arc::clone(batch)),
+                TopicAction::Move => match preflight_linked(migrator, &topic, each, batch).await {
+                    Ok(Some(blocked)) if !blocked.can_begin() => {
+                        let refused = MigrationError::Refused(blocked.survey.refusals.clone());
+                        preflights.lock().push((topic, blocked));
+                        return publish(TopicState::Failed(refused));
+                    }
+                    Ok(_) => migrator.start_in(&topic, each.clone(), Arc::clone(batch)),
+                    Err(error) => return publish(TopicState::Failed(error)),
+                },
                 TopicAction::Resume(_) => migrator.resume(&topic, SafetyOverrides::default()),
                 TopicAction::Unreadable { error: reason, .. } => return publish(TopicState::Failed(reason)),
             };
@@ -201,7 +225,7 @@ async fn drain(
 /// Adds the topics that migrated before this drain and fail verification, so that repeating a drain does not hide them.
 async fn add_unverified(
     migrator: &Migrator,
-    from: &ClusterName,
+    from: &Selection,
     options: &MigrationOptions,
     progress: &watch::Sender<DrainProgress>,
 ) -> Result<(), MigrationError> {
@@ -209,7 +233,12 @@ async fn add_unverified(
     let mut earlier: Vec<_> = names.iter().filter_map(|name| TopicName::new(name).ok()).collect();
     earlier.retain(|topic| progress.borrow().topics.iter().all(|listed| listed.topic != *topic));
     let verify = |topic: TopicName| async move {
-        if let Err(error) = migrator.verify_earlier(&topic, from, options).await {
+        let source = match from {
+            Selection::Cluster(from) => Some(from),
+            Selection::Topics(topics) if topics.contains(&topic) => None,
+            Selection::Topics(_) => return,
+        };
+        if let Err(error) = migrator.verify_earlier(&topic, source, options).await {
             progress.send_modify(|progress| {
                 progress.topics.push(TopicDrain { topic, state: TopicState::Failed(error) });
             });
@@ -222,13 +251,17 @@ async fn add_unverified(
 /// Returns the dry run of [`drain`].
 pub(super) async fn plan(
     migrator: &Migrator,
-    from: &ClusterName,
+    from: &Selection,
     each: &MigrationOptions,
 ) -> Result<Vec<(TopicPlan, Preflight)>, MigrationError> {
-    let batch = &DrainCache::default();
+    let topics = topics_of(migrator, from, each).await?;
+    let batch = &DrainCache::of(topics.iter().map(|(topic, _)| topic));
     let plan = |(topic, action)| async move {
         let (resumes, preflight) = match action {
-            TopicAction::Move => (None, migrator.preflight_in(&topic, each, batch).await?),
+            TopicAction::Move => match preflight_linked(migrator, &topic, each, batch).await? {
+                Some(preflight) => (None, preflight),
+                None => (None, migrator.preflight_in(&topic, each, batch).await?),
+            },
             TopicAction::Resume(progress) => (Some(progress), Preflight::default()),
             TopicAction::Unreadable { path, error } => {
                 let refusal = Blocker::Unreadable { path, reason: error.to_string() };
@@ -239,7 +272,7 @@ pub(super) async fn plan(
         };
         Ok((TopicPlan { topic, resumes, survey: preflight.survey.clone() }, preflight))
     };
-    stream::iter(topics_of(migrator, from, each).await?).map(plan).buffered(CONCURRENCY).try_collect().await
+    stream::iter(topics).map(plan).buffered(CONCURRENCY).try_collect().await
 }
 
 /// Runs one migration to its end, and releases `slot` at the cutover.
@@ -271,10 +304,10 @@ enum TopicAction {
     },
 }
 
-/// Returns the topics that are on the cluster or are migrating from it to the same target.
+/// Returns the selected topics, including those that are already migrating to the same target.
 async fn topics_of(
     migrator: &Migrator,
-    from: &ClusterName,
+    from: &Selection,
     each: &MigrationOptions,
 ) -> Result<Vec<(TopicName, TopicAction)>, MigrationError> {
     let topics =
@@ -282,14 +315,28 @@ async fn topics_of(
             AdminError::Registry(error) => MigrationError::Registry(error),
             error => MigrationError::BrokeOff(error.to_string()),
         })?;
-    let leaves = |record: &Record| {
-        record.is_running() && record.from.as_ref() == Some(from) && record.to.as_ref() == Some(&each.to)
-    };
     let mut found = Vec::new();
+    if let Selection::Topics(named) = from {
+        // The coordinator refuses a topic that is not in the registry.
+        let is_registered = |topic: &TopicName| {
+            topics.iter().any(|entry| entry.name == topic.as_str() && !matches!(entry.meta, Ok(None)))
+        };
+        let missing: BTreeSet<_> = named.iter().filter(|topic| !is_registered(topic)).collect();
+        found.extend(missing.into_iter().map(|topic| (topic.clone(), TopicAction::Move)));
+    }
     for entry in topics {
         let Ok(topic) = TopicName::new(&entry.name) else {
             tracing::warn!(topic = entry.name, "skipping a topic whose name no client can use");
             continue;
+        };
+        let is_named = from.includes(&topic, None);
+        if matches!(from, Selection::Topics(_)) && !is_named {
+            continue;
+        }
+        let leaves = |record: &Record| {
+            record.is_running()
+                && from.includes(&topic, record.from.as_ref())
+                && record.to.as_ref() == Some(&each.to)
         };
         let action = match (migrator.record(&topic).await, entry.meta) {
             // The coordinator refuses it, and names the migration in progress.
@@ -303,10 +350,17 @@ async fn topics_of(
             }
             (Err(MigrationError::Registry(error)), _) => return Err(error.into()),
             (_, Err(error)) => TopicAction::Unreadable { path: path::topic(&topic), error: error.into() },
-            (Err(error), Ok(Some(meta))) if meta.cluster == *from => {
+            (Ok(record), Ok(Some(meta)))
+                if is_named
+                    && meta.cluster == each.to
+                    && record.as_ref().is_none_or(|it| !it.value.is_running()) =>
+            {
+                continue;
+            }
+            (Err(error), Ok(Some(meta))) if from.includes(&topic, Some(&meta.cluster)) => {
                 TopicAction::Unreadable { path: path::migration(&topic), error }
             }
-            (Ok(_), Ok(Some(meta))) if meta.cluster == *from => TopicAction::Move,
+            (Ok(_), Ok(Some(meta))) if from.includes(&topic, Some(&meta.cluster)) => TopicAction::Move,
             _ => continue,
         };
         found.push((topic, action));

@@ -23,7 +23,7 @@ use crate::registry::port::{ChangeListener, RegistryError, SharedRegistry};
 
 const CONCURRENT_REQUESTS: usize = 64;
 
-/// The cached topic of every group in the registry.
+/// The cached topics of every group in the registry.
 #[derive(Debug)]
 pub(super) struct Groups {
     registry: SharedRegistry,
@@ -41,11 +41,11 @@ struct Known {
 /// Keyed by znode name.
 pub(super) type Bindings = BTreeMap<String, Binding>;
 
-/// The topic that a group's entry names.
+/// The topics that a group's entry names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Binding {
-    /// The group consumes this topic.
-    To(GroupName, TopicName),
+    /// The group consumes these topics.
+    To(GroupName, Vec<TopicName>),
     /// The entry was created but not yet filled.
     Empty,
     /// The entry cannot be parsed.
@@ -114,9 +114,9 @@ impl Groups {
         let path = format!("{}/{name}", path::GROUPS);
         let Some(node) = self.registry.watch(&path).await? else { return Ok(None) };
         let group = GroupName::new(name).map_err(|error| error.to_string());
-        let meta = GroupMeta::parse(&path, &node.data).map_err(|error| error.to_string());
+        let meta = GroupMeta::parse_entry(&path, &node.data).map_err(|error| error.to_string());
         Ok(Some(match group.and_then(|group| Ok((group, meta?))) {
-            Ok((group, Some(meta))) => Binding::To(group, meta.topic),
+            Ok((group, Some(meta))) => Binding::To(group, meta.topic_names()),
             Ok((_, None)) => Binding::Empty,
             Err(reason) => {
                 let topics = GroupMeta::topics(&path, &node.data);

@@ -16,7 +16,7 @@ use zms_core::{
 };
 
 use super::{
-    drain::{self, ClusterDrain, DrainOptions, TopicPlan},
+    drain::{self, ClusterDrain, DrainOptions, Selection, TopicPlan},
     driver::Driver,
     error::MigrationError,
     handle::MigrationHandle,
@@ -225,7 +225,29 @@ impl Migrator {
 
     /// Migrates every topic of a cluster to another cluster, several at a time.
     pub fn drain_cluster(&self, from: &ClusterName, options: DrainOptions) -> ClusterDrain {
-        ClusterDrain::begin(self.clone(), from.clone(), options)
+        ClusterDrain::begin(self.clone(), Selection::Cluster(from.clone()), options)
+    }
+
+    /// Migrates the named topics like [`drain_cluster`](Self::drain_cluster), and resumes those that are already migrating
+    /// to the target. Topics that are on the target are left out.
+    ///
+    /// Topics that share a group must migrate in one call: [`start`](Self::start) refuses one of them alone. None of them
+    /// starts unless all pass their preflight checks.
+    pub fn start_together(&self, topics: &[TopicName], options: MigrationOptions) -> ClusterDrain {
+        ClusterDrain::begin(self.clone(), Selection::Topics(topics.to_vec()), DrainOptions::new(options))
+    }
+
+    /// Returns the dry run of [`start_together`](Self::start_together), with the results of each topic's checks. Writes
+    /// nothing. Cancel safe.
+    ///
+    /// # Errors
+    /// Fails if the topics cannot be listed, or the registry is unavailable.
+    pub async fn preflight_together(
+        &self,
+        topics: &[TopicName],
+        options: &MigrationOptions,
+    ) -> Result<Vec<(TopicPlan, Preflight)>, MigrationError> {
+        drain::plan(self, &Selection::Topics(topics.to_vec()), options).await
     }
 
     /// Returns the dry run of [`drain_cluster`](Self::drain_cluster), sorted by topic. Writes nothing. Cancel safe.
@@ -249,7 +271,7 @@ impl Migrator {
         from: &ClusterName,
         each: &MigrationOptions,
     ) -> Result<Vec<(TopicPlan, Preflight)>, MigrationError> {
-        drain::plan(self, from, each).await
+        drain::plan(self, &Selection::Cluster(from.clone()), each).await
     }
 
     /// Compares a cluster's topics and groups with the registry. A drain migrates only registered topics, so call this

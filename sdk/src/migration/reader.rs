@@ -20,6 +20,7 @@ use super::{
     wake::ChangeSignal,
 };
 use crate::{
+    admin::LiveClient,
     registry::port::{Node, RegistryError, SharedRegistry},
     settings::{self, ReadError},
 };
@@ -61,9 +62,9 @@ impl<'a> Reader<'a> {
         state.topic = node.content().cloned();
         self.read_groups(topic, &mut state, &mut unreadable).await?;
         state.unreadable = unreadable;
-        state.producers = self.clients(&path::topic(topic)).await?;
+        state.producers = self.clients(&path::topic(topic), topic).await?;
         for group in state.groups.keys() {
-            state.members.insert(group.clone(), self.clients(&path::group(group)).await?);
+            state.members.insert(group.clone(), self.clients(&path::group(group), topic).await?);
         }
         Ok(state)
     }
@@ -76,10 +77,14 @@ impl<'a> Reader<'a> {
     ) -> Result<(), RegistryError> {
         for binding in self.groups.read().await?.values() {
             match binding {
-                Binding::To(group, of) if of == topic => {
-                    let node = self.read_entry(path::group(group), GroupMeta::parse, unreadable).await?;
-                    let node = node.content().filter(|node| node.value.topic == *topic);
-                    state.groups.extend(node.map(|node| (group.clone(), node.clone())));
+                Binding::To(group, of) if of.contains(topic) => {
+                    let node =
+                        self.read_entry(path::group(group), GroupMeta::parse_entry, unreadable).await?;
+                    // The coordinator sees and switches only this topic of a group that has several.
+                    let view = node
+                        .content()
+                        .and_then(|node| Some(Versioned::new(node.value.for_topic(topic)?, node.version)));
+                    state.groups.extend(view.map(|view| (group.clone(), view)));
                 }
                 Binding::Unreadable { path, reason, topics } => {
                     // An unreadable group that belongs to other topics does not block this one.
@@ -121,11 +126,16 @@ impl<'a> Reader<'a> {
         Ok(groups.collect())
     }
 
-    /// Returns the clients registered under `parent`, omitting any that deregister during the read.
-    pub(super) async fn clients(&self, parent: &str) -> Result<BTreeMap<String, Client>, RegistryError> {
+    /// Returns the clients of `topic` that are registered under `parent`, omitting any that deregister during the read.
+    pub(super) async fn clients(
+        &self,
+        parent: &str,
+        topic: &TopicName,
+    ) -> Result<BTreeMap<String, Client>, RegistryError> {
         let names = self.registry.children(parent).await?.unwrap_or_default();
         let clients = stream::iter(names).map(|name| async move {
             let node = self.node(&format!("{parent}/{name}")).await?;
+            let node = node.filter(|node| LiveClient::new(name.clone(), &node.data).is_for_topic(topic));
             Ok::<_, RegistryError>(node.map(|node| (name, RegistrationData::parse(&node.data))))
         });
         let clients: Vec<_> = clients.buffered(CONCURRENT_REQUESTS).try_collect().await?;

@@ -6,7 +6,7 @@ use zms_core::metadata::{ChangeId, Format, path::MIGRATIONS};
 
 use super::{
     fault::{Rejection, RouteFault},
-    peers::group_format,
+    peers::group_entry,
     route::{Resolution, Route},
 };
 use crate::registry::port::Node;
@@ -83,7 +83,7 @@ impl Adoption {
         }
         self.route = Some(resolution.route.clone());
         self.rejection = None;
-        self.group_format = group_format(&resolution.nodes);
+        self.group_format = group_entry(&resolution.nodes).map(|entry| entry.format());
     }
 
     fn version_of(&self, path: &str) -> Option<NodeVersion> {

@@ -10,11 +10,21 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use zms_core::{migration::registration::RegistrationData, routing::route::Source};
+use zms_core::{
+    metadata::name::TopicName, migration::registration::RegistrationData, routing::route::Source,
+};
 
 use super::{
-    adoption::Adoption, fault::RouteFault, migration_writer::MigrationWriter, registration::Registration,
-    route::Route, target::RouteTarget, task_state::TaskState, watch_index::EntryId,
+    adoption::Adoption,
+    fault::RouteFault,
+    group_topics::unfollowed_change,
+    migration_writer::MigrationWriter,
+    peers::group_entry,
+    registration::Registration,
+    route::{Resolution, Route},
+    target::RouteTarget,
+    task_state::TaskState,
+    watch_index::EntryId,
 };
 
 /// A topic or group in use. Each lease has its own entry, so leases of the same name are independent.
@@ -42,6 +52,8 @@ pub(super) struct Entry {
 pub(super) struct EntryStatus {
     /// The route in use.
     pub(super) route: Option<Route>,
+    /// The topics in the group entry that the route was read from.
+    pub(super) group_topics: Vec<TopicName>,
     /// Whether a route is being pushed to the client.
     pub(super) adopting: bool,
     /// Why the latest read was rejected.
@@ -143,8 +155,14 @@ impl Entry {
     }
 
     /// Publishes the route that the client now uses.
-    pub(super) fn set_route(&self, route: &Route) {
+    pub(super) fn set_route(&self, Resolution { route, nodes }: &Resolution) {
+        let topics = group_entry(nodes).map(|entry| entry.topic_names()).unwrap_or_default();
         self.update(|status| {
+            let is_change = status.route.is_some() && status.group_topics != topics;
+            status.group_topics = topics;
+            if is_change && let Some(reason) = self.unfollowed_change(status) {
+                tracing::warn!(entry = %self.target, "{reason}");
+            }
             status.answered |= route.source() == Source::Registry;
             status.route = Some(route.clone());
             status.fault = None;
@@ -158,6 +176,15 @@ impl Entry {
     /// Returns why the route in use differs from the one in the registry, if it does.
     pub(super) fn stale_reason(&self) -> Option<String> {
         let status = self.status.borrow();
-        status.route.as_ref().and(status.fault.as_ref()).map(ToString::to_string)
+        status
+            .route
+            .as_ref()
+            .and(status.fault.as_ref())
+            .map(ToString::to_string)
+            .or_else(|| self.unfollowed_change(&status))
+    }
+
+    pub(super) fn unfollowed_change(&self, status: &EntryStatus) -> Option<String> {
+        status.route.as_ref().and_then(|_| unfollowed_change(self.target.share(), &status.group_topics))
     }
 }

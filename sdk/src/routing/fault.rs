@@ -27,6 +27,9 @@ pub(super) enum RouteFault {
          restart this process"
     )]
     Older { path: String },
+    /// The group no longer has the topic that this part of a subscription consumes.
+    #[error("{reason}")]
+    TopicRemoved { path: String, reason: String },
 }
 
 /// A fault together with the registry change that caused it, so that each is reported once.
@@ -49,7 +52,9 @@ impl RouteFault {
         match self.clone() {
             Self::Missing => target.unknown(waited),
             Self::UnknownCluster { cluster } => ResolveError::UnknownCluster { entry, cluster },
-            Self::Unreadable { path, reason } => ResolveError::Unreadable { path, reason },
+            Self::Unreadable { path, reason } | Self::TopicRemoved { path, reason } => {
+                ResolveError::Unreadable { path, reason }
+            }
             Self::Unsupported { cluster, kind } => ResolveError::UnsupportedBroker { entry, cluster, kind },
             Self::Older { .. } => ResolveError::RegistryUnavailable { entry, reason: self.to_string() },
         }

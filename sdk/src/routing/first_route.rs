@@ -96,7 +96,7 @@ impl Router {
             let is_first = adoption.compare(&resolution) == Comparison::New && adoption.is_empty();
             if is_first && !entry.is_retired() && self.push(entry, &resolution.route).await {
                 adoption.adopted(&resolution);
-                entry.set_route(&resolution.route);
+                entry.set_route(&resolution);
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use tokio::sync::{oneshot, watch};
-use zms_core::routing::route::GroupRoute;
+use zms_core::{metadata::name::TopicName, routing::route::GroupRoute};
 
 use super::{
     entry::Entry, migration_writer::MigrationWriter, peers::PeerReader, reconcile::RETRY, router::Router,
@@ -37,6 +37,11 @@ impl GroupLease {
     pub(super) fn new(lease: Lease) -> Option<Self> {
         let (routes, writer) = (lease.entry.target.routes()?, Arc::clone(&lease.entry.writer));
         Some(Self { routes, writer, lease })
+    }
+
+    /// Returns the topics in the group's entry.
+    pub(crate) fn topics(&self) -> Vec<TopicName> {
+        self.lease.entry.status().borrow().group_topics.clone()
     }
 
     pub(crate) fn peers(&self) -> PeerReader {

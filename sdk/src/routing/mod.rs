@@ -12,6 +12,7 @@ mod entry;
 mod error;
 mod fault;
 mod first_route;
+mod group_topics;
 mod inspection;
 mod interner;
 mod lease;
@@ -34,6 +35,7 @@ mod task_state;
 mod tests;
 mod watch_index;
 
+pub(crate) use self::group_topics::TopicShare;
 pub(crate) use config::RoutingConfig;
 pub use error::ResolveError;
 pub use inspection::RoutingCounters;

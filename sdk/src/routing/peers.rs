@@ -72,8 +72,8 @@ async fn list(router: &Router, path: &str, known: &KnownPeers) -> Result<KnownPe
     Ok(listed?.into_iter().flatten().collect())
 }
 
-/// Returns the format of the group entry among the nodes of a route.
-pub(super) fn group_format(nodes: &Nodes) -> Option<Format> {
+/// Returns the group entry among the nodes of a route.
+pub(super) fn group_entry(nodes: &Nodes) -> Option<GroupMeta> {
     let (path, node) = nodes.iter().find(|(path, _)| path.starts_with(GROUPS))?;
-    Some(GroupMeta::parse(path, &node.as_ref()?.data).ok()??.format())
+    GroupMeta::parse_entry(path, &node.as_ref()?.data).ok()?
 }

@@ -21,6 +21,7 @@ use zms_core::{
 
 use super::{
     fault::{Rejection, RouteFault},
+    group_topics::{TopicShare, describe_change},
     route::Route,
     router::Router,
     snapshot::Nodes,
@@ -72,7 +73,7 @@ pub(super) async fn read(
     let read = match target {
         RouteTarget::Topic { topic, .. } => reader.topic(topic, MigrationDetail::Record).await,
         RouteTarget::Reader { topic, .. } => reader.topic(topic, MigrationDetail::CutoverOffsets).await,
-        RouteTarget::Group { group, .. } => reader.group(group, bound).await,
+        RouteTarget::Group { group, share, .. } => reader.group(group, share.as_ref(), bound).await,
     };
     let outcome = match read {
         Ok(Some(route)) => ReadOutcome::Route(route),
@@ -141,20 +142,26 @@ impl RouteReader<'_> {
     async fn group(
         &mut self,
         group: &GroupName,
+        share: Option<&TopicShare>,
         bound: Option<TopicName>,
     ) -> Result<Option<Route>, ReadAbort> {
         let path = &path::group(group);
-        let bound = match bound {
+        let bound = match share.map(|share| share.topic.clone()).or(bound) {
             Some(topic) => topic,
-            None => self.parsed(path, GroupMeta::parse).await?.ok_or_else(missing)?.value.topic,
+            None => self.parsed(path, GroupMeta::parse_entry).await?.ok_or_else(missing)?.value.topic,
         };
         let mut migration = self.migration_for_group(&bound, group).await?;
-        let mut meta = self.parsed(path, GroupMeta::parse).await?.ok_or_else(missing)?;
+        let mut meta = self.group_entry(path, &bound).await?;
         if meta.value.topic != bound {
+            if share.is_some() {
+                let reason = describe_change(&meta.value.topic_names());
+                let fault = RouteFault::TopicRemoved { path: path.clone(), reason };
+                return Err(ReadAbort::Refused(Rejection { fault, changed: None }));
+            }
             self.nodes.clear();
             let now_bound = meta.value.topic;
             migration = self.migration_for_group(&now_bound, group).await?;
-            meta = self.parsed(path, GroupMeta::parse).await?.ok_or_else(missing)?;
+            meta = self.group_entry(path, &now_bound).await?;
             if meta.value.topic != now_bound {
                 return Ok(None);
             }
@@ -179,6 +186,18 @@ impl RouteReader<'_> {
             changed: self.latest_change(),
             source: self.context.origin,
         }))))
+    }
+
+    /// Reads a group's entry as it applies to `topic`, or else to the group's first topic.
+    async fn group_entry(
+        &mut self,
+        path: &str,
+        topic: &TopicName,
+    ) -> Result<Versioned<GroupMeta>, ReadAbort> {
+        let Versioned { value, version } =
+            self.parsed(path, GroupMeta::parse_entry).await?.ok_or_else(missing)?;
+        let view = value.for_topic(topic).or_else(|| value.for_topic(&value.topic));
+        Ok(Versioned::new(view.unwrap_or(value), version))
     }
 
     /// Reads only the migration record of a topic.

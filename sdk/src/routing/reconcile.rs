@@ -138,7 +138,7 @@ impl Router {
             return Round::Settled;
         }
         adoption.adopted(resolution);
-        entry.set_route(&resolution.route);
+        entry.set_route(resolution);
         entry.confirm();
         self.snapshot.put(&resolution.nodes);
         Round::Settled

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use zms_core::{
+    metadata::name::TopicName,
     migration::registration::{RegistrationData, RegistrationName, StartedAt},
     stats::statistics::is_internal,
 };
@@ -26,6 +27,8 @@ pub(super) struct Registration {
 #[derive(Debug)]
 struct EphemeralNode {
     path: String,
+    /// Set for a member that consumes one of its group's several topics.
+    topic: Option<TopicName>,
     /// The data at creation, which acknowledges no migration.
     initial: Bytes,
     /// The acknowledgement that replaces the initial data, and the session that it is valid in.
@@ -54,8 +57,9 @@ impl Registration {
         let name = RegistrationName::new(address, &config.instance, version, started_at, fastrand::u64(..));
         let path = format!("{}/{name}", target.path());
         let data = target.registration().filter(|_| !is_internal(target.name()));
-        let node =
-            data.map(|data| EphemeralNode { path, initial: data.to_json().into(), ack: None, written: None });
+        let topic = target.share().map(|share| share.topic.clone());
+        let initial = data.map(|data| encode(&data, topic.as_ref()));
+        let node = initial.map(|initial| EphemeralNode { path, topic, initial, ack: None, written: None });
         Self { node, created_in: None, may_exist: false, left: false, warned: false }
     }
 
@@ -115,7 +119,7 @@ impl Registration {
         let Some(node) = self.node.as_mut().filter(|_| !self.left && self.created_in == Some(session)) else {
             return false;
         };
-        node.ack = Some((session, Bytes::from(data.to_json())));
+        node.ack = Some((session, encode(data, node.topic.as_ref())));
         true
     }
 
@@ -173,6 +177,16 @@ impl Registration {
     /// Returns the last session in which the node was known to exist.
     pub(super) fn created_in(&self) -> Option<u64> {
         self.created_in
+    }
+}
+
+/// Adds the field `topic`, by which a migration tells the members of its topic from those of the group's other topics.
+fn encode(data: &RegistrationData, topic: Option<&TopicName>) -> Bytes {
+    let json = data.to_json();
+    match topic.zip(json.strip_suffix('}')) {
+        // A topic's name needs no escaping.
+        Some((topic, fields)) => format!(r#"{fields},"topic":"{topic}"}}"#).into(),
+        None => json.into(),
     }
 }
 

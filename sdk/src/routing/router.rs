@@ -26,6 +26,7 @@ use super::{
     config::RoutingConfig,
     entry::Entry,
     error::ResolveError,
+    group_topics::TopicShare,
     inspection::{EntryInspection, RoutingCounters, RoutingInspection},
     interner::Interner,
     lease::{GroupLease, Lease, TopicLease, unregister},
@@ -149,6 +150,17 @@ impl Router {
         registration: RegistrationData,
     ) -> Result<GroupLease, ResolveError> {
         let lease = self.resolve(RouteTarget::group(group.clone(), registration)).await?;
+        GroupLease::new(lease).ok_or(ResolveError::Closed)
+    }
+
+    /// Like [`Router::member`], for one of the group's several topics.
+    pub(crate) async fn member_for(
+        self: &Arc<Self>,
+        group: &GroupName,
+        share: TopicShare,
+        registration: RegistrationData,
+    ) -> Result<GroupLease, ResolveError> {
+        let lease = self.resolve(RouteTarget::group_share(group.clone(), share, registration)).await?;
         GroupLease::new(lease).ok_or(ResolveError::Closed)
     }
 
@@ -387,7 +399,7 @@ fn inspect_entry(entry: &Entry) -> EntryInspection {
     EntryInspection {
         entry: entry.target.to_string(),
         route: status.route.as_ref().map(|route| (route.cluster().clone(), route.source())),
-        trouble: fault.or_else(|| status.last_error.clone()),
+        trouble: fault.or_else(|| entry.unfollowed_change(&status)).or_else(|| status.last_error.clone()),
         moving: status.route.as_ref().and_then(Route::moving),
     }
 }

@@ -18,7 +18,10 @@ use zms_core::{
     routing::route::{GroupRoute, TopicRoute},
 };
 
-use super::{error::ResolveError, migration_writer::MigrationWriter, route::Route, sink::TopicSink};
+use super::{
+    error::ResolveError, group_topics::TopicShare, migration_writer::MigrationWriter, route::Route,
+    sink::TopicSink,
+};
 
 pub(super) enum RouteTarget {
     Topic {
@@ -27,6 +30,8 @@ pub(super) enum RouteTarget {
     },
     Group {
         group: GroupName,
+        /// Set if the subscription has several topics.
+        share: Option<TopicShare>,
         /// The initial data of the member's registration.
         registration: RegistrationData,
         /// Created with the first route, so that a receiver always holds a route.
@@ -47,7 +52,18 @@ impl RouteTarget {
     }
 
     pub(super) fn group(group: GroupName, registration: RegistrationData) -> Self {
-        Self::Group { group, registration, routes: OnceLock::new() }
+        Self::Group { group, share: None, registration, routes: OnceLock::new() }
+    }
+
+    pub(super) fn group_share(group: GroupName, share: TopicShare, registration: RegistrationData) -> Self {
+        Self::Group { group, share: Some(share), registration, routes: OnceLock::new() }
+    }
+
+    pub(super) fn share(&self) -> Option<&TopicShare> {
+        match self {
+            Self::Group { share, .. } => share.as_ref(),
+            Self::Topic { .. } | Self::Reader { .. } => None,
+        }
     }
 
     pub(super) fn reader(topic: TopicName, group: GroupName) -> Self {
@@ -150,7 +166,8 @@ impl fmt::Display for RouteTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Topic { topic, .. } | Self::Reader { topic, .. } => write!(f, "topic {topic}"),
-            Self::Group { group, .. } => write!(f, "group {group}"),
+            Self::Group { group, share: None, .. } => write!(f, "group {group}"),
+            Self::Group { group, share: Some(share), .. } => write!(f, "group {group} on {}", share.topic),
         }
     }
 }

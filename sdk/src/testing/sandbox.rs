@@ -13,9 +13,9 @@ use super::{
     migration::{self, SandboxEngine},
 };
 use crate::{
-    admin::{Admin, AdminError, Format, Safety},
+    admin::{Admin, AdminError, Format, GroupMeta, Safety},
     client::{ConnectError, Zms, ZmsBuilder},
-    migration::{MigrationError, MigrationOptions, MigrationReport, Migrator},
+    migration::{MigrationError, MigrationOptions, MigrationReport, Migrator, TopicDrain, TopicState},
     registry::MemoryRegistry,
 };
 
@@ -112,15 +112,18 @@ impl Sandbox {
         Ok(())
     }
 
-    /// Registers a group for `topic` on the topic's cluster, with short timeouts.
+    /// Registers a group for `topic` on the topic's cluster, with short timeouts. As in `zmsctl group add`, several
+    /// topics are separated by commas.
     ///
     /// # Errors
     /// [`SandboxError`] if the group exists or the topic does not.
     pub async fn group(&self, group: &str, topic: &str) -> Result<(), SandboxError> {
         // The SDK itself sets the properties that the registry may not.
         let settable = FAST_GROUP_PROPERTIES.iter().filter(|(name, _)| check(Scope::Consumer, name).is_ok());
-        let (group, topic) = (GroupName::new(group)?, TopicName::new(topic)?);
-        let add = self.admin.add_group(&group, Format::Json, &topic, |meta| {
+        let group = GroupName::new(group)?;
+        let topics = topic.split(',').map(TopicName::new).collect::<Result<Vec<_>, _>>()?;
+        let add = self.admin.add_group(&group, Format::Json, &topics[0], |meta| {
+            meta.set_topics(&topics);
             meta.consumer.extend(settable.clone().map(|&(name, value)| (name.to_owned(), value.to_owned())));
         });
         add.await?;
@@ -139,6 +142,30 @@ impl Sandbox {
         self.cluster(to)?;
         let options = MigrationOptions::to(ClusterName::new(to)?);
         Ok(self.migrator.start(&TopicName::new(topic)?, options).end().await?)
+    }
+
+    /// Like [`migrate`](Self::migrate), for topics that share a group and must therefore migrate together. Returns a
+    /// report for each topic that was not on `to` yet, sorted by name.
+    ///
+    /// # Errors
+    /// See [`migrate`](Self::migrate).
+    pub async fn migrate_together(
+        &self,
+        topics: &[&str],
+        to: &str,
+    ) -> Result<Vec<MigrationReport>, SandboxError> {
+        self.cluster(to)?;
+        let topics = topics.iter().copied().map(TopicName::new).collect::<Result<Vec<_>, _>>()?;
+        let ended =
+            self.migrator.start_together(&topics, MigrationOptions::to(ClusterName::new(to)?)).end().await?;
+        let reports = ended.topics.into_iter().map(|TopicDrain { topic, state }| match state {
+            TopicState::Ended(report) => Ok(*report),
+            TopicState::Failed(error) => Err(error),
+            TopicState::Waiting | TopicState::Moving(_) => {
+                Err(MigrationError::BrokeOff(format!("the migration of {topic} has not ended")))
+            }
+        });
+        Ok(reports.collect::<Result<_, _>>()?)
     }
 
     /// Returns the migrator, which starts, watches and aborts migrations.
@@ -160,10 +187,16 @@ impl Sandbox {
         self.cluster(to)?;
         let (topic, to) = (TopicName::new(topic)?, ClusterName::new(to)?);
         self.admin.set_topic(&topic, Safety::Forced, |meta| meta.cluster = to.clone()).await?;
-        for group in self.admin.groups().await? {
-            if group.meta.is_ok_and(|meta| meta.is_some_and(|meta| meta.topic == topic)) {
+        for group in self.admin.group_entries().await? {
+            if group.meta.is_ok_and(|meta| meta.is_some_and(|meta| meta.topic_names().contains(&topic))) {
                 let name = GroupName::new(&group.name)?;
-                self.admin.set_group(&name, Safety::Forced, |meta| meta.cluster = to.clone()).await?;
+                let switch = |meta: &mut GroupMeta| {
+                    if let Some(view) = meta.for_topic(&topic) {
+                        *meta = view;
+                        meta.cluster = to.clone();
+                    }
+                };
+                self.admin.set_group(&name, Safety::Forced, switch).await?;
             }
         }
         Ok(())

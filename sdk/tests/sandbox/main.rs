@@ -24,6 +24,7 @@ mod registry;
 mod run;
 mod send_api;
 mod settings;
+mod several_topics;
 mod shutdown;
 mod stress;
 mod support;

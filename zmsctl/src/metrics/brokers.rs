@@ -58,19 +58,33 @@ impl Brokers {
         Self { admin, timeout, clients: Mutex::default() }
     }
 
-    /// Reads a group's progress on `cluster`, or else on the one that its entry names.
+    /// Reads a group's progress over all of its topics, on `cluster` or else on those that its entry names.
     pub(crate) async fn progress(
         &self,
         name: &GroupName,
         cluster: Option<&ClusterName>,
     ) -> Result<GroupProgress, CommandError> {
-        let group = self.admin.group(name).await?;
+        let group = self.admin.group_entry(name).await?;
         if group.broadcast {
             return Err(CommandError::Refused(broadcast_notice(name)));
         }
-        let cluster = cluster.unwrap_or(&group.cluster).clone();
+        let mut total = GroupProgress { lag: 0, committed_sum: 0 };
+        for view in group.per_topic() {
+            let cluster = cluster.cloned().unwrap_or(view.cluster);
+            let progress = self.topic_progress(name.clone(), view.topic, cluster).await?;
+            total.lag += progress.lag;
+            total.committed_sum += progress.committed_sum;
+        }
+        Ok(total)
+    }
+
+    async fn topic_progress(
+        &self,
+        name: GroupName,
+        topic: TopicName,
+        cluster: ClusterName,
+    ) -> Result<GroupProgress, CommandError> {
         let client = self.client(&cluster).await?;
-        let (name, topic) = (name.clone(), group.topic.clone());
         let timeout = self.timeout;
         run_blocking(move || match GroupOffsets::fetch(&client, &name, &topic, timeout) {
             Ok(offsets) => Ok(GroupProgress { lag: offsets.lag(), committed_sum: offsets.committed_sum() }),

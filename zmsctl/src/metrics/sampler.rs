@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use futures_util::future::join_all;
 use zms_core::metadata::path;
 use zms_sdk::{
-    ClusterName,
+    ClusterName, TopicName,
     admin::{Admin, AdminError, LiveClient},
     spi::SharedRegistry,
 };
@@ -34,13 +34,31 @@ impl Observation {
     pub(crate) fn unknown(reason: Unknown) -> Self {
         Self { cluster: None, instances: None, broadcasters: 0, lag: None, rate: Err(reason) }
     }
+
+    /// Combines two topics of one group. Each of its instances consumes both.
+    fn combine(self, other: Self) -> Self {
+        use OffsetRate::{Pending, PerSecond};
+        let rate = match (self.rate, other.rate) {
+            (Err(unknown), _) | (_, Err(unknown)) => Err(unknown),
+            (Ok(PerSecond(one)), Ok(PerSecond(other))) => Ok(PerSecond(one + other)),
+            (Ok(Pending(one)), Ok(Pending(other))) => Ok(Pending(one.max(other))),
+            (Ok(Pending(due)), _) | (_, Ok(Pending(due))) => Ok(Pending(due)),
+        };
+        Self {
+            cluster: self.cluster,
+            instances: self.instances.zip(other.instances).map(|(one, other)| one.max(other)),
+            broadcasters: self.broadcasters.max(other.broadcasters),
+            lag: self.lag.zip(other.lag).map(|(one, other)| one + other),
+            rate,
+        }
+    }
 }
 
 pub(crate) struct Sampler {
     registry: SharedRegistry,
     brokers: Arc<Brokers>,
     window: WindowArgs,
-    meters: BTreeMap<(Kind, String), RateMeter>,
+    meters: BTreeMap<((Kind, String), TopicName), RateMeter>,
 }
 
 impl Sampler {
@@ -66,20 +84,25 @@ impl Sampler {
                     Some(Offsets::Group { offsets, .. }) if !target.is_broadcast => Some(offsets.lag()),
                     _ => None,
                 };
-                let mut meter = meters.remove(&target.key()).unwrap_or_default();
+                let key = (target.key(), target.topic.clone());
+                let mut meter = meters.remove(&key).unwrap_or_default();
                 let rate = if let Some(failure) = failure.or(count.as_ref().err().cloned()) {
                     meter.interrupt();
                     Err(failure)
                 } else {
                     rate(&mut meter, target, sample, self.window)
                 };
-                self.meters.insert(target.key(), meter);
+                self.meters.insert(key, meter);
                 let observation = Observation {
                     cluster: Some(target.cluster.clone()),
                     instances: count.as_ref().ok().map(|count| count.instances),
                     broadcasters: count.map_or(0, |count| count.broadcasters),
                     lag,
                     rate,
+                };
+                let observation = match observations.remove(&target.key()) {
+                    Some(other_topics) => Observation::combine(other_topics, observation),
+                    None => observation,
                 };
                 observations.insert(target.key(), observation);
             }
@@ -95,7 +118,8 @@ impl Sampler {
             let nodes = nodes.map_err(CommandError::from)?.unwrap_or_default();
             return Ok(Count { instances: nodes.len(), broadcasters: 0 });
         };
-        let clients = self.admin().members(group).await.map_err(CommandError::from)?;
+        let mut clients = self.admin().members(group).await.map_err(CommandError::from)?;
+        clients.retain(|client| client.is_for_topic(&target.topic));
         // Java consumers, which register without data, join even a broadcast group.
         let broadcasts = |client: &&LiveClient| {
             client.data.as_ref().is_some_and(|data| target.is_broadcast || data["broadcast"] == true)

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::join_all;
 use zms_core::migration::{Mode, Phase};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
@@ -25,16 +26,17 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    pub(crate) async fn read(admin: &Admin, kind: Kind, name: &str) -> Result<Self, CommandError> {
+    /// Returns one target for a topic, and one for each topic of a group.
+    pub(crate) async fn read(admin: &Admin, kind: Kind, name: &str) -> Result<Vec<Self>, CommandError> {
         Ok(match kind {
             Kind::Topic => {
                 let name = TopicName::new(name)?;
                 let meta = admin.topic(&name).await?;
-                Self::topic(name, meta)
+                vec![Self::topic(name, meta)]
             }
             Kind::Group => {
                 let name = GroupName::new(name)?;
-                let meta = admin.group(&name).await?;
+                let meta = admin.group_entry(&name).await?;
                 Self::group(admin, name, meta).await
             }
         })
@@ -46,8 +48,13 @@ impl Target {
         Self { topic, group: None, cluster: meta.cluster, clusters, is_broadcast: false, is_draining: false }
     }
 
+    /// Returns one target for each of the group's topics.
+    pub(crate) async fn group(admin: &Admin, name: GroupName, meta: GroupMeta) -> Vec<Self> {
+        join_all(meta.per_topic().into_iter().map(|meta| Self::group_topic(admin, name.clone(), meta))).await
+    }
+
     /// While a migration drains, the group may commit on both clusters, whichever one its entry names.
-    pub(crate) async fn group(admin: &Admin, name: GroupName, meta: GroupMeta) -> Self {
+    async fn group_topic(admin: &Admin, name: GroupName, meta: GroupMeta) -> Self {
         let mut clusters = clusters_of(&meta.cluster, meta.gate.as_ref());
         let record = admin.migration(&meta.topic).await.ok().flatten();
         let draining =

@@ -18,6 +18,7 @@ mod messages;
 mod migration;
 mod migration_safety;
 mod secured;
+mod several_topics;
 mod support;
 mod top_and_watch;
 mod topics;

@@ -128,6 +128,19 @@ impl Drop for HistogramRecorder<'_> {
 }
 
 impl HistogramSnapshot {
+    /// Adds the values of `other`.
+    pub fn merge(&mut self, other: &Self) {
+        for &(bucket, count) in &other.filled {
+            match self.filled.binary_search_by_key(&bucket, |(bucket, _)| *bucket) {
+                Ok(index) => self.filled[index].1 += count,
+                Err(index) => self.filled.insert(index, (bucket, count)),
+            }
+        }
+        self.count += other.count;
+        self.sum = self.sum.wrapping_add(other.sum);
+        self.largest = self.largest.max(other.largest);
+    }
+
     /// Returns the number of values.
     pub fn count(&self) -> u64 {
         self.count

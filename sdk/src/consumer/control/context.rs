@@ -1,4 +1,4 @@
-//! The state that a subscription's handle and poll thread share.
+//! The state that a subscription's handle shares with the poll thread of each topic.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -26,7 +26,8 @@ pub(crate) struct SubscriptionContext {
     pub(crate) group: GroupName,
     pub(crate) shared: Arc<SubscriptionShared>,
     pub(crate) sizer: Arc<PoolSizer>,
-    pub(crate) stop: StopSignal,
+    /// Shared by the subscription's topics.
+    pub(crate) stop: Arc<StopSignal>,
     pub(crate) seeks: SeekQueue,
     pub(crate) health_monitor: HealthMonitor,
     /// The fault that ended the subscription.
@@ -99,7 +100,7 @@ impl SubscriptionContext {
             group: route.group.clone(),
             shared,
             sizer,
-            stop: StopSignal::default(),
+            stop: Arc::default(),
             seeks: SeekQueue::default(),
             health_monitor: HealthMonitor::default(),
             fault: OnceLock::new(),
@@ -120,6 +121,11 @@ impl SubscriptionContext {
                 last_poll: (Instant::now(), SystemTime::now()),
             }),
         }
+    }
+
+    /// Makes this topic stop, and report its failures, together with the subscription's `first` topic.
+    pub(crate) fn beside(self, first: &Self) -> Self {
+        Self { stop: Arc::clone(&first.stop), health_monitor: first.health_monitor.sibling(), ..self }
     }
 
     /// Creates the context of a secondary client. It shares the counters and limits, but is stopped separately.

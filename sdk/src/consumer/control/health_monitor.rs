@@ -33,8 +33,12 @@ pub(crate) struct HealthMonitor {
 #[derive(Debug, Default)]
 struct FailureLog {
     failures: VecDeque<Failure>,
-    /// The subscription has ended.
-    ended: bool,
+    /// The number of the last failure.
+    count: u64,
+    /// The monitors that share this log, other than the first.
+    siblings: usize,
+    /// The monitors that have ended.
+    ended: usize,
 }
 
 /// The current error state.
@@ -43,13 +47,18 @@ pub(crate) struct ErrorState {
     pub(crate) failure: Option<Failure>,
     /// A transient error, and when it first occurred.
     pub(crate) error: Option<(String, SystemTime)>,
-    count: u64,
     /// The failures reported since the last healthy period of [`RECOVERY_TIME`].
     episode: Vec<Failure>,
     healthy_since: Option<Instant>,
 }
 
 impl HealthMonitor {
+    /// Creates the monitor of another topic of the subscription, which reports to the same receivers.
+    pub(crate) fn sibling(&self) -> Self {
+        self.reported.send_modify(|reported| reported.siblings += 1);
+        Self { present: Mutex::default(), reported: self.reported.clone() }
+    }
+
     pub(crate) fn present(&self) -> ErrorState {
         self.present.lock().clone()
     }
@@ -62,13 +71,15 @@ impl HealthMonitor {
         reason: &str,
         now: Instant,
     ) {
-        let new_failure = self.present.lock().fail(kind, cluster, reason, now);
-        let Some(failure) = new_failure else { return };
-        self.reported.send_modify(|reported| {
+        self.reported.send_if_modified(|reported| {
+            let new_failure = self.present.lock().fail(reported.count + 1, kind, cluster, reason, now);
+            let Some(failure) = new_failure else { return false };
+            reported.count = failure.number;
             reported.failures.push_back(failure);
             if reported.failures.len() > MAX_FAILURES {
                 reported.failures.pop_front();
             }
+            true
         });
     }
 
@@ -81,9 +92,9 @@ impl HealthMonitor {
         }
     }
 
-    /// Tells receivers that the subscription has ended.
+    /// Tells receivers that the subscription has ended, once every sibling has.
     pub(crate) fn end(&self) {
-        self.reported.send_modify(|reported| reported.ended = true);
+        self.reported.send_modify(|reported| reported.ended += 1);
     }
 
     pub(crate) fn failures(&self) -> Failures {
@@ -107,6 +118,7 @@ impl ErrorState {
     /// Records a failure. Returns it if it must be reported.
     fn fail(
         &mut self,
+        number: u64,
         kind: PersistentFailureKind,
         cluster: &ClusterName,
         reason: &str,
@@ -127,9 +139,8 @@ impl ErrorState {
             self.failure = Some(known.clone());
             return None;
         }
-        self.count += 1;
         let (cluster, reason) = (cluster.clone(), reason.to_owned());
-        let failure = Failure { number: self.count, kind, cluster, reason, since: SystemTime::now() };
+        let failure = Failure { number, kind, cluster, reason, since: SystemTime::now() };
         if self.episode.len() == MAX_FAILURES {
             self.episode.remove(0);
         }
@@ -174,7 +185,7 @@ impl Failures {
                 let reported = self.reported.borrow_and_update();
                 (
                     reported.failures.iter().find(|failure| failure.number >= self.next).cloned(),
-                    reported.ended,
+                    reported.ended > reported.siblings,
                 )
             };
             if let Some(failure) = new_failure {

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use zms_core::consumer::tracker::Tracker;
+use zms_core::{consumer::tracker::Tracker, metadata::name::TopicName};
 
 use super::{
     context::{Phase, SubscriptionContext},
@@ -35,6 +35,7 @@ pub(crate) fn inspect(context: &SubscriptionContext) -> Inspection {
             counts: context.shared.stats.snapshot(),
             partitions: Vec::new(),
             moving: None,
+            topics: Vec::new(),
         };
         (view.assigned.clone(), view.migration.clone(), inspection)
     };
@@ -48,8 +49,10 @@ pub(crate) fn inspect(context: &SubscriptionContext) -> Inspection {
     };
     let now = context.shared.now_ms();
     let states = assigned.as_ref().map(|assigned| assigned.states().clone()).unwrap_or_default();
-    inspection.partitions =
-        states.iter().map(|(&partition, state)| partition_view(context, partition, state, now)).collect();
+    inspection.partitions = states
+        .iter()
+        .map(|(&partition, state)| partition_view(context, &inspection.topic, partition, state, now))
+        .collect();
     inspection.moving = migration.view(assigned.as_deref());
     let load = context.shared.gauge.load();
     (inspection.buffered_messages, inspection.buffered_bytes) = (load.messages, load.bytes);
@@ -106,6 +109,7 @@ pub(crate) fn health(context: &SubscriptionContext) -> Health {
 
 fn partition_view(
     context: &SubscriptionContext,
+    topic: &TopicName,
     partition: i32,
     state: &PartitionState,
     now: u64,
@@ -127,6 +131,7 @@ fn partition_view(
         }
     });
     PartitionView {
+        topic: topic.clone(),
         partition,
         position: tracker.map(Tracker::position),
         committed: tracker.and_then(Tracker::committed),

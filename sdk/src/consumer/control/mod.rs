@@ -1,5 +1,6 @@
 //! State that the `Subscription` handle and the poll thread share: stop and seek requests, health and inspection.
 
+pub(crate) mod combine;
 pub(crate) mod context;
 pub(crate) mod dead_letter_check;
 pub(crate) mod health_monitor;

@@ -43,6 +43,20 @@ pub enum SeekError {
         /// The client's error.
         reason: String,
     },
+    /// The group has several topics, so a partition number alone is ambiguous.
+    #[error("group {group} has several topics; name one with `seek_topic`")]
+    SeveralTopics {
+        /// The group.
+        group: GroupName,
+    },
+    /// The subscription does not consume the topic.
+    #[error("group {group}: the subscription does not consume topic {topic}")]
+    UnknownTopic {
+        /// The group.
+        group: GroupName,
+        /// The requested name.
+        topic: String,
+    },
     /// The subscription has ended.
     #[error("group {group}: the subscription is closed")]
     Closed {

@@ -56,6 +56,7 @@ impl WorkerMonitor {
         for call in context.sizer.stuck_calls(now) {
             let is_new = call.first_seen + stuck_after > self.last_check;
             if is_new && let Some(not_logged) = self.stuck_log.pass() {
+                let topic = context.view().topic.clone();
                 let (problem, advice) = match (call.is_unacknowledged, options.timeout) {
                     (true, _) => (
                         "a delivery has not been acknowledged",
@@ -67,7 +68,7 @@ impl WorkerMonitor {
                     (false, Some(_)) => ("the handler has not returned", "messages ordered after it wait"),
                 };
                 warn!(
-                    group = %context.group, partition = call.partition, offset = call.offset, not_logged,
+                    group = %context.group, %topic, partition = call.partition, offset = call.offset, not_logged,
                     "{problem} for {stuck_after:?}; {advice}"
                 );
             }
@@ -75,6 +76,10 @@ impl WorkerMonitor {
     }
 
     fn warn_if_idle(&mut self, context: &SubscriptionContext, options: &Options) {
+        // The other topics can use the workers that this one leaves idle.
+        if options.is_one_of_several {
+            return;
+        }
         let Some(assigned) = context.view().assigned.clone() else { return };
         let partitions: Vec<i32> = assigned.states().keys().copied().collect();
         let workers = options.adaptive.as_ref().map_or_else(|| context.sizer.workers(), |range| *range.end());

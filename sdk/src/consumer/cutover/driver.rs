@@ -437,6 +437,10 @@ impl Drop for CloseGuard {
             error!(group = %self.context.group, "the poll thread panicked; the subscription has ended");
             self.context.fail(Fault::Panicked { group: self.context.group.clone() });
         }
+        // The subscription's other topics end with this one.
+        if self.context.stop.deadline().is_none() {
+            self.context.stop.request(StopDeadline::after(self.context.shared.drain_limit));
+        }
         self.context.seeks.close();
         self.context.health_monitor.end();
         self.context.enter(Phase::Closed(self.running));

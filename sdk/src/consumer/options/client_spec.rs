@@ -12,7 +12,7 @@ use super::{
     mode::Mode,
     overrides::{properties, usable},
 };
-use crate::engine::ConsumerSpec;
+use crate::engine::{ConsumerSpec, client_id};
 
 /// Returns the client settings for a route, without the registry settings that librdkafka would refuse.
 pub(crate) fn consumer_spec(
@@ -24,14 +24,24 @@ pub(crate) fn consumer_spec(
     if let (Mode::Member, Some(instance)) = (mode, &options.mode.instance) {
         properties.push(("group.instance.id".to_owned(), instance.clone()));
     }
-    Ok(ConsumerSpec {
+    let mut spec = ConsumerSpec {
         cluster: Arc::clone(&route.cluster),
         client_id: options.client_id.clone(),
         group: mode.group(route).clone(),
         topic: route.topic.clone(),
         membership: mode.membership(),
         properties,
-    })
+    };
+    if options.is_one_of_several {
+        spec.client_id = client_id::for_topic(&spec.client_id, &route.topic);
+        // Members with the same instance id would fence each other.
+        if let Some(instance) = property(&spec, "group.instance.id") {
+            let instance = format!("{instance}.{}", route.topic);
+            spec.properties.retain(|(name, _)| name != "group.instance.id");
+            spec.properties.push(("group.instance.id".to_owned(), instance));
+        }
+    }
+    Ok(spec)
 }
 
 /// Applies a negotiated assignor. Engines default to the cooperative one.

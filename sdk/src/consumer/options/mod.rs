@@ -78,6 +78,8 @@ pub(crate) struct Options {
     /// The runtime of `on_assignment`, set when the subscription starts.
     pub(crate) runtime: Option<Handle>,
     pub(crate) client_id: String,
+    /// The client consumes one of the subscription's several topics.
+    pub(crate) is_one_of_several: bool,
     pub(crate) properties: Vec<(String, String)>,
 }
 
@@ -145,6 +147,7 @@ impl Default for Options {
             on_assignment: None,
             runtime: None,
             client_id: "zms-sdk".to_owned(),
+            is_one_of_several: false,
             properties: Vec::new(),
         }
     }
@@ -201,6 +204,21 @@ impl Options {
     /// Adapts the options to a stream, which stands in for the one worker of each pool.
     pub(crate) fn for_stream(self) -> Self {
         Self { workers: 1, explicit_workers: false, adaptive: None, ..self }
+    }
+
+    /// Returns the options for each of a subscription's `topics`. Each gets its own part of the buffer, so that a blocked
+    /// topic cannot stop the others.
+    pub(crate) fn for_each_of(mut self, topics: usize) -> Result<Self, String> {
+        if topics == 1 {
+            return Ok(self);
+        }
+        if self.mode.partitions.is_some() || !self.mode.start_at.is_empty() {
+            let reason = "partitions and start_at name no topic, and the group has several; use Zms::standalone for each topic";
+            return Err(reason.to_owned());
+        }
+        let part = |limit: usize| (limit / topics).max(1);
+        self.buffer = Load { messages: part(self.buffer.messages), bytes: part(self.buffer.bytes) };
+        Ok(Self { is_one_of_several: true, ..self })
     }
 
     /// Returns the first reserved property that is set, with its advice.

@@ -32,6 +32,12 @@ macro_rules! counters {
             $($(#[$doc])* pub $name: u64,)*
         }
 
+        impl Counts {
+            pub(crate) fn add(&mut self, other: &Self) {
+                $(self.$name += other.$name;)*
+            }
+        }
+
         impl Stats {
             pub(crate) fn snapshot(&self) -> Counts {
                 let mut counts = Counts { $($name: self.$name.value(),)* };

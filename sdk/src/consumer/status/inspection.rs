@@ -31,6 +31,9 @@ pub enum State {
 ///
 /// It can be serialized, for example for an HTTP endpoint. Keys are the field names in `camelCase` and are stable,
 /// although new ones may be added. The keys of times include their unit.
+///
+/// If the group has several topics, [`topics`](Self::topics) describes each. The counters and `partitions` then cover all
+/// of them, `topic`, `cluster` and `route` describe the first, and `failure` and `moving` the first that has one.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
@@ -55,10 +58,13 @@ pub struct Inspection {
     pub buffered_bytes: usize,
     /// Counters since the subscription started.
     pub counts: Counts,
-    /// The assigned partitions, in ascending order.
+    /// The assigned partitions, topic by topic, in ascending order.
     pub partitions: Vec<PartitionView>,
     /// The topic's migration, if one is running.
     pub moving: Option<MigrationView>,
+    /// One snapshot for each topic if the group has several, and otherwise empty. JSON omits an empty list.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub topics: Vec<Inspection>,
 }
 
 /// A running migration as one subscription sees it.
@@ -118,6 +124,9 @@ pub struct SecondaryView {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct PartitionView {
+    /// The topic.
+    #[serde(serialize_with = "serialize::text")]
+    pub topic: TopicName,
     /// The partition number.
     pub partition: i32,
     /// The committable offset: every message below it is done. `None` until the start offset is known.

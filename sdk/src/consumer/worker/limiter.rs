@@ -3,7 +3,10 @@
 use std::{
     num::{NonZeroU32, NonZeroUsize},
     ops::RangeInclusive,
-    sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
@@ -13,6 +16,8 @@ use zms_core::consumer::{
     rate::{Bucket, Rate},
 };
 
+use super::call_slots::CallSlots;
+
 /// Consulted before and after each handler call. Costs nothing without a rate limit or adaptive concurrency.
 pub(crate) struct HandlerLimiter {
     /// The origin of the times passed to the bucket and the gradient.
@@ -20,6 +25,8 @@ pub(crate) struct HandlerLimiter {
     bucket: Option<Mutex<Bucket>>,
     adaptive: Option<Adaptive>,
     running: AtomicU32,
+    /// Set for a subscription with several topics.
+    pub(crate) slots: Option<Arc<CallSlots>>,
 }
 
 /// The state of adaptive concurrency.
@@ -48,6 +55,7 @@ impl HandlerLimiter {
                 Adaptive { workers: (gradient.limit() as usize).into(), gradient: Mutex::new(gradient) }
             }),
             running: AtomicU32::new(0),
+            slots: None,
         }
     }
 
@@ -84,6 +92,12 @@ impl HandlerLimiter {
         let Some(Adaptive { gradient, workers }) = &self.adaptive else { return false };
         let mut gradient = gradient.lock();
         let changed = gradient.sample(sample);
-        changed.inspect(|limit| workers.store(*limit as usize, Relaxed)).is_some()
+        if let Some(limit) = changed {
+            workers.store(limit as usize, Relaxed);
+            if let Some((slots, limit)) = self.slots.as_ref().zip(self.workers()) {
+                slots.resize(limit);
+            }
+        }
+        changed.is_some()
     }
 }

@@ -1,6 +1,7 @@
 //! The worker pool: ordering lanes, handler calls, retries and dead letters.
 
 pub(crate) mod batch_slice;
+pub(crate) mod call_slots;
 pub(crate) mod dead_letter_publisher;
 pub(crate) mod handlers;
 pub(crate) mod lanes;

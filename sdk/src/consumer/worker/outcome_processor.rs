@@ -40,7 +40,7 @@ pub(crate) enum NextAction {
 pub(crate) struct OutcomeProcessor {
     pub(crate) stats: Arc<Stats>,
     pub(crate) publisher: DeadLetterPublisher,
-    pub(crate) limiter: HandlerLimiter,
+    pub(crate) limiter: Arc<HandlerLimiter>,
     /// The limit for one attempt.
     pub(super) timeout: Option<Duration>,
     retry: RetryPolicy,
@@ -55,7 +55,7 @@ impl OutcomeProcessor {
         retry: RetryPolicy,
         timeout: Option<Duration>,
         publisher: DeadLetterPublisher,
-        limiter: HandlerLimiter,
+        limiter: Arc<HandlerLimiter>,
         stats: Arc<Stats>,
     ) -> Self {
         let throttle = LogThrottle::default;

@@ -9,6 +9,7 @@ use zms_core::consumer::run_queue::{Next, WorkerHandle};
 
 use super::{
     batch_slice::Entry,
+    call_slots::CallSlots,
     handlers::{AsyncHandler, BlockingHandler},
     retry_scheduler,
     run::WorkerRun,
@@ -95,6 +96,10 @@ impl Worker {
         }
     }
 
+    fn slots(&self) -> Option<Arc<CallSlots>> {
+        self.shared.processor.limiter.slots.clone()
+    }
+
     fn finish_run(&mut self, clock: impl Fn() -> Instant) {
         let left = retry_scheduler::reschedule(&self.shared, self.run.close(), clock);
         if let Some(entry) = left {
@@ -137,6 +142,7 @@ fn run_thread(mut worker: Box<Worker>, parker: &Parker, handler: &impl BlockingH
     loop {
         match worker.step(Instant::now) {
             Step::Handle { .. } => {
+                let _slot = worker.slots().map(CallSlots::acquire_blocking);
                 handler.handle(&mut worker.run);
                 worker.finish_run(Instant::now);
             }
@@ -168,7 +174,12 @@ async fn run_task(mut worker: Box<Worker>, notify: &Notify, handler: &impl Async
                     // Tokio may keep a task that this one woke on this thread until it yields.
                     tokio::task::yield_now().await;
                 }
+                let slot = match worker.slots() {
+                    Some(slots) => Some(slots.acquire().await),
+                    None => None,
+                };
                 handler.handle(&mut worker.run).await;
+                drop(slot);
                 worker.finish_run(clock);
                 calls += worker.run.take_calls();
                 if calls >= YIELD_AFTER {

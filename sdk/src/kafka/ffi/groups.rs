@@ -11,9 +11,10 @@ use super::{
     request::{Options, Queue},
     sys,
 };
-use crate::engine::{GroupDescription, GroupMember};
+use crate::engine::{GroupDescription, GroupMember, client_id};
 
 /// The live members of a group of either protocol, with their partitions of `topic`. A missing group has none.
+/// Members that consume only another topic are left out.
 pub(crate) fn describe_group(
     client: &Client<impl ClientContext>,
     group: &str,
@@ -97,13 +98,15 @@ unsafe fn members(
             let assigned =
                 sys::rd_kafka_MemberAssignment_partitions(sys::rd_kafka_MemberDescription_assignment(member));
             let of_topic = elements(assigned).filter(|it| Some(text((**it).topic).as_str()) == topic);
-            GroupMember {
+            let client_id = text(sys::rd_kafka_MemberDescription_client_id(member));
+            let (client_id, only_topic) = client_id::split(&client_id);
+            only_topic.zip(topic).is_none_or(|(only, topic)| only == topic).then(|| GroupMember {
                 id: text(sys::rd_kafka_MemberDescription_consumer_id(member)),
-                client_id: text(sys::rd_kafka_MemberDescription_client_id(member)),
+                client_id: client_id.to_owned(),
                 host: text(sys::rd_kafka_MemberDescription_host(member)),
                 partitions: of_topic.map(|it| (*it).partition).collect(),
-            }
+            })
         };
-        (0..sys::rd_kafka_ConsumerGroupDescription_member_count(group)).map(member).collect()
+        (0..sys::rd_kafka_ConsumerGroupDescription_member_count(group)).filter_map(member).collect()
     }
 }

@@ -90,8 +90,11 @@ unsafe fn described(group: *const sys::rd_kafka_ConsumerGroupDescription_t) -> B
     unsafe {
         let member = |index| {
             let member = sys::rd_kafka_ConsumerGroupDescription_member(group, index);
+            let client_id = text(sys::rd_kafka_MemberDescription_client_id(member));
+            let (client_id, only_topic) = crate::engine::client_id::split(&client_id);
             let mut found = BrokerMember {
-                client_id: text(sys::rd_kafka_MemberDescription_client_id(member)),
+                client_id: client_id.to_owned(),
+                only_topic: only_topic.map(str::to_owned),
                 host: text(sys::rd_kafka_MemberDescription_host(member)),
                 ..BrokerMember::default()
             };

@@ -78,7 +78,7 @@ impl Context<'_> {
 
     /// Reads the current registrations under `parent`, or returns `None` if the registry does not respond.
     pub(super) async fn registrations(&self, parent: &str) -> Option<BTreeMap<String, Client>> {
-        Reader::new(&self.shared.registry, &self.shared.groups, None).clients(parent).await.ok()
+        Reader::new(&self.shared.registry, &self.shared.groups, None).clients(parent, self.topic).await.ok()
     }
 
     /// Returns `false` if the engine has no [`Inspector`].

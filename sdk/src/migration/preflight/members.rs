@@ -91,7 +91,8 @@ pub(super) fn unexplained<'a>(
 ) -> Vec<&'a BrokerMember> {
     let on_topic =
         |member: &&BrokerMember| member.assignment.is_empty() || member.assignment.contains_key(topic);
-    let mut members: Vec<_> = group.members.iter().filter(on_topic).collect();
+    let mut members: Vec<_> =
+        group.members.iter().filter(|member| member.may_consume(topic)).filter(on_topic).collect();
     let (mut java, mut renamed) = (0, 0);
     for (node, client) in registrations {
         let instance = RegistrationName::parse(node).instance;

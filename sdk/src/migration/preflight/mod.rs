@@ -9,6 +9,7 @@ pub(super) mod grow;
 mod history;
 mod java;
 mod java_entries;
+mod linked;
 mod members;
 mod plan;
 mod producers;
@@ -18,17 +19,17 @@ mod target;
 mod target_contents;
 mod transactions;
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::future::{BoxFuture, join_all};
-use tokio::sync::watch;
+use tokio::sync::{OnceCell, watch};
 use zms_core::{
     metadata::name::TopicName,
     migration::{Blocker, Check, CheckStatus, Coordinator, FenceKind, MigrationPlan, ObservedState, Warning},
 };
 
 use self::context::Context;
-pub(super) use self::java_entries::recheck_java_entries;
+pub(super) use self::{java_entries::recheck_java_entries, linked::preflight_linked};
 use super::{error::MigrationError, inventory::ScanCache, options::MigrationOptions, shared::Shared};
 
 /// Runs every check that queries the brokers, concurrently. The results keep this order.
@@ -36,6 +37,7 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
     // The effect on unregistered producers depends on the fence, so it is chosen first.
     let fence = fence::checks(context).await;
     let checks: Vec<BoxFuture<'_, Vec<Check>>> = vec![
+        Box::pin(linked::checks(context)),
         Box::pin(java_entries::checks(context)),
         Box::pin(context.if_inspectable(rights::checks(context))),
         Box::pin(context.if_inspectable(client_access::checks(context))),
@@ -56,6 +58,14 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
 #[derive(Debug, Default)]
 pub(super) struct DrainCache {
     groups: ScanCache,
+    /// The topics of the drain. A linked one keeps its results here.
+    topics: BTreeMap<TopicName, OnceCell<Preflight>>,
+}
+
+impl DrainCache {
+    pub(super) fn of<'a>(topics: impl Iterator<Item = &'a TopicName>) -> Self {
+        Self { topics: topics.map(|topic| (topic.clone(), OnceCell::new())).collect(), ..Self::default() }
+    }
 }
 
 /// The results of all checks of one migration.

@@ -54,10 +54,11 @@ async fn check(context: &Context<'_>) -> Result<Vec<Check>, String> {
 
 async fn check_group(context: &Context<'_>, group: &GroupName, ends: &[PartitionEnds]) -> Option<Check> {
     let target = context.target;
-    let found = match context.clusters.group(target, group.as_str()).await {
+    let mut found = match context.clusters.group(target, group.as_str()).await {
         Ok(found) => found,
         Err(error) => return Some(unreadable(NAME, &format!("group {group}"), target, &error)),
     };
+    found.members.retain(|member| member.may_consume(context.topic.as_str()));
     if !found.members.is_empty() {
         let effect = if context.is_forced() {
             "they would share its partitions"

@@ -116,7 +116,7 @@ impl Migrator {
     pub(super) async fn verify_earlier(
         &self,
         topic: &TopicName,
-        source: &ClusterName,
+        source: Option<&ClusterName>,
         options: &MigrationOptions,
     ) -> Result<(), MigrationError> {
         let target = &options.to;
@@ -124,9 +124,10 @@ impl Migrator {
             Err(MigrationError::Unreadable(_)) => None,
             record => record?.map(|record| record.value),
         };
-        if record
-            .is_some_and(|record| record.from.as_ref() == Some(source) && record.to.as_ref() == Some(target))
-        {
+        if record.is_some_and(|record| {
+            source.is_none_or(|source| record.from.as_ref() == Some(source))
+                && record.to.as_ref() == Some(target)
+        }) {
             let state = self.reader().read(topic).await?;
             let report = MigrationReport::new(topic, TaskOutcome::NothingToDo, &state);
             if let Some(mut verification) =

@@ -28,7 +28,8 @@ pub(crate) struct MetricsSample {
 
 /// A sample of one group subscription.
 pub(crate) struct Member {
-    pub(crate) figures: GroupMetrics,
+    /// One for each topic.
+    pub(crate) figures: Vec<GroupMetrics>,
     pub(crate) inspection: Inspection,
     pub(crate) is_ready: bool,
 }
@@ -109,8 +110,27 @@ fn producers(round: &mut Round<'_>, sends: &ProducerStats) {
 }
 
 fn handled(round: &mut Round<'_>, Member { figures, inspection, is_ready }: Member) {
-    let Inspection { topic, cluster, counts, partitions, buffered_messages, buffered_bytes, .. } =
-        &inspection;
+    let Some(group) = figures.first().map(|figures| figures.group.clone()) else { return };
+    let topics =
+        if inspection.topics.is_empty() { std::slice::from_ref(&inspection) } else { &inspection.topics };
+    for (figures, inspection) in figures.into_iter().zip(topics) {
+        handled_topic(round, figures, inspection);
+    }
+    let Inspection { partitions, buffered_messages, buffered_bytes, .. } = &inspection;
+    let of_group: Labels<'_> = &[(GROUP, group.as_str())];
+    round.gauge_count(&c::BLOCKED, of_group, partitions.iter().map(|one| one.blocked_messages).sum());
+    round.gauge_count(&c::QUEUE, of_group, *buffered_messages);
+    round.gauge_count(&c::QUEUE_SIZE, of_group, *buffered_bytes);
+    let ages = partitions.iter().filter_map(|one| Some(one.oldest?.age));
+    round.gauge(&c::OLDEST, of_group, ages.max().unwrap_or_default().as_secs_f64());
+    round.gauge(&c::SKEW, of_group, skew(partitions));
+    round.gauge_count(&c::PARTITIONS, of_group, partitions.len());
+    round.gauge_count(&c::READY, of_group, usize::from(is_ready));
+}
+
+/// The counters of a group's topics add up, because each publishes its own increase.
+fn handled_topic(round: &mut Round<'_>, figures: GroupMetrics, inspection: &Inspection) {
+    let Inspection { topic, cluster, counts, partitions, .. } = inspection;
     round.begin_subscription(figures.began);
     let group = (GROUP, figures.group.as_str());
     let of_group: Labels<'_> = &[group];
@@ -137,14 +157,6 @@ fn handled(round: &mut Round<'_>, Member { figures, inspection, is_ready }: Memb
     let lag: u64 = partitions.iter().filter_map(PartitionView::lag).sum();
     let of_topic = [group, (TOPIC, topic.as_str()), (CLUSTER, cluster.as_str())];
     round.gauge_count(&c::LAG, &of_topic, usize::try_from(lag).unwrap_or(usize::MAX));
-    round.gauge_count(&c::BLOCKED, of_group, partitions.iter().map(|one| one.blocked_messages).sum());
-    round.gauge_count(&c::QUEUE, of_group, *buffered_messages);
-    round.gauge_count(&c::QUEUE_SIZE, of_group, *buffered_bytes);
-    let ages = partitions.iter().filter_map(|one| Some(one.oldest?.age));
-    round.gauge(&c::OLDEST, of_group, ages.max().unwrap_or_default().as_secs_f64());
-    round.gauge(&c::SKEW, of_group, skew(partitions));
-    round.gauge_count(&c::PARTITIONS, of_group, partitions.len());
-    round.gauge_count(&c::READY, of_group, usize::from(is_ready));
 }
 
 /// Returns the longest partition queue divided by the mean, or 1 if all are empty.

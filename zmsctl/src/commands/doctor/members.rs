@@ -27,11 +27,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot, timeout: Duration) -> Vec<Finding> {
     let clusters = snapshot.clusters.keys().map(|name| (name.as_str(), Mutex::default())).collect();
     let comparison = Comparison { admin, snapshot, timeout, clusters };
-    let groups = snapshot
-        .scope
-        .groups
-        .iter()
-        .map(async |name| [comparison.group(name).await, comparison.assignor(name).await]);
+    let groups = snapshot.scope.groups.iter().map(async |name| {
+        let topics = snapshot.group_per_topic(name);
+        let mut findings = join_all(topics.iter().map(|meta| comparison.group(name, meta))).await;
+        findings.dedup();
+        findings.push(comparison.assignor(name).await);
+        findings
+    });
     join_all(groups).await.into_iter().flatten().flatten().collect()
 }
 
@@ -54,8 +56,8 @@ enum Connection {
 
 impl Comparison<'_> {
     /// Repeats the comparison until the timeout, because a consumer registers before it joins.
-    async fn group(&self, name: &str) -> Option<Finding> {
-        let (group, meta) = (GroupName::new(name).ok()?, self.snapshot.group(name)?);
+    async fn group(&self, name: &str, meta: &GroupMeta) -> Option<Finding> {
+        let group = GroupName::new(name).ok()?;
         let subject = format!("group {name}");
         let started = Instant::now();
         loop {
@@ -102,7 +104,14 @@ impl Comparison<'_> {
         let joins = |client: &LiveClient| {
             client.data.as_ref().is_none_or(|data| !meta.broadcast && data["broadcast"] != true)
         };
-        Ok(self.admin.members(group).await?.into_iter().filter(joins).collect())
+        Ok(self
+            .admin
+            .members(group)
+            .await?
+            .into_iter()
+            .filter(joins)
+            .filter(|client| client.is_for_topic(&meta.topic))
+            .collect())
     }
 
     async fn absent(&self, group: &GroupName, meta: &GroupMeta) -> Result<Option<String>, CommandError> {

@@ -41,7 +41,14 @@ pub(super) fn check(snapshot: &RegistrySnapshot) -> Vec<Finding> {
     }
     for name in &snapshot.scope.groups {
         findings.extend(node("group", name, &snapshot.groups, |name| GroupName::new(name).err()));
-        findings.extend(snapshot.group(name).map(|meta| group(name, meta, snapshot)).unwrap_or_default());
+        let mut of_group = Vec::new();
+        for finding in snapshot.group_per_topic(name).iter().flat_map(|meta| group(name, meta, snapshot)) {
+            if !of_group.contains(&finding) {
+                of_group.push(finding);
+            }
+        }
+        findings.extend(of_group);
+        findings.extend(snapshot.group(name).and_then(|meta| split_group(name, meta, snapshot)));
     }
     findings.extend(snapshot.migrations.iter().map(|(topic, record)| unfinished_migration(topic, record)));
     findings
@@ -143,6 +150,24 @@ fn topic(name: &str, meta: &TopicMeta, snapshot: &RegistrySnapshot) -> Vec<Findi
     findings.extend(invalid_producer_settings(name, meta, snapshot));
     findings.extend(missing_gate(&subject, "topic", meta.gate.as_ref(), snapshot));
     findings
+}
+
+/// Reports a group whose topics stay on different clusters, as after the abort of one of their migrations.
+fn split_group(name: &str, meta: &GroupMeta, snapshot: &RegistrySnapshot) -> Option<Finding> {
+    let views = meta.per_topic();
+    let is_migrating = views.iter().any(|view| snapshot.migrations.contains_key(view.topic.as_str()));
+    let other = views.iter().find(|view| view.cluster != meta.cluster).filter(|_| !is_migrating)?;
+    let places: Vec<_> = views.iter().map(|view| format!("{} on {}", view.topic, view.cluster)).collect();
+    let topics: Vec<_> = views.iter().map(|view| view.topic.as_str()).collect();
+    let command = |cluster| format!("`zmsctl topic migrate {} --to {cluster}`", topics.join(" "));
+    Some(
+        Finding::warning(
+            format!("group {name}"),
+            format!("reads its topics on different clusters: {}", places.join(", ")),
+        )
+        .means("it receives all messages, but depends on each of these clusters")
+        .action(format!("{}, or {}", command(&meta.cluster), command(&other.cluster))),
+    )
 }
 
 fn group(name: &str, meta: &GroupMeta, snapshot: &RegistrySnapshot) -> Vec<Finding> {

@@ -35,6 +35,10 @@ pub(super) struct Scope {
     pub(super) groups: BTreeSet<String>,
 }
 
+fn reads_from(group: &GroupMeta, cluster: &str) -> bool {
+    group.topic_clusters().iter().any(|used| used.as_str() == cluster)
+}
+
 impl RegistrySnapshot {
     /// Reads the registry. Unreadable nodes become findings, and only an unreachable registry is an error.
     pub(super) async fn read(admin: &Admin, args: &DoctorArgs) -> Result<(Self, Vec<Finding>), CommandError> {
@@ -42,7 +46,7 @@ impl RegistrySnapshot {
         let mut snapshot = Self {
             clusters: listed(path::CLUSTERS, admin.clusters().await, &mut findings)?,
             topics: listed(path::TOPICS, admin.topics().await, &mut findings)?,
-            groups: listed(path::GROUPS, admin.groups().await, &mut findings)?,
+            groups: listed(path::GROUPS, admin.group_entries().await, &mut findings)?,
             ..Self::default()
         };
         snapshot.scope = snapshot.select_scope(args)?;
@@ -77,6 +81,11 @@ impl RegistrySnapshot {
         self.groups.get(name)?.as_ref().ok()?.as_ref()
     }
 
+    /// Returns a group's entry as it applies to each of its topics, or nothing if it is unreadable.
+    pub(super) fn group_per_topic(&self, name: &str) -> Vec<GroupMeta> {
+        self.group(name).map(GroupMeta::per_topic).unwrap_or_default()
+    }
+
     fn select_scope(&self, args: &DoctorArgs) -> Result<Scope, CommandError> {
         let (cluster, topic) =
             (args.cluster.as_ref().map(ClusterName::as_str), args.topic.as_ref().map(TopicName::as_str));
@@ -99,17 +108,16 @@ impl RegistrySnapshot {
         let is_all = cluster.is_none() && topic.is_none();
         let is_group = |name: &str| {
             let Some(meta) = self.group(name) else { return is_all };
-            let is_bound = topics.contains(meta.topic.as_str());
-            is_all || is_bound || (topic.is_none() && cluster == Some(meta.cluster.as_str()))
+            let is_bound = meta.topic_names().iter().any(|topic| topics.contains(topic.as_str()));
+            is_all
+                || is_bound
+                || (topic.is_none() && cluster.is_some_and(|cluster| reads_from(meta, cluster)))
         };
         let groups: BTreeSet<String> = self.groups.keys().filter(|name| is_group(name)).cloned().collect();
 
         let used = |name: &str| {
             topics.iter().filter_map(|topic| self.topic(topic)).any(|meta| uses(meta, name))
-                || groups
-                    .iter()
-                    .filter_map(|group| self.group(group))
-                    .any(|meta| meta.cluster.as_str() == name)
+                || groups.iter().filter_map(|group| self.group(group)).any(|meta| reads_from(meta, name))
         };
         let is_cluster = |name: &str| match cluster {
             Some(cluster) => cluster == name,

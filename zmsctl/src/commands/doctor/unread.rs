@@ -16,13 +16,15 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: 
         Some(cluster) => [cluster.clone()].into(),
         None => snapshot.clusters.keys().filter_map(|name| ClusterName::new(name).ok()).collect(),
     };
-    let queries = snapshot.groups.keys().filter_map(|name| {
-        let group = snapshot
-            .group(name)
-            .filter(|group| args.topic.as_ref().is_none_or(|only| *only == group.topic))?;
+    let groups = snapshot
+        .groups
+        .keys()
+        .flat_map(|name| snapshot.group_per_topic(name).into_iter().map(move |group| (name, group)));
+    let groups = groups.filter(|(_, group)| args.topic.as_ref().is_none_or(|only| *only == group.topic));
+    let queries = groups.filter_map(|(name, group)| {
         let topic = snapshot.topic(group.topic.as_str())?;
         let others = &clusters - &clusters_of(&topic.cluster, topic.gate.as_ref());
-        Some(Query::for_clusters(&GroupName::new(name).ok()?, group, topic, &others))
+        Some(Query::for_clusters(&GroupName::new(name).ok()?, &group, topic, &others))
     });
     let report = search(context, queries.flatten().collect(), context.timeout()).await;
     let unread = report.unread.iter().map(|unread| {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use zms_sdk::{
-    ClusterName, GroupName,
+    ClusterName, GroupName, TopicName,
     admin::Admin,
     spi::{GroupMember, LogRange},
 };
@@ -17,6 +17,8 @@ use crate::{
 };
 
 const COLUMNS: &[&str] = &["partition", "committed", "end", "lag", "member", "clientId", "host"];
+const TOPIC_COLUMNS: &[&str] =
+    &["topic", "partition", "committed", "end", "lag", "member", "clientId", "host"];
 
 pub(super) async fn run(
     admin: &Admin,
@@ -24,12 +26,26 @@ pub(super) async fn run(
     cluster: Option<ClusterName>,
     timeout: Duration,
 ) -> Result<View, CommandError> {
-    let group = admin.group(&name).await?;
-    let (cluster, topic) = (cluster.unwrap_or(group.cluster), group.topic);
-    let client = connect_cluster(admin, &cluster).await?;
+    let group = admin.group_entry(&name).await?;
     if group.broadcast {
         note(&broadcast_notice(&name));
     }
+    let mut rows = Vec::new();
+    for view in group.per_topic() {
+        let cluster = cluster.clone().unwrap_or(view.cluster);
+        rows.extend(topic_rows(admin, name.clone(), view.topic, cluster, timeout).await?);
+    }
+    Ok(View::Many { columns: if group.has_several_topics() { TOPIC_COLUMNS } else { COLUMNS }, rows })
+}
+
+async fn topic_rows(
+    admin: &Admin,
+    name: GroupName,
+    topic: TopicName,
+    cluster: ClusterName,
+    timeout: Duration,
+) -> Result<Vec<Value>, CommandError> {
+    let client = connect_cluster(admin, &cluster).await?;
     run_blocking(move || {
         let offsets = GroupOffsets::fetch(&client, &name, &topic, timeout).map_err(|error| {
             let what = format!("cannot read the lag of group {name} on topic {topic}");
@@ -40,15 +56,16 @@ pub(super) async fn run(
             Vec::new()
         });
         note(&format!("topic {topic} on cluster {cluster}: total lag {}", offsets.lag()));
-        Ok(View::Many { columns: COLUMNS, rows: rows(&offsets, &members) })
+        Ok(rows(&topic, &offsets, &members))
     })
     .await
 }
 
-fn rows(offsets: &GroupOffsets, members: &[GroupMember]) -> Vec<Value> {
+fn rows(topic: &TopicName, offsets: &GroupOffsets, members: &[GroupMember]) -> Vec<Value> {
     let row = |(partition, log): (i32, &LogRange)| {
         let member = members.iter().find(|member| member.partitions.contains(&partition));
         json!({
+            "topic": topic.as_str(),
             "partition": partition,
             "committed": offsets.committed.get(&partition),
             "end": log.high,
@@ -79,7 +96,7 @@ mod tests {
             logs: vec![log(0, 12), log(4, 10), log(0, 8), log(3, 7)],
         };
         assert_eq!((offsets.lag(), offsets.committed_sum()), (17, 16));
-        let rows = rows(&offsets, &[member]);
+        let rows = rows(&TopicName::new("orders").unwrap(), &offsets, &[member]);
         let lags: Vec<i64> = rows.iter().map(|row| row["lag"].as_i64().unwrap()).collect();
         assert_eq!(lags, [7, 6, 0, 4], "lagging, partly deleted, recreated log, no commit");
         assert_eq!((&rows[1]["member"], &rows[1]["clientId"]), (&json!("m-1"), &json!("billing")));

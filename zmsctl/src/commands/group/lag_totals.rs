@@ -27,7 +27,7 @@ pub(super) async fn matching(
     if !pattern::has_wildcard(name.as_str()) {
         return Ok(None);
     }
-    let groups = pattern::matching(name.as_str(), admin.groups().await?);
+    let groups = pattern::matching(name.as_str(), admin.group_entries().await?);
     match groups.as_slice() {
         [] => Err(CommandError::Missing(format!("no group matches {name}; `zmsctl group list` shows all"))),
         [only] if only.name == name.as_str() => Ok(None),
@@ -65,8 +65,8 @@ async fn row(
     let mut row =
         json!({ "group": entry.name, "topic": null, "cluster": null, "broadcast": null, "lag": null });
     if let Ok(Some(group)) = &entry.meta {
-        row["topic"] = group.topic.as_str().into();
-        row["cluster"] = cluster.unwrap_or(&group.cluster).as_str().into();
+        row["topic"] = super::topics_of(group).into();
+        row["cluster"] = cluster.map_or_else(|| super::clusters_of(group), ClusterName::to_string).into();
         row["broadcast"] = group.broadcast.into();
         if group.broadcast {
             return (row, None);

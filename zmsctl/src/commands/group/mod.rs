@@ -5,11 +5,13 @@ mod lag;
 mod lag_totals;
 mod reset;
 
+use std::collections::BTreeSet;
+
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{Admin, EntryName, GroupMeta},
+    admin::{Admin, EntryName, Format, GroupMeta},
     consumer::ConsumeFrom,
 };
 
@@ -31,6 +33,7 @@ const COLUMNS: &[&str] =
 const ADD_EXAMPLES: &str = "\
 Examples:
   zmsctl group add billing --topic orders
+  zmsctl group add ledger --topic orders,payments
   zmsctl group add audit --topic orders --consume-from latest --consumer sessionTimeout=10s
 ";
 const SET_EXAMPLES: &str = "\
@@ -38,6 +41,7 @@ Examples:
   zmsctl group set billing --suspend
   zmsctl group set billing --suspend false
   zmsctl group set billing --topic refunds
+  zmsctl group set billing --topic orders,refunds
   zmsctl group set billing --consume-from 2024-05-01T12:00:00Z
 ";
 
@@ -50,7 +54,7 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Register a consumer group for a topic, on the topic's cluster.
+    /// Register a consumer group for one or more topics, on their cluster.
     #[command(after_help = ADD_EXAMPLES)]
     Add(AddArgs),
     /// Change a group. Running consumers apply the change.
@@ -91,9 +95,10 @@ pub(crate) enum Command {
 pub(crate) struct AddArgs {
     /// The group name.
     name: GroupName,
-    /// The topic that the group consumes.
-    #[arg(long)]
-    topic: TopicName,
+    /// The topic that the group consumes. Repeat it, or separate names with commas, for several topics of one cluster.
+    /// Their entry is JSON, which ZMS's Java clients cannot read.
+    #[arg(long, required = true, value_delimiter = ',')]
+    topic: Vec<TopicName>,
     #[command(flatten)]
     gate: GrayReleaseArgs,
     #[command(flatten)]
@@ -110,10 +115,10 @@ pub(crate) struct AddArgs {
 pub(crate) struct SetArgs {
     /// The group name.
     name: GroupName,
-    /// Bind the group to another topic, and to that topic's cluster unless --cluster is given. Refused while consumers
-    /// are connected.
-    #[arg(long)]
-    topic: Option<TopicName>,
+    /// Replace the group's topics, and bind it to their cluster unless --cluster is given. Repeat it, or separate names
+    /// with commas, for several topics. Refused while consumers are connected.
+    #[arg(long, value_delimiter = ',')]
+    topic: Vec<TopicName>,
     /// Switch the group to this cluster after a manual switch of its topic. Refused unless the topic is on it.
     #[arg(long)]
     cluster: Option<ClusterName>,
@@ -155,11 +160,11 @@ impl Command {
             Self::Set(args) => args.run(context).await,
             Self::Java(command) => command.run(admin, EntryName::Group).await,
             Self::Show { name } => {
-                let group = admin.group(&name).await?;
+                let group = admin.group_entry(&name).await?;
                 java::warn(admin, &name, &group, admin.members(&name).await).await;
                 Ok(View::One(json(name.as_str(), &group)))
             }
-            Self::List => Ok(View::entries(COLUMNS, &admin.groups().await?, json)),
+            Self::List => Ok(View::entries(COLUMNS, &admin.group_entries().await?, json)),
             Self::Lag { name, cluster } => match lag_totals::matching(admin, &name).await? {
                 None => lag::run(admin, name, cluster, timeout).await,
                 Some(groups) => Ok(lag_totals::run(admin.clone(), groups, cluster.as_ref(), timeout).await),
@@ -176,11 +181,18 @@ impl Command {
 impl AddArgs {
     async fn run(self, admin: &Admin) -> Result<View, CommandError> {
         let fill = |group: &mut GroupMeta| {
+            group.set_topics(&self.topic);
             self.gate.apply(&mut group.gate);
             self.settings.apply(group, &[]);
         };
-        let format = self.entry.format(admin, Some(&admin.topic(&self.topic).await?.cluster)).await?;
-        let group = admin.add_group(&self.name, format, &self.topic, fill).await?;
+        let cluster = common_cluster(admin, &self.topic).await?;
+        let first = &self.topic[0];
+        let format = if self.topic.iter().all(|topic| topic == first) {
+            self.entry.format(admin, Some(&cluster)).await?
+        } else {
+            self.entry.requested().unwrap_or(Format::Json)
+        };
+        let group = admin.add_group(&self.name, format, first, fill).await?;
         java::note_for_new_group(admin, &group).await;
         java_entries::warn(admin, [EntryName::Group(self.name.clone())]).await;
         Ok(View::One(json(self.name.as_str(), &group)))
@@ -190,26 +202,35 @@ impl AddArgs {
 impl SetArgs {
     async fn run(self, context: &Context) -> Result<View, CommandError> {
         let admin = context.admin().await?;
-        let cluster = match (&self.cluster, &self.topic) {
-            (None, Some(topic)) => Some(admin.topic(topic).await?.cluster),
-            (cluster, _) => cluster.clone(),
+        let cluster = match &self.cluster {
+            None if !self.topic.is_empty() => Some(common_cluster(&admin, &self.topic).await?),
+            cluster => cluster.clone(),
         };
         // Read first: a Java consumer deletes its registration while it restarts for a change.
         let members = admin.members(&self.name).await;
         let mut before = None;
         let change = |group: &mut GroupMeta| {
             before = Some(group.clone());
-            if let Some(topic) = &self.topic {
-                group.topic = topic.clone();
-            }
+            group.set_topics(&self.topic);
             if let Some(cluster) = &cluster {
-                group.cluster = cluster.clone();
+                group.set_cluster(cluster);
             }
             self.gate.apply(&mut group.gate);
             self.settings.apply(group, &self.unset_consumer);
         };
         let group = admin.set_group(&self.name, self.force.safety(), change).await?;
-        if cluster.is_some() {
+        let topics = |group: &GroupMeta| BTreeSet::from_iter(group.topic_names());
+        let needs_restart = before.as_ref().is_some_and(|before| {
+            (before.has_several_topics() || group.has_several_topics()) && topics(before) != topics(&group)
+        });
+        if needs_restart {
+            if !members.as_ref().is_ok_and(Vec::is_empty) {
+                note(&format!(
+                    "restart the consumers of {}: running ones do not follow a change of several topics",
+                    self.name
+                ));
+            }
+        } else if cluster.is_some() {
             note(&format!(
                 "running consumers of {} finish their backlog on the current cluster, then read from {}",
                 self.name, group.cluster
@@ -220,7 +241,11 @@ impl SetArgs {
             if (&before.cluster, &before.gate) != (&group.cluster, &group.gate) {
                 java_entries::warn(&admin, [EntryName::Group(self.name.clone())]).await;
             }
-            unread::warn_after_group_change(context, &self.name, before, &group).await;
+            for after in group.per_topic() {
+                if let Some(before) = before.for_topic(&after.topic) {
+                    unread::warn_after_group_change(context, &self.name, &before, &after).await;
+                }
+            }
         }
         Ok(View::One(json(self.name.as_str(), &group)))
     }
@@ -235,11 +260,42 @@ impl SettingArgs {
     }
 }
 
+/// Returns the cluster that all of `topics` are on. There is at least one topic.
+async fn common_cluster(admin: &Admin, topics: &[TopicName]) -> Result<ClusterName, CommandError> {
+    let first = &topics[0];
+    let cluster = admin.topic(first).await?.cluster;
+    for topic in &topics[1..] {
+        let other = admin.topic(topic).await?.cluster;
+        if other != cluster {
+            return Err(CommandError::Refused(format!(
+                "the topics of a group must be on one cluster, but {first} is on {cluster} and {topic} is on {other}; \
+                 migrate one first, for example: zmsctl topic migrate {topic} --to {cluster}"
+            )));
+        }
+    }
+    Ok(cluster)
+}
+
+/// Lists a group's topics as `--topic` accepts them.
+fn topics_of(group: &GroupMeta) -> String {
+    group.topic_names().iter().map(TopicName::as_str).collect::<Vec<_>>().join(",")
+}
+
+/// Names a group's cluster, or that of each topic while they differ.
+fn clusters_of(group: &GroupMeta) -> String {
+    let clusters: Vec<_> = group.topic_clusters().into_iter().map(ClusterName::as_str).collect();
+    if clusters.iter().all(|cluster| *cluster == group.cluster.as_str()) {
+        group.cluster.to_string()
+    } else {
+        clusters.join(",")
+    }
+}
+
 fn json(name: &str, group: &GroupMeta) -> Value {
     json!({
         "name": name,
-        "topic": group.topic.as_str(),
-        "cluster": group.cluster.as_str(),
+        "topic": topics_of(group),
+        "cluster": clusters_of(group),
         "consumeFrom": group.consume_from.to_string(),
         "broadcast": group.broadcast,
         "suspend": group.suspend,

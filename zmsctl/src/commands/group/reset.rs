@@ -1,12 +1,17 @@
 //! `zmsctl group reset-offsets`.
 
-use std::{collections::BTreeMap, str::FromStr, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    str::FromStr,
+    sync::Arc,
+    time::Duration,
+};
 
 use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::Admin,
+    admin::{Admin, GroupMeta},
     consumer::ConsumeFrom,
     producer::FailureKind,
     spi::{ClusterAdmin, CommittedOffset, EngineError, GroupMember, LogRange},
@@ -31,9 +36,11 @@ Examples:
   zmsctl group reset-offsets billing --to -2h                      # two hours ago
   zmsctl group reset-offsets billing --to 1234 --partition 3
   zmsctl group reset-offsets billing --shift-by 1 --partition 3    # skip one message
+  zmsctl group reset-offsets ledger --to earliest --topic payments
 ";
 
 const COLUMNS: &[&str] = &["partition", "committed", "reset", "end", "lag"];
+const TOPIC_COLUMNS: &[&str] = &["topic", "partition", "committed", "reset", "end", "lag"];
 
 /// A time that is at most this far ahead may be "now" on another host.
 const CLOCK_SKEW_MS: u64 = 60_000;
@@ -51,6 +58,9 @@ pub(crate) struct ResetArgs {
     /// skips them.
     #[arg(long, allow_negative_numbers = true, value_name = "NUMBER")]
     shift_by: Option<i64>,
+    /// Reset only this topic of a group that has several. Such a group needs it with --partition or an offset.
+    #[arg(long)]
+    topic: Option<TopicName>,
     /// Reset only this partition. Repeatable.
     #[arg(long = "partition", value_name = "PARTITION")]
     partitions: Vec<i32>,
@@ -139,17 +149,73 @@ impl ResetTarget {
 impl ResetArgs {
     /// `timeout` applies to each request.
     pub(super) async fn run(self, admin: &Admin, timeout: Duration) -> Result<View, CommandError> {
-        let group = admin.group(&self.name).await?;
+        let group = admin.group_entry(&self.name).await?;
         if group.broadcast {
             return Err(CommandError::Refused(broadcast_notice(&self.name)));
         }
-        let cluster = self.cluster.clone().unwrap_or(group.cluster);
-        let client = connect_cluster(admin, &cluster).await?;
-        let reset = OffsetReset { client, group: self.name, topic: group.topic, cluster, timeout };
+        let mut resets = Vec::new();
+        for view in self.selected(&group)? {
+            let cluster = self.cluster.clone().unwrap_or(view.cluster);
+            let client = connect_cluster(admin, &cluster).await?;
+            resets.push(OffsetReset {
+                client,
+                group: self.name.clone(),
+                topic: view.topic,
+                cluster,
+                timeout,
+            });
+        }
+        let columns = if group.has_several_topics() { TOPIC_COLUMNS } else { COLUMNS };
         let target = self.to.unwrap_or(ResetTarget::Shift(self.shift_by.unwrap_or_default()));
-        run_blocking(move || reset.reset(target, &self.partitions, self.dry_run)).await
+        run_blocking(move || {
+            // Every topic is checked before any is changed.
+            let plans = resets.iter().map(|reset| reset.prepare(target, &self.partitions, self.dry_run));
+            let (plans, rows): (Vec<_>, Vec<_>) = plans.collect::<Result<_, _>>()?;
+            for (reset, plan) in resets.iter().zip(&plans).filter(|_| !self.dry_run) {
+                reset.commit(plan)?;
+                if resets.len() > 1 {
+                    note(&format!("the offsets of topic {} are reset", reset.topic));
+                }
+            }
+            let rows = rows.concat();
+            let count = plural(rows.len() as u64, "partition");
+            let result = if self.dry_run {
+                format!("Dry run: nothing was changed. Without --dry-run, {count} would be reset.")
+            } else {
+                let clusters: BTreeSet<_> = resets.iter().map(|reset| reset.cluster.as_str()).collect();
+                format!(
+                    "Reset {count} of group {} on cluster {}.",
+                    self.name,
+                    Vec::from_iter(clusters).join(" and ")
+                )
+            };
+            let text = format!("{}{result}\n", table(columns, &rows));
+            Ok(View::Report { value: Value::Array(rows), text, failure: None })
+        })
+        .await
+    }
+
+    /// Returns the entry as it applies to each topic to reset.
+    fn selected(&self, group: &GroupMeta) -> Result<Vec<GroupMeta>, CommandError> {
+        let name = &self.name;
+        let topics = super::topics_of(group);
+        let names_a_position = !self.partitions.is_empty() || matches!(self.to, Some(ResetTarget::Offset(_)));
+        match &self.topic {
+            Some(topic) => group.for_topic(topic).map(|view| vec![view]).ok_or_else(|| {
+                CommandError::Missing(format!(
+                    "group {name} does not consume {topic}; its topics are: {topics}"
+                ))
+            }),
+            None if names_a_position && group.has_several_topics() => Err(CommandError::Refused(format!(
+                "group {name} has several topics ({topics}), and a partition or an offset belongs to one; add --topic"
+            ))),
+            None => Ok(group.per_topic()),
+        }
     }
 }
+
+/// Each selected partition with its new offset and its log range.
+type ResetPlan = Vec<(i32, i64, LogRange)>;
 
 /// Resets one group's offsets on one cluster. All methods block.
 struct OffsetReset {
@@ -161,7 +227,13 @@ struct OffsetReset {
 }
 
 impl OffsetReset {
-    fn reset(&self, target: ResetTarget, partitions: &[i32], dry_run: bool) -> Result<View, CommandError> {
+    /// Returns the plan and its rows, and changes nothing.
+    fn prepare(
+        &self,
+        target: ResetTarget,
+        partitions: &[i32],
+        dry_run: bool,
+    ) -> Result<(ResetPlan, Vec<Value>), CommandError> {
         let members = self.client.members(&self.group, &self.topic, self.timeout);
         let members = members.map_err(|error| self.failed("cannot list its members", error))?;
         match self.active_members_error(&members) {
@@ -175,11 +247,9 @@ impl OffsetReset {
         let committed = committed.map_err(|error| self.failed("cannot read its committed offsets", error))?;
         let committed: BTreeMap<i32, i64> = committed.iter().map(|at| (at.partition, at.offset)).collect();
         let plan = self.plan(target, partitions, &committed)?;
-        if !dry_run {
-            self.commit(&plan)?;
-        }
         let row = |(partition, reset, log): &(i32, i64, LogRange)| {
             json!({
+                "topic": self.topic.as_str(),
                 "partition": partition,
                 "committed": committed.get(partition),
                 "reset": reset,
@@ -189,23 +259,15 @@ impl OffsetReset {
             })
         };
         let rows: Vec<Value> = plan.iter().map(row).collect();
-        let count = plural(rows.len() as u64, "partition");
-        let result = if dry_run {
-            format!("Dry run: nothing was changed. Without --dry-run, {count} would be reset.")
-        } else {
-            format!("Reset {count} of group {} on cluster {}.", self.group, self.cluster)
-        };
-        let text = format!("{}{result}\n", table(COLUMNS, &rows));
-        Ok(View::Report { value: Value::Array(rows), text, failure: None })
+        Ok((plan, rows))
     }
 
-    /// Returns each selected partition with its new offset and its log range.
     fn plan(
         &self,
         target: ResetTarget,
         partitions: &[i32],
         committed: &BTreeMap<i32, i64>,
-    ) -> Result<Vec<(i32, i64, LogRange)>, CommandError> {
+    ) -> Result<ResetPlan, CommandError> {
         let unknown = |error| self.failed("cannot look up the topic's offsets", error);
         let logs = self.client.log_ranges(&self.topic, self.timeout).map_err(unknown)?;
         let bases: BTreeMap<i32, i64> = match target {

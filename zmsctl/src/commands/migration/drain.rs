@@ -40,7 +40,7 @@ Examples:
 After Ctrl-C, no more migrations start and the running ones complete. A second Ctrl-C stops immediately. Run the same
 command again to resume.
 ";
-const RESULTS: &[&str] = &["topic", "state", "detail"];
+pub(super) const RESULTS: &[&str] = &["topic", "state", "detail"];
 /// How often the display is refreshed while nothing changes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -206,7 +206,7 @@ fn unregistered(inventory: &Inventory) -> Value {
 }
 
 /// Displays the drain until it ends or the operator stops it.
-async fn watch(
+pub(super) async fn watch(
     drain: impl Future<Output = Result<ClusterDrain, CommandError>>,
     output: Output,
 ) -> Result<DrainProgress, CommandError> {
@@ -258,7 +258,7 @@ fn not_started() -> CommandError {
     }
 }
 
-fn row(topic: &TopicDrain) -> Value {
+pub(super) fn row(topic: &TopicDrain) -> Value {
     let (state, detail) = match &topic.state {
         TopicState::Waiting => ("not started", String::new()),
         TopicState::Moving(progress) => {

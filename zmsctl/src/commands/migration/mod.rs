@@ -19,6 +19,7 @@ pub(crate) mod start;
 mod status;
 #[cfg(test)]
 mod tests;
+mod together;
 mod verify;
 
 use clap::{Args, Subcommand};

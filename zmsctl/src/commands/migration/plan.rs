@@ -77,7 +77,7 @@ impl Plan {
             .map(move |phase| (phase.to_string(), describe_phase(&self.mode, phase, from, to)))
     }
 
-    fn text(&self) -> String {
+    pub(super) fn text(&self) -> String {
         let Self { topic, from, to, mode, .. } = self;
         let mut lines =
             vec![format!("{topic}  {from} -> {to}  {mode}; nothing was changed"), "Steps:".to_owned()];

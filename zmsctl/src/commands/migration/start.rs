@@ -1,5 +1,7 @@
 //! `zmsctl topic migrate`.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use zms_core::migration::Record;
 use zms_sdk::{
@@ -12,6 +14,7 @@ use super::{
     monitor::{Expected, monitor},
     options::{MigrationArgs, TimingArgs},
     plan::Plan,
+    together::Together,
 };
 use crate::{
     context::Context,
@@ -29,6 +32,7 @@ Examples:
   zmsctl topic migrate orders --to b --copy-history # with its retained records
   zmsctl topic migrate orders --to b --mode strict  # keeps order per key with Java producers
   zmsctl topic migrate orders --to b --mode forced  # the source cluster is down
+  zmsctl topic migrate orders payments --to b       # topics that share a group migrate together
 
 After Ctrl-C or a lost connection the migration stays in its phase, and nothing is lost. The same command resumes it, and
 `zmsctl migrate status orders` shows its progress.
@@ -38,6 +42,9 @@ After Ctrl-C or a lost connection the migration stays in its phase, and nothing 
 pub(crate) struct MigrateArgs {
     /// The topic.
     name: TopicName,
+    /// Further topics. Topics that share a group must be named in one command.
+    #[arg(value_name = "MORE")]
+    more: Vec<TopicName>,
     #[command(flatten)]
     options: MigrationArgs,
     /// Only print the steps and the preflight checks, with their remedies.
@@ -49,6 +56,16 @@ pub(crate) struct MigrateArgs {
 
 impl MigrateArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
+        let names: BTreeSet<_> = self.more.iter().chain([&self.name]).cloned().collect();
+        if names.len() > 1 {
+            let migrator = self.migrator(context).await?;
+            let together = Together::new(context, &Vec::from_iter(names), &self.options).await?;
+            return if self.plan {
+                together.plan(&migrator).await
+            } else {
+                together.migrate(&migrator).await
+            };
+        }
         if !self.plan {
             let report =
                 monitor(&self.name, self.start_or_resume(context), Expected::Migrated, context.output())

@@ -24,7 +24,7 @@ impl Snapshot {
     /// Observes the readable entries whose names contain `filter`.
     pub(super) async fn collect(sampler: &mut Sampler, filter: &str) -> Result<Self, CommandError> {
         let admin = sampler.admin();
-        let (topics, groups) = (admin.topics().await?, admin.groups().await?);
+        let (topics, groups) = (admin.topics().await?, admin.group_entries().await?);
         let groups: Vec<_> = groups
             .into_iter()
             .filter(|entry| entry.name.contains(filter))
@@ -32,7 +32,7 @@ impl Snapshot {
                 Some(Target::group(&admin, GroupName::new(&entry.name).ok()?, entry.meta.ok()??))
             })
             .collect();
-        let mut targets: Vec<_> = stream::iter(groups).buffered(PIPELINED).collect().await;
+        let mut targets: Vec<_> = stream::iter(groups).buffered(PIPELINED).concat().await;
         targets.extend(
             topics.into_iter().filter(|entry| entry.name.contains(filter)).filter_map(|entry| {
                 Some(Target::topic(TopicName::new(&entry.name).ok()?, entry.meta.ok()??))

@@ -40,8 +40,9 @@ fn or_warn(what: &str, value: Result<Value, CommandError>) -> Value {
 }
 
 async fn groups(admin: &Admin, topic: &TopicName) -> Result<Value, CommandError> {
-    let groups = admin.groups().await?.into_iter();
-    let bound = groups.filter(|entry| matches!(&entry.meta, Ok(Some(group)) if group.topic == *topic));
+    let groups = admin.group_entries().await?.into_iter();
+    let bound =
+        groups.filter(|entry| matches!(&entry.meta, Ok(Some(group)) if group.topic_names().contains(topic)));
     Ok(bound.map(|entry| entry.name).collect())
 }
 

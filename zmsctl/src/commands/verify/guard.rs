@@ -68,7 +68,7 @@ impl CommitGuard {
 /// Warns about the other registered groups of the topic.
 pub(super) async fn warn_of_other_groups(admin: &Admin, args: &VerifyArgs) {
     let topic = &args.topic;
-    let groups = match admin.groups().await {
+    let groups = match admin.group_entries().await {
         Ok(groups) => groups,
         Err(error) => {
             return note(&format!("warning: other groups of topic {topic} may receive the probes: {error}"));
@@ -76,7 +76,7 @@ pub(super) async fn warn_of_other_groups(admin: &Admin, args: &VerifyArgs) {
     };
     let others: Vec<&str> = groups
         .iter()
-        .filter(|entry| matches!(&entry.meta, Ok(Some(meta)) if meta.topic == *topic))
+        .filter(|entry| matches!(&entry.meta, Ok(Some(meta)) if meta.topic_names().contains(topic)))
         .map(|entry| entry.name.as_str())
         .filter(|name| *name != args.group.as_str())
         .collect();

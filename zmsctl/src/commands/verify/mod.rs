@@ -100,7 +100,13 @@ impl VerifyArgs {
     async fn check(&self, admin: &Admin) -> Result<GroupMeta, CommandError> {
         let (topic, group) = (&self.topic, &self.group);
         admin.topic(topic).await?;
-        let meta = admin.group(group).await?;
+        let meta = admin.group_entry(group).await?;
+        if meta.has_several_topics() {
+            return Err(CommandError::Refused(format!(
+                "group {group} has several topics, whose messages the check would consume; add a dedicated group with \
+                 `zmsctl group add <group> --topic {topic}`"
+            )));
+        }
         if meta.topic != *topic {
             let bound = meta.topic;
             return Err(CommandError::Refused(format!(

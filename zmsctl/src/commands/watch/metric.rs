@@ -107,7 +107,7 @@ impl MetricReader {
 
     async fn summary(&mut self, kind: Kind, name: &str) -> Summary {
         let observed = match Target::read(&self.sampler.admin(), kind, name).await {
-            Ok(target) => self.sampler.observe(&[target]).await.into_values().next(),
+            Ok(targets) => self.sampler.observe(&targets).await.into_values().next(),
             Err(CommandError::Admin(AdminError::Missing { .. })) => None,
             Err(failure) => Some(Observation::unknown(failure.into())),
         };

@@ -207,7 +207,7 @@ impl WatchArgs {
     async fn check_groups(&self, admin: &Admin) -> Result<(), CommandError> {
         for rule in self.rules.iter().filter(|rule| matches!(rule.metric, Metric::Lag | Metric::Age)) {
             let Ok(name) = GroupName::new(&rule.name) else { continue };
-            if admin.group(&name).await.is_ok_and(|group| group.broadcast) {
+            if admin.group_entry(&name).await.is_ok_and(|group| group.broadcast) {
                 let instead = format!("watch failures({name}) or rate({name}) instead");
                 return Err(CommandError::Refused(format!("{rule}: {}; {instead}", broadcast_notice(&name))));
             }

@@ -59,7 +59,7 @@ impl WildcardRule {
                 .map(|it| it.name)
                 .collect());
         }
-        let mut groups = pattern::matching(wanted, admin.groups().await?);
+        let mut groups = pattern::matching(wanted, admin.group_entries().await?);
         if matches!(self.rule.metric, Metric::Lag | Metric::Age) {
             groups.retain(|entry| !matches!(&entry.meta, Ok(Some(group)) if group.broadcast));
         }

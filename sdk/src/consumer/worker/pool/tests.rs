@@ -61,7 +61,7 @@ impl TestPool {
                 policy,
                 None,
                 publisher,
-                HandlerLimiter::new(None, None),
+                Arc::new(HandlerLimiter::new(None, None)),
                 Arc::clone(&stats),
             )),
         };

@@ -79,7 +79,7 @@ impl MigrationClient for KafkaAdmin {
                 committed_offsets(self, topic, group, timeout).map(BrokerResponse::Committed)
             }
             BrokerQuery::Members { group, .. } => {
-                group_consumers(self, group, timeout).map(BrokerResponse::Members)
+                group_consumers(self, group, topic, timeout).map(BrokerResponse::Members)
             }
             BrokerQuery::Remainder { partition, from, to, .. } => {
                 let partition = i32::try_from(*partition)

@@ -72,25 +72,28 @@ pub(super) fn committed_offsets(
     Ok(commits)
 }
 
+/// With a `topic`, leaves out the members that consume only another one.
 pub(super) fn group_members(
     admin: &KafkaAdmin,
     group: &GroupName,
+    topic: Option<&TopicName>,
     timeout: Duration,
 ) -> Result<GroupMembers, EngineError> {
     let found = admin.group_request(timeout, |client, left| {
-        ffi::describe_group(client, group.as_str(), None, left).map_err(from_code)
+        ffi::describe_group(client, group.as_str(), topic.map(TopicName::as_str), left).map_err(from_code)
     })?;
     let names = found.iter().map(|member| format!("{} at {}", member.client_id, member.host));
     Ok(GroupMembers { count: found.len(), names: names.collect() })
 }
 
-/// Returns the members other than coordinators.
+/// Returns the members that may consume `topic`, other than coordinators.
 pub(super) fn group_consumers(
     admin: &KafkaAdmin,
     group: &GroupName,
+    topic: &TopicName,
     timeout: Duration,
 ) -> Result<GroupMembers, EngineError> {
-    let mut names = group_members(admin, group, timeout)?.names;
+    let mut names = group_members(admin, group, Some(topic), timeout)?.names;
     names.retain(|name| !name.starts_with(&format!("{MIGRATION_CLIENT_ID} at ")));
     Ok(GroupMembers { count: names.len(), names })
 }

@@ -128,7 +128,7 @@ fn commit(member: &KafkaConsumer, start: &StartOffsets<'_>, deadline: Instant) -
 }
 
 fn check_empty(admin: &KafkaAdmin, group: &GroupName, timeout: Duration) -> Result<(), EngineError> {
-    let names = group_members(admin, group, timeout)?.names;
+    let names = group_members(admin, group, None, timeout)?.names;
     if names.is_empty() {
         return Ok(());
     }

@@ -73,7 +73,7 @@ fn serve_while_alone(
     group: &GroupName,
     requests: &Receiver<CommitRequest>,
 ) {
-    while group_members(admin, group, Duration::from_secs(2)).is_ok_and(|members| members.count == 1) {
+    while group_members(admin, group, None, Duration::from_secs(2)).is_ok_and(|members| members.count == 1) {
         match requests.recv_timeout(POLL_INTERVAL) {
             Ok(CommitRequest {
                 action: BrokerAction::CommitAsMember { offsets, tag, aborted, .. },

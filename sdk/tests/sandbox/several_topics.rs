@@ -1,0 +1,257 @@
+//! One subscription to a group that has several topics.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::{Duration, Instant},
+};
+
+use futures_util::StreamExt;
+use tokio::sync::Semaphore;
+use zms_sdk::{
+    Delivery, GroupName, Message, Subscriber, Subscription, TopicName, Zms,
+    admin::{AdminError, Format, GroupMeta, Safety},
+    consumer::{Cause, SeekError, SeekTo},
+    status::Health,
+    testing::Sandbox,
+};
+
+use crate::{
+    common::within,
+    support::{TIMEOUT, until},
+};
+
+const TOPICS: [&str; 2] = ["orders", "payments"];
+
+/// Starts a sandbox in which the group `ledger` has `topics`.
+async fn ledger(partitions: i32, topics: &str) -> (Sandbox, Zms) {
+    let all = [("orders", "a"), ("payments", "a"), ("refunds", "a")];
+    let sandbox = crate::common::sandbox(partitions, &all).await;
+    sandbox.group("ledger", topics).await.unwrap();
+    let zms = sandbox.connect().await.unwrap();
+    (sandbox, zms)
+}
+
+async fn send(zms: &Zms, topic: &str, partition: i32, count: usize) {
+    let messages = (0..count).map(|number| Message::new(number.to_string()).partition(partition));
+    assert!(zms.send_batch(topic, messages.collect()).await.iter().all(Result::is_ok));
+}
+
+async fn set_topics(sandbox: &Sandbox, topics: &[&str], safety: Safety) -> Result<GroupMeta, AdminError> {
+    let topics: Vec<_> = topics.iter().map(|topic| TopicName::new(topic).unwrap()).collect();
+    sandbox
+        .admin()
+        .set_group(&GroupName::new("ledger").unwrap(), safety, |group| group.set_topics(&topics))
+        .await
+}
+
+/// The number of handled messages by topic and cluster.
+#[derive(Clone, Default)]
+struct Handled(Arc<Mutex<BTreeMap<String, usize>>>);
+
+impl Handled {
+    fn add(&self, delivery: &Delivery) {
+        *self.0.lock().unwrap().entry(format!("{}@{}", delivery.topic(), delivery.cluster())).or_default() +=
+            1;
+    }
+
+    fn of(&self, place: &str) -> usize {
+        self.0.lock().unwrap().get(place).copied().unwrap_or(0)
+    }
+
+    async fn subscribe(&self, subscriber: Subscriber) -> Subscription {
+        let handled = self.clone();
+        let subscription = subscriber.handle_blocking(move |delivery| handled.add(&delivery)).await.unwrap();
+        within("the first assignments", subscription.ready()).await.unwrap();
+        subscription
+    }
+}
+
+fn stale_reason(subscription: &Subscription) -> String {
+    let Health::Degraded { causes } = subscription.health() else { return String::new() };
+    let reasons = causes.into_iter().filter_map(|cause| match cause {
+        Cause::StaleRoute { reason } => Some(reason),
+        _ => None,
+    });
+    reasons.collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn inspection_pause_seek_and_shutdown_cover_every_topic() {
+    let (_sandbox, zms) = ledger(1, "orders,payments").await;
+    let handled = Handled::default();
+    let subscription = handled.subscribe(zms.subscribe("ledger")).await;
+    send(&zms, "orders", 0, 3).await;
+    send(&zms, "payments", 0, 5).await;
+    until("all are handled", || subscription.inspect().counts.handled == 8).await;
+    until("it is healthy", || subscription.health() == Health::Healthy).await;
+    let inspection = subscription.inspect();
+    let topics: Vec<_> = inspection.topics.iter().map(|it| (it.topic.as_str(), it.counts.handled)).collect();
+    assert_eq!(topics, [("orders", 3), ("payments", 5)]);
+    assert_eq!(inspection.partitions.iter().map(|it| it.topic.as_str()).collect::<Vec<_>>(), TOPICS);
+    assert_eq!(zms.health().subscriptions.len(), 1);
+
+    let paused = || subscription.inspect().partitions.iter().filter(|it| it.paused.is_some()).count();
+    subscription.pause();
+    until("both topics are paused", || paused() == 2).await;
+    subscription.resume();
+    until("both topics are resumed", || paused() == 0).await;
+
+    assert!(matches!(subscription.seek(0, SeekTo::Earliest).await, Err(SeekError::SeveralTopics { .. })));
+    let unknown = subscription.seek_topic("refunds", 0, SeekTo::Earliest).await;
+    assert!(matches!(unknown, Err(SeekError::UnknownTopic { .. })));
+    assert_eq!(subscription.seek_topic("payments", 0, SeekTo::Offset(3)).await, Ok(3));
+    until("two payments are repeated", || handled.of("payments@a") == 7).await;
+    assert_eq!(handled.of("orders@a"), 3);
+
+    let mut failures = subscription.failures();
+    subscription.shutdown(TIMEOUT).await.unwrap();
+    assert_eq!(within("the end of the failures", failures.next()).await, None);
+    assert_eq!(zms.status().groups, 0);
+    let ambiguous = zms.subscribe("ledger").standalone().partitions([0]).handle_blocking(|_| ()).await;
+    assert!(ambiguous.unwrap_err().to_string().contains("the group has several"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_yields_every_topic() {
+    let (_sandbox, zms) = ledger(1, "orders,payments").await;
+    let (subscription, mut stream) = zms.subscribe("ledger").stream().await.unwrap();
+    within("the first assignments", subscription.ready()).await.unwrap();
+    for topic in TOPICS {
+        send(&zms, topic, 0, 1).await;
+        let delivery = within("a delivery", stream.next()).await.unwrap();
+        assert_eq!(delivery.topic().as_str(), topic);
+        delivery.ack();
+    }
+    drop(stream);
+    within("the end of both topics", subscription.ended()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_topics_share_the_workers() {
+    let (_sandbox, zms) = ledger(2, "orders,payments").await;
+    let (gate, running, most) =
+        (Arc::new(Semaphore::new(0)), Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let shared = (Arc::clone(&gate), Arc::clone(&running), Arc::clone(&most));
+    let handler = move |_| {
+        let (gate, running, most) = shared.clone();
+        async move {
+            most.fetch_max(running.fetch_add(1, SeqCst) + 1, SeqCst);
+            gate.acquire().await.unwrap().forget();
+            running.fetch_sub(1, SeqCst);
+        }
+    };
+    let subscription = zms.subscribe("ledger").workers(2).handle(handler).await.unwrap();
+    within("the first assignments", subscription.ready()).await.unwrap();
+    for (topic, partition) in [("orders", 0), ("orders", 1), ("payments", 0), ("payments", 1)] {
+        send(&zms, topic, partition, 1).await;
+    }
+    until("all are fetched", || subscription.inspect().buffered_messages == 4 && running.load(SeqCst) >= 2)
+        .await;
+    assert_eq!(most.load(SeqCst), 2);
+    subscription.resize(3).unwrap();
+    until("a third call runs", || running.load(SeqCst) >= 3).await;
+    gate.add_permits(4);
+    until("all are handled", || subscription.inspect().counts.handled == 4).await;
+    assert_eq!(most.load(SeqCst), 3);
+    subscription.shutdown(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_topics_share_the_rate_limit() {
+    let (_sandbox, zms) = ledger(1, "orders,payments").await;
+    let subscription =
+        Handled::default().subscribe(zms.subscribe("ledger").workers(1).rate_limit(20, 1)).await;
+    let started = Instant::now();
+    tokio::join!(send(&zms, "orders", 0, 11), send(&zms, "payments", 0, 11));
+    until("all are handled", || subscription.inspect().counts.handled == 22).await;
+    // A lower bound, which a loaded machine cannot violate.
+    assert!(started.elapsed() >= Duration::from_secs(1));
+    subscription.shutdown(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_blocked_topic_fills_only_its_part_of_the_buffer() {
+    let (_sandbox, zms) = ledger(1, "orders,payments").await;
+    let handler =
+        |delivery: Delivery| if delivery.topic().as_str() == "orders" { Err("not now") } else { Ok(()) };
+    let subscriber = zms.subscribe("ledger").workers(1).max_buffered_messages(200);
+    let subscription = subscriber.handle_blocking(handler).await.unwrap();
+    within("the first assignments", subscription.ready()).await.unwrap();
+    send(&zms, "orders", 0, 1000).await;
+    until("orders is paused", || {
+        let orders = subscription.inspect().topics.remove(0);
+        orders.buffered_messages > 0 && orders.partitions.iter().any(|it| it.paused.is_some())
+    })
+    .await;
+    send(&zms, "payments", 0, 1000).await;
+    until("the payments are handled", || subscription.inspect().counts.handled >= 1000).await;
+    let buffered = subscription.inspect().topics[0].buffered_messages;
+    assert!(buffered <= 100, "{buffered}");
+    subscription.shutdown(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_changed_list_is_reported_until_the_service_subscribes_again() {
+    let (sandbox, zms) = ledger(1, "payments").await;
+    let handled = Handled::default();
+    let subscription = handled.subscribe(zms.subscribe("ledger")).await;
+    assert!(matches!(set_topics(&sandbox, &TOPICS, Safety::Checked).await, Err(AdminError::InUse { .. })));
+    set_topics(&sandbox, &TOPICS, Safety::Forced).await.unwrap();
+    until("it reports the list", || stale_reason(&subscription).contains("orders, payments; restart")).await;
+    assert_eq!(subscription.inspect().topic.as_str(), "payments");
+    subscription.shutdown(TIMEOUT).await.unwrap();
+
+    let subscription = handled.subscribe(zms.subscribe("ledger")).await;
+    send(&zms, "orders", 0, 1).await;
+    until("the new topic is handled", || handled.of("orders@a") >= 1).await;
+    for topics in [&["orders", "payments", "refunds"][..], &["orders"]] {
+        set_topics(&sandbox, topics, Safety::Forced).await.unwrap();
+        let expected = format!("changed to {};", topics.join(", "));
+        until("it reports the list", || stale_reason(&subscription).contains(&expected)).await;
+    }
+    set_topics(&sandbox, &["payments", "orders"], Safety::Forced).await.unwrap();
+    until("it is healthy", || subscription.health() == Health::Healthy).await;
+    subscription.shutdown(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_sandbox_migrates_linked_topics_only_together() {
+    let (sandbox, zms) = ledger(1, "orders,payments").await;
+    let handled = Handled::default();
+    let subscription = handled.subscribe(zms.subscribe("ledger")).await;
+    send(&zms, "orders", 0, 1).await;
+    let refused = sandbox.migrate("orders", "b").await.unwrap_err().to_string();
+    assert!(refused.contains("together with payments"), "{refused}");
+    assert_eq!(within("the migrations", sandbox.migrate_together(&TOPICS, "b")).await.unwrap().len(), 2);
+    for topic in TOPICS {
+        send(&zms, topic, 0, 2).await;
+        until("the target is consumed", || handled.of(&format!("{topic}@b")) >= 2).await;
+    }
+    assert_eq!(handled.of("orders@a"), 1);
+    subscription.shutdown(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
+async fn edits_check_every_topic() {
+    let (sandbox, _zms) = ledger(1, "orders,payments").await;
+    let (admin, ledger) = (sandbox.admin(), GroupName::new("ledger").unwrap());
+    let [orders, payments] = TOPICS.map(|topic| TopicName::new(topic).unwrap());
+    assert!(matches!(admin.remove_topic(&payments, Safety::Checked).await, Err(AdminError::InUse { .. })));
+    assert!(matches!(admin.group(&ledger).await, Err(AdminError::Unreadable(_))));
+    assert!(admin.groups().await.unwrap()[0].meta.is_err());
+
+    sandbox.topic("audits", 1, "b").await.unwrap();
+    let elsewhere = set_topics(&sandbox, &["orders", "audits"], Safety::Checked).await;
+    assert!(matches!(elsewhere, Err(AdminError::Misplaced { .. })));
+    let both = |group: &mut GroupMeta| group.set_topics(&[orders.clone(), payments.clone()]);
+    let for_java = admin.add_group(&GroupName::new("java").unwrap(), Format::Properties, &orders, both).await;
+    assert!(for_java.unwrap_err().to_string().contains("holds one topic"));
+
+    sandbox.switch_topic("payments", "b").await.unwrap();
+    let entry = admin.group_entry(&ledger).await.unwrap();
+    assert_eq!(entry.topic_clusters().iter().map(|it| it.as_str()).collect::<Vec<_>>(), ["a", "b"]);
+}

@@ -1,0 +1,311 @@
+//! A group on several topics: beside a plain Kafka consumer, in the commands, and through migrations.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use rdkafka::{
+    Message as _,
+    consumer::{BaseConsumer, CommitMode, Consumer},
+};
+use zms_integration_tests::{
+    services::{Shared, require_services},
+    wait::await_that,
+};
+use zms_sdk::{
+    Message, Subscriber, Subscription, Zms,
+    migration::{CoordinatorConfig, DrainOptions, MigrationOptions, Migrator, TopicState},
+};
+
+use crate::support::{
+    Deployment, QUICK, REQUEST_TIMEOUT, Repeating, assert_contains, assert_found, block_on, check, client,
+};
+
+/// Each key has a partition of its own.
+const KEYS: i32 = 2;
+/// A producer that never acknowledges a migration, which therefore stays in `prepare`.
+const SILENT_PRODUCER: &str = "/zms/topic/$T-pay/10.0.0.1||silent||1||now||1";
+
+/// The numbers of the messages of each topic and partition, in the order in which they were sent or handled.
+#[derive(Clone, Default)]
+struct Journal(Arc<Mutex<Numbers>>);
+
+type Numbers = BTreeMap<(String, i32), Vec<usize>>;
+
+impl Journal {
+    fn add(&self, topic: &str, partition: i32, payload: &[u8]) {
+        let number = str::from_utf8(payload).unwrap().parse().unwrap();
+        self.0.lock().entry((topic.to_owned(), partition)).or_default().push(number);
+    }
+
+    fn len(&self) -> usize {
+        self.0.lock().values().map(Vec::len).sum()
+    }
+}
+
+/// The group `$T` on the topics `$T` and `$T-pay`.
+struct Ledger {
+    deployment: Deployment<'static>,
+    topics: [String; 2],
+    producer: Zms,
+    sent: Journal,
+    handled: Journal,
+}
+
+impl Ledger {
+    fn new() -> Self {
+        let deployment = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+        deployment.done("topic create $T-pay --cluster a --partitions 2 --register");
+        deployment.done("group add $T --topic $T,$T-pay --consumer heartbeat.interval.ms=300");
+        let topics = ["$T", "$T-pay"].map(|topic| deployment.expand(topic));
+        let producer = connect(&deployment, "producer");
+        Self { deployment, topics, producer, sent: Journal::default(), handled: Journal::default() }
+    }
+
+    /// Returns a function that sends the next message to every partition.
+    fn sender(&self) -> impl Fn() + Send + use<> {
+        let (zms, topics, sent) = (self.producer.clone(), self.topics.clone(), self.sent.clone());
+        move || {
+            for (topic, partition) in topics.iter().flat_map(|topic| (0..KEYS).map(move |key| (topic, key))) {
+                let number = sent.0.lock().get(&(topic.clone(), partition)).map_or(0, Vec::len).to_string();
+                block_on(zms.send(topic, Message::new(number.clone()).partition(partition))).unwrap();
+                sent.add(topic, partition, number.as_bytes());
+            }
+        }
+    }
+
+    fn subscribe(&self, instance: &str, options: impl FnOnce(Subscriber) -> Subscriber) -> Subscription {
+        let handled = self.handled.clone();
+        let subscriber = options(connect(&self.deployment, instance).subscribe(&self.topics[0]));
+        let subscription = subscriber.handle_blocking(move |delivery| {
+            handled.add(delivery.topic().as_str(), delivery.partition(), delivery.payload().unwrap());
+        });
+        block_on(subscription).unwrap()
+    }
+
+    /// Starts two instances, and sends until the result is dropped.
+    fn under_load(&self) -> ([Subscription; 2], Repeating) {
+        let instances = ["one", "two"].map(|instance| self.subscribe(instance, |subscriber| subscriber));
+        await_that("both are ready", || instances.iter().all(|instance| instance.health().is_ready()));
+        let load = Repeating::every(Duration::from_millis(10), self.sender());
+        self.await_traffic();
+        (instances, load)
+    }
+
+    /// Waits until every partition has been handled beyond what was sent so far.
+    fn await_traffic(&self) {
+        let sent = self.sent.len() / 4 + 1;
+        await_that("new messages are handled", || {
+            self.handled.0.lock().values().filter(|numbers| numbers.len() > sent).count() == 4
+        });
+    }
+
+    #[track_caller]
+    fn assert_handled_once_in_order(&self) {
+        await_that("every message is handled", || self.handled.len() >= self.sent.len());
+        assert_eq!(*self.handled.0.lock(), *self.sent.0.lock());
+    }
+
+    fn clusters(&self) -> String {
+        self.deployment.run("group show $T -o json").expect(0).json()["cluster"].as_str().unwrap().to_owned()
+    }
+}
+
+fn connect(deployment: &Deployment<'_>, instance: &str) -> Zms {
+    let builder = Zms::builder().zookeeper(&deployment.operator.registry).instance(instance);
+    block_on(builder.without_snapshot().without_statistics().connect()).unwrap()
+}
+
+fn stop(subscription: &Subscription) {
+    block_on(subscription.shutdown(REQUEST_TIMEOUT)).unwrap();
+}
+
+/// A plain consumer of both topics hands its group over to the SDK, which continues at the committed offsets.
+fn roll_out(ledger: &Ledger, assignor: &str, options: impl FnOnce(Subscriber) -> Subscriber) -> Subscription {
+    let (send, [orders, payments]) = (ledger.sender(), &ledger.topics);
+    let plain: BaseConsumer = client(Shared::get().a())
+        .set("group.id", orders)
+        .set("partition.assignment.strategy", assignor)
+        .set("auto.offset.reset", "earliest")
+        .set("enable.auto.commit", "false")
+        .set("heartbeat.interval.ms", "300")
+        .create()
+        .unwrap();
+    send();
+    plain.subscribe(&[orders, payments]).unwrap();
+    let poll = || {
+        let Some(Ok(message)) = plain.poll(Duration::from_millis(20)) else { return };
+        ledger.handled.add(message.topic(), message.partition(), message.payload().unwrap());
+        plain.commit_message(&message, CommitMode::Sync).unwrap();
+    };
+    let poll_until = |what: &str, condition: &dyn Fn() -> bool| {
+        await_that(what, || {
+            poll();
+            condition()
+        });
+    };
+    poll_until("the plain consumer has read both topics", &|| ledger.handled.len() == 4);
+
+    let subscription = ledger.subscribe("new", options);
+    poll_until("both share the partitions", &|| {
+        let (own, others) = (subscription.inspect().partitions, plain.assignment().unwrap().count());
+        own.iter().map(|it| &it.topic).collect::<BTreeSet<_>>().len() == 2
+            && others > 0
+            && own.len() + others == 4
+    });
+    send();
+    poll_until("both have read their partitions", &|| ledger.handled.len() >= 8);
+    drop(plain);
+    send();
+    ledger.assert_handled_once_in_order();
+    subscription
+}
+
+#[test]
+fn a_static_member_takes_over_from_a_plain_consumer_with_the_cooperative_assignor() {
+    if !require_services() {
+        return;
+    }
+    let ledger = Ledger::new();
+    stop(&roll_out(&ledger, "cooperative-sticky", |subscriber| subscriber.instance_id("pod-0")));
+}
+
+#[test]
+fn the_commands_cover_a_group_taken_over_from_a_plain_consumer_with_the_range_assignor() {
+    if !require_services() {
+        return;
+    }
+    let ledger = Ledger::new();
+    let (deployment, payments) = (&ledger.deployment, ledger.topics[1].as_str());
+    let subscription = roll_out(&ledger, "range", |subscriber| subscriber);
+    let json = |line: &str| deployment.run(&format!("{line} -o json")).expect(0).json();
+    assert_eq!(json("group list")[0]["topic"], ledger.topics.join(","));
+    let lag = json("group lag $T");
+    assert_eq!((&lag[3]["topic"], &lag[3]["clientId"]), (&payments.into(), &"new".into()), "{lag:#}");
+    let findings = json("doctor --topic $T-pay")["findings"].to_string();
+    assert!(!findings.contains(&deployment.expand("group $T")), "{findings}");
+    assert_contains(&deployment.run("topic remove $T-pay").expect(5).stderr, &deployment.expand("group $T"));
+    deployment.run("group set $T --topic $T").expect(5);
+    stop(&subscription);
+
+    assert_contains(&deployment.run("group reset-offsets $T --to 1").expect(5).stderr, "add --topic");
+    assert_eq!(json("group reset-offsets $T --to earliest").as_array().unwrap().len(), 4);
+    assert_eq!(json("group reset-offsets $T --to 2 --topic $T-pay").as_array().unwrap().len(), 2);
+    let top = deployment.run("top --once --window 1s -o json").expect(0).json();
+    assert_eq!(top["groups"][0]["lag"], 8, "{top:#}");
+    let consumed = deployment.run("consume $T --max 8 -o json").expect(0).json_lines();
+    assert_eq!(consumed.iter().filter(|line| line["topic"] == payments).count(), 2, "{consumed:?}");
+}
+
+#[test]
+fn linked_topics_start_together_or_not_at_all() {
+    if !require_services() {
+        return;
+    }
+    let ledger = Ledger::new();
+    let deployment = &ledger.deployment;
+    deployment.done("topic create $T-refund --cluster a --partitions 1 --register");
+    deployment.done("group add $T-audit --topic $T-pay --topic $T-refund");
+    let command = deployment.expand("topic migrate $T $T-pay $T-refund --to b");
+    let plan = deployment.run("topic migrate $T --to b --plan -o json").expect(5).json();
+    let refusal = check(&plan, "block", &deployment.expand("together with $T-pay, $T-refund"));
+    assert_eq!(refusal["remedy"], format!("zmsctl {command}"));
+    assert_contains(&deployment.migrate("").expect(5).stderr, &command);
+
+    deployment.done("topic set $T-refund --gate-addresses 10.0.0.1 --gate-cluster b");
+    let refused = deployment.run(&format!("{command} {QUICK}")).expect(32);
+    assert_contains(&refused.stdout, &deployment.expand("together with $T-refund, which cannot start"));
+    assert_eq!(deployment.run("migrate history $T -o json").expect(0).json(), serde_json::json!([]));
+    assert_eq!(deployment.status()["phase"], "idle");
+
+    // No consumer runs, so the coordinators commit the start offsets of the same groups.
+    deployment.done("topic set $T-refund --no-gate");
+    deployment.done(&format!("{command} --plan"));
+    deployment.done(&format!("cluster drain a --to b --accept-unregistered-topics {QUICK}"));
+    assert_eq!(ledger.clusters(), "b");
+    assert_contains(&deployment.done(&command), "3 of 3 topics are on b");
+}
+
+#[test]
+fn the_same_command_completes_an_interrupted_migration_under_load() {
+    if !require_services() {
+        return;
+    }
+    let ledger = Ledger::new();
+    let deployment = &ledger.deployment;
+    let (instances, load) = ledger.under_load();
+    deployment.register(SILENT_PRODUCER, r#"{"proto":2,"role":"producer"}"#);
+    let command = format!("topic migrate $T $T-pay --to b {QUICK}");
+    let killed = deployment.background(&command);
+    await_that("only the first topic has switched", || ledger.clusters() == "b,a");
+    drop(killed);
+    ledger.await_traffic();
+
+    deployment.unregister(SILENT_PRODUCER);
+    assert_contains(&deployment.done(&command), "2 of 2 topics are on b");
+    assert!(!deployment.node("/zms/consumergroup/$T").unwrap().contains("topicClusters"));
+    assert_eq!(ledger.clusters(), "b");
+    ledger.await_traffic();
+    drop(load);
+    ledger.assert_handled_once_in_order();
+    instances.iter().for_each(stop);
+}
+
+#[test]
+fn a_group_keeps_consuming_after_one_of_its_migrations_is_aborted() {
+    if !require_services() {
+        return;
+    }
+    let ledger = Ledger::new();
+    let deployment = &ledger.deployment;
+    let ([one, two], load) = ledger.under_load();
+    deployment.register(SILENT_PRODUCER, r#"{"proto":2,"role":"producer"}"#);
+    let together = deployment.background(&format!("topic migrate $T $T-pay --to b {QUICK}"));
+    await_that("only the first topic has switched", || ledger.clusters() == "b,a");
+    deployment.done("migrate abort $T-pay");
+    assert_contains(&together.wait().expect(32).stdout, "1 of 2 topics are on b");
+    deployment.unregister(SILENT_PRODUCER);
+    let report = deployment.run("doctor --topic $T-pay -o json").json();
+    assert_found(&report, "warning", &deployment.expand("group $T"), "on different clusters");
+    stop(&two);
+    let two = ledger.subscribe("two", |subscriber| subscriber);
+    await_that("the restarted instance is ready", || two.health().is_ready());
+    ledger.await_traffic();
+
+    // zmsctl would wait for a minute after the abort.
+    let second = Duration::from_secs(1);
+    let config =
+        CoordinatorConfig { rest: Duration::ZERO, lag: second, linger: second, ..Default::default() };
+    let options = DrainOptions::new(MigrationOptions::to("b".parse().unwrap()));
+    let registry = Arc::new(deployment.operator.connect());
+    let drained = block_on(async {
+        Migrator::with(registry, config).drain_cluster(&"a".parse().unwrap(), options).end().await.unwrap()
+    });
+    assert!(
+        matches!(&drained.topics[..], [only] if matches!(only.state, TopicState::Ended(_))),
+        "{drained:?}"
+    );
+    assert_eq!(ledger.clusters(), "b");
+    ledger.await_traffic();
+    drop(load);
+    ledger.assert_handled_once_in_order();
+    [one, two].iter().for_each(stop);
+}
+
+#[test]
+fn one_topic_of_a_group_grows_alone() {
+    if !require_services() {
+        return;
+    }
+    let ledger = Ledger::new();
+    let (instances, load) = ledger.under_load();
+    ledger.deployment.done("topic grow $T-pay --partitions 3");
+    drop(load);
+    block_on(ledger.producer.send(&ledger.topics[1], Message::new("0").partition(2))).unwrap();
+    ledger.sent.add(&ledger.topics[1], 2, b"0");
+    ledger.assert_handled_once_in_order();
+    instances.iter().for_each(stop);
+}
