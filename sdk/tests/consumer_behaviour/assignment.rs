@@ -13,6 +13,7 @@ use zms_sdk::{
     consumer::{
         AssignmentChange,
         AssignmentKind::{self, Assigned, Revoked},
+        SeekTo,
     },
     producer::FailureKind,
     status::{Cause, Health},
@@ -113,6 +114,19 @@ async fn a_slow_assigned_callback_delays_only_its_partitions() {
     sub.shutdown(TIMEOUT).await.unwrap();
     journal.expect(&["Revoked a [0, 1]"]).await;
     assert_eq!((cluster.committed(0), cluster.committed(1)), (Some(2), Some(1)));
+}
+
+#[tokio::test]
+async fn a_seek_during_the_assigned_callback_sets_the_first_message() {
+    let (fixture, cluster, journal) = setup(1);
+    cluster.fill(0, 3);
+    journal.hold(Some(Assigned));
+    let sub = assign(&journal, fixture.subscriber(), &cluster, &[0]).await;
+    journal.expect(&["Assigned a [0]"]).await;
+    assert_eq!(sub.seek(0, SeekTo::Offset(2)).await, Ok(2));
+    journal.hold(None);
+    journal.expect(&["a 0@2"]).await;
+    sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
