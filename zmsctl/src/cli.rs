@@ -5,8 +5,8 @@ use clap_complete::Shell;
 
 use crate::{
     commands::{
-        clients, cluster, config, consume, doctor, group, migration, produce, registry, settings, top, topic,
-        verify, watch,
+        clients, cluster, config, consume, dlq, doctor, group, migration, produce, registry, settings, top,
+        topic, verify, watch,
     },
     context::{Context, RegistryArgs},
     error::{CommandError, EXIT_CODES},
@@ -92,6 +92,9 @@ pub(crate) enum Command {
     Produce(produce::ProduceArgs),
     /// Join a consumer group, print its messages and commit their offsets.
     Consume(consume::ConsumeArgs),
+    /// List and replay the dead letters of a consumer group.
+    #[command(subcommand)]
+    Dlq(dlq::Command),
     /// Send and consume numbered messages, and report loss, duplicates and reordering.
     Verify(verify::VerifyArgs),
     /// Check the registry, clusters, topics and groups, and suggest fixes.
@@ -119,6 +122,7 @@ impl Command {
             Self::Watch(args) => args.run(context).await,
             Self::Produce(args) => args.run(context).await,
             Self::Consume(args) => args.run(context).await,
+            Self::Dlq(command) => command.run(context).await,
             Self::Verify(args) => args.run(context).await,
             Self::Doctor(args) => args.run(context).await,
             Self::Completions { .. } => Err(CommandError::Usage("completions need no registry".to_owned())),

@@ -1,6 +1,6 @@
 //! Opens the connections that commands use: the registry, SDK clients and Kafka admin clients.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use clap::Args;
 use tokio::sync::OnceCell;
@@ -122,6 +122,13 @@ impl Context {
         Ok(history.map_err(AdminError::Unreadable)?.unwrap_or_default())
     }
 
+    /// Returns the names of the groups that are registered for a topic.
+    pub(crate) async fn groups_of(&self, topic: &TopicName) -> Result<BTreeSet<String>, CommandError> {
+        let mut groups = self.admin().await?.group_entries().await?;
+        groups.retain(|entry| matches!(&entry.meta, Ok(Some(group)) if group.topic_names().contains(topic)));
+        Ok(groups.into_iter().map(|entry| entry.name).collect())
+    }
+
     /// Connects an SDK client with its own registry session, which the caller must close. It uses no snapshot, so that
     /// the operator never sees stale routes.
     pub(crate) async fn zms(&self) -> Result<Zms, CommandError> {
@@ -154,7 +161,12 @@ impl Context {
         Engines::default().open_for_moves(&spec).map_err(|error| CommandError::Refused(error.to_string()))
     }
 
-    async fn cluster_spec(&self, admin: &Admin, name: &ClusterName) -> Result<ClusterSpec, CommandError> {
+    /// Resolves a cluster's entry for opening clients.
+    pub(crate) async fn cluster_spec(
+        &self,
+        admin: &Admin,
+        name: &ClusterName,
+    ) -> Result<ClusterSpec, CommandError> {
         let meta = admin.connectable_cluster(name).await?;
         match &self.source {
             RegistrySource::ZooKeeper(_) => Engines::default()

@@ -20,7 +20,7 @@ Exit codes:
   6   the registry is unreachable; a write may have taken effect
   7   a registry entry cannot be parsed
   8   a request to a cluster timed out
-  9   produce, verify: messages were not acknowledged; produce: interrupted before all were sent
+  9   produce, dlq replay, verify: messages were not acknowledged; produce, dlq replay: interrupted before all were sent
   10  verify: messages were lost
   11  verify: messages were duplicated
   12  verify: messages were reordered

@@ -11,7 +11,7 @@ use tokio::{
 };
 use zms_core::metadata::name::shell_quoted;
 use zms_sdk::{
-    Delivery, GroupName, Outcome, RetryPolicy, Subscription, Zms,
+    Delivery, GroupName, Outcome, RetryPolicy, Subscriber, Subscription, Zms,
     status::{Inspection, PersistentFailureKind, State},
 };
 
@@ -19,8 +19,9 @@ use crate::{
     context::Context,
     error::CommandError,
     output::{
+        message::{content_json, content_text},
         print::{self, StdoutError, note},
-        text::{display_bytes, insert_bytes, plural, sanitize},
+        text::plural,
         view::{Output, View},
     },
     signal::Interrupt,
@@ -29,7 +30,7 @@ use crate::{
 
 pub(crate) const ABOUT: &str = "\
 This command is a member of the group and commits what it prints, so the group's services will not receive those
-messages. To inspect a topic without affecting them, add a separate group.
+messages. To inspect a topic without affecting them, use `zmsctl topic tail`.
 
 It starts at the committed offsets, or at the group's consumeFrom if there are none, and stops at --max, --timeout or
 Ctrl-C. Each line has cluster/partition@offset, the key, the payload and any headers, separated by tabs; with
@@ -39,7 +40,6 @@ in the pipe are committed too.
 Examples:
   zmsctl consume billing --max 10
   zmsctl consume billing --timeout 5s --output json | jq .payload
-  zmsctl group add peek --topic orders --consume-from latest && zmsctl consume peek
 ";
 
 /// The time allowed for finishing the handler, committing and leaving the group.
@@ -73,22 +73,45 @@ impl ConsumeArgs {
                 shell_quoted(group)
             )));
         }
+        let subject = format!("group {}", self.group);
+        let printing = Printing { subject, is_member: true, max: self.max, timeout: self.timeout };
+        printing.run(context, &mut interrupt, |zms| zms.subscribe(self.group.as_str())).await
+    }
+}
+
+/// Prints the messages of a subscription, for `consume` and `topic tail`.
+pub(crate) struct Printing {
+    /// The group or topic, for error messages.
+    pub(crate) subject: String,
+    /// The subscription joins a group and commits.
+    pub(crate) is_member: bool,
+    pub(crate) max: Option<u64>,
+    pub(crate) timeout: Option<Duration>,
+}
+
+impl Printing {
+    pub(crate) async fn run(
+        &self,
+        context: &Context,
+        interrupt: &mut Interrupt,
+        subscribe: impl FnOnce(&Zms) -> Subscriber,
+    ) -> Result<View, CommandError> {
         let zms = context.zms().await?;
-        let printed = self.print(&zms, context, &mut interrupt).await;
+        let printed = self.print(subscribe(&zms), context, interrupt).await;
         let _ = zms.close(SHUTDOWN_TIMEOUT).await;
         printed.map(|()| View::Printed)
     }
 
     async fn print(
         &self,
-        zms: &Zms,
+        subscriber: Subscriber,
         context: &Context,
         interrupt: &mut Interrupt,
     ) -> Result<(), CommandError> {
         let output = context.output();
         let printer = Arc::new(Printer::new(output, self.max));
         let handler = Arc::clone(&printer);
-        let subscriber = zms.subscribe(self.group.as_str()).workers(1).retry(RetryPolicy::new());
+        let subscriber = subscriber.workers(1).retry(RetryPolicy::new());
         let subscription = subscriber.handle_blocking(move |delivery| handler.print(&delivery)).await?;
 
         let ended = self.wait_until_done(&subscription, &printer, context.timeout(), interrupt).await;
@@ -99,9 +122,12 @@ impl ConsumeArgs {
         }
         ended?;
         printer.outcome()?;
-        shutdown.map_err(|error| {
-            CommandError::Other(format!("{error}; some printed messages will be redelivered"))
-        })
+        match shutdown {
+            Err(error) if self.is_member => {
+                Err(CommandError::Other(format!("{error}; some printed messages will be redelivered")))
+            }
+            _ => Ok(()),
+        }
     }
 
     async fn wait_until_done(
@@ -124,35 +150,51 @@ impl ConsumeArgs {
                 Ok(()) = subscription.ready(), if is_joining => {
                     is_joining = false;
                     printer.state.lock().last_activity = Instant::now();
+                    if !self.is_member && printer.output == Output::Table {
+                        note(&format!("reading {} on cluster {}", self.subject, subscription.inspect().cluster));
+                    }
                 }
                 () = printer.ended.notified() => return Ok(()),
                 () = interrupt.received() => return Ok(()),
                 () = sleep_until(idle.unwrap_or_else(Instant::now)), if idle.is_some() => {
                     if printer.state.lock().last_activity + timeout.unwrap_or_default() <= Instant::now() {
-                        return check_joined(&subscription.inspect(), &self.group);
+                        return self.check_joined(&subscription.inspect());
                     }
                 }
                 Some(failure) = failures.next() => {
+                    if self.is_harmless(&failure.reason) {
+                        continue;
+                    }
                     // The SDK replaces a failed client, and a topic may yet be created. The rest needs an operator.
                     if failure.kind != PersistentFailureKind::Fatal && failure.kind != PersistentFailureKind::UnknownTopic {
-                        let (group, cluster, reason) = (&self.group, failure.cluster, failure.reason);
-                        return Err(CommandError::Refused(format!("group {group} on cluster {cluster}: {reason}")));
+                        let (subject, cluster, reason) = (&self.subject, failure.cluster, failure.reason);
+                        return Err(CommandError::Refused(format!("{subject} on cluster {cluster}: {reason}")));
                     }
                 }
-                _ = status_tick.tick() => notices.update(&subscription.inspect()),
+                _ = status_tick.tick() => {
+                    let mut inspection = subscription.inspect();
+                    inspection.failure.take_if(|reason| self.is_harmless(reason));
+                    notices.update(&inspection);
+                }
             }
         }
     }
-}
 
-/// Fails if the consumer never joined, so that an unreachable cluster does not look like an idle topic.
-fn check_joined(inspection: &Inspection, group: &GroupName) -> Result<(), CommandError> {
-    if inspection.counts.assignments > 0 {
-        return Ok(());
+    /// librdkafka looks up the coordinator of any `group.id`, but a reader that neither joins nor commits does not need it.
+    fn is_harmless(&self, failure: &str) -> bool {
+        !self.is_member && failure.contains("GroupAuthorizationFailed")
     }
-    let cluster = &inspection.cluster;
-    let reason = inspection.failure.as_deref().unwrap_or("timed out waiting for an assignment");
-    Err(CommandError::Unavailable(format!("cannot join group {group} on cluster {cluster}: {reason}")))
+
+    /// Fails if the consumer never joined, so that an unreachable cluster does not look like an idle topic.
+    fn check_joined(&self, inspection: &Inspection) -> Result<(), CommandError> {
+        if inspection.counts.assignments > 0 {
+            return Ok(());
+        }
+        let cluster = &inspection.cluster;
+        let reason = inspection.failure.as_deref().unwrap_or("timed out waiting for an assignment");
+        let (verb, subject) = (if self.is_member { "join" } else { "read" }, &self.subject);
+        Err(CommandError::Unavailable(format!("cannot {verb} {subject} on cluster {cluster}: {reason}")))
+    }
 }
 
 /// Prints each problem of the subscription once.
@@ -233,14 +275,8 @@ impl Printer {
 
 fn text(delivery: &Delivery) -> String {
     let (cluster, partition, offset) = (delivery.cluster(), delivery.partition(), delivery.offset());
-    let key = display_bytes(delivery.key());
-    let payload = display_bytes(delivery.payload());
-    let mut line = format!("{cluster}/{partition}@{offset}\t{key}\t{payload}");
-    for header in delivery.headers() {
-        let value = display_bytes(header.value);
-        line = format!("{line}\t{}={value}", sanitize(header.name));
-    }
-    line
+    let content = content_text(delivery.key(), delivery.payload(), headers(delivery));
+    format!("{cluster}/{partition}@{offset}\t{content}")
 }
 
 fn value(delivery: &Delivery) -> Value {
@@ -250,13 +286,10 @@ fn value(delivery: &Delivery) -> Value {
     object.insert("partition".to_owned(), delivery.partition().into());
     object.insert("offset".to_owned(), delivery.offset().into());
     object.insert("timestamp".to_owned(), json!(delivery.timestamp_ms()));
-    insert_bytes(&mut object, "key", delivery.key());
-    insert_bytes(&mut object, "payload", delivery.payload());
-    let headers = delivery.headers().iter().map(|header| {
-        let mut shown = Map::from_iter([("name".to_owned(), header.name.into())]);
-        insert_bytes(&mut shown, "value", header.value);
-        Value::Object(shown)
-    });
-    object.insert("headers".to_owned(), headers.collect());
+    object.extend(content_json(delivery.key(), delivery.payload(), headers(delivery)));
     Value::Object(object)
+}
+
+fn headers(delivery: &Delivery) -> impl Iterator<Item = (&str, Option<&[u8]>)> {
+    delivery.headers().iter().map(|header| (header.name, header.value))
 }

@@ -4,6 +4,7 @@ pub(crate) mod clients;
 pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod consume;
+pub(crate) mod dlq;
 pub(crate) mod doctor;
 pub(crate) mod group;
 pub(crate) mod migration;

@@ -62,10 +62,8 @@ impl Input {
         if parser.read == 0 {
             note("no line was read from stdin; nothing was sent");
         } else if parser.skipped > 0 {
-            note(&format!(
-                "{} skipped; --verbatim sends blank lines too",
-                plural(parser.skipped, "blank line")
-            ));
+            let hint = if parser.json.is_some() { "" } else { "; --verbatim sends blank lines too" };
+            note(&format!("{} skipped{hint}", plural(parser.skipped, "blank line")));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use zms_sdk::Message;
 
-use super::ProduceArgs;
+use super::{InputFormat, ProduceArgs, json::JsonArgs};
 use crate::error::CommandError;
 
 const UTF8_BOM: &[u8] = b"\xEF\xBB\xBF";
@@ -13,6 +13,8 @@ pub(super) struct LineParser {
     /// The key, partition and headers of all messages.
     template: Message,
     separator: Option<String>,
+    /// Set if the lines are JSON.
+    pub(super) json: Option<JsonArgs>,
     verbatim: bool,
     /// The number of lines seen.
     pub(super) read: u64,
@@ -23,7 +25,8 @@ pub(super) struct LineParser {
 impl LineParser {
     pub(super) fn new(args: &ProduceArgs) -> Self {
         let separator = args.key_separator.as_ref().map(|text| text.replace(r"\t", "\t"));
-        Self { template: args.template(), separator, verbatim: args.verbatim, ..Self::default() }
+        let json = (args.input == InputFormat::Json).then_some(args.json);
+        Self { template: args.template(), separator, json, verbatim: args.verbatim, ..Self::default() }
     }
 
     /// Parses a line without its terminator. Returns `None` for a line that is skipped.
@@ -41,6 +44,14 @@ impl LineParser {
             }
         }
         let template = self.template.clone();
+        if let Some(json) = self.json {
+            return json.parse(line, template).map(Some).map_err(|reason| {
+                let number = self.read;
+                CommandError::Usage(format!(
+                    "line {number} of stdin: {reason}; only the lines before it were sent"
+                ))
+            });
+        }
         let Some(separator) = &self.separator else { return Ok(Some(template.with_payload(line.to_vec()))) };
         let Some(at) = line.windows(separator.len()).position(|window| window == separator.as_bytes()) else {
             return Err(CommandError::Usage(format!(

@@ -1,6 +1,7 @@
 //! `zmsctl produce`: sends messages through the SDK.
 
 mod input;
+mod json;
 mod line;
 
 use std::{
@@ -13,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use zms_sdk::{Message, Producer, Receipt, SendError, TopicName, producer::SendOutcome};
 
-use self::input::Input;
+use self::{input::Input, json::JsonArgs};
 use crate::{
     args::parse_key_value,
     context::Context,
@@ -33,6 +34,9 @@ Ctrl-C and SIGTERM are failures, because input remains unsent, unless stdin is a
 
 Blank lines and UTF-8 byte order marks in stdin are skipped, and UTF-16 is refused, unless --verbatim is given.
 
+With --input json each line is an object as `consume`, `topic tail` and `dlq list` print it with --output json. Its key,
+payload and headers are sent byte for byte.
+
 Examples:
   zmsctl produce orders 'hello'
   zmsctl produce orders --key 42 --header trace=7f '{\"total\":12}'
@@ -40,6 +44,7 @@ Examples:
   seq 1000 | zmsctl produce orders -                         # each line is a message
   zmsctl produce orders --key-separator < keys-and-values    # key<TAB>value
   zmsctl produce orders --key-separator=: < keys-and-values  # key:value
+  zmsctl produce orders --input json < messages.jsonl        # {\"key\":\"42\",\"payload\":\"hello\"}
 ";
 
 /// The maximum number of sends in flight.
@@ -75,6 +80,20 @@ pub(crate) struct ProduceArgs {
     /// Send every line of stdin unchanged: keep blank lines and byte order marks, and do not check the encoding.
     #[arg(long, conflicts_with = "null")]
     verbatim: bool,
+    /// The format of the lines of stdin.
+    #[arg(long, value_enum, default_value_t)]
+    input: InputFormat,
+    #[command(flatten)]
+    json: JsonArgs,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
+enum InputFormat {
+    /// Each line is a payload.
+    #[default]
+    Text,
+    /// Each line is an object with a key, a payload and headers.
+    Json,
 }
 
 impl ProduceArgs {
@@ -104,6 +123,16 @@ impl ProduceArgs {
             return invalid(
                 "--key-separator is for lines of stdin, and its value follows an equals sign (--key-separator=:); use --key \
                  with a message argument",
+            );
+        }
+        if self.input == InputFormat::Text && (self.json.keep_partition || self.json.keep_timestamp) {
+            return invalid("--keep-partition and --keep-timestamp need --input json");
+        }
+        let has_text_option = self.key.is_some() || self.key_separator.is_some() || self.verbatim;
+        if self.input == InputFormat::Json && (!self.reads_stdin() || has_text_option) {
+            return invalid(
+                "--input json reads whole messages from stdin, so it excludes a message argument, --null, --key, \
+                 --key-separator and --verbatim",
             );
         }
         if self.key_separator.as_deref() == Some("") {
@@ -253,12 +282,12 @@ impl Receipts {
     }
 }
 
-fn location(receipt: &Receipt) -> String {
+pub(crate) fn location(receipt: &Receipt) -> String {
     let offset = receipt.offset.map_or_else(|| "?".to_owned(), |offset| offset.to_string());
     format!("{}/{}@{offset}", receipt.cluster, receipt.partition)
 }
 
-fn receipt_json(receipt: &Receipt) -> Value {
+pub(crate) fn receipt_json(receipt: &Receipt) -> Value {
     json!({
         "cluster": receipt.cluster.as_str(),
         "topic": receipt.topic.as_str(),

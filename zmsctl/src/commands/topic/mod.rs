@@ -4,6 +4,7 @@ mod create;
 mod presence;
 mod reopen;
 mod show;
+mod tail;
 
 use std::collections::BTreeMap;
 
@@ -81,6 +82,9 @@ pub(crate) enum Command {
         /// The topic name.
         name: TopicName,
     },
+    /// Print a topic's messages without joining a group.
+    #[command(after_help = tail::ABOUT)]
+    Tail(tail::TailArgs),
     /// List all topics.
     List,
     /// Remove a topic that no group or producer uses from the registry. It is not deleted in Kafka.
@@ -160,6 +164,7 @@ impl Command {
             Self::Reopen(args) => args.run(context).await,
             Self::Java(command) => command.run(&admin.await?, EntryName::Topic).await,
             Self::Show { name } => show::run(context, name).await,
+            Self::Tail(args) => args.run(context).await,
             Self::List => Ok(View::entries(COLUMNS, &admin.await?.topics().await?, json)),
             Self::Remove { name, force } => {
                 admin.await?.remove_topic(&name, force.safety()).await?;

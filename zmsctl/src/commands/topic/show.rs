@@ -21,7 +21,7 @@ pub(super) async fn run(context: &Context, name: TopicName) -> Result<View, Comm
     let admin = context.admin().await?;
     let topic = admin.topic(&name).await?;
     let mut shown = super::json(name.as_str(), &topic);
-    shown["groups"] = or_warn("its groups", groups(&admin, &name).await);
+    shown["groups"] = or_warn("its groups", context.groups_of(&name).await.map(|names| json!(names)));
     shown["migration"] = or_warn("its migration", migration(&admin, &name).await);
     let (kafka, failure) = describe(context, &admin, &name, &topic.cluster).await;
     shown["partitions"] = json!(kafka.partitions);
@@ -37,13 +37,6 @@ pub(super) async fn run(context: &Context, name: TopicName) -> Result<View, Comm
 
 fn or_warn(what: &str, value: Result<Value, CommandError>) -> Value {
     value.inspect_err(|error| note(&format!("warning: cannot read {what}: {error}"))).unwrap_or_default()
-}
-
-async fn groups(admin: &Admin, topic: &TopicName) -> Result<Value, CommandError> {
-    let groups = admin.group_entries().await?.into_iter();
-    let bound =
-        groups.filter(|entry| matches!(&entry.meta, Ok(Some(group)) if group.topic_names().contains(topic)));
-    Ok(bound.map(|entry| entry.name).collect())
 }
 
 async fn migration(admin: &Admin, topic: &TopicName) -> Result<Value, CommandError> {

@@ -5,5 +5,6 @@ mod deployment;
 mod kafka;
 mod operator;
 mod process;
+mod records;
 
-pub(crate) use self::{assertions::*, deployment::*, kafka::*, operator::*, process::*};
+pub(crate) use self::{assertions::*, deployment::*, kafka::*, operator::*, process::*, records::*};
