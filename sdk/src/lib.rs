@@ -122,7 +122,7 @@ pub use crate::{
 /// Compiles the Rust examples of the manual.
 #[cfg(all(doctest, feature = "testing"))]
 #[doc = include_str!("../../README.md")]
-#[doc = include_str!("../../docs/consuming.md")]
+#[cfg_attr(feature = "tower", doc = include_str!("../../docs/consuming.md"))]
 #[doc = include_str!("../../docs/getting-started.md")]
 #[doc = include_str!("../../docs/producing.md")]
 #[doc = include_str!("../../docs/retries-and-dead-letters.md")]

@@ -12,6 +12,7 @@ mod crashes;
 mod delivery;
 mod errors;
 mod group_settings;
+mod handlers;
 mod java_kafka_interop;
 mod manual_switch;
 mod migration;

@@ -12,6 +12,7 @@ mod control;
 mod dead_letter;
 mod fake;
 mod fixture;
+mod handlers;
 mod health;
 mod inspection;
 mod lifecycle;

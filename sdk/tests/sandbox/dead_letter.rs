@@ -7,8 +7,10 @@ use std::{
 };
 
 use zms_sdk::{
-    ClusterName, Delivery, Message, RetryPolicy, SubscribeError, Subscription, Zms, consumer::Exhausted,
-    status::Counts, testing::Sandbox,
+    ClusterName, Delivery, Message, RetryPolicy, SubscribeError, Subscription, Zms,
+    consumer::Exhausted,
+    status::{Cause, Counts, Health},
+    testing::Sandbox,
 };
 
 use crate::{
@@ -131,6 +133,13 @@ async fn unregistered_dead_letter_topic_blocks_visibly_until_it_is_registered() 
             begun => break begun.unwrap(),
         }
     };
+    until("the missing topic is reported before any message needs it", || {
+        let Health::Degraded { causes } = billing.health() else { return false };
+        causes.iter().any(
+            |it| matches!(it, Cause::DeadLetterTopic { reason } if reason.contains("create dlq.billing")),
+        )
+    })
+    .await;
     zms.send("orders", poison("bad")).await.unwrap();
     let words = ["dlq.billing", "zmsctl topic create", "--register", "cannot be digested"];
     until("the inspection says what to do", || {
@@ -144,6 +153,7 @@ async fn unregistered_dead_letter_topic_blocks_visibly_until_it_is_registered() 
     until("the dead letter is published", || counts(&billing).dead_lettered == 1).await;
     until("its message is completed", || counts(&billing).handled == 1).await;
     until("nothing is wrong any more", || trouble(&billing).is_none()).await;
+    until("the subscription is healthy", || billing.health() == Health::Healthy).await;
     short_timeout.close(TIMEOUT).await.unwrap();
     zms.close(TIMEOUT).await.unwrap();
 }

@@ -25,8 +25,8 @@ impl Subscriber {
     /// | `Key` | a key's next message once the previous one is done | its key yields nothing |
     /// | `Unordered` | any message | all others continue |
     ///
-    /// Limit the time for which you hold deliveries while you wait for more: use `ready_chunks` or `chunks_timeout`
-    /// rather than `chunks`. A migration yields no message from the target until the source's last ones are acknowledged.
+    /// Limit the time for which you hold deliveries while you wait for more, as [`DeliveryStream::chunks`] does.
+    /// A migration yields no message from the target until the source's last ones are acknowledged.
     ///
     /// ```no_run
     /// use futures_util::StreamExt;
@@ -49,7 +49,7 @@ impl Subscriber {
         let runtime = runtime_of(&binding)?;
         let (shared, timeout) = (Arc::new(StreamShared::default()), self.options.timeout);
         let subscription = start(binding, self.options.for_stream(), BatchSize::One, shared.runner())?;
-        let stream = DeliveryStream::new(Arc::clone(&shared));
+        let stream = DeliveryStream::new(Arc::clone(&shared), timeout);
         let watched = Arc::clone(&shared);
         let stopping = subscription.stop_after(async move {
             watched.enforce_timeout(timeout).await;

@@ -6,6 +6,7 @@ mod consumers;
 mod coordinator;
 mod faults;
 mod fixture;
+mod handlers;
 mod partitioner;
 mod producers;
 mod rebalances;

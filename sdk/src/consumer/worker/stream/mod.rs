@@ -9,14 +9,14 @@ pub(crate) mod shared;
 
 use std::{
     collections::VecDeque,
-    fmt,
+    fmt, mem,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
 
-use futures_util::Stream;
+use futures_util::{Stream, StreamExt, stream::poll_fn};
 use tokio::{task::coop, time::Sleep};
 
 pub use self::pending::PendingDelivery;
@@ -25,6 +25,9 @@ use self::{
     shared::StreamShared,
 };
 use super::runner::Worker;
+
+/// How long the first delivery of a chunk waits for the others.
+const CHUNK_WAIT: Duration = Duration::from_secs(1);
 
 /// The messages of a subscription, from [`Subscriber::stream`](crate::Subscriber::stream).
 ///
@@ -40,11 +43,49 @@ pub struct DeliveryStream {
     workers: VecDeque<Box<Worker>>,
     /// Expires when a retry is due or the rate limit allows another message.
     timer: Pin<Box<Sleep>>,
+    chunk_wait: Duration,
 }
 
 impl DeliveryStream {
-    pub(crate) fn new(shared: Arc<StreamShared>) -> Self {
-        Self { shared, workers: VecDeque::new(), timer: Box::pin(tokio::time::sleep(Duration::ZERO)) }
+    pub(crate) fn new(shared: Arc<StreamShared>, timeout: Option<Duration>) -> Self {
+        let chunk_wait = timeout.map_or(CHUNK_WAIT, |timeout| CHUNK_WAIT.min(timeout / 4));
+        Self {
+            shared,
+            workers: VecDeque::new(),
+            timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
+            chunk_wait,
+        }
+    }
+
+    /// Groups the deliveries into chunks of up to `max`. A chunk that is not full is yielded one second after its first
+    /// delivery, or after a quarter of the subscription's [`timeout`](crate::Subscriber::timeout) if that is less.
+    ///
+    /// This takes the place of `StreamExt::chunks`, which waits for a full chunk without a limit. That would deadlock
+    /// whenever further messages wait for the chunk's acknowledgement, as they do in a migration.
+    ///
+    /// # Panics
+    /// Panics if `max` is 0.
+    pub fn chunks(mut self, max: usize) -> impl Stream<Item = Vec<PendingDelivery>> + Send + Unpin {
+        assert!(max > 0, "the maximum chunk size is 0; at least 1 is needed");
+        let (mut chunk, mut due) = (Vec::new(), None);
+        poll_fn(move |cx| {
+            while chunk.len() < max {
+                match self.poll_next_unpin(cx) {
+                    Poll::Ready(Some(delivery)) => {
+                        due.get_or_insert_with(|| Box::pin(tokio::time::sleep(self.chunk_wait)));
+                        chunk.push(delivery);
+                    }
+                    Poll::Ready(None) => break,
+                    Poll::Pending => {
+                        let Some(due) = &mut due else { return Poll::Pending };
+                        ready!(due.as_mut().poll(cx));
+                        break;
+                    }
+                }
+            }
+            due = None;
+            Poll::Ready(Some(mem::take(&mut chunk)).filter(|chunk| !chunk.is_empty()))
+        })
     }
 
     fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Option<InFlight>> {
