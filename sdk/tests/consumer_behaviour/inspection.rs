@@ -11,7 +11,8 @@ use crate::{
 };
 
 /// Keys that programs rely on. New ones may be added.
-const PARTITION: [&str; 10] = [
+const PARTITION: [&str; 11] = [
+    "topic",
     "partition",
     "position",
     "committed",

@@ -68,7 +68,7 @@ impl WorkerMonitor {
                     (false, Some(_)) => ("the handler has not returned", "messages ordered after it wait"),
                 };
                 warn!(
-                    group = %context.group, %topic, partition = call.partition, offset = call.offset, not_logged,
+                    group = %context.group, partition = call.partition, offset = call.offset, %topic, not_logged,
                     "{problem} for {stuck_after:?}; {advice}"
                 );
             }
