@@ -25,7 +25,7 @@ impl Deployment<'_> {
     }
 
     fn directory(&self) -> PathBuf {
-        let directory = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(&self.topic);
+        let directory = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("backup-{}", self.topic));
         fs::create_dir_all(&directory).unwrap();
         directory
     }
