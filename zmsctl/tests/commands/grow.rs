@@ -23,6 +23,7 @@ use zms_integration_tests::{
 };
 use zms_sdk::{
     Delivery, Message, Subscriber, Subscription, Zms,
+    consumer::AssignmentStrategy,
     status::{PartitionView, PauseReason},
 };
 
@@ -292,6 +293,40 @@ fn a_killed_increase_is_resumed_and_the_topic_then_migrates() {
         assert_eq!(after[field], before[field], "{field}");
     }
     assert_eq!(fixture.done("migrate history $T"), history);
+}
+
+/// The group has one member for each topic, so its leader does not subscribe to one of the two.
+#[test]
+fn each_topic_of_a_group_grows_alone() {
+    if !require_services() {
+        return;
+    }
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    fixture.done("topic create $T-other --cluster a --partitions 2 --register");
+    let strategies =
+        [("$T-range", AssignmentStrategy::Range), ("$T-sticky", AssignmentStrategy::CooperativeSticky)];
+    let groups = strategies.map(|(name, strategy)| {
+        fixture.done(&format!("group add {name} --topic $T,$T-other"));
+        let mut group = Group::default();
+        group.join(&fixture, |zms| zms.subscribe(&fixture.expand(name)).assignment(strategy));
+        group.members[0].0.pause_partitions(&[0]);
+        group
+    });
+    for group in &groups {
+        group.await_paused(2, |view| view.paused == Some(PauseReason::Requested));
+    }
+    let load = Load::start(&fixture, 0);
+    load.await_more_rounds();
+    fixture.done(GROW);
+    load.await_more_rounds();
+    let rounds = load.stop();
+    groups.iter().for_each(Group::await_barrier);
+    fixture.done("topic grow $T-other --partitions 3");
+    for group in groups {
+        group.await_paused(8, |_| true);
+        group.catch_up();
+        assert_eq!(group.faults(rounds), Faults::default());
+    }
 }
 
 #[test]
