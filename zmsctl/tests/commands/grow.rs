@@ -148,6 +148,7 @@ impl Group {
         group
     }
 
+    #[track_caller]
     fn await_paused(&self, count: usize, is_paused: impl Fn(&PartitionView) -> bool) {
         await_that("the partitions are assigned and paused", || {
             let views = self.members.iter().flat_map(|(member, _)| member.inspect().partitions);
@@ -156,6 +157,7 @@ impl Group {
     }
 
     /// Waits until every partition but the lagging one is at the barrier.
+    #[track_caller]
     fn await_barrier(&self) {
         self.await_paused(4, |view| view.paused == Some(PauseReason::Barrier));
     }
@@ -320,7 +322,8 @@ fn each_topic_of_a_group_grows_alone() {
     fixture.done(GROW);
     load.await_more_rounds();
     let rounds = load.stop();
-    groups.iter().for_each(Group::await_barrier);
+    groups[1].await_barrier();
+    groups[0].await_barrier();
     fixture.done("topic grow $T-other --partitions 3");
     for group in groups {
         group.await_paused(8, |_| true);

@@ -24,7 +24,10 @@ use crate::{
 
 /// The delays after which a successful refresh is repeated. A broker with stale metadata may have answered the request
 /// that the client compares with its subscription, or that of the group's leader.
-const REFRESH_REPEATS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
+const REFRESH_REPEATS: [Duration; 3] =
+    [Duration::from_secs(1), Duration::from_secs(4), Duration::from_secs(10)];
+/// The refreshes after which the group has had the time to assign the partitions.
+const REFRESHES_BEFORE_REJOIN: usize = 2;
 /// The failures after which the client's periodic refresh takes over. They take over a minute.
 const MAX_REFRESH_FAILURES: u32 = 12;
 
@@ -38,6 +41,11 @@ pub(super) struct BarrierGate {
     check: Option<BackgroundQuery<String>>,
     check_retry: Timer,
     refresh: Option<Refresh>,
+    /// The group's leader may subscribe only to another topic. It then ignores the added partitions, and the coordinator
+    /// starts no rebalance for another member that joins again with the same subscription.
+    pub(super) may_lack_leader: bool,
+    /// The added partitions have no owner, so the member must leave the group and join again.
+    pub(super) must_rejoin: bool,
 }
 
 struct Refresh {
@@ -55,6 +63,8 @@ impl BarrierGate {
             check: None,
             check_retry: Timer::new(now),
             refresh: None,
+            may_lack_leader: false,
+            must_rejoin: false,
         }
     }
 
@@ -125,6 +135,10 @@ impl BarrierGate {
         };
         let outcome = client.partitions(REQUEST_TIMEOUT).and_then(|count| {
             let has_all = usize::try_from(count).is_ok_and(|count| count >= refresh.partitions);
+            if has_all && self.may_lack_leader && refresh.successes >= REFRESHES_BEFORE_REJOIN {
+                // An owner commits its start offset at once.
+                self.must_rejoin = client.committed(&[count - 1], REQUEST_TIMEOUT)?.is_empty();
+            }
             if has_all { client.refresh_partitions(REQUEST_TIMEOUT).map(|()| true) } else { Ok(false) }
         });
         match (outcome, REFRESH_REPEATS.get(refresh.successes)) {

@@ -34,10 +34,7 @@ use self::{
 use super::{
     control::seek_queue::SeekRequest,
     handler::assignment::AssignmentKind,
-    options::{
-        MemberLimits,
-        mode::{Mode, ModeOptions},
-    },
+    options::{MemberLimits, Options, mode::Mode},
     partition::{
         assigned::AssignedPartitions,
         commit::{CommitScheduler, commit_timed_out},
@@ -160,15 +157,17 @@ impl Member {
     pub(crate) fn follow_barriers(
         &mut self,
         latest: &GroupRoute,
-        options: &ModeOptions,
+        options: &Options,
         directive: PollDirective,
     ) -> PollDirective {
+        self.gate.may_lack_leader =
+            options.is_one_of_several && !options.mode.is_manual_assign() && !self.target.route.broadcast;
         let has_changed = self.gate.update(latest, &self.assigned, |barriers| BarrierCheck {
             barriers,
             assigned: Arc::clone(&self.assigned),
             clients: self.lookup_clients.clone(),
             // The client was opened in this mode, so it is valid.
-            mode: Mode::of(options, &self.target.route).unwrap_or(Mode::Member),
+            mode: Mode::of(&options.mode, &self.target.route).unwrap_or(Mode::Member),
         });
         let directive =
             PollDirective { urgent: directive.urgent || self.gate.barriers.is_active(), ..directive };
@@ -176,6 +175,11 @@ impl Member {
             self.regulate(directive);
         }
         directive
+    }
+
+    /// Whether only a change of the group's membership can get added partitions assigned.
+    pub(crate) fn must_rejoin(&self) -> bool {
+        self.gate.must_rejoin
     }
 
     /// Returns the client's current error and the time at which its errors began.

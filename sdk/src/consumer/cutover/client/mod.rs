@@ -141,6 +141,11 @@ impl ClientDriver {
         self.open_failure = None;
         let state = match state {
             ClientState::Connecting(connecting) => self.try_open(connecting),
+            ClientState::Connected(connected) if connected.member.must_rejoin() => {
+                info!(group = %latest.group, topic = %latest.topic, "the added partitions have no owner; starting a rebalance");
+                let target = connected.member.target.clone();
+                self.update(ClientState::Connected(connected), target, true)
+            }
             ClientState::Connected(mut connected) => {
                 let placement = &connected.member.target.placement;
                 let suspended = latest.suspended.then_some(PauseReason::Suspended);
@@ -151,7 +156,7 @@ impl ClientDriver {
                     hold: if placement.handled { suspended } else { Some(PauseReason::Ahead) },
                     urgent: is_switching || !placement.handled || placement.marks.is_some(),
                 };
-                let directive = connected.member.follow_barriers(latest, &self.options.mode, directive);
+                let directive = connected.member.follow_barriers(latest, &self.options, directive);
                 self.poll_member(connected, directive)
             }
         };
