@@ -234,7 +234,9 @@ impl OffsetReset {
         partitions: &[i32],
         dry_run: bool,
     ) -> Result<(ResetPlan, Vec<Value>), CommandError> {
-        let members = self.client.members(&self.group, &self.topic, self.timeout);
+        let members = retry_coordinator_lookup(self.timeout, || {
+            self.client.members(&self.group, &self.topic, self.timeout)
+        });
         let members = members.map_err(|error| self.failed("cannot list its members", error))?;
         match self.active_members_error(&members) {
             Some(refused) if !dry_run => return Err(refused),
