@@ -81,6 +81,37 @@ async fn gaps_and_deleted_records_before_the_barrier_do_not_block() {
 }
 
 #[tokio::test]
+async fn a_busy_topic_that_was_created_again_ignores_the_old_barrier() {
+    let (fixture, cluster) = Fixture::new(2);
+    let cluster = cluster.manual_assignment();
+    cluster.fill(1, 5);
+    set_barrier(&fixture, &[1_000_000_000]);
+    let script = ScriptedHandler::new();
+    let sub = script.subscribe(fixture.subscriber());
+    until("the member has joined", || !cluster.state().members.is_empty()).await;
+    cluster.push_event(0, Event::Assign(vec![1]));
+    until("the new partition is handled while another member keeps committing", || {
+        cluster.fill(0, 1);
+        *cluster.state().committed.entry(0).or_default() += 1;
+        script.calls() == 5
+    })
+    .await;
+    sub.shutdown(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_barrier_is_checked_with_the_credentials_of_the_subscription() {
+    let (fixture, cluster) = Fixture::new(2);
+    cluster.state().admin_user = Some("billing".to_owned());
+    (0..2).for_each(|partition| cluster.fill(partition, 20));
+    set_barrier(&fixture, &[10]);
+    let script = ScriptedHandler::new();
+    let sub = script.subscribe(fixture.subscriber().property("sasl.username", "billing"));
+    until("everything is handled", || script.calls() == 40).await;
+    sub.shutdown(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_standalone_reader_waits_only_for_its_own_partitions() {
     let (fixture, cluster) = Fixture::new(4);
     (0..4).for_each(|partition| cluster.fill(partition, 20));

@@ -74,8 +74,15 @@ fn a_backup_restores_a_migrated_topic_and_a_stale_one_is_refused() {
     // Without a fence, only the topic's presence on both clusters hints at the migration.
     let lost = fixture.after_losing_the_registry();
     assert_contains(&lost.apply(&stale, &["--plan"]).expect(0).stdout, "also exists on cluster b");
+    let current = fixture.done("export");
+    assert_contains(&lost.apply(&current, &["--plan"]).expect(0).stdout, "also exists on cluster a");
     fixture.source().delete_topic(&fixture.topic).unwrap();
     assert_contains(&lost.apply(&stale, &[]).expect(5).stdout, "exists on cluster b but not on a");
+
+    // The topic was migrated back after the export, and deleted on b.
+    fixture.done("topic create $T --cluster a --partitions 1");
+    fixture.target().delete_topic(&fixture.topic).unwrap();
+    assert_contains(&lost.apply(&current, &[]).expect(5).stdout, "exists on cluster a but not on b");
     fs::remove_dir_all(fixture.directory()).unwrap();
 }
 

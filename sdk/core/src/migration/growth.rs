@@ -87,7 +87,8 @@ impl Record {
         self.barriers_on(cluster).into_iter().rfind(|barrier| barrier.id != self.id)
     }
 
-    pub(super) fn barriers(&self) -> Vec<Barrier> {
+    /// Returns the barriers of the partition increases on all clusters, oldest first.
+    pub fn barriers(&self) -> Vec<Barrier> {
         let field = self.others.get(BARRIERS);
         field.iter().filter_map(Value::as_array).flatten().filter_map(Barrier::read).collect()
     }

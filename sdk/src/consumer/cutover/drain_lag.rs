@@ -14,8 +14,12 @@ use zms_core::{
     routing::route::GroupRoute,
 };
 
+use super::client::ClientDriver;
 use crate::{
-    consumer::{partition::assigned::AssignedPartitions, status::inspection::DrainLag},
+    consumer::{
+        options::client_spec::admin_spec, partition::assigned::AssignedPartitions,
+        status::inspection::DrainLag,
+    },
     engine::{Engine, EngineError, FailureKind},
     util::background::BackgroundQuery,
 };
@@ -47,7 +51,7 @@ pub(super) struct DrainLagMonitor {
 impl DrainLagMonitor {
     pub(super) fn poll(
         &mut self,
-        engine: &Arc<dyn Engine>,
+        driver: &ClientDriver,
         route: &GroupRoute,
         clients: [Option<&AssignedPartitions>; 2],
     ) {
@@ -61,8 +65,11 @@ impl DrainLagMonitor {
         if self.finish_gap_check(client) {
             let ranges = self.idle_ranges(lag);
             let Some((ranges, cluster)) = ranges.zip(migration.spec(cluster)) else { return };
-            let (engine, cluster, topic) =
-                (Arc::clone(engine), Arc::clone(cluster), client.origin.topic.clone());
+            let (engine, cluster, topic) = (
+                Arc::clone(&driver.engine),
+                admin_spec(cluster, &driver.options.properties),
+                client.origin.topic.clone(),
+            );
             let check =
                 BackgroundQuery::once("zms-gaps", move || find_gaps(&*engine, &cluster, &topic, ranges));
             self.gap_check = check

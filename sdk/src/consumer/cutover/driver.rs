@@ -178,7 +178,7 @@ impl CutoverDriver {
             self.secondary.as_ref().and_then(|secondary| secondary.context.view().assigned.clone());
         let clients = [primary.assigned(), secondary.as_deref()];
         self.machine.handle_progress(clients);
-        self.drain_lag.poll(&self.client.engine, self.machine.route(), clients);
+        self.drain_lag.poll(&self.client, self.machine.route(), clients);
 
         let queries = self.machine.queries(clients);
         // A write may fail, and its query then resumes. Keeping the probe keeps its connections.

@@ -19,7 +19,10 @@ use zms_core::{
 
 use super::client::{ClientDriver, ClientState};
 use crate::{
-    consumer::{options::mode::Mode, partition::assigned::AssignedPartitions},
+    consumer::{
+        options::{client_spec::admin_spec, mode::Mode},
+        partition::assigned::AssignedPartitions,
+    },
     engine::{ClusterAdmin, Engine, EngineError},
     util::background::BackgroundQuery,
 };
@@ -98,6 +101,8 @@ impl GroupOffsetsProbe {
 pub(super) struct OffsetsReader {
     engine: Arc<dyn Engine>,
     route: Arc<GroupRoute>,
+    /// The subscription's own client properties.
+    properties: Vec<(String, String)>,
     reads_logs: bool,
     /// Whether the consumer keeps its own offsets, so that the group's do not apply.
     is_manual_assign: bool,
@@ -112,7 +117,8 @@ impl OffsetsReader {
             _ => (false, None),
         };
         let (engine, route) = (Arc::clone(&client.engine), Arc::clone(route));
-        Self { engine, route, reads_logs: true, is_manual_assign, partitions }
+        let properties = client.options.properties.clone();
+        Self { engine, route, properties, reads_logs: true, is_manual_assign, partitions }
     }
 
     /// Reads the offsets on the cluster of a client that has stopped consuming. Blocks.
@@ -127,7 +133,9 @@ impl OffsetsReader {
         cluster: &ClusterSpec,
         admin: &mut Option<Arc<dyn ClusterAdmin>>,
     ) -> Result<GroupOffsets, String> {
-        let open = || self.engine.open_admin(cluster).map_err(|error| error.to_string());
+        let open = || {
+            self.engine.open_admin(&admin_spec(cluster, &self.properties)).map_err(|error| error.to_string())
+        };
         let offsets = admin
             .take()
             .map_or_else(open, Ok)

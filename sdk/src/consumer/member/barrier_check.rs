@@ -13,8 +13,11 @@ use zms_core::migration::Barrier;
 
 use super::start_offset_lookup::LookupClientFactory;
 use crate::{
-    consumer::{options::mode::Mode, partition::assigned::AssignedPartitions},
-    engine::{ClusterAdmin, EngineError, FailureKind},
+    consumer::{
+        options::{client_spec::admin_spec, mode::Mode},
+        partition::assigned::AssignedPartitions,
+    },
+    engine::{ClusterAdmin, EngineError, FailureKind, LogRange},
     util::background::{BackgroundQuery, ResultSender},
 };
 
@@ -25,6 +28,8 @@ const MAX_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the offsets must be unchanged before the logs are checked for gaps, and the time until the next check.
 const GAP_CHECK_DELAY: Duration = Duration::from_millis(500);
 const GAP_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// How long the start and end offsets of the logs are used before they are read again.
+const LOG_RANGE_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a member waits before it logs the reason.
 const WARN_AFTER: Duration = Duration::from_secs(10);
 
@@ -44,6 +49,8 @@ pub(super) struct BarrierCheck {
 #[derive(Default)]
 struct Readings {
     admin: Option<Arc<dyn ClusterAdmin>>,
+    /// The range of each partition's log, and when it was read.
+    logs: Option<(Vec<LogRange>, Instant)>,
     /// The last remainders, and when to check them for gaps.
     stalled: Option<(Remainders, Instant)>,
 }
@@ -103,6 +110,7 @@ impl BarrierCheck {
         readings: &mut Readings,
     ) -> Result<Option<(i32, Range<i64>)>, String> {
         let remainders = self.remainders(barrier, readings)?;
+        let remainders = self.retained(barrier, remainders, readings)?;
         let now = Instant::now();
         readings.stalled.take_if(|(known, _)| *known != remainders);
         let (_, gap_check) =
@@ -111,7 +119,7 @@ impl BarrierCheck {
         if remainders.is_empty() || now < *gap_check || is_handling {
             return Ok(remainders.into_iter().next());
         }
-        let found = self.first_with_records(barrier, remainders, self.admin(&mut readings.admin)?);
+        let found = self.first_with_records(remainders, self.admin(&mut readings.admin)?);
         if let (Ok(_), Some((_, gap_check))) = (&found, &mut readings.stalled) {
             *gap_check = now + GAP_CHECK_INTERVAL;
         }
@@ -135,24 +143,41 @@ impl BarrierCheck {
         Ok((0..).zip(0..barrier.offsets.len()).filter_map(remainder).collect())
     }
 
-    /// Retention, compaction and transactions leave offsets without a record, which no commit may ever pass.
-    fn first_with_records(
+    /// Removes the offsets that retention has deleted, and those of a topic that has since been created again.
+    fn retained(
         &self,
         barrier: &Barrier,
         remainders: Remainders,
+        readings: &mut Readings,
+    ) -> Result<Remainders, String> {
+        if remainders.is_empty() {
+            return Ok(remainders);
+        }
+        let (logs, _) = match &readings.logs {
+            Some(known) if known.1.elapsed() < LOG_RANGE_INTERVAL => known,
+            _ => {
+                let logs =
+                    self.admin(&mut readings.admin)?.log_ranges(&self.clients.spec.topic, REQUEST_TIMEOUT);
+                readings.logs.insert((logs.map_err(|error| error.to_string())?, Instant::now()))
+            }
+        };
+        let retained = |(partition, range): (i32, Range<i64>)| {
+            let index = usize::try_from(partition).ok()?;
+            let log = logs.get(index)?;
+            Some((partition, barrier.remainder(index, Some(range.start), Some(&(log.low..log.high)))?))
+        };
+        Ok(remainders.into_iter().filter_map(retained).collect())
+    }
+
+    /// Compaction and transactions leave offsets without a record, which no commit may ever pass.
+    fn first_with_records(
+        &self,
+        remainders: Remainders,
         admin: &dyn ClusterAdmin,
     ) -> Result<Option<(i32, Range<i64>)>, EngineError> {
-        let topic = &self.clients.spec.topic;
-        let logs = admin.log_ranges(topic, REQUEST_TIMEOUT)?;
-        for (partition, range) in remainders {
-            let retained = usize::try_from(partition).ok().and_then(|index| {
-                let log = logs.get(index)?;
-                barrier.remainder(index, Some(range.start), Some(&(log.low..log.high)))
-            });
-            if let Some(range) = retained
-                && admin.has_messages(topic, (partition, range.clone()), REQUEST_TIMEOUT)?
-            {
-                return Ok(Some((partition, range)));
+        for remainder in remainders {
+            if admin.has_messages(&self.clients.spec.topic, remainder.clone(), REQUEST_TIMEOUT)? {
+                return Ok(Some(remainder));
             }
         }
         Ok(None)
@@ -162,7 +187,9 @@ impl BarrierCheck {
         &self,
         admin: &'a mut Option<Arc<dyn ClusterAdmin>>,
     ) -> Result<&'a dyn ClusterAdmin, String> {
-        let open = || self.clients.engine.open_admin(&self.clients.spec.cluster).map_err(|it| it.to_string());
+        let LookupClientFactory { engine, spec, .. } = &self.clients;
+        let open =
+            || engine.open_admin(&admin_spec(&spec.cluster, &spec.properties)).map_err(|it| it.to_string());
         let opened = admin.take().map_or_else(open, Ok)?;
         Ok(&**admin.insert(opened))
     }

@@ -58,8 +58,14 @@ impl Engine for FakeEngine {
         if rejects { Err(failure(FailureKind::Denied)) } else { Ok(()) }
     }
 
-    fn open_admin(&self, cluster: &ClusterSpec) -> Result<Arc<dyn ClusterAdmin>, OpenError> {
-        let cluster = Arc::clone(&self.clusters.lock().unwrap()[cluster.name.as_str()]);
+    fn open_admin(&self, spec: &ClusterSpec) -> Result<Arc<dyn ClusterAdmin>, OpenError> {
+        let cluster = Arc::clone(&self.clusters.lock().unwrap()[spec.name.as_str()]);
+        if cluster.state().admin_user.as_ref() != spec.properties.get("sasl.username") {
+            return Err(OpenError::Config {
+                cluster: spec.name.to_string(),
+                reason: "wrong user".to_owned(),
+            });
+        }
         Ok(Arc::new(FakeAdmin(FakeControl { cluster, member: usize::MAX })))
     }
 }

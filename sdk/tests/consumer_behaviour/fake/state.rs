@@ -51,6 +51,8 @@ pub(crate) struct State {
     pub(crate) open_failures: usize,
     /// The number of requests for the partition count.
     pub(crate) partition_requests: usize,
+    /// The `sasl.username` that admin clients need.
+    pub(crate) admin_user: Option<String>,
     /// While set, probes of new settings fail.
     pub(crate) rejects_probes: bool,
     /// While set, all requests fail.

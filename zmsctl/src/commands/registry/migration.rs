@@ -26,7 +26,7 @@ pub(super) struct MigrationNodes {
 }
 
 impl MigrationNodes {
-    /// Returns `None` if the topic was never migrated.
+    /// Returns `None` if the topic has neither migrated nor grown.
     pub(super) fn parse(
         path: &str,
         data: String,
@@ -102,7 +102,7 @@ impl MigrationNodes {
     }
 }
 
-/// Edits create an idle record without an id, only to have a version to check.
+/// Edits create an idle record without an id, only to have a version to check. A partition increase adds only its barrier.
 fn has_content(record: &Record) -> bool {
-    record.is_running() || !record.id.is_empty()
+    record.is_running() || !record.id.is_empty() || !record.barriers().is_empty()
 }

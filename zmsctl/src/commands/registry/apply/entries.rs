@@ -91,9 +91,8 @@ impl<'a> Comparison<'a, '_> {
         if let Some(address) = &table.server_ips {
             meta.set_server_ips(address);
         }
-        // The file cannot hold a plain-text secret, so its absence says nothing.
         let mut kept = meta.properties.clone();
-        kept.retain(|name, value| is_plain_secret(name, value) || table.omitted_secrets.contains(name));
+        kept.retain(|name, _| table.omitted_secrets.contains(name));
         kept.extend(settings(&table.properties, &meta.properties));
         meta.properties = kept;
         for secret in &table.omitted_secrets {
@@ -291,7 +290,8 @@ fn keep_format(step: &Step<'_>, encoding: &Encoding, current: Option<Format>) ->
     }
 }
 
-/// Rewrites values as `set` does, except those that are already stored.
+/// Rewrites values as `set` does, except those that are already stored. The file cannot hold a plain-text secret, so a stored
+/// one is kept.
 fn settings(
     wanted: &BTreeMap<String, String>,
     stored: &BTreeMap<String, String>,
@@ -299,7 +299,10 @@ fn settings(
     let value = |name: &String, value: &String| {
         if stored.get(name) == Some(value) { value.clone() } else { registry_value(name, value) }
     };
-    wanted.iter().map(|(name, text)| (name.clone(), value(name, text))).collect()
+    let mut settings = stored.clone();
+    settings.retain(|name, value| is_plain_secret(name, value));
+    settings.extend(wanted.iter().map(|(name, text)| (name.clone(), value(name, text))));
+    settings
 }
 
 /// Adds the file's unknown fields, and returns the entry as clients will read it.

@@ -151,7 +151,8 @@ impl Clusters {
                 return Err(closed(&topic, &cluster));
             }
             if new_topic(step) == Some(&cluster) {
-                self.check_other_clusters(file, step, &topic, exists)?;
+                let left = if exists { self.known_sources(file, &topic).await } else { Vec::new() };
+                self.check_other_clusters(&left, step, &topic, exists)?;
             }
         }
         let Some((cluster, request)) = step.request else { return Ok(None) };
@@ -177,10 +178,25 @@ impl Clusters {
         }))
     }
 
+    /// Returns the clusters that the file says the topic has left, except those whose write fence is gone: the topic may have
+    /// been migrated back since.
+    async fn known_sources(&self, file: &RegistryFile, topic: &TopicName) -> Vec<&ClusterName> {
+        let Some((_, nodes)) = file.migrations.get(topic) else { return Vec::new() };
+        let mut sources = Vec::new();
+        for (name, connection) in self.0.iter().filter(|(name, _)| nodes.has_left(name)) {
+            let is_reopened = match connection {
+                Ok(it) if nodes.is_fenced(name) => matches!(it.brokers.is_closed(topic).await, Ok(false)),
+                _ => false,
+            };
+            sources.extend((!is_reopened).then_some(name));
+        }
+        sources
+    }
+
     /// Looks for a migration that has left no fence: the source had none, or the topic has been deleted there.
     fn check_other_clusters(
         &self,
-        file: &RegistryFile,
+        known_sources: &[&ClusterName],
         step: &mut Step<'_>,
         topic: &TopicName,
         exists: bool,
@@ -188,8 +204,7 @@ impl Clusters {
         let routes = new_routes(step);
         let cluster = &routes[0].1;
         let is_explained = |other: &ClusterName| {
-            routes.iter().any(|(_, routed)| routed == other)
-                || file.migrations.get(topic).is_some_and(|(_, nodes)| nodes.has_left(other))
+            routes.iter().any(|(_, routed)| routed == other) || known_sources.contains(&other)
         };
         let others = self.0.iter().filter(|(name, _)| !is_explained(name));
         let other =
@@ -202,10 +217,12 @@ impl Clusters {
                 )));
             }
             (Some((other, _)), true) => step.warnings.push(format!(
-                "also exists on cluster {other}; if it was migrated there without a write fence, the file is out of date"
+                "also exists on cluster {other}; if it has been migrated there, the file is out of date"
             )),
             (None, false) if step.request.is_none() => {
-                step.warnings.push(format!("does not exist on cluster {cluster}; `partitions` in the file creates it"));
+                step.warnings.push(format!(
+                    "does not exist on cluster {cluster}; `partitions` in the file creates it"
+                ));
             }
             (None, _) => {}
         }

@@ -327,6 +327,20 @@ async fn plain_secrets_are_neither_exported_nor_erased() {
 }
 
 #[tokio::test]
+async fn secrets_that_other_tools_stored_on_topics_and_groups_are_neither_exported_nor_erased() {
+    let operator = Operator::populated().await;
+    operator.put("/zms/topic/old", "clusterName=a\nproducer.sasl.password=hunter2").await;
+    operator
+        .put("/zms/consumergroup/old", "clusterName=a\nbindingTopic=old\nconsumer.sasl.password=hunter3")
+        .await;
+    let file = operator.run("export").await.expect(0).text;
+    assert!(file.contains("[topics.old]") && !file.contains("hunter"), "{file}");
+    operator.apply(file, "").await.expect(0);
+    assert!(operator.data("/zms/topic/old").await.contains("hunter2"));
+    assert!(operator.data("/zms/consumergroup/old").await.contains("hunter3"));
+}
+
+#[tokio::test]
 async fn unreadable_entries_are_saved_and_reported() {
     let operator = Operator::populated().await;
     operator.put("/zms/consumergroup/java", "clusterName=a\nbindingTopic=orders,refunds").await;

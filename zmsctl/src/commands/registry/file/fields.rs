@@ -1,5 +1,7 @@
 //! The keys and values that stand for an entry in the file. Defaults and plain-text secrets are left out.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Map, Value, json};
 use zms_core::metadata::{property, unknown_fields};
 use zms_sdk::{
@@ -17,9 +19,8 @@ pub(crate) const EXTRA: &str = "extra";
 pub(crate) const OMITTED_SECRETS: &str = "omitted_secrets";
 
 pub(crate) fn of_cluster(path: &str, meta: &ClusterMeta) -> Fields {
-    let (secrets, properties): (Vec<_>, Vec<_>) =
-        meta.properties.iter().partition(|(name, value)| is_plain_secret(name, value));
-    let mut omitted: Vec<_> = secrets.into_iter().map(|(name, _)| name.as_str()).collect();
+    let secrets = meta.properties.iter().filter(|(name, value)| is_plain_secret(name, value));
+    let mut omitted: Vec<_> = secrets.map(|(name, _)| name.as_str()).collect();
     let mut unknown = extra(path, &meta.encode());
     if suggests_secret(&unknown) {
         unknown.clear();
@@ -31,7 +32,7 @@ pub(crate) fn of_cluster(path: &str, meta: &ClusterMeta) -> Fields {
         "cluster_id": meta.kafka_id,
         "server_ips": meta.server_ips(),
         "format": meta.format().to_string(),
-        "properties": properties.into_iter().map(|(name, value)| (name.clone(), json!(value))).collect::<Fields>(),
+        "properties": without_secrets(&meta.properties),
         OMITTED_SECRETS: omitted,
         EXTRA: unknown,
     }))
@@ -43,7 +44,7 @@ pub(crate) fn of_topic(path: &str, meta: &TopicMeta) -> Fields {
         "format": meta.format().to_string(),
         "statistics": (meta.statistics == StatisticsLogger::Disk).then_some("disk"),
         "gate": gray_release_json(meta.gate.as_ref()),
-        "producer": meta.producer,
+        "producer": without_secrets(&meta.producer),
         EXTRA: extra(path, &meta.encode()),
     }))
 }
@@ -62,7 +63,7 @@ pub(crate) fn of_group(path: &str, meta: &GroupMeta) -> Fields {
         "broadcast": meta.broadcast,
         "suspend": meta.suspend,
         "gate": gray_release_json(meta.gate.as_ref()),
-        "consumer": meta.consumer,
+        "consumer": without_secrets(&meta.consumer),
         EXTRA: extra(path, &meta.encode()),
     }))
 }
@@ -71,7 +72,13 @@ pub(crate) fn of_migration(_path: &str, nodes: &MigrationNodes) -> Fields {
     without_defaults(json!({ "record": nodes.data, "nodes": nodes.children }))
 }
 
-/// Whether a cluster's property must not be shown. Other tools can store properties that this SDK does not know.
+/// Clients take secrets only from a cluster's entry, so a restored topic or group does not need its own.
+fn without_secrets(properties: &BTreeMap<String, String>) -> Fields {
+    let shown = properties.iter().filter(|(name, value)| !is_plain_secret(name, value));
+    shown.map(|(name, value)| (name.clone(), json!(value))).collect()
+}
+
+/// Whether a property must not be shown. Other tools can store properties that this SDK does not know.
 pub(crate) fn is_plain_secret(name: &str, value: &str) -> bool {
     (property::is_secret(name) || suggests_secret(name)) && !property::is_reference(value)
 }
