@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::join_all;
 use tokio::{sync::oneshot, time::Instant};
 use tracing::{error, info};
 use zms_core::metadata::name::GroupName;
@@ -41,7 +42,8 @@ pub enum RunError {
     /// Messages or handlers were outstanding at the deadline.
     #[error(transparent)]
     Close(CloseError),
-    /// A subscription's final commit failed, or was skipped because its assignment callback failed. The log has the cause.
+    /// A subscription's final commit failed, or was skipped because its assignment callback failed. This includes partitions
+    /// that were revoked or lost during the shutdown.
     #[error(
         "group {group}: the final offsets were not committed; messages handled since the previous commit will be redelivered"
     )]
@@ -141,7 +143,13 @@ impl Zms {
         info!(cause, "shutting down");
         let (deadline, limit) = (Instant::now() + timeout, timeout / 2);
         // Before the server stops, because that may drop a subscription.
-        let final_commits: Vec<_> = subscriptions.running().into_iter().map(FinalCommit::watch).collect();
+        let running = subscriptions.running();
+        let final_commits: Vec<_> = running.iter().cloned().map(FinalCommit::watch).collect();
+        let earlier_fault = subscriptions
+            .faults()
+            .into_iter()
+            .chain(running.iter().filter_map(SubscriptionControl::fault))
+            .next();
 
         drop(stop);
         let result = match ended {
@@ -150,8 +158,20 @@ impl Zms {
                 tokio::time::timeout(limit, server).await.unwrap_or(Err(RunError::ServerTimeout { limit }))
             }
         };
-        let closed = self.close(deadline.saturating_duration_since(Instant::now())).await;
-        let fault = subscriptions.fault().map_or(Ok(()), |fault| Err(RunError::Subscription(fault)));
+        let left = || deadline.saturating_duration_since(Instant::now());
+        let mut closed = self.close(left()).await;
+        if closed.is_ok() {
+            // `close` does not know the subscriptions that have ended while the server was stopping.
+            let ended = join_all(running.iter().map(|subscription| subscription.shutdown(left()))).await;
+            let unfinished = ended.into_iter().filter(Result::is_err).count();
+            if unfinished > 0 {
+                closed = Err(CloseError { limit: timeout, undelivered: 0, subscriptions: unfinished });
+            }
+        }
+        // A server that stops may drop its streams.
+        let is_failure = |fault: &Fault| !matches!(fault, Fault::StreamDropped { .. });
+        let fault = earlier_fault.or_else(|| subscriptions.faults().into_iter().find(is_failure));
+        let fault = fault.map_or(Ok(()), |fault| Err(RunError::Subscription(fault)));
         let results = [fault, result, closed.map_err(RunError::Close)];
         first_failure(results.into_iter().chain(final_commits.iter().map(FinalCommit::result)))
     }

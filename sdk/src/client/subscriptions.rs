@@ -137,16 +137,16 @@ impl Subscriptions {
         self.table.lock().running.values().flatten().cloned().collect()
     }
 
-    /// Returns the fault of the first subscription that has ended with one and was not restarted.
-    pub(super) fn fault(&self) -> Option<Fault> {
-        self.table.lock().failed.iter().find_map(|(_, fault)| fault.clone())
+    /// Returns the faults of the subscriptions that have ended with one and were not restarted, oldest first.
+    pub(super) fn faults(&self) -> Vec<Fault> {
+        self.table.lock().failed.iter().filter_map(|(_, fault)| fault.clone()).collect()
     }
 
-    /// Waits until there is a [`fault`](Self::fault) or the handle starts to close.
+    /// Waits until there are [`faults`](Self::faults) or the handle starts to close.
     pub(super) async fn failed_or_closed(&self) {
         loop {
             let ending = self.ending.notified();
-            if self.fault().is_some() || self.table.lock().closed {
+            if !self.faults().is_empty() || self.table.lock().closed {
                 return;
             }
             ending.await;

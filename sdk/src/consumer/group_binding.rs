@@ -147,7 +147,7 @@ impl SubscriptionControl {
         self.0.iter().find_map(|context| context.fault.get().cloned())
     }
 
-    /// Returns how often a client was closed without committing its final offsets.
+    /// Returns how often a client was closed, or gave up partitions, without committing its final offsets.
     #[cfg(feature = "signal")]
     pub(crate) fn failed_final_commits(&self) -> u64 {
         self.0.iter().map(|context| context.shared.stats.failed_final_commits.value()).sum()

@@ -252,8 +252,8 @@ impl Subscriber {
     /// Sets an async callback for partitions that are assigned, revoked or lost, so that a service can load and flush their
     /// state. [`AssignmentKind`](crate::consumer::AssignmentKind) tells what holds during each call.
     ///
-    /// Calls run on the Tokio runtime, one at a time. Like a handler, the callback returns `()` or a `Result`, and a panic
-    /// counts as a failure. Failures are logged and counted.
+    /// Calls run on the Tokio runtime, one at a time for each topic and cluster. Like a handler, the callback returns `()` or a
+    /// `Result`, and a panic counts as a failure. Failures are logged and counted.
     ///
     /// - `Assigned` may take any time, and is retried until it succeeds. Its partitions stay paused meanwhile. A revocation
     ///   cancels it, and it is repeated for the partitions that remain.

@@ -55,10 +55,10 @@ impl Subscription {
     }
 
     /// Returns a future that completes when the subscription starts to shut down. If `handler_ended` completes first, the
-    /// future ends the subscription: with that fault, or else as if it were dropped.
+    /// future ends the subscription with that fault.
     pub(super) fn stop_after<F>(&self, handler_ended: F) -> impl Future<Output = ()> + use<F>
     where
-        F: Future<Output = Option<Fault>>,
+        F: Future<Output = Fault>,
     {
         let (context, drop_limit) = (Arc::clone(&self.control.0[0]), self.drop_limit);
         async move {
@@ -67,13 +67,8 @@ impl Subscription {
                 () = context.stopping() => return,
                 fault = handler_ended => fault,
             };
-            if let Some(fault) = fault {
-                tracing::error!(group = %context.group, "{fault}; the subscription ends");
-                context.fail(fault);
-            } else {
-                tracing::warn!(group = %context.group, "the stream was dropped, so its subscription ends");
-                context.dropped.get_or_init(|| Dropped::AfterUse);
-            }
+            tracing::error!(group = %context.group, "{fault}; the subscription ends");
+            context.fail(fault);
             context.stop.request(StopDeadline::after(drop_limit));
         }
     }

@@ -13,7 +13,7 @@ use zms_sdk::{
     consumer::{
         AssignmentChange,
         AssignmentKind::{self, Assigned, Revoked},
-        SeekTo,
+        SeekTo, ShutdownError,
     },
     producer::FailureKind,
     status::{Cause, Health},
@@ -253,4 +253,18 @@ async fn a_manual_switch_of_a_standalone_reader_revokes_and_assigns() {
     journal.expect(&["Revoked a [0]", "Assigned b [0]", "b 0@0"]).await;
     sub.shutdown(TIMEOUT).await.unwrap();
     journal.expect(&["Revoked b [0]"]).await;
+}
+
+#[tokio::test]
+async fn a_shutdown_reports_a_handler_that_has_outlasted_its_revocation() {
+    let (fixture, cluster, journal) = setup(1);
+    cluster.fill(0, 1);
+    journal.handler.hold(0, 0);
+    let sub =
+        assign(&journal, fixture.subscriber().drain_limit(Duration::from_millis(50)), &cluster, &[0]).await;
+    until("a handler runs", || journal.handler.calls() == 1).await;
+    cluster.push_event(0, Event::Revoke(vec![0]));
+    journal.expect(&["Assigned a [0]", "Revoked a [0]"]).await;
+    let ended = sub.shutdown(Duration::from_secs(4)).await;
+    assert!(matches!(ended, Err(ShutdownError::HandlersRunning { running: 1, .. })), "{ended:?}");
 }

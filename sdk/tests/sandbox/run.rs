@@ -2,9 +2,10 @@
 
 use std::{future::pending, io, time::Duration};
 
+use futures_util::StreamExt;
 use zms_sdk::{
     Delivery, Message, RunError, SendError, Zms,
-    consumer::{AssignmentChange, AssignmentKind},
+    consumer::{AssignmentChange, AssignmentKind, AssignmentStrategy},
     status::Fault,
     testing::{Api, BrokerError},
 };
@@ -92,4 +93,85 @@ async fn unfinished_work_is_an_error() {
     until("the handler runs", is_running).await;
     let stuck = stop(&zms, Duration::from_secs(1)).await;
     assert!(matches!(stuck, Err(RunError::Close(_))), "{stuck:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revocation_that_does_not_commit_during_the_shutdown_is_an_error() {
+    for callback_fails in [true, false] {
+        let sandbox = orders_and_billing(1).await;
+        let (zms, other) = (sandbox.connect().await.unwrap(), sandbox.connect().await.unwrap());
+        for _ in 0..2 {
+            zms.send("orders", Message::new("x")).await.unwrap();
+        }
+        let member = |zms: &Zms| zms.subscribe("billing").assignment(AssignmentStrategy::Range);
+        let flush = move |change: AssignmentChange| async move {
+            if callback_fails && change.kind == AssignmentKind::Revoked { Err("no database") } else { Ok(()) }
+        };
+        let subscriber = member(&zms).on_assignment(flush).commit_interval(Duration::from_secs(3600));
+        let (billing, mut orders) = subscriber.stream().await.unwrap();
+        let (first, second) = (orders.next().await.unwrap(), orders.next().await.unwrap());
+        let rebalance = async {
+            second.cancelled().await;
+            if !callback_fails {
+                sandbox
+                    .cluster("a")
+                    .unwrap()
+                    .fail_requests(Api::OffsetCommit, &[BrokerError::GroupDenied; 10]);
+            }
+            let joining = member(&other).handle(async |_: Delivery| ()).await.unwrap();
+            until("the revocation has begun", || billing.inspect().counts.revocations > 0).await;
+            first.ack();
+            drop((second, joining));
+        };
+        let (result, ()) =
+            tokio::join!(zms.serve_until_signal(TIMEOUT, async |_| io::Result::Ok(())), rebalance);
+        assert!(matches!(result, Err(RunError::Uncommitted { .. })), "{callback_fails}: {result:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn handlers_that_are_cut_off_while_the_server_stops_are_an_error() {
+    let sandbox = orders_and_billing(1).await;
+    let zms = sandbox.connect().await.unwrap();
+    zms.send("orders", Message::new("x")).await.unwrap();
+    let (billing, mut orders) = zms.subscribe("billing").stream().await.unwrap();
+    let _held = orders.next().await.unwrap();
+    let run = zms.serve_until_signal(TIMEOUT, async |_| billing.ended().await);
+    let (result, _) = tokio::join!(run, zms.close(Duration::from_secs(4)));
+    assert!(matches!(result, Err(RunError::Close(error)) if error.subscriptions == 1), "{result:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_that_is_dropped_without_its_subscription_is_a_fault() {
+    let sandbox = orders_and_billing(1).await;
+    let zms = sandbox.connect().await.unwrap();
+    let (billing, orders) = zms.subscribe("billing").stream().await.unwrap();
+    billing.ready().await.unwrap();
+    drop(orders);
+    let fault = billing.ended().await.unwrap_err();
+    assert!(fault.to_string().contains("stream was dropped"), "{fault}");
+    assert!(!zms.health().is_ready() && !zms.health().is_alive());
+    let result = zms.run_until_signal(TIMEOUT).await;
+    assert!(matches!(&result, Err(RunError::Subscription(it)) if *it == fault), "{result:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_that_is_dropped_as_part_of_a_shutdown_is_no_fault() {
+    let sandbox = orders_and_billing(1).await;
+    let zms = sandbox.connect().await.unwrap();
+    let start = async || {
+        let (reader, orders) = zms.standalone("orders").stream().await.unwrap();
+        reader.ready().await.unwrap();
+        (reader, orders)
+    };
+    let (reader, orders) = start().await;
+    drop(orders);
+    tokio::task::yield_now().await;
+    reader.shutdown(TIMEOUT).await.unwrap();
+    reader.ended().await.unwrap();
+
+    let (reader, orders) = start().await;
+    drop((orders, reader));
+    until("it has ended", || zms.health().subscriptions.is_empty()).await;
+    zms.serve_until_signal(TIMEOUT, async |_| io::Result::Ok(())).await.unwrap();
 }

@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use zms_sdk::{
     Delivery, GroupName, Message, Subscriber, Subscription, TopicName, Zms,
     admin::{AdminError, Format, GroupMeta, Safety},
-    consumer::{Cause, SeekError, SeekTo},
+    consumer::{AssignmentChange, AssignmentKind, AssignmentStrategy, Cause, SeekError, SeekTo},
     status::Health,
     testing::Sandbox,
 };
@@ -127,7 +127,49 @@ async fn a_stream_yields_every_topic() {
         delivery.ack();
     }
     drop(stream);
-    within("the end of both topics", subscription.ended()).await.unwrap();
+    within("the end of both topics", subscription.ended()).await.unwrap_err();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_assignment_callbacks_of_different_topics_do_not_wait_for_each_other() {
+    let (_sandbox, zms) = ledger(1, "orders,payments").await;
+    let calls = Arc::<Mutex<Vec<AssignmentChange>>>::default();
+    let callback = move |change: AssignmentChange| {
+        let calls = Arc::clone(&calls);
+        async move {
+            calls.lock().unwrap().push(change.clone());
+            let is_peer = |it: &AssignmentChange| it.kind == change.kind && it.topic != change.topic;
+            until("the other topic is called", || {
+                change.kind == AssignmentKind::Lost || calls.lock().unwrap().iter().any(is_peer)
+            })
+            .await;
+        }
+    };
+    let subscription = Handled::default().subscribe(zms.subscribe("ledger").on_assignment(callback)).await;
+    tokio::join!(send(&zms, "orders", 0, 1), send(&zms, "payments", 0, 1));
+    until("both are handled", || subscription.inspect().counts.handled >= 2).await;
+    subscription.shutdown(TIMEOUT).await.unwrap();
+    assert_eq!(subscription.inspect().counts.callback_failures, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_topic_stays_in_the_group_until_the_others_have_drained() {
+    let (_sandbox, zms) = ledger(1, "orders,payments").await;
+    let subscriber = zms.subscribe("ledger").assignment(AssignmentStrategy::Range);
+    let (subscription, mut stream) =
+        subscriber.drain_limit(Duration::from_millis(50)).stream().await.unwrap();
+    within("the first assignments", subscription.ready()).await.unwrap();
+    send(&zms, "payments", 0, 1).await;
+    let payment = within("a delivery", stream.next()).await.unwrap();
+    let slow = async {
+        assert!(stream.next().await.is_none());
+        // Many heartbeats, any of which would report a rebalance.
+        tokio::time::sleep(Duration::from_millis(1500)).await;
+        payment.ack();
+    };
+    tokio::join!(subscription.shutdown(TIMEOUT), slow).0.unwrap();
+    let counts = subscription.inspect().counts;
+    assert_eq!((counts.handled, counts.drain_timeouts), (1, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]

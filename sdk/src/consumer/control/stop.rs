@@ -1,6 +1,12 @@
 //! The signal that stops a subscription.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::{Duration, Instant},
+};
 
 use parking_lot::{Condvar, Mutex};
 use tokio_util::sync::CancellationToken;
@@ -14,6 +20,8 @@ pub(crate) struct StopSignal {
     requested: Condvar,
     /// Like `requested`, for tasks.
     token: CancellationToken,
+    /// The number of [`DrainGuard`]s.
+    guards: AtomicUsize,
 }
 
 /// The deadlines of a shutdown.
@@ -58,6 +66,36 @@ impl StopSignal {
     /// Waits for up to `timeout` for a stop request.
     pub(crate) fn wait(&self, timeout: Duration) {
         self.requested.wait_while_for(&mut self.deadline.lock(), |deadline| deadline.is_none(), timeout);
+    }
+}
+
+/// Keeps the other clients of a stopping subscription in their group until this one has drained and committed.
+///
+/// A client that leaves starts a rebalance, in which an eager assignor revokes the partitions of all topics.
+pub(crate) struct DrainGuard(Arc<StopSignal>);
+
+impl DrainGuard {
+    pub(crate) fn new(subscription: &Arc<StopSignal>) -> Self {
+        subscription.guards.fetch_add(1, SeqCst);
+        Self(Arc::clone(subscription))
+    }
+
+    /// Drops the guard. The returned function tells whether the client must still wait for the others.
+    pub(crate) fn release(self) -> impl Fn() -> bool {
+        let stop = Arc::clone(&self.0);
+        move || stop.guards.load(SeqCst) > 0 && stop.deadline().is_some_and(|it| Instant::now() < it.end)
+    }
+}
+
+impl Clone for DrainGuard {
+    fn clone(&self) -> Self {
+        Self::new(&self.0)
+    }
+}
+
+impl Drop for DrainGuard {
+    fn drop(&mut self) {
+        self.0.guards.fetch_sub(1, SeqCst);
     }
 }
 

@@ -45,9 +45,14 @@ pub enum AssignmentKind {
 
 type Function = dyn FnMut(AssignmentChange) -> BoxFuture<'static, Result<(), String>> + Send;
 
-/// The application's callback. The lock keeps its calls from overlapping, across all clients of a subscription.
+/// The application's callback.
 #[derive(Clone)]
-pub(crate) struct AssignmentCallback(Arc<Mutex<Box<Function>>>);
+pub(crate) struct AssignmentCallback {
+    /// Shared by all clients of a subscription, and locked only to create a call's future.
+    function: Arc<Mutex<Box<Function>>>,
+    /// Locked during a call, so that a client's next call starts only after a cancelled one was dropped.
+    running: Arc<Mutex<()>>,
+}
 
 impl AssignmentCallback {
     pub(crate) fn new<F, O>(mut callback: impl FnMut(AssignmentChange) -> F + Send + 'static) -> Self
@@ -59,16 +64,26 @@ impl AssignmentCallback {
             (Outcome::Done, _) => Ok(()),
             (outcome, reason) => Err(reason.unwrap_or_else(|| format!("it returned {outcome:?}"))),
         };
-        Self(Arc::new(Mutex::new(Box::new(move |change| callback(change).map(to_result).boxed()))))
+        let function: Box<Function> = Box::new(move |change| callback(change).map(to_result).boxed());
+        Self { function: Arc::new(Mutex::new(function)), running: Arc::default() }
+    }
+
+    /// Returns the callback for one client. Its calls do not wait for those of other clients.
+    pub(crate) fn for_client(&self) -> Self {
+        Self { function: Arc::clone(&self.function), running: Arc::default() }
     }
 
     /// Starts a call as a task of `runtime`.
     pub(crate) fn spawn(&self, runtime: &Handle, change: AssignmentChange) -> CallbackTask {
         let (sender, result) = bounded(1);
-        let function = Arc::clone(&self.0);
+        let Self { function, running } = self.clone();
         let task = runtime.spawn(async move {
-            let mut function = function.lock().await;
-            let caught = AssertUnwindSafe(async { function(change).await }).catch_unwind().await;
+            let _running = running.lock().await;
+            let call = async {
+                let future = function.lock().await(change);
+                future.await
+            };
+            let caught = AssertUnwindSafe(call).catch_unwind().await;
             // The poll thread may have stopped waiting.
             let _ = sender
                 .send(caught.unwrap_or_else(|panic| Err(format!("it panicked: {}", panic_message(panic)))));

@@ -304,6 +304,19 @@ impl Member {
               "final commit failed; messages handled since the previous commit will be redelivered");
     }
 
+    /// Ends all assignments, and stays in the group while `condition` holds. Keeps polling, so that the group does not
+    /// evict the member and a rebalance does not wait for it.
+    pub(crate) fn idle_while(&mut self, condition: impl Fn() -> bool) {
+        self.pool.adopt_running(self.assigned.abandon());
+        while condition() {
+            self.poll_timeout = MAX_BUSY_POLL;
+            if self.fetch(PollDirective::LEAVE).is_err() {
+                break;
+            }
+            self.assigned.stop_all();
+        }
+    }
+
     /// Ends all assignments and returns the client and the pool. Handlers that finish later are not committed.
     pub(crate) fn into_parts(mut self) -> (Box<dyn ConsumerClient>, Pool) {
         self.pool.adopt_running(self.assigned.abandon());

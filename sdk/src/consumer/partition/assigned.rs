@@ -96,6 +96,8 @@ pub(crate) struct AssignedPartitions {
     hold: Mutex<Option<PauseReason>>,
     // Never held across a call to the client: such calls block, and call back into this listener.
     states: Mutex<BTreeMap<i32, PartitionState>>,
+    /// Ended assignments whose handlers were still running.
+    orphans: Mutex<Vec<Arc<PartitionEpoch>>>,
     joined: AtomicBool,
     revision: AtomicU64,
     needs_purge: AtomicBool,
@@ -162,6 +164,7 @@ impl AssignedPartitions {
             policy: Mutex::new(policy),
             hold: Mutex::default(),
             states: Mutex::default(),
+            orphans: Mutex::default(),
             joined: AtomicBool::new(false),
             revision: AtomicU64::new(0),
             needs_purge: AtomicBool::new(false),
@@ -310,18 +313,21 @@ impl AssignedPartitions {
         }
     }
 
-    /// Ends all assignments without committing. Returns those that still have running handlers.
+    /// Ends all assignments without committing. Returns those that still have running handlers, including revoked ones.
     pub(crate) fn abandon(&self) -> Vec<Arc<PartitionEpoch>> {
         self.stop_all();
         self.notify_all_released(AssignmentKind::Lost, Instant::now() + self.drain_limit);
         let states = std::mem::take(&mut *self.states());
-        let mut epochs: Vec<_> = states.into_values().filter_map(|state| state.assignment).collect();
-        for epoch in &epochs {
-            epoch.close();
-        }
+        self.close(states.into_values().filter_map(|state| state.assignment));
         self.request_purge();
-        epochs.retain(|assignment| assignment.running() > 0);
-        epochs
+        std::mem::take(&mut *self.orphans.lock())
+    }
+
+    /// Closes epochs, and keeps those with running handlers so that a shutdown waits for them.
+    fn close(&self, epochs: impl IntoIterator<Item = Arc<PartitionEpoch>>) {
+        let mut orphans = self.orphans.lock();
+        orphans.extend(epochs.into_iter().inspect(|epoch| epoch.close()));
+        orphans.retain(|epoch| epoch.running() > 0);
     }
 
     pub(crate) fn open(&self, partition: i32, start: StartOffset) -> Arc<PartitionEpoch> {
@@ -369,9 +375,7 @@ impl AssignmentListener for AssignedPartitions {
             return Vec::new();
         }
         // A partition can be assigned again without a revocation. Earlier work must not count in the new epoch.
-        for epoch in self.take(partitions) {
-            epoch.close();
-        }
+        self.close(self.take(partitions));
         self.notify_released(partitions, AssignmentKind::Lost, Instant::now());
         let starts = start_offsets(self, control, partitions, self.drain_limit);
         report_starts(self, &starts);
@@ -405,9 +409,10 @@ impl AssignmentListener for AssignedPartitions {
         let revoked = self.take(partitions);
         stats.revocations.increment();
         let deadline = Instant::now() + self.drain_limit;
-        if lost {
+        let is_released = if lost {
             stats.losses.increment();
             self.notify_released(partitions, AssignmentKind::Lost, deadline);
+            true
         } else {
             let busy: Vec<i32> =
                 revoked.iter().filter(|a| !a.drained_by(deadline)).map(|a| a.partition).collect();
@@ -417,13 +422,17 @@ impl AssignmentListener for AssignedPartitions {
                       partitions = ?busy, limit = ?self.drain_limit,
                       "partitions were revoked while handlers were still running; their messages will be handled again");
             }
-            if self.notify_released(partitions, AssignmentKind::Revoked, deadline) {
+            let is_flushed = self.notify_released(partitions, AssignmentKind::Revoked, deadline);
+            if is_flushed {
                 self.commit(control, &revoked);
             }
+            is_flushed && busy.is_empty()
+        };
+        let is_idle = revoked.iter().all(|epoch| epoch.running() == 0);
+        if !(is_released && is_idle && self.committer.is_up_to_date(&revoked)) {
+            stats.failed_final_commits.increment();
         }
-        for epoch in &revoked {
-            epoch.close();
-        }
+        self.close(revoked);
         self.request_purge();
     }
 }

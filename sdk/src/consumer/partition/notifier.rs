@@ -76,7 +76,7 @@ impl AssignmentNotifier {
     /// Returns `None` if the subscription has no callback.
     pub(crate) fn new(options: &Options, origin: &Arc<Origin>, stats: &Arc<Stats>) -> Option<Self> {
         Some(Self {
-            callback: options.on_assignment.clone()?,
+            callback: options.on_assignment.as_ref()?.for_client(),
             runtime: options.runtime.clone()?,
             origin: Arc::clone(origin),
             stats: Arc::clone(stats),
@@ -122,7 +122,7 @@ impl AssignmentNotifier {
             return true;
         }
         let deadline = Instant::now() + timeout;
-        // Calls do not overlap, so this one must end first. It is repeated for the partitions that stay.
+        // A client's calls do not overlap, so this one must end first. It is repeated for the partitions that stay.
         if let Some((task, assigned)) = calls.running.take() {
             self.end_assigned(&mut calls, assigned, task.finish(ASSIGNED_GRACE));
         }

@@ -20,7 +20,7 @@ macro_rules! counters {
             pub(crate) handled_by: ByWorker,
             /// Handler latency in microseconds.
             pub(crate) times: Histogram,
-            /// Clients that were closed without committing their final offsets.
+            /// Closed clients and revocations that did not commit their final offsets.
             pub(crate) failed_final_commits: Counter,
         }
 

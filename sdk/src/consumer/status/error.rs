@@ -107,6 +107,13 @@ pub enum Fault {
         /// The service's error.
         reason: String,
     },
+    /// The [`DeliveryStream`](crate::consumer::DeliveryStream) was dropped, and its subscription was neither shut down nor
+    /// dropped within 2 s. Usually the task that read the stream has panicked or returned an error.
+    #[error("group {group}: the stream was dropped without a shutdown of its subscription")]
+    StreamDropped {
+        /// The group.
+        group: GroupName,
+    },
 }
 
 /// Error from an unclean shutdown. The subscription has still ended, or is closing in the background.

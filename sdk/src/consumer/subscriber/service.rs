@@ -37,7 +37,7 @@ impl Subscriber {
         let subscription = start(binding, self.options, BatchSize::One, Arc::new(runner))?;
         runtime.spawn(subscription.stop_after(async {
             let Ok(reason) = failed.await else { return pending().await };
-            Some(Fault::Service { group, reason })
+            Fault::Service { group, reason }
         }));
         Ok(subscription)
     }

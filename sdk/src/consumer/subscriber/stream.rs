@@ -1,16 +1,19 @@
 //! Starts a subscription as a stream.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use super::{Subscriber, runtime_of, start};
 use crate::consumer::{
-    status::error::SubscribeError,
+    status::error::{Fault, SubscribeError},
     subscription::Subscription,
     worker::{
         lanes::BatchSize,
         stream::{DeliveryStream, shared::StreamShared},
     },
 };
+
+/// How long the application has to shut down or drop a subscription whose stream it has dropped.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 
 impl Subscriber {
     /// Starts the subscription, and returns it with a stream of its messages. Keep both: dropping either ends it.
@@ -46,14 +49,15 @@ impl Subscriber {
     /// See [`handle`](Self::handle).
     pub async fn stream(self) -> Result<(Subscription, DeliveryStream), SubscribeError> {
         let binding = self.pending.resolve(&self.options.mode).await?;
-        let runtime = runtime_of(&binding)?;
+        let (runtime, group) = (runtime_of(&binding)?, binding.group.clone());
         let (shared, timeout) = (Arc::new(StreamShared::default()), self.options.timeout);
         let subscription = start(binding, self.options.for_stream(), BatchSize::One, shared.runner())?;
         let stream = DeliveryStream::new(Arc::clone(&shared), timeout);
         let watched = Arc::clone(&shared);
         let stopping = subscription.stop_after(async move {
             watched.enforce_timeout(timeout).await;
-            None
+            tokio::time::sleep(SHUTDOWN_GRACE).await;
+            Fault::StreamDropped { group }
         });
         runtime.spawn(async move {
             stopping.await;

@@ -226,10 +226,10 @@ async fn dropping_the_stream_ends_the_subscription_without_using_attempts() {
     let (first, before, after) = (next(&mut stream).await, next(&mut stream).await, next(&mut stream).await);
     drop(before);
     drop(stream);
+    after.cancelled().await;
     drop(after);
-    first.cancelled().await;
     first.ack();
-    tokio::time::timeout(TIMEOUT, sub.ended()).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, sub.ended()).await.unwrap().unwrap_err();
     sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!((cluster.committed(0), counts(&sub).failures, letters.all()), (Some(1), 0, vec![]));
 }
@@ -245,7 +245,7 @@ async fn a_revocation_waits_for_held_deliveries_and_counts_only_their_acknowledg
             (next(&mut stream).await, next(&mut stream).await, next(&mut stream).await);
         cluster.push_event(0, Event::Revoke(vec![0]));
         cluster.push_event(0, Event::Assign(vec![0]));
-        done.cancelled().await;
+        dropped.cancelled().await;
         done.ack();
         failed.fail("interrupted");
         drop(dropped);
@@ -256,6 +256,22 @@ async fn a_revocation_waits_for_held_deliveries_and_counts_only_their_acknowledg
         assert_eq!((counts(&sub).drain_timeouts, letters.all()), (0, vec![]));
         drop(again);
         sub.shutdown(TIMEOUT).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn an_acknowledgement_is_ignored_once_the_cancellation_was_seen() {
+    for ordering in ORDERINGS {
+        let (fixture, cluster) = Fixture::new(1);
+        cluster.fill(0, 1);
+        let (sub, mut stream) = fixture.subscriber().ordering(ordering).stream().await.unwrap();
+        let order = next(&mut stream).await;
+        let interrupted = async {
+            order.cancelled().await;
+            order.ack();
+        };
+        tokio::join!(sub.shutdown(TIMEOUT), interrupted).0.unwrap();
+        assert_eq!((cluster.committed(0), counts(&sub).handled), (Some(0), 0), "{ordering:?}");
     }
 }
 

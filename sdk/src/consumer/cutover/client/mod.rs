@@ -22,7 +22,7 @@ use crate::{
     consumer::{
         control::{
             context::{Phase, SubscriptionContext},
-            stop::StopDeadline,
+            stop::{DrainGuard, StopDeadline},
         },
         member::{
             Member, PollDirective,
@@ -63,6 +63,8 @@ pub(crate) struct ClientDriver {
     pending_settings: Option<PendingSettings>,
     assignor_hints: Arc<AssignorHints>,
     is_secondary: bool,
+    /// Set if the group has several topics.
+    drain_guard: Option<DrainGuard>,
 }
 
 #[expect(clippy::large_enum_variant, reason = "each thread has one")]
@@ -110,6 +112,7 @@ impl ClientDriver {
         peers: Option<PeerReader>,
     ) -> Self {
         Self {
+            drain_guard: options.is_one_of_several.then(|| DrainGuard::new(&context.stop)),
             context,
             engine,
             options,
@@ -127,7 +130,12 @@ impl ClientDriver {
     pub(super) fn for_secondary(&self, route: &GroupRoute) -> Self {
         let (context, engine) = (Arc::new(self.context.for_secondary(route)), Arc::clone(&self.engine));
         let driver = Self::new(context, engine, self.options.clone(), self.pool_config.clone(), None);
-        Self { assignor_hints: Arc::clone(&self.assignor_hints), is_secondary: true, ..driver }
+        Self {
+            assignor_hints: Arc::clone(&self.assignor_hints),
+            is_secondary: true,
+            drain_guard: self.drain_guard.clone(),
+            ..driver
+        }
     }
 
     /// Tries to open the client, or polls it once. `latest` is the latest route, which may name another cluster.
@@ -221,11 +229,17 @@ impl ClientDriver {
         let end = || stop.deadline().map_or(now, |deadline| deadline.end);
         let handlers = || stop.deadline().map_or(now, |deadline| deadline.handlers);
         let pool = match state {
-            ClientState::Connecting(connecting) => connecting.pool.map(|pool| *pool),
+            ClientState::Connecting(connecting) => {
+                drop(self.drain_guard);
+                connecting.pool.map(|pool| *pool)
+            }
             ClientState::Connected(connected) => {
                 let mut member = connected.member;
                 member.drain(handlers);
                 member.final_commit(handlers);
+                if let Some(guard) = self.drain_guard {
+                    member.idle_while(guard.release());
+                }
                 let (client, pool) = member.into_parts();
                 self.closing.close(client, end());
                 Some(pool)

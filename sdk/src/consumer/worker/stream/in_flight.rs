@@ -134,7 +134,11 @@ impl InFlight {
         let processor = &message.pool.processor;
         processor.stats.times.count(micros(now().saturating_duration_since(since)));
         // A failure after the assignment has stopped may be a result of the stop, and the next owner retries anyway.
-        let Some(guard) = guard.filter(|guard| result.0 == Outcome::Done || !guard.is_stopped()) else {
+        let counts = |guard: &RunGuard| match result.0 {
+            Outcome::Done => !guard.was_cancelled([message.slice.first().offset()]),
+            _ => !guard.is_stopped(),
+        };
+        let Some(guard) = guard.filter(counts) else {
             return message.discard();
         };
         match processor.process(message.slice.first(), &guard, 0, result) {

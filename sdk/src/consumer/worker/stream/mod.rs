@@ -32,8 +32,9 @@ const CHUNK_WAIT: Duration = Duration::from_secs(1);
 /// The messages of a subscription, from [`Subscriber::stream`](crate::Subscriber::stream).
 ///
 /// The stream ends when the subscription starts to shut down. Deliveries that it has yielded can still be acknowledged
-/// until the shutdown's deadline. Dropping the stream ends the subscription, as dropping the
-/// [`Subscription`](crate::Subscription) does.
+/// until the shutdown's deadline. Dropping the stream ends the subscription with
+/// [`Fault::StreamDropped`](crate::status::Fault::StreamDropped), unless the [`Subscription`](crate::Subscription) is shut
+/// down or dropped within 2 s.
 ///
 /// Waiting for the next delivery is cancel safe.
 #[must_use = "dropping the stream ends its subscription"]

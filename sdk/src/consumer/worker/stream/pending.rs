@@ -16,8 +16,9 @@ use crate::consumer::handler::{
 /// Dropping it is a failed attempt, which the retry policy handles when the stream is next polled. If the stream ends or
 /// is dropped first, the message is left to the partition's next owner.
 ///
-/// After [`cancelled`](Delivery::cancelled), an acknowledgement still counts while the shutdown or revocation waits, but a
-/// failure does not.
+/// As with a handler, its result is ignored once the application has seen [`cancelled`](Delivery::cancelled) on this
+/// delivery, even an acknowledgement. Otherwise an acknowledgement counts while the shutdown or revocation waits. A failure
+/// at that time uses no attempt.
 #[must_use = "a delivery that is dropped without `ack` is retried"]
 pub struct PendingDelivery {
     delivery: Delivery,
