@@ -119,8 +119,8 @@ fn differences(step: &Step<'_>) -> Vec<Difference> {
             add(&format!("config.{}", json!(name)), json!(value));
         }
     }
-    if let Some((_, nodes)) = step.migration {
-        add("migration", json!(nodes.record.id));
+    if step.migration.is_some() {
+        add("migration_record", json!("restored"));
     }
     differences
 }
