@@ -9,6 +9,7 @@ use std::{
 use parking_lot::Mutex;
 use rdkafka::{
     Message as _,
+    admin::{AdminOptions, NewPartitions},
     consumer::{BaseConsumer, CommitMode, Consumer},
 };
 use zms_integration_tests::{
@@ -21,7 +22,8 @@ use zms_sdk::{
 };
 
 use crate::support::{
-    Deployment, QUICK, REQUEST_TIMEOUT, Repeating, assert_contains, assert_found, block_on, check, client,
+    Deployment, QUICK, REQUEST_TIMEOUT, Repeating, admin, assert_contains, assert_found, block_on, check,
+    client,
 };
 
 /// Each key has a partition of its own.
@@ -294,6 +296,31 @@ fn a_group_keeps_consuming_after_one_of_its_migrations_is_aborted() {
     drop(load);
     ledger.assert_handled_once_in_order();
     [one, two].iter().for_each(stop);
+}
+
+#[test]
+fn a_static_member_gets_the_partitions_that_another_tool_adds() {
+    if !require_services() {
+        return;
+    }
+    let ledger = Ledger::new();
+    let instance = ledger.subscribe("one", |subscriber| {
+        subscriber.instance_id("one").property("topic.metadata.refresh.interval.ms", "1000")
+    });
+    ledger.sender()();
+    ledger.assert_handled_once_in_order();
+    // The leader subscribes to only one of the topics.
+    for topic in &ledger.topics {
+        let (admin, partitions) = (admin(Shared::get().a()), NewPartitions::new(topic, 3));
+        block_on(admin.create_partitions([&partitions], &AdminOptions::new())).unwrap().remove(0).unwrap();
+        await_that("the new partition is assigned", || {
+            let views = instance.inspect().partitions;
+            views.iter().any(|view| view.topic.as_str() == topic && view.partition == 2)
+        });
+    }
+    ledger.sender()();
+    ledger.assert_handled_once_in_order();
+    stop(&instance);
 }
 
 #[test]

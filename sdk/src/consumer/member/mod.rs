@@ -1,5 +1,6 @@
 //! The poll loop of one Kafka client.
 
+mod added_partitions;
 mod backpressure;
 mod barrier;
 mod barrier_check;
@@ -26,6 +27,7 @@ use zms_core::{
 };
 
 use self::{
+    added_partitions::AddedPartitions,
     barrier::BarrierGate,
     barrier_check::BarrierCheck,
     connect::OpenedClient,
@@ -111,6 +113,7 @@ pub(crate) struct Member {
     track_logs_at: Instant,
     metadata: metadata::MetadataRefresh,
     gate: BarrierGate,
+    added_partitions: AddedPartitions,
 }
 
 impl Member {
@@ -144,6 +147,7 @@ impl Member {
             track_logs_at: now,
             metadata: metadata::MetadataRefresh::new(now),
             gate: BarrierGate::new(now),
+            added_partitions: AddedPartitions::new(now),
         }
     }
 
@@ -160,26 +164,22 @@ impl Member {
         options: &Options,
         directive: PollDirective,
     ) -> PollDirective {
-        self.gate.may_lack_leader =
+        self.added_partitions.is_one_of_several =
             options.is_one_of_several && !options.mode.is_manual_assign() && !self.target.route.broadcast;
-        let has_changed = self.gate.update(latest, &self.assigned, |barriers| BarrierCheck {
-            barriers,
-            assigned: Arc::clone(&self.assigned),
-            clients: self.lookup_clients.clone(),
-            // The client was opened in this mode, so it is valid.
-            mode: Mode::of(&options.mode, &self.target.route).unwrap_or(Mode::Member),
-        });
+        let has_changed =
+            self.gate.update(latest, &self.assigned, &mut self.added_partitions, |barriers| BarrierCheck {
+                barriers,
+                assigned: Arc::clone(&self.assigned),
+                clients: self.lookup_clients.clone(),
+                // The client was opened in this mode, so it is valid.
+                mode: Mode::of(&options.mode, &self.target.route).unwrap_or(Mode::Member),
+            });
         let directive =
             PollDirective { urgent: directive.urgent || self.gate.barriers.is_active(), ..directive };
         if has_changed {
             self.regulate(directive);
         }
         directive
-    }
-
-    /// Whether only a change of the group's membership can get added partitions assigned.
-    pub(crate) fn must_rejoin(&self) -> bool {
-        self.gate.must_rejoin
     }
 
     /// Returns the client's current error and the time at which its errors began.
@@ -199,7 +199,7 @@ impl Member {
         self.commit_if_due(directive);
         if self.failure().is_none() {
             self.metadata.poll(&mut *self.client, &self.target, &self.assigned);
-            self.gate.refresh_partitions(&mut *self.client);
+            self.added_partitions.poll(&mut *self.client, &self.lookup_clients);
         }
         if Instant::now() >= self.track_logs_at {
             self.track_logs();

@@ -149,11 +149,6 @@ impl ClientDriver {
         self.open_failure = None;
         let state = match state {
             ClientState::Connecting(connecting) => self.try_open(connecting),
-            ClientState::Connected(connected) if connected.member.must_rejoin() => {
-                info!(group = %latest.group, topic = %latest.topic, "the added partitions have no owner; starting a rebalance");
-                let target = connected.member.target.clone();
-                self.update(ClientState::Connected(connected), target, true)
-            }
             ClientState::Connected(mut connected) => {
                 let placement = &connected.member.target.placement;
                 let suspended = latest.suspended.then_some(PauseReason::Suspended);
