@@ -51,6 +51,7 @@ pub(crate) struct ReplayArgs {
     #[arg(long)]
     force: bool,
     /// Send each letter to its original partition instead of partitioning by key, for topics with a custom partitioner.
+    /// If the partition count has changed since, that may no longer be the key's partition.
     #[arg(long)]
     keep_partition: bool,
     #[command(flatten)]

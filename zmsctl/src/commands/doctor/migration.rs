@@ -79,7 +79,7 @@ fn differences(cluster: &ClusterName, inventory: &Inventory, args: &DoctorArgs) 
     findings.extend(inventory.unregistered_topics.iter().map(|topic| {
         Finding::note(format!("topic {topic}"), &found)
             .means("`zmsctl cluster drain` does not migrate it")
-            .action(format!("`zmsctl cluster import {cluster}` registers all such topics and their groups; `zmsctl topic add {topic} --cluster {cluster}` only this one"))
+            .action(format!("`zmsctl cluster import {cluster}` registers such topics and their groups, except those that a migration has closed; --match selects some"))
     }));
     findings.extend(inventory.unregistered_groups.iter().map(|group| {
         Finding::note(format!("group {group}"), &found)

@@ -44,8 +44,8 @@ async fn check(context: &Context, cluster: &ClusterName, topics: &[&TopicName]) 
             ));
         } else if brokers.is_closed(topic).await? {
             note(&format!(
-                "warning: topic {topic} has a write fence on cluster {cluster}, so every send fails; if it belongs there, \
-                 run `zmsctl topic reopen {topic} --cluster {cluster}`"
+                "warning: topic {topic} has a write fence on cluster {cluster}, so every send fails; if a migration has \
+                 taken it to another cluster, register it there instead; otherwise run `zmsctl topic reopen {topic} --cluster {cluster}`"
             ));
         }
     }

@@ -27,7 +27,7 @@ changes nothing in Kafka, and no existing entry. The report lists everything tha
 Examples:
   zmsctl cluster import a --plan
   zmsctl cluster import a
-  zmsctl cluster import a --match 'orders.*' --match 'payments.*'
+  zmsctl cluster import a --match 'orders*' --match 'payments*'
 ";
 
 #[derive(Debug, Args)]
