@@ -4,7 +4,10 @@ use std::{fmt::Display, future::pending, sync::Arc};
 
 use tower_service::Service;
 
-use super::{Subscriber, runtime_of, start};
+use super::{
+    Subscriber,
+    startup::{runtime_of, start},
+};
 use crate::consumer::{
     handler::{delivery::Delivery, outcome::IntoOutcome},
     status::error::{Fault, SubscribeError},

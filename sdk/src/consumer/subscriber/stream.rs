@@ -2,7 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{Subscriber, runtime_of, start};
+use super::{
+    Subscriber,
+    startup::{runtime_of, start},
+};
 use crate::consumer::{
     status::error::{Fault, SubscribeError},
     subscription::Subscription,

@@ -2,24 +2,21 @@
 
 #[cfg(feature = "tower")]
 mod service;
+mod startup;
 mod stream;
 
-use std::{future::Future, num::NonZeroUsize, ops::RangeInclusive, sync::Arc, thread, time::Duration};
+use std::{future::Future, num::NonZeroUsize, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use zms_core::{
-    metadata::{
-        ConsumeFrom,
-        name::{GroupName, TopicName},
-    },
+    metadata::{ConsumeFrom, name::GroupName},
     routing::route::GroupRoute,
 };
 
+use self::startup::{runtime_of, start};
 use super::{
-    control::{context::SubscriptionContext, dead_letter_check::watch_dead_letter_topic},
-    cutover::{ClientDriver, CloseGuard, CutoverDriver},
-    group_binding::{GroupBinding, GroupClaim, PendingBinding, SubscriptionControl},
+    group_binding::{GroupBinding, PendingBinding},
     handler::{
         assignment::{AssignmentCallback, AssignmentChange},
         batch::{Batch, IntoOutcomes},
@@ -31,19 +28,12 @@ use super::{
         retry_policy::RetryPolicy,
     },
     options::{Options, configured::Configured, mode::AssignmentStrategy, ordering::Ordering, tags::Tags},
-    partition::assigned::SubscriptionShared,
     status::error::SubscribeError,
     subscription::Subscription,
     worker::{
-        call_slots::CallSlots,
-        dead_letter_publisher::DeadLetterPublisher,
         handlers::{PerBatch, PerMessage},
         lanes::BatchSize,
-        limiter::HandlerLimiter,
-        outcome_processor::OutcomeProcessor,
-        pool::PoolConfig,
-        pool_sizer::PoolSizer,
-        runner::{Runner, Tasks, Threads},
+        runner::{Tasks, Threads},
     },
 };
 use crate::{engine::Engine, util::timeout::bounded};
@@ -516,11 +506,6 @@ impl Subscriber {
     }
 }
 
-fn runtime_of(binding: &GroupBinding) -> Result<tokio::runtime::Handle, SubscribeError> {
-    tokio::runtime::Handle::try_current()
-        .map_err(|_| SubscribeError::NoRuntime { group: binding.group.clone() })
-}
-
 fn thread_name(binding: &GroupBinding) -> String {
     format!("zms-{}", binding.group)
 }
@@ -530,127 +515,4 @@ fn batch_size_of(binding: &GroupBinding, max: usize) -> Result<BatchSize, Subscr
         group: binding.group.clone(),
         reason: "the maximum batch size is 0; at least 1 is needed".to_owned(),
     })
-}
-
-/// Starts one poll thread for each of the group's topics. They share the handler and its limits.
-fn start(
-    mut binding: GroupBinding,
-    mut options: Options,
-    batch_size: BatchSize,
-    runner: Arc<dyn Runner>,
-) -> Result<Subscription, SubscribeError> {
-    if options.on_assignment.is_some() {
-        options.runtime = Some(runtime_of(&binding)?);
-    }
-    let (group, others) = (binding.group.clone(), std::mem::take(&mut binding.other_topics));
-    let invalid = |reason| SubscribeError::Option { group: group.clone(), reason };
-    let workers = options.check().map_err(invalid)?;
-    if matches!(batch_size, BatchSize::One) && !options.batch_wait.is_zero() {
-        return Err(invalid(
-            "batch_wait needs a batch handler; use handle_batch or handle_batch_blocking".to_owned(),
-        ));
-    }
-    let options = options.for_each_of(1 + others.len()).map_err(invalid)?;
-    let mut limiter =
-        HandlerLimiter::new(options.rate().map_err(invalid)?, options.adaptive().map_err(invalid)?.as_ref());
-    limiter.slots = options.is_one_of_several.then(|| Arc::new(CallSlots::new(workers)));
-    let limiter = Arc::new(limiter);
-    let runners = std::iter::repeat_n(runner, 1 + others.len());
-    let mut threads: Vec<PollThread> = Vec::new();
-    for (binding, runner) in std::iter::once(binding).chain(others).zip(runners) {
-        let beside = threads.first().map(|first| &*first.close_guard.context);
-        let limiter = Arc::clone(&limiter);
-        let thread = prepare(binding, options.clone(), workers, batch_size, runner, limiter, beside)?;
-        threads.push(thread);
-    }
-    let control = SubscriptionControl(threads.iter().map(|it| Arc::clone(&it.close_guard.context)).collect());
-    threads[0].claim.started(control.clone());
-    for thread in threads {
-        thread.spawn()?;
-    }
-    Ok(Subscription::new(control, limiter.slots.clone(), options.drain_limit * 2))
-}
-
-/// Prepares the consumer of one topic. `beside` is the subscription's first topic, unless this is the first.
-fn prepare(
-    binding: GroupBinding,
-    options: Options,
-    workers: NonZeroUsize,
-    batch_size: BatchSize,
-    runner: Arc<dyn Runner>,
-    limiter: Arc<HandlerLimiter>,
-    beside: Option<&SubscriptionContext>,
-) -> Result<PollThread, SubscribeError> {
-    let GroupBinding { group, engine, route, registration, dead_letters, registry, peers, claim, .. } =
-        binding;
-    let invalid = |reason| SubscribeError::Option { group: group.clone(), reason };
-    engine.check_consumer_properties(&options.properties).map_err(invalid)?;
-    let first = Arc::clone(&route.borrow());
-    options.mode.check(&first).map_err(invalid)?;
-    let offset_stores = options.mode.offset_stores().map_err(invalid)?;
-    let shared = SubscriptionShared::new(options.drain_limit, offset_stores, options.mode.tags.clone());
-    let sink = options.dead_letters.clone().or(dead_letters);
-    let publisher = DeadLetterPublisher::new(sink, &options.retry, &group, Arc::clone(&shared.stats));
-    publisher
-        .check(&options.retry, &first.topic)
-        .map_err(|reason| invalid(format!("dead letters: {reason}")))?;
-    let sends_dead_letters = options.retry.uses_dead_letters() && options.dead_letters.is_none();
-    let dead_letter_topic = publisher.topic().filter(|_| sends_dead_letters && beside.is_none()).cloned();
-    let sizer = PoolSizer::new(workers, limiter.is_adaptive(), options.stuck_after);
-    let processor = OutcomeProcessor::new(
-        options.retry.clone(),
-        options.timeout,
-        publisher,
-        limiter,
-        Arc::clone(&shared.stats),
-    );
-    let processor = Arc::new(processor);
-    let pool_config = PoolConfig {
-        ordering: options.ordering,
-        work_stealing: options.work_stealing,
-        batch_size,
-        batch_wait: options.batch_wait,
-        runner,
-        processor,
-    };
-    let context = SubscriptionContext::new(Arc::new(shared), Arc::new(sizer), &first, registry);
-    let context = Arc::new(match beside {
-        Some(first) => context.beside(first),
-        None => context,
-    });
-    let client = ClientDriver::new(Arc::clone(&context), engine, options, pool_config, peers);
-    let driver = CutoverDriver::new(client, route, registration);
-    Ok(PollThread { driver, claim, close_guard: CloseGuard { context, running: 0 }, dead_letter_topic })
-}
-
-/// The poll thread of one topic, before it starts. Dropping it stops the subscription.
-struct PollThread {
-    driver: CutoverDriver,
-    claim: Box<dyn GroupClaim>,
-    close_guard: CloseGuard,
-    /// The topic to check for, if the handle sends this subscription's dead letters.
-    dead_letter_topic: Option<TopicName>,
-}
-
-impl PollThread {
-    fn spawn(self) -> Result<(), SubscribeError> {
-        let Self { driver, claim, close_guard, dead_letter_topic } = self;
-        let context = Arc::clone(&close_guard.context);
-        let group = context.group.clone();
-        thread::Builder::new()
-            .name(format!("zms-{group}-poll"))
-            .spawn(move || {
-                // A caller that sees the subscription end may resubscribe immediately, so the registration must be released
-                // first. The bindings also drop in this order if the thread panics.
-                let (mut close_guard, claim) = (close_guard, claim);
-                close_guard.running = driver.run();
-                drop(claim);
-                drop(close_guard);
-            })
-            .map_err(|source| SubscribeError::Thread { group, source })?;
-        if let Some(topic) = dead_letter_topic {
-            watch_dead_letter_topic(&context, topic);
-        }
-        Ok(())
-    }
 }
