@@ -18,7 +18,7 @@ use crate::util::panic::panic_message;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AssignmentChange {
-    /// What has happened to the partitions.
+    /// Whether the partitions were assigned, revoked or lost.
     pub kind: AssignmentKind,
     /// The cluster. In a migration, a subscription can have the same partition number on two clusters.
     pub cluster: ClusterName,

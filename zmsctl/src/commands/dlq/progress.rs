@@ -3,10 +3,7 @@
 //! Committed offsets would not do: they expire before the letters, cannot express a selection, do not apply to a copied
 //! history, and belong to a group that migrations would have to move.
 
-use std::{
-    collections::{BTreeMap, HashSet},
-    hash::{BuildHasher, RandomState},
-};
+use std::collections::{BTreeMap, HashSet};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
@@ -76,7 +73,7 @@ impl Progress {
         group: &GroupName,
     ) -> Result<Self, CommandError> {
         let path = path(topic, group);
-        let own = format!("{LOCK_PREFIX}{:016x}", RandomState::new().hash_one(now_ms()));
+        let own = format!("{LOCK_PREFIX}{:016x}", fastrand::u64(..));
         let names = async {
             match registry.create(&path, Vec::new().into()).await {
                 Ok(()) | Err(RegistryError::Exists { .. }) => {}

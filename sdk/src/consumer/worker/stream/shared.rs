@@ -38,7 +38,7 @@ struct State {
     has_ended: bool,
 }
 
-/// What has happened since the stream was last polled.
+/// The events for the stream's next poll.
 #[derive(Default)]
 pub(super) struct Inbox {
     /// The workers of new pools.
