@@ -2,8 +2,6 @@
 
 use std::{any::Any, error::Error, fmt::Display, io, iter::successors, sync::Arc};
 
-use super::permanent::PermanentError;
-
 /// Bounds a `source()` chain that contains a cycle.
 const MAX_CAUSES: usize = 32;
 
@@ -32,8 +30,6 @@ fn as_error(error: &dyn Any) -> Option<&(dyn Error + 'static)> {
         Some(&**boxed)
     } else if let Some(shared) = error.downcast_ref::<Arc<dyn Error + Send + Sync>>() {
         Some(&**shared)
-    } else if let Some(permanent) = error.downcast_ref::<PermanentError>() {
-        Some(permanent)
     } else {
         Some(error.downcast_ref::<io::Error>()?)
     }

@@ -39,7 +39,8 @@ impl PermanentError {
 impl fmt::Display for PermanentError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         DISPLAYED.set(true);
-        self.0.fmt(f)
+        // A handler's own error type offers no `source()`, but a transparent one passes the alternate flag on.
+        if f.alternate() { f.write_str(&error_chain::describe(&self.0)) } else { self.0.fmt(f) }
     }
 }
 
