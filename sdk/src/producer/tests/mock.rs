@@ -180,15 +180,19 @@ async fn twenty_topics_leave_a_dead_cluster_together_and_at_once() {
     assert_eq!(pair.producers.stats().free_bytes, 32 << 20);
 }
 
+/// Returns once the client has the messages. `in_flight` counts a send of another task before that.
+fn enqueue_ten(producer: &Producer) -> Vec<impl Future<Output = Result<Receipt, SendError>> + use<>> {
+    (0..10).map(|n| producer.try_send(message(&n.to_string())).unwrap()).collect()
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn closing_flushes_lingering_messages() {
     let pair = Pair::start(&["orders"], ProducerOptions::new().property("linger.ms", "10000"));
     let producer = pair.adopt("orders", "a").await;
-    let tasks: Vec<_> = (0..10).map(|n| send(&producer, &n.to_string())).collect();
-    until(|| producer.in_flight() == 10).await;
+    let sends = enqueue_ten(&producer);
     assert_eq!(within(Duration::from_secs(60), pair.producers.close(Duration::from_secs(50))).await, 0);
-    for task in tasks {
-        assert!(task.await.unwrap().is_ok());
+    for send in sends {
+        assert!(send.await.is_ok());
     }
     assert_eq!(pair.read("orders", "a").await.len(), 10);
 }
@@ -198,11 +202,10 @@ async fn closing_with_the_cluster_down_gives_each_send_one_result() {
     let pair = Pair::start(&["orders"], ProducerOptions::new());
     let producer = pair.adopt("orders", "a").await;
     pair.a.all_brokers_down().unwrap();
-    let tasks: Vec<_> = (0..10).map(|n| send(&producer, &n.to_string())).collect();
-    until(|| producer.in_flight() == 10).await;
+    let sends = enqueue_ten(&producer);
     assert_eq!(within(Duration::from_secs(60), pair.producers.close(Duration::from_secs(1))).await, 10);
-    for task in tasks {
-        let error = task.await.unwrap().unwrap_err();
+    for send in sends {
+        let error = send.await.unwrap_err();
         assert!(matches!(error, SendError::NotSent { .. } | SendError::Unknown { .. }), "{error}");
     }
     assert_eq!(producer.in_flight(), 0);
