@@ -45,8 +45,8 @@ pub(crate) struct RegistryArgs {
     #[arg(long, global = true, env = "ZMS_ZK_KEY", value_name = "FILE")]
     zk_key: Option<String>,
 
-    /// Who may change the ZooKeeper nodes that this command creates; not a Kafka ACL. open: everyone. guarded: only the
-    /// user of --zk-auth or --zk-sasl, while services can still read and register. Or a list as in zkCli.sh, such as
+    /// The ACL of the ZooKeeper nodes that this command creates; not a Kafka ACL. open: everyone may change them. guarded:
+    /// only the user of --zk-auth or --zk-sasl, while services can still read and register. Or a list as in zkCli.sh, such as
     /// auth::cdrwa,world:anyone:r. Default: guarded if a user is given, otherwise open.
     #[arg(long, global = true, env = "ZMS_ACL", value_name = "ACL")]
     acl: Option<NodeAcl>,

@@ -117,7 +117,7 @@ fn garbage() -> Vec<Bytes> {
         Bytes::from_static(br#"{"schema":1,"cluster":["a"],"bootstrap":{"a":1},"topic":{"topic":{}},"phase":["idle"]}"#),
         Bytes::from_static(br#"{"schema":1,"cluster":"../../etc","topic":"a/b","bootstrap":""}"#),
         Bytes::from_static(br#"{"schema":1,"cluster":"nowhere","topic":"orders,other","bootstrap":",,, "}"#),
-        Bytes::from_static(br#"{"schema":1,"cluster":"a","topic":"orders,other","bootstrap":""}"#),
+        Bytes::from_static(br#"{"schema":1,"cluster":"a","topic":"orders,orders","bootstrap":""}"#),
         Bytes::from_static(br#"{"schema":99,"cluster":"a","topic":"orders"}"#),
         Bytes::from_static(b"bindingTopic=orders,other\nbindingCluster=a\nclusterName=a\nbootAddr=\n"),
         Bytes::from_static(b"clusterName=\\u12\nbindingTopic=\\uZZZZ\n"),

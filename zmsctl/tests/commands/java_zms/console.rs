@@ -295,6 +295,8 @@ fn a_secured_cluster_that_the_console_adds_again_gets_no_plaintext_connection() 
     ));
     fixture.done("topic add $T --cluster a");
     fixture.done("group add $T --topic $T");
+    // `topic add` has looked for the topic, over TLS.
+    while broker.accept().is_ok() {}
     delete(&fixture, "/zms/cluster/a");
     ZmsConsole::new(&fixture.operator.registry).save_cluster("a", &bootstrap);
 

@@ -128,9 +128,14 @@ fn a_waiting_key_is_one_entry_until_its_assignment_ends() {
     fixture.add(0..64);
     fixture.pool.submit();
     fixture.wait("all others are done", |fixture| fixture.stats.snapshot().handled == 126);
-    fixture.wait("one key is left", |fixture| fixture.lanes() == 1);
+    fixture.wait("one key is left", |fixture| fixture.lanes() == 1 && fixture.stats.snapshot().failures == 1);
     fixture.assignment.stop();
-    assert_eq!((fixture.pool.purge(), fixture.lanes(), fixture.gauge.load()), (2, 0, Load::default()));
+    // A worker may still hold the key's first message, and then drops it itself.
+    let purged = fixture.pool.purge() as u64;
+    fixture.wait("both of its messages are dropped", |fixture| {
+        (purged + fixture.stats.snapshot().dropped, fixture.lanes(), fixture.gauge.load())
+            == (2, 0, Load::default())
+    });
 }
 
 #[test]
