@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use zms_core::consumer::{backpressure::Load, run_queue::Homed};
 
+use super::unsorted::UnsortedQueue;
 use crate::consumer::{
     handler::delivery::{Delivery, RecordBatch},
     partition::epoch::PartitionEpoch,
@@ -61,6 +62,10 @@ impl<'a> QueuedMessage<'a> {
         self.batch.records.offset(self.index as usize)
     }
 
+    pub(super) fn key(self) -> Option<&'a [u8]> {
+        self.batch.records.key(self.index as usize)
+    }
+
     pub(crate) fn delivery(self) -> Delivery {
         self.batch.records.delivery(self.index as usize, self.attempt)
     }
@@ -92,9 +97,9 @@ impl BatchSlice {
         &self.batch.assignment
     }
 
-    /// Returns the key of the first message.
-    pub(super) fn key(&self) -> Option<&[u8]> {
-        self.batch.records.key(self.from as usize)
+    /// Returns the records of the whole batch.
+    pub(super) fn records(&self) -> &RecordBatch {
+        &self.batch.records
     }
 
     pub(super) fn len(&self) -> usize {
@@ -145,6 +150,11 @@ impl BatchSlice {
         self.from < self.to
     }
 
+    /// Appends the batch's next message, which must exist.
+    pub(super) fn extend(&mut self) {
+        self.to += 1;
+    }
+
     /// Counts a failed attempt of the first message.
     pub(super) fn fail(&mut self) {
         self.attempt = self.attempt.saturating_add(1);
@@ -184,6 +194,8 @@ pub(super) enum Entry {
     One(BatchSlice),
     /// Unordered messages of one assignment, for one call of a batch handler.
     Many(Vec<BatchSlice>),
+    /// A partition's messages that have not been sorted into key lanes.
+    Unsorted(Arc<UnsortedQueue>),
 }
 
 /// Identifies a sequence of messages that are handled one at a time, in order.
@@ -209,7 +221,10 @@ impl Homed for Entry {
     fn home(&self) -> Option<usize> {
         match self {
             Self::Lane(Lane::Partition(partition), _) => Some(usize::try_from(*partition).unwrap_or(0)),
-            Self::Lane(Lane::StealablePartition(_) | Lane::Key(_), _) | Self::One(_) | Self::Many(_) => None,
+            Self::Lane(Lane::StealablePartition(_) | Lane::Key(_), _)
+            | Self::One(_)
+            | Self::Many(_)
+            | Self::Unsorted(_) => None,
         }
     }
 }

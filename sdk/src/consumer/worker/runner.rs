@@ -48,6 +48,8 @@ pub(crate) struct Worker {
     pub(super) shared: Arc<PoolState>,
     pub(super) handle: WorkerHandle<Entry>,
     pub(super) run: WorkerRun,
+    /// New entries for the run queue; empty between calls.
+    pub(super) ready: Vec<Entry>,
     /// Workers to wake; empty between calls.
     pub(super) wake: Vec<usize>,
 }
@@ -69,7 +71,7 @@ impl WorkerWaker {
     }
 }
 
-enum Step {
+pub(super) enum Step {
     /// A run has started. `woke_others` is set if other workers were woken for the remaining work.
     Handle {
         woke_others: bool,
@@ -79,14 +81,16 @@ enum Step {
 }
 
 impl Worker {
-    fn step(&mut self, clock: impl Fn() -> Instant) -> Step {
+    pub(super) fn step(&mut self, clock: impl Fn() -> Instant) -> Step {
+        let mut woke_others = false;
         loop {
             let next = self.shared.queue.next(&mut self.handle, &clock, &mut self.wake);
-            let woke_others = !self.wake.is_empty();
-            self.shared.wake(&mut self.wake);
+            woke_others |= self.queue_ready();
             match next {
                 Next::Run(entry) => {
-                    if self.run.open(entry, &self.shared.lanes, self.shared.batch_size) {
+                    let is_open = self.run.open(entry, &self.shared, &mut self.ready);
+                    woke_others |= self.queue_ready();
+                    if is_open {
                         return Step::Handle { woke_others };
                     }
                 }
@@ -96,16 +100,28 @@ impl Worker {
         }
     }
 
+    /// Queues the new entries and wakes workers. Returns `true` if it woke any.
+    fn queue_ready(&mut self) -> bool {
+        if !self.ready.is_empty() {
+            self.shared.queue.put(&mut self.ready, &mut self.wake);
+        }
+        let woke_others = !self.wake.is_empty();
+        self.shared.wake(&mut self.wake);
+        woke_others
+    }
+
     fn slots(&self) -> Option<Arc<CallSlots>> {
         self.shared.processor.limiter.slots.clone()
     }
 
-    fn finish_run(&mut self, clock: impl Fn() -> Instant) {
-        let left = retry_scheduler::reschedule(&self.shared, self.run.close(), clock);
-        if let Some(entry) = left {
+    pub(super) fn finish_run(&mut self, clock: impl Fn() -> Instant) {
+        let unfinished = self.run.close(&self.shared, &mut self.ready);
+        let left = retry_scheduler::reschedule(&self.shared, unfinished, clock);
+        // The worker took one entry, so it may put back only one.
+        if let Some(entry) = left.or_else(|| self.ready.pop()) {
             self.shared.queue.put_back(&self.handle, entry, &mut self.wake);
-            self.shared.wake(&mut self.wake);
         }
+        self.queue_ready();
         if let Some(until) = self.run.take_throttled_until() {
             self.shared.queue.hold(&mut self.handle, until, &mut self.wake);
             self.shared.wake(&mut self.wake);

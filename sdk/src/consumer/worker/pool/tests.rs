@@ -1,5 +1,7 @@
 //! Tests the pool without a poll thread.
 
+mod unsorted;
+
 use std::{
     sync::atomic::{AtomicUsize, Ordering::SeqCst},
     time::{Duration, Instant},
@@ -47,6 +49,11 @@ impl TestPool {
     where
         H: Fn(Delivery) -> Outcome + Send + Sync + 'static,
     {
+        let runner = Threads { name: "test".to_owned(), handler: Arc::new(PerMessage(handler)) };
+        Self::with_runner(ordering, workers, Arc::new(runner))
+    }
+
+    fn with_runner(ordering: Ordering, workers: usize, runner: Arc<dyn Runner>) -> Self {
         let origin = Origin::example();
         let (stats, gauge) = (Arc::new(Stats::default()), Arc::new(Gauge::default()));
         let policy = RetryPolicy::new();
@@ -56,7 +63,7 @@ impl TestPool {
             work_stealing: false,
             batch_size: BatchSize::One,
             batch_wait: Duration::ZERO,
-            runner: Arc::new(Threads { name: "test".to_owned(), handler: Arc::new(PerMessage(handler)) }),
+            runner,
             processor: Arc::new(OutcomeProcessor::new(
                 policy,
                 None,
@@ -85,6 +92,14 @@ impl TestPool {
         self.gauge.take(load);
         let records = self.assignment.batch_of(records.build());
         self.pool.add(BufferedBatch { assignment: Arc::clone(&self.assignment), records, load });
+    }
+
+    /// Stops the assignment, and starts another one at the next offset.
+    fn reassign(&mut self) {
+        self.assignment.stop();
+        let tracker = Tracker::new(Epoch(self.assignment.epoch.0 + 1), self.next, None);
+        self.assignment =
+            Arc::new(PartitionEpoch::new(Origin::example(), 0, Arc::clone(&self.gauge), tracker));
     }
 
     fn lanes(&self) -> usize {
