@@ -18,7 +18,7 @@ use rdkafka::{
 };
 use zms_sdk::{Delivery, Outcome, consumer::Ordering};
 
-use super::{Incumbent, Metric, TopicSetup, Workload};
+use super::{Incumbent, Metric, TopicSetup, Workload, consume_floor};
 use crate::{
     Failure,
     job::Job,
@@ -40,7 +40,7 @@ pub(super) const BY_PARTITION: Workload = Workload {
     note: None,
     ours: by_partition,
     standards: &[],
-    incumbents: &against(Goal::AtLeast(1.2), Goal::AtMost(0.7)),
+    incumbents: &against(Goal::AtLeast(1.3), Goal::AtMost(0.75)),
 };
 
 pub(super) const BY_KEY: Workload = Workload {
@@ -49,12 +49,12 @@ pub(super) const BY_KEY: Workload = Workload {
     stage: TopicSetup::Filled { partitions: 8, keys: Some(10_000) },
     mock_limit: 200_000,
     ours: by_key,
-    incumbents: &against(Goal::AtLeast(0.9), Goal::AtMost(1.1)),
+    incumbents: &against(Goal::AtLeast(1.0), Goal::AtMost(1.0)),
     ..BY_PARTITION
 };
 
-/// Both incumbents have the same goal, so it applies to the faster one.
-const fn against(goal: Goal, cpu: Goal) -> [Incumbent; 2] {
+/// Both rdkafka consumers have the same goal, so it applies to the faster one. The floor has none.
+const fn against(goal: Goal, cpu: Goal) -> [Incumbent; 3] {
     [
         Incumbent {
             name: "base",
@@ -71,6 +71,14 @@ const fn against(goal: Goal, cpu: Goal) -> [Incumbent; 2] {
             cpu_goal: Some(cpu),
             prepare: None,
             measure: stream,
+        },
+        Incumbent {
+            name: "floor",
+            what: "librdkafka's batch call in a loop that frees the messages and commits nothing",
+            goal: Goal::AtLeast(0.0),
+            cpu_goal: None,
+            prepare: None,
+            measure: consume_floor::measure,
         },
     ]
 }
@@ -113,8 +121,10 @@ struct SharedCount {
 struct Counter(AtomicU64);
 
 impl SharedCount {
-    /// The poll interval, which bounds the error of the measured time.
+    /// The poll interval near the end, which bounds the error of the measured time.
     const POLL_INTERVAL: Duration = Duration::from_millis(1);
+    /// More than any side handles in that interval. Until fewer are left, polling would only add to our side's CPU time.
+    const MAX_PER_INTERVAL: u64 = 10_000;
 
     fn handled(&self, payload: Option<&[u8]>) {
         std::hint::black_box(payload);
@@ -124,8 +134,10 @@ impl SharedCount {
 
     /// Waits until `messages` are handled, and returns the sample.
     async fn reached(&self, messages: u64) -> Result<Sample, Failure> {
-        while self.counters.iter().map(|counter| counter.0.load(Relaxed)).sum::<u64>() < messages {
-            tokio::time::sleep(Self::POLL_INTERVAL).await;
+        let handled = || self.counters.iter().map(|counter| counter.0.load(Relaxed)).sum::<u64>();
+        while let left @ 1.. = messages.saturating_sub(handled()) {
+            tokio::time::sleep(Self::POLL_INTERVAL * u32::try_from(left.div_ceil(Self::MAX_PER_INTERVAL))?)
+                .await;
         }
         Ok(self.watch.get().ok_or("there was nothing to handle")?.stop(messages - 1))
     }

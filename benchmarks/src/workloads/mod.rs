@@ -1,6 +1,7 @@
 //! The workloads, with their incumbents and goals.
 
 mod consume;
+mod consume_floor;
 mod feed;
 mod fill;
 mod java;
