@@ -72,10 +72,12 @@ impl Part {
 }
 
 impl Entry {
+    #[inline]
     fn key(&self) -> Option<Range<usize>> {
         (self.key != Part::ABSENT).then(|| self.start..self.start + self.key.len())
     }
 
+    #[inline]
     fn payload(&self) -> Option<Range<usize>> {
         let start = self.start + self.key.len();
         (self.payload != Part::ABSENT).then(|| start..start + self.payload.len())
@@ -119,6 +121,7 @@ impl Records {
     }
 
     /// Returns a record's offset.
+    #[inline]
     pub fn offset(&self, index: usize) -> i64 {
         self.entries[index].offset
     }
@@ -129,11 +132,13 @@ impl Records {
     }
 
     /// Returns a record's key.
+    #[inline]
     pub fn key(&self, index: usize) -> Option<&[u8]> {
         self.entries[index].key().map(|range| &self.bytes[range])
     }
 
     /// Returns a record's payload.
+    #[inline]
     pub fn payload(&self, index: usize) -> Option<&[u8]> {
         self.entries[index].payload().map(|range| &self.bytes[range])
     }
@@ -212,12 +217,14 @@ impl RecordsBuilder {
     }
 
     /// Returns whether a record of `size` bytes can join a batch of `load` without exceeding [`Records::FULL`].
+    #[inline]
     pub fn fits(load: Load, size: usize) -> bool {
         let Load { messages, bytes } = Records::FULL;
         load.messages == 0 || (load.messages < messages && load.bytes.saturating_add(size) <= bytes)
     }
 
     /// Adds a record.
+    #[inline]
     pub fn push(
         &mut self,
         offset: i64,
@@ -242,6 +249,7 @@ impl RecordsBuilder {
     }
 
     /// Returns the size of the batch, including headers.
+    #[inline]
     pub fn load(&self) -> Load {
         Load { messages: self.entries.len(), bytes: self.bytes.len() + self.headers.size() }
     }

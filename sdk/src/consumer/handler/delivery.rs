@@ -60,6 +60,7 @@ impl RecordBatch {
         self.0.records.len()
     }
 
+    #[inline]
     pub(crate) fn offset(&self, index: usize) -> i64 {
         self.0.records.offset(index)
     }
@@ -68,12 +69,14 @@ impl RecordBatch {
         self.0.records.key(index)
     }
 
+    #[inline]
     pub(crate) fn delivery(&self, index: usize, attempt: u32) -> Delivery {
         Delivery { batch: self.clone(), index, attempt }
     }
 }
 
 impl Delivery {
+    #[inline]
     fn records(&self) -> &Records {
         &self.batch.0.records
     }
@@ -107,11 +110,13 @@ impl Delivery {
     }
 
     /// Returns the offset.
+    #[inline]
     pub fn offset(&self) -> i64 {
         self.records().offset(self.index)
     }
 
     /// Returns the key.
+    #[inline]
     pub fn key(&self) -> Option<&[u8]> {
         self.records().key(self.index)
     }
@@ -122,6 +127,7 @@ impl Delivery {
     }
 
     /// Returns the payload, or `None` for a tombstone.
+    #[inline]
     pub fn payload(&self) -> Option<&[u8]> {
         self.records().payload(self.index)
     }

@@ -61,18 +61,21 @@ pub trait IntoOutcome {
 }
 
 impl IntoOutcome for Outcome {
+    #[inline]
     fn into_outcome(self) -> (Outcome, Option<String>) {
         (self, None)
     }
 }
 
 impl IntoOutcome for () {
+    #[inline]
     fn into_outcome(self) -> (Outcome, Option<String>) {
         (Outcome::Done, None)
     }
 }
 
 impl<O: IntoOutcome, E: Display> IntoOutcome for Result<O, E> {
+    #[inline]
     fn into_outcome(self) -> (Outcome, Option<String>) {
         match self {
             Ok(outcome) => outcome.into_outcome(),

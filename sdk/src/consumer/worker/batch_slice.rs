@@ -58,6 +58,7 @@ impl<'a> QueuedMessage<'a> {
         &self.batch.assignment
     }
 
+    #[inline]
     pub(crate) fn offset(self) -> i64 {
         self.batch.records.offset(self.index as usize)
     }
@@ -66,6 +67,7 @@ impl<'a> QueuedMessage<'a> {
         self.batch.records.key(self.index as usize)
     }
 
+    #[inline]
     pub(crate) fn delivery(self) -> Delivery {
         self.batch.records.delivery(self.index as usize, self.attempt)
     }
@@ -130,6 +132,7 @@ impl BatchSlice {
         })
     }
 
+    #[inline]
     pub(super) fn first(&self) -> QueuedMessage<'_> {
         QueuedMessage { batch: &self.batch, index: self.from, attempt: self.attempt }
     }

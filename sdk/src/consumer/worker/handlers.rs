@@ -58,6 +58,25 @@ pub(super) fn failure<T>(
     Some((error_type, reason.unwrap_or_else(|| format!("{outcome:?}"))))
 }
 
+/// Boxes a failure, so that the usual result is passed in a register through the layers around a call.
+#[inline]
+fn unless_done(result: HandlerResult) -> Option<Box<HandlerResult>> {
+    (!matches!(result.0, Outcome::Done)).then(|| Box::new(result))
+}
+
+/// Ends a call with one message.
+#[inline]
+fn end_call(run: &mut WorkerRun, trace: ProcessSpan, ended: CallResult<Option<Box<HandlerResult>>>) {
+    if let Some(ended) = ended.transpose() {
+        let ended = ended.map(|result| *result);
+        trace.end(|| failure(&ended, HandlerResult::clone));
+        run.end(ended);
+    } else {
+        trace.end(|| None);
+        run.end_done();
+    }
+}
+
 impl<H, O> BlockingHandler for PerMessage<H>
 where
     H: Fn(Delivery) -> O + Send + Sync + 'static,
@@ -67,10 +86,11 @@ where
         while let Some(delivery) = run.next() {
             let trace = ProcessSpan::begin(from_ref(&delivery), traced);
             let ended = catch_unwind(AssertUnwindSafe(|| {
-                run.call_blocking(|| trace.call(|| (self.0)(delivery).into_outcome_with_causes()))
+                run.call_blocking(|| {
+                    trace.call(|| unless_done((self.0)(delivery).into_outcome_with_causes()))
+                })
             }));
-            trace.end(|| failure(&ended, HandlerResult::clone));
-            run.end(ended);
+            end_call(run, trace, ended);
         }
     }
 }
@@ -118,14 +138,17 @@ pub(super) async fn call_async<F>(
     // The handler can panic before it returns a future, so it is called inside the async block.
     let call = async {
         let call = pin!(handler(delivery));
-        match within(processor.timeout, call).await {
-            Some(outcome) => outcome.into_outcome_with_causes(),
-            None => processor.timed_out(),
+        match processor.timeout {
+            None => unless_done(call.await.into_outcome_with_causes()),
+            // Boxed, or the timer would enlarge the future that every call moves.
+            Some(timeout) => unless_done(match Box::pin(tokio::time::timeout(timeout, call)).await {
+                Ok(outcome) => outcome.into_outcome_with_causes(),
+                Err(_) => processor.timed_out(),
+            }),
         }
     };
     let ended = AssertUnwindSafe(trace.wait(call)).catch_unwind().await;
-    trace.end(|| failure(&ended, HandlerResult::clone));
-    run.end(ended);
+    end_call(run, trace, ended);
 }
 
 /// Returns `None` if `timeout` passes first.

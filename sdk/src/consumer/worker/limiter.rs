@@ -60,6 +60,7 @@ impl HandlerLimiter {
     }
 
     /// Returns how many of `max` messages may be handled now, or else the time of the next permit.
+    #[inline]
     pub(super) fn permits(&self, max: usize) -> Result<usize, Instant> {
         let Some(bucket) = &self.bucket else { return Ok(max) };
         let wanted = NonZeroU32::new(u32::try_from(max).unwrap_or(u32::MAX)).unwrap_or(NonZeroU32::MIN);

@@ -160,7 +160,7 @@ impl OutcomeProcessor {
         Some(self.retry.dead_letter_delay(failures, fastrand::u64(..)))
     }
 
-    fn complete(&self, message: QueuedMessage<'_>, guard: &RunGuard, worker: usize) {
+    pub(super) fn complete(&self, message: QueuedMessage<'_>, guard: &RunGuard, worker: usize) {
         match guard.complete(message.offset()) {
             Completed::Counted => self.stats.handled_by.increment(worker),
             Completed::Late | Completed::Unknown => {

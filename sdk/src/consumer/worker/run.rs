@@ -118,7 +118,14 @@ impl WorkerRun {
     }
 
     /// Returns the next message to handle. The caller must pass the result to [`end`](Self::end).
+    #[inline]
     pub(super) fn next(&mut self) -> Option<Delivery> {
+        self.begin_next()?;
+        Some(self.slices.front()?.first().delivery())
+    }
+
+    /// Begins the call for the first message. `None` ends the run.
+    fn begin_next(&mut self) -> Option<()> {
         // The pool is resized between runs, so a pending resize ends this one.
         if self.retry_delay.is_some() || self.resized || self.has_dead_letter() {
             return None;
@@ -130,9 +137,32 @@ impl WorkerRun {
         if attempt > 1 {
             self.processor.stats.retries.increment();
         }
-        let delivery = message.delivery();
         self.begin_call(offset..=offset, attempt);
-        Some(delivery)
+        Some(())
+    }
+
+    /// Like [`end`](Self::end) with [`Outcome::Done`].
+    pub(super) fn end_done(&mut self) {
+        self.end_call();
+        let (Some(slice), Some(guard)) = (self.slices.front(), &self.guard) else { return };
+        if !guard.was_cancelled([slice.first().offset()]) {
+            self.processor.complete(slice.first(), guard, self.worker);
+            self.advance();
+        }
+    }
+
+    /// Moves past the first message, which is done.
+    fn advance(&mut self) {
+        let Some(slice) = self.slices.front_mut() else { return };
+        if slice.advance() {
+            return;
+        }
+        if self.unsorted.as_ref().is_some_and(UnsortedRun::advance) {
+            slice.extend();
+        } else {
+            self.slices.pop_front();
+            self.guard = None;
+        }
     }
 
     pub(super) fn end(&mut self, ended: CallResult<HandlerResult>) {
@@ -144,12 +174,7 @@ impl WorkerRun {
             return;
         }
         match self.processor.process(slice.first(), guard, self.worker, result) {
-            NextAction::Done if slice.advance() => {}
-            NextAction::Done if self.unsorted.as_ref().is_some_and(UnsortedRun::advance) => slice.extend(),
-            NextAction::Done => {
-                self.slices.pop_front();
-                self.guard = None;
-            }
+            NextAction::Done => self.advance(),
             NextAction::Retry(delay) => {
                 self.retry_delay = Some(delay);
                 slice.fail();
@@ -219,6 +244,7 @@ impl WorkerRun {
         self.slices = failed;
     }
 
+    #[inline]
     pub(super) fn processor(&self) -> &OutcomeProcessor {
         &self.processor
     }
@@ -281,6 +307,7 @@ impl WorkerRun {
         }
     }
 
+    #[inline]
     fn end_call(&mut self) {
         self.stopwatch.end(&self.processor.stats.times, Instant::now);
         if let Some(call) = self.call.take() {
