@@ -91,7 +91,7 @@ async fn send_a_batch(zms: &Zms) -> Result {
     Ok(())
 }
 
-/// `send_json` and `send_written` serialize straight into the send buffer.
+/// `send_json` and `send_written` serialize the payload themselves.
 async fn serialize_in_place(zms: &Zms) -> Result {
     // Anything that implements `serde::Serialize`.
     let order = BTreeMap::from([("id", 42), ("cents", 1999)]);

@@ -106,7 +106,7 @@ pub use crate::{
         Delivery, NotReady, Outcome, RetryPolicy, ShutdownError, SubscribeError, Subscriber, Subscription,
     },
     message::{
-        Header, Message, Receipt,
+        Header, Message, MessageRef, Receipt,
         headers::{HeaderRef, Headers, HeadersIter},
     },
     producer::{Producer, SendError, Sending},

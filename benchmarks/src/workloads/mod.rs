@@ -7,6 +7,8 @@ mod fill;
 mod java;
 mod payload;
 mod produce;
+mod produce_floor;
+mod produce_service;
 mod roundtrip;
 mod route;
 mod schedule;
@@ -34,9 +36,14 @@ pub(crate) use fill::fill;
 pub(crate) const ALL: &[Workload] = &[
     roundtrip::WORKLOAD,
     produce::SMALL,
+    produce::BORROWED,
     produce::AWAITED,
+    produce_service::OWNED,
+    produce_service::BORROWED,
     produce::KIB,
+    produce::KIB_EQUAL_MEMORY,
     produce::LARGE,
+    produce::LARGE_EQUAL_MEMORY,
     produce::HUGE,
     route::WORKLOAD,
     consume::BY_PARTITION,

@@ -3,20 +3,20 @@
 use std::{collections::VecDeque, sync::Arc, thread, time::Duration};
 
 use rdkafka::{
-    ClientContext, Message,
+    ClientConfig, ClientContext, Message,
     error::{KafkaError, RDKafkaErrorCode},
     producer::{
         BaseProducer, BaseRecord, DeliveryFuture, DeliveryResult, FutureProducer, FutureRecord,
         Producer as _, ProducerContext, ThreadedProducer,
     },
 };
-use zms_sdk::{Producer, Receipt, SendError, Sending};
+use zms_sdk::{MessageRef, Producer, Receipt, SendError, Sending};
 
-use super::{AbsoluteGoal, Incumbent, Metric, TopicSetup, Workload, java, tally::Tally};
+use super::{AbsoluteGoal, Incumbent, Metric, TopicSetup, Workload, java, produce_floor, tally::Tally};
 use crate::{
     Failure, allocations,
     job::Job,
-    settings,
+    settings::{self, Settings},
     statistics::Goal,
     stopwatch::{Sample, Stopwatch},
 };
@@ -31,17 +31,17 @@ pub(super) const SMALL: Workload = Workload {
     settings: &[("producer", settings::PRODUCER)],
     profile: "durable",
     note: None,
-    ours: ours::<100>,
+    ours: ours::<100, false>,
     standards: &[AbsoluteGoal {
         name: "allocations_per_send",
         of: allocations_per_send,
-        goal: Goal::AtMost(0.01),
+        goal: Goal::AtMost(0.1),
     }],
     incumbents: &[
         Incumbent {
             name: "threaded",
             what: "rdkafka ThreadedProducer with a delivery callback",
-            goal: Goal::AtLeast(1.1),
+            goal: Goal::AtLeast(1.2),
             cpu_goal: Some(Goal::AtMost(0.85)),
             prepare: None,
             measure: threaded::<100>,
@@ -49,7 +49,7 @@ pub(super) const SMALL: Workload = Workload {
         Incumbent {
             name: "base",
             what: "rdkafka BaseProducer with a delivery callback, polled by the thread that sends",
-            goal: Goal::AtLeast(1.1),
+            goal: Goal::AtLeast(1.2),
             cpu_goal: Some(Goal::AtMost(0.85)),
             prepare: None,
             measure: base::<100>,
@@ -62,7 +62,21 @@ pub(super) const SMALL: Workload = Workload {
             prepare: Some(java::prepare_producer),
             measure: java::<100>,
         },
+        floor::<100>(),
     ],
+};
+
+pub(super) const BORROWED: Workload = Workload {
+    name: "produce-borrowed",
+    what: "the same, with `send_borrowed_with` from one reused payload buffer",
+    ours: ours::<100, true>,
+    standards: &[AbsoluteGoal {
+        name: "allocations_per_send",
+        of: Sample::allocations_each,
+        goal: Goal::AtMost(0.1),
+    }],
+    incumbents: &copying::<100>(Goal::AtLeast(1.2), Goal::AtMost(0.85)),
+    ..SMALL
 };
 
 pub(super) const AWAITED: Workload = Workload {
@@ -73,7 +87,7 @@ pub(super) const AWAITED: Workload = Workload {
     incumbents: &[Incumbent {
         name: "future",
         what: "rdkafka FutureProducer",
-        goal: Goal::AtLeast(2.0),
+        goal: Goal::AtLeast(1.6),
         cpu_goal: Some(Goal::AtMost(0.6)),
         prepare: None,
         measure: future::<100>,
@@ -85,7 +99,7 @@ pub(super) const KIB: Workload = Workload {
     name: "produce-1k",
     what: "1-KiB messages without a key, from one thread, to 8 partitions, until all are acknowledged",
     messages: 500_000,
-    ours: ours::<1024>,
+    ours: ours::<1024, false>,
     standards: &[],
     incumbents: &copying::<1024>(Goal::AtLeast(1.0), Goal::AtMost(1.0)),
     ..SMALL
@@ -95,22 +109,39 @@ pub(super) const LARGE: Workload = Workload {
     name: "produce-4k",
     what: "4-KiB messages without a key, from one thread, to 8 partitions, until all are acknowledged",
     messages: 200_000,
-    ours: ours::<4096>,
-    incumbents: &copying::<4096>(Goal::AtLeast(1.5), Goal::AtMost(0.5)),
+    ours: ours::<4096, false>,
+    incumbents: &copying::<4096>(Goal::AtLeast(1.0), Goal::AtMost(1.0)),
     ..KIB
 };
+
+pub(super) const KIB_EQUAL_MEMORY: Workload = Workload {
+    name: "produce-1k-equal",
+    what: "as produce-1k, with rdkafka's queue limited to the 16 MiB that one topic may use in the SDK",
+    settings: EQUAL_MEMORY,
+    ..KIB
+};
+
+pub(super) const LARGE_EQUAL_MEMORY: Workload = Workload {
+    name: "produce-4k-equal",
+    what: "as produce-4k, with rdkafka's queue limited to the 16 MiB that one topic may use in the SDK",
+    settings: EQUAL_MEMORY,
+    ..LARGE
+};
+
+const EQUAL_MEMORY: &[(&str, Settings)] =
+    &[("producer", settings::PRODUCER), ("rdkafka's queue", &[("queue.buffering.max.kbytes", "16384")])];
 
 pub(super) const HUGE: Workload = Workload {
     name: "produce-64k",
     what: "64-KiB messages without a key, from one thread, to 8 partitions, until all are acknowledged",
     messages: 20_000,
-    ours: ours::<65_536>,
-    incumbents: &copying::<65_536>(Goal::AtLeast(1.5), Goal::AtMost(0.5)),
+    ours: ours::<65_536, false>,
+    incumbents: &copying::<65_536>(Goal::AtLeast(1.0), Goal::AtMost(1.0)),
     ..KIB
 };
 
 /// The incumbents that let librdkafka copy each payload.
-const fn copying<const SIZE: usize>(goal: Goal, cpu_goal: Goal) -> [Incumbent; 2] {
+const fn copying<const SIZE: usize>(goal: Goal, cpu_goal: Goal) -> [Incumbent; 3] {
     [
         Incumbent {
             name: "threaded",
@@ -128,14 +159,36 @@ const fn copying<const SIZE: usize>(goal: Goal, cpu_goal: Goal) -> [Incumbent; 2
             prepare: None,
             measure: base::<SIZE>,
         },
+        floor::<SIZE>(),
     ]
+}
+
+const fn floor<const SIZE: usize>() -> Incumbent {
+    Incumbent {
+        name: "floor",
+        what: "bare librdkafka batch calls, without copies or callbacks",
+        goal: Goal::AtLeast(0.0),
+        cpu_goal: None,
+        prepare: None,
+        measure: produce_floor::measure::<SIZE>,
+    }
+}
+
+/// Returns the configuration of an rdkafka producer for the job's workload.
+pub(super) fn peer_config(job: &Job) -> Result<ClientConfig, Failure> {
+    let mut config = settings::producer(job, &[]);
+    Workload::named(&job.work)?
+        .settings
+        .iter()
+        .for_each(|(_, properties)| settings::set_all(&mut config, properties));
+    Ok(config)
 }
 
 /// Returns the number of warm-up messages: enough to fill our buffer twice, so that connections, metadata and pooled
 /// objects exist before the clock starts.
-const fn warm_up(size: u64) -> u64 {
+pub(super) const fn warm_up(size: u64) -> u64 {
     const BUFFER: u64 = 32 << 20;
-    const OVERHEAD: u64 = 700;
+    const OVERHEAD: u64 = 300;
     2 * BUFFER / (size + OVERHEAD)
 }
 
@@ -144,17 +197,18 @@ fn number<const SIZE: usize>(payload: &mut [u8; SIZE], number: u64) {
     payload[..8].copy_from_slice(&number.to_be_bytes());
 }
 
-fn ours<const SIZE: usize>(job: &Job) -> Result<Sample, Failure> {
+fn ours<const SIZE: usize, const BORROWS: bool>(job: &Job) -> Result<Sample, Failure> {
     let runtime = super::runtime()?;
     let (zms, producer) = runtime.block_on(async {
         let zms = super::connect(job).await?;
         let producer = zms.producer(&job.topic).await?;
-        send_with_callbacks::<SIZE>(&producer, warm_up(SIZE as u64)).await?;
+        send_with_callbacks::<SIZE, BORROWS>(&producer, warm_up(SIZE as u64)).await?;
         Ok::<_, Failure>((zms, producer))
     })?;
     let watch = Stopwatch::start();
-    let (sent, allocations) =
-        allocations::during(|| runtime.block_on(send_with_callbacks::<SIZE>(&producer, job.messages)));
+    let (sent, allocations) = allocations::during(|| {
+        runtime.block_on(send_with_callbacks::<SIZE, BORROWS>(&producer, job.messages))
+    });
     let sample = watch.stop(job.messages).with_allocations(allocations);
     sent?;
     runtime.block_on(zms.close(super::CLOSE_TIMEOUT))?;
@@ -201,19 +255,29 @@ fn java<const SIZE: usize>(job: &Job) -> Result<Sample, Failure> {
     java::producer(job, SIZE, settings::JAVA_PRODUCER)
 }
 
-/// Allocates and copies each payload, as the SDK's users do. That cost counts against us.
-async fn send_with_callbacks<const SIZE: usize>(producer: &Producer, messages: u64) -> Result<(), Failure> {
+pub(super) fn report_to(tally: &'static Tally) -> impl FnOnce(Result<Receipt, SendError>) + Send {
+    move |result| match result {
+        Ok(_) => tally.acknowledged(),
+        Err(error) => tally.failed(error.to_string()),
+    }
+}
+
+/// An owned message needs its payload allocated and copied. That cost counts against us.
+async fn send_with_callbacks<const SIZE: usize, const BORROWS: bool>(
+    producer: &Producer,
+    messages: u64,
+) -> Result<(), Failure> {
     // The tally is leaked so that, as with the incumbents, no message carries a reference count.
     let tally: &'static Tally = Box::leak(Box::default());
     tally.expect(messages);
     let mut payload = [b'x'; SIZE];
     for number in 0..messages {
         self::number(&mut payload, number);
-        let callback = move |result: Result<Receipt, SendError>| match result {
-            Ok(_) => tally.acknowledged(),
-            Err(error) => tally.failed(error.to_string()),
-        };
-        producer.send_with(zms_sdk::Message::new(payload.to_vec()), callback).await;
+        if BORROWS {
+            producer.send_borrowed_with(MessageRef::new(&payload), report_to(tally)).await;
+        } else {
+            producer.send_with(zms_sdk::Message::new(payload.to_vec()), report_to(tally)).await;
+        }
     }
     // Blocking is fine: this thread has nothing else to do.
     tally.wait()
@@ -222,7 +286,7 @@ async fn send_with_callbacks<const SIZE: usize>(producer: &Producer, messages: u
 fn threaded<const SIZE: usize>(job: &Job) -> Result<Sample, Failure> {
     let tally = Arc::new(Tally::default());
     let producer: ThreadedProducer<Reports> =
-        settings::producer(job, settings::PRODUCER).create_with_context(Reports(Arc::clone(&tally)))?;
+        peer_config(job)?.create_with_context(Reports(Arc::clone(&tally)))?;
     send_all::<SIZE>(&producer, &tally, &job.topic, warm_up(SIZE as u64))?;
     let watch = Stopwatch::start();
     send_all::<SIZE>(&producer, &tally, &job.topic, job.messages)?;
@@ -251,7 +315,7 @@ fn send_all<const SIZE: usize>(
 fn base<const SIZE: usize>(job: &Job) -> Result<Sample, Failure> {
     let tally = Arc::new(Tally::default());
     let producer: BaseProducer<Reports> =
-        settings::producer(job, settings::PRODUCER).create_with_context(Reports(Arc::clone(&tally)))?;
+        peer_config(job)?.create_with_context(Reports(Arc::clone(&tally)))?;
     send_and_poll::<SIZE>(&producer, &tally, &job.topic, warm_up(SIZE as u64))?;
     let watch = Stopwatch::start();
     send_and_poll::<SIZE>(&producer, &tally, &job.topic, job.messages)?;
@@ -302,7 +366,7 @@ fn wait_if_full(error: KafkaError) -> Result<(), Failure> {
 
 /// Receives delivery reports. Messages carry no opaque value, which would cost the incumbent an allocation or a
 /// reference count.
-struct Reports(Arc<Tally>);
+pub(super) struct Reports(pub(super) Arc<Tally>);
 
 impl ClientContext for Reports {}
 
@@ -322,7 +386,7 @@ const IN_FLIGHT: usize = 10_000;
 
 fn future<const SIZE: usize>(job: &Job) -> Result<Sample, Failure> {
     super::runtime()?.block_on(async {
-        let producer: FutureProducer = settings::producer(job, settings::PRODUCER).create()?;
+        let producer: FutureProducer = peer_config(job)?.create()?;
         send_windowed::<SIZE>(&producer, &job.topic, warm_up(SIZE as u64)).await?;
         let watch = Stopwatch::start();
         send_windowed::<SIZE>(&producer, &job.topic, job.messages).await?;

@@ -137,7 +137,7 @@ impl Zms {
         }
     }
 
-    /// Sends `value` as JSON, serializing it directly into the send buffer. See [`Producer::send_json`].
+    /// Sends `value` as JSON. See [`Producer::send_json`].
     ///
     /// ```
     /// # #[cfg(feature = "testing")]
@@ -168,7 +168,7 @@ impl Zms {
         }
     }
 
-    /// Sends a message whose payload `write` produces directly in the send buffer. See [`Producer::send_written`].
+    /// Sends a message whose payload `write` serializes. See [`Producer::send_written`].
     ///
     /// # Errors
     /// Those of [`Producer::send_written`].

@@ -4,6 +4,7 @@
 //! and must not run on an async worker thread.
 
 mod admin;
+mod block;
 pub(crate) mod client_id;
 mod compat;
 mod consumer;
@@ -22,6 +23,7 @@ pub(crate) mod standby;
 
 pub use zms_core::consumer::{assignor::GroupDescription, commit_metadata::TopicId};
 
+pub(crate) use self::block::{BlockRecords, PackedRecords, RecordBlock, StagedBlock};
 #[doc(hidden)]
 pub use self::compat::{moving, port};
 #[cfg(all(test, feature = "testing"))]

@@ -1,17 +1,18 @@
 //! The producer client of an engine, and its delivery results.
 
-use std::{any::Any, fmt, time::Duration};
+use std::{any::Any, fmt, sync::Arc, time::Duration};
 
 use zms_core::metadata::name::TopicName;
 
 use super::{
     admin::TopicInfo,
+    block::{RecordBlock, RecordInBlock, StagedBlock},
     failure::{EngineError, FailureKind},
 };
 use crate::message::Message;
 
-/// A client copies a record whose key and payload have at most this many bytes, and keeps the copy until the delivery
-/// report. The send buffer accounts for that copy.
+/// A client may copy a record whose key and payload have at most this many bytes, and keep the copy until the delivery
+/// report. The send buffer's overhead for each record covers that copy.
 pub const COPIED: usize = 128;
 
 /// The delivery result of a record. Every accepted record gets exactly one.
@@ -180,6 +181,46 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     /// The client may still send them, but does not report the result. Returns none if the engine does not support this.
     fn recall(&self, _wanted: &dyn Fn(&dyn Completion) -> bool) -> Vec<(Message, Ticket)> {
         Vec::new()
+    }
+
+    /// Enqueues a block's records in order without blocking, and returns the indices of the refused ones in order.
+    #[doc(hidden)]
+    fn produce_block(&self, topic: &TopicName, block: &Arc<dyn RecordBlock>) -> Vec<(usize, EngineError)> {
+        let record = |index| {
+            let completion = Box::new(RecordInBlock { block: block.clone(), index });
+            (block.records().message(index), Ticket::new(completion))
+        };
+        let refused = match block.records().len() {
+            1 => {
+                let (message, ticket) = record(0);
+                Vec::from_iter(self.produce(topic, message, ticket).err())
+            }
+            count => self.produce_all(topic, (0..count).map(record).collect()),
+        };
+        let indexed = |Refused { error, ticket, .. }| match RecordInBlock::from_ticket(ticket) {
+            Ok(record) => Some((record.index, error)),
+            Err(ticket) => {
+                ticket.complete(Outcome::NotSent(error));
+                None
+            }
+        };
+        refused.into_iter().filter_map(indexed).collect()
+    }
+
+    /// Returns the records of the blocks that match `wanted`, in the order in which they were enqueued. The caller takes
+    /// them back, and ignores any report for them.
+    #[doc(hidden)]
+    fn recall_blocks(&self, wanted: &dyn Fn(&dyn RecordBlock) -> bool) -> Vec<(Arc<dyn RecordBlock>, usize)> {
+        let recalled =
+            self.recall(&|completion| RecordInBlock::of(completion).is_some_and(|it| wanted(&*it.block)));
+        let records = recalled.into_iter().filter_map(|(_, ticket)| RecordInBlock::from_ticket(ticket).ok());
+        records.map(|record| (record.block, record.index)).collect()
+    }
+
+    /// Has the client send `block` within about a millisecond, on another thread. Returns `false` if the client will not.
+    #[doc(hidden)]
+    fn stage(&self, _block: Arc<dyn StagedBlock>) -> bool {
+        false
     }
 
     /// Blocking: fetches a topic's metadata, so that its first record does not wait for it.

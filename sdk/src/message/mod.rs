@@ -1,9 +1,13 @@
 //! Outgoing messages, their headers and their receipts.
 
+mod borrowed;
 pub(crate) mod headers;
 
 use bytes::Bytes;
 use zms_core::metadata::name::{ClusterName, TopicName};
+
+pub(crate) use self::borrowed::HeaderList;
+pub use self::borrowed::MessageRef;
 
 /// A message to send.
 ///

@@ -34,7 +34,10 @@ impl Producer {
     /// The same as for [`send`](Self::send), and [`AsyncThread`](SendError::AsyncThread) on a thread of an async
     /// runtime. The error returns the message unchanged if no client got it.
     pub fn send_blocking(&self, message: Message) -> SendResult {
-        let message = may_block(self.topic.name.as_str(), message)?;
+        let message = match self.stage(may_block(self.topic.name.as_str(), message)?) {
+            Ok(sending) => return sending.wait(),
+            Err(message) => message,
+        };
         let started = Instant::now();
         match self.acquire_blocking(footprint(&message), started) {
             Ok(permit) => self.start_send(message, permit).wait(),

@@ -12,7 +12,7 @@ use zms_core::{
 use super::{
     buffer::{AcquireError, BufferPermit, footprint},
     clients::FlushGuard,
-    pipeline::{PendingRecord, Reply, RouteWait, SendContext, SendResult},
+    pipeline::{Caller, PendingRecord, Reply, Respond, RouteWait, SendContext, SendResult},
     sending::Sending,
     status::{Returned, SendError, WaitGuard},
     topics::TopicRef,
@@ -54,6 +54,13 @@ impl Producer {
     /// # Errors
     /// [`SendError`] tells whether the message may have arrived, and returns the message if no client got it.
     pub async fn send(&self, message: Message) -> Result<Receipt, SendError> {
+        match self.stage(message) {
+            Ok(sending) => sending.await,
+            Err(message) => self.send_alone(message).await,
+        }
+    }
+
+    pub(super) async fn send_alone(&self, message: Message) -> SendResult {
         match self.acquire(footprint(&message)).await {
             Ok(permit) => self.start_send(message, permit).await,
             Err(failure) => Err(self.reject(failure, message)),
@@ -67,7 +74,14 @@ impl Producer {
     /// callback runs before the future completes.
     ///
     /// If the future is dropped before it has memory, nothing is sent and the callback is not called.
-    pub async fn send_with(&self, message: Message, callback: impl FnOnce(SendResult) + Send + 'static) {
+    pub async fn send_with(&self, mut message: Message, callback: impl FnOnce(SendResult) + Send + 'static) {
+        if let Some(reservation) = self.topic.reserve(&(&message).into(), false) {
+            return reservation.fill(&mut message, callback);
+        }
+        self.send_alone_with(message, callback).await;
+    }
+
+    pub(super) async fn send_alone_with(&self, message: Message, callback: impl Respond) {
         let permit = self.acquire(footprint(&message)).await;
         self.submit_with_callback(message, permit, callback);
         if let TopicRef::Pending(request) = &self.topic {
@@ -78,7 +92,10 @@ impl Producer {
 
     /// Sends a message without waiting and without reporting the result. The message is dropped if the send buffer is
     /// full. Dropped and failed messages are counted.
-    pub fn send_oneway(&self, message: Message) {
+    pub fn send_oneway(&self, mut message: Message) {
+        if let Some(reservation) = self.topic.reserve(&(&message).into(), false) {
+            return reservation.fill(&mut message, Reply::OneWay);
+        }
         match self.try_acquire(footprint(&message)) {
             Ok(permit) => self.topic.submit(self.record(message, permit, Reply::OneWay)),
             Err(failure) => {
@@ -86,7 +103,7 @@ impl Producer {
                 if !self.topic.drop_logged.swap(true, Ordering::Relaxed) {
                     tracing::warn!(refusal = %error, "a one-way message was dropped; further ones are only counted");
                 }
-                Reply::OneWay.complete(Err(error), &self.topic.shared.counters);
+                Reply::OneWay.fail(error, &self.topic.shared.counters);
             }
         }
     }
@@ -114,6 +131,10 @@ impl Producer {
     /// Fails if the buffer is full ([`BufferFull`](SendError::BufferFull)), the message is too large, the handle is
     /// closed, or no client can be opened. [`into_message`](SendError::into_message) returns the message unchanged.
     pub fn try_send(&self, message: Message) -> Result<Sending, SendError> {
+        self.stage(message).or_else(|message| self.try_send_alone(message))
+    }
+
+    pub(super) fn try_send_alone(&self, message: Message) -> Result<Sending, SendError> {
         match self.try_acquire(footprint(&message)) {
             Ok(permit) => self.start_send(message, permit).unless_failed(),
             Err(failure) => Err(self.reject(failure, message)),
@@ -122,6 +143,7 @@ impl Producer {
 
     /// Like [`send_with`](Self::send_with), but fails instead of waiting for memory.
     pub(crate) fn try_send_with(&self, message: Message, callback: impl FnOnce(SendResult) + Send + 'static) {
+        self.topic.flush_staged();
         let permit = self.try_acquire(footprint(&message));
         self.submit_with_callback(message, permit, callback);
     }
@@ -151,7 +173,7 @@ impl Producer {
 
     /// Returns the number of messages that wait for their delivery report. Held messages are not included.
     pub fn in_flight(&self) -> usize {
-        self.topic.in_use().map_or(0, |pipeline| pipeline.in_flight())
+        self.topic.in_use().map_or(0, |pipeline| pipeline.staged() + pipeline.in_flight())
     }
 
     /// Waits up to `max_block` for memory in the send buffer.
@@ -196,6 +218,20 @@ impl Producer {
         (flushes, wait)
     }
 
+    /// Copies a message into the topic's open block, or returns it if it has to be sent by itself.
+    #[inline]
+    pub(super) fn stage(&self, mut message: Message) -> Result<Sending, Message> {
+        let Some(reservation) = self.topic.reserve(&(&message).into(), true) else { return Err(message) };
+        let (reply, sending) = self.channel();
+        reservation.fill(&mut message, reply);
+        Ok(sending)
+    }
+
+    pub(super) fn channel(&self) -> (Reply, Sending) {
+        let (caller, result) = oneshot::channel();
+        (Reply::Future(caller), Sending::new(result, self.topic.clone()))
+    }
+
     /// Submits a message that has its memory.
     pub(super) fn start_send(&self, message: Message, permit: BufferPermit) -> Sending {
         let (record, sending) = self.awaitable_record(message, permit);
@@ -207,16 +243,15 @@ impl Producer {
         &self,
         message: Message,
         permit: Result<BufferPermit, AcquireFailure>,
-        callback: impl FnOnce(SendResult) + Send + 'static,
+        callback: impl Respond,
     ) {
-        let shared = &self.topic.shared;
-        let reply = Reply::callback(callback, &shared.callbacks);
+        let reply = callback.into_reply();
         match permit {
             Ok(permit) => self.topic.submit(self.record(message, permit, reply)),
             Err(failure) => {
-                reply.complete(
-                    Err(self.buffer_error(failure, footprint(&message), message)),
-                    &shared.counters,
+                reply.fail(
+                    self.buffer_error(failure, footprint(&message), message),
+                    &self.topic.shared.counters,
                 );
             }
         }
@@ -227,13 +262,13 @@ impl Producer {
         message: Message,
         permit: BufferPermit,
     ) -> (PendingRecord, Sending) {
-        let (caller, result) = oneshot::channel();
-        (self.record(message, permit, Reply::Future(caller)), Sending::new(result, self.topic.clone()))
+        let (reply, sending) = self.channel();
+        (self.record(message, permit, reply), sending)
     }
 
     fn record(&self, mut message: Message, permit: BufferPermit, reply: Reply) -> PendingRecord {
         let trace = trace::SendSpan::begin(self.topic.name.as_str(), &mut message);
-        let mut record = PendingRecord::new(message, SendContext::new(permit, reply, trace));
+        let mut record = PendingRecord::new(message, SendContext::new(permit, Caller { reply, trace }));
         if let TopicRef::Pending(request) = &self.topic {
             record.route_wait =
                 Some(Box::new(RouteWait::new(request.last_attempt, &self.topic.shared.counters)));

@@ -17,6 +17,7 @@
 
 mod batch;
 mod blocking;
+mod borrowed;
 mod buffer;
 mod clients;
 mod cutover;

@@ -218,7 +218,7 @@ impl Producers {
     }
 
     fn abort_held(&self) -> usize {
-        self.topics.pipelines().iter().map(|pipeline| pipeline.abort()).sum()
+        self.topics.pipelines().iter().map(TopicPipeline::abort).sum()
     }
 
     /// Returns the number of accepted records that have no result yet.

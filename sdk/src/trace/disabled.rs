@@ -6,6 +6,9 @@ use crate::message::{Message, Receipt};
 
 pub(crate) const COST: usize = 0;
 
+/// The span of every send.
+pub(crate) const UNTRACED: Option<SendSpan> = Some(SendSpan);
+
 pub(crate) struct SendSpan;
 
 pub(crate) struct ProcessSpan;

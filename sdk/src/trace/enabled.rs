@@ -14,6 +14,9 @@ use crate::message::{Message, Receipt};
 /// The bytes that the trace header takes in the buffer pool: two copies, plus the overhead of any header.
 pub(crate) const COST: usize = 2 * (PARENT.len() + 55) + 160;
 
+/// `None`, because each send needs a span of its own.
+pub(crate) const UNTRACED: Option<SendSpan> = None;
+
 const SCOPE: &str = "zms-sdk";
 const PARTITION: &str = "messaging.destination.partition.id";
 

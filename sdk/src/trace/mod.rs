@@ -11,9 +11,9 @@ mod enabled;
 mod w3c;
 
 #[cfg(not(feature = "opentelemetry"))]
-pub(crate) use disabled::{COST, ProcessSpan, SendSpan};
+pub(crate) use disabled::{COST, ProcessSpan, SendSpan, UNTRACED};
 #[cfg(feature = "opentelemetry")]
-pub(crate) use enabled::{COST, ProcessSpan, SendSpan};
+pub(crate) use enabled::{COST, ProcessSpan, SendSpan, UNTRACED};
 
 use crate::message::headers::Headers;
 

@@ -5,8 +5,6 @@ pub(crate) mod clock;
 pub(crate) mod counter;
 pub(crate) mod error;
 pub(crate) mod log_throttle;
-pub(crate) mod object_pool;
 pub(crate) mod panic;
-pub(crate) mod prefetch;
 pub(crate) mod serialize;
 pub(crate) mod timeout;

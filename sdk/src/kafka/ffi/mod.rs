@@ -56,9 +56,9 @@ pub(super) use self::{
     metadata::{
         PartitionMetadata, TopicOverview, broker_ids, partition_counts, topic_overview, topic_partitions,
     },
-    partitioner::PartitionerContext,
+    partitioner::{NativePartitioner, PartitionerContext},
     partitions::create_partitions,
-    produce::{DeliveryOpaque, DeliveryReport, NativeProducer, RecordView, Rejected},
+    produce::{DeliveryReport, NativeProducer, RecordId},
     queue::{Messages, Wake, WatchedQueue},
     record::{MessageRef, Persistence, flush_slice},
     timeout::{deadline, remaining},

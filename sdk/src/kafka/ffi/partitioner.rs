@@ -3,26 +3,40 @@
 //! librdkafka calls it with the partition count that the client knows at that moment: in the produce call, or on its own
 //! thread once the topic's first metadata arrives. Records without a key go to its sticky partitioner instead.
 
-use std::{ffi::c_void, ptr, slice};
+use std::{collections::HashMap, ffi::c_void, ptr, slice};
 
-use super::{produce::DeliveryOpaque, sys};
-use crate::engine::Partitioner;
+use parking_lot::Mutex;
+
+use super::{produce::RecordId, sys};
+use crate::engine::{EngineError, Partitioner};
+
+/// A partitioner, and its errors for records that librdkafka is about to fail as `UnknownPartition`.
+pub(crate) struct NativePartitioner {
+    partitioner: Partitioner,
+    errors: Mutex<HashMap<RecordId, EngineError>>,
+}
+
+impl NativePartitioner {
+    pub(crate) fn new(partitioner: Partitioner) -> Self {
+        Self { partitioner, errors: Mutex::default() }
+    }
+
+    pub(crate) fn take_error(&self, record: RecordId) -> Option<EngineError> {
+        self.errors.lock().remove(&record)
+    }
+}
 
 /// The context of a producer, which owns its partitioner.
 pub(crate) trait PartitionerContext {
     /// Returns the partitioner. It must keep its address when the context moves.
-    fn partitioner(&self) -> Option<&Partitioner>;
+    fn partitioner(&self) -> Option<&NativePartitioner>;
 }
 
 /// Makes `partitioner` choose the partitions of every topic.
 ///
 /// # Safety
-/// `config` must be alive and not shared. `partitioner` must outlive the client that is created from it, and the opaque value
-/// of each of that client's records must point to a `T`.
-pub(super) unsafe fn set_partitioner<T: DeliveryOpaque>(
-    config: *mut sys::rd_kafka_conf_t,
-    partitioner: &Partitioner,
-) {
+/// `config` must be alive and not shared. `partitioner` must outlive the client that is created from it.
+pub(super) unsafe fn set_partitioner(config: *mut sys::rd_kafka_conf_t, partitioner: &NativePartitioner) {
     // SAFETY: by contract. The configuration owns its default topic configuration, and the callback only reads the opaque.
     unsafe {
         let mut topic_config = sys::rd_kafka_conf_get_default_topic_conf(config);
@@ -31,11 +45,11 @@ pub(super) unsafe fn set_partitioner<T: DeliveryOpaque>(
             sys::rd_kafka_conf_set_default_topic_conf(config, topic_config);
         }
         sys::rd_kafka_topic_conf_set_opaque(topic_config, ptr::from_ref(partitioner).cast_mut().cast());
-        sys::rd_kafka_topic_conf_set_partitioner_cb(topic_config, Some(partition::<T>));
+        sys::rd_kafka_topic_conf_set_partitioner_cb(topic_config, Some(partition));
     }
 }
 
-unsafe extern "C" fn partition<T: DeliveryOpaque>(
+unsafe extern "C" fn partition(
     topic: *const sys::rd_kafka_topic_t,
     key: *const c_void,
     key_length: usize,
@@ -50,17 +64,12 @@ unsafe extern "C" fn partition<T: DeliveryOpaque>(
             sys::rd_kafka_msg_partitioner_random(topic, key, key_length, partitions, partitioner, record)
         };
     }
-    // SAFETY: the key lives through the call. Both opaque values are valid by the contract of `set_partitioner`, and the
-    // record has not been reported yet.
-    let (key, partitioner, record) = unsafe {
-        (
-            slice::from_raw_parts(key.cast::<u8>(), key_length),
-            &*partitioner.cast::<Partitioner>(),
-            &*record.cast::<T>(),
-        )
+    // SAFETY: the key lives through the call, and the partitioner is valid by the contract of `set_partitioner`.
+    let (key, native) = unsafe {
+        (slice::from_raw_parts(key.cast::<u8>(), key_length), &*partitioner.cast::<NativePartitioner>())
     };
-    partitioner.partition(key, partitions).unwrap_or_else(|error| {
-        record.set_partitioner_error(error);
+    native.partitioner.partition(key, partitions).unwrap_or_else(|error| {
+        native.errors.lock().insert(RecordId::from_opaque(record), error);
         // librdkafka fails a record whose partition is too high. With -1 it would wait until its timeout.
         i32::MAX
     })

@@ -1,17 +1,17 @@
-//! Produces records without copying large payloads, and reads their delivery reports in batches.
+//! Produces blocks of records without copying their payloads, and reads their delivery reports.
 //!
-//! Each record is one `Arc` of the caller's, a [`DeliveryOpaque`]. librdkafka gets pointers into it, and the `Arc` itself
-//! as the opaque value that the delivery report returns. librdkafka owns it from a successful produce call until that
-//! report.
+//! librdkafka gets pointers into a block, and a [`RecordId`] as each record's opaque value. The producer keeps the block
+//! until librdkafka has reported or refused all of its records.
 
 use std::{
+    collections::BTreeMap,
     ffi::{c_int, c_void},
-    marker::PhantomData,
     ptr,
     sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use rdkafka::{
     ClientConfig,
     client::{Client, ClientContext},
@@ -26,39 +26,46 @@ use super::{
     code::ErrorCode,
     event::{ClientError, Event},
     partitioner::{PartitionerContext, set_partitioner},
-    record::{MessageRef, Persistence},
+    record::{self, Persistence},
     request::Queue,
     sys::{self, rd_kafka_vtype_t as Tag},
     topic_handles::TopicHandles,
 };
-use crate::{engine::EngineError, message::Header};
+use crate::{
+    engine::{BlockRecords, RecordBlock},
+    message::{HeaderList, MessageRef},
+};
 
-/// A record's data, together with the state that the caller needs for its delivery report.
-pub(crate) trait DeliveryOpaque: Send + Sync + 'static {
-    /// Passes the record to `read`. The payload and key must not move or change between the produce call and the delivery
-    /// report or rejection.
-    fn with_record<R>(&self, read: impl FnOnce(&RecordView<'_>) -> R) -> R;
+/// Identifies a record among those that a client has: its block's number, and its index in the block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct RecordId(usize);
 
-    /// Records why the partitioner has failed for this record, which librdkafka then fails as `UnknownPartition`.
-    fn set_partitioner_error(&self, error: EngineError);
+impl RecordId {
+    fn new(block: usize, index: usize) -> Self {
+        Self(block * BlockRecords::MAX + index)
+    }
+
+    pub(super) fn from_opaque(opaque: *mut c_void) -> Self {
+        Self(opaque.addr())
+    }
+
+    fn opaque(self) -> *mut c_void {
+        ptr::without_provenance_mut(self.0)
+    }
+
+    fn block(self) -> usize {
+        self.0 / BlockRecords::MAX
+    }
+
+    pub(crate) fn index(self) -> usize {
+        self.0 % BlockRecords::MAX
+    }
 }
 
-/// A borrowed record in librdkafka's terms.
-pub(crate) struct RecordView<'a> {
-    pub(crate) payload: Option<&'a [u8]>,
-    pub(crate) key: Option<&'a [u8]>,
-    pub(crate) headers: &'a [Header],
-    /// -1 lets the partitioner choose.
-    pub(crate) partition: i32,
-    /// 0 means the current time.
-    pub(crate) timestamp_ms: i64,
-    /// Makes librdkafka copy the payload next to its own message, where its threads read it faster.
-    pub(crate) is_small: bool,
-}
-
-/// The delivery result of a record.
-#[derive(Debug, Clone, Copy)]
+/// The delivery result of a record. Not `Clone`, because each one releases its record from the block.
+#[derive(Debug)]
 pub(crate) struct DeliveryReport {
+    record: RecordId,
     /// `None` if the record was acknowledged.
     pub(crate) error: Option<ErrorCode>,
     pub(crate) persistence: Persistence,
@@ -67,36 +74,74 @@ pub(crate) struct DeliveryReport {
     pub(crate) timestamp_ms: Option<i64>,
     /// Whether the record was in the same batch as the one reported before it.
     pub(crate) continues_batch: bool,
+    /// Set by the caller if the error is not this record's fault.
+    pub(crate) retry_reason: Option<&'static str>,
+}
+
+impl DeliveryReport {
+    pub(crate) fn record(&self) -> RecordId {
+        self.record
+    }
 }
 
 /// A record that librdkafka did not accept, with the reason.
-pub(crate) type Rejected<T> = (ErrorCode, Arc<T>);
+pub(crate) type Rejected = (RecordId, ErrorCode);
 
-/// A producer whose opaque values all have type `T`, which makes it safe to restore them from delivery reports.
-pub(crate) struct NativeProducer<C: ClientContext, T> {
+/// A librdkafka producer and the blocks that it reads.
+pub(crate) struct NativeProducer<C: ClientContext> {
     /// Dropped before the client, as is the queue.
     topics: TopicHandles,
     queue: Queue,
     client: Client<C>,
-    record: PhantomData<fn(Arc<T>) -> Arc<T>>,
+    /// Dropped after the client.
+    blocks: Mutex<Blocks>,
 }
 
-impl<C: ClientContext + PartitionerContext, T: DeliveryOpaque> FromClientConfigAndContext<C>
-    for NativeProducer<C, T>
-{
-    fn from_config_and_context(config: &ClientConfig, context: C) -> KafkaResult<Self> {
-        let native = native_config(config, sys::RD_KAFKA_EVENT_DR)?;
-        if let Some(partitioner) = context.partitioner() {
-            // SAFETY: the configuration is ours. `Client` drops its context after it has destroyed librdkafka's client, and
-            // every opaque value of this client is a `T`.
-            unsafe { set_partitioner::<T>(native.ptr(), partitioner) };
+#[derive(Default)]
+struct Blocks {
+    /// Each block, and the number of its records that librdkafka may still read.
+    by_number: BTreeMap<usize, (Arc<dyn RecordBlock>, usize)>,
+    last_number: usize,
+}
+
+impl Blocks {
+    fn insert(&mut self, block: Arc<dyn RecordBlock>, count: usize) -> usize {
+        loop {
+            // The numbers start again only on a 32-bit target.
+            self.last_number = (self.last_number + 1) % (usize::MAX / BlockRecords::MAX);
+            if !self.by_number.contains_key(&self.last_number) {
+                self.by_number.insert(self.last_number, (block, count));
+                return self.last_number;
+            }
         }
-        let client = Client::new(config, native, RDKafkaType::RD_KAFKA_PRODUCER, context)?;
-        Ok(Self { topics: TopicHandles::default(), queue: Queue::main(&client), client, record: PhantomData })
+    }
+
+    /// Returns the block, and removes it if `count` records were its last.
+    fn release(&mut self, number: usize, count: usize) -> Option<Arc<dyn RecordBlock>> {
+        let (block, left) = self.by_number.get_mut(&number)?;
+        *left -= count;
+        if *left > 0 { Some(block.clone()) } else { self.by_number.remove(&number).map(|(block, _)| block) }
     }
 }
 
-impl<C: ClientContext, T: DeliveryOpaque> NativeProducer<C, T> {
+impl<C: ClientContext + PartitionerContext> FromClientConfigAndContext<C> for NativeProducer<C> {
+    fn from_config_and_context(config: &ClientConfig, context: C) -> KafkaResult<Self> {
+        let native = native_config(config, sys::RD_KAFKA_EVENT_DR)?;
+        if let Some(partitioner) = context.partitioner() {
+            // SAFETY: the configuration is ours. `Client` drops its context after it has destroyed librdkafka's client.
+            unsafe { set_partitioner(native.ptr(), partitioner) };
+        }
+        let client = Client::new(config, native, RDKafkaType::RD_KAFKA_PRODUCER, context)?;
+        Ok(Self {
+            topics: TopicHandles::default(),
+            queue: Queue::main(&client),
+            client,
+            blocks: Mutex::default(),
+        })
+    }
+}
+
+impl<C: ClientContext> NativeProducer<C> {
     pub(crate) fn client(&self) -> &Client<C> {
         &self.client
     }
@@ -109,63 +154,25 @@ impl<C: ClientContext, T: DeliveryOpaque> NativeProducer<C, T> {
         let _ = unsafe { sys::rd_kafka_purge(self.client.native_ptr(), flags) };
     }
 
-    /// Enqueues a record without blocking. Records of one partition are sent in call order.
-    pub(crate) fn produce(&self, topic: &TopicName, record: Arc<T>) -> Result<(), Rejected<T>> {
-        let mut waiting = Some(record);
-        let submitted = self.topics.with(self.client(), topic, |handle| {
-            waiting.take().map_or(Ok(()), |record| self.submit(handle, record))
-        });
-        match (submitted, waiting) {
-            (Ok(result), _) => result,
-            (Err(code), Some(record)) => Err((code, record)),
-            (Err(_), None) => Ok(()),
-        }
-    }
-
-    /// Enqueues records in order, with one librdkafka call for each run that has the same partition setting. Appends the
-    /// rejected ones to `refused`, in order.
-    pub(crate) fn produce_all(
-        &self,
-        topic: &TopicName,
-        records: &mut Vec<Arc<T>>,
-        refused: &mut Vec<Rejected<T>>,
-    ) {
-        let mut rest = records.drain(..);
-        let submitted = self.topics.with(self.client(), topic, |handle| {
-            let mut batch = ProduceBatch::default();
-            for record in rest.by_ref() {
-                let Some((message, is_small)) = record.with_record(plain_message) else {
-                    batch.submit(handle, refused);
-                    refused.extend(self.submit(handle, record).err());
-                    continue;
-                };
-                if !batch.accepts(&message, is_small) {
-                    batch.submit(handle, refused);
-                    (batch.partition, batch.is_small) = (message.partition, is_small);
-                }
-                batch.push(message, record);
-            }
-            batch.submit(handle, refused);
+    /// Enqueues a block's records in order without blocking, and returns the rejected ones in order.
+    pub(crate) fn produce(&self, topic: &TopicName, block: &Arc<dyn RecordBlock>) -> Vec<Rejected> {
+        let records = block.records();
+        assert!((1..=BlockRecords::MAX).contains(&records.len()), "each record needs an id");
+        let number = self.blocks.lock().insert(block.clone(), records.len());
+        let all = || (0..records.len()).map(|index| (RecordId::new(number, index), records.get(index)));
+        let mut rejected = Vec::new();
+        let submitted = self.topics.with(self.client(), topic, |topic| {
+            // SAFETY: the handle is alive. The records borrow from the block, which stays in `blocks` until each of them has
+            // been reported or rejected.
+            unsafe { produce_all(self.client.native_ptr(), topic, all(), &mut rejected) }
         });
         if let Err(code) = submitted {
-            refused.extend(rest.map(|record| (code, record)));
+            rejected.extend(all().map(|(id, _)| (id, code)));
         }
-    }
-
-    /// `topic` is a handle of this client.
-    fn submit(&self, topic: *mut sys::rd_kafka_topic_t, record: Arc<T>) -> Result<(), Rejected<T>> {
-        let pointers = record.with_record(RawRecord::of);
-        let record = Arc::into_raw(record);
-        // SAFETY: the handle is alive. Payload and key belong to `record`, which is neither cleared nor refilled nor
-        // dropped until librdkafka returns it; key and headers are copied. After success it may be freed at any time, and
-        // is not accessed again.
-        let code =
-            unsafe { produce_one(self.client().native_ptr(), topic, &pointers, record.cast_mut().cast()) };
-        if code == ErrorCode::NO_ERROR {
-            return Ok(());
+        if !rejected.is_empty() {
+            self.blocks.lock().release(number, rejected.len());
         }
-        // SAFETY: librdkafka refused the record, so it neither keeps the opaque value nor reports on it.
-        Err((code, unsafe { Arc::from_raw(record) }))
+        rejected
     }
 
     /// Waits for an event, then serves those that are ready, up to about `max` delivery reports. Appends the reports to
@@ -174,224 +181,170 @@ impl<C: ClientContext, T: DeliveryOpaque> NativeProducer<C, T> {
         &self,
         mut timeout: Duration,
         max: usize,
-        into: &mut Vec<(DeliveryReport, Arc<T>)>,
+        into: &mut Vec<DeliveryReport>,
         on_error: impl Fn(&ClientError),
     ) {
         while into.len() < max {
             let Some(event) = self.queue.poll(std::mem::take(&mut timeout)) else { return };
             if event.kind() == sys::RD_KAFKA_EVENT_DR {
-                Self::take_reports(&event, into);
+                read_reports(&event, into);
             } else if let Err(error) = event.serve(&self.client) {
                 on_error(&error);
             }
         }
     }
 
-    fn take_reports(event: &Event, into: &mut Vec<(DeliveryReport, Arc<T>)>) {
-        let first = into.len();
-        into.reserve(event.messages());
-        while let Some(message) = event.next_message() {
-            // SAFETY: the message belongs to the event, which lives through this turn.
-            let report = DeliveryReport::of(unsafe { MessageRef::new(message) }, into.len() > first);
-            // SAFETY: `_private` is the documented place of a record's opaque value. All records of this client went
-            // through `submit`, so this is an `Arc<T>` that it gave away; each is reported once, and the message does not
-            // touch its payload any more.
-            let record = unsafe { Arc::from_raw((*message)._private.cast::<T>()) };
-            into.push((report, record));
-        }
-    }
-}
-
-/// Records without headers or a timestamp, for one `rd_kafka_produce_batch` call.
-struct ProduceBatch {
-    /// The partition of every record, or -1 to let the partitioner choose.
-    partition: i32,
-    /// Whether librdkafka copies the payloads.
-    is_small: bool,
-    messages: [sys::rd_kafka_message_t; MAX_BATCH],
-    count: usize,
-}
-
-const MAX_BATCH: usize = 64;
-
-const NO_MESSAGE: sys::rd_kafka_message_t = sys::rd_kafka_message_t {
-    err: sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR,
-    rkt: ptr::null_mut(),
-    partition: -1,
-    payload: ptr::null_mut(),
-    len: 0,
-    key: ptr::null_mut(),
-    key_len: 0,
-    offset: 0,
-    _private: ptr::null_mut(),
-};
-
-impl Default for ProduceBatch {
-    fn default() -> Self {
-        Self { partition: -1, is_small: true, messages: [NO_MESSAGE; MAX_BATCH], count: 0 }
-    }
-}
-
-impl ProduceBatch {
-    fn accepts(&self, message: &sys::rd_kafka_message_t, is_small: bool) -> bool {
-        self.count < MAX_BATCH && self.partition == message.partition && self.is_small == is_small
-    }
-
-    /// Takes ownership of the record on behalf of librdkafka.
-    fn push<T>(&mut self, message: sys::rd_kafka_message_t, record: Arc<T>) {
-        let opaque = Arc::into_raw(record).cast_mut().cast();
-        self.messages[self.count] = sys::rd_kafka_message_t { _private: opaque, ..message };
-        self.count += 1;
-    }
-
-    /// `topic` must be a live handle of a client whose opaque values all have type `T`, like those in this batch.
-    fn submit<T: DeliveryOpaque>(
-        &mut self,
-        topic: *mut sys::rd_kafka_topic_t,
-        refused: &mut Vec<Rejected<T>>,
+    /// Takes reports of this client, and passes them to `complete` by block. Each partition's reports keep their order.
+    pub(crate) fn release(
+        &self,
+        reports: &mut Vec<DeliveryReport>,
+        mut complete: impl FnMut(Arc<dyn RecordBlock>, &[DeliveryReport]),
     ) {
-        let (messages, length) = (self.messages.as_mut_ptr(), std::mem::take(&mut self.count));
-        if length == 0 {
-            return;
-        }
-        let count = c_int::try_from(length).unwrap_or(c_int::MAX);
-        // SAFETY: the handle is alive, and there are `count` messages. Each payload lies in its opaque value, which is
-        // neither cleared nor refilled nor dropped until librdkafka returns it; keys are copied. librdkafka frees no
-        // payload. Each message's `err` is set.
-        let taken = unsafe {
-            sys::rd_kafka_produce_batch(topic, self.partition, message_flags(self.is_small), messages, count)
-        };
-        if taken == count {
-            return;
-        }
-        for message in (0..length).map(|index| messages.wrapping_add(index)) {
-            // SAFETY: the message is in our array. A topic's error may be any broker code, so a valid value is restored.
-            let code = unsafe {
-                let code = ErrorCode::read(&raw const (*message).err);
-                (&raw mut (*message).err).write(NO_MESSAGE.err);
-                code
-            };
-            if code != ErrorCode::NO_ERROR {
-                // SAFETY: librdkafka refused the record, so it neither keeps the opaque value nor reports on it; those
-                // that it accepted may be freed and are not touched.
-                refused.push((code, unsafe { Arc::from_raw((*message)._private.cast()) }));
+        // Taken, so that a panic cannot leave reports that are released twice.
+        let mut taken = std::mem::take(reports);
+        taken.sort_by_key(|report| report.record.block());
+        for run in taken.chunk_by(|one, next| one.record.block() == next.record.block()) {
+            let block = self.blocks.lock().release(run[0].record.block(), run.len());
+            if let Some(block) = block {
+                complete(block, run);
             }
         }
+        taken.clear();
+        *reports = taken;
+    }
+
+    /// Returns the block of a record that has not been released.
+    pub(crate) fn block_of(&self, record: RecordId) -> Option<Arc<dyn RecordBlock>> {
+        self.blocks.lock().by_number.get(&record.block()).map(|(block, _)| block.clone())
+    }
+
+    /// Returns the blocks that have unreleased records, oldest first.
+    pub(crate) fn blocks(&self) -> Vec<Arc<dyn RecordBlock>> {
+        self.blocks.lock().by_number.values().map(|(block, _)| block.clone()).collect()
     }
 }
 
-fn message_flags(is_small: bool) -> c_int {
-    if is_small { sys::RD_KAFKA_MSG_F_COPY } else { 0 }
-}
-
-/// Converts a record without headers or a timestamp. Returns the message, which lacks its opaque value, and `is_small`.
-fn plain_message(record: &RecordView<'_>) -> Option<(sys::rd_kafka_message_t, bool)> {
-    if !record.headers.is_empty() || record.timestamp_ms != 0 {
-        return None;
-    }
-    let ((payload, len), (key, key_len)) = (parts(record.payload), parts(record.key));
-    let partition = record.partition;
-    let message = sys::rd_kafka_message_t { partition, payload, len, key, key_len, ..NO_MESSAGE };
-    Some((message, record.is_small))
-}
-
-/// Pointers into a record, for one produce call.
-struct RawRecord {
-    payload: (*mut c_void, usize),
-    key: (*mut c_void, usize),
-    /// An owned copy of the headers, or null.
-    headers: *mut sys::rd_kafka_headers_t,
-    partition: i32,
-    timestamp_ms: i64,
-    is_small: bool,
-}
-
-impl RawRecord {
-    fn of(record: &RecordView<'_>) -> Self {
-        Self {
-            payload: parts(record.payload),
-            key: parts(record.key),
-            headers: native_headers(record.headers),
-            partition: record.partition,
-            timestamp_ms: record.timestamp_ms,
-            is_small: record.is_small,
-        }
-    }
-}
-
-impl DeliveryReport {
-    /// Returns the report for a record that librdkafka did not accept.
-    pub(crate) fn rejected(code: ErrorCode) -> Self {
-        Self {
-            error: Some(code),
-            persistence: Persistence::Never,
-            partition: -1,
-            offset: -1,
-            timestamp_ms: None,
-            continues_batch: false,
-        }
-    }
-
-    fn of(message: MessageRef<'_>, continues_batch: bool) -> Self {
-        Self {
+fn read_reports(event: &Event, into: &mut Vec<DeliveryReport>) {
+    let first = into.len();
+    into.reserve(event.messages());
+    while let Some(native) = event.next_message() {
+        // SAFETY: the message belongs to the event, and `_private` is the documented place of its opaque value.
+        let (message, opaque) = unsafe { (record::MessageRef::new(native), (*native)._private) };
+        into.push(DeliveryReport {
+            record: RecordId::from_opaque(opaque),
             error: message.error(),
             persistence: message.persistence(),
             partition: message.partition(),
             offset: message.offset(),
             timestamp_ms: message.timestamp_ms(),
-            continues_batch,
-        }
+            continues_batch: into.len() > first,
+            retry_reason: None,
+        });
     }
 }
 
+/// Makes one librdkafka call for each run of records that have the same partition setting, and neither headers nor a
+/// timestamp. A call with mixed partitions would lose a record whose partition does not exist.
+///
 /// # Safety
-/// The handles must be alive, payload and key live and unchanged, and a payload that stays until the report, or until this
-/// fails.
-unsafe fn produce_one(
+/// The handles must be alive, and each payload must stay unchanged until its record is reported or rejected.
+unsafe fn produce_all<'a>(
     client: *mut sys::rd_kafka_t,
     topic: *mut sys::rd_kafka_topic_t,
-    record: &RawRecord,
-    opaque: *mut c_void,
-) -> ErrorCode {
-    let RawRecord { headers, partition, timestamp_ms, .. } = *record;
-    let ((payload, length), (key, key_length)) = (record.payload, record.key);
-    if headers.is_null() && timestamp_ms == 0 {
-        let flags = message_flags(record.is_small);
-        // SAFETY: by contract; librdkafka does not free the payload.
-        let failed = unsafe {
-            sys::rd_kafka_produce(topic, partition, flags, payload, length, key, key_length, opaque)
+    records: impl ExactSizeIterator<Item = (RecordId, MessageRef<'a>)>,
+    rejected: &mut Vec<Rejected>,
+) {
+    let (count, mut run) = (records.len(), Vec::<sys::rd_kafka_message_t>::new());
+    for (id, record) in records {
+        let ((payload, len), (key, key_len)) = (parts(record.payload), parts(record.key));
+        let partition = record.partition.unwrap_or(-1);
+        let headers = native_headers(record.headers);
+        let joins_run = count > 1 && headers.is_null() && record.timestamp_ms.is_none();
+        if !joins_run || run.first().is_some_and(|first| first.partition != partition) {
+            // SAFETY: by contract.
+            unsafe { produce_run(topic, &mut run, rejected) };
+        }
+        if joins_run {
+            let (err, rkt) = (NO_ERROR, ptr::null_mut());
+            run.reserve(count - run.len());
+            run.push(sys::rd_kafka_message_t {
+                err,
+                rkt,
+                partition,
+                payload,
+                len,
+                key,
+                key_len,
+                offset: 0,
+                _private: id.opaque(),
+            });
+            continue;
+        }
+        // SAFETY: by contract; librdkafka copies the key and does not free the payload. The list of tagged arguments ends
+        // with END, and the headers belong to librdkafka if this succeeds.
+        let code = unsafe {
+            sys::rd_kafka_producev(
+                client,
+                Tag::RD_KAFKA_VTYPE_RKT,
+                topic,
+                Tag::RD_KAFKA_VTYPE_PARTITION,
+                partition,
+                Tag::RD_KAFKA_VTYPE_VALUE,
+                payload,
+                len,
+                Tag::RD_KAFKA_VTYPE_KEY,
+                key,
+                key_len,
+                Tag::RD_KAFKA_VTYPE_OPAQUE,
+                id.opaque(),
+                Tag::RD_KAFKA_VTYPE_TIMESTAMP,
+                record.timestamp_ms.unwrap_or(0),
+                Tag::RD_KAFKA_VTYPE_HEADERS,
+                headers,
+                Tag::RD_KAFKA_VTYPE_END,
+            )
         };
-        // SAFETY: reads what the call before left for this thread.
-        return if failed == 0 { ErrorCode::NO_ERROR } else { unsafe { sys::rd_kafka_last_error() } };
+        if code != ErrorCode::NO_ERROR {
+            rejected.push((id, code));
+            if !headers.is_null() {
+                // SAFETY: made above, and still ours since the call failed.
+                unsafe { sys::rd_kafka_headers_destroy(headers) };
+            }
+        }
     }
-    // SAFETY: as above. The list of tagged arguments ends with END; headers belong to librdkafka if this succeeds.
-    let code = unsafe {
-        sys::rd_kafka_producev(
-            client,
-            Tag::RD_KAFKA_VTYPE_RKT,
-            topic,
-            Tag::RD_KAFKA_VTYPE_PARTITION,
-            partition,
-            Tag::RD_KAFKA_VTYPE_VALUE,
-            payload,
-            length,
-            Tag::RD_KAFKA_VTYPE_KEY,
-            key,
-            key_length,
-            Tag::RD_KAFKA_VTYPE_OPAQUE,
-            opaque,
-            Tag::RD_KAFKA_VTYPE_TIMESTAMP,
-            timestamp_ms,
-            Tag::RD_KAFKA_VTYPE_HEADERS,
-            headers,
-            Tag::RD_KAFKA_VTYPE_END,
-        )
-    };
-    if code != ErrorCode::NO_ERROR && !headers.is_null() {
-        // SAFETY: made above, and still ours since the call failed.
-        unsafe { sys::rd_kafka_headers_destroy(headers) };
+    // SAFETY: by contract.
+    unsafe { produce_run(topic, &mut run, rejected) };
+}
+
+const NO_ERROR: sys::rd_kafka_resp_err_t = sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR;
+
+/// Produces messages of one partition setting, and empties `run`.
+///
+/// # Safety
+/// As for [`produce_all`].
+unsafe fn produce_run(
+    topic: *mut sys::rd_kafka_topic_t,
+    run: &mut Vec<sys::rd_kafka_message_t>,
+    rejected: &mut Vec<Rejected>,
+) {
+    let Some(partition) = run.first().map(|first| first.partition) else { return };
+    let (messages, count) = (run.as_mut_ptr(), c_int::try_from(run.len()).unwrap_or(c_int::MAX));
+    // SAFETY: by contract, and there are `count` messages. librdkafka copies the keys, frees no payload, and sets each
+    // message's `err`.
+    if unsafe { sys::rd_kafka_produce_batch(topic, partition, 0, messages, count) } < count {
+        for message in (0..run.len()).map(|index| messages.wrapping_add(index)) {
+            // SAFETY: the message is in `run`. A topic's error may be any broker code, so a valid value is restored.
+            let (code, opaque) = unsafe {
+                let code = ErrorCode::read(&raw const (*message).err);
+                (&raw mut (*message).err).write(NO_ERROR);
+                (code, (*message)._private)
+            };
+            if code != ErrorCode::NO_ERROR {
+                rejected.push((RecordId::from_opaque(opaque), code));
+            }
+        }
     }
-    code
+    run.clear();
 }
 
 fn parts(bytes: Option<&[u8]>) -> (*mut c_void, usize) {
@@ -399,14 +352,14 @@ fn parts(bytes: Option<&[u8]>) -> (*mut c_void, usize) {
 }
 
 /// Copies headers to a new librdkafka list. Returns null if there are none.
-fn native_headers(headers: &[Header]) -> *mut sys::rd_kafka_headers_t {
-    if headers.is_empty() {
+fn native_headers(headers: HeaderList<'_>) -> *mut sys::rd_kafka_headers_t {
+    let count = headers.count();
+    if count == 0 {
         return ptr::null_mut();
     }
     // SAFETY: makes a list of our own.
-    let list = unsafe { sys::rd_kafka_headers_new(headers.len()) };
-    for header in headers {
-        let (name, value) = (header.name.as_bytes(), header.value.as_deref());
+    let list = unsafe { sys::rd_kafka_headers_new(count) };
+    for (name, value) in headers {
         let (start, length) = parts(value);
         // SAFETY: the list is ours; name and value live through the call, which copies them. It fails only for lists
         // that may not be changed. No allocation is larger than `isize::MAX`.

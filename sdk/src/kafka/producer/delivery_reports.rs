@@ -1,32 +1,26 @@
-//! Converts librdkafka's delivery reports to outcomes and completes their tickets.
+//! Converts librdkafka's delivery reports to outcomes and passes them to their blocks.
 
 use std::{
-    collections::BTreeMap,
     error::Error,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
-    vec,
 };
 
 use rdkafka::{ClientContext, client::OAuthToken, config::RDKafkaLogLevel};
 
-use super::{
-    record_slot::{RecordSlot, RecordSlots},
-    rejected_batch::retryable_records,
-};
+use super::{Native, rejected_batch::mark_retryable};
 use crate::{
-    engine::{Batch, EngineError, FailureKind, Outcome, Partitioner, Ticket},
+    engine::{EngineError, FailureKind, Outcome, RecordBlock},
     kafka::{
         connection::ConnectionMonitor,
         error::{failure, from_code},
-        ffi::{DeliveryReport, ErrorCode, PartitionerContext, Persistence},
+        ffi::{DeliveryReport, ErrorCode, NativePartitioner, PartitionerContext, Persistence, RecordId},
         logging::ClientLog,
         tokens::ClusterTokenSource,
     },
-    util::prefetch::prefetch_line,
 };
 
 #[derive(Debug, Default)]
@@ -42,11 +36,18 @@ pub(super) struct ProducerContext {
     pub(super) log: Arc<ClientLog>,
     pub(super) token_source: ClusterTokenSource,
     /// Boxed because librdkafka keeps its address.
-    pub(super) partitioner: Option<Box<Partitioner>>,
+    pub(super) partitioner: Option<Box<NativePartitioner>>,
+}
+
+impl ProducerContext {
+    /// Returns the partitioner's error, if that is why `record` has failed.
+    pub(super) fn partitioner_error(&self, record: RecordId) -> Option<EngineError> {
+        self.partitioner.as_ref()?.take_error(record)
+    }
 }
 
 impl PartitionerContext for ProducerContext {
-    fn partitioner(&self) -> Option<&Partitioner> {
+    fn partitioner(&self) -> Option<&NativePartitioner> {
         self.partitioner.as_deref()
     }
 }
@@ -63,82 +64,35 @@ impl ClientContext for ProducerContext {
     }
 }
 
-/// Completes the tickets of reported records.
+/// Completes reported records.
 pub(super) struct DeliveryReportHandler {
     pub(super) counters: Arc<Counters>,
     pub(super) log: Arc<ClientLog>,
     pub(super) monitor: Arc<ConnectionMonitor>,
     /// The reason for the last purge, unless that was a close.
     pub(super) purge_cause: Option<EngineError>,
-    pub(super) batch: Batch,
-    pub(super) slots: Arc<RecordSlots>,
-    /// Cleared slots, to be returned to the pool together.
-    pub(super) free_slots: Vec<Arc<RecordSlot>>,
+    /// Empty between calls.
+    pub(super) outcomes: Vec<(usize, Outcome)>,
 }
 
-/// The number of records completed together: enough that shared state is rarely touched, and few enough that their own
-/// stays in the CPU cache.
-const BATCH_SIZE: usize = 128;
-/// How many reports ahead a slot is prefetched.
-const PREFETCH_DISTANCE: usize = 4;
-
 impl DeliveryReportHandler {
-    pub(super) fn complete(&mut self, reports: &mut Vec<(DeliveryReport, Arc<RecordSlot>)>) {
-        let retryable = retryable_records(reports);
-        let total = reports.len();
-        let mut rest = reports.drain(..);
-        while rest.len() > 0 {
-            let first = total - rest.len();
-            self.complete_part(&mut rest, first, &retryable);
-        }
+    pub(super) fn complete(&mut self, native: &Native, reports: &mut Vec<DeliveryReport>) {
+        mark_retryable(native, reports);
+        let mut outcomes = std::mem::take(&mut self.outcomes);
+        native.release(reports, |block, reports| {
+            outcomes
+                .extend(reports.iter().map(|it| (it.record().index(), self.outcome(native, &*block, it))));
+            // A panic must not keep the other reports from being served.
+            if catch_unwind(AssertUnwindSafe(|| block.complete(&outcomes))).is_err() {
+                self.log.warn("completion panicked", "a delivery callback panicked");
+            }
+            outcomes.clear();
+            self.counters.outstanding.fetch_sub(reports.len(), Ordering::SeqCst);
+        });
+        self.outcomes = outcomes;
     }
 
-    /// `first` is the index that the next report has in `retryable`.
-    fn complete_part(
-        &mut self,
-        reports: &mut vec::Drain<'_, (DeliveryReport, Arc<RecordSlot>)>,
-        first: usize,
-        retryable: &BTreeMap<usize, &str>,
-    ) {
-        let mut count = 0;
-        while count < BATCH_SIZE
-            && let Some((report, slot)) = reports.next()
-        {
-            let retry_reason = retryable.get(&(first + count));
-            count += 1;
-            if let Some((_, later)) = reports.as_slice().get(PREFETCH_DISTANCE) {
-                prefetch_line(&**later);
-            }
-            // The message is freed first, because completing the ticket releases its share of the send buffer.
-            let (mut outcome, ticket) = release_slot(self.outcome(&report), &slot);
-            if let (Some(reason), Outcome::NotSent(error) | Outcome::Returned(error, _)) =
-                (retry_reason, &mut outcome)
-            {
-                *error = failure(FailureKind::Other, format!("{reason}, so a retry may succeed: {error}"));
-            }
-            if let Outcome::NotSent(error) = &mut outcome
-                && let Some(cause) = slot.take_partitioner_error()
-            {
-                *error = cause;
-            }
-            if let Some(ticket) = ticket {
-                // A panic must not keep the other reports from being served.
-                self.catch_panic(|handler| ticket.complete_in(outcome, &mut handler.batch));
-            }
-            self.free_slots.push(slot);
-        }
-        self.slots.recycle(&mut self.free_slots);
-        self.catch_panic(|handler| handler.batch.settle());
-        self.counters.outstanding.fetch_sub(count, Ordering::SeqCst);
-    }
-
-    fn catch_panic(&mut self, act: impl FnOnce(&mut Self)) {
-        if catch_unwind(AssertUnwindSafe(|| act(self))).is_err() {
-            self.log.warn("completion panicked", "a delivery callback panicked");
-        }
-    }
-
-    fn outcome(&self, report: &DeliveryReport) -> Outcome {
+    fn outcome(&self, native: &Native, block: &dyn RecordBlock, report: &DeliveryReport) -> Outcome {
         let Some(code) = report.error else {
             return Outcome::Delivered {
                 partition: report.partition,
@@ -146,29 +100,31 @@ impl DeliveryReportHandler {
                 timestamp_ms: report.timestamp_ms,
             };
         };
-        let error = if matches!(code, ErrorCode::PURGE_QUEUE | ErrorCode::PURGE_INFLIGHT) {
-            self.purge_cause.clone().unwrap_or_else(|| {
-                self.counters.purged.fetch_add(1, Ordering::SeqCst);
-                from_code(code)
-            })
-        } else {
-            self.monitor.explain(from_code(code))
-        };
-        match report.persistence {
-            Persistence::Never => Outcome::NotSent(error),
-            Persistence::Possible | Persistence::Certain => Outcome::Unknown(error),
+        if let Some(error) = native.client().context().partitioner_error(report.record()) {
+            return Outcome::NotSent(error);
         }
+        let mut error = self.explain(code);
+        if report.persistence != Persistence::Never {
+            return Outcome::Unknown(error);
+        }
+        // The topic may be fenced here and live on another cluster.
+        let is_returned = matches!(error.kind, FailureKind::TooLarge | FailureKind::Denied);
+        if let Some(reason) = report.retry_reason {
+            error = failure(FailureKind::Other, format!("{reason}, so a retry may succeed: {error}"));
+        }
+        if is_returned {
+            return Outcome::Returned(error, Box::new(block.records().message(report.record().index())));
+        }
+        Outcome::NotSent(error)
     }
-}
 
-/// Clears a slot. A record that the topic rejects is returned to its owner, because the topic may be fenced here and live
-/// on another cluster.
-fn release_slot(outcome: Outcome, slot: &RecordSlot) -> (Outcome, Option<Ticket>) {
-    match outcome {
-        Outcome::NotSent(error) if matches!(error.kind, FailureKind::TooLarge | FailureKind::Denied) => {
-            let (message, ticket) = slot.take_message();
-            (Outcome::Returned(error, Box::new(message)), ticket)
+    fn explain(&self, code: ErrorCode) -> EngineError {
+        if !matches!(code, ErrorCode::PURGE_QUEUE | ErrorCode::PURGE_INFLIGHT) {
+            return self.monitor.explain(from_code(code));
         }
-        outcome => (outcome, slot.clear()),
+        self.purge_cause.clone().unwrap_or_else(|| {
+            self.counters.purged.fetch_add(1, Ordering::SeqCst);
+            from_code(code)
+        })
     }
 }

@@ -6,10 +6,10 @@
 
 mod delivery_reports;
 mod poll_thread;
-mod record_slot;
 mod rejected_batch;
 mod size_limit;
 mod staging;
+mod ticket_block;
 
 use std::{
     fmt,
@@ -28,15 +28,15 @@ use zms_core::metadata::name::TopicName;
 use self::{
     delivery_reports::{Counters, DeliveryReportHandler, ProducerContext},
     poll_thread::{CloseSignal, PollThread},
-    record_slot::{RecordSlot, RecordSlots},
     size_limit::SizeLimit,
-    staging::StagingBuffer,
+    staging::Staging,
+    ticket_block::TicketBlock,
 };
 use super::{
     config::ClientSettings,
     connection::ConnectionMonitor,
     error::{failure, from_code},
-    ffi::{self, NativeProducer, deadline},
+    ffi::{self, NativePartitioner, NativeProducer, deadline},
     logging::ClientLog,
     metadata::{TopicIdLookup, topic_info},
     offsets::known_log_ranges,
@@ -44,8 +44,8 @@ use super::{
 };
 use crate::{
     engine::{
-        Batch, Completion, EngineError, FailureKind, OpenError, Partitioner, ProducerClient, ProducerSpec,
-        Refused, Ticket, TopicInfo, TopicMetadata,
+        BlockRecords, Completion, EngineError, FailureKind, OpenError, Partitioner, ProducerClient,
+        ProducerSpec, RecordBlock, Refused, StagedBlock, Ticket, TopicInfo, TopicMetadata,
     },
     message::Message,
 };
@@ -53,7 +53,7 @@ use crate::{
 /// The flush timeout of a producer that is dropped without `close`.
 const DROP_GRACE: Duration = Duration::from_secs(5);
 
-type Native = NativeProducer<ProducerContext, RecordSlot>;
+type Native = NativeProducer<ProducerContext>;
 
 /// A producer on one cluster.
 pub(super) struct KafkaProducer {
@@ -64,17 +64,12 @@ pub(super) struct KafkaProducer {
     counters: Arc<Counters>,
     monitor: Arc<ConnectionMonitor>,
     close_signal: Arc<CloseSignal>,
-    slots: Arc<RecordSlots>,
-    staging: Arc<StagingBuffer>,
+    staging: Arc<Staging>,
     size_limit: SizeLimit,
     /// Each topic as [`ProducerClient::was_recreated`] first found it.
     first_seen: DashMap<TopicName, TopicMetadata>,
     poll_thread: ThreadId,
 }
-
-/// The maximum number of free slots, enough for a full send buffer: reports arrive in bursts, and the slots are soon needed
-/// again. An idle client frees them.
-const POOLED_SLOTS: usize = 1 << 16;
 
 /// The lowest `linger.ms` at which records may be staged, which delays them by about a millisecond.
 const MIN_STAGING_LINGER_MS: f64 = 2.0;
@@ -98,23 +93,20 @@ impl KafkaProducer {
         let context = ProducerContext {
             log: Arc::clone(&log),
             token_source: tokens.of(&spec.cluster.name),
-            partitioner: partitioner.map(Box::new),
+            partitioner: partitioner.map(NativePartitioner::new).map(Box::new),
         };
         let native: Arc<Native> = Arc::new(settings.open(context)?);
         let monitor = Arc::new(settings.monitor());
         let lingers = settings.value("linger.ms").is_some_and(|linger: f64| linger >= MIN_STAGING_LINGER_MS);
         let close_signal = Arc::new(CloseSignal::default());
-        let slots = Arc::new(RecordSlots::new(POOLED_SLOTS));
         let handler = DeliveryReportHandler {
             counters: Arc::clone(&counters),
             log,
             monitor: Arc::clone(&monitor),
             purge_cause: None,
-            batch: Batch::default(),
-            slots: Arc::clone(&slots),
-            free_slots: Vec::new(),
+            outcomes: Vec::new(),
         };
-        let staging = Arc::new(StagingBuffer::default());
+        let staging = Arc::new(Staging::default());
         let poll_thread = PollThread {
             native: Arc::clone(&native),
             handler,
@@ -133,7 +125,6 @@ impl KafkaProducer {
             counters,
             monitor,
             close_signal,
-            slots,
             staging,
             size_limit,
             first_seen: DashMap::new(),
@@ -141,36 +132,9 @@ impl KafkaProducer {
         })
     }
 
-    /// Runs `submit`, which returns a result and the number of refused records.
-    ///
-    /// Records are counted first, for two reasons. Their reports may arrive before `submit` returns. And the count precedes
-    /// the check of `closed`, so a concurrent close either refuses them or waits for their reports.
-    fn send<R>(&self, count: usize, submit: impl FnOnce(Option<&Native>) -> (R, usize)) -> R {
-        self.counters.outstanding.fetch_add(count, Ordering::SeqCst);
-        let native = self.native.load();
-        let native = native.as_deref().filter(|_| !self.closed.load(Ordering::SeqCst));
-        let (result, refused) = submit(native);
-        if refused > 0 {
-            self.counters.outstanding.fetch_sub(refused, Ordering::SeqCst);
-        }
-        result
-    }
-
-    fn submit(
-        &self,
-        native: &Native,
-        topic: &TopicName,
-        slot: Arc<RecordSlot>,
-        may_stage: bool,
-    ) -> Result<(), (EngineError, Arc<RecordSlot>)> {
-        let slot = if may_stage {
-            let Err(slot) = self.staging.put(native, topic, slot) else { return Ok(()) };
-            slot
-        } else {
-            self.staging.flush(native);
-            slot
-        };
-        native.produce(topic, slot).map_err(|(code, slot)| (from_code(code), slot))
+    /// Returns the blocks that librdkafka has. Returns none once closing has begun.
+    fn blocks(&self) -> Vec<Arc<dyn RecordBlock>> {
+        self.native.load().as_ref().map_or_else(Vec::new, |native| native.blocks())
     }
 
     /// Refuses further records and tells the poll thread to close.
@@ -183,49 +147,54 @@ impl KafkaProducer {
 
 impl ProducerClient for KafkaProducer {
     fn produce(&self, topic: &TopicName, message: Message, ticket: Ticket) -> Result<(), Refused> {
-        if let Some(error) = validate(&message, self.size_limit) {
-            return Err(Refused { error, message, ticket });
-        }
-        // librdkafka may refuse an explicit partition, and the caller should learn that at once.
-        let may_stage = message.partition.is_none();
-        let slot = self.slots.fill(message, ticket);
-        let refused = self.send(1, |native| {
-            let result = match native {
-                Some(native) => self.submit(native, topic, slot, may_stage),
-                None => Err((closed(), slot)),
-            };
-            let refused = usize::from(result.is_err());
-            (result.err().and_then(refusal), refused)
-        });
-        refused.map_or(Ok(()), Err)
+        let block = TicketBlock::of(message, ticket);
+        let Some((_, error)) = self.produce_block(topic, &block).pop() else { return Ok(()) };
+        // A concurrent recall may have taken the record.
+        let Some((message, ticket)) = TicketBlock::take(&*block, &|_| true) else { return Ok(()) };
+        Err(Refused { error, message, ticket })
     }
 
-    fn produce_all(&self, topic: &TopicName, records: Vec<(Message, Ticket)>) -> Vec<Refused> {
-        let mut all = Vec::with_capacity(records.len());
-        let mut refused = Vec::new();
-        for (message, ticket) in records {
-            match validate(&message, self.size_limit) {
-                Some(error) => refused.push(Refused { error, message, ticket }),
-                None => all.push(self.slots.fill(message, ticket)),
-            }
+    fn produce_block(&self, topic: &TopicName, block: &Arc<dyn RecordBlock>) -> Vec<(usize, EngineError)> {
+        // Packed records are small and valid.
+        if let BlockRecords::One(message) = block.records()
+            && let Some(error) = validate(message, self.size_limit)
+        {
+            return vec![(0, error)];
         }
-        refused.extend(self.send(all.len(), |native| {
-            let mut rejected = Vec::new();
-            if let Some(native) = native {
-                self.staging.flush(native);
-                native.produce_all(topic, &mut all, &mut rejected);
-            }
-            let rejected = rejected.into_iter().map(|(code, slot)| (from_code(code), slot));
-            // If the client is closed, `all` still holds every record.
-            let left: Vec<_> = rejected.chain(all.drain(..).map(|slot| (closed(), slot))).collect();
-            let count = left.len();
-            (left.into_iter().filter_map(refusal).collect::<Vec<_>>(), count)
-        }));
+        // Records are counted first, for two reasons. Their reports may arrive before `produce` returns. And the count
+        // precedes the check of `closed`, so a concurrent close either refuses them or waits for their reports.
+        let count = block.records().len();
+        self.counters.outstanding.fetch_add(count, Ordering::SeqCst);
+        let refused: Vec<_> =
+            match self.native.load().as_deref().filter(|_| !self.closed.load(Ordering::SeqCst)) {
+                Some(native) => {
+                    let cause = |record| native.client().context().partitioner_error(record);
+                    let rejected = native.produce(topic, block).into_iter();
+                    rejected
+                        .map(|(record, code)| {
+                            (record.index(), cause(record).unwrap_or_else(|| from_code(code)))
+                        })
+                        .collect()
+                }
+                None => (0..count).map(|index| (index, closed())).collect(),
+            };
+        if !refused.is_empty() {
+            self.counters.outstanding.fetch_sub(refused.len(), Ordering::SeqCst);
+        }
         refused
     }
 
+    fn stage(&self, block: Arc<dyn StagedBlock>) -> bool {
+        self.staging.add(block)
+    }
+
     fn recall(&self, wanted: &dyn Fn(&dyn Completion) -> bool) -> Vec<(Message, Ticket)> {
-        self.slots.recall(wanted)
+        self.blocks().iter().filter_map(|block| TicketBlock::take(&**block, wanted)).collect()
+    }
+
+    fn recall_blocks(&self, wanted: &dyn Fn(&dyn RecordBlock) -> bool) -> Vec<(Arc<dyn RecordBlock>, usize)> {
+        let blocks = self.blocks().into_iter().filter(|block| wanted(&**block));
+        blocks.flat_map(|block| (0..block.records().len()).map(move |index| (block.clone(), index))).collect()
     }
 
     fn warm(&self, topic: &TopicName, timeout: Duration) -> Result<TopicInfo, EngineError> {
@@ -274,7 +243,6 @@ impl ProducerClient for KafkaProducer {
 
     fn hurry(&self, timeout: Duration) {
         if let Some(native) = self.native.load_full() {
-            self.staging.flush(&native);
             ffi::flush_slice(native.client(), timeout);
         }
     }
@@ -308,13 +276,6 @@ impl fmt::Debug for KafkaProducer {
             .field("outstanding", &self.outstanding())
             .finish_non_exhaustive()
     }
-}
-
-/// Returns a refused record to its caller, unless it was recalled.
-fn refusal((error, slot): (EngineError, Arc<RecordSlot>)) -> Option<Refused> {
-    let error = slot.take_partitioner_error().unwrap_or(error);
-    let (message, ticket) = slot.take_message();
-    ticket.map(|ticket| Refused { error, message, ticket })
 }
 
 fn closed() -> EngineError {

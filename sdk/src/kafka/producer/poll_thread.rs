@@ -8,14 +8,12 @@ use std::{
 
 use parking_lot::{Condvar, Mutex};
 
-use super::{
-    Native, delivery_reports::DeliveryReportHandler, record_slot::RecordSlot, staging::StagingBuffer,
-};
+use super::{Native, delivery_reports::DeliveryReportHandler, staging::Staging};
 use crate::kafka::ffi::{self, DeliveryReport, remaining};
 
 /// The timeout of one poll, and so the delay before a close is noticed.
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
-/// The number of empty polls after which the pooled slots are freed.
+/// The number of empty polls after which the memory for reports is freed.
 const IDLE_POLLS_BEFORE_SHRINK: u32 = 20;
 /// The timeout of one poll while closing.
 const CLOSE_SLICE: Duration = Duration::from_millis(20);
@@ -70,7 +68,7 @@ pub(super) struct PollThread {
     pub(super) native: Arc<Native>,
     pub(super) handler: DeliveryReportHandler,
     pub(super) close_signal: Arc<CloseSignal>,
-    pub(super) staging: Arc<StagingBuffer>,
+    pub(super) staging: Arc<Staging>,
     /// Whether `linger.ms` is high enough for staging.
     pub(super) lingers: bool,
 }
@@ -98,7 +96,6 @@ impl PollThread {
             }
             quiet = if count > 0 { 0 } else { quiet.saturating_add(1) };
             if quiet == IDLE_POLLS_BEFORE_SHRINK {
-                self.handler.slots.shrink();
                 reports = Vec::new();
             }
         }
@@ -123,31 +120,28 @@ impl PollThread {
     }
 
     /// Serves reports with staging enabled, until the load subsides.
-    fn serve_staged(&mut self, reports: &mut Vec<(DeliveryReport, Arc<RecordSlot>)>) {
+    fn serve_staged(&mut self, reports: &mut Vec<DeliveryReport>) {
         self.staging.enable();
         let mut idle = 0;
         while idle < IDLE_POLLS_BEFORE_UNSTAGING && self.close_signal.requested().is_none() {
             self.serve(STAGING_INTERVAL, reports);
-            idle = if self.staging.was_used() { 0 } else { idle + 1 };
+            idle = if self.staging.send() { 0 } else { idle + 1 };
         }
-        self.staging.disable(&self.native);
+        self.staging.disable();
     }
 
     /// Returns the number of reports served.
-    fn serve(&mut self, timeout: Duration, reports: &mut Vec<(DeliveryReport, Arc<RecordSlot>)>) -> usize {
-        let rejected = self.staging.submit(&self.native);
-        let timeout = if rejected.is_empty() { timeout } else { Duration::ZERO };
-        reports.extend(rejected.into_iter().map(|(code, slot)| (DeliveryReport::rejected(code), slot)));
+    fn serve(&mut self, timeout: Duration, reports: &mut Vec<DeliveryReport>) -> usize {
         self.native.serve(timeout, BATCH_SIZE, reports, |error| {
             self.handler.log.error(error);
             self.handler.monitor.record(error);
         });
         let count = reports.len();
-        self.handler.complete(reports);
+        self.handler.complete(&self.native, reports);
         count
     }
 
-    fn flush(&mut self, reports: &mut Vec<(DeliveryReport, Arc<RecordSlot>)>) {
+    fn flush(&mut self, reports: &mut Vec<DeliveryReport>) {
         while let Some(deadline) = self.close_signal.requested()
             && self.outstanding()
         {
@@ -162,7 +156,7 @@ impl PollThread {
     }
 
     /// Purges repeatedly, because a record may move from the queue into a request during a purge.
-    fn purge(&mut self, reports: &mut Vec<(DeliveryReport, Arc<RecordSlot>)>) {
+    fn purge(&mut self, reports: &mut Vec<DeliveryReport>) {
         self.handler.purge_cause = None;
         while self.outstanding() {
             self.native.purge();
@@ -178,7 +172,7 @@ impl PollThread {
 impl Drop for PollThread {
     /// Runs before the client is dropped, and also after a panic, so that `close` never hangs.
     fn drop(&mut self) {
-        self.staging.disable(&self.native);
+        self.staging.disable();
         self.close_signal.set_closed();
     }
 }

@@ -4,33 +4,34 @@
 //! the same error, and the cause is inferred here. At least one record of a rejected batch keeps its error, so a caller that
 //! retries the others makes progress even if the inference is wrong.
 
-use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
+use std::time::SystemTime;
 
 use rdkafka::{error::RDKafkaErrorCode as Code, util::millis_to_epoch};
 
-use super::record_slot::RecordSlot;
-use crate::kafka::ffi::{DeliveryOpaque as _, DeliveryReport, ErrorCode, RecordView};
+use super::Native;
+use crate::{
+    kafka::ffi::{DeliveryReport, ErrorCode},
+    message::MessageRef,
+};
 
 /// Kafka 4's default of `message.timestamp.after.max.ms`. Old timestamps have no limit by default.
 const FUTURE_LIMIT_MS: i64 = 3_600_000;
 
-/// The indices of the reports whose error is not the record's fault, each with the reason.
-pub(super) fn retryable_records(
-    reports: &[(DeliveryReport, Arc<RecordSlot>)],
-) -> BTreeMap<usize, &'static str> {
-    let (mut retryable, mut first) = (BTreeMap::new(), 0);
-    for batch in reports.chunk_by(|_, (next, _)| next.continues_batch) {
-        let error = batch[0].0.error;
+/// Sets the `retry_reason` of the reports whose error is not the record's fault.
+pub(super) fn mark_retryable(native: &Native, reports: &mut [DeliveryReport]) {
+    let summary = |report: &DeliveryReport| {
+        Some(RecordSummary::of(&native.block_of(report.record())?.records().get(report.record().index())))
+    };
+    for batch in reports.chunk_by_mut(|_, next| next.continues_batch) {
+        let error = batch[0].error;
         if let Some(code) = error.and_then(ErrorCode::known)
-            && batch.iter().all(|(report, _)| report.error == error)
+            && batch.iter().all(|report| report.error == error)
+            && let Some(records) = batch.iter().map(summary).collect::<Option<Vec<_>>>()
         {
-            let records: Vec<_> = batch.iter().map(|(_, slot)| slot.with_record(RecordSummary::of)).collect();
             let reasons = retry_reasons(code, &records, millis_to_epoch(SystemTime::now()));
-            retryable.extend((first..).zip(reasons).filter_map(|(index, reason)| Some((index, reason?))));
+            batch.iter_mut().zip(reasons).for_each(|(report, reason)| report.retry_reason = reason);
         }
-        first += batch.len();
     }
-    retryable
 }
 
 /// The properties of a record that a broker validates.
@@ -43,14 +44,12 @@ struct RecordSummary {
 }
 
 impl RecordSummary {
-    fn of(record: &RecordView<'_>) -> Self {
-        let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
-        let headers: usize = record.headers.iter().map(|it| it.name.len() + len(it.value.as_deref())).sum();
+    fn of(record: &MessageRef<'_>) -> Self {
         Self {
             has_key: record.key.is_some(),
-            size: len(record.key) + len(record.payload) + headers,
-            timestamp_ms: Some(record.timestamp_ms).filter(|it| *it != 0),
-            has_partition: record.partition >= 0,
+            size: record.size(),
+            timestamp_ms: record.timestamp_ms,
+            has_partition: record.partition.is_some(),
         }
     }
 }

@@ -5,8 +5,13 @@ use std::{
     thread,
 };
 
+use parking_lot::Mutex;
+
 use super::*;
-use crate::kafka::error::failure;
+use crate::{
+    engine::{BlockRecords, PackedRecords, RecordBlock},
+    kafka::error::failure,
+};
 
 fn not_sent(outcome: &Outcome, kind: FailureKind) -> bool {
     matches!(outcome, Outcome::NotSent(error) | Outcome::Returned(error, _) if error.kind == kind)
@@ -393,25 +398,57 @@ fn a_recall_that_races_with_reports_completes_each_record_once() {
     assert_eq!(taken_back, recalled);
 }
 
-#[test]
-fn staged_records_keep_their_order_and_are_flushed_on_close() {
-    let (_cluster, producer) = with_producer(1, &[("linger.ms", "5")]);
-    let outcomes = Outcomes::new();
-    for number in 0..30_000 {
-        let message = Message::new(number.to_string());
-        let message = match number % 100 {
-            // Bypasses the staging buffer.
-            30 => message.partition(0),
-            60 => message.header("h", "v"),
-            _ => message,
-        };
-        producer.produce(&topic("orders"), message, outcomes.ticket(number)).unwrap();
+/// Passes each record's outcome to its ticket.
+struct PackedBlock(BlockRecords, Mutex<Vec<Option<Ticket>>>);
+
+impl RecordBlock for PackedBlock {
+    fn records(&self) -> &BlockRecords {
+        &self.0
     }
-    assert_eq!(producer.close(TIMEOUT), 0);
-    let offset = |outcome: &Outcome| match outcome {
-        Outcome::Delivered { offset, .. } => offset.unwrap(),
-        other => panic!("{other:?}"),
+
+    fn complete(self: Arc<Self>, outcomes: &[(usize, Outcome)]) {
+        for (index, outcome) in outcomes {
+            self.1.lock()[*index].take().expect("each record is reported once").complete(outcome.clone());
+        }
+    }
+}
+
+#[test]
+fn blocks_keep_their_order_and_contents_and_are_freed_with_their_last_report() {
+    let (cluster, producer) = with_producer(2, &[]);
+    producer.warm(&topic("orders"), TIMEOUT).unwrap();
+    let message = |number: usize| match (Message::new(number.to_string()), number % 100) {
+        (message, 13) => message.partition(9),
+        (message, 30..35) => message.partition(1),
+        (message, 60) => message.key("k").header("h", "v").null_header("n").timestamp_ms(1_600_000_000_000),
+        (message, _) => message.key(number.to_string()),
     };
-    let offsets: Vec<_> = outcomes.taken().values().map(offset).collect();
-    assert_eq!(offsets, (0..30_000).collect::<Vec<_>>());
+    let (outcomes, mut blocks) = (Outcomes::new(), Vec::new());
+    for numbers in (0..10).map(|block| block * 200..(block + 1) * 200) {
+        let mut records = PackedRecords::default();
+        numbers.clone().for_each(|number| records.push(&(&message(number)).into()));
+        let tickets = numbers.map(|number| Some(outcomes.ticket(number))).collect();
+        let block: Arc<dyn RecordBlock> =
+            Arc::new(PackedBlock(BlockRecords::Packed(records), Mutex::new(tickets)));
+        for (index, error) in producer.produce_block(&topic("orders"), &block) {
+            block.clone().complete(&[(index, Outcome::NotSent(error))]);
+        }
+        blocks.push(Arc::downgrade(&block));
+    }
+    let ended = outcomes.all(2_000);
+    assert!(ended.iter().all(|(number, it)| not_sent(it, FailureKind::UnknownTopic) == (number % 100 == 13)));
+    assert!(producer.recall_blocks(&|_| true).is_empty());
+    assert_eq!(producer.close(TIMEOUT), 0);
+    assert!(blocks.iter().all(|block| block.strong_count() == 0));
+
+    let member = Member::receiving(&cluster, 1_980);
+    let mut last = [None; 2];
+    for record in &member.records {
+        let number = text(record).parse().unwrap();
+        assert!(last[usize::try_from(record.partition).unwrap()].replace(number) < Some(number));
+        assert_eq!((&record.key, &record.headers), (&message(number).key, &message(number).headers));
+        let Outcome::Delivered { partition, offset, .. } = ended[&number] else { panic!("{number}") };
+        assert_eq!((partition, offset), (record.partition, Some(record.offset)));
+    }
+    member.client.close();
 }

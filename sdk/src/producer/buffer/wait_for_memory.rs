@@ -13,17 +13,13 @@ use zms_core::{
     producer::pool::{self, Acquisition, Bound, Cause, Charge, TopicKey, TryAcquireError},
 };
 
-use super::{
-    blocks::OpenBlocks,
-    permit::{BufferPermit, BufferPool},
-};
+use super::permit::{BufferPermit, BufferPool};
 
 /// One topic's account in the send buffer.
 #[derive(Debug)]
 pub(crate) struct TopicQuota {
     pub(super) pool: Arc<BufferPool>,
     key: TopicKey,
-    pub(crate) blocks: OpenBlocks,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,7 +46,7 @@ impl From<pool::AcquireError> for AcquireError {
 impl TopicQuota {
     /// Opens an account for a topic that has no cluster yet.
     pub(crate) fn open(pool: &Arc<BufferPool>) -> Self {
-        Self { pool: pool.clone(), key: pool.open_topic(), blocks: OpenBlocks::default() }
+        Self { pool: pool.clone(), key: pool.open_topic() }
     }
 
     /// Acquires `bytes` without waiting.
@@ -61,6 +57,11 @@ impl TopicQuota {
             Err(TryAcquireError::TooLarge { limit, bound }) => Err(AcquireError::TooLarge { limit, bound }),
             Err(TryAcquireError::Closed) => Err(AcquireError::Closed),
         }
+    }
+
+    /// Acquires the bytes of one block without waiting.
+    pub(crate) fn try_acquire_block(&self) -> Option<BufferPermit> {
+        self.pool.try_acquire_block(self.key).map(|charge| self.permit(charge))
     }
 
     /// Acquires `bytes`, waiting until the deadline. `deadline` is called only if there is a wait, so that most sends do
@@ -123,7 +124,7 @@ impl TopicQuota {
     }
 
     fn permit(&self, charge: Charge) -> BufferPermit {
-        BufferPermit::Bytes { pool: self.pool.clone(), charge }
+        BufferPermit { pool: self.pool.clone(), charge }
     }
 }
 
@@ -267,21 +268,15 @@ mod tests {
     }
 
     #[test]
-    fn release_all_handles_several_topics_and_pools() {
+    fn only_permits_of_one_account_are_merged() {
         let quota = undivided(100);
         let sibling = TopicQuota::open(&quota.pool);
-        let apart = undivided(100);
-        let take = |quota: &TopicQuota| quota.try_acquire(10).unwrap();
-        let mut permits =
-            [take(&quota), take(&quota), take(&sibling), take(&apart), take(&quota), take(&quota)];
-        assert_eq!((state(&quota).0, state(&apart).0), (50, 90));
-        let (some, rest) = permits.split_at_mut(3);
-        BufferPermit::release_all(some);
-        assert_eq!((state(&quota).0, state(&apart).0), (80, 90));
-        BufferPermit::release_all(rest);
-        assert_eq!((state(&quota).0, state(&apart).0), (100, 100));
-        drop(permits);
-        assert_eq!((state(&quota).0, state(&apart).0), (100, 100), "each permit is released once");
+        let [mut first, mut same, mut other] =
+            [&*quota, &*quota, &sibling].map(|it| it.try_acquire(10).unwrap());
+        assert!(first.absorb(&mut same) && !first.absorb(&mut other));
+        assert_eq!([first.bytes(), same.bytes(), other.bytes()], [20, 0, 10]);
+        drop((first, same, other));
+        assert_eq!(state(&quota), (100, 0));
     }
 
     #[tokio::test]

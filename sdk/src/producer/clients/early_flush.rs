@@ -14,6 +14,7 @@ use std::{
 use tokio::{runtime::Handle, task::spawn_blocking, time::sleep};
 
 use super::lease::CachedClient;
+use crate::producer::options::LINGER;
 
 /// The pause before each flush.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(10);
@@ -33,7 +34,7 @@ pub(crate) struct FlushGuard(Arc<CachedClient>);
 impl FlushGuard {
     pub(super) fn new(entry: Arc<CachedClient>, runtime: &Handle) -> Self {
         entry.flush.waiters.fetch_add(1, Ordering::SeqCst);
-        if !entry.flush.has_task.swap(true, Ordering::SeqCst) {
+        if lingers_long(&entry) && !entry.flush.has_task.swap(true, Ordering::SeqCst) {
             runtime.spawn(flush_while_awaited(entry.clone()));
         }
         Self(entry)
@@ -44,6 +45,13 @@ impl Drop for FlushGuard {
     fn drop(&mut self) {
         self.0.flush.waiters.fetch_sub(1, Ordering::SeqCst);
     }
+}
+
+/// A shorter linger has ended before the first flush. Flushing would then only keep librdkafka's threads spinning.
+fn lingers_long(entry: &CachedClient) -> bool {
+    let linger = entry.key.properties.iter().find(|(name, _)| name == LINGER);
+    let millis = linger.and_then(|(_, value)| value.parse::<f64>().ok());
+    millis.is_none_or(|millis| millis > FLUSH_INTERVAL.as_secs_f64() * 1000.0)
 }
 
 async fn flush_while_awaited(entry: Arc<CachedClient>) {

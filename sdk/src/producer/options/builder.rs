@@ -172,8 +172,8 @@ impl ProducerOptions {
     /// Sets the size of the send buffer in bytes, like `buffer.memory` in the Java producer. Default: 32 MiB.
     ///
     /// The buffer bounds all messages that are accepted and not yet reported; librdkafka's own queues have no further
-    /// limit. A message is charged its size, plus 704 bytes, plus 160 bytes for each header. The key and headers
-    /// count twice because librdkafka copies them, as it does the payload of a message of up to 128 bytes in total.
+    /// limit. A message is charged its size, plus up to 704 bytes, plus up to 160 bytes for each header. The key and
+    /// headers count twice because librdkafka copies them.
     ///
     /// When the buffer is full, sends wait in FIFO order for up to [`max_block`](Self::max_block).
     /// [`Zms::resize_buffer`](crate::Zms::resize_buffer) changes the size at run time.
@@ -183,8 +183,8 @@ impl ProducerOptions {
         self
     }
 
-    /// Sets the size of the blocks that small serialized payloads share. Default: 16 KiB. A larger payload gets its
-    /// own allocation. A block is charged in full until its last message is reported.
+    /// Sets the size of the blocks that the small messages of a busy topic share. Default: 16 KiB. A message larger than a
+    /// third of a block is sent by itself. A block is charged until its last message is reported.
     #[must_use]
     pub fn block_size(mut self, bytes: usize) -> Self {
         self.block_size = bytes;

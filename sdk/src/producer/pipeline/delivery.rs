@@ -1,89 +1,208 @@
-//! Records in flight, and the handling of their delivery reports.
+//! Blocks in flight, and the handling of their delivery reports.
 //!
-//! Reports arrive in batches. Each batch takes the buffer pool's lock and updates the in-flight counts once, because the
-//! sending threads contend for both. A record releases everything it holds before its caller gets the result.
+//! Acknowledged records of a block complete together. A record that fails leaves its block and is handled by itself. A
+//! record releases its memory and its in-flight count before its caller gets the result.
 
-use std::{
-    any::Any,
-    cell::Cell,
-    mem,
-    panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{cell::Cell, mem, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use zms_core::routing::route::TopicRoute;
 
 use super::{
-    record::{PendingRecord, PreviousAttempt, SendContext},
-    reply::{Callback, Reply},
+    block::{Block, BlockSends},
+    record::{Attempt, PendingRecord, PreviousAttempt, SendContext},
     route::{ActiveRoute, ClientBinding},
-    topic::{CompletionGuard, TopicPipeline},
+    topic::CompletionGuard,
 };
 use crate::{
-    engine::{Batch, Completion, DeferredWork, EngineError, FailureKind, Outcome, Ticket},
-    message::{Message, Receipt},
-    producer::{
-        buffer::BufferPermit,
-        options::ClientLimits,
-        status::{DeliveryRecorder, SendError, SendOutcome, SizeBucket, TopicRecorder},
-    },
-    util::{object_pool::ObjectPool, panic::panic_message, prefetch::prefetch},
+    engine::{BlockRecords, EngineError, FailureKind, Outcome, RecordBlock},
+    message::Receipt,
+    producer::{buffer::BufferPermit, options::ClientLimits, status::SendError},
 };
 
-/// A record that a client has and has not reported yet.
+/// A block that a client has.
+pub(super) struct InFlightBlock {
+    records: BlockRecords,
+    /// Whether the client had the topic's metadata when it got the block.
+    had_metadata: bool,
+    /// `None` once every record has been reported or taken back. Never locked while a callback runs.
+    unreported: Mutex<Option<(Arc<ActiveRoute>, BlockSends)>>,
+    /// An empty permit, through which the block's memory returns to the pool.
+    recycler: Option<BufferPermit>,
+}
+
+impl InFlightBlock {
+    /// Prepares a block whose records the gate has counted for the client of `active`.
+    pub(super) fn start(block: Block, active: &Arc<ActiveRoute>) -> Arc<Self> {
+        let Block { records, mut sends } = block;
+        active.begin_in_flight(sends.count, sends.attempt.produced_at());
+        Arc::new(Self {
+            recycler: matches!(records, BlockRecords::Packed(_)).then(|| sends.permit.split(0)),
+            records,
+            had_metadata: active.binding.has_metadata(),
+            unreported: Mutex::new(Some((active.clone(), sends))),
+        })
+    }
+
+    pub(super) fn is_on(&self, binding: &Arc<ClientBinding>) -> bool {
+        self.unreported.lock().as_ref().is_some_and(|(active, _)| Arc::ptr_eq(&active.binding, binding))
+    }
+
+    /// Takes a record out of the block, unless it has been reported or taken before. Its report is then ignored.
+    pub(super) fn take(&self, index: usize) -> Option<InFlightRecord> {
+        let (active, record) = self.update(|sends| sends.take_record(&self.records, index))?;
+        Some(InFlightRecord { record: record?, count: InFlightCount(active) })
+    }
+
+    fn update<T>(&self, change: impl FnOnce(&mut BlockSends) -> T) -> Option<(Arc<ActiveRoute>, T)> {
+        let mut unreported = self.unreported.lock();
+        let (active, sends) = unreported.as_mut()?;
+        let result = change(sends);
+        let active = if sends.count > 0 { active.clone() } else { unreported.take()?.0 };
+        Some((active, result))
+    }
+
+    fn acknowledge(self: Arc<Self>, delivered: &[(usize, Outcome)]) {
+        let indices = &mut delivered.iter().map(|(index, _)| *index);
+        let take = |sends: &mut BlockSends| {
+            (sends.take_callers(indices), Attempt { previous: None, ..sends.attempt })
+        };
+        let Some((active, ((callers, count, permit), attempt))) = self.update(take) else { return };
+        let _completing = active.pipeline.upgrade().map(CompletionGuard::new);
+        // Before the in-flight count falls, so that a task that sees the topic idle sees the offsets too.
+        for (_, outcome) in delivered {
+            if let Outcome::Delivered { partition, offset: Some(offset), .. } = outcome {
+                active.binding.acked.record(*partition, *offset);
+            }
+        }
+        self.record_report(&active, &attempt, delivered, count);
+        if !self.had_metadata {
+            active.on_metadata();
+        }
+        drop((self, permit));
+        active.end_in_flight(count);
+        active.counters.delivered.add(count);
+        let mut receipts = delivered.iter().filter_map(|(_, outcome)| match *outcome {
+            Outcome::Delivered { partition, offset, timestamp_ms } => {
+                let (cluster, topic) = (active.cluster().clone(), active.topic.clone());
+                Some(Receipt { cluster, topic, partition, offset, timestamp_ms })
+            }
+            _ => None,
+        });
+        callers.acknowledge(&mut receipts, &active.counters);
+    }
+
+    fn fail(&self, report: &(usize, Outcome)) {
+        let Some(mut failed) = self.take(report.0) else { return };
+        let active = failed.count.0.clone();
+        let _completing = active.pipeline.upgrade().map(CompletionGuard::new);
+        if let Outcome::Returned(error, _) = &report.1 {
+            let Some(unqueued) = failed.try_requeue(error) else { return };
+            failed = unqueued;
+        }
+        let PendingRecord { message, context: SendContext { permit, caller, attempt }, .. } = failed.record;
+        self.record_report(&active, &attempt, std::slice::from_ref(report), 0);
+        drop((permit, failed.count));
+        let is_in_doubt = attempt.previous.is_some_and(|previous| previous.is_in_doubt);
+        let (partition, aged) =
+            (message.partition, |error: &EngineError| with_age(error, attempt.accepted_at));
+        let error = match &report.1 {
+            Outcome::Returned(error, _) if !is_in_doubt => {
+                let error = explain_rejection(&active.route, error, message.size());
+                active.not_sent(partition, aged(&error), Some(message))
+            }
+            Outcome::NotSent(error) if !is_in_doubt => {
+                active.on_error(error);
+                active.not_sent(partition, aged(error), None)
+            }
+            Outcome::NotSent(error) | Outcome::Returned(error, _) | Outcome::Unknown(error) => {
+                active.on_error(error);
+                active.unknown(partition, aged(error))
+            }
+            Outcome::Delivered { .. } => unreachable!("`complete` passes only failures"),
+        };
+        active.meter.record_failure();
+        caller.fail(error, &active.counters);
+    }
+
+    /// Records the latency and the sizes of reported records, of which `delivered` were acknowledged.
+    fn record_report(
+        &self,
+        active: &ActiveRoute,
+        attempt: &Attempt,
+        reports: &[(usize, Outcome)],
+        delivered: usize,
+    ) {
+        let (now, ClientBinding { lease, activity, .. }) = (Instant::now(), &*active.binding);
+        let waited = attempt.produced_at()..now;
+        active.counters.waits.record_reports(
+            lease.meter(),
+            activity,
+            waited,
+            self.had_metadata,
+            reports.len(),
+        );
+        let sizes = reports.iter().map(|(index, _)| self.records.payload_len(*index));
+        active.meter.record_reports(now.saturating_duration_since(attempt.accepted_at), sizes, delivered);
+    }
+}
+
+impl RecordBlock for InFlightBlock {
+    fn records(&self) -> &BlockRecords {
+        &self.records
+    }
+
+    fn complete(self: Arc<Self>, outcomes: &[(usize, Outcome)]) {
+        let _scope = ReportScope::enter();
+        let is_delivered = |(_, outcome): &(usize, Outcome)| matches!(outcome, Outcome::Delivered { .. });
+        if outcomes.iter().all(is_delivered) {
+            return self.acknowledge(outcomes);
+        }
+        for run in outcomes.chunk_by(|one, next| is_delivered(one) && is_delivered(next)) {
+            if is_delivered(&run[0]) { self.clone().acknowledge(run) } else { self.fail(&run[0]) }
+        }
+    }
+}
+
+impl Drop for InFlightBlock {
+    fn drop(&mut self) {
+        if let (BlockRecords::Packed(records), Some(recycler)) = (&mut self.records, &mut self.recycler) {
+            recycler.recycle(mem::take(&mut records.bytes));
+        }
+    }
+}
+
+/// A record that has left its block without an acknowledgement.
 pub(super) struct InFlightRecord {
-    guard: InFlightGuard,
-    context: SendContext,
-    partition: Option<i32>,
+    pub(super) record: PendingRecord,
+    pub(super) count: InFlightCount,
+}
+
+/// Counts one record in its topic's gate and on its client until it is dropped.
+pub(super) struct InFlightCount(Arc<ActiveRoute>);
+
+impl Drop for InFlightCount {
+    fn drop(&mut self) {
+        self.0.end_in_flight(1);
+    }
 }
 
 impl InFlightRecord {
-    /// Prepares a record that the gate has counted for the client of `active`.
-    #[inline]
-    pub(super) fn start(record: PendingRecord, active: &Arc<ActiveRoute>) -> (Message, Ticket) {
-        let PendingRecord { message, context, .. } = record;
-        let guard = InFlightGuard::new(active.clone(), context.produced_at(), SizeBucket::of(&message));
-        let mut completion = active.completions.take(|| Box::new(PooledCompletion(None)));
-        completion.0 = Some(Self { guard, context, partition: message.partition });
-        (message, Ticket::new(completion))
-    }
-
-    /// Recovers the record from a ticket that [`start`](Self::start) made.
-    pub(super) fn from_ticket(ticket: Ticket) -> Option<Self> {
-        let completion: Box<dyn Any> = ticket.into_completion()?;
-        completion.downcast::<PooledCompletion>().ok()?.0
-    }
-
-    /// Ends the in-flight count of a record that was certainly not sent.
-    pub(super) fn into_context(self) -> SendContext {
-        self.context
-    }
-
-    /// Marks a recalled record as possibly persisted. It counts as in flight until the guard is dropped.
-    pub(super) fn into_doubtful_context(self) -> (SendContext, InFlightGuard) {
-        let Self { guard, mut context, .. } = self;
+    /// Marks a recalled record as possibly persisted.
+    pub(super) fn mark_in_doubt(&mut self) {
         let reason = "no response before the record was recalled".to_owned();
-        let error = EngineError { kind: FailureKind::Unreachable, reason };
-        let cluster = guard.active.cluster().clone();
-        context.previous =
+        let (cluster, error) =
+            (self.count.0.cluster().clone(), EngineError { kind: FailureKind::Unreachable, reason });
+        self.record.context.attempt.previous =
             Some(Box::new(PreviousAttempt { cluster, error, is_in_doubt: true, is_refreshed: false }));
-        (context, guard)
     }
 
-    /// Fails a record that the client did not accept. A denied record is kept, because the route may be out of date.
-    pub(super) fn reject(self, error: EngineError, mut message: Message) {
-        let failed = if error.kind == FailureKind::Denied {
-            self.try_requeue(&error, &mut message)
-        } else {
-            Some(self)
-        };
-        let Some(Self { guard, context: SendContext { permit, reply, .. }, partition }) = failed else {
-            return;
-        };
-        let active = guard.active.clone();
-        drop((permit, guard));
+    /// Returns the error for a record that the client did not accept. A denied record is queued instead, because the route
+    /// may be out of date.
+    pub(super) fn reject(self, error: EngineError) -> Option<(SendContext, SendError)> {
+        let failed = if error.kind == FailureKind::Denied { self.try_requeue(&error)? } else { self };
+        let (PendingRecord { message, context, .. }, active) = (failed.record, &failed.count.0);
         let error = if error.kind == FailureKind::TooLarge {
             SendError::TooLarge {
                 topic: active.topic.clone(),
@@ -94,245 +213,28 @@ impl InFlightRecord {
                 message: message.into(),
             }
         } else {
-            active.not_sent(partition, error, Some(message))
+            active.not_sent(message.partition, error, Some(message))
         };
-        active.meter.record_failure();
-        reply.complete(Err(error), &active.counters);
+        Some((context, error))
     }
 
     /// Queues a rejected record for another attempt, and only then ends its in-flight count. Returns the record if it has
     /// to fail.
-    fn try_requeue(self, error: &EngineError, message: &mut Message) -> Option<Self> {
-        let Self { guard, mut context, partition } = self;
+    fn try_requeue(mut self, error: &EngineError) -> Option<Self> {
+        let previous = &mut self.record.context.attempt.previous;
         // A record that another cluster may have persisted stays in doubt, whatever this cluster says.
-        if context.previous.as_ref().is_none_or(|attempt| !attempt.is_in_doubt) {
-            let (cluster, error) = (guard.active.cluster().clone(), error.clone());
+        if previous.as_ref().is_none_or(|attempt| !attempt.is_in_doubt) {
+            let (cluster, error) = (self.count.0.cluster().clone(), error.clone());
             let is_refreshed =
-                context.previous.is_some_and(|attempt| attempt.is_refreshed && attempt.cluster == cluster);
-            context.previous =
-                Some(Box::new(PreviousAttempt { cluster, error, is_in_doubt: false, is_refreshed }));
+                previous.take().is_some_and(|attempt| attempt.is_refreshed && attempt.cluster == cluster);
+            *previous = Some(Box::new(PreviousAttempt { cluster, error, is_in_doubt: false, is_refreshed }));
         } else if error.kind == FailureKind::Denied {
-            return Some(Self { guard, context, partition });
+            return Some(self);
         }
-        let mut record = PendingRecord::new(mem::take(message), context);
-        if let Some(pipeline) = guard.active.pipeline.upgrade() {
-            record = pipeline.requeue_rejected(record)?;
+        if let Some(pipeline) = self.count.0.pipeline.upgrade() {
+            self.record = pipeline.requeue_rejected(self.record)?;
         }
-        *message = record.message;
-        Some(Self { guard, context: record.context, partition })
-    }
-
-    /// Passes the result to the caller. Returns the emptied box of a callback, for reuse.
-    fn complete(&mut self, outcome: Outcome) -> Option<Box<dyn Callback>> {
-        let Self { guard, context, partition } = self;
-        let (active, accepted_at, partition) = (&guard.active, context.accepted_at, *partition);
-        let is_in_doubt = context.previous.as_ref().is_some_and(|attempt| attempt.is_in_doubt);
-        let outcome = match outcome {
-            Outcome::NotSent(error) | Outcome::Returned(error, _) if is_in_doubt => Outcome::Unknown(error),
-            outcome => outcome,
-        };
-        let result = match outcome {
-            Outcome::Delivered { partition, offset, timestamp_ms } => Ok(Receipt {
-                cluster: active.cluster().clone(),
-                topic: active.topic.clone(),
-                partition,
-                offset,
-                timestamp_ms,
-            }),
-            Outcome::NotSent(error) => {
-                active.on_error(&error);
-                Err(active.not_sent(partition, with_age(error, accepted_at), None))
-            }
-            Outcome::Returned(error, message) => {
-                let error = with_age(explain_rejection(&active.route, &error, message.size()), accepted_at);
-                Err(active.not_sent(partition, error, Some(*message)))
-            }
-            Outcome::Unknown(error) => {
-                active.on_error(&error);
-                Err(active.unknown(partition, with_age(error, accepted_at)))
-            }
-        };
-        if result.is_err() {
-            active.meter.record_failure();
-        }
-        context.trace.end(&result, |error| error.outcome() == SendOutcome::Unknown);
-        mem::replace(&mut context.reply, Reply::OneWay).complete(result, &active.counters)
-    }
-}
-
-/// Counts a record in its topic's gate and on its client until it is dropped.
-pub(super) struct InFlightGuard {
-    active: Arc<ActiveRoute>,
-    is_counted: bool,
-    /// Whether the client had the topic's metadata when it got the record.
-    had_metadata: bool,
-    size: SizeBucket,
-}
-
-impl InFlightGuard {
-    /// Takes over a count of the gate, and counts the record on the client as well.
-    fn new(active: Arc<ActiveRoute>, now: Instant, size: SizeBucket) -> Self {
-        if active.binding.in_flight.fetch_add(1, Ordering::AcqRel) == 0 {
-            active.binding.activity.mark_busy(&active.counters.waits, now);
-        }
-        Self { had_metadata: active.binding.has_metadata(), active, is_counted: true, size }
-    }
-
-    /// Ends many counts, with one update for each run of records on the same route.
-    fn end_all<'a>(guards: impl IntoIterator<Item = &'a mut Self>) {
-        let mut run: Option<(&Arc<ActiveRoute>, usize)> = None;
-        for Self { active, is_counted, .. } in guards {
-            let count = usize::from(mem::take(is_counted));
-            match &mut run {
-                Some((route, sum)) if Arc::ptr_eq(route, active) => *sum += count,
-                _ => {
-                    if let Some((route, sum)) = run.replace((active, count)) {
-                        route.end_in_flight(sum);
-                    }
-                }
-            }
-        }
-        if let Some((route, sum)) = run {
-            route.end_in_flight(sum);
-        }
-    }
-}
-
-impl Drop for InFlightGuard {
-    fn drop(&mut self) {
-        self.active.end_in_flight(usize::from(self.is_counted));
-    }
-}
-
-/// The reusable box in which a client keeps an [`InFlightRecord`]. Aligned to span as few cache lines as possible.
-#[repr(align(64))]
-pub(crate) struct PooledCompletion(Option<InFlightRecord>);
-
-pub(crate) type CompletionPool = ObjectPool<Box<PooledCompletion>>;
-
-impl PooledCompletion {
-    pub(super) fn is_on(&self, binding: &Arc<ClientBinding>) -> bool {
-        self.0.as_ref().is_some_and(|record| Arc::ptr_eq(&record.guard.active.binding, binding))
-    }
-}
-
-impl Completion for PooledCompletion {
-    fn complete(self: Box<Self>, outcome: Outcome) {
-        self.complete_in(outcome, &mut Batch::default());
-    }
-
-    fn complete_in(self: Box<Self>, outcome: Outcome, batch: &mut Batch) {
-        prefetch(&*self);
-        batch.put_off::<ReportBatch>().reports.push((self, outcome));
-    }
-}
-
-/// The delivery reports of one poll of a client.
-#[derive(Default)]
-struct ReportBatch {
-    reports: Vec<(Box<PooledCompletion>, Outcome)>,
-    #[expect(clippy::vec_box, reason = "the boxes are reused")]
-    used_completions: Vec<Box<PooledCompletion>>,
-    used_callbacks: Vec<Box<dyn Callback>>,
-}
-
-impl DeferredWork for ReportBatch {
-    fn settle(&mut self) {
-        let _scope = ReportScope::enter();
-        let _completing = self.guard_topics();
-        self.record_outcomes();
-        BufferPermit::release_all(self.records().map(|record| &mut record.context.permit));
-        InFlightGuard::end_all(self.records().map(|record| &mut record.guard));
-        self.record_latencies();
-        self.complete_all();
-        self.recycle();
-    }
-}
-
-impl ReportBatch {
-    fn records(&mut self) -> impl Iterator<Item = &mut InFlightRecord> {
-        self.reports.iter_mut().filter_map(|(completion, _)| completion.0.as_mut())
-    }
-
-    /// Returns one guard for each run of records of the same topic.
-    fn guard_topics(&mut self) -> Vec<CompletionGuard<Arc<TopicPipeline>>> {
-        let mut previous = None;
-        self.records()
-            .map(|record| &record.guard.active)
-            .filter(|active| previous.replace(Arc::as_ptr(active)) != Some(Arc::as_ptr(active)))
-            .filter_map(|active| active.pipeline.upgrade().map(CompletionGuard::new))
-            .collect()
-    }
-
-    /// Records acknowledged offsets and requeues rejected records. This comes before the in-flight counts fall, so that a
-    /// task that sees the topic idle sees both.
-    fn record_outcomes(&mut self) {
-        for (completion, outcome) in &mut self.reports {
-            let Some(record) = completion.0.as_ref() else { continue };
-            if let Reply::Callback(callback) = &record.context.reply {
-                prefetch(&**callback);
-            }
-            match outcome {
-                Outcome::Delivered { partition, offset: Some(offset), .. } => {
-                    record.guard.active.binding.acked.record(*partition, *offset);
-                }
-                Outcome::Returned(error, message) => {
-                    completion.0 = completion.0.take().and_then(|record| record.try_requeue(error, message));
-                }
-                _ => {}
-            }
-        }
-    }
-
-    fn record_latencies(&self) {
-        let now = Instant::now();
-        let mut run: Option<(&Arc<ActiveRoute>, DeliveryRecorder<'_>, TopicRecorder<'_>)> = None;
-        for (completion, outcome) in &self.reports {
-            let Some(InFlightRecord { guard, context, .. }) = &completion.0 else { continue };
-            let active = &guard.active;
-            if run.as_ref().is_none_or(|(route, ..)| !Arc::ptr_eq(route, active)) {
-                let ClientBinding { lease, activity, .. } = &*active.binding;
-                let waits = DeliveryRecorder::new(now, &active.counters.waits, lease.meter(), activity);
-                run = Some((active, waits, active.meter.recorder()));
-            }
-            let Some((_, waits, topic)) = &mut run else { continue };
-            waits.record(context.produced_at(), guard.had_metadata);
-            topic.record(now.saturating_duration_since(context.accepted_at), guard.size);
-            if matches!(outcome, Outcome::Delivered { .. }) {
-                topic.record_delivered();
-                if !guard.had_metadata {
-                    active.on_metadata();
-                }
-            }
-        }
-    }
-
-    fn complete_all(&mut self) {
-        for (mut completion, outcome) in self.reports.drain(..) {
-            // `Reply` catches the panics of callbacks. Any other panic must not lose the remaining results either.
-            let complete = || completion.0.as_mut().and_then(|record| record.complete(outcome));
-            match catch_unwind(AssertUnwindSafe(complete)) {
-                Ok(callback) => self.used_callbacks.extend(callback),
-                Err(panic) => drop(panic_message(panic)),
-            }
-            self.used_completions.push(completion);
-        }
-    }
-
-    /// Returns the boxes to their pools.
-    fn recycle(&mut self) {
-        let completions = &mut self.used_completions;
-        let active =
-            completions.iter().find_map(|completion| Some(completion.0.as_ref()?.guard.active.clone()));
-        // The records are dropped back to back. Sending threads update the same reference counts, and moving that cache
-        // line between threads once costs as much as all of these decrements.
-        for completion in completions.iter_mut() {
-            completion.0 = None;
-        }
-        if let Some(active) = active {
-            active.completions.recycle(completions);
-            active.callbacks.recycle(&mut self.used_callbacks);
-        }
+        Some(self)
     }
 }
 
@@ -378,8 +280,7 @@ pub(super) fn explain_rejection(route: &TopicRoute, error: &EngineError, size: u
     EngineError { kind: error.kind, reason }
 }
 
-fn with_age(mut error: EngineError, accepted_at: Instant) -> EngineError {
+fn with_age(error: &EngineError, accepted_at: Instant) -> EngineError {
     let age = Duration::from_millis(u64::try_from(accepted_at.elapsed().as_millis()).unwrap_or(u64::MAX));
-    error.reason = format!("{} (after {age:?})", error.reason);
-    error
+    EngineError { kind: error.kind, reason: format!("{} (after {age:?})", error.reason) }
 }

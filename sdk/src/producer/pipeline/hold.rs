@@ -60,7 +60,7 @@ impl HoldState {
 
     pub(super) fn stats(&self, topic: &TopicName, now: Instant) -> Option<HeldTopic> {
         let first = self.retries.records.first().or_else(|| self.queue.first())?;
-        let oldest = now.saturating_duration_since(first.context.accepted_at);
+        let oldest = now.saturating_duration_since(first.context.attempt.accepted_at);
         Some(HeldTopic {
             topic: topic.clone(),
             reason: self.reason.to_string(),
@@ -96,7 +96,7 @@ impl HoldState {
 
     /// Returns the longest time that a change of route has held one of `records`.
     pub(super) fn longest_stall(&self, records: &[PendingRecord]) -> Option<Duration> {
-        let oldest = records.iter().map(|record| record.context.accepted_at).min()?;
+        let oldest = records.iter().map(|record| record.context.attempt.accepted_at).min()?;
         Some(self.stalled_since?.max(oldest).elapsed())
     }
 
@@ -106,7 +106,7 @@ impl HoldState {
         record: PendingRecord,
         deadline: std::time::Instant,
     ) -> Option<PendingRecord> {
-        let Some(attempt) = record.context.previous.as_deref() else { return Some(record) };
+        let Some(attempt) = record.context.attempt.previous.as_deref() else { return Some(record) };
         if self.retries.is_confirmed(attempt, record.message.size())
             || self.close_state == CloseState::Closed
             || matches!(self.reason, HoldReason::Unusable { .. })
@@ -149,7 +149,7 @@ impl HoldState {
         let now = Instant::now();
         for mut record in self.queue.drain() {
             if record.route_wait.take().is_some() {
-                record.context.accepted_at = now;
+                record.context.attempt.accepted_at = now;
             }
             let deadline = deadline_of(&record);
             self.queue.push(record, deadline);
@@ -158,7 +158,7 @@ impl HoldState {
 
     /// Moves the buffer memory of held records to the topic's first cluster, as far as the cluster's ceiling allows.
     pub(super) fn charge_to_cluster(&mut self, quota: &TopicQuota) {
-        for record in self.queue.iter_mut().filter(|record| !record.context.permit.is_in_block()) {
+        for record in self.queue.iter_mut() {
             let Ok(permit) = quota.try_acquire(footprint(&record.message)) else { break };
             record.context.permit = permit;
         }
@@ -193,14 +193,14 @@ pub(super) fn hold_error(
     message: Message,
 ) -> SendError {
     let mut detail = reason.map_or_else(|| "the handle is closed".to_owned(), ToString::to_string);
-    if let Some(attempt) = &context.previous {
+    if let Some(attempt) = &context.attempt.previous {
         detail = format!("{detail}; last error from cluster {}: {}", attempt.cluster, attempt.error);
         if attempt.is_in_doubt {
             let (cluster, kind) = (attempt.cluster.clone(), attempt.error.kind);
             return SendError::Unknown { topic, cluster, partition: message.partition, kind, reason: detail };
         }
     }
-    let (message, waited) = (message.into(), context.accepted_at.elapsed());
+    let (message, waited) = (message.into(), context.attempt.accepted_at.elapsed());
     match reason.cloned() {
         None => SendError::Closed { topic, cluster, message },
         Some(HoldReason::Unusable { cluster, reason }) => {

@@ -4,6 +4,7 @@
 //! decides where records go: the `cutover` module holds it, swaps its route and releases it.
 
 mod acked;
+mod block;
 mod delivery;
 mod hold;
 mod record;
@@ -11,13 +12,14 @@ mod reply;
 mod retry;
 mod route;
 mod shared;
+mod staging;
 mod topic;
 
 pub(super) use self::{
     delivery::in_delivery_report,
     hold::HoldReason,
     record::{FailedAttempt, PendingRecord, RouteWait, SendContext},
-    reply::{Reply, SendResult},
+    reply::{Caller, Reply, Respond, SendResult},
     retry::{DenialRetry, RejectionListener},
     route::{ActiveRoute, ClientBinding},
     shared::ProducerShared,

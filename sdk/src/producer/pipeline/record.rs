@@ -5,13 +5,18 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use zms_core::metadata::name::ClusterName;
 
-use super::reply::Reply;
+use super::{
+    reply::{Caller, Reply},
+    topic::{CompletionGuard, TopicPipeline},
+};
 use crate::{
     engine::{EngineError, FailureKind},
     message::Message,
-    producer::{buffer::BufferPermit, status::Counters},
+    producer::{
+        buffer::BufferPermit,
+        status::{Counters, SendError},
+    },
     routing::ResolveError,
-    trace,
 };
 
 /// An accepted record that no client has at the moment.
@@ -30,26 +35,72 @@ impl PendingRecord {
     /// Returns whether the caller of an awaited send has given up before the first route.
     pub(super) fn is_cancelled(&self) -> bool {
         self.route_wait.is_some()
-            && matches!(&self.context.reply, Reply::Future(caller) if caller.is_closed())
+            && matches!(&self.context.caller.reply, Reply::Future(caller) if caller.is_closed())
     }
 }
 
 /// The state that stays with a record until its send completes.
 pub(crate) struct SendContext {
     pub(super) permit: BufferPermit,
-    pub(super) reply: Reply,
+    pub(super) caller: Caller,
+    pub(super) attempt: Attempt,
+}
+
+impl SendContext {
+    pub(crate) fn new(permit: BufferPermit, caller: Caller) -> Self {
+        Self { permit, caller, attempt: Attempt::at(Instant::now()) }
+    }
+}
+
+/// Sends that have failed. Their callers get the errors when this is dropped, which can be after a lock is released.
+pub(super) struct FailedSends<'a> {
+    pub(super) pipeline: &'a TopicPipeline,
+    sends: Vec<(SendContext, SendError)>,
+    completing: Option<CompletionGuard<&'a TopicPipeline>>,
+}
+
+impl<'a> FailedSends<'a> {
+    pub(super) fn new(pipeline: &'a TopicPipeline) -> Self {
+        Self { pipeline, sends: Vec::new(), completing: None }
+    }
+
+    pub(super) fn push(&mut self, (context, error): (SendContext, SendError)) {
+        self.completing.get_or_insert_with(|| CompletionGuard::new(self.pipeline));
+        self.sends.push((context, error));
+    }
+
+    #[cold]
+    fn complete(&mut self) {
+        for (SendContext { permit, caller, .. }, error) in self.sends.drain(..) {
+            drop(permit);
+            self.pipeline.meter.record_failure();
+            caller.fail(error, &self.pipeline.shared.counters);
+        }
+    }
+}
+
+impl Drop for FailedSends<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        if !self.sends.is_empty() {
+            self.complete();
+        }
+    }
+}
+
+/// The times and the history of the current attempt to send a record.
+#[derive(Clone)]
+pub(super) struct Attempt {
     pub(super) accepted_at: Instant,
     /// Time from `accepted_at` until the record last left a hold queue.
     pub(super) held_for: Duration,
     /// Boxed because few records are ever sent twice.
     pub(super) previous: Option<Box<PreviousAttempt>>,
-    /// Dropping the span marks the record as not sent.
-    pub(super) trace: trace::SendSpan,
 }
 
-impl SendContext {
-    pub(crate) fn new(permit: BufferPermit, reply: Reply, trace: trace::SendSpan) -> Self {
-        Self { permit, reply, accepted_at: Instant::now(), held_for: Duration::ZERO, previous: None, trace }
+impl Attempt {
+    pub(super) fn at(accepted_at: Instant) -> Self {
+        Self { accepted_at, held_for: Duration::ZERO, previous: None }
     }
 
     /// Returns when the record was handed to a client, without reading the clock again.
@@ -59,6 +110,7 @@ impl SendContext {
 }
 
 /// The outcome of an earlier attempt to send a record.
+#[derive(Clone)]
 pub(super) struct PreviousAttempt {
     pub(super) cluster: ClusterName,
     pub(super) error: EngineError,

@@ -68,11 +68,12 @@ impl RetryQueue {
     /// Removes the records that `cluster` has rejected, and remembers the rejection as confirmed.
     pub(super) fn confirm(&mut self, cluster: &ClusterName) -> Vec<PendingRecord> {
         let rejected = self.records.extract_if(|record| {
-            let previous = record.context.previous.as_deref();
+            let previous = record.context.attempt.previous.as_deref();
             previous.is_some_and(|attempt| !attempt.is_in_doubt && attempt.cluster == *cluster)
         });
         if let Some(size) = rejected.iter().map(|record| record.message.size()).min() {
-            let mut attempts = rejected.iter().filter_map(|record| record.context.previous.as_deref());
+            let mut attempts =
+                rejected.iter().filter_map(|record| record.context.attempt.previous.as_deref());
             let is_denial = attempts.any(PreviousAttempt::is_denial);
             let ttl = if is_denial { CONFIRMED_DENIAL_TTL } else { CONFIRMED_REJECTION_TTL };
             let until = Instant::now() + ttl;
@@ -89,7 +90,7 @@ impl RetryQueue {
     /// been denied already.
     pub(super) fn mark_denied_for_retry(&mut self, cluster: &ClusterName) -> bool {
         let (mut has_denials, mut was_retried) = (false, false);
-        for attempt in self.records.iter_mut().filter_map(|record| record.context.previous.as_mut()) {
+        for attempt in self.records.iter_mut().filter_map(|record| record.context.attempt.previous.as_mut()) {
             if attempt.is_denial() && attempt.cluster == *cluster {
                 has_denials = true;
                 was_retried |= mem::replace(&mut attempt.is_refreshed, true);
@@ -102,7 +103,7 @@ impl RetryQueue {
     pub(super) fn begin_release(&mut self) {
         self.denied_by = None;
         let mut records = self.records.take_all();
-        records.sort_by_key(|held| held.item.context.accepted_at);
+        records.sort_by_key(|held| held.item.context.attempt.accepted_at);
         for Held { item, deadline } in records {
             self.records.push(item, deadline);
         }

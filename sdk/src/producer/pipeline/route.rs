@@ -17,13 +17,13 @@ use zms_core::{
 
 use super::{
     acked::AckedOffsets,
-    delivery::{CompletionPool, InFlightRecord, PooledCompletion},
-    record::PendingRecord,
-    reply::CallbackPool,
+    block::Block,
+    delivery::{InFlightBlock, InFlightRecord},
+    record::{FailedSends, PendingRecord},
     topic::TopicPipeline,
 };
 use crate::{
-    engine::{Completion, EngineError, FailureKind, Refused},
+    engine::{EngineError, FailureKind, RecordBlock},
     message::Message,
     producer::{
         clients::ClientLease,
@@ -34,15 +34,11 @@ use crate::{
 
 /// A route together with the client that serves it.
 ///
-/// It holds everything that a delivery report needs, so that a send costs one reference count. The alignment keeps the
-/// fields off the cache line of that count, which sending and reporting threads write all the time.
-#[repr(align(128))]
+/// It holds everything that a delivery report needs, so that a block costs one reference count.
 pub(crate) struct ActiveRoute {
     pub(super) topic: TopicName,
     pub(super) counters: Arc<Counters>,
     pub(super) meter: Arc<TopicMeter>,
-    pub(super) completions: Arc<CompletionPool>,
-    pub(super) callbacks: Arc<CallbackPool>,
     pub(crate) route: Arc<TopicRoute>,
     pub(crate) limits: ClientLimits,
     pub(crate) binding: Arc<ClientBinding>,
@@ -61,8 +57,6 @@ impl ActiveRoute {
             topic: pipeline.name.clone(),
             counters: pipeline.shared.counters.clone(),
             meter: pipeline.meter.clone(),
-            completions: pipeline.shared.completions.clone(),
-            callbacks: pipeline.shared.callbacks.clone(),
             route,
             limits,
             binding,
@@ -74,31 +68,25 @@ impl ActiveRoute {
         &self.route.cluster.name
     }
 
-    /// Hands a record that the gate has counted to the client. If the client has failed, holds the topic and returns the
-    /// record, which is then no longer counted.
-    pub(super) fn produce(self: &Arc<Self>, record: PendingRecord) -> Option<PendingRecord> {
-        let (message, ticket) = InFlightRecord::start(record, self);
-        let refused = self.binding.lease.client().produce(&self.topic, message, ticket).err()?;
-        self.on_enqueue_error(refused)
-    }
-
-    /// Like [`produce`](Self::produce), for several records.
-    pub(super) fn produce_all(self: &Arc<Self>, records: Vec<PendingRecord>) -> Vec<PendingRecord> {
-        let records = records.into_iter().map(|record| InFlightRecord::start(record, self)).collect();
-        let refused = self.binding.lease.client().produce_all(&self.topic, records);
-        refused.into_iter().filter_map(|refused| self.on_enqueue_error(refused)).collect()
-    }
-
-    /// Handles a record that the client did not accept. Returns it if it has to wait for another client.
-    fn on_enqueue_error(&self, refused: Refused) -> Option<PendingRecord> {
-        let Refused { error, message, ticket } = refused;
-        let record = InFlightRecord::from_ticket(ticket)?;
-        if matches!(error.kind, FailureKind::Fatal | FailureKind::Purged) {
-            self.replace_client();
-            return Some(PendingRecord::new(message, record.into_context()));
+    /// Hands a block whose records the gate has counted to the client. If the client has failed, holds the topic and returns
+    /// the records that it did not accept, which are then no longer counted.
+    pub(super) fn produce(
+        self: &Arc<Self>,
+        block: Block,
+        failed: &mut FailedSends<'_>,
+    ) -> Vec<PendingRecord> {
+        let block = InFlightBlock::start(block, self);
+        let mut unsent = Vec::new();
+        for (index, error) in self.binding.lease.client().produce_block(&self.topic, &(block.clone() as _)) {
+            let Some(refused) = block.take(index) else { continue };
+            if matches!(error.kind, FailureKind::Fatal | FailureKind::Purged) {
+                self.replace_client();
+                unsent.push(refused.record);
+            } else if let Some(send) = refused.reject(error) {
+                failed.push(send);
+            }
         }
-        record.reject(error, message);
-        None
+        unsent
     }
 
     /// Records that the client has the topic's metadata.
@@ -121,6 +109,13 @@ impl ActiveRoute {
         self.binding.lease.mark_failed();
         if let Some(pipeline) = self.pipeline.upgrade() {
             pipeline.on_client_failure(&self.binding);
+        }
+    }
+
+    /// Counts records on the client. The gate has counted them already.
+    pub(super) fn begin_in_flight(&self, count: usize, now: Instant) {
+        if self.binding.in_flight.fetch_add(count, Ordering::AcqRel) == 0 {
+            self.binding.activity.mark_busy(&self.counters.waits, now);
         }
     }
 
@@ -158,7 +153,7 @@ impl ActiveRoute {
 /// One topic's use of one client. Successive routes share a binding as long as the client stays the same.
 pub(crate) struct ClientBinding {
     pub(crate) lease: ClientLease,
-    pub(super) in_flight: AtomicUsize,
+    in_flight: AtomicUsize,
     /// Shared by the topic's bindings on the same cluster.
     pub(super) acked: Arc<AckedOffsets>,
     pub(super) activity: LastActivity,
@@ -187,15 +182,13 @@ impl ClientBinding {
     }
 
     /// Takes the topic's unacknowledged records back from the client.
-    pub(super) fn recall(self: &Arc<Self>) -> Vec<(Message, InFlightRecord)> {
-        let is_ours = |completion: &dyn Completion| {
-            let any: &dyn Any = completion;
-            any.downcast_ref::<PooledCompletion>().is_some_and(|completion| completion.is_on(self))
-        };
-        let recalled = self.lease.client().recall(&is_ours).into_iter();
-        recalled
-            .filter_map(|(message, ticket)| Some((message, InFlightRecord::from_ticket(ticket)?)))
-            .collect()
+    pub(super) fn recall(self: &Arc<Self>) -> Vec<InFlightRecord> {
+        fn ours(block: &dyn RecordBlock) -> Option<&InFlightBlock> {
+            (block as &dyn Any).downcast_ref()
+        }
+        let recalled =
+            self.lease.client().recall_blocks(&|block| ours(block).is_some_and(|it| it.is_on(self)));
+        recalled.into_iter().filter_map(|(block, index)| ours(&*block)?.take(index)).collect()
     }
 
     pub(crate) fn in_flight(&self) -> usize {

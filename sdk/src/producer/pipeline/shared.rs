@@ -7,7 +7,7 @@ use std::sync::{
 
 use tokio::{runtime::Handle, sync::Notify, time::Instant};
 
-use super::{delivery::CompletionPool, record::PendingRecord, reply::CallbackPool};
+use super::record::PendingRecord;
 use crate::{
     engine::Engine,
     producer::{
@@ -16,11 +16,7 @@ use crate::{
         options::ProducerConfig,
         status::{Counters, micros},
     },
-    util::object_pool::ObjectPool,
 };
-
-/// Capacity of each object pool: about as many small records as the default send buffer holds.
-const POOLED_OBJECTS: usize = 1 << 16;
 
 /// The configuration, send buffer, clients and counters of one handle.
 pub(crate) struct ProducerShared {
@@ -28,8 +24,6 @@ pub(crate) struct ProducerShared {
     pub(crate) pool: Arc<BufferPool>,
     pub(crate) clients: ClientCache,
     pub(crate) counters: Arc<Counters>,
-    pub(crate) completions: Arc<CompletionPool>,
-    pub(crate) callbacks: Arc<CallbackPool>,
     /// Notified when a client has had a fatal error.
     pub(crate) client_failed: Arc<Notify>,
     /// Notified when a client has fetched a topic's metadata for the first time.
@@ -52,23 +46,12 @@ impl ProducerShared {
                 counters.clone(),
             ),
             counters,
-            completions: Arc::new(ObjectPool::new(POOLED_OBJECTS)),
-            callbacks: Arc::new(ObjectPool::new(POOLED_OBJECTS)),
             client_failed: Arc::default(),
             metadata_fetched: Arc::default(),
             none_held: Notify::new(),
             is_closing: AtomicBool::new(false),
             runtime: Handle::current(),
             config,
-        }
-    }
-
-    /// Frees the pooled allocations if no send is in progress.
-    pub(crate) fn trim_object_pools(&self) {
-        let level = self.pool.memory_level();
-        if level.free == level.total {
-            self.completions.clear();
-            self.callbacks.clear();
         }
     }
 
@@ -88,9 +71,9 @@ impl ProducerShared {
             return;
         }
         let (now, mut times) = (Instant::now(), self.counters.waits.held.run());
-        for PendingRecord { context, .. } in records {
-            context.held_for = now.saturating_duration_since(context.accepted_at);
-            times.count(micros(context.held_for));
+        for attempt in records.iter_mut().map(|record| &mut record.context.attempt) {
+            attempt.held_for = now.saturating_duration_since(attempt.accepted_at);
+            times.count(micros(attempt.held_for));
         }
     }
 

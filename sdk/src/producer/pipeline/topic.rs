@@ -24,9 +24,10 @@ use zms_core::{
 
 use super::{
     acked::AckedByCluster,
-    delivery::explain_rejection,
+    block::{Block, OpenBlock},
+    delivery::{InFlightRecord, explain_rejection},
     hold::{CloseState, HoldReason, HoldState, hold_error},
-    record::{FailedAttempt, PendingRecord, SendContext},
+    record::{FailedAttempt, FailedSends, PendingRecord, SendContext},
     reply::Reply,
     retry::{DenialRetry, RejectionListener},
     route::{ActiveRoute, ClientBinding},
@@ -50,7 +51,7 @@ const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The data path of one topic.
 ///
-/// Producers call [`submit`](Self::submit), which takes no lock while the topic is open. A route is changed in four steps,
+/// Producers stage a record with [`reserve`](Self::reserve), or else call [`submit`](Self::submit). A route is changed in four steps,
 /// by one task at a time: [`hold`](Self::hold), [`wait_idle`](Self::wait_idle), [`swap`](Self::swap) and
 /// [`release`](Self::release). A new pipeline is held until it has its first route.
 ///
@@ -63,6 +64,8 @@ pub(crate) struct TopicPipeline {
     pub(crate) acked: AckedByCluster,
     /// Whether a dropped one-way message has been logged.
     pub(crate) drop_logged: AtomicBool,
+    /// Locked before `state`.
+    pub(super) open_block: Mutex<Option<Box<OpenBlock>>>,
     gate: TopicGate,
     /// A send reads this only after the gate has counted it. See [`TopicGate`] for the race that this prevents.
     active: ArcSwapOption<ActiveRoute>,
@@ -96,6 +99,7 @@ impl TopicPipeline {
             meter: Arc::new(TopicMeter::new()),
             acked: AckedByCluster::default(),
             drop_logged: AtomicBool::new(false),
+            open_block: Mutex::default(),
             gate: TopicGate::held(),
             active: ArcSwapOption::empty(),
             has_route: AtomicBool::new(false),
@@ -107,45 +111,40 @@ impl TopicPipeline {
 
     // Sending
 
-    /// Sends a record, or queues it if the topic is held.
-    pub(crate) fn submit(self: &Arc<Self>, mut record: PendingRecord) {
+    /// Sends a record by itself, or queues it if the topic is held. Staged records must have been submitted.
+    pub(crate) fn submit(self: &Arc<Self>, record: PendingRecord) {
+        self.submit_record(record, &mut FailedSends::new(self));
+    }
+
+    fn submit_record(self: &Arc<Self>, mut record: PendingRecord, failed: &mut FailedSends<'_>) {
         loop {
             if self.gate.enter() {
-                let Some(unsent) = self.produce(record) else { return };
+                let Some(unsent) = self.produce(record.into(), failed).pop() else { return };
                 record = unsent;
             }
-            let Some(unqueued) = self.enqueue(record, QueueEnd::Back) else { return };
+            let Some(unqueued) = self.enqueue(record, QueueEnd::Back, failed) else { return };
             record = unqueued;
         }
     }
 
-    /// Submits several records in order.
-    pub(crate) fn submit_all(self: &Arc<Self>, records: Vec<PendingRecord>) {
-        let unsent = if self.gate.enter_all(records.len()) { self.produce_all(records) } else { records };
-        for record in unsent {
-            self.submit(record);
+    /// Sends a block, or queues its records if the topic is held.
+    pub(super) fn submit_block(self: &Arc<Self>, block: Block, failed: &mut FailedSends<'_>) {
+        let is_counted = self.gate.enter_all(block.records.len());
+        for record in if is_counted { self.produce(block, failed) } else { block.into_records() } {
+            self.submit_record(record, failed);
         }
     }
 
-    /// Hands a record that the gate has counted to the active route. Returns it, no longer counted, if it has to be held.
-    fn produce(&self, record: PendingRecord) -> Option<PendingRecord> {
+    /// Hands a block whose records the gate has counted to the active route. Returns the records that have to be held,
+    /// which are no longer counted.
+    fn produce(&self, block: Block, failed: &mut FailedSends<'_>) -> Vec<PendingRecord> {
         if let Some(active) = &*self.active.load() {
-            return active.produce(record);
+            return active.produce(block, failed);
         }
         // An open gate always has a route. Should it not, waiting is the only safe choice.
         self.hold(HoldReason::NoRoute);
-        self.leave_gate(1);
-        Some(record)
-    }
-
-    /// Like [`produce`](Self::produce), for several records. Those returned are the last ones, in order.
-    fn produce_all(&self, records: Vec<PendingRecord>) -> Vec<PendingRecord> {
-        if let Some(active) = &*self.active.load() {
-            return active.produce_all(records);
-        }
-        self.hold(HoldReason::NoRoute);
-        self.leave_gate(records.len());
-        records
+        self.leave_gate(block.records.len());
+        block.into_records()
     }
 
     /// Holds the topic if the failed client is the active one.
@@ -233,9 +232,7 @@ impl TopicPipeline {
                 return;
             }
             let count = records.len();
-            let unsent = self.produce_all(records);
-            let has_client_failed = !unsent.is_empty();
-            self.requeue(unsent);
+            let has_client_failed = !self.send_dequeued(records);
             // Not earlier: `close` waits for this count to reach zero, and then closes the clients.
             self.shared.uncount_held(count);
             if has_client_failed {
@@ -245,10 +242,29 @@ impl TopicPipeline {
         }
     }
 
+    /// Sends records that have left the hold queue. If the client has failed, puts the rest back and returns `false`.
+    fn send_dequeued(self: &Arc<Self>, records: Vec<PendingRecord>) -> bool {
+        let (mut rest, mut failed) = (records.into_iter(), FailedSends::new(self));
+        let unsent =
+            rest.by_ref().map(|record| self.produce(record.into(), &mut failed)).find(|it| !it.is_empty());
+        let Some(unsent) = unsent else { return true };
+        self.leave_gate(rest.len());
+        let newest_first = unsent.into_iter().chain(rest).rev();
+        let unqueued: Vec<_> =
+            newest_first.filter_map(|record| self.enqueue(record, QueueEnd::Front, &mut failed)).collect();
+        unqueued.into_iter().rev().for_each(|record| self.submit(record));
+        false
+    }
+
     // The hold queue
 
     /// Queues a record, or fails it if the topic accepts none. Returns it if the topic has been released meanwhile.
-    fn enqueue(self: &Arc<Self>, mut record: PendingRecord, end: QueueEnd) -> Option<PendingRecord> {
+    fn enqueue(
+        self: &Arc<Self>,
+        mut record: PendingRecord,
+        end: QueueEnd,
+        failed: &mut FailedSends<'_>,
+    ) -> Option<PendingRecord> {
         let mut state = self.state.lock();
         if self.has_route() {
             record.route_wait = None;
@@ -271,15 +287,8 @@ impl TopicPipeline {
             return Some(record);
         };
         drop(state);
-        self.fail(record, reason.as_ref());
+        failed.push(self.failure(record, reason.as_ref()));
         None
-    }
-
-    /// Returns records that could not be sent to the front of the queue, in order.
-    fn requeue(self: &Arc<Self>, records: Vec<PendingRecord>) {
-        let unqueued: Vec<_> =
-            records.into_iter().rev().filter_map(|record| self.enqueue(record, QueueEnd::Front)).collect();
-        unqueued.into_iter().rev().for_each(|record| self.submit(record));
     }
 
     /// Takes the next records to send out of the queues. Opens the topic if there are none.
@@ -341,7 +350,7 @@ impl TopicPipeline {
             (None, Some(active)) => active.limits.delivery_timeout,
             (None, None) => self.shared.config.delivery_timeout(),
         };
-        (record.context.accepted_at + timeout).into_std()
+        (record.context.attempt.accepted_at + timeout).into_std()
     }
 
     // Rejected and recalled records
@@ -409,15 +418,13 @@ impl TopicPipeline {
         };
         self.shared.uncount_held(rejected.len());
         for PendingRecord { message, context, .. } in rejected {
-            let Some(attempt) = &context.previous else { continue };
+            let Some(attempt) = &context.attempt.previous else { continue };
             let EngineError { kind, reason } = explain_rejection(route, &attempt.error, message.size());
             let (topic, cluster, partition) =
                 (self.name.clone(), route.cluster.name.clone(), message.partition);
             let message = message.into();
-            self.complete_failed(
-                context,
-                SendError::NotSent { topic, cluster, partition, kind, reason, message },
-            );
+            FailedSends::new(self)
+                .push((context, SendError::NotSent { topic, cluster, partition, kind, reason, message }));
         }
     }
 
@@ -431,10 +438,10 @@ impl TopicPipeline {
     pub(crate) fn recall(self: &Arc<Self>, binding: &Arc<ClientBinding>) -> usize {
         let recalled = binding.recall();
         let count = recalled.len();
-        for (message, record) in recalled {
+        for mut recalled in recalled {
+            recalled.mark_in_doubt();
             // The record counts as in flight until it has been queued.
-            let (context, _in_flight) = record.into_doubtful_context();
-            let record = PendingRecord::new(message, context);
+            let InFlightRecord { record, count: _in_flight } = recalled;
             let deadline = self.deadline(&record);
             let mut state = self.state.lock();
             if state.close_state == CloseState::Closed {
@@ -488,12 +495,12 @@ impl TopicPipeline {
 
     // Flushing, closing and failing
 
-    /// Waits until no record is held or in flight and all callbacks have returned.
+    /// Waits until no record is staged, held or in flight and all callbacks have returned.
     pub(crate) async fn flush(&self) {
         let is_flushed = || {
-            // All counts are read under the lock, so that a record that a callback sends is not missed.
-            let state = self.state.lock();
-            state.len() == 0 && state.completing == 0 && self.gate.in_flight() == 0
+            // All counts are read under the locks, so that a record that a callback sends is not missed.
+            let (staged, state) = (self.open_block.lock(), self.state.lock());
+            staged.is_none() && state.len() == 0 && state.completing == 0 && self.gate.in_flight() == 0
         };
         while !is_flushed() {
             let _elapsed_or_notified = timeout(FLUSH_POLL_INTERVAL, self.progress.notified()).await;
@@ -501,7 +508,10 @@ impl TopicPipeline {
     }
 
     /// Fails new sends. Held records are still sent if the topic is released before [`abort`](Self::abort).
-    pub(crate) fn close(&self) {
+    pub(crate) fn close(self: &Arc<Self>) {
+        // Locked until the gate is held, so that no block is opened in between.
+        let mut staging = self.lock_staging();
+        self.send_open_block(&mut staging);
         let mut state = self.state.lock();
         if state.close_state == CloseState::Open {
             state.close_state = CloseState::Closing;
@@ -510,7 +520,7 @@ impl TopicPipeline {
     }
 
     /// Closes the pipeline and fails the held records. Returns their number.
-    pub(crate) fn abort(&self) -> usize {
+    pub(crate) fn abort(self: &Arc<Self>) -> usize {
         self.close();
         self.state.lock().close_state = CloseState::Closed;
         self.fail_held(None)
@@ -541,24 +551,22 @@ impl TopicPipeline {
 
     /// Fails a record that cannot wait any longer. No `reason` means that the topic is closed.
     fn fail(&self, record: PendingRecord, reason: Option<&HoldReason>) {
+        FailedSends::new(self).push(self.failure(record, reason));
+    }
+
+    fn failure(&self, record: PendingRecord, reason: Option<&HoldReason>) -> (SendContext, SendError) {
         let resolve_error = record.route_wait.is_some().then(|| self.state.lock().resolve_error(&record));
         let PendingRecord { message, context, route_wait } = record;
         drop(route_wait);
         let error = if let Some(source) = resolve_error {
-            if matches!(context.reply, Reply::OneWay) {
+            if matches!(context.caller.reply, Reply::OneWay) {
                 self.shared.counters.log_unrouted_oneway(self.name.as_str(), &source);
             }
             SendError::unresolved(self.name.as_str(), source, message)
         } else {
             hold_error(self.name.clone(), self.cluster(), reason, &context, message)
         };
-        self.complete_failed(context, error);
-    }
-
-    fn complete_failed(&self, context: SendContext, error: SendError) {
-        drop(context.permit);
-        self.meter.record_failure();
-        context.reply.complete(Err(error), &self.shared.counters);
+        (context, error)
     }
 
     // Metadata

@@ -15,6 +15,6 @@ pub use self::{
 };
 pub(super) use self::{
     stats::Counters,
-    topic_metrics::{SizeBucket, TopicMeter, TopicRecorder},
-    waits::{ClientMeter, DeliveryRecorder, LastActivity, WaitGuard, micros},
+    topic_metrics::TopicMeter,
+    waits::{ClientMeter, LastActivity, WaitGuard, micros},
 };

@@ -1,6 +1,6 @@
 //! Per-topic send metrics, for telemetry.
 //!
-//! They are updated once per batch of delivery reports, so that a record costs only a few thread-local additions.
+//! They are updated once for all reports of a block, so that a record costs only a few thread-local additions.
 
 use std::{
     sync::{
@@ -15,13 +15,12 @@ use zms_core::{
     metadata::{StatisticsLogger, name::TopicName},
     routing::route::TopicRoute,
     stats::{
-        histogram::{Histogram, HistogramRecorder},
+        histogram::Histogram,
         statistics::{Distribution, ProducerTotals, Scale, Totals},
     },
 };
 
 use super::waits::micros;
-use crate::message::Message;
 
 /// A snapshot of one topic's send metrics.
 #[derive(Debug)]
@@ -50,19 +49,6 @@ struct Histograms {
     sizes: Distribution,
 }
 
-/// The bucket of a payload in the size distribution.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct SizeBucket(u8);
-
-/// Accumulates a batch of delivery reports, and adds it to the meter when dropped.
-pub(crate) struct TopicRecorder<'a> {
-    histograms: &'a Histograms,
-    times: HistogramRecorder<'a>,
-    delivered: u64,
-    latencies: [u64; 8],
-    sizes: [u64; 8],
-}
-
 impl TopicMeter {
     pub(crate) fn new() -> Self {
         Self { began: Instant::now(), failed: AtomicU64::new(0), histograms: OnceLock::new() }
@@ -77,15 +63,24 @@ impl TopicMeter {
         self.histograms.get().is_some() || self.failed.load(Relaxed) > 0
     }
 
-    pub(crate) fn recorder(&self) -> TopicRecorder<'_> {
-        let live = self.histograms.get_or_init(Box::default);
-        TopicRecorder {
-            histograms: live,
-            times: live.times.run(),
-            delivered: 0,
-            latencies: [0; 8],
-            sizes: [0; 8],
+    /// Records reports that arrived after `time`, for payloads of `sizes`. `delivered` of them were acknowledgements.
+    pub(crate) fn record_reports(
+        &self,
+        time: Duration,
+        sizes: impl ExactSizeIterator<Item = usize>,
+        delivered: usize,
+    ) {
+        let (live, time, count) =
+            (self.histograms.get_or_init(Box::default), micros(time), sizes.len() as u64);
+        let (mut by_latency, mut by_size) = ([0; 8], [0; 8]);
+        by_latency[usize::from(Scale::Time.step(time))] = count;
+        for size in sizes {
+            by_size[usize::from(Scale::Size.step(size as u64))] += 1;
         }
+        live.times.run().count_equal(time, count);
+        live.latencies.add(by_latency);
+        live.sizes.add(by_size);
+        live.delivered.fetch_add(delivered as u64, Relaxed);
     }
 
     /// Returns `None` until a send has completed.
@@ -104,32 +99,5 @@ impl TopicMeter {
             began: self.began,
             sends,
         })
-    }
-}
-
-impl SizeBucket {
-    pub(crate) fn of(message: &Message) -> Self {
-        Self(Scale::Size.step(message.payload.as_ref().map_or(0, |payload| payload.len() as u64)))
-    }
-}
-
-impl TopicRecorder<'_> {
-    pub(crate) fn record(&mut self, time: Duration, size: SizeBucket) {
-        let time = micros(time);
-        self.times.count(time);
-        self.latencies[usize::from(Scale::Time.step(time))] += 1;
-        self.sizes[usize::from(size.0)] += 1;
-    }
-
-    pub(crate) fn record_delivered(&mut self) {
-        self.delivered += 1;
-    }
-}
-
-impl Drop for TopicRecorder<'_> {
-    fn drop(&mut self) {
-        self.histograms.delivered.fetch_add(self.delivered, Relaxed);
-        self.histograms.latencies.add(self.latencies);
-        self.histograms.sizes.add(self.sizes);
     }
 }

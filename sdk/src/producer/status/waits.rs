@@ -1,6 +1,7 @@
 //! Measures what sends wait for, and for how long.
 
 use std::{
+    ops::Range,
     sync::atomic::{AtomicU64, AtomicUsize, Ordering},
     time::Duration,
 };
@@ -9,7 +10,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 use zms_core::{
     producer::pool::Cause,
-    stats::histogram::{Histogram, HistogramRecorder, HistogramSnapshot},
+    stats::histogram::{Histogram, HistogramSnapshot},
 };
 
 use crate::util::serialize;
@@ -129,17 +130,6 @@ pub(crate) struct LastActivity {
     last_report: AtomicU64,
 }
 
-/// Records a batch of delivery reports of one topic on one client.
-pub(crate) struct DeliveryRecorder<'a> {
-    meters: &'a WaitMeters,
-    client: &'a ClientMeter,
-    activity: &'a LastActivity,
-    broker: HistogramRecorder<'a>,
-    metadata: HistogramRecorder<'a>,
-    now: Instant,
-    earliest: Instant,
-}
-
 /// The origin of the times in [`LastActivity`].
 #[derive(Debug)]
 struct Origin(Instant);
@@ -185,6 +175,23 @@ impl WaitMeters {
             ("broker", &self.broker),
         ];
         all.into_iter().map(|(name, times)| (name, times.counted())).collect()
+    }
+
+    /// Records the delivery reports of `count` records that `client` has had for the time `waited`.
+    pub(crate) fn record_reports(
+        &self,
+        client: &ClientMeter,
+        activity: &LastActivity,
+        waited: Range<Instant>,
+        had_metadata: bool,
+        count: usize,
+    ) {
+        let (start, now) = (self.since_start(waited.start), self.since_start(waited.end));
+        let mut times =
+            if had_metadata { self.broker.run_with(&client.reports) } else { self.metadata.run() };
+        times.count_equal(now.saturating_sub(start), count as u64);
+        let before = activity.last_report.swap(now, Ordering::Relaxed);
+        client.longest_stall.fetch_max(now.saturating_sub(before.max(start)), Ordering::Relaxed);
     }
 
     fn since_start(&self, at: Instant) -> u64 {
@@ -240,37 +247,6 @@ impl LastActivity {
     pub(crate) fn silent_for(&self, meters: &WaitMeters, now: Instant) -> Duration {
         let last = self.last_report.load(Ordering::Relaxed).max(self.busy_since.load(Ordering::Relaxed));
         Duration::from_micros(meters.since_start(now).saturating_sub(last))
-    }
-}
-
-impl<'a> DeliveryRecorder<'a> {
-    pub(crate) fn new(
-        now: Instant,
-        meters: &'a WaitMeters,
-        client: &'a ClientMeter,
-        activity: &'a LastActivity,
-    ) -> Self {
-        let (broker, metadata) = (meters.broker.run_with(&client.reports), meters.metadata.run());
-        Self { meters, client, activity, broker, metadata, now, earliest: now }
-    }
-
-    pub(crate) fn record(&mut self, produced_at: Instant, had_metadata: bool) {
-        let time = micros(self.now.saturating_duration_since(produced_at));
-        if had_metadata {
-            self.broker.count(time);
-        } else {
-            self.metadata.count(time);
-        }
-        self.earliest = self.earliest.min(produced_at);
-    }
-}
-
-impl Drop for DeliveryRecorder<'_> {
-    fn drop(&mut self) {
-        let now = self.meters.since_start(self.now);
-        let before = self.activity.last_report.swap(now, Ordering::Relaxed);
-        let stall = now.saturating_sub(before.max(self.meters.since_start(self.earliest)));
-        self.client.longest_stall.fetch_max(stall, Ordering::Relaxed);
     }
 }
 

@@ -16,7 +16,8 @@ use zms_core::metadata::{ClusterSpec, name::TopicName};
 use crate::{
     engine::{
         AssignmentListener, ClusterAdmin, Completion, ConsumerClient, ConsumerSpec, Engine, EngineError,
-        FailureKind, OpenError, Outcome, ProducerClient, ProducerSpec, Refused, Ticket, TopicInfo,
+        FailureKind, OpenError, Outcome, ProducerClient, ProducerSpec, Refused, StagedBlock, Ticket,
+        TopicInfo,
     },
     message::Message,
 };
@@ -66,6 +67,9 @@ pub(super) struct FakeCluster {
     pub(super) dead: AtomicBool,
     /// Clients with this bootstrap address get no metadata.
     pub(super) unreachable_address: Mutex<Option<&'static str>>,
+    /// The clients stage records, and send them when they are pumped.
+    pub(super) stages: AtomicBool,
+    staged: Mutex<Vec<Arc<dyn StagedBlock>>>,
     /// The next check finds its topic created again.
     pub(super) recreated: AtomicBool,
     /// The topics are fenced: the broker rejects every record.
@@ -139,6 +143,8 @@ impl FakeEngine {
 
 impl FakeCluster {
     pub(super) fn pump(&self) {
+        let staged = std::mem::take(&mut *self.staged.lock());
+        staged.into_iter().for_each(StagedBlock::send_staged);
         if !self.dead.load(Ordering::SeqCst) {
             self.clients().iter().for_each(|client| client.deliver_all());
         }
@@ -297,6 +303,12 @@ impl ProducerClient for FakeClient {
             hook();
         }
         Ok(())
+    }
+
+    fn stage(&self, block: Arc<dyn StagedBlock>) -> bool {
+        let stages = self.cluster.stages.load(Ordering::SeqCst);
+        self.cluster.staged.lock().extend(stages.then_some(block));
+        stages
     }
 
     fn recall(&self, wanted: &dyn Fn(&dyn Completion) -> bool) -> Vec<(Message, Ticket)> {

@@ -1,5 +1,6 @@
 //! Tests the producer against fake clusters, whose delivery reports each test controls.
 
+mod blocks;
 mod buffer;
 mod clients;
 mod closing;

@@ -59,14 +59,13 @@ async fn a_batch_that_fits_acquires_once_and_releases_per_message() {
     let (fixture, producer) = orders_on_a().await;
     let batch = spawn_batch(&producer, 100);
     until(|| producer.in_flight() == 100).await;
-    let each = fixture.used_bytes() / 100;
+    let mut used = fixture.used_bytes();
     let cluster = fixture.engine.cluster("a");
     for left in (0..100).rev() {
         let delivered = Outcome::Delivered { partition: 3, offset: Some(99 - left), timestamp_ms: None };
         cluster.report_first(&delivered);
-        let taken = fixture.used_bytes();
-        // The numbers of two digits are a byte longer than those of one.
-        assert!(taken.abs_diff(each * usize::try_from(left).unwrap()) < 100, "{taken} with {left} left");
+        let before = std::mem::replace(&mut used, fixture.used_bytes());
+        assert!(used + RECORD_OVERHEAD / 2 < before, "{used} after {before}, with {left} left");
     }
     let offsets: Vec<_> = batch.await.unwrap().into_iter().map(|result| result.unwrap().offset).collect();
     assert_eq!(offsets, (0..100).map(Some).collect::<Vec<_>>());
@@ -152,7 +151,7 @@ async fn dropping_a_batch_that_waits_leaves_nothing_behind() {
 }
 
 #[tokio::test]
-async fn payloads_are_written_into_blocks_that_return_with_their_last_report() {
+async fn a_written_payload_replaces_that_of_the_message() {
     let (fixture, producer) = orders_on_a().await;
     let sends: Vec<_> = (0..8)
         .map(|number| {
@@ -164,16 +163,14 @@ async fn payloads_are_written_into_blocks_that_return_with_their_last_report() {
         })
         .collect();
     until(|| producer.in_flight() == 8).await;
-    assert_eq!(fixture.used_bytes(), 16 << 10, "they share one block");
     fixture.assert_delivered(sends, "a").await;
     let sent: Vec<_> = fixture.engine.log().into_iter().map(|delivered| delivered.message).collect();
     assert_eq!(sent, (0..8).map(rich).collect::<Vec<_>>());
-    drop(sent);
     fixture.assert_everything_returned();
 }
 
 #[tokio::test]
-async fn json_arrives_as_written_whether_it_fits_a_block_or_not() {
+async fn json_of_any_length_arrives_as_written() {
     let (fixture, producer) = orders_on_a().await;
     fixture.pump_forever(Duration::from_millis(1));
     for length in [0, 1, 1_000, 16_000, 100_000] {
@@ -200,7 +197,13 @@ async fn a_serializer_error_or_a_full_buffer_returns_the_message() {
     assert_eq!(error.into_message(), Some(envelope.clone()));
     let huge = producer.send_json(envelope, &"x".repeat(2_000_000)).await.unwrap_err();
     assert!(matches!(huge, SendError::TooLarge { .. }), "{huge}");
-    assert_eq!(fixture.producers.stats().not_sent, 3);
+    let mut length = 20_000;
+    let growing = producer.send_written(Message::default(), |payload| {
+        length += 100;
+        payload.write_all(&vec![9; length])
+    });
+    assert!(matches!(growing.await, Err(SendError::NotWritten { .. })));
+    assert_eq!(fixture.producers.stats().not_sent, 4);
     fixture.assert_everything_returned();
 }
 

@@ -72,7 +72,7 @@ impl TopicTable {
     pub(crate) fn close(&self) {
         let mut is_closed = self.is_closed.lock();
         *is_closed = true;
-        self.pipelines().iter().for_each(|pipeline| pipeline.close());
+        self.pipelines().iter().for_each(TopicPipeline::close);
     }
 
     pub(crate) fn pipelines(&self) -> Vec<Arc<TopicPipeline>> {

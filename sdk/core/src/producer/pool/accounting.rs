@@ -166,6 +166,14 @@ impl<W> PoolAccounting<W> {
         Err(TryAcquireError::Wait)
     }
 
+    /// Like [`acquire`](Self::acquire) for one block, but a failure is not counted.
+    pub(super) fn acquire_block(&mut self, key: TopicKey) -> Option<Charge> {
+        let exhaustions = self.exhaustions;
+        let charge = self.acquire(key, self.block_size).ok();
+        self.exhaustions = exhaustions;
+        charge
+    }
+
     /// Releases a charge, and returns the waiters that can now proceed.
     #[expect(clippy::needless_pass_by_value, reason = "a charge is released once")]
     pub fn release(&mut self, charge: Charge) -> Vec<Grant<W>> {

@@ -30,6 +30,11 @@ impl Charge {
         None
     }
 
+    /// Returns the number of bytes.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Returns whether the charge has no bytes.
     pub fn is_empty(&self) -> bool {
         self.bytes == 0

@@ -100,6 +100,16 @@ impl<B, S: Copy> BufferPool<B, S> {
         })
     }
 
+    /// Acquires the bytes of one block without waiting. A failure does not count as an exhaustion, because the caller
+    /// then asks for the bytes of one record.
+    pub fn try_acquire_block(&self, topic: TopicKey) -> Option<Charge> {
+        self.update(|state, deferred| {
+            let charge = state.accounting.acquire_block(topic);
+            state.shed_idle_blocks(deferred);
+            charge
+        })
+    }
+
     /// Releases a charge, and wakes the waiters that can now be served.
     pub fn release(&self, charge: Charge) {
         self.update(|state, deferred| state.release(charge, deferred));

@@ -1,0 +1,47 @@
+//! Presents a message and its [`Ticket`] as a block, for callers of the engine interface.
+
+use std::{any::Any, sync::Arc};
+
+use parking_lot::Mutex;
+
+use crate::{
+    engine::{BlockRecords, Completion, Outcome, RecordBlock, Ticket},
+    message::Message,
+};
+
+pub(super) struct TicketBlock {
+    records: BlockRecords,
+    /// `None` once the record has been reported or taken back.
+    ticket: Mutex<Option<Ticket>>,
+}
+
+impl TicketBlock {
+    pub(super) fn of(message: Message, ticket: Ticket) -> Arc<dyn RecordBlock> {
+        Arc::new(Self { records: BlockRecords::One(message), ticket: Mutex::new(Some(ticket)) })
+    }
+
+    /// Takes the record out of `block` if it has a ticket that matches `wanted`.
+    pub(super) fn take(
+        block: &dyn RecordBlock,
+        wanted: &dyn Fn(&dyn Completion) -> bool,
+    ) -> Option<(Message, Ticket)> {
+        let block = (block as &dyn Any).downcast_ref::<Self>()?;
+        let ticket = block.ticket.lock().take_if(|ticket| ticket.completion().is_some_and(wanted))?;
+        Some((block.records.message(0), ticket))
+    }
+}
+
+impl RecordBlock for TicketBlock {
+    fn records(&self) -> &BlockRecords {
+        &self.records
+    }
+
+    fn complete(self: Arc<Self>, outcomes: &[(usize, Outcome)]) {
+        let ticket = self.ticket.lock().take();
+        // The message is freed first, because completing the ticket releases its share of the send buffer.
+        drop(self);
+        if let Some((ticket, (_, outcome))) = ticket.zip(outcomes.first()) {
+            ticket.complete(outcome.clone());
+        }
+    }
+}
