@@ -183,6 +183,12 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
         Vec::new()
     }
 
+    /// Returns whether the client reads packed records in place. Other clients would need a second copy of each.
+    #[doc(hidden)]
+    fn takes_blocks(&self) -> bool {
+        false
+    }
+
     /// Enqueues a block's records in order without blocking, and returns the indices of the refused ones in order.
     #[doc(hidden)]
     fn produce_block(&self, topic: &TopicName, block: &Arc<dyn RecordBlock>) -> Vec<(usize, EngineError)> {

@@ -184,6 +184,10 @@ impl ProducerClient for KafkaProducer {
         refused
     }
 
+    fn takes_blocks(&self) -> bool {
+        true
+    }
+
     fn stage(&self, block: Arc<dyn StagedBlock>) -> bool {
         self.staging.add(block)
     }

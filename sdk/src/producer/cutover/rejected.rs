@@ -23,6 +23,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 /// Has the route read again until no rejected record is waiting.
 pub(super) async fn review(cutover: Arc<Cutover>) {
     let pipeline = &cutover.pipeline;
+    tracing::warn!(topic = %pipeline.name, "the cluster rejected a record; checking whether the topic has migrated");
     loop {
         let writer = cutover.state.lock().await.migration.writer.clone();
         let is_fresh = match writer {

@@ -3,7 +3,7 @@
 //! A block has one permit, one reference to the route and one timestamp for all of its records. It belongs to one topic, so
 //! a stuck record pins no other topic's memory.
 
-use std::{mem, time::Duration};
+use std::mem;
 
 use tokio::time::Instant;
 
@@ -148,9 +148,7 @@ impl BlockSends {
     pub(super) fn take_record(&mut self, records: &BlockRecords, index: usize) -> Option<PendingRecord> {
         let (caller, message) = (self.callers.take(index)?, records.message(index));
         let permit = self.take_permit(1, message.size());
-        // The records of a block share a timestamp, but retries are sorted by it.
-        let accepted_at = self.attempt.accepted_at + Duration::from_nanos(index as u64);
-        let attempt = Attempt { accepted_at, ..self.attempt.clone() };
+        let attempt = Attempt { sequence: self.attempt.sequence + index as u64, ..self.attempt.clone() };
         Some(PendingRecord::new(message, SendContext { permit, caller, attempt }))
     }
 

@@ -248,12 +248,12 @@ pub(crate) fn in_delivery_report() -> bool {
 }
 
 /// Sets [`in_delivery_report`] until it is dropped.
-struct ReportScope {
+pub(super) struct ReportScope {
     previous: bool,
 }
 
 impl ReportScope {
-    fn enter() -> Self {
+    pub(super) fn enter() -> Self {
         Self { previous: IN_DELIVERY_REPORT.replace(true) }
     }
 }

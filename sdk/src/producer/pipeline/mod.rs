@@ -6,6 +6,7 @@
 mod acked;
 mod block;
 mod delivery;
+mod failed;
 mod hold;
 mod record;
 mod reply;

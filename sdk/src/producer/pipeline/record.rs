@@ -5,17 +5,11 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 use zms_core::metadata::name::ClusterName;
 
-use super::{
-    reply::{Caller, Reply},
-    topic::{CompletionGuard, TopicPipeline},
-};
+use super::reply::{Caller, Reply};
 use crate::{
     engine::{EngineError, FailureKind},
     message::Message,
-    producer::{
-        buffer::BufferPermit,
-        status::{Counters, SendError},
-    },
+    producer::{buffer::BufferPermit, status::Counters},
     routing::ResolveError,
 };
 
@@ -52,45 +46,11 @@ impl SendContext {
     }
 }
 
-/// Sends that have failed. Their callers get the errors when this is dropped, which can be after a lock is released.
-pub(super) struct FailedSends<'a> {
-    pub(super) pipeline: &'a TopicPipeline,
-    sends: Vec<(SendContext, SendError)>,
-    completing: Option<CompletionGuard<&'a TopicPipeline>>,
-}
-
-impl<'a> FailedSends<'a> {
-    pub(super) fn new(pipeline: &'a TopicPipeline) -> Self {
-        Self { pipeline, sends: Vec::new(), completing: None }
-    }
-
-    pub(super) fn push(&mut self, (context, error): (SendContext, SendError)) {
-        self.completing.get_or_insert_with(|| CompletionGuard::new(self.pipeline));
-        self.sends.push((context, error));
-    }
-
-    #[cold]
-    fn complete(&mut self) {
-        for (SendContext { permit, caller, .. }, error) in self.sends.drain(..) {
-            drop(permit);
-            self.pipeline.meter.record_failure();
-            caller.fail(error, &self.pipeline.shared.counters);
-        }
-    }
-}
-
-impl Drop for FailedSends<'_> {
-    #[inline]
-    fn drop(&mut self) {
-        if !self.sends.is_empty() {
-            self.complete();
-        }
-    }
-}
-
 /// The times and the history of the current attempt to send a record.
 #[derive(Clone)]
 pub(super) struct Attempt {
+    /// The position among the topic's records, which the pipeline sets. Retries are sorted by it.
+    pub(super) sequence: u64,
     pub(super) accepted_at: Instant,
     /// Time from `accepted_at` until the record last left a hold queue.
     pub(super) held_for: Duration,
@@ -100,7 +60,7 @@ pub(super) struct Attempt {
 
 impl Attempt {
     pub(super) fn at(accepted_at: Instant) -> Self {
-        Self { accepted_at, held_for: Duration::ZERO, previous: None }
+        Self { sequence: 0, accepted_at, held_for: Duration::ZERO, previous: None }
     }
 
     /// Returns when the record was handed to a client, without reading the clock again.

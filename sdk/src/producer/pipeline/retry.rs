@@ -103,7 +103,7 @@ impl RetryQueue {
     pub(super) fn begin_release(&mut self) {
         self.denied_by = None;
         let mut records = self.records.take_all();
-        records.sort_by_key(|held| held.item.context.attempt.accepted_at);
+        records.sort_by_key(|held| held.item.context.attempt.sequence);
         for Held { item, deadline } in records {
             self.records.push(item, deadline);
         }

@@ -19,7 +19,8 @@ use super::{
     acked::AckedOffsets,
     block::Block,
     delivery::{InFlightBlock, InFlightRecord},
-    record::{FailedSends, PendingRecord},
+    failed::FailedSends,
+    record::PendingRecord,
     topic::TopicPipeline,
 };
 use crate::{

@@ -10,7 +10,9 @@ use parking_lot::MutexGuard;
 
 use super::{
     block::OpenBlock,
-    record::{FailedSends, PendingRecord, SendContext},
+    delivery::ReportScope,
+    failed::FailedSends,
+    record::{PendingRecord, SendContext},
     reply::{Caller, Reply, Respond},
     topic::TopicPipeline,
 };
@@ -25,6 +27,8 @@ use crate::{
 const MIN_IN_FLIGHT: usize = 16;
 /// A block has space for at least this many records. Larger ones are sent by themselves.
 const MIN_RECORDS: usize = 3;
+/// Bounds the memory of one block, whatever `block_size` is.
+const MAX_BLOCK_SIZE: usize = 1 << 30;
 
 /// The lock of a topic's open block. Held while the block is sent, which keeps the topic's blocks in order.
 pub(super) struct StagingGuard<'a> {
@@ -113,10 +117,13 @@ impl TopicPipeline {
         OpenBlock::new(permit, memory, first, max_length)
     }
 
-    /// Returns the length of the largest record to pack, or `None` while the topic is held. The limit is far below
+    /// Returns the length of the largest record to pack, or `None` if none is packed now. The limit is far below
     /// `message.max.bytes`, so that the caller of an oversized send gets its error at once.
     fn max_packed_length(&self) -> Option<usize> {
-        let max_message = self.active().as_ref().filter(|_| !self.is_held())?.limits.max_message;
+        let active = self.active();
+        let active =
+            active.as_ref().filter(|it| !self.is_held() && it.binding.lease.client().takes_blocks())?;
+        let max_message = active.limits.max_message;
         Some((self.shared.pool.block_size().min(MAX_BLOCK_SIZE) / MIN_RECORDS).min(max_message / 2))
     }
 
@@ -127,6 +134,7 @@ impl TopicPipeline {
     pub(super) fn send_open_block(self: &Arc<Self>, staging: &mut StagingGuard<'_>) {
         if let Some(block) = staging.block.take().and_then(|block| block.close()) {
             self.submit_block(block, &mut staging.failed);
+            staging.failed.pass_to_client(self);
         }
     }
 
@@ -176,11 +184,9 @@ impl TopicPipeline {
     }
 }
 
-/// Bounds the memory of one block, whatever `block_size` is.
-const MAX_BLOCK_SIZE: usize = 1 << 30;
-
 impl StagedBlock for TopicPipeline {
     fn send_staged(self: Arc<Self>) {
+        let _scope = ReportScope::enter();
         self.flush_staged();
     }
 }

@@ -5,7 +5,7 @@ use std::{
     ops::Deref,
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -26,8 +26,9 @@ use super::{
     acked::AckedByCluster,
     block::{Block, OpenBlock},
     delivery::{InFlightRecord, explain_rejection},
+    failed::FailedSends,
     hold::{CloseState, HoldReason, HoldState, hold_error},
-    record::{FailedAttempt, FailedSends, PendingRecord, SendContext},
+    record::{FailedAttempt, PendingRecord, SendContext},
     reply::Reply,
     retry::{DenialRetry, RejectionListener},
     route::{ActiveRoute, ClientBinding},
@@ -66,6 +67,8 @@ pub(crate) struct TopicPipeline {
     pub(crate) drop_logged: AtomicBool,
     /// Locked before `state`.
     pub(super) open_block: Mutex<Option<Box<OpenBlock>>>,
+    /// The number of records that have been submitted.
+    submitted: AtomicU64,
     gate: TopicGate,
     /// A send reads this only after the gate has counted it. See [`TopicGate`] for the race that this prevents.
     active: ArcSwapOption<ActiveRoute>,
@@ -100,6 +103,7 @@ impl TopicPipeline {
             acked: AckedByCluster::default(),
             drop_logged: AtomicBool::new(false),
             open_block: Mutex::default(),
+            submitted: AtomicU64::new(0),
             gate: TopicGate::held(),
             active: ArcSwapOption::empty(),
             has_route: AtomicBool::new(false),
@@ -111,8 +115,9 @@ impl TopicPipeline {
 
     // Sending
 
-    /// Sends a record by itself, or queues it if the topic is held. Staged records must have been submitted.
-    pub(crate) fn submit(self: &Arc<Self>, record: PendingRecord) {
+    /// Sends a record by itself, or queues it if the topic is held. The caller's staged records must have been submitted.
+    pub(crate) fn submit(self: &Arc<Self>, mut record: PendingRecord) {
+        record.context.attempt.sequence = self.submitted.fetch_add(1, Ordering::Relaxed);
         self.submit_record(record, &mut FailedSends::new(self));
     }
 
@@ -128,7 +133,9 @@ impl TopicPipeline {
     }
 
     /// Sends a block, or queues its records if the topic is held.
-    pub(super) fn submit_block(self: &Arc<Self>, block: Block, failed: &mut FailedSends<'_>) {
+    pub(super) fn submit_block(self: &Arc<Self>, mut block: Block, failed: &mut FailedSends<'_>) {
+        block.sends.attempt.sequence =
+            self.submitted.fetch_add(block.records.len() as u64, Ordering::Relaxed);
         let is_counted = self.gate.enter_all(block.records.len());
         for record in if is_counted { self.produce(block, failed) } else { block.into_records() } {
             self.submit_record(record, failed);
@@ -252,7 +259,7 @@ impl TopicPipeline {
         let newest_first = unsent.into_iter().chain(rest).rev();
         let unqueued: Vec<_> =
             newest_first.filter_map(|record| self.enqueue(record, QueueEnd::Front, &mut failed)).collect();
-        unqueued.into_iter().rev().for_each(|record| self.submit(record));
+        unqueued.into_iter().rev().for_each(|record| self.submit_record(record, &mut failed));
         false
     }
 
@@ -366,9 +373,7 @@ impl TopicPipeline {
         self.gate.hold();
         self.count_held(&mut state);
         self.shared.counters.returned.increment();
-        if self.start_review(state) {
-            tracing::warn!(topic = %self.name, "the cluster rejected a record; checking whether the topic has migrated");
-        }
+        self.start_review(state);
         None
     }
 
@@ -381,14 +386,13 @@ impl TopicPipeline {
         true
     }
 
-    /// Calls the listener, outside the lock. Returns `false` if a review is running already.
-    fn start_review(&self, mut state: MutexGuard<'_, HoldState>) -> bool {
+    /// Calls the listener, outside the lock, unless a review is running already.
+    fn start_review(&self, mut state: MutexGuard<'_, HoldState>) {
         let is_new = !mem::replace(&mut state.retries.is_under_review, true);
         drop(state);
         if is_new && let Some(listener) = self.listener.upgrade() {
             listener.on_rejected();
         }
-        is_new
     }
 
     /// Ends the review if no record waits for it, or if only a new route can help. Returns whether it has ended.

@@ -3,7 +3,10 @@
 use parking_lot::Mutex;
 
 use super::*;
-use crate::{MessageRef, producer::Sending};
+use crate::{
+    MessageRef,
+    producer::{Sending, pipeline::HoldReason},
+};
 
 /// Enough records in flight to make a topic stage the next.
 const BUSY: usize = 16;
@@ -150,7 +153,7 @@ async fn flush_and_close_include_staged_records() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_callback_of_a_refused_record_can_send_it_again() {
+async fn the_callback_of_a_refused_record_runs_on_the_client_and_can_send_it_again() {
     let (fixture, producer) = busy().await;
     let again = producer.clone();
     let resend = move |result: Result<Receipt, SendError>| {
@@ -160,8 +163,10 @@ async fn the_callback_of_a_refused_record_can_send_it_again() {
     let sends = stage(&producer, BUSY..BUSY + 1);
     fixture.engine.cluster("a").refuse_next(FailureKind::UnknownTopic, "no such partition");
     producer.topic.flush_staged();
-    fixture.engine.pump();
+    assert_eq!(fixture.producers.stats().not_sent, 0);
+    fixture.pump_forever(Duration::from_millis(1));
     assert_all_on(sends, "a").await;
+    producer.flush().await;
     assert_eq!(texts(&fixture)[BUSY..], [BUSY.to_string(), "refused".to_owned()]);
     fixture.assert_everything_returned();
 }
@@ -192,5 +197,24 @@ async fn a_full_buffer_is_used_to_the_end_and_counts_one_exhaustion() {
     assert_eq!((pool.exhaustions, pool.oversize), (1, 0));
     fixture.engine.pump();
     assert_numbered_by_key(&fixture.engine);
+    fixture.assert_everything_returned();
+}
+
+#[tokio::test]
+async fn recalled_records_keep_their_order_whether_or_not_they_were_packed() {
+    let (fixture, producer) = busy().await;
+    let padded = |number| numbered(number).header("padding", vec![0; BLOCK_SIZE * (number % 3 / 2)]);
+    let batch = {
+        let producer = producer.clone();
+        tokio::spawn(async move { producer.send_batch((BUSY..40).map(padded).collect()).await })
+    };
+    until(|| producer.in_flight() == 40).await;
+    producer.topic.hold(HoldReason::ClientFailed);
+    assert_eq!(producer.topic.recall(&producer.topic.binding().unwrap()), 40);
+    producer.topic.release().await;
+    fixture.engine.pump();
+    assert!(batch.await.unwrap().iter().all(Result::is_ok));
+    // The client still sends the recalled records.
+    assert_eq!(texts(&fixture), (0..40).chain(0..40).map(|number| number.to_string()).collect::<Vec<_>>());
     fixture.assert_everything_returned();
 }

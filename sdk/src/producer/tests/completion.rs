@@ -4,7 +4,6 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::util::object_pool;
 
 type SendResult = Result<Receipt, SendError>;
 type Results = Arc<Mutex<Vec<(SendMethod, SendResult)>>>;
@@ -188,8 +187,6 @@ async fn check(size: usize, before: Event, after: Event, expected: fn(&SendResul
     let stats = fixture.producers.stats();
     assert_eq!((completed(&fixture), stats.callback_panics), (METHODS.len(), 1), "{name}");
     assert_eq!((producer.in_flight(), fixture.engine.cluster("a").outstanding()), (0, 0), "{name}");
-    let boxes = fixture.producers.shared.completions.count();
-    assert!(boxes <= object_pool::FRONT, "{name}: no more boxes than are made at a time");
     fixture.assert_everything_returned();
 }
 

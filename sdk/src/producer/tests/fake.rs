@@ -305,6 +305,10 @@ impl ProducerClient for FakeClient {
         Ok(())
     }
 
+    fn takes_blocks(&self) -> bool {
+        self.cluster.stages.load(Ordering::SeqCst)
+    }
+
     fn stage(&self, block: Arc<dyn StagedBlock>) -> bool {
         let stages = self.cluster.stages.load(Ordering::SeqCst);
         self.cluster.staged.lock().extend(stages.then_some(block));
