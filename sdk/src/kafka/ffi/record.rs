@@ -6,9 +6,6 @@ use rdkafka::client::{Client, ClientContext};
 
 use super::{code::ErrorCode, raw::bytes_at, sys, timeout::milliseconds};
 
-/// The smallest size of a memory page on any platform.
-const SMALLEST_PAGE: usize = 4096;
-
 /// Whether a record was written, according to its delivery report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Persistence {
@@ -90,9 +87,6 @@ impl<'a> MessageRef<'a> {
     /// Visits the headers of a fetched message in order. Bytes of a name that are not UTF-8 become U+FFFD; the `rdkafka`
     /// crate's accessor panics on them.
     pub(crate) fn each_header(self, mut see: impl FnMut(&str, Option<&[u8]>)) {
-        if self.has_zero_header_count() {
-            return;
-        }
         let mut list = ptr::null_mut();
         // SAFETY: the message is live; on success `list` belongs to it and lives as long.
         let found = unsafe { sys::rd_kafka_message_headers(self.message, &raw mut list) };
@@ -107,37 +101,6 @@ impl<'a> MessageRef<'a> {
             }
         }
     }
-
-    /// Returns `true` if a fetched message certainly has no headers.
-    ///
-    /// `rd_kafka_message_headers` allocates and frees a protocol buffer even to find none, which costs a third of the poll
-    /// thread's time. librdkafka leaves a payload in its record, and in record format 2 the header count follows it.
-    fn has_zero_header_count(self) -> bool {
-        // SAFETY: the message is live.
-        let (start, len) =
-            unsafe { ((*self.message).payload.cast::<u8>().cast_const(), (*self.message).len) };
-        // An empty payload does not point into its record.
-        if start.is_null() || len == 0 || !leaves_payloads_in_place() {
-            return false;
-        }
-        // SAFETY: the record lives as long as the message. In every format it has at least four bytes before its payload.
-        let before = unsafe { start.sub(4).cast::<[u8; 4]>().read() };
-        let end = start.wrapping_add(len);
-        // Formats 0 and 1 have the payload's length there, and nothing after the payload. Brokers reject a record of format 2
-        // without a header count; staying on the payload's page keeps even a corrupt one from causing a fault.
-        if u32::from_be_bytes(before) as usize == len || end.addr() % SMALLEST_PAGE == 0 {
-            return false;
-        }
-        // SAFETY: the record has format 2, so it continues with the header count.
-        unsafe { end.read() == 0 }
-    }
-}
-
-/// Returns `true` for the versions of librdkafka whose message reader was checked for
-/// [`has_zero_header_count`](MessageRef::has_zero_header_count): 2.12.1 to 2.16.
-fn leaves_payloads_in_place() -> bool {
-    // SAFETY: the function returns a constant.
-    (0x020c_0100..0x0211_0000).contains(&unsafe { sys::rd_kafka_version() })
 }
 
 /// # Safety
@@ -184,48 +147,5 @@ pub(crate) fn send_foreign(client: &Client<impl ClientContext>, topic: &CStr, na
             Tag::RD_KAFKA_VTYPE_END,
         );
         result == ErrorCode::NO_ERROR
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::mem::MaybeUninit;
-
-    use super::*;
-
-    /// A record in one page of memory.
-    #[repr(align(4096))]
-    struct Page([u8; SMALLEST_PAGE]);
-
-    /// Checks a message whose payload lies between `before` and `after`, which starts at `end` in a page.
-    fn has_zero_count(before: &[u8], payload: &[u8], after: &[u8], end: usize) -> bool {
-        let mut page = Page([0; SMALLEST_PAGE]);
-        let record = [before, payload, after].concat();
-        let start = end - payload.len();
-        page.0[start - before.len()..][..record.len()].copy_from_slice(&record);
-        // SAFETY: the structure has only numbers, pointers and an enum with a variant 0.
-        let mut message = unsafe { MaybeUninit::<sys::rd_kafka_message_t>::zeroed().assume_init() };
-        (message.payload, message.len) = (page.0.as_mut_ptr().wrapping_add(start).cast(), payload.len());
-        // SAFETY: the message and its record outlive the call, which passes neither to librdkafka.
-        unsafe { MessageRef::new(&raw mut message) }.has_zero_header_count()
-    }
-
-    #[test]
-    fn the_linked_librdkafka_was_checked() {
-        assert!(
-            leaves_payloads_in_place(),
-            "check rdkafka_msgset_reader.c, then extend the range of versions"
-        );
-    }
-
-    #[test]
-    fn the_header_count_is_read_only_where_a_record_has_one() {
-        // Length, attributes, two deltas, no key, and a payload of three bytes.
-        let format_2 = [18, 0, 0, 0, 1, 6];
-        assert!(has_zero_count(&format_2, b"abc", &[0], 100));
-        assert!(!has_zero_count(&format_2, b"abc", &[2, 2, b'h', 1], 100), "one header");
-        assert!(!has_zero_count(&format_2, b"", &[0], 100), "an empty payload");
-        assert!(!has_zero_count(&format_2, b"abc", &[], SMALLEST_PAGE), "a truncated record");
-        assert!(!has_zero_count(&[0, 0, 0, 3], b"abc", &[], 100), "format 1");
     }
 }
