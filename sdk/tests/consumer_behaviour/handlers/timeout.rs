@@ -53,6 +53,9 @@ async fn a_blocking_call_that_overruns_is_reported_and_not_overlapped() {
     })
     .await;
     until("the call has started", || script.calls() > 0).await;
+    // The report counts from when a worker took the message, which can be well before the call.
+    let started = std::time::Instant::now();
+    until("the call has overrun", || started.elapsed() > LIMIT).await;
     assert_eq!(script.started(0), [0]);
     script.release(0, 0);
     until("all are done", || cluster.committed(0) == Some(3)).await;
