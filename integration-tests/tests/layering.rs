@@ -33,7 +33,7 @@ const SDK: Rules = Rules {
         },
         Layers {
             parent: "consumer",
-            children: "cutover member control worker partition options handler status",
+            children: "cutover member control worker partition options handler status scheduler",
         },
         Layers { parent: "producer", children: "topics cutover pipeline clients buffer options status" },
     ],

@@ -173,7 +173,7 @@ impl Drop for SubscriptionGuard {
         let mut table = self.subscriptions.table.lock();
         let Some(ended) = table.running.remove(&self.key).flatten() else { return };
         let group = ended.group();
-        // A panicking poll thread releases its entry before it records the fault.
+        // A panicking poll loop releases its entry before it records the fault.
         let panicked = std::thread::panicking().then(|| Fault::Panicked { group: group.clone() });
         let fault = ended.fault().or(panicked);
         if fault.is_some() || ended.dropped() == Some(Dropped::Unused) {

@@ -45,7 +45,7 @@ pub(crate) struct GroupBinding {
     pub(crate) other_topics: Vec<GroupBinding>,
 }
 
-/// A subscription's claim on its group. The poll thread drops it after leaving the group.
+/// A subscription's claim on its group. The poll loop drops it after leaving the group.
 pub(crate) trait GroupClaim: Send {
     /// Called when the subscription has started.
     fn started(&self, control: SubscriptionControl);

@@ -1,6 +1,6 @@
 //! Consuming messages by group name.
 //!
-//! A [`Subscription`] joins its consumer group on the cluster that the group's route names. One thread polls that
+//! A [`Subscription`] joins its consumer group on the cluster that the group's route names. A poll loop reads that
 //! cluster and never waits for a handler, while a pool of workers calls the handler. [`Ordering`] selects which
 //! messages are handled sequentially: those of a partition, those of a key, or none.
 //!
@@ -28,6 +28,7 @@ mod handler;
 mod member;
 mod options;
 mod partition;
+mod scheduler;
 mod status;
 mod subscriber;
 mod subscription;

@@ -221,6 +221,7 @@ impl Subscription {
     fn change_pauses(&self, change: impl Fn(&mut Paused)) {
         for context in self.control.0.iter() {
             change(&mut context.shared.pauses.lock());
+            context.shared.wakeup.notify();
         }
     }
 
@@ -258,6 +259,7 @@ impl Subscription {
         let (answer, answered) = tokio::sync::oneshot::channel();
         let order = SeekRequest { partition, to, answer };
         context.seeks.sender.send(order).await.map_err(|_| closed())?;
+        context.shared.wakeup.notify();
         answered.await.map_err(|_| closed())?
     }
 }

@@ -1,6 +1,6 @@
 //! The consumer client of an engine.
 
-use std::time::Duration;
+use std::{task::Waker, time::Duration};
 
 use zms_core::consumer::commit_metadata::TopicId;
 
@@ -119,7 +119,8 @@ pub trait ConsumerControl {
     }
 }
 
-/// A consumer of one topic on one cluster, as a group member or with manual assignment. Used by one thread.
+/// A consumer of one topic on one cluster, as a group member or with manual assignment. Used by one thread at a time, which
+/// may change between calls.
 pub trait ConsumerClient: ConsumerControl + Send {
     /// Waits up to `timeout` for a record, then appends up to `max` available records to `into`.
     ///
@@ -129,6 +130,17 @@ pub trait ConsumerClient: ConsumerControl + Send {
     /// Any [`EngineError`] that the client reports. Keep polling unless its kind is
     /// [`FailureKind::Fatal`](super::FailureKind::Fatal) or [`FailureKind::Fenced`](super::FailureKind::Fenced).
     fn poll(&mut self, timeout: Duration, max: usize, into: &mut Vec<Records>) -> Result<(), EngineError>;
+
+    /// Asks the client to call `waker` whenever [`poll`](Self::poll) or [`poll_commit`](Self::poll_commit) may have something
+    /// new to do, also because a partition was resumed or a poll has left events unserved. Returns `false` if the client
+    /// cannot, which is the default.
+    ///
+    /// After a poll without records or an error, a client that wakes is not polled until it does so, or for up to 250 ms. It
+    /// needs no thread meanwhile. Any other client keeps a thread, which waits in `poll`. The waker does not block, and may be
+    /// called on any thread and under the client's locks.
+    fn set_waker(&mut self, _waker: Waker) -> bool {
+        false
+    }
 
     /// Starts an asynchronous [`commit`](ConsumerControl::commit), whose result [`poll_commit`](Self::poll_commit) returns.
     ///

@@ -1,6 +1,6 @@
 //! Looks up the partitions and the id of a topic.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{collections::VecDeque, task::Waker, time::Duration};
 
 use parking_lot::Mutex;
 use rdkafka::{ClientContext, client::Client};
@@ -57,7 +57,8 @@ impl TopicIdLookup {
         let mut failure = ErrorCode::OPERATION_TIMED_OUT;
         for _ in brokers {
             let timeout = remaining(deadline) / 2;
-            match self.send(client, topic, timeout).map_err(failed)?.response(timeout) {
+            match self.send(client, topic, Waker::noop().clone(), timeout).map_err(failed)?.response(timeout)
+            {
                 Some(Ok(id)) => return Ok(TopicMetadata { id, partitions }),
                 Some(Err(code)) => failure = code,
                 None => {}
@@ -71,10 +72,11 @@ impl TopicIdLookup {
         &self,
         client: &Client<impl ClientContext>,
         topic: &str,
+        waker: Waker,
         timeout: Duration,
     ) -> Result<TopicIdRequest, ErrorCode> {
         let broker = self.brokers.lock().front().copied().flatten();
-        TopicIdRequest::send(client, topic, broker, timeout)
+        TopicIdRequest::send(client, topic, broker, waker, timeout)
     }
 
     pub(super) fn use_next_broker(&self) {

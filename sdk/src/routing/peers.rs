@@ -2,8 +2,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Weak, mpsc::sync_channel},
-    time::Duration,
+    sync::{
+        Arc, Weak,
+        mpsc::{Receiver, sync_channel},
+    },
+    task::{Poll, Waker},
 };
 
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -21,7 +24,7 @@ const CONCURRENT_READS: usize = 16;
 /// Registrations by node name. The kind of a registered consumer never changes, so each node is read once.
 type KnownPeers = BTreeMap<String, Option<Peer>>;
 
-/// Blocking access to a group's entry and registrations. Must not be used on an async thread.
+/// Access to a group's entry and registrations.
 pub(crate) struct PeerReader {
     router: Weak<Router>,
     entry: Weak<Entry>,
@@ -33,13 +36,15 @@ impl PeerReader {
         Self { router: Arc::downgrade(router), entry: Arc::downgrade(entry), known: Arc::default() }
     }
 
-    /// Returns the format of the adopted entry, which may come from the snapshot.
-    pub(crate) fn format(&self) -> Option<Format> {
-        self.entry.upgrade()?.adoption.blocking_lock().group_format
+    /// Returns the format of the adopted entry, which may come from the snapshot. Pending while a route is being adopted.
+    pub(crate) fn format(&self) -> Poll<Option<Format>> {
+        let Some(entry) = self.entry.upgrade() else { return Poll::Ready(None) };
+        entry.adoption.try_lock().map_or(Poll::Pending, |adoption| Poll::Ready(adoption.group_format))
     }
 
-    /// Returns the registered consumers, or `None` if the registry does not list them in time.
-    pub(crate) fn peers(&self, timeout: Duration) -> Option<Vec<Peer>> {
+    /// Starts to list the registered consumers, and calls `waker` when that has ended. The channel disconnects if it fails.
+    /// Returns `None` if the registry cannot be asked now.
+    pub(crate) fn list(&self, waker: Waker) -> Option<Receiver<Vec<Peer>>> {
         let router = self.router.upgrade().filter(|router| router.away_since().is_none())?;
         let path = self.entry.upgrade()?.target.path();
         let mut known = Arc::clone(&self.known).try_lock_owned().ok()?;
@@ -52,8 +57,10 @@ impl PeerReader {
                 }
                 Err(error) => tracing::debug!(path, %error, "cannot list the group's registrations"),
             }
+            drop((known, sender));
+            waker.wake();
         });
-        receiver.recv_timeout(timeout).ok()
+        Some(receiver)
     }
 }
 

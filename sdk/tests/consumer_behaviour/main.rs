@@ -15,6 +15,7 @@ mod fixture;
 mod handlers;
 mod health;
 mod inspection;
+mod isolation;
 mod lifecycle;
 mod manual_switch;
 mod migration;

@@ -70,6 +70,45 @@ async fn target_is_joined_early_and_stays_paused() {
 }
 
 #[tokio::test]
+async fn offsets_are_read_on_connections_that_were_opened_before_the_cutover() {
+    let (fixture, source) = Fixture::new(1);
+    let target = fixture.engine.cluster("b", 1);
+    source.fill(0, 5);
+    fixture.change(|route| route.session = Some(1));
+    let sub = ScriptedHandler::new().subscribe(fixture.subscriber());
+    until("the source is handled", || source.committed(0) == Some(5)).await;
+    fixture.set_migration("prepare", &cutover(&[], &[0]));
+    until("both clusters are connected", || target.state().admin_reads == 1).await;
+    until("the target is joined", || target.committed(0) == Some(0)).await;
+    until("its partitions are known", || target.state().partition_requests == 1).await;
+
+    fixture.set_migration("drain", &cutover(&[5], &[0]));
+    until("the group's offsets are read", || target.state().admin_reads > 1).await;
+    assert_eq!([&source, &target].map(|cluster| cluster.state().admin_clients), [1, 1]);
+    assert_eq!(target.state().partition_requests, 1);
+    sub.shutdown(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
+async fn clients_without_wake_ups_swap_roles() {
+    let (fixture, source) = Fixture::new(1);
+    let target = fixture.engine.cluster("b", 1);
+    for cluster in [&source, &target] {
+        cluster.state().never_wakes = true;
+        cluster.fill(0, 5);
+    }
+    let script = ScriptedHandler::new();
+    let sub = script.subscribe(fixture.subscriber());
+    fixture.set_migration("prepare", &cutover(&[], &[0]));
+    until("both are committed", || (source.committed(0), target.committed(0)) == (Some(5), Some(0))).await;
+    fixture.switch_to("b");
+    fixture.set_migration("drain", &cutover(&[5], &[0]));
+    until("the target flows", || target.committed(0) == Some(5)).await;
+    assert_eq!((script.calls(), target.state().members.len()), (10, 1));
+    sub.shutdown(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
 async fn secondary_takes_new_settings_that_the_source_rejects() {
     let (fixture, source) = Fixture::new(1);
     let target = fixture.engine.cluster("b", 1);

@@ -80,31 +80,20 @@ mod process {
     use std::{
         env,
         ffi::{c_int, c_uint},
-        fs, panic,
-        process::Command,
-        ptr,
+        fs, panic, ptr,
     };
 
     use zms_sdk::Message;
 
-    use crate::common::{TIMEOUT, sandbox, until};
+    use crate::{
+        common::{TIMEOUT, sandbox, until},
+        support::is_isolated,
+    };
 
     #[expect(unsafe_code, reason = "these two functions of the C library have no preconditions")]
     unsafe extern "C" {
         safe fn srand(seed: c_uint);
         safe fn rand() -> c_int;
-    }
-
-    /// Runs `test` in a process of its own, and returns `true` there. The other tests share a process and change its state.
-    fn is_isolated(test: &str) -> bool {
-        const CHILD: &str = "HOST_TEST_CHILD";
-        if env::var_os(CHILD).is_some() {
-            return true;
-        }
-        let output = Command::new(env::current_exe().unwrap()).arg(test).env(CHILD, "1").output().unwrap();
-        let report = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.success() && report.contains("1 passed"), "{}: {report}", output.status);
-        false
     }
 
     #[cfg(feature = "ssl")]

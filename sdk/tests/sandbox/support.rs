@@ -22,3 +22,18 @@ pub(crate) async fn orders_and_billing(partitions: i32) -> Sandbox {
     sandbox.group("billing", "orders").await.unwrap();
     sandbox
 }
+
+/// Runs `test` in a process of its own, and returns `true` there. The other tests share a process and change its state.
+#[cfg(target_os = "linux")]
+pub(crate) fn is_isolated(test: &str) -> bool {
+    use std::{env, process::Command};
+
+    const CHILD: &str = "HOST_TEST_CHILD";
+    if env::var_os(CHILD).is_some() {
+        return true;
+    }
+    let output = Command::new(env::current_exe().unwrap()).arg(test).env(CHILD, "1").output().unwrap();
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && report.contains("1 passed"), "{}: {report}", output.status);
+    false
+}

@@ -1,4 +1,4 @@
-//! The state that a subscription's handle shares with the poll thread of each topic.
+//! The state that a subscription's handle shares with the poll loop of each topic.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -49,7 +49,7 @@ pub(crate) enum Phase {
     Closed(usize),
 }
 
-/// The state that the poll thread publishes for inspection.
+/// The state that the poll loop publishes for inspection.
 pub(crate) struct PollStatus {
     pub(crate) cluster: ClusterName,
     pub(crate) topic: TopicName,
@@ -65,7 +65,7 @@ pub(crate) struct PollStatus {
     pub(crate) has_run: bool,
     /// Since when it has had no assignment.
     pub(crate) unassigned_since: Option<SystemTime>,
-    /// When the poll thread last finished a poll.
+    /// When the poll loop last finished a poll.
     pub(crate) last_poll: (Instant, SystemTime),
 }
 

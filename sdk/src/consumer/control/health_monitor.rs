@@ -22,7 +22,7 @@ const RECOVERY_TIME: Duration = Duration::from_secs(60);
 /// Brokers report a topic as unknown for a few seconds after its creation.
 const UNKNOWN_TOPIC_GRACE: Duration = Duration::from_secs(30);
 
-/// Written by the poll thread and read by the handle.
+/// Written by the poll loop and read by the handle.
 #[derive(Debug, Default)]
 pub(crate) struct HealthMonitor {
     present: Mutex<ErrorState>,

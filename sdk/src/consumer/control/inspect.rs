@@ -16,10 +16,10 @@ use crate::consumer::{
     },
 };
 
-/// The poll thread counts as stalled after this long plus `drain_limit`, which a rebalance may block it for.
+/// The poll loop counts as stalled after this long plus `drain_limit`, which a rebalance may block it for.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Takes one lock at a time and only to copy, so neither the poll thread nor a worker waits for the whole report.
+/// Takes one lock at a time and only to copy, so neither the poll loop nor a worker waits for the whole report.
 pub(crate) fn inspect(context: &SubscriptionContext) -> Inspection {
     let phase = context.phase.borrow().clone();
     let (assigned, migration, mut inspection) = {

@@ -10,7 +10,7 @@ use crate::consumer::{
     status::inspection::{MigrationView, MigrationWait, SecondaryView},
 };
 
-/// The running migration and the subscription's secondary client, as the poll thread last published them.
+/// The running migration and the subscription's secondary client, as the poll loop last published them.
 #[derive(Clone, Default)]
 pub(crate) struct MigrationStatus {
     /// The view lacks the state of the clients, which is added on each inspection.

@@ -1,4 +1,4 @@
-//! State that the `Subscription` handle and the poll thread share: stop and seek requests, health and inspection.
+//! State that the `Subscription` handle and the poll loop share: stop and seek requests, health and inspection.
 
 pub(crate) mod combine;
 pub(crate) mod context;

@@ -1,4 +1,4 @@
-//! Seek requests from the handle to the poll thread.
+//! Seek requests from the handle to the poll loop.
 
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
@@ -85,7 +85,7 @@ impl SeekRequest {
 #[derive(Debug)]
 pub(crate) struct SeekQueue {
     pub(crate) sender: mpsc::Sender<SeekRequest>,
-    // Only the poll thread receives.
+    // Only the poll loop receives.
     receiver: Mutex<mpsc::Receiver<SeekRequest>>,
 }
 

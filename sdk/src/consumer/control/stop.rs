@@ -5,10 +5,11 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
+    task::Waker,
     time::{Duration, Instant},
 };
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::util::timeout::bounded;
@@ -17,8 +18,9 @@ use crate::util::timeout::bounded;
 #[derive(Debug, Default)]
 pub(crate) struct StopSignal {
     deadline: Mutex<Option<StopDeadline>>,
-    requested: Condvar,
-    /// Like `requested`, for tasks.
+    /// Wakes the poll loops: one for each topic.
+    wakers: Mutex<Vec<Waker>>,
+    /// Wakes the tasks of the runtime.
     token: CancellationToken,
     /// The number of [`DrainGuard`]s.
     guards: AtomicUsize,
@@ -48,8 +50,8 @@ impl StopSignal {
     pub(crate) fn request(&self, deadline: StopDeadline) {
         let mut requested = self.deadline.lock();
         *requested = Some(requested.map_or(deadline, |earlier| earlier.min(deadline)));
-        self.requested.notify_all();
         drop(requested);
+        self.wakers.lock().iter().for_each(Waker::wake_by_ref);
         self.token.cancel();
     }
 
@@ -63,9 +65,9 @@ impl StopSignal {
         *self.deadline.lock()
     }
 
-    /// Waits for up to `timeout` for a stop request.
-    pub(crate) fn wait(&self, timeout: Duration) {
-        self.requested.wait_while_for(&mut self.deadline.lock(), |deadline| deadline.is_none(), timeout);
+    /// Calls `waker` at every later stop request.
+    pub(crate) fn add_waker(&self, waker: Waker) {
+        self.wakers.lock().push(waker);
     }
 }
 

@@ -20,7 +20,7 @@ use crate::{
 /// The minimum time between two checks.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// Checks a subscription's workers from its poll thread.
+/// Checks a subscription's workers from its poll loop.
 pub(crate) struct WorkerMonitor {
     last_check: Instant,
     stuck_log: LogThrottle,

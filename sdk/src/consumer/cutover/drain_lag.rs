@@ -70,8 +70,9 @@ impl DrainLagMonitor {
                 admin_spec(cluster, &driver.options.properties),
                 client.origin.topic.clone(),
             );
-            let check =
-                BackgroundQuery::once("zms-gaps", move || find_gaps(&*engine, &cluster, &topic, ranges));
+            let check = BackgroundQuery::once("zms-gaps", client.shared.wakeup.waker(), move || {
+                find_gaps(&*engine, &cluster, &topic, ranges)
+            });
             self.gap_check = check
                 .inspect_err(|error| warn!(%error, "cannot start a thread to check for offset gaps"))
                 .ok();

@@ -1,4 +1,4 @@
-//! The subscription's poll thread: runs the cutover machine and performs its effects.
+//! The subscription's poll loop: runs the cutover machine and performs its effects.
 
 use std::{
     sync::Arc,
@@ -28,6 +28,7 @@ use super::{
     probe::GroupOffsetsProbe,
     route_feed::RouteFeed,
     secondary::{Exit, SecondaryConsumer},
+    standby::StandbyConnections,
 };
 use crate::{
     consumer::{
@@ -40,6 +41,7 @@ use crate::{
         member::connect::Connecting,
         options::mode::Mode,
         partition::assigned::AssignedPartitions,
+        scheduler::Sleeper,
         status::{
             error::Fault,
             inspection::{MigrationView, MigrationWait},
@@ -50,6 +52,8 @@ use crate::{
 
 /// How long the primary goes without a poll while the secondary hands its client over.
 const HANDOVER_WAIT: Duration = Duration::from_millis(20);
+/// How long a shutdown waits for the backlog of a manual switch that has just begun.
+const BACKLOG_WAIT: Duration = Duration::from_millis(500);
 /// The delay after a failed write.
 const WRITE_BACKOFF: Duration = Duration::from_millis(250);
 
@@ -75,6 +79,7 @@ pub(crate) struct CutoverDriver {
     /// Secondaries that are leaving their cluster.
     closing: Vec<SecondaryConsumer>,
     probes: Vec<GroupOffsetsProbe>,
+    standby: StandbyConnections,
     drain_lag: DrainLagMonitor,
     /// `None` if the routes do not come from a registry.
     registration: Option<RegistrationHandle>,
@@ -95,11 +100,12 @@ impl CutoverDriver {
             latest_route: Arc::clone(&route),
             machine: ConsumerCutover::new(route, membership, client.options.drain_timeouts, &start_clusters),
             started: Instant::now(),
+            routes: RouteFeed::new(routes, client.context.shared.wakeup.waker()),
             client,
-            routes: RouteFeed::new(routes),
             secondary: None,
             closing: Vec::new(),
             probes: Vec::new(),
+            standby: StandbyConnections::default(),
             drain_lag: DrainLagMonitor::default(),
             registration,
             write: None,
@@ -109,7 +115,7 @@ impl CutoverDriver {
     }
 
     /// Runs until the subscription is stopped, then leaves the group. Returns the number of handlers still running.
-    pub(crate) fn run(mut self) -> usize {
+    pub(crate) async fn run(mut self, sleeper: Sleeper) -> usize {
         let first = Connecting::new(self.machine.primary().clone(), false);
         let mut primary =
             ClientState::Connecting(Connecting { resumes: self.machine.is_switching(), ..first });
@@ -123,8 +129,6 @@ impl CutoverDriver {
             }
             self.machine.poll(self.started.elapsed(), self.status());
             primary = self.perform_effects(primary);
-            self.report_progress(&primary);
-            primary = self.perform_effects(primary);
 
             primary = self.client.poll(primary, self.machine.route(), self.machine.is_switching());
             if let Some(elapsed) = self.client.open_failure() {
@@ -135,9 +139,36 @@ impl CutoverDriver {
                 self.apply_route(route);
                 primary = self.perform_effects(primary);
             }
+            self.report_progress(&primary);
+            primary = self.perform_effects(primary);
             workers.check(&self.client.context, &self.client.options);
+            let due = self.client.next_poll(&primary);
+            sleeper.sleep_until(due).await;
+        }
+        let end = self.backlog_deadline();
+        while Instant::now() < end && self.read_backlog(&primary) {
+            sleeper.sleep_until(end).await;
         }
         self.shut_down(primary)
+    }
+
+    /// Leaves most of the shutdown's time to the handlers.
+    fn backlog_deadline(&self) -> Instant {
+        let now = Instant::now();
+        let left = self.client.context.stop.deadline().map(|it| it.handlers.saturating_duration_since(now));
+        now + BACKLOG_WAIT.min(left.unwrap_or_default() / 4)
+    }
+
+    /// Takes the first readings of a manual switch, so that a shutdown can report what it leaves behind. Returns `true` while
+    /// one is missing.
+    fn read_backlog(&mut self, primary: &ClientState) -> bool {
+        for probe in self.probes.iter_mut().filter(|probe| probe.awaits_first_lag()) {
+            primary.assigned().inspect(|assigned| assigned.stop_all());
+            if let Some(offsets) = probe.poll(primary) {
+                self.machine.handle_offsets(self.started.elapsed(), &probe.query, offsets.as_deref().ok());
+            }
+        }
+        self.probes.iter().any(GroupOffsetsProbe::awaits_first_lag)
     }
 
     fn receive_route(&mut self, primary: &ClientState, route: Arc<GroupRoute>) {
@@ -180,12 +211,20 @@ impl CutoverDriver {
         self.machine.handle_progress(clients);
         self.drain_lag.poll(&self.client, self.machine.route(), clients);
 
+        self.standby.poll(&self.client, self.machine.route());
         let queries = self.machine.queries(clients);
         // A write may fail, and its query then resumes. Keeping the probe keeps its connections.
         self.probes.retain(|probe| queries.contains(&probe.query) || self.write.is_some());
         for query in &queries {
-            if !self.probes.iter().any(|probe| probe.query == *query) {
-                self.probes.push(GroupOffsetsProbe::new(&self.client, primary.route(), query.clone()));
+            if !self.probes.iter().any(|probe| probe.query == *query)
+                && let Some(connections) = self.standby.to(&query.clusters)
+            {
+                self.probes.push(GroupOffsetsProbe::new(
+                    &self.client,
+                    primary.route(),
+                    query.clone(),
+                    connections,
+                ));
             }
         }
         for probe in self.probes.iter_mut().filter(|probe| queries.contains(&probe.query)) {
@@ -197,6 +236,8 @@ impl CutoverDriver {
 
     fn perform_effects(&mut self, mut primary: ClientState) -> ClientState {
         while let Some(effect) = self.machine.next_effect() {
+            // An effect may leave work for the next poll, which must not wait for a timer.
+            self.client.context.shared.wakeup.notify();
             let group = &self.client.context.group;
             match effect {
                 CutoverEffect::UpdatePrimary { target, rejoin } => {
@@ -246,7 +287,7 @@ impl CutoverDriver {
         primary
     }
 
-    /// Swaps the two clients. The primary keeps polling until the secondary's thread has handed its client over.
+    /// Swaps the two clients. The primary keeps polling until the secondary's poll loop has handed its client over.
     fn promote(&mut self, mut primary: ClientState, target: ClientTarget) -> ClientState {
         primary.assigned().inspect(|assigned| assigned.notify_demoted());
         let mut promoted = ClientState::Connecting(Connecting::new(target, true));
@@ -311,7 +352,8 @@ impl CutoverDriver {
     fn start_write(&mut self, write: Write) {
         let Some(registration) = &self.registration else { return };
         let (finished, receiver) = bounded(1);
-        let writer = Arc::clone(&registration.writer);
+        let (writer, wakeup) =
+            (Arc::clone(&registration.writer), Arc::clone(&self.client.context.shared.wakeup));
         registration.runtime.spawn(async move {
             if writer.commit(write).await != Written::Done {
                 tokio::time::sleep(WRITE_BACKOFF).await;
@@ -319,6 +361,7 @@ impl CutoverDriver {
             writer.refresh().await;
             // The subscription may have ended.
             let _ = finished.send(());
+            wakeup.notify();
         });
         self.write = Some(receiver);
     }
@@ -366,7 +409,7 @@ impl CutoverDriver {
     fn shut_down(mut self, primary: ClientState) -> usize {
         self.machine.handle_shutdown();
         let primary = self.perform_effects(primary);
-        self.probes.clear();
+        (self.probes, self.standby) = Default::default();
         let deadline =
             self.client.context.stop.deadline().unwrap_or_else(|| StopDeadline::after(Duration::ZERO));
         self.closing.extend(self.secondary);
@@ -424,7 +467,7 @@ fn running_migration(route: &GroupRoute) -> Option<(MigrationView, Awaited)> {
     Some((view, awaited))
 }
 
-/// Marks the subscription as closed when the poll thread ends, even by a panic, so that waiters wake up.
+/// Marks the subscription as closed when the poll loop ends, even by a panic, so that waiters wake up.
 pub(crate) struct CloseGuard {
     pub(crate) context: Arc<SubscriptionContext>,
     /// The number of handlers still running.
@@ -434,7 +477,7 @@ pub(crate) struct CloseGuard {
 impl Drop for CloseGuard {
     fn drop(&mut self) {
         if thread::panicking() {
-            error!(group = %self.context.group, "the poll thread panicked; the subscription has ended");
+            error!(group = %self.context.group, "the poll loop panicked; the subscription has ended");
             self.context.fail(Fault::Panicked { group: self.context.group.clone() });
         }
         // The subscription's other topics end with this one.

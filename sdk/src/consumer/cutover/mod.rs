@@ -3,10 +3,10 @@
 //! The machine in `zms-core` makes every decision about clusters. This module feeds it routes, offsets and the state of the
 //! clients, and performs its effects:
 //!
-//! - [`CutoverDriver`] runs the machine and the primary client on the subscription's poll thread.
+//! - [`CutoverDriver`] runs the machine and the primary client in the subscription's poll loop.
 //! - [`ClientDriver`] opens, polls, replaces and closes one client on the cluster that it is given.
-//! - `secondary` runs the second client of a migration on its own thread.
-//! - `probe` reads the group's offsets in the background.
+//! - `secondary` runs the second client of a migration in its own poll loop.
+//! - `probe` reads the group's offsets in the background, on connections that `standby` opens before a cutover.
 //!
 //! [`ConsumerCutover`]: zms_core::routing::cutover::ConsumerCutover
 
@@ -16,6 +16,7 @@ mod driver;
 mod probe;
 mod route_feed;
 mod secondary;
+mod standby;
 
 pub(crate) use client::ClientDriver;
 pub(crate) use driver::{CloseGuard, CutoverDriver, RegistrationHandle};

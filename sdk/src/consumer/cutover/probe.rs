@@ -2,7 +2,9 @@
 
 use std::{
     collections::BTreeSet,
+    io,
     sync::Arc,
+    task::Waker,
     time::{Duration, Instant},
 };
 
@@ -30,11 +32,19 @@ use crate::{
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between two readings of the log end offsets, which is how long they must be stable.
 const LOG_END_INTERVAL: Duration = Duration::from_millis(500);
+/// The time between two readings of the committed offsets. The member that commits last needs only one.
+const COMMITTED_INTERVAL: Duration = Duration::from_millis(10);
 /// The least time between a failure and the next reading.
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 
 /// The offsets on each cluster of a query, or the reason why they cannot be read.
 type Reading = Result<Vec<GroupOffsets>, String>;
+
+/// Clusters, each with its admin client if one is open.
+pub(super) type Connections = Vec<(Arc<ClusterSpec>, Option<Arc<dyn ClusterAdmin>>)>;
+
+/// A reading in progress. It returns the connections that it has used.
+pub(super) type PendingReading = BackgroundQuery<(Reading, Connections)>;
 
 /// Answers one [`OffsetsQuery`] repeatedly, until it is dropped.
 ///
@@ -43,24 +53,44 @@ type Reading = Result<Vec<GroupOffsets>, String>;
 pub(super) struct GroupOffsetsProbe {
     pub(super) query: OffsetsQuery,
     reader: OffsetsReader,
-    thread: Option<BackgroundQuery<Reading>>,
-    start_due: Instant,
+    connections: Connections,
+    pending: Option<PendingReading>,
+    due: Instant,
+    has_reading: bool,
 }
 
 impl GroupOffsetsProbe {
-    pub(super) fn new(client: &ClientDriver, route: &Arc<GroupRoute>, query: OffsetsQuery) -> Self {
+    /// `connections` has one entry for each cluster of the query.
+    pub(super) fn new(
+        client: &ClientDriver,
+        route: &Arc<GroupRoute>,
+        query: OffsetsQuery,
+        connections: Connections,
+    ) -> Self {
         let reads_logs = matches!(query.condition, DrainCondition::StableLogEnd { .. });
         let reader = OffsetsReader { reads_logs, ..OffsetsReader::new(client, route) };
-        Self { query, reader, thread: None, start_due: Instant::now() }
+        Self { query, reader, connections, pending: None, due: Instant::now(), has_reading: false }
     }
 
     /// Returns the next reading without blocking. The one after it begins only when this one has been taken.
     pub(super) fn poll(&mut self, primary: &ClientState) -> Option<Reading> {
-        let mut reading = match self.thread.as_ref().map(BackgroundQuery::try_recv) {
-            Some(Ok(reading)) => reading,
+        let mut reading = match self.pending.as_ref().map(BackgroundQuery::try_recv) {
+            Some(Ok((reading, connections))) => {
+                self.connections = connections;
+                reading
+            }
             Some(Err(TryRecvError::Empty)) => return None,
-            Some(Err(TryRecvError::Disconnected)) | None => return self.start(),
+            Some(Err(TryRecvError::Disconnected)) => Err("the request panicked".to_owned()),
+            None if Instant::now() < self.due => return None,
+            // A thread that cannot be started counts as a failed reading, so that the drain can time out.
+            None => Err(self.start().err()?.to_string()),
         };
+        let interval = match &reading {
+            _ if self.reader.reads_logs => LOG_END_INTERVAL,
+            Ok(_) => COMMITTED_INTERVAL,
+            Err(_) => RETRY_BACKOFF,
+        };
+        (self.pending, self.due, self.has_reading) = (None, Instant::now() + interval, true);
         for (offsets, cluster) in reading.iter_mut().flatten().zip(&self.query.clusters) {
             let assigned = primary.assigned().filter(|_| same_cluster(cluster, &primary.route().cluster));
             self.reader.add_own_offsets(offsets, assigned);
@@ -68,31 +98,14 @@ impl GroupOffsetsProbe {
         Some(reading)
     }
 
-    /// A thread that cannot be started counts as a failed reading, so that the drain can time out.
-    fn start(&mut self) -> Option<Reading> {
-        if Instant::now() < self.start_due {
-            return None;
-        }
-        self.start_due = Instant::now() + LOG_END_INTERVAL;
-        let (reader, clusters) = (self.reader.clone(), self.query.clusters.clone());
-        let started = BackgroundQuery::spawn("zms-offsets", 0, move |readings| {
-            let mut admins = vec![None; clusters.len()];
-            loop {
-                let reading: Reading =
-                    clusters.iter().zip(&mut admins).map(|(it, admin)| reader.read(it, admin)).collect();
-                let pause = match &reading {
-                    _ if reader.reads_logs => LOG_END_INTERVAL,
-                    Ok(_) => Duration::ZERO,
-                    Err(_) => RETRY_BACKOFF,
-                };
-                if !readings.send(reading) || !readings.sleep_until(Instant::now() + pause) {
-                    return;
-                }
-            }
-        });
-        let error = started.map(|thread| self.thread = Some(thread)).err()?;
-        warn!(group = %self.reader.route.group, %error, "cannot start a thread to read the group's offsets");
-        Some(Err(error.to_string()))
+    /// Whether this is the probe of a manual switch, and has not returned a reading yet.
+    pub(super) fn awaits_first_lag(&self) -> bool {
+        self.reader.reads_logs && !self.has_reading
+    }
+
+    fn start(&mut self) -> io::Result<()> {
+        self.pending = Some(self.reader.start(self.connections.clone())?);
+        Ok(())
     }
 }
 
@@ -103,6 +116,8 @@ pub(super) struct OffsetsReader {
     route: Arc<GroupRoute>,
     /// The subscription's own client properties.
     properties: Vec<(String, String)>,
+    /// Called when a background reading has ended.
+    waker: Waker,
     reads_logs: bool,
     /// Whether the consumer keeps its own offsets, so that the group's do not apply.
     is_manual_assign: bool,
@@ -118,7 +133,26 @@ impl OffsetsReader {
         };
         let (engine, route) = (Arc::clone(&client.engine), Arc::clone(route));
         let properties = client.options.properties.clone();
-        Self { engine, route, properties, reads_logs: true, is_manual_assign, partitions }
+        let waker = client.context.shared.wakeup.waker();
+        Self { engine, route, properties, waker, reads_logs: true, is_manual_assign, partitions }
+    }
+
+    /// Omits the log ranges from the readings.
+    pub(super) fn without_logs(self) -> Self {
+        Self { reads_logs: false, ..self }
+    }
+
+    /// Starts one reading of all clusters on a background thread.
+    pub(super) fn start(&self, mut connections: Connections) -> io::Result<PendingReading> {
+        let reader = self.clone();
+        let read = move || {
+            let reading: Reading =
+                connections.iter_mut().map(|(cluster, admin)| reader.read(cluster, admin)).collect();
+            (reading, connections)
+        };
+        BackgroundQuery::once("zms-offsets", self.waker.clone(), read).inspect_err(|error| {
+            warn!(group = %self.route.group, %error, "cannot start a thread to read the group's offsets");
+        })
     }
 
     /// Reads the offsets on the cluster of a client that has stopped consuming. Blocks.

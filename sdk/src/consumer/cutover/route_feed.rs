@@ -1,9 +1,9 @@
-//! Delivers route changes to the poll thread without dropping a manual switch.
+//! Delivers route changes to the poll loop without dropping a manual switch.
 //!
-//! A `watch` channel keeps only its latest value, and the poll thread can block for seconds. It would miss a switch
+//! A `watch` channel keeps only its latest value, and the poll loop can block for seconds. It would miss a switch
 //! that is reverted in that time, although producers followed it. A task therefore queues each route as it arrives.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, sync::Arc, task::Waker};
 
 use parking_lot::Mutex;
 use tokio::{runtime::Handle, sync::watch, task::JoinHandle};
@@ -25,12 +25,14 @@ struct RouteQueue {
 }
 
 impl RouteFeed {
-    pub(crate) fn new(mut receiver: watch::Receiver<Arc<GroupRoute>>) -> Self {
+    /// `waker` is called after each change.
+    pub(crate) fn new(mut receiver: watch::Receiver<Arc<GroupRoute>>, waker: Waker) -> Self {
         let queue = Arc::new(Mutex::new(RouteQueue { receiver: receiver.clone(), routes: VecDeque::new() }));
         let shared = Arc::clone(&queue);
         let collect = async move {
             while receiver.changed().await.is_ok() {
                 shared.lock().collect();
+                waker.wake_by_ref();
             }
         };
         Self { queue, task: Handle::try_current().ok().map(|runtime| runtime.spawn(collect)) }

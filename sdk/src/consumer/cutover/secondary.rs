@@ -1,9 +1,12 @@
-//! Runs the second client of a migration on its own thread.
+//! Runs the second client of a migration in its own poll loop.
 
 use std::{
     io, mem,
-    sync::Arc,
-    thread::{self, JoinHandle},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    thread,
     time::{Duration, Instant},
 };
 
@@ -15,21 +18,38 @@ use super::client::{ClientDriver, ClientState};
 use crate::consumer::{
     control::{context::SubscriptionContext, stop::StopDeadline},
     member::close::ClosingClients,
+    partition::assigned::AssignedPartitions,
+    scheduler::{self, Sleeper, Wakeup},
 };
 
 /// How long a secondary may take to close after its handle is dropped.
 const DROP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The handle of the secondary's thread. A stop request on its context makes it commit and leave its cluster.
+/// The handle of the secondary's poll loop. A stop request on its context makes it commit and leave its cluster.
 pub(super) struct SecondaryConsumer {
     pub(super) cluster: ClusterName,
     pub(super) context: Arc<SubscriptionContext>,
     commands: Arc<Mutex<Commands>>,
     exit: Receiver<Exit>,
-    thread: JoinHandle<()>,
+    has_panicked: Arc<AtomicBool>,
 }
 
-/// The commands that the thread has not seen yet.
+/// Tells the primary's poll loop that the secondary's has panicked.
+struct PanicGuard {
+    has_panicked: Arc<AtomicBool>,
+    wakeup: Arc<Wakeup>,
+}
+
+impl Drop for PanicGuard {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            self.has_panicked.store(true, SeqCst);
+            self.wakeup.notify();
+        }
+    }
+}
+
+/// The commands that the poll loop has not seen yet.
 #[derive(Default)]
 struct Commands {
     target: Option<ClientTarget>,
@@ -37,7 +57,7 @@ struct Commands {
     recall: bool,
 }
 
-/// How the secondary's thread has ended.
+/// How the secondary's poll loop has ended.
 pub(super) enum Exit {
     /// It has handed over its client, and the earlier ones that are still closing.
     Recalled(Box<ClientState>, ClosingClients),
@@ -46,7 +66,7 @@ pub(super) enum Exit {
 }
 
 impl SecondaryConsumer {
-    /// Starts the thread, which applies `target` before its first poll.
+    /// Starts the poll loop, which applies `target` before its first poll.
     pub(super) fn start(
         primary: &ClientDriver,
         state: ClientState,
@@ -57,10 +77,16 @@ impl SecondaryConsumer {
         let commands = Arc::new(Mutex::new(Commands { target: Some(target), ..Commands::default() }));
         let (sender, exit) = bounded(1);
         let received = Arc::clone(&commands);
-        // If the handle is gone, the result is dropped, and a recalled client closes in the background.
-        let body = move || drop(sender.send(run(client, state, &received)));
-        let thread = thread::Builder::new().name(format!("zms-{}-secondary", context.group)).spawn(body)?;
-        Ok(Self { cluster, context, commands, exit, thread })
+        let has_panicked = Arc::new(AtomicBool::new(false));
+        let wakeup = &context.shared.wakeup;
+        let guard = PanicGuard { has_panicked: Arc::clone(&has_panicked), wakeup: Arc::clone(wakeup) };
+        scheduler::spawn(wakeup, |sleeper| async move {
+            let _guard = guard;
+            let exit = run(client, state, &received, sleeper).await;
+            // If the handle is gone, the result is dropped, and a recalled client closes in the background.
+            drop(sender.send(exit));
+        })?;
+        Ok(Self { cluster, context, commands, exit, has_panicked })
     }
 
     /// Applies a new route and placement on the same cluster.
@@ -68,18 +94,21 @@ impl SecondaryConsumer {
         let mut commands = self.commands.lock();
         commands.target = Some(target);
         commands.rejoin |= rejoin;
+        drop(commands);
+        self.context.shared.wakeup.notify();
     }
 
-    /// Asks the thread to hand over its client, after it has applied the last update.
+    /// Asks the poll loop to hand over its client, after it has applied the last update.
     pub(super) fn recall(&self) {
         self.commands.lock().recall = true;
+        self.context.shared.wakeup.notify();
     }
 
     pub(super) fn has_panicked(&self) -> bool {
-        self.thread.is_finished() && self.exit.is_empty()
+        self.has_panicked.load(SeqCst)
     }
 
-    /// Waits for the thread to end. Returns `None` after `timeout`.
+    /// Waits for the poll loop to end. Returns `None` after `timeout`.
     pub(super) fn wait(&self, timeout: Duration) -> Option<Exit> {
         match self.exit.recv_timeout(timeout) {
             Err(RecvTimeoutError::Timeout) => None,
@@ -97,13 +126,19 @@ impl SecondaryConsumer {
 }
 
 impl Drop for SecondaryConsumer {
-    /// Stops the thread even if the poll thread has panicked. An earlier deadline stays in force.
+    /// Stops the poll loop even if the primary's has panicked. An earlier deadline stays in force.
     fn drop(&mut self) {
         self.context.stop.request(StopDeadline::after(DROP_TIMEOUT));
     }
 }
 
-fn run(mut client: ClientDriver, mut state: ClientState, commands: &Mutex<Commands>) -> Exit {
+async fn run(
+    mut client: ClientDriver,
+    mut state: ClientState,
+    commands: &Mutex<Commands>,
+    sleeper: Sleeper,
+) -> Exit {
+    let mut reported = None;
     while client.context.stop.deadline().is_none() {
         let Commands { target, rejoin, recall } = mem::take(&mut *commands.lock());
         if let Some(ClientTarget { route, placement }) = target {
@@ -119,6 +154,15 @@ fn run(mut client: ClientDriver, mut state: ClientState, commands: &Mutex<Comman
             let target = ClientTarget { route, ..state.target().clone() };
             state = client.update(state, target, false);
         }
+        // The primary's poll loop acknowledges this client's assignment and commits.
+        let shared = &client.context.shared;
+        let progress =
+            Some((state.assigned().map(AssignedPartitions::revision), shared.stats.commits.value()));
+        if mem::replace(&mut reported, progress) != progress {
+            shared.wakeup.notify();
+        }
+        let due = client.next_poll(&state);
+        sleeper.sleep_until(due).await;
     }
     Exit::Closed(client.close(state))
 }

@@ -9,6 +9,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
+    task::Waker,
     time::{Duration, Instant},
 };
 
@@ -16,7 +17,10 @@ use tracing::{debug, info, warn};
 
 use super::{REQUEST_TIMEOUT, start_offset_lookup::LookupClientFactory};
 use crate::{
-    consumer::{options::client_spec::property, partition::timer::Timer},
+    consumer::{
+        options::client_spec::property,
+        partition::timer::{Timer, jittered},
+    },
     engine::{
         AssignmentListener, ConsumerClient, ConsumerControl, ConsumerSpec, EngineError, Membership, Start,
     },
@@ -111,7 +115,7 @@ impl AddedPartitions {
             // The partitions may be added before the first answer.
             (Err(_), _) => self.count = self.count.or(Some(0)),
         }
-        self.count_due = Instant::now() + interval.min(MAX_COUNT_INTERVAL);
+        self.count_due = Instant::now() + jittered(interval.min(MAX_COUNT_INTERVAL));
     }
 }
 
@@ -123,7 +127,7 @@ fn start_rebalance(clients: &LookupClientFactory) -> Option<BackgroundQuery<()>>
     clients.spec.properties.retain(|(name, _)| name != "group.instance.id");
     let (group, topic) = (clients.spec.group.clone(), clients.spec.topic.clone());
     info!(%group, %topic, "the added partitions have no owner; starting a rebalance");
-    BackgroundQuery::spawn("zms-rebalance", 0, move |query| {
+    BackgroundQuery::spawn("zms-rebalance", Waker::noop().clone(), 0, move |query| {
         if let Err(error) = join_and_leave(&clients, query) {
             warn!(%group, %topic, error, "cannot start a rebalance; the added partitions wait for the next one");
         }

@@ -58,14 +58,19 @@ struct Readings {
 impl BarrierCheck {
     /// Starts the thread, which sends the id of each barrier once it is passed.
     pub(super) fn start(self) -> io::Result<BackgroundQuery<String>> {
-        BackgroundQuery::spawn("zms-barrier", self.barriers.len(), move |results| {
-            let mut readings = Readings::default();
-            for barrier in &self.barriers {
-                if !self.wait_for(barrier, &mut readings, results) || !results.send(barrier.id.clone()) {
-                    return;
+        BackgroundQuery::spawn(
+            "zms-barrier",
+            self.assigned.shared.wakeup.waker(),
+            self.barriers.len(),
+            move |results| {
+                let mut readings = Readings::default();
+                for barrier in &self.barriers {
+                    if !self.wait_for(barrier, &mut readings, results) || !results.send(barrier.id.clone()) {
+                        return;
+                    }
                 }
-            }
-        })
+            },
+        )
     }
 
     /// Returns `false` if the check is cancelled.

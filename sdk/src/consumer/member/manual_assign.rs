@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeSet,
     sync::Arc,
+    task::Waker,
     time::{Duration, Instant},
 };
 
@@ -11,7 +12,7 @@ use zms_core::metadata::name::TopicName;
 use crate::{
     consumer::{
         options::offset_store::{InMemoryOffsetStore, StoreControl, StoreListener},
-        partition::timer::Timer,
+        partition::timer::{Timer, jittered},
     },
     engine::{
         AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, Engine, EngineError, FailureKind,
@@ -61,7 +62,7 @@ impl ManualAssignConsumer {
         let assigned =
             self.client.partitions(DISCOVERY_TIMEOUT).and_then(|partitions| self.assign_new(partitions));
         match &assigned {
-            Ok(()) => self.discovery.reset(Instant::now() + DISCOVERY_INTERVAL),
+            Ok(()) => self.discovery.reset(Instant::now() + jittered(DISCOVERY_INTERVAL)),
             Err(_) => self.discovery.fail(Instant::now()),
         }
         assigned
@@ -108,6 +109,10 @@ impl ConsumerClient for ManualAssignConsumer {
         // Assigned partitions are fetched even if the check failed.
         self.client.poll(timeout, max, into)?;
         assigned
+    }
+
+    fn set_waker(&mut self, waker: Waker) -> bool {
+        self.client.set_waker(waker)
     }
 
     fn begin_commit(&mut self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {

@@ -35,7 +35,9 @@ impl MetadataRefresh {
     ) {
         let Some((id, needed)) = target.expected_partitions() else { return };
         let known = self.partitions.max(assigned.states().len());
-        let is_wanted = needed > known || (target.wants_metadata_refresh() && self.migration != id);
+        // The client on the target asks before it joins. At the cutover, the request would delay its first records.
+        let wants_refresh = target.wants_metadata_refresh() || !target.placement.handled;
+        let is_wanted = needed > known || (wants_refresh && self.migration != id);
         if !is_wanted || !self.retry.is_due(Instant::now()) {
             return;
         }

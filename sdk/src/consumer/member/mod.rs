@@ -10,6 +10,7 @@ mod dispatch;
 pub(crate) mod group_lookup;
 pub(crate) mod manual_assign;
 mod metadata;
+mod pacing;
 mod seek;
 pub(crate) mod start_offset_lookup;
 
@@ -31,6 +32,7 @@ use self::{
     barrier::BarrierGate,
     barrier_check::BarrierCheck,
     connect::OpenedClient,
+    pacing::{Pacing, URGENT_WAIT},
     start_offset_lookup::{LookupClientFactory, StartOffsetLookup},
 };
 use super::{
@@ -48,21 +50,13 @@ use super::{
 };
 use crate::engine::{ConsumerClient, ConsumerControl, EngineError, FailureKind, Records};
 
-/// The poll timeout when the member is only waiting for records.
-const IDLE_POLL: Duration = Duration::from_millis(100);
-/// The poll timeout during a cutover, whose steps run between polls.
-const URGENT_POLL: Duration = Duration::from_millis(10);
-/// The poll timeout while a buffer is full. Workers that run dry stay idle until the poll returns, and fast handlers
-/// empty their share within a millisecond. The timeout therefore starts low and doubles up to the maximum.
-const MIN_BUSY_POLL: Duration = Duration::from_micros(250);
-const MAX_BUSY_POLL: Duration = Duration::from_millis(5);
 /// The assumed size of a record before the first poll, which keeps that poll small if records are large.
 const INITIAL_RECORD_SIZE: usize = 64 << 10;
 /// The timeout for blocking requests between polls.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often log end offsets are recorded.
 const LOG_END_INTERVAL: Duration = Duration::from_secs(1);
-/// The commit interval while a cutover waits for this member's offsets.
+/// The commit interval while a cutover waits for this member's offsets. A migration's cutover offsets are committed at once.
 const URGENT_COMMIT_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The final commit gets at least this long, even after the deadline.
@@ -83,7 +77,7 @@ impl PollDirective {
     const LEAVE: Self = Self { hold: Some(PauseReason::Leaving), urgent: false };
 }
 
-/// A Kafka client, its assigned partitions and its worker pool. The poll thread owns it.
+/// A Kafka client, its assigned partitions and its worker pool. One poll loop owns it.
 pub(crate) struct Member {
     pub(crate) target: ClientTarget,
     /// The subscription has switched here from another cluster.
@@ -106,9 +100,7 @@ pub(crate) struct Member {
     /// The revision of the assignment at which the coordinator last rejected the client's assignors.
     rejected_at: Option<u64>,
     recovery: Timer,
-    poll_timeout: Duration,
-    /// Whether the last poll returned records.
-    fetched: bool,
+    pacing: Pacing,
     /// When log end offsets are next recorded.
     track_logs_at: Instant,
     metadata: metadata::MetadataRefresh,
@@ -120,11 +112,12 @@ impl Member {
     pub(crate) fn new(
         target: ClientTarget,
         switched: bool,
-        OpenedClient { client, assigned, lookup_clients }: OpenedClient,
+        OpenedClient { mut client, assigned, lookup_clients }: OpenedClient,
         pool: Pool,
         limits: MemberLimits,
     ) -> Self {
         let now = Instant::now();
+        let pacing = Pacing::new(client.set_waker(assigned.shared.wakeup.waker()), now);
         Self {
             target,
             switched,
@@ -142,8 +135,7 @@ impl Member {
             errors: ErrorStreak::default(),
             rejected_at: None,
             recovery: Timer::new(now),
-            poll_timeout: IDLE_POLL,
-            fetched: false,
+            pacing,
             track_logs_at: now,
             metadata: metadata::MetadataRefresh::new(now),
             gate: BarrierGate::new(now),
@@ -192,34 +184,30 @@ impl Member {
         self.rejected_at == Some(self.assigned.revision())
     }
 
+    /// Returns the time by which the next poll is due, unless the poll loop is woken earlier.
+    pub(crate) fn next_poll(&self) -> Instant {
+        self.pacing.next_poll(Instant::now())
+    }
+
     /// Polls once, dispatches the records, applies backpressure and commits. An error means that the client must be
     /// replaced.
     pub(crate) fn poll_once(&mut self, directive: PollDirective) -> Result<(), EngineError> {
         self.fetch(directive)?;
+        if Instant::now() >= self.track_logs_at {
+            self.track_logs();
+        }
         self.commit_if_due(directive);
         if self.failure().is_none() {
             self.metadata.poll(&mut *self.client, &self.target, &self.assigned);
             self.added_partitions.poll(&mut *self.client, &self.lookup_clients);
         }
-        if Instant::now() >= self.track_logs_at {
-            self.track_logs();
-        }
         Ok(())
     }
 
     fn fetch(&mut self, directive: PollDirective) -> Result<(), EngineError> {
-        let load = self.assigned.shared.gauge.load();
-        let watermarks = Watermarks::new(self.limits.buffer, self.assigned.states().len());
-        let batch = watermarks.batch(load, self.record_size, self.limits.batch);
-        self.assigned.hold(directive.hold.or(backpressure::buffer_full(&watermarks, load)));
-        let polled = self.client.poll(self.poll_timeout, batch, &mut self.records);
-        if detect_recreated_topic(&self.assigned, self.client.known_topic_id()) {
-            // They were fetched at offsets of the deleted topic.
-            self.records.clear();
+        if let Some(timeout) = self.pacing.begin_poll() {
+            self.poll_client(timeout, directive)?;
         }
-        self.fetched = !self.records.is_empty();
-        self.dispatch();
-        self.handle_poll_result(polled)?;
         if self.assigned.take_purge_request() {
             let dropped = self.pool.purge();
             self.assigned.shared.stats.dropped.add(dropped);
@@ -230,13 +218,27 @@ impl Member {
         Ok(())
     }
 
+    fn poll_client(&mut self, timeout: Duration, directive: PollDirective) -> Result<(), EngineError> {
+        let load = self.assigned.shared.gauge.load();
+        let watermarks = Watermarks::new(self.limits.buffer, self.assigned.states().len());
+        let batch = watermarks.batch(load, self.record_size, self.limits.batch);
+        self.assigned.hold(directive.hold.or(backpressure::buffer_full(&watermarks, load)));
+        let polled = self.client.poll(timeout, batch, &mut self.records);
+        if detect_recreated_topic(&self.assigned, self.client.known_topic_id()) {
+            // They were fetched at offsets of the deleted topic.
+            self.records.clear();
+        }
+        self.pacing.end_poll(!self.records.is_empty(), polled.is_err(), load.messages > 0);
+        self.dispatch();
+        self.handle_poll_result(polled)
+    }
+
     /// Ends the wait of batches that are due, that a cutover waits for, or that a paused partition cannot fill.
     fn submit_waiting_batches(&mut self, directive: PollDirective) {
         let is_paused =
             |partition| self.assigned.states().get(&partition).is_none_or(|state| state.paused.is_some());
         if let Some(due) = self.pool.submit_waiting(|partition| directive.urgent || is_paused(partition)) {
-            let left = due.saturating_duration_since(Instant::now());
-            self.poll_timeout = self.poll_timeout.min(left.max(MIN_BUSY_POLL));
+            self.pacing.not_later_than(due);
         }
     }
 
@@ -248,7 +250,7 @@ impl Member {
         self.track_logs();
         self.assigned.stop_all();
         self.regulate(PollDirective::LEAVE);
-        self.poll_timeout = MAX_BUSY_POLL;
+        self.pacing.stay_on_thread();
         while running(self) > 0 && Instant::now() < deadline() {
             if self.poll_once(PollDirective::LEAVE).is_err() {
                 break;
@@ -270,7 +272,7 @@ impl Member {
             return self.assigned.shared.stats.failed_final_commits.increment();
         }
         let started = Instant::now();
-        self.poll_timeout = MAX_BUSY_POLL;
+        self.pacing.stay_on_thread();
         if self.failure().is_none() {
             self.commits.refresh();
         }
@@ -309,7 +311,7 @@ impl Member {
     pub(crate) fn idle_while(&mut self, condition: impl Fn() -> bool) {
         self.pool.adopt_running(self.assigned.abandon());
         while condition() {
-            self.poll_timeout = MAX_BUSY_POLL;
+            self.pacing.stay_on_thread();
             if self.fetch(PollDirective::LEAVE).is_err() {
                 break;
             }
@@ -354,7 +356,7 @@ impl Member {
         }
     }
 
-    /// Applies pending seeks and pauses, and chooses the timeout of the next poll.
+    /// Applies pending seeks and pauses, and chooses the wait for the next poll.
     fn regulate(&mut self, directive: PollDirective) {
         seek::reposition_client(&self.assigned, &*self.client, &mut self.seek_retry);
         let waits_for_workers = backpressure::update_pauses(
@@ -364,13 +366,7 @@ impl Member {
             &self.gate.barriers,
             directive.hold,
         );
-        self.poll_timeout = if !waits_for_workers {
-            if directive.urgent { URGENT_POLL } else { IDLE_POLL }
-        } else if self.fetched || self.poll_timeout > MAX_BUSY_POLL {
-            MIN_BUSY_POLL
-        } else {
-            (self.poll_timeout * 2).min(MAX_BUSY_POLL)
-        };
+        self.pacing.update(waits_for_workers, directive.urgent);
     }
 
     fn handle_poll_result(&mut self, polled: Result<(), EngineError>) -> Result<(), EngineError> {
@@ -389,9 +385,7 @@ impl Member {
             Some(error) if self.errors.take(&error, Instant::now()) => {
                 warn!(%group, %cluster, %error, "client reports an error; polling continues");
             }
-            // Avoid spinning on a client that fails immediately, but sleep only briefly while other partitions deliver.
-            Some(_) if self.fetched => std::thread::sleep(MAX_BUSY_POLL),
-            Some(_) => std::thread::sleep(IDLE_POLL),
+            Some(_) => self.pacing.back_off(),
             None => self.check_recovery(),
         }
         Ok(())
@@ -497,10 +491,22 @@ impl Member {
         })
     }
 
+    /// Returns `true` if the member has handled its partitions up to a migration's cutover offsets, and has not committed them.
+    fn is_cutover_commit_due(&mut self) -> bool {
+        let offsets = self.target.placement.marks.as_ref();
+        let Some(offsets) = offsets.filter(|offsets| !self.assigned.has_committed(offsets)) else {
+            return false;
+        };
+        // The last offsets may be transaction markers, over which no handler advances.
+        self.track_logs_at = self.track_logs_at.min(Instant::now() + URGENT_WAIT);
+        self.assigned.watch_positions(offsets)
+    }
+
     fn commit_if_due(&mut self, directive: PollDirective) {
         let mut interval = self.limits.commit_interval;
         if directive.urgent {
-            interval = interval.min(URGENT_COMMIT_INTERVAL);
+            let limit = if self.is_cutover_commit_due() { Duration::ZERO } else { URGENT_COMMIT_INTERVAL };
+            interval = interval.min(limit);
             // The next commit may have been scheduled with the normal interval.
             self.commits.not_later_than(Instant::now() + interval);
         }

@@ -1,4 +1,4 @@
-//! Executes seeks on the poll thread.
+//! Executes seeks on the poll loop.
 
 use std::time::Instant;
 

@@ -76,9 +76,10 @@ impl StartOffsetLookup {
         clients: &LookupClientFactory,
     ) -> io::Result<Self> {
         let (revision, unresolved) = (assigned.revision(), assigned.unresolved());
+        let waker = assigned.shared.wakeup.waker();
         let (assigned, clients) = (Arc::clone(assigned), clients.clone());
         // Each result covers at least one partition, so the thread never blocks on the channel.
-        let query = BackgroundQuery::spawn("zms-starts", unresolved.len(), move |results| {
+        let query = BackgroundQuery::spawn("zms-starts", waker, unresolved.len(), move |results| {
             look_up(&assigned, &clients, unresolved, results);
         })?;
         Ok(Self { revision, query })

@@ -34,6 +34,7 @@ use crate::{
     consumer::{
         handler::{assignment::AssignmentKind, delivery::Origin},
         options::{offset_store::OffsetStores, tags::Tags},
+        scheduler::Wakeup,
         status::{
             counts::{Gauge, Stats},
             inspection::{DrainLag, PauseReason},
@@ -56,6 +57,8 @@ pub(crate) struct SubscriptionShared {
     /// The origin of [`now_ms`](Self::now_ms).
     pub(crate) began: Instant,
     pub(crate) history: AssignmentHistory,
+    /// Must be notified of everything that the poll loops have to act on.
+    pub(crate) wakeup: Arc<Wakeup>,
 }
 
 impl SubscriptionShared {
@@ -70,6 +73,7 @@ impl SubscriptionShared {
             tags,
             began: Instant::now(),
             history: AssignmentHistory::default(),
+            wakeup: Arc::default(),
         }
     }
 
@@ -104,7 +108,7 @@ pub(crate) struct AssignedPartitions {
     last_error: Mutex<Option<EngineError>>,
 }
 
-/// The poll thread's state for one assigned partition.
+/// The poll loop's state for one assigned partition.
 #[derive(Clone)]
 pub(crate) struct PartitionState {
     /// `None` until the start offset is known.
@@ -205,6 +209,18 @@ impl AssignedPartitions {
     /// Returns `true` if every assigned partition is committed up to its offset in `targets`.
     pub(crate) fn has_committed(&self, targets: &[i64]) -> bool {
         self.states().iter().all(|(&partition, state)| state.committed() >= target_of(targets, partition))
+    }
+
+    /// Returns `true` if every partition is handled up to its offset in `targets`. One that is not wakes the poll loop when it
+    /// gets there.
+    pub(crate) fn watch_positions(&self, targets: &[i64]) -> bool {
+        let (mut has_reached, waker) = (true, self.shared.wakeup.waker());
+        for epoch in self.epochs() {
+            if let Some(target) = target_of(targets, epoch.partition) {
+                has_reached &= epoch.watch_position(target, &waker);
+            }
+        }
+        has_reached
     }
 
     pub(crate) fn is_topic_recreated(&self) -> bool {

@@ -4,8 +4,9 @@ use std::{
     collections::BTreeSet,
     sync::{
         Arc,
-        atomic::{AtomicI64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
     },
+    task::Waker,
     time::Instant,
 };
 
@@ -51,6 +52,8 @@ pub(crate) struct PartitionEpoch {
     cancellation: Arc<Cancellation>,
     /// The last known log end offset, or -1.
     end: AtomicI64,
+    /// Whether [`Progress::awaited`] is set, so that the end of a run usually needs no lock.
+    is_awaited: AtomicBool,
 }
 
 pub(crate) struct Progress {
@@ -60,6 +63,8 @@ pub(crate) struct Progress {
     pub(crate) blocked: BTreeSet<i64>,
     /// The latest retry time of the messages that failed in a stream.
     pub(crate) retry_at: Option<Instant>,
+    /// The position at which the poll loop wants to be woken.
+    awaited: Option<(i64, Waker)>,
 }
 
 impl PartitionEpoch {
@@ -77,11 +82,13 @@ impl PartitionEpoch {
                 failing: None,
                 blocked: BTreeSet::new(),
                 retry_at: None,
+                awaited: None,
             }),
             runs,
             run_ended: Condvar::new(),
             cancellation: Arc::default(),
             end: AtomicI64::new(-1),
+            is_awaited: AtomicBool::new(false),
         }
     }
 
@@ -116,6 +123,26 @@ impl PartitionEpoch {
 
     pub(crate) fn progress(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock()
+    }
+
+    /// Returns `true` if everything below `offset` is done. Otherwise the run that gets there calls `waker`.
+    pub(crate) fn watch_position(&self, offset: i64, waker: &Waker) -> bool {
+        let mut progress = self.progress();
+        let has_reached = progress.tracker.position() >= offset;
+        progress.awaited = (!has_reached).then(|| (offset, waker.clone()));
+        // A run completes its messages under this lock, so it sees the flag unless the position above includes them.
+        self.is_awaited.store(!has_reached, Relaxed);
+        has_reached
+    }
+
+    fn report_position(&self) {
+        let mut progress = self.progress();
+        let position = progress.tracker.position();
+        if let Some((_, waker)) = progress.awaited.take_if(|(offset, _)| position >= *offset) {
+            self.is_awaited.store(false, Relaxed);
+            drop(progress);
+            waker.wake();
+        }
     }
 
     /// Starts a run, unless the epoch is stopped.
@@ -193,6 +220,9 @@ impl RunGuard {
 
 impl Drop for RunGuard {
     fn drop(&mut self) {
+        if self.0.is_awaited.load(Relaxed) {
+            self.0.report_position();
+        }
         if self.0.runs.leave() {
             // `drained_by` checks the count under this lock. Taking it here keeps the signal from arriving between that
             // check and the wait.

@@ -1,7 +1,7 @@
 //! Tells the application's assignment callback about the partitions of one client.
 //!
 //! `Assigned` runs beside the poll loop, and its partitions stay paused until it has succeeded. `Revoked` and `Lost` block the
-//! poll thread, because the rebalance must wait for them.
+//! poll loop, because the rebalance must wait for them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -56,7 +56,7 @@ pub(crate) struct AssignmentNotifier {
     origin: Arc<Origin>,
     stats: Arc<Stats>,
     stuck_after: Duration,
-    /// Held while the poll thread waits for the callback.
+    /// Held while the poll loop waits for the callback.
     calls: Mutex<Calls>,
     /// Why partitions are waiting for `Assigned`, if it has failed or is stuck.
     problem: Mutex<Option<Cause>>,

@@ -1,4 +1,4 @@
-//! Timing for the poll thread's periodic work, and streaks of client errors.
+//! Timing for the poll loop's periodic work, and streaks of client errors.
 
 use std::time::{Duration, Instant};
 
@@ -6,8 +6,14 @@ use zms_core::backoff::Backoff;
 
 use crate::engine::EngineError;
 
-/// Keeps an unreachable broker from occupying the poll thread.
+/// Keeps an unreachable broker from occupying the poll loop.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
+
+/// Returns a random interval of at least half of `max`. Subscriptions that start together would otherwise make their blocking
+/// requests together, and each would need a thread.
+pub(crate) fn jittered(max: Duration) -> Duration {
+    max.mul_f64(1.0 - fastrand::f64() / 2.0)
+}
 
 /// The next due time of a periodic task, with backoff after failures.
 pub(crate) struct Timer {

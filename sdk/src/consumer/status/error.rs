@@ -91,7 +91,7 @@ pub enum Fault {
         /// The client's error.
         reason: String,
     },
-    /// The poll thread panicked, and the group's other members take over its partitions. This is a bug in the SDK or
+    /// The poll loop panicked, and the group's other members take over its partitions. This is a bug in the SDK or
     /// its client library. Please report it with the panic message from the log.
     #[error("group {group}: the subscription's thread panicked")]
     Panicked {

@@ -98,7 +98,7 @@ pub enum Cause {
         #[serde(rename = "sinceMs", serialize_with = "serialize::time")]
         since: SystemTime,
     },
-    /// The poll thread is stuck in a call to the client.
+    /// The poll loop is stuck in a call to the client.
     Stalled {
         /// When it last finished a poll.
         #[serde(rename = "sinceMs", serialize_with = "serialize::time")]

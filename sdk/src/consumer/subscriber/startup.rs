@@ -1,6 +1,6 @@
-//! Validates a subscription's options and starts its poll threads.
+//! Validates a subscription's options and starts its poll loops.
 
-use std::{num::NonZeroUsize, sync::Arc, thread};
+use std::{num::NonZeroUsize, sync::Arc};
 
 use zms_core::metadata::name::TopicName;
 
@@ -10,6 +10,7 @@ use crate::consumer::{
     group_binding::{GroupBinding, GroupClaim, SubscriptionControl},
     options::Options,
     partition::assigned::SubscriptionShared,
+    scheduler::{self, Sleeper},
     status::error::SubscribeError,
     subscription::Subscription,
     worker::{
@@ -24,7 +25,7 @@ pub(super) fn runtime_of(binding: &GroupBinding) -> Result<tokio::runtime::Handl
         .map_err(|_| SubscribeError::NoRuntime { group: binding.group.clone() })
 }
 
-/// Starts one poll thread for each of the group's topics. They share the handler and its limits.
+/// Starts one poll loop for each of the group's topics. They share the handler and its limits.
 pub(super) fn start(
     mut binding: GroupBinding,
     mut options: Options,
@@ -48,17 +49,17 @@ pub(super) fn start(
     limiter.slots = options.is_one_of_several.then(|| Arc::new(CallSlots::new(workers)));
     let limiter = Arc::new(limiter);
     let runners = std::iter::repeat_n(runner, 1 + others.len());
-    let mut threads: Vec<PollThread> = Vec::new();
+    let mut loops: Vec<PollLoop> = Vec::new();
     for (binding, runner) in std::iter::once(binding).chain(others).zip(runners) {
-        let beside = threads.first().map(|first| &*first.close_guard.context);
+        let beside = loops.first().map(|first| &*first.close_guard.context);
         let limiter = Arc::clone(&limiter);
-        let thread = prepare(binding, options.clone(), workers, batch_size, runner, limiter, beside)?;
-        threads.push(thread);
+        let prepared = prepare(binding, options.clone(), workers, batch_size, runner, limiter, beside)?;
+        loops.push(prepared);
     }
-    let control = SubscriptionControl(threads.iter().map(|it| Arc::clone(&it.close_guard.context)).collect());
-    threads[0].claim.started(control.clone());
-    for thread in threads {
-        thread.spawn()?;
+    let control = SubscriptionControl(loops.iter().map(|it| Arc::clone(&it.close_guard.context)).collect());
+    loops[0].claim.started(control.clone());
+    for prepared in loops {
+        prepared.spawn()?;
     }
     Ok(Subscription::new(control, limiter.slots.clone(), options.drain_limit * 2))
 }
@@ -72,7 +73,7 @@ fn prepare(
     runner: Arc<dyn Runner>,
     limiter: Arc<HandlerLimiter>,
     beside: Option<&SubscriptionContext>,
-) -> Result<PollThread, SubscribeError> {
+) -> Result<PollLoop, SubscribeError> {
     let GroupBinding { group, engine, route, registration, dead_letters, registry, peers, claim, .. } =
         binding;
     let invalid = |reason| SubscribeError::Option { group: group.clone(), reason };
@@ -112,11 +113,11 @@ fn prepare(
     });
     let client = ClientDriver::new(Arc::clone(&context), engine, options, pool_config, peers);
     let driver = CutoverDriver::new(client, route, registration);
-    Ok(PollThread { driver, claim, close_guard: CloseGuard { context, running: 0 }, dead_letter_topic })
+    Ok(PollLoop { driver, claim, close_guard: CloseGuard { context, running: 0 }, dead_letter_topic })
 }
 
-/// The poll thread of one topic, before it starts. Dropping it stops the subscription.
-struct PollThread {
+/// The poll loop of one topic, before it starts. Dropping it stops the subscription.
+struct PollLoop {
     driver: CutoverDriver,
     claim: Box<dyn GroupClaim>,
     close_guard: CloseGuard,
@@ -124,25 +125,24 @@ struct PollThread {
     dead_letter_topic: Option<TopicName>,
 }
 
-impl PollThread {
-    fn spawn(self) -> Result<(), SubscribeError> {
-        let Self { driver, claim, close_guard, dead_letter_topic } = self;
-        let context = Arc::clone(&close_guard.context);
-        let group = context.group.clone();
-        thread::Builder::new()
-            .name(format!("zms-{group}-poll"))
-            .spawn(move || {
-                // A caller that sees the subscription end may resubscribe immediately, so the registration must be released
-                // first. The bindings also drop in this order if the thread panics.
-                let (mut close_guard, claim) = (close_guard, claim);
-                close_guard.running = driver.run();
-                drop(claim);
-                drop(close_guard);
-            })
-            .map_err(|source| SubscribeError::Thread { group, source })?;
+impl PollLoop {
+    fn spawn(mut self) -> Result<(), SubscribeError> {
+        let (context, dead_letter_topic) =
+            (Arc::clone(&self.close_guard.context), self.dead_letter_topic.take());
+        scheduler::spawn(&context.shared.wakeup, |sleeper| self.run(sleeper))
+            .map_err(|source| SubscribeError::Thread { group: context.group.clone(), source })?;
         if let Some(topic) = dead_letter_topic {
             watch_dead_letter_topic(&context, topic);
         }
         Ok(())
+    }
+
+    async fn run(self, sleeper: Sleeper) {
+        // A caller that sees the subscription end may resubscribe immediately, so the registration must be released first.
+        // The bindings also drop in this order if the loop panics.
+        let (mut close_guard, claim) = (self.close_guard, self.claim);
+        close_guard.running = self.driver.run(sleeper).await;
+        drop(claim);
+        drop(close_guard);
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     engine::{CommittedOffset, ConsumerControl, EngineError, FailureKind, LogRange, Start, TopicMetadata},
     kafka::{
         error::{failure, from_code},
-        ffi::{Consumer, ErrorCode},
+        ffi::{Consumer, ErrorCode, watermarks},
         offsets::{
             commit_result, known_log_ranges, offset_list, offset_of, offsets_for_times, parse_committed,
             partition_list,
@@ -39,7 +39,9 @@ impl<'a> Control<'a> {
     /// Parks the partitions that have been paused for long, which discards their prefetched records.
     pub(super) fn park(&self) {
         let queues = &self.context.queues;
-        let overdue = queues.park(Instant::now());
+        let overdue = queues.park(Instant::now(), |partition| {
+            Some(watermarks(self.consumer.client(), self.topic, partition)?.1)
+        });
         if !overdue.is_empty() {
             self.log_failure("pause", self.consumer.pause(&partition_list(self.topic, &overdue)));
             queues.discard(&overdue);
@@ -78,15 +80,20 @@ impl ConsumerControl for Control<'_> {
         if parked.is_empty() {
             return;
         }
-        // librdkafka's own position may have advanced past an error, which would skip the record at that offset.
-        for (partition, next) in &parked {
-            if let Some(next) = next {
+        let seek = || {
+            for (partition, next) in &parked {
+                let Some(next) = next else { continue };
                 let moved = self.consumer.seek(self.topic, *partition, Offset::Offset(*next), Duration::ZERO);
                 self.log_failure("seek", moved);
             }
-        }
+        };
+        // librdkafka's own position may have advanced past an error, which would skip the record at that offset.
+        seek();
         let partitions: Vec<i32> = parked.iter().map(|(partition, _)| *partition).collect();
         self.log_failure("resume", self.consumer.resume(&partition_list(self.topic, &partitions)));
+        // Resuming does not wake librdkafka's broker thread, which sleeps for up to a second if it has nothing else to fetch.
+        // A seek to an offset above 0 does.
+        seek();
     }
 
     fn seek(&self, partition: i32, start: Start, timeout: Duration) -> Result<(), EngineError> {

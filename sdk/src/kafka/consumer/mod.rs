@@ -13,6 +13,7 @@ mod topic_id;
 use std::{
     ops::Deref,
     sync::{Arc, atomic::Ordering},
+    task::Waker,
     thread,
     time::Duration,
 };
@@ -140,6 +141,8 @@ impl ConsumerClient for KafkaConsumer {
         loop {
             // Records that arrive with a rebalance may predate it, so they are left for the next call.
             if !self.serve_event(into).inspect_err(|_| self.topic_id.interrupt_all())? {
+                // The event queue reports only its first event.
+                self.native.context().queues.poll_waker.notify();
                 return Ok(());
             }
             let ConsumerContext { queues, topic_ids, .. } = &**self.native.context();
@@ -152,13 +155,18 @@ impl ConsumerClient for KafkaConsumer {
                 return Ok(());
             }
             taken?;
-            let wake_at = self.topic_id.next_update(deadline);
-            if !queues.poll_waker.wait(wake_at) && wake_at == deadline {
+            if !self.topic_id.is_request_due() && !queues.poll_waker.wait(deadline) {
                 // A queue whose wake-up was missed would otherwise never be read again.
                 queues.mark_all_ready();
                 return Ok(());
             }
         }
+    }
+
+    fn set_waker(&mut self, waker: Waker) -> bool {
+        self.native.commits().waker = Some(waker.clone());
+        self.native.context().queues.poll_waker.set_caller(waker);
+        true
     }
 
     fn assign(&mut self, partitions: &[i32]) -> Result<(), EngineError> {

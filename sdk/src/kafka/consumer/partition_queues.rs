@@ -13,6 +13,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
+    task::Waker,
     time::{Duration, Instant},
 };
 
@@ -28,27 +29,53 @@ use crate::{
 /// How long a paused partition keeps its prefetched records. Fast handlers catch up sooner, and for slow ones the cost of a
 /// refetch is negligible.
 const PARK_AFTER: Duration = Duration::from_secs(2);
+/// Most pauses for backpressure end sooner than this, and are not checked for records.
+const EMPTY_CHECK_AFTER: Duration = Duration::from_millis(100);
 
-/// Wakes the poll thread when any queue becomes non-empty.
+/// Reports that a poll has something to do: to the poll that is waiting, and to the caller that is not polling.
 #[derive(Default)]
 pub(super) struct PollWaker {
     is_woken: Mutex<bool>,
     changed: Condvar,
+    caller: Mutex<Option<Waker>>,
 }
 
 impl PollWaker {
+    pub(super) fn set_caller(&self, waker: Waker) {
+        *self.caller.lock() = Some(waker);
+    }
+
+    pub(super) fn waker(self: &Arc<Self>) -> Waker {
+        Waker::from(Arc::clone(self))
+    }
+
     /// Waits for a wake-up, or consumes one since the last wait. Returns `false` at the deadline.
     pub(super) fn wait(&self, deadline: Instant) -> bool {
         let mut is_woken = self.is_woken.lock();
-        self.changed.wait_while_until(&mut is_woken, |is_woken| !*is_woken, deadline);
+        if Instant::now() < deadline {
+            self.changed.wait_while_until(&mut is_woken, |is_woken| !*is_woken, deadline);
+        }
         std::mem::take(&mut *is_woken)
+    }
+
+    pub(super) fn notify(&self) {
+        *self.is_woken.lock() = true;
+        self.changed.notify_one();
+        if let Some(caller) = &*self.caller.lock() {
+            caller.wake_by_ref();
+        }
     }
 }
 
 impl Wake for PollWaker {
     fn wake(&self) {
-        *self.is_woken.lock() = true;
-        self.changed.notify_one();
+        self.notify();
+    }
+}
+
+impl std::task::Wake for PollWaker {
+    fn wake(self: Arc<Self>) {
+        self.notify();
     }
 }
 
@@ -62,7 +89,7 @@ struct PartitionWaker {
 impl Wake for PartitionWaker {
     fn wake(&self) {
         self.is_ready.store(true, Ordering::Release);
-        self.poll_waker.wake();
+        self.poll_waker.notify();
     }
 }
 
@@ -79,7 +106,7 @@ struct PartitionQueue {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum QueueState {
     Active,
-    /// The queue has not been read since this time.
+    /// The queue is not read. Its records have waited since this time at most.
     Paused(Instant),
     /// Paused in librdkafka, which has discarded the prefetched records.
     Parked,
@@ -88,7 +115,7 @@ enum QueueState {
 #[derive(Default)]
 pub(super) struct PartitionQueues {
     pub(super) poll_waker: Arc<PollWaker>,
-    // Only the poll thread locks this. The client's context must be `Sync`.
+    // Only the poll loop locks this. The client's context must be `Sync`.
     partitions: Mutex<BTreeMap<i32, PartitionQueue>>,
 }
 
@@ -165,15 +192,26 @@ impl PartitionQueues {
                 partition.state = QueueState::Active;
             }
         }
+        // A queue that filled while it was paused does not report its records again.
+        self.poll_waker.notify();
         parked
     }
 
-    /// Parks and returns the partitions that have been paused for too long. The caller must pause them in librdkafka.
+    /// Parks and returns the paused partitions whose records have waited for too long. The caller must pause them in librdkafka.
+    /// `log_end` returns the high watermark of a partition's last fetch.
     #[must_use]
-    pub(super) fn park(&self, now: Instant) -> Vec<i32> {
+    pub(super) fn park(&self, now: Instant, log_end: impl Fn(i32) -> Option<i64>) -> Vec<i32> {
         let mut parked = Vec::new();
         for (number, partition) in self.partitions.lock().iter_mut() {
-            if partition.is_overdue(now) {
+            let QueueState::Paused(since) = partition.state else { continue };
+            let waited = now.saturating_duration_since(since);
+            // The next offset must be known, because librdkafka's position also advances over errors.
+            let Some(next) = partition.next.get().filter(|_| waited >= EMPTY_CHECK_AFTER) else { continue };
+            // A queue without records may still hold librdkafka's control operations.
+            if partition.queue.len() == 0 || log_end(*number) == Some(next) {
+                // The target of a migration is paused long before its first record, and resumed soon after it.
+                partition.state = QueueState::Paused(now);
+            } else if waited >= PARK_AFTER {
                 partition.state = QueueState::Parked;
                 parked.push(*number);
             }
@@ -261,15 +299,6 @@ impl PartitionQueues {
 }
 
 impl PartitionQueue {
-    /// Returns whether the partition should be parked. Its next offset must be known, because librdkafka's position also
-    /// advances over errors.
-    fn is_overdue(&self, now: Instant) -> bool {
-        let QueueState::Paused(since) = self.state else { return false };
-        now.saturating_duration_since(since) >= PARK_AFTER
-            && self.next.get().is_some()
-            && self.queue.len() > 0
-    }
-
     /// Returns the number of messages taken.
     fn take(&self, max: usize, into: &mut Vec<Records>) -> Result<usize, FetchError> {
         let wanted = max.min(Messages::MAX);

@@ -22,14 +22,12 @@ const REQUEST_INTERVAL: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest that records wait for the id. A broker that does not respond must not stop the consumer.
 const MAX_HOLD: Duration = Duration::from_secs(1);
-/// How often a poll checks for the response while records wait.
-const RESPONSE_CHECK: Duration = Duration::from_millis(2);
 /// A failed fetch clears the partition's cached watermarks until the retry, `fetch.error.backoff.ms` (500 ms) later.
 const SCAN_INTERVAL: Duration = Duration::from_millis(50);
 /// After this long without a scan, a failed fetch may have gone unnoticed.
 const MAX_SCAN_GAP: Duration = Duration::from_millis(400);
 
-/// Keeps the topic id current without blocking the poll thread. Must be dropped before its client.
+/// Keeps the topic id current without blocking the poll loop. Must be dropped before its client.
 #[derive(Default)]
 pub(super) struct TopicIdMonitor {
     id: Option<TopicId>,
@@ -91,7 +89,7 @@ impl TopicIdMonitor {
             None => !self.partitions.is_empty(),
         };
         if is_due {
-            self.request = lookup.send(client, topic, REQUEST_TIMEOUT).ok();
+            self.request = lookup.send(client, topic, queues.poll_waker.waker(), REQUEST_TIMEOUT).ok();
             self.requested_at = Some(now);
         }
     }
@@ -117,9 +115,11 @@ impl TopicIdMonitor {
         *state == FetchState::Continuous
     }
 
-    /// The time at which a poll that ends at `deadline` must call [`update`](Self::update) again.
-    pub(super) fn next_update(&self, deadline: Instant) -> Instant {
-        if self.is_holding() { deadline.min(Instant::now() + RESPONSE_CHECK) } else { deadline }
+    /// Whether records wait for a request that the next [`update`](Self::update) will send.
+    pub(super) fn is_request_due(&self) -> bool {
+        let is_new =
+            |state: &FetchState| matches!(*state, FetchState::Held(since) if Some(since) > self.requested_at);
+        !self.is_disabled && self.request.is_none() && self.partitions.values().any(is_new)
     }
 
     fn scan(&mut self, client: &Client<impl ClientContext>, topic: &str, queues: &PartitionQueues) {

@@ -3,7 +3,7 @@
 //! librdkafka retries each commit on its own, so with two in flight the older one can overwrite the newer. The commit
 //! methods of the `rdkafka` crate have no timeout, and report success when only some partitions failed.
 
-use std::{ptr, time::Duration};
+use std::{ptr, sync::Arc, task::Waker, time::Duration};
 
 use rdkafka::{
     TopicPartitionList,
@@ -13,8 +13,8 @@ use rdkafka::{
 use super::{
     code::ErrorCode,
     list::{ListEntry, raw_entries},
+    queue::WatchedQueue,
     raw::succeeded,
-    request::Queue,
     sys,
 };
 
@@ -25,9 +25,11 @@ type Response = Result<Vec<ListEntry>, ErrorCode>;
 #[derive(Default)]
 pub(crate) struct CommitQueue {
     /// The reply queue of the commit that librdkafka holds, even if its caller has stopped waiting.
-    in_flight: Option<Queue>,
+    in_flight: Option<WatchedQueue<Waker>>,
     /// The latest asynchronous commit, until `poll` has returned its response.
     latest: Option<AsyncCommit>,
+    /// Called when a response arrives.
+    pub(crate) waker: Option<Waker>,
 }
 
 enum AsyncCommit {
@@ -104,11 +106,18 @@ impl CommitQueue {
         client: &Client<impl ClientContext>,
         offsets: &TopicPartitionList,
     ) -> Result<(), ErrorCode> {
-        let queue = Queue::new(client);
+        let waker = self.waker.as_ref().unwrap_or(Waker::noop());
+        let queue = WatchedQueue::for_responses(client, Arc::new(waker.clone()));
         // SAFETY: the client, list and queue are alive, and the call copies the list. Without a callback the response is
         // an event on `queue`, to which the operation holds its own reference.
         succeeded(unsafe {
-            sys::rd_kafka_commit_queue(client.native_ptr(), offsets.ptr(), queue.0, None, ptr::null_mut())
+            sys::rd_kafka_commit_queue(
+                client.native_ptr(),
+                offsets.ptr(),
+                queue.native_ptr(),
+                None,
+                ptr::null_mut(),
+            )
         })?;
         self.in_flight = Some(queue);
         Ok(())

@@ -2,18 +2,27 @@
 
 use std::{
     ffi::{CString, c_void},
+    mem::ManuallyDrop,
     ptr,
     sync::Arc,
+    task::Waker,
+    time::Duration,
 };
 
 use rdkafka::client::{Client, ClientContext};
 
-use super::{record::MessageRef, sys};
+use super::{event::Event, record::MessageRef, request::Queue, sys};
 
 /// The callback for a queue that becomes non-empty.
 pub(crate) trait Wake: Send + Sync {
     /// Runs on a librdkafka thread under the queue's lock, so it must be short and must not call librdkafka.
     fn wake(&self);
+}
+
+impl Wake for Waker {
+    fn wake(&self) {
+        self.wake_by_ref();
+    }
 }
 
 /// A queue that wakes `W` when it becomes non-empty.
@@ -70,6 +79,12 @@ impl<W: Wake> WatchedQueue<W> {
 
     pub(super) fn native_ptr(&self) -> *mut sys::rd_kafka_queue_t {
         self.queue
+    }
+
+    /// Waits for an event of a reply queue, or returns `None` after the timeout.
+    pub(super) fn event(&self, timeout: Duration) -> Option<Event> {
+        // The reference to the queue stays with `self`.
+        ManuallyDrop::new(Queue(self.queue)).event(timeout)
     }
 
     /// Returns the number of queued operations.

@@ -1,6 +1,6 @@
 //! Looks up a topic's id, and the client's rights on it.
 
-use std::{ffi::CString, time::Duration};
+use std::{ffi::CString, sync::Arc, task::Waker, time::Duration};
 
 use rdkafka::client::{Client, ClientContext};
 use zms_core::consumer::commit_metadata::TopicId;
@@ -9,25 +9,29 @@ use super::{
     code::ErrorCode,
     event::Event,
     metadata::topic_overview,
+    queue::WatchedQueue,
     raw::{array, error, first},
     request::{Options, Queue},
     sys::{self, rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBETOPICS},
 };
 
 /// A `DescribeTopics` request in flight. Must be dropped before its client.
-pub(crate) struct TopicIdRequest(Queue);
+pub(crate) struct TopicIdRequest(WatchedQueue<Waker>);
 
 impl TopicIdRequest {
-    /// Sends the request to `broker`, or to the controller if that is `None`.
+    /// Sends the request to `broker`, or to the controller if that is `None`. The response calls `waker`.
     pub(crate) fn send(
         client: &Client<impl ClientContext>,
         topic: &str,
         broker: Option<i32>,
+        waker: Waker,
         timeout: Duration,
     ) -> Result<Self, ErrorCode> {
         let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBETOPICS, timeout);
         options.set_broker(broker)?;
-        describe(client, topic, &options).map(Self)
+        let queue = WatchedQueue::for_responses(client, Arc::new(waker));
+        describe(client, topic, &options, queue.native_ptr())?;
+        Ok(Self(queue))
     }
 
     /// Waits up to `timeout` for the response. A broker without topic ids responds with `Ok(None)`.
@@ -47,7 +51,8 @@ pub(crate) fn may_write(
     let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBETOPICS, timeout);
     options.set_broker(broker)?;
     options.include_authorized_operations();
-    let queue = describe(client, topic, &options)?;
+    let queue = Queue::new(client);
+    describe(client, topic, &options, queue.0)?;
     let event = queue.response(timeout)?;
     let topic = description(&event)?;
     // SAFETY: the array lives as long as the event, and librdkafka fills it only with operations that it knows.
@@ -57,17 +62,22 @@ pub(crate) fn may_write(
     Ok((!allowed.is_empty()).then(|| allowed.contains(&WRITE)))
 }
 
-fn describe(client: &Client<impl ClientContext>, topic: &str, options: &Options) -> Result<Queue, ErrorCode> {
+/// Sends the request. `queue` is the caller's live reply queue.
+fn describe(
+    client: &Client<impl ClientContext>,
+    topic: &str,
+    options: &Options,
+    queue: *mut sys::rd_kafka_queue_t,
+) -> Result<(), ErrorCode> {
     let topic = CString::new(topic).map_err(|_| ErrorCode::INVALID_TOPIC)?;
-    let queue = Queue::new(client);
     let mut names = [topic.as_ptr()];
     // SAFETY: all arguments outlive the calls, which copy them. The collection is destroyed once.
     unsafe {
         let topics = sys::rd_kafka_TopicCollection_of_topic_names(names.as_mut_ptr(), 1);
-        sys::rd_kafka_DescribeTopics(client.native_ptr(), topics, options.0, queue.0);
+        sys::rd_kafka_DescribeTopics(client.native_ptr(), topics, options.0, queue);
         sys::rd_kafka_TopicCollection_destroy(topics);
     }
-    Ok(queue)
+    Ok(())
 }
 
 /// The description lives as long as the event.

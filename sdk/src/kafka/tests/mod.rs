@@ -13,6 +13,7 @@ mod round_trip;
 mod settings;
 mod undecodable;
 mod unknown_codes;
+mod wakeups;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -81,6 +81,25 @@ fn a_parked_partition_discards_and_refetches_its_records() {
 }
 
 #[test]
+fn a_partition_that_is_paused_without_records_is_still_fetched() {
+    let cluster = filled(2, 0);
+    fill(&cluster, 0, 0..100);
+    let on_assign: OnAssign = Box::new(|control, partitions| {
+        control.pause(partitions);
+        partitions.iter().map(|partition| (*partition, Start::At(0))).collect()
+    });
+    let properties = owned(&fast_and(&[("session.timeout.ms", "30000")]));
+    let spec = consumer_spec(spec(&cluster), "orders", properties);
+    let consumer = KafkaConsumer::open(&spec, Listener::starting(on_assign), &TokenCache::default()).unwrap();
+    let mut stuck = Stuck { cluster, consumer, offsets: BTreeMap::new() };
+    stuck.poll_until("both are fetched", |stuck| (0..2).all(|it| stuck.consumer.known_end(it).is_some()));
+    stuck.park();
+    fill(&stuck.cluster, 1, 0..100);
+    stuck.poll_until("the other partition is fetched", |stuck| stuck.consumer.prefetched(1) > CONTROL_OPS);
+    assert!(stuck.end().is_empty());
+}
+
+#[test]
 fn a_seek_applies_to_a_parked_partition() {
     let mut stuck = Stuck::start();
     stuck.park();

@@ -60,6 +60,7 @@ impl ClusterAdmin for FakeAdmin {
         _: &TopicName,
         limit: Duration,
     ) -> Result<Vec<CommittedOffset>, EngineError> {
+        self.0.cluster.state().admin_reads += 1;
         self.0.committed(&self.all()?, limit)
     }
 

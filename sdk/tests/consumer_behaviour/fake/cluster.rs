@@ -1,6 +1,9 @@
 //! The handle through which a test fills and controls a fake cluster.
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::{
+    sync::{Arc, Condvar, Mutex, MutexGuard},
+    task::Waker,
+};
 
 use zms_sdk::spi::{ConsumerSpec, Membership, OpenError};
 
@@ -14,17 +17,29 @@ pub(crate) struct FakeCluster {
     name: String,
     state: Mutex<State>,
     pub(super) changed: Condvar,
+    pub(super) wakers: Mutex<Vec<Waker>>,
 }
 
 impl FakeCluster {
     pub(super) fn new(name: &str, partitions: i32) -> Self {
         let logs = (0..partitions).map(|_| Log::default()).collect();
         let state = State { logs, auto_assigns: true, ..State::default() };
-        Self { name: name.to_owned(), state: Mutex::new(state), changed: Condvar::new() }
+        Self {
+            name: name.to_owned(),
+            state: Mutex::new(state),
+            changed: Condvar::new(),
+            wakers: Mutex::default(),
+        }
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap()
+    }
+
+    /// Tells all members that a poll may have something to do.
+    pub(super) fn notify(&self) {
+        self.changed.notify_all();
+        self.wakers.lock().unwrap().iter().for_each(Waker::wake_by_ref);
     }
 
     /// Disables automatic assignment, so that only [`FakeCluster::push_event`] assigns and revokes.
@@ -35,7 +50,7 @@ impl FakeCluster {
 
     pub(crate) fn push_event(&self, member: usize, event: Event) {
         self.state().members[member].events.push_back(event);
-        self.changed.notify_all();
+        self.notify();
     }
 
     /// Appends `count` messages whose payload is their offset.
@@ -54,7 +69,7 @@ impl FakeCluster {
             log.high += step;
         }
         drop(state);
-        self.changed.notify_all();
+        self.notify();
     }
 
     /// Appends a message for each key, whose payload is its offset.
@@ -67,7 +82,7 @@ impl FakeCluster {
             log.high += 1;
         }
         drop(state);
-        self.changed.notify_all();
+        self.notify();
     }
 
     /// Deletes the records below `low`, and moves the log start there.
@@ -131,7 +146,7 @@ impl FakeCluster {
         let member = state.members.len() - 1;
         state.rebalance();
         drop(state);
-        self.changed.notify_all();
+        self.notify();
         Ok(member)
     }
 }

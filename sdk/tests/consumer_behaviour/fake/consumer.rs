@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::Arc,
+    task::Waker,
     time::{Duration, Instant},
 };
 
@@ -52,14 +53,14 @@ impl FakeClient {
         }
         member.assigning.clear();
         state.rebalance();
-        self.control.cluster.changed.notify_all();
+        self.control.cluster.notify();
     }
 
     fn revoke(&self, partitions: &[i32], lost: bool) {
         self.listener.revoked(&self.control, partitions, lost);
         self.member(|member| member.held.retain(|p, _| !partitions.contains(p)));
         self.control.cluster.state().rebalance();
-        self.control.cluster.changed.notify_all();
+        self.control.cluster.notify();
     }
 }
 
@@ -106,6 +107,9 @@ impl ConsumerClient for FakeClient {
             }
             event
         });
+        if event.is_some() {
+            self.control.cluster.notify();
+        }
         match event {
             Some(Event::Assign(partitions)) => {
                 self.apply_assignment(&partitions);
@@ -144,6 +148,12 @@ impl ConsumerClient for FakeClient {
             state.fetch(self.control.member, max, into);
         }
         Ok(())
+    }
+
+    fn set_waker(&mut self, waker: Waker) -> bool {
+        let accepts = !self.control.cluster.state().never_wakes;
+        self.control.cluster.wakers.lock().unwrap().extend(accepts.then_some(waker));
+        accepts
     }
 
     fn assign(&mut self, partitions: &[i32]) -> Result<(), EngineError> {
@@ -196,6 +206,6 @@ impl Drop for FakeClient {
         member.held.clear();
         state.rebalance();
         drop(state);
-        self.control.cluster.changed.notify_all();
+        self.control.cluster.notify();
     }
 }

@@ -22,6 +22,11 @@ impl FakeControl {
     ) -> Result<T, EngineError> {
         let mut state = self.cluster.state();
         if state.down {
+            state.hanging_requests += 1;
+            while state.hangs {
+                state = self.cluster.changed.wait_timeout(state, Duration::from_millis(20)).unwrap().0;
+            }
+            state.hanging_requests -= 1;
             let slow = state.slow;
             drop(state);
             std::thread::sleep(slow);
@@ -42,6 +47,7 @@ impl ConsumerControl for FakeControl {
 
     fn resume(&self, partitions: &[i32]) {
         self.cluster.state().members[self.member].paused.retain(|p| !partitions.contains(p));
+        self.cluster.notify();
     }
 
     fn seek(&self, partition: i32, start: Start, _: Duration) -> Result<(), EngineError> {

@@ -66,6 +66,7 @@ impl Engine for FakeEngine {
                 reason: "wrong user".to_owned(),
             });
         }
+        cluster.state().admin_clients += 1;
         Ok(Arc::new(FakeAdmin(FakeControl { cluster, member: usize::MAX })))
     }
 }

@@ -63,6 +63,15 @@ pub(crate) struct State {
     pub(super) auto_assigns: bool,
     /// Commits and closing take this long.
     pub(crate) slow: Duration,
+    /// Whether new clients refuse a waker, as those of an engine written for version 0.1.0 do.
+    pub(crate) never_wakes: bool,
+    /// The number of admin clients opened, and of their requests for committed offsets.
+    pub(crate) admin_clients: usize,
+    pub(crate) admin_reads: usize,
+    /// The number of requests that are waiting for a cluster that is down.
+    pub(crate) hanging_requests: usize,
+    /// While set, requests to a cluster that is down do not return.
+    pub(crate) hangs: bool,
     pub(crate) deliver_at_assignment: bool,
     /// Offsets of partition 0 that were fetched under an earlier assignment and arrive with the next one.
     pub(crate) stale_offsets: Vec<i64>,

@@ -5,4 +5,6 @@ mod groups;
 mod manual_switch;
 mod modes;
 mod support;
+#[cfg(target_os = "linux")]
+mod threads;
 mod throughput;

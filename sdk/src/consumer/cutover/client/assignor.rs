@@ -12,7 +12,7 @@ use zms_core::{
     routing::route::GroupRoute,
 };
 
-use super::{CONNECTING_POLL, ClientDriver, Connected};
+use super::{ClientDriver, Connected};
 use crate::{
     consumer::{
         control::context::Phase,
@@ -93,7 +93,7 @@ impl ClientDriver {
         }
         let lookup =
             connecting.lookup.get_or_insert_with(|| self.look_up(&connecting.target.route, spec, None));
-        let Some(facts) = lookup.wait(CONNECTING_POLL) else { return false };
+        let Some(facts) = lookup.poll() else { return false };
         let negotiation = Negotiation::new(&facts);
         debug!(group = %self.context.group, assignor = negotiation.assignor().name(), ?facts, "chose an assignor");
         (connecting.negotiation, connecting.lookup) = (Some(Box::new(negotiation)), None);
@@ -159,17 +159,15 @@ impl ClientDriver {
     }
 
     fn poll_lookup(&self, check: &mut AssignorCheck, route: &GroupRoute) -> Option<GroupFacts> {
-        if let Some(lookup) = &check.lookup {
-            let facts = lookup.wait(Duration::ZERO)?;
-            (check.lookup, check.due) = (None, Instant::now() + CHECK_INTERVAL);
-            return Some(facts);
-        }
-        let joined_with = match check.state {
-            JoinState::Joining => return None,
-            JoinState::Rejected => None,
-            JoinState::Joined => Some(check.assignor()?),
-        };
-        if Instant::now() >= check.due {
+        if check.lookup.is_none() {
+            let joined_with = match check.state {
+                JoinState::Joining => return None,
+                JoinState::Rejected => None,
+                JoinState::Joined => Some(check.assignor()?),
+            };
+            if Instant::now() < check.due {
+                return None;
+            }
             check.due = Instant::now() + CHECK_INTERVAL;
             let spec = self.member_spec(route)?;
             // A static member cannot switch: it stays in the group, with its assignor, after its client has closed.
@@ -178,7 +176,9 @@ impl ClientDriver {
             }
             check.lookup = Some(self.look_up(route, spec, joined_with));
         }
-        None
+        let facts = check.lookup.as_mut()?.poll()?;
+        (check.lookup, check.due) = (None, Instant::now() + CHECK_INTERVAL);
+        Some(facts)
     }
 
     fn look_up(&self, route: &GroupRoute, spec: ConsumerSpec, joined_with: Option<Assignor>) -> GroupLookup {
@@ -187,7 +187,9 @@ impl ClientDriver {
             migration.and_then(|migration| migration.specs.iter().find(|it| it.name != route.cluster.name));
         let previous = *self.assignor_hints.previous.lock();
         let (engine, peers) = (Arc::clone(&self.engine), self.assignor_hints.peers.clone());
-        GroupQuery { engine, spec, peers, previous, other_cluster: other.cloned(), joined_with }.start()
+        let waker = self.context.shared.wakeup.waker();
+        GroupQuery { engine, spec, peers, previous, other_cluster: other.cloned(), joined_with, waker }
+            .start()
     }
 
     fn member_spec(&self, route: &GroupRoute) -> Option<ConsumerSpec> {

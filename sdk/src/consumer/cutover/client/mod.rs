@@ -42,13 +42,13 @@ use crate::{
     routing::PeerReader,
 };
 
-/// How long a poll waits while no client is open.
+/// The longest time between two polls while no client is open.
 const CONNECTING_POLL: Duration = Duration::from_millis(50);
 /// A client that has worked for this long resets the backoff after fatal errors.
 const BACKOFF_RESET: Duration = Duration::from_secs(60);
 
-/// Drives the client of one thread. Its methods take a [`ClientState`] and return the next one, so that the state can move
-/// to another thread when the clients swap roles.
+/// Drives the client of one poll loop. Its methods take a [`ClientState`] and return the next one, so that the state can move
+/// to another loop when the clients swap roles.
 pub(crate) struct ClientDriver {
     pub(super) context: Arc<SubscriptionContext>,
     pub(super) engine: Arc<dyn Engine>,
@@ -60,6 +60,8 @@ pub(crate) struct ClientDriver {
     /// The number of consecutive clients that have had a fatal error.
     fatal_errors: u32,
     open_failure: Option<Duration>,
+    /// Set if the last poll had to wait for a backoff, a lookup or a closing client before it could open one.
+    open_due: Option<Instant>,
     pending_settings: Option<PendingSettings>,
     assignor_hints: Arc<AssignorHints>,
     is_secondary: bool,
@@ -67,7 +69,7 @@ pub(crate) struct ClientDriver {
     drain_guard: Option<DrainGuard>,
 }
 
-#[expect(clippy::large_enum_variant, reason = "each thread has one")]
+#[expect(clippy::large_enum_variant, reason = "each poll loop has one")]
 pub(super) enum ClientState {
     Connecting(Connecting),
     Connected(Box<Connected>),
@@ -111,6 +113,7 @@ impl ClientDriver {
         pool_config: PoolConfig,
         peers: Option<PeerReader>,
     ) -> Self {
+        context.stop.add_waker(context.shared.wakeup.waker());
         Self {
             drain_guard: options.is_one_of_several.then(|| DrainGuard::new(&context.stop)),
             context,
@@ -121,6 +124,7 @@ impl ClientDriver {
             retired_pools: Vec::new(),
             fatal_errors: 0,
             open_failure: None,
+            open_due: None,
             pending_settings: None,
             assignor_hints: Arc::new(AssignorHints::new(peers)),
             is_secondary: false,
@@ -146,7 +150,7 @@ impl ClientDriver {
         is_switching: bool,
     ) -> ClientState {
         self.retired_pools.retain(Pool::is_running);
-        self.open_failure = None;
+        (self.open_failure, self.open_due) = (None, None);
         let state = match state {
             ClientState::Connecting(connecting) => self.try_open(connecting),
             ClientState::Connected(mut connected) => {
@@ -165,6 +169,14 @@ impl ClientDriver {
         };
         self.publish(&state, latest);
         state
+    }
+
+    /// Returns the time until which the poll loop may sleep after a [`poll`](Self::poll).
+    pub(super) fn next_poll(&self, state: &ClientState) -> Instant {
+        match state {
+            ClientState::Connecting(_) => self.open_due.unwrap_or_else(Instant::now),
+            ClientState::Connected(connected) => connected.member.next_poll(),
+        }
     }
 
     /// If the last poll has failed to open the client, returns how long the driver has been trying.
@@ -255,11 +267,12 @@ impl ClientDriver {
         while let Some(seek) = self.context.seeks.next() {
             seek.reject(&self.context.group);
         }
-        if Instant::now() < connecting.not_before || !self.closing.has_capacity() {
-            self.context.stop.wait(CONNECTING_POLL);
-            return ClientState::Connecting(connecting);
-        }
-        if !self.choose_assignor(&mut connecting) {
+        let now = Instant::now();
+        if now < connecting.not_before
+            || !self.closing.has_capacity()
+            || !self.choose_assignor(&mut connecting)
+        {
+            self.open_due = Some(now + CONNECTING_POLL);
             return ClientState::Connecting(connecting);
         }
         let pool = connecting

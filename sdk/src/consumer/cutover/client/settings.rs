@@ -173,7 +173,7 @@ impl ClientDriver {
         }
         let spec = consumer_spec(route, &self.options, &Mode::of(&self.options.mode, route)?)?;
         let engine = Arc::clone(&self.engine);
-        BackgroundQuery::once("zms-probe", move || {
+        BackgroundQuery::once("zms-probe", self.context.shared.wakeup.waker(), move || {
             engine.probe_consumer(&spec, PROBE_TIMEOUT).map_err(|error| error.reason)
         })
         .map_err(|error| format!("cannot start a thread to probe the settings: {error}"))

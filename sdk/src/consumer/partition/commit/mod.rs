@@ -4,7 +4,7 @@
 //! module sends it to the broker in one of two ways:
 //!
 //! - [`OffsetCommitter::commit`] blocks, for use in rebalance callbacks.
-//! - [`CommitScheduler`] commits periodically between polls and never blocks the poll thread.
+//! - [`CommitScheduler`] commits periodically between polls and never blocks the poll loop.
 //!
 //! A failed request is not resent as it was. Its offsets remain due, so the next request carries the latest ones.
 //! Blocking and final commits send that next request at once if the broker rejected only the size of the metadata.

@@ -173,3 +173,28 @@ fn an_unchanged_offset_is_committed_again_with_its_metadata_whatever_the_commit_
     assert_eq!(client.stored(), expired);
     assert_eq!(client.broker().begun, 1);
 }
+
+#[test]
+fn the_run_that_reaches_a_watched_position_wakes_the_poll_loop_once() {
+    use std::{
+        sync::atomic::AtomicUsize,
+        task::{Wake, Waker},
+    };
+
+    struct Count(AtomicUsize);
+    impl Wake for Count {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Relaxed);
+        }
+    }
+
+    let member = member_with(&Client::default(), 0..4, &[0]);
+    let count = Arc::new(Count(AtomicUsize::new(0)));
+    assert!(member.watch_positions(&[1]) && !member.watch_positions(&[3]));
+    assert!(!member.epochs()[0].watch_position(3, &Waker::from(Arc::clone(&count))));
+    for (offset, wakeups) in [(2, 0), (1, 1), (3, 1)] {
+        handle(&member, [offset]);
+        assert_eq!(count.0.load(Relaxed), wakeups, "after offset {offset}");
+    }
+    assert!(member.watch_positions(&[3]));
+}

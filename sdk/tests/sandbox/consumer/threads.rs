@@ -1,0 +1,45 @@
+//! The number of threads does not grow with the number of groups.
+
+use std::fs;
+
+use zms_sdk::{Delivery, Message};
+
+use crate::{
+    common::{TIMEOUT, sandbox, until},
+    support::is_isolated,
+};
+
+const GROUPS: usize = 40;
+
+/// Counts the threads whose name starts with `prefix`.
+fn threads(prefix: &str) -> usize {
+    let tasks = fs::read_dir("/proc/self/task").unwrap().flatten();
+    let names = tasks.filter_map(|task| fs::read_to_string(task.path().join("comm")).ok());
+    names.filter(|name| name.starts_with(prefix)).count()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_groups_share_a_few_threads() {
+    if !is_isolated("idle_groups_share_a_few_threads") {
+        return;
+    }
+    let sandbox = sandbox(1, &[("orders", "a")]).await;
+    let zms = sandbox.connect().await.unwrap();
+    let mut subscriptions = Vec::new();
+    for group in (0..GROUPS).map(|number| format!("billing-{number}")) {
+        sandbox.group(&group, "orders").await.unwrap();
+        // The sandbox's short intervals would keep this many clients busy.
+        let subscriber = zms.subscribe(&group).property("fetch.wait.max.ms", "100");
+        let subscriber =
+            subscriber.property("heartbeat.interval.ms", "1000").property("session.timeout.ms", "30000");
+        subscriptions.push(subscriber.handle(async |_: Delivery| ()).await.unwrap());
+    }
+    for sent in 1..=2 {
+        zms.send("orders", Message::new("paid")).await.unwrap();
+        let has_handled = || subscriptions.iter().all(|it| it.inspect().counts.handled == sent);
+        until("every group has handled the message", has_handled).await;
+        until("few threads remain", || (1..=8).contains(&threads("zms-"))).await;
+    }
+    zms.close(TIMEOUT).await.unwrap();
+    until("the poll threads have ended", || threads("zms-poll") == 0).await;
+}
