@@ -7,6 +7,7 @@ mod allocations;
 mod child;
 mod cluster;
 mod copy;
+mod idle;
 mod job;
 mod registry;
 mod report;
@@ -45,6 +46,11 @@ enum Command {
     List,
     /// Compare the rate of `--copy-history` with a plain rdkafka copy loop.
     Copy(copy::CopyArgs),
+    /// Compare the threads and CPU time of idle groups with those of as many rdkafka `StreamConsumer`s.
+    Idle(idle::IdleArgs),
+    /// Run one measurement for `idle`.
+    #[command(hide = true)]
+    IdleInstance { job: String },
     /// Measure startup, memory, threads and rerouting time with many topics.
     Scale(scale::ScaleArgs),
     /// Run one service instance for `scale`.
@@ -117,6 +123,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
             Ok(())
         }
         Some(Command::Copy(arguments)) => copy::run(&arguments),
+        Some(Command::Idle(arguments)) => idle::run(&arguments),
+        Some(Command::IdleInstance { job }) => idle::serve(&job),
         Some(Command::Scale(arguments)) => scale::run(&arguments),
         Some(Command::Instance { registry, size }) => scale::serve(&registry, &size),
         Some(Command::Measure { job }) => {
