@@ -19,6 +19,8 @@ use crate::{consumer::options::mode::Mode, util::background::BackgroundQuery};
 
 /// How often the connections are used, so that they stay open while history is copied.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+/// The delay after a failed reading. The first one can time out while a new cluster creates its offsets topic.
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The connections for the probe that will switch the group. They are opened by a reading whose result is discarded.
 #[derive(Default)]
@@ -42,7 +44,12 @@ impl StandbyConnections {
         }
         match self.pending.as_ref().map(BackgroundQuery::try_recv) {
             Some(Err(TryRecvError::Empty)) => return,
-            Some(Ok((_, connections))) => self.connections = connections,
+            Some(Ok((reading, connections))) => {
+                self.connections = connections;
+                if reading.is_err() {
+                    self.due = Some(Instant::now() + RETRY_BACKOFF);
+                }
+            }
             Some(Err(TryRecvError::Disconnected)) | None => {}
         }
         self.pending = None;
