@@ -1,5 +1,7 @@
 //! The pool's accounting: decides which requests are granted, and in which order.
 
+use std::ops::Range;
+
 use super::{
     accounts::{Charge, ClusterAccount, ClusterUse, Level, TopicAccount, TopicKey, Usage, Waiter, WaiterId},
     error::{Bound, Cause, TryAcquireError},
@@ -106,7 +108,7 @@ impl<W> PoolAccounting<W> {
         let cluster = self.topics[key.0].cluster;
         self.clusters[cluster].topics -= 1;
         self.closed_topics.push(key.0);
-        (waiters, self.update_limits(self.limits.total))
+        (waiters, self.update_limits_for(key))
     }
 
     /// Charges a topic's waiting and future requests to `cluster`. Existing charges stay with their cluster.
@@ -122,7 +124,7 @@ impl<W> PoolAccounting<W> {
         self.clusters[from].topics -= 1;
         self.clusters[to].topics += 1;
         self.topics[key.0].cluster = to;
-        self.update_limits(self.limits.total)
+        self.update_limits_for(key)
     }
 
     /// Gives a topic its whole cap again. The memory that it holds still counts against its cluster.
@@ -134,7 +136,8 @@ impl<W> PoolAccounting<W> {
 
     /// Changes the total. A reduction takes effect as memory is released.
     pub fn resize(&mut self, total: usize) -> Rebalanced<W> {
-        self.update_limits(total)
+        self.update_limits(total);
+        self.rebalance(0..self.topics.len())
     }
 
     /// Acquires `bytes` for a topic, if they are available and no earlier request has priority.
@@ -229,6 +232,9 @@ impl<W> PoolAccounting<W> {
 
     /// Returns the oldest waiter.
     pub fn oldest(&self) -> Option<&W> {
+        if self.waiting == 0 {
+            return None;
+        }
         let first = self.topics.iter().filter_map(|topic| topic.queue.front());
         first.min_by_key(|waiter| waiter.ticket).map(|waiter| &waiter.handle)
     }
@@ -371,7 +377,15 @@ impl<W> PoolAccounting<W> {
         index
     }
 
-    fn update_limits(&mut self, total: usize) -> Rebalanced<W> {
+    /// Updates the limits after one topic has joined or left a cluster. That concerns the waiters of other topics only if
+    /// the number of clusters in use has changed, so rerouting all topics does not scan all topics for each.
+    fn update_limits_for(&mut self, key: TopicKey) -> Rebalanced<W> {
+        let before = self.limits;
+        self.update_limits(before.total);
+        self.rebalance(if self.limits == before { key.0..key.0 + 1 } else { 0..self.topics.len() })
+    }
+
+    fn update_limits(&mut self, total: usize) {
         let count = self.clusters.iter().filter(|cluster| cluster.has_floor()).count();
         self.limits = Limits::new(self.shares, total, count);
         self.committed = 0;
@@ -379,7 +393,6 @@ impl<W> PoolAccounting<W> {
             cluster.floor = if cluster.has_floor() { self.limits.floor } else { 0 };
             self.committed += cluster.committed();
         }
-        self.rebalance()
     }
 
     fn update_ready(&mut self, index: usize) {
@@ -431,12 +444,10 @@ impl<W> PoolAccounting<W> {
         }
     }
 
-    /// Rejects the waiters that no longer fit the limits, and serves the others.
-    fn rebalance(&mut self) -> Rebalanced<W> {
+    /// Rejects the waiters of `topics` that no longer fit the limits, and serves all that can proceed.
+    fn rebalance(&mut self, topics: Range<usize>) -> Rebalanced<W> {
         let mut refused = Vec::new();
-        // This runs whenever a topic changes cluster, so skip the scan if it cannot find anything.
-        let topics = if self.waiting == 0 { 0 } else { self.topics.len() };
-        for index in 0..topics {
+        for index in topics {
             let (limit, bound) = self.max_request(self.topics[index].cluster);
             let queue = &mut self.topics[index].queue;
             let mut position = 0;

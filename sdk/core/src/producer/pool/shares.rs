@@ -35,7 +35,7 @@ pub struct Shares {
 }
 
 /// [`Shares`] in bytes, for a given total and number of clusters.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Limits {
     pub(super) total: usize,
     pub(super) cap: usize,
