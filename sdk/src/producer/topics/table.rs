@@ -1,6 +1,6 @@
 //! The topics of a handle, by name.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{array, collections::HashMap, sync::Arc};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -11,7 +11,8 @@ use crate::producer::{
     pipeline::{ProducerShared, TopicPipeline},
 };
 
-const SHARDS: usize = 16;
+/// Adding a topic copies its shard, which has about 80 entries in a table of 10,000 topics.
+const SHARDS: usize = 128;
 
 type Shard = HashMap<TopicName, Topic>;
 
@@ -32,7 +33,7 @@ pub(crate) struct TopicTable {
 
 impl TopicTable {
     pub(crate) fn new(shared: Arc<ProducerShared>) -> Self {
-        Self { shared, shards: Default::default(), is_closed: Mutex::new(false) }
+        Self { shared, shards: array::from_fn(|_| ArcSwap::default()), is_closed: Mutex::new(false) }
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<Arc<TopicPipeline>> {
@@ -84,12 +85,42 @@ impl TopicTable {
     }
 
     fn collect<T>(&self, part: impl Fn(&Topic) -> T) -> Vec<T> {
-        self.shards.iter().flat_map(|shard| shard.load().values().map(&part).collect::<Vec<_>>()).collect()
+        let mut parts = Vec::new();
+        for shard in &self.shards {
+            parts.extend(shard.load().values().map(&part));
+        }
+        parts
     }
 
-    /// Topic names differ mostly at their end.
     fn shard(&self, name: &str) -> &ArcSwap<Shard> {
-        let last = name.as_bytes().last().copied().map_or(0, usize::from);
-        &self.shards[(last + name.len()) % SHARDS]
+        &self.shards[shard_index(name)]
+    }
+}
+
+/// Hashes a name eight bytes at a time, which adds little to the lookup of each send by name.
+fn shard_index(name: &str) -> usize {
+    /// 2^64 divided by the golden ratio.
+    const MULTIPLIER: u64 = 0x9E37_79B9_7F4A_7C15;
+    let mix = |hash: u64, word: u64| (hash.rotate_left(29) ^ word).wrapping_mul(MULTIPLIER);
+    let (words, rest) = name.as_bytes().as_chunks::<8>();
+    let hash = words.iter().map(|word| u64::from_le_bytes(*word)).fold(0, mix);
+    let rest = rest.iter().fold(0, |word, byte| word << 8 | u64::from(*byte));
+    // Only the highest bits of a product depend on all bits of its factors.
+    usize::from(mix(hash, rest).to_be_bytes()[0]) % SHARDS
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_spread_over_the_shards_wherever_they_differ() {
+        for pattern in ["#", "topic-#", "tenant-#.orders.v1", "#-events", "company.payments.#.dead-letters"] {
+            let mut sizes = [0; SHARDS];
+            for number in 0..10_000 {
+                sizes[shard_index(&pattern.replace('#', &number.to_string()))] += 1;
+            }
+            assert!(sizes.iter().all(|size| *size < 2 * 10_000 / SHARDS), "{pattern}: {sizes:?}");
+        }
     }
 }
