@@ -70,7 +70,8 @@ impl TopicHandles {
         }
         let handle = Arc::new(topic_handle(client, name.as_str())?);
         by_name.insert(name.clone(), handle.clone());
-        // Only the first address of each name is cached, which bounds the map.
+        // Only the first address of each name is cached, which bounds the map. The copy is small, because a client's
+        // topics are limited.
         let mut by_address = HashMap::clone(&self.by_address.load());
         by_address.insert(name_address(name), CachedHandle { handle: handle.clone(), _name: name.clone() });
         self.by_address.store(Arc::new(by_address));

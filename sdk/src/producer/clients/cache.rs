@@ -15,16 +15,17 @@ use tokio::{
     runtime::Handle,
     time::{Instant, timeout_at},
 };
-use zms_core::metadata::name::ClusterName;
+use zms_core::metadata::name::{ClusterName, TopicName};
 
 use super::{
     early_flush::FlushGuard,
+    group::ClientGroup,
     lease::{CachedClient, ClientId, ClientKey, ClientLease, LeasedEntry},
 };
 use crate::{
     engine::{Engine, OpenError, ProducerClient, ProducerSpec},
     producer::{
-        options::{ACKS, LINGER},
+        options::{ACKS, LINGER, ProducerOptions},
         status::{ClientStats, Counters, WaitTimes},
     },
 };
@@ -47,7 +48,8 @@ pub(crate) enum LeaseError {
 pub(crate) struct ClientCache {
     pub(crate) engine: Arc<dyn Engine>,
     client_id: String,
-    entries: DashMap<ClientKey, Arc<CachedClient>>,
+    topics_per_client: usize,
+    groups: DashMap<ClientKey, ClientGroup>,
     is_closed: AtomicBool,
     /// The clients that [`close`](Self::close) is closing.
     closing: Mutex<Vec<Arc<dyn ProducerClient>>>,
@@ -56,11 +58,12 @@ pub(crate) struct ClientCache {
 }
 
 impl ClientCache {
-    pub(crate) fn new(engine: Arc<dyn Engine>, client_id: String, counters: Arc<Counters>) -> Self {
+    pub(crate) fn new(engine: Arc<dyn Engine>, options: &ProducerOptions, counters: Arc<Counters>) -> Self {
         Self {
             engine,
-            client_id,
-            entries: DashMap::new(),
+            client_id: options.client_id.clone().unwrap_or_default(),
+            topics_per_client: options.topics_per_client,
+            groups: DashMap::new(),
             is_closed: AtomicBool::new(false),
             closing: Mutex::default(),
             counters,
@@ -68,12 +71,14 @@ impl ClientCache {
         }
     }
 
-    /// Leases the client for `key`, opening it on a blocking thread on first use.
+    /// Leases a topic's client for `key`, opening it on a blocking thread on first use.
     ///
     /// If the future is dropped, the next caller opens the client.
-    pub(crate) async fn lease(&self, key: ClientKey) -> Result<ClientLease, LeaseError> {
-        let entry =
-            LeasedEntry::new(&self.entries.entry(key.clone()).or_insert_with(|| CachedClient::new(key)));
+    pub(crate) async fn lease(&self, key: ClientKey, topic: &TopicName) -> Result<ClientLease, LeaseError> {
+        let entry = {
+            let mut group = self.groups.entry(key.clone()).or_default();
+            LeasedEntry::new(group.assign(&key, topic, self.topics_per_client))
+        };
         let client = entry.0.client.get_or_try_init(|| self.open(&entry.0.key)).await?.clone();
         if self.is_closed.load(Ordering::SeqCst) {
             // The cache was closed while this client was being opened.
@@ -175,17 +180,15 @@ impl ClientCache {
 
     /// Makes the clients of one cluster, or of all, send without lingering until the guards are dropped.
     pub(crate) fn flush_early(&self, cluster: Option<&ClusterName>) -> Vec<FlushGuard> {
-        let open = self.entries.iter().filter(|entry| entry.client.initialized());
+        let open = self.open_clients().into_iter();
         open.filter(|entry| cluster.is_none_or(|name| entry.key.cluster.name == *name))
-            .map(|entry| FlushGuard::new(entry.value().clone(), &self.runtime))
+            .map(|entry| FlushGuard::new(entry, &self.runtime))
             .collect()
     }
 
     /// Describes the open clients, ordered by cluster. `silence` is how long each has gone without a delivery report.
     pub(crate) fn stats(&self, silence: &HashMap<ClientId, Duration>) -> Vec<ClientStats> {
-        // Collected first, so that the map is not locked while the clients are queried.
-        let open = self.entries.iter().filter(|entry| entry.client.initialized());
-        let mut open: Vec<_> = open.map(|entry| entry.value().clone()).collect();
+        let mut open = self.open_clients();
         open.sort_by(|a, b| a.key.cluster.name.cmp(&b.key.cluster.name));
         let describe = |entry: &Arc<CachedClient>| {
             let property = |name| {
@@ -205,6 +208,15 @@ impl ClientCache {
         open.iter().map(describe).collect()
     }
 
+    /// Returns a copy, so that the map is not locked while the clients are queried.
+    fn open_clients(&self) -> Vec<Arc<CachedClient>> {
+        let mut open = Vec::new();
+        for group in &self.groups {
+            open.extend(group.clients().filter(|entry| entry.client.initialized()).cloned());
+        }
+        open
+    }
+
     fn spawn_close(&self, entry: &CachedClient, timeout: Duration) {
         if let Some(client) = self.retire(entry) {
             self.runtime.spawn_blocking(move || client.close(timeout));
@@ -222,9 +234,11 @@ impl ClientCache {
     }
 
     fn remove_where(&self, matches: impl Fn(&CachedClient) -> bool) -> Vec<Arc<CachedClient>> {
-        let keys: Vec<_> =
-            self.entries.iter().filter(|entry| matches(entry)).map(|entry| entry.key().clone()).collect();
-        let removed = keys.iter().filter_map(|key| self.entries.remove_if(key, |_, entry| matches(entry)));
-        removed.map(|(_, entry)| entry).collect()
+        let mut removed = Vec::new();
+        self.groups.retain(|_, group| {
+            removed.extend(group.remove_where(&matches));
+            !group.is_empty()
+        });
+        removed
     }
 }

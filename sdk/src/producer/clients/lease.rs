@@ -26,15 +26,15 @@ use crate::{
     producer::status::ClientMeter,
 };
 
-/// How long a metadata response counts as proof that a client works.
+/// How long a metadata response counts as proof that the settings of a client work.
 const RECENT: Duration = Duration::from_secs(10);
-/// Concurrent metadata requests per client. Each blocks a thread, and a thousand topics on an unresponsive cluster must
-/// not take the threads that other clusters need.
+/// Concurrent metadata requests of all clients with the same key. Each blocks a thread, and a thousand topics on an
+/// unresponsive cluster must not take the threads that other clusters need.
 const MAX_METADATA_REQUESTS: usize = 4;
 /// A service is unlikely to send to all topics soon if a client has more than this many.
 pub(crate) const MANY_TOPICS: usize = 100;
 
-/// Topics with equal keys share a client. Has no `Debug`, because the properties may contain a password.
+/// Topics with equal keys can share a client. Has no `Debug`, because the properties may contain a password.
 #[derive(Clone)]
 pub(crate) struct ClientKey {
     pub(crate) cluster: Arc<ClusterSpec>,
@@ -71,6 +71,18 @@ impl Hash for ClientKey {
 #[derive(PartialEq, Eq, Hash)]
 pub(crate) struct ClientId(usize);
 
+/// The metadata requests of all clients with the same key.
+pub(super) struct MetadataRequests {
+    permits: Arc<Semaphore>,
+    last_response: Mutex<Option<Instant>>,
+}
+
+impl Default for MetadataRequests {
+    fn default() -> Self {
+        Self { permits: Arc::new(Semaphore::new(MAX_METADATA_REQUESTS)), last_response: Mutex::new(None) }
+    }
+}
+
 /// An entry of the client cache. It exists before its client is opened.
 pub(super) struct CachedClient {
     pub(super) key: ClientKey,
@@ -82,12 +94,11 @@ pub(super) struct CachedClient {
     pub(super) meter: ClientMeter,
     is_marked_failed: AtomicBool,
     last_released: Mutex<Option<Instant>>,
-    last_metadata_response: Mutex<Option<Instant>>,
-    metadata_requests: Arc<Semaphore>,
+    metadata: Arc<MetadataRequests>,
 }
 
 impl CachedClient {
-    pub(super) fn new(key: ClientKey) -> Arc<Self> {
+    pub(super) fn new(key: ClientKey, metadata: Arc<MetadataRequests>) -> Arc<Self> {
         Arc::new(Self {
             key,
             client: OnceCell::new(),
@@ -97,8 +108,7 @@ impl CachedClient {
             meter: ClientMeter::default(),
             is_marked_failed: AtomicBool::new(false),
             last_released: Mutex::new(None),
-            last_metadata_response: Mutex::new(None),
-            metadata_requests: Arc::new(Semaphore::new(MAX_METADATA_REQUESTS)),
+            metadata,
         })
     }
 
@@ -186,7 +196,7 @@ impl ClientLease {
     ) -> Result<TopicInfo, EngineError> {
         let (client, topic) = (self.client.clone(), topic.clone());
         let fetch = async move {
-            let permit = self.entry.0.metadata_requests.clone().acquire_owned().await;
+            let permit = self.entry.0.metadata.permits.clone().acquire_owned().await;
             let request = runtime.spawn_blocking(move || {
                 let _permit = permit;
                 client.warm(&topic, timeout)
@@ -195,7 +205,7 @@ impl ClientLease {
         };
         match tokio::time::timeout(timeout * 2, fetch).await {
             Ok(Ok(response)) => {
-                response.inspect(|_| *self.entry.0.last_metadata_response.lock() = Some(Instant::now()))
+                response.inspect(|_| *self.entry.0.metadata.last_response.lock() = Some(Instant::now()))
             }
             Ok(Err(error)) => Err(EngineError { kind: FailureKind::Other, reason: error.to_string() }),
             Err(_) => Err(EngineError {
@@ -205,8 +215,9 @@ impl ClientLease {
         }
     }
 
+    /// Returns whether any client with this key has recently had a metadata response.
     pub(crate) fn responded_recently(&self) -> bool {
-        self.entry.0.last_metadata_response.lock().is_some_and(|at| at.elapsed() < RECENT)
+        self.entry.0.metadata.last_response.lock().is_some_and(|at| at.elapsed() < RECENT)
     }
 
     /// Makes the client send without lingering until the guard is dropped.

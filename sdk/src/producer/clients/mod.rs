@@ -1,7 +1,8 @@
-//! The Kafka clients of a handle. Topics with the same cluster and properties share one.
+//! The Kafka clients of a handle. Topics with the same cluster and properties share one, up to a limit.
 
 mod cache;
 mod early_flush;
+mod group;
 mod lease;
 
 #[cfg(test)]

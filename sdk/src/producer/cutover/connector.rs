@@ -63,7 +63,7 @@ impl Connector {
         let is_edit = self
             .active_on(&route.cluster)
             .is_some_and(|active| !active.binding.lease.key().same_settings(&key));
-        let lease = match self.pipeline.shared.clients.lease(key).await {
+        let lease = match self.lease(key).await {
             Ok(lease) => lease,
             Err(LeaseError::Closed) => return Ok(None),
             Err(error) => return Err(ClientRejection::unopened(&error)),
@@ -86,7 +86,7 @@ impl Connector {
     pub(super) async fn reconnect(&self, cluster: &ClusterSpec) -> Option<ActiveRoute> {
         let active = self.active_on(cluster)?;
         let ClientKey { cluster, properties, .. } = active.binding.lease.key().clone();
-        let binding = match self.pipeline.shared.clients.lease(self.key(cluster, properties)).await {
+        let binding = match self.lease(self.key(cluster, properties)).await {
             Ok(lease) => self.bind(lease),
             Err(_) if active.binding.lease.has_failed() => return None,
             Err(_) => active.binding.clone(),
@@ -107,7 +107,7 @@ impl Connector {
         let route = TopicRoute { cluster: target, ..route.clone() };
         let config = self.config_for(&route).map_err(|error| error.to_string())?;
         let key = self.key(route.cluster, config.properties);
-        let lease = shared.clients.lease(key).await.map_err(|error| error.to_string())?;
+        let lease = self.lease(key).await.map_err(|error| error.to_string())?;
         self.pipeline.fetch_metadata(&lease).await.map_err(|error| error.reason)?;
         let (client, topic) = (lease.client().clone(), self.pipeline.name.clone());
         let timeout = shared.config.options.metadata_timeout;
@@ -183,6 +183,10 @@ impl Connector {
     fn key(&self, cluster: Arc<ClusterSpec>, properties: Vec<(String, String)>) -> ClientKey {
         let partitioner = self.pipeline.shared.config.options.partitioners.get(&self.pipeline.name).cloned();
         ClientKey { cluster, properties, generation: self.generation.load(Ordering::Acquire), partitioner }
+    }
+
+    async fn lease(&self, key: ClientKey) -> Result<ClientLease, LeaseError> {
+        self.pipeline.shared.clients.lease(key, &self.pipeline.name).await
     }
 
     /// Returns the current binding if it is on the same client, or else a new one.

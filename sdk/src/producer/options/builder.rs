@@ -41,6 +41,7 @@ pub struct ProducerOptions {
     cluster_floor: u8,
     cluster_ceiling: u8,
     pub(crate) max_block: Duration,
+    pub(crate) topics_per_client: usize,
     pub(crate) idle_timeout: Duration,
     pub(crate) switch_stall: Duration,
     pub(crate) switch_limit: Duration,
@@ -71,6 +72,7 @@ impl Default for ProducerOptions {
             cluster_floor: 12,
             cluster_ceiling: 75,
             max_block: Duration::from_secs(10),
+            topics_per_client: 500,
             idle_timeout: Duration::from_secs(60),
             switch_stall: Duration::from_secs(1),
             switch_limit: Duration::from_secs(5),
@@ -227,6 +229,17 @@ impl ProducerOptions {
         self
     }
 
+    /// Sets how many topics with the same cluster and settings share a client. Default: 500. Further topics get another
+    /// client, and a topic that has left a client counts until that client is closed.
+    ///
+    /// librdkafka's CPU time per topic grows with the topics of a client. A higher limit costs CPU time, and saves a
+    /// thread and a connection per broker for each client that is not needed.
+    #[must_use]
+    pub fn topics_per_client(mut self, topics: usize) -> Self {
+        self.topics_per_client = topics;
+        self
+    }
+
     /// Sets how long a client that no topic uses stays open, in case a topic returns to it. Default: 60 s. An open
     /// client keeps its connections and threads.
     #[must_use]
@@ -258,6 +271,9 @@ impl ProducerOptions {
     pub fn build(mut self) -> Result<ProducerConfig, ProducerConfigError> {
         if let Some(error) = self.error.take() {
             return Err(error);
+        }
+        if self.topics_per_client == 0 {
+            return Err(invalid("topics_per_client", "0", "at least 1"));
         }
         let shares = self.shares()?;
         let effective = self.check_buffer(self.buffer)?;

@@ -21,6 +21,9 @@ pub(crate) const KEYS: &[Key<ProducerOptions>] = &[
     Key::count("cluster_floor", 0..=100, |options, percent| options.cluster_floor(narrow(percent))),
     Key::count("cluster_ceiling", 1..=100, |options, percent| options.cluster_ceiling(narrow(percent))),
     Key::time("max_block", Duration::ZERO..=HOUR, ProducerOptions::max_block),
+    Key::count("topics_per_client", 1..=1_000_000, |options, topics| {
+        options.topics_per_client(usize::try_from(topics).unwrap_or(usize::MAX))
+    }),
     Key::time("idle_timeout", Duration::ZERO..=HOUR, ProducerOptions::idle_timeout),
     Key::time("switch_stall", MILLISECOND..=HOUR, ProducerOptions::switch_stall),
     Key::time("switch_limit", MILLISECOND..=HOUR, ProducerOptions::switch_limit),

@@ -40,11 +40,7 @@ impl ProducerShared {
         let (options, counters) = (&config.options, Arc::new(Counters::default()));
         Self {
             pool: Arc::new(BufferPool::new(options.buffer, options.block_size, config.shares)),
-            clients: ClientCache::new(
-                engine,
-                options.client_id.clone().unwrap_or_default(),
-                counters.clone(),
-            ),
+            clients: ClientCache::new(engine, options, counters.clone()),
             counters,
             client_failed: Arc::default(),
             metadata_fetched: Arc::default(),

@@ -147,7 +147,8 @@ pub struct HeldTopic {
     pub oldest: Duration,
 }
 
-/// Statistics of one client. Topics with the same cluster and settings share a client.
+/// Statistics of one client. Topics with the same cluster and settings share a client, up to
+/// [`topics_per_client`](crate::producer::ProducerOptions::topics_per_client).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]

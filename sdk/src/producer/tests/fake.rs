@@ -1,7 +1,7 @@
 //! A fake engine whose delivery reports are triggered by the test.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     fmt,
     sync::{
         Arc, Weak,
@@ -96,6 +96,8 @@ pub(super) struct FakeCluster {
 #[derive(Debug, Default)]
 pub(super) struct FakeClient {
     bootstrap: String,
+    /// The topics that the client has been asked about or has sent to.
+    topics: Mutex<BTreeSet<String>>,
     cluster: Arc<FakeCluster>,
     queue: Mutex<VecDeque<(Message, Ticket)>>,
     /// Recalled records, which still reach the cluster.
@@ -200,6 +202,11 @@ impl FakeCluster {
         self.warmed.lock().clone()
     }
 
+    /// Returns the topics that each client has seen, oldest client first.
+    pub(super) fn topics_by_client(&self) -> Vec<Vec<String>> {
+        self.clients().iter().map(|client| client.topics.lock().iter().cloned().collect()).collect()
+    }
+
     pub(super) fn closed(&self) -> usize {
         self.closed.load(Ordering::SeqCst)
     }
@@ -286,7 +293,8 @@ impl Engine for FakeEngine {
 }
 
 impl ProducerClient for FakeClient {
-    fn produce(&self, _: &TopicName, message: Message, ticket: Ticket) -> Result<(), Refused> {
+    fn produce(&self, topic: &TopicName, message: Message, ticket: Ticket) -> Result<(), Refused> {
+        self.topics.lock().insert(topic.to_string());
         if let Some(error) = self.fatal().or_else(|| self.cluster.refusals.lock().pop_front()) {
             return Err(Refused { error, message, ticket });
         }
@@ -328,6 +336,7 @@ impl ProducerClient for FakeClient {
 
     fn warm(&self, topic: &TopicName, limit: Duration) -> Result<TopicInfo, EngineError> {
         self.cluster.warmed.lock().push(topic.to_string());
+        self.topics.lock().insert(topic.to_string());
         let together = self.cluster.warming.fetch_add(1, Ordering::SeqCst) + 1;
         self.cluster.warming_most.fetch_max(together, Ordering::SeqCst);
         let patience = *self.cluster.slow_to_warm.lock();

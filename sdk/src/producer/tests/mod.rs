@@ -14,6 +14,7 @@ mod replacement;
 mod send_methods;
 mod sending;
 mod switching;
+mod topic_limit;
 mod waits;
 
 use std::{
