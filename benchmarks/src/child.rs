@@ -55,6 +55,10 @@ impl ChildProcess {
         Ok(Self { child, requests, responses })
     }
 
+    pub(crate) fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     pub(crate) fn send(&mut self, request: &str) -> Result<(), Failure> {
         let requests = self.requests.as_mut().ok_or("the process is shutting down")?;
         Ok(writeln!(requests, "{request}")?)

@@ -37,6 +37,14 @@ impl Cluster {
         }
     }
 
+    /// Returns the process id of a mock cluster.
+    pub(crate) fn mock_process(&self) -> Option<u32> {
+        match &self.servers {
+            Servers::Kafka(_) => None,
+            Servers::Mock(mock) => Some(mock.process.id()),
+        }
+    }
+
     /// Creates a topic with a new name, and returns the name.
     pub(crate) fn create_topic(&mut self, work: &str, partitions: i32) -> Result<String, Failure> {
         self.topics += 1;

@@ -20,12 +20,12 @@ use super::{
     protocol::{END, FOLLOW, REACH, Reached, SendStats, Started},
     size::{Size, topic},
 };
-use crate::{Failure, registry::cluster_name, workloads};
+use crate::{Failure, registry::cluster_name, stopwatch::Stopwatch, workloads};
 
 /// The number of topics resolved concurrently.
 const PARALLEL: usize = 64;
-const SEND_INTERVAL: Duration = Duration::from_millis(1);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const SEND_INTERVAL: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts the instance, reports that, and serves requests until standard input closes.
@@ -66,16 +66,21 @@ async fn start(zms: &Zms, size: &Size, connected_ms: u128) -> Result<(Vec<Produc
     send_to(zms, 0..size.clusters).await?;
     let first = Resources::now();
 
-    let clock = Instant::now();
+    let stopwatch = Stopwatch::start();
     let producers = stream::iter(0..size.topics).map(async |number| zms.producer(&topic(number)).await);
     let producers: Vec<Producer> = producers.buffered(PARALLEL).try_collect().await?;
-    let (known_ms, known) = (clock.elapsed().as_millis(), Resources::now());
+    let (sample, known) = (stopwatch.stop(size.topics.try_into()?), Resources::now());
+    let (known_ms, known_cpu) = (sample.wall.as_millis(), sample.cpu);
 
-    let clock = Instant::now();
+    let stopwatch = Stopwatch::start();
     send_to(zms, size.in_use()).await?;
-    let (used_ms, used) = (clock.elapsed().as_millis(), Resources::now());
+    let (sample, used) = (stopwatch.stop(size.busy.try_into()?), Resources::now());
+    let (used_ms, used_cpu) = (sample.wall.as_millis(), sample.cpu);
     let topics = size.topics;
-    Ok((producers, Started { topics, connected_ms, first, known_ms, known, used_ms, used }))
+    Ok((
+        producers,
+        Started { topics, connected_ms, first, known_ms, known_cpu, known, used_ms, used_cpu, used },
+    ))
 }
 
 async fn send_to(zms: &Zms, topics: Range<usize>) -> Result<(), Failure> {
@@ -101,19 +106,15 @@ fn next_clusters(size: &Size) -> Result<Vec<ClusterName>, Failure> {
 
 /// Waits until every watched topic has its new cluster, and returns the time in nanoseconds since the Unix epoch.
 async fn until_rerouted(producers: &[Producer], next: &[ClusterName]) -> u64 {
-    let followed = producers.iter().zip(next).filter(|(producer, _)| producer.cluster().is_some());
-    let mut waiting: Vec<_> = followed.collect();
-    loop {
-        waiting.retain(|(producer, next)| producer.cluster().as_ref() != Some(*next));
-        if waiting.is_empty() {
-            return workloads::now();
+    for (producer, next) in producers.iter().zip(next) {
+        while producer.cluster().is_some_and(|cluster| cluster != *next) {
+            sleep(POLL_INTERVAL).await;
         }
-        sleep(POLL_INTERVAL).await;
     }
+    workloads::now()
 }
 
-/// One in this many unwatched topics gets a message after the change. Each needs a metadata request, whose cost grows
-/// with the client's number of topics.
+/// One in this many unwatched topics gets a message after the change.
 const SAMPLE: usize = 16;
 
 /// Sends a first message to a sample of the unwatched topics.

@@ -1,6 +1,9 @@
 //! The requests to an instance, and its responses as lines of JSON.
 
-use std::{fmt, time::Instant};
+use std::{
+    fmt,
+    time::{Duration, Instant},
+};
 
 use serde::{Deserialize, Serialize};
 use zms_integration_tests::resources::Resources;
@@ -23,9 +26,14 @@ pub(super) struct Started {
     pub(super) first: Resources,
     /// The time to resolve all topics.
     pub(super) known_ms: u128,
+    /// CPU times are zero if an earlier build does not report them.
+    #[serde(default)]
+    pub(super) known_cpu: Duration,
     pub(super) known: Resources,
     /// The time until every busy topic had its first message acknowledged.
     pub(super) used_ms: u128,
+    #[serde(default)]
+    pub(super) used_cpu: Duration,
     pub(super) used: Resources,
 }
 
@@ -35,12 +43,6 @@ impl Started {
     pub(super) fn bytes_per_topic(&self) -> f64 {
         self.known.resident.saturating_sub(self.first.resident) as f64 / self.topics as f64
     }
-
-    /// Returns the number of librdkafka threads added by topics rather than clusters.
-    #[expect(clippy::cast_precision_loss, reason = "the figures are only printed")]
-    pub(super) fn threads_by_topics(&self) -> f64 {
-        self.used.kafka_threads.saturating_sub(self.first.kafka_threads) as f64
-    }
 }
 
 impl fmt::Display for Started {
@@ -48,10 +50,10 @@ impl fmt::Display for Started {
         let Self { connected_ms, known_ms, used_ms, .. } = self;
         write!(f, "connected={connected_ms}ms known={known_ms}ms used={used_ms}ms")?;
         for (when, now) in [("first", self.first), ("known", self.known), ("used", self.used)] {
-            let Resources { threads, kafka_threads, sockets, resident, .. } = now;
+            let Resources { threads, kafka_threads, kafka_clients, sockets, resident } = now;
             write!(
                 f,
-                "\n  {when}: threads={threads} kafka_threads={kafka_threads} sockets={sockets} rss={}KiB",
+                "\n  {when}: clients={kafka_clients} threads={threads} kafka_threads={kafka_threads} sockets={sockets} rss={}KiB",
                 resident / 1024
             )?;
         }

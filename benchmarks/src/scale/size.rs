@@ -4,17 +4,17 @@ use std::{fmt, ops::Range};
 
 use clap::Args;
 
-/// The numbers of topics and clusters.
+/// The numbers of topics and clusters in one run.
 #[derive(Args, Clone, Copy)]
 pub(crate) struct Size {
     /// Topics that each instance knows.
-    #[arg(long, default_value_t = 10_000)]
+    #[arg(long)]
     pub(super) topics: usize,
     /// How many of the topics it sends to.
-    #[arg(long, default_value_t = 2_000)]
+    #[arg(long)]
     pub(super) busy: usize,
     /// Clusters that the topics are spread over.
-    #[arg(long, default_value_t = 4, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(2..=16))]
+    #[arg(long)]
     pub(super) clusters: usize,
 }
 
