@@ -4,6 +4,7 @@
 //! its CPU time is that of one client.
 
 mod allocations;
+mod chart;
 mod child;
 mod cluster;
 mod copy;
@@ -53,6 +54,8 @@ enum Command {
     IdleInstance { job: String },
     /// Measure startup, memory, threads and rerouting time with many topics.
     Scale(scale::ScaleArgs),
+    /// Draw the results of `--json` as an SVG chart of the SDK's ratios to rdkafka.
+    Chart(chart::ChartArgs),
     /// Run one service instance for `scale`.
     #[command(hide = true)]
     Instance {
@@ -74,8 +77,9 @@ enum Command {
 /// Selects the benchmarks and the number of runs.
 #[derive(Args)]
 pub(crate) struct BenchArgs {
-    /// A workload from `list`, or `all`.
-    name: Option<String>,
+    /// Workloads from `list`, or `all`. They run one after another on the same servers.
+    #[arg(value_name = "NAME")]
+    names: Vec<String>,
     /// Runs per side, after one warm-up run.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     runs: u32,
@@ -117,7 +121,7 @@ fn main() -> ExitCode {
 
 fn run(cli: Cli) -> Result<(), Failure> {
     match cli.command {
-        None if cli.bench.name.is_some() => runner::run(&cli.bench),
+        None if !cli.bench.names.is_empty() => runner::run(&cli.bench),
         None | Some(Command::List) => {
             print!("{}", report::list(workloads::ALL));
             Ok(())
@@ -126,6 +130,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Some(Command::Idle(arguments)) => idle::run(&arguments),
         Some(Command::IdleInstance { job }) => idle::serve(&job),
         Some(Command::Scale(arguments)) => scale::run(&arguments),
+        Some(Command::Chart(arguments)) => chart::run(&arguments),
         Some(Command::Instance { registry, size }) => scale::serve(&registry, &size),
         Some(Command::Measure { job }) => {
             let job = Job::from_json(&job)?;
@@ -160,8 +165,8 @@ mod tests {
         for line in lines {
             let parsed = Cli::try_parse_from(&line.words[1..]);
             let cli = parsed.unwrap_or_else(|error| panic!("{}: {error}", line.place));
-            if let Some(name) = cli.bench.name.filter(|name| name != "all") {
-                assert!(Workload::named(&name).is_ok(), "{}: {name}", line.place);
+            for name in cli.bench.names.iter().filter(|name| *name != "all") {
+                assert!(Workload::named(name).is_ok(), "{}: {name}", line.place);
             }
         }
     }

@@ -137,7 +137,7 @@ impl Comparison {
     }
 
     fn to_json(&self) -> Result<Value, Failure> {
-        let ratio = self.ratio()?;
+        let (ratio, cpu_ratio) = (self.ratio()?, self.cpu_ratio()?);
         let runs = self
             .runs
             .iter()
@@ -146,10 +146,13 @@ impl Comparison {
             "work": self.work.name,
             "first": self.first,
             "incumbent": self.incumbent.name,
+            "description": self.incumbent.what,
+            "metric": format!("{:?}", self.work.metric).to_lowercase(),
             "settings": describe_settings(self.work),
             "ratio": ratio.median,
             "spread": [ratio.min, ratio.max],
-            "cpu_ratio": self.cpu_ratio()?.median,
+            "cpu_ratio": cpu_ratio.median,
+            "cpu_spread": [cpu_ratio.min, cpu_ratio.max],
             "cpu_goal": self.incumbent.cpu_goal.map(|goal| goal.to_string()),
             "goal": self.incumbent.goal.to_string(),
             "verdict": self.verdict()?,
@@ -165,6 +168,8 @@ pub(crate) fn to_json(results: &Results, arguments: &BenchArgs) -> Result<Value,
     Ok(json!({
         "machine": machine(),
         "cluster": describe_cluster(arguments),
+        "mock": arguments.mock,
+        "buffer": arguments.buffer,
         "runs": arguments.runs,
         "standings": standings?,
         "comparisons": comparisons?,

@@ -32,9 +32,10 @@ pub(crate) fn run(arguments: &BenchArgs) -> Result<(), Failure> {
         }
         results.standings.push(standing);
         results.comparisons.extend(comparisons);
-    }
-    if let Some(file) = &arguments.json {
-        std::fs::write(file, format!("{:#}\n", report::to_json(&results, arguments)?))?;
+        // After each workload, so that a later failure does not lose these results.
+        if let Some(file) = &arguments.json {
+            std::fs::write(file, format!("{:#}\n", report::to_json(&results, arguments)?))?;
+        }
     }
     Ok(())
 }
@@ -70,10 +71,13 @@ impl Contest {
 
 /// Returns the selected workloads and incumbents. Errors are reported before anything is measured.
 fn selected(arguments: &BenchArgs) -> Result<Vec<Contest>, Failure> {
-    let workloads: Vec<&Workload> = match arguments.name.as_deref().unwrap_or("all") {
-        "all" => workloads::ALL.iter().collect(),
-        name => vec![Workload::named(name)?],
-    };
+    let mut workloads: Vec<&Workload> = Vec::new();
+    for name in &arguments.names {
+        match name.as_str() {
+            "all" => workloads.extend(workloads::ALL),
+            name => workloads.push(Workload::named(name)?),
+        }
+    }
     let mut contests = Vec::new();
     for work in workloads {
         work.messages(arguments.messages, arguments.mock)?;
@@ -218,5 +222,21 @@ impl Runner<'_> {
 
     fn add_group(&mut self, job: &Job) -> Result<(), Failure> {
         self.servers()?.registry.add_group(&job.group, &job.topic)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::Cli;
+
+    #[test]
+    fn several_workloads_run_in_the_order_of_their_names() {
+        let select = |words: &[&str]| selected(&Cli::parse_from(words).bench);
+        let contests = select(&["bench", "consume", "route", "--runs", "1"]).unwrap();
+        assert_eq!(contests.iter().map(|it| it.work.name).collect::<Vec<_>>(), ["consume", "route"]);
+        assert!(select(&["bench", "consume", "nothing"]).is_err());
     }
 }

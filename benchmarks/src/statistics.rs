@@ -57,11 +57,14 @@ pub(crate) enum Goal {
 impl Goal {
     /// Returns `ok` if the median meets the goal, and otherwise `short`.
     pub(crate) fn verdict(self, range: Range) -> &'static str {
-        let met = match self {
-            Self::AtLeast(goal) => range.median >= goal,
-            Self::AtMost(goal) => range.median <= goal,
-        };
-        if met { "ok" } else { "short" }
+        if self.is_met(range.median) { "ok" } else { "short" }
+    }
+
+    pub(crate) fn is_met(self, figure: f64) -> bool {
+        match self {
+            Self::AtLeast(goal) => figure >= goal,
+            Self::AtMost(goal) => figure <= goal,
+        }
     }
 }
 
