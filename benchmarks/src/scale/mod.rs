@@ -129,7 +129,9 @@ fn measure(size: &Size, old: Option<&Path>, servers: &Servers) -> Result<[Cost; 
         }
     }
     let of_each = |figure: fn(&Instance) -> f64| instances.iter().map(figure).collect();
-    print_verdict("bytes_per_unused_topic", of_each(|it| it.started.bytes_per_topic()), 2048.0)?;
+    if !unused.is_empty() {
+        print_verdict("bytes_per_unused_topic", of_each(|it| it.started.bytes_per_topic()), 2048.0)?;
+    }
     print_verdict("reroute_seconds", of_each(|it| it.cost.reroute.as_secs_f64()), 10.0)?;
     Ok(instances.map(|instance| instance.cost))
 }
