@@ -10,7 +10,8 @@ use clap::{Parser, Subcommand, ValueEnum as _};
 use futures_util::{StreamExt as _, stream};
 use zms_integration_tests::deployment::Deployment;
 use zms_integration_tests::migration::{
-    ChaosKind, FaultPlan, Load, Switch, drain, java_pause, migrate_back_and_forth, run_chaos,
+    ChaosKind, FaultPlan, Load, Switch, drain, java_pause, migrate_back_and_forth, reopen_back_and_forth,
+    run_chaos,
 };
 use zms_integration_tests::multiprocess::{Pauses, ProcessSpec};
 use zms_integration_tests::services::{KafkaCluster, KafkaVersion, Shared};
@@ -29,13 +30,14 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Migrate a topic of 8 partitions back and forth, and measure how long sends and handlers pause.
+    /// Migrate a topic of 8 partitions back and forth, and measure how long sends and handlers pause, beside plain
+    /// rdkafka clients that close and reopen without a fence.
     Migrate {
         /// Number of migrations. Every second one goes back.
         #[arg(long, default_value_t = 10)]
         runs: usize,
         /// Messages per second, from four producers. Two groups of two members consume them.
-        #[arg(long, default_value_t = 10_000)]
+        #[arg(long, default_value_t = 1_000)]
         rate: u64,
         /// Measure one Java producer and two Java consumers instead, and compare with a switch by ZMS's console.
         #[arg(long)]
@@ -108,14 +110,21 @@ async fn migrate(runs: usize, rate: u64) -> Outcome {
     let deployment = Deployment::shared().await;
     let load = Load { producers: 4, rate, groups: 2, members: 2 };
     let report = migrate_back_and_forth(&program()?, &deployment, load, runs).await;
-    println!("run   longest send  longest time without a handler call");
-    for (number, pauses) in (1..).zip(&report.migrations) {
-        println!("{number:4}  {:9} ms  {:9} ms", pauses.send.as_millis(), pauses.gap.as_millis());
+    let peer = reopen_back_and_forth(&program()?, &deployment, load, runs).await;
+    println!("The send pause is the longest time from a send to its acknowledgement.");
+    println!("The handler pause is the longest time without a handler call in a group.");
+    println!("      ordered migration          close and reopen");
+    println!("run   send pause  handler pause  send pause  handler pause");
+    for (number, (ours, theirs)) in (1..).zip(report.migrations.iter().zip(&peer.migrations)) {
+        let [a, b, c, d] = [ours.send, ours.gap, theirs.send, theirs.gap].map(|pause| pause.as_millis());
+        println!("{number:3}   {a:7} ms  {b:10} ms  {c:7} ms  {d:10} ms");
     }
-    let of = |part: fn(&Pauses) -> Duration| median_and_range(report.migrations.iter().map(part).collect());
-    println!("longest send of a migration: {}", of(|each| each.send));
-    println!("longest time without a handler call: {}", of(|each| each.gap));
-    println!("{report}");
+    for (name, report) in [("ordered migration", &report), ("close and reopen with plain rdkafka", &peer)] {
+        let of =
+            |part: fn(&Pauses) -> Duration| median_and_range(report.migrations.iter().map(part).collect());
+        println!("{name}:\n  send pause: {}", of(|each| each.send));
+        println!("  handler pause: {}\n  {report}", of(|each| each.gap));
+    }
     report.verdict()?;
     Ok(())
 }

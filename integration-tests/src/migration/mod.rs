@@ -11,7 +11,7 @@ pub use chaos::{ChaosReport, run_chaos};
 pub use drain::{DrainReport, drain};
 pub use fault_plan::{ChaosKind, Fault, FaultPlan, FaultTarget, ScheduledFault};
 pub use java_pause::{JavaPause, Switch, java_pause};
-pub use round_trip::{Load, migrate_back_and_forth, wait_for_exit};
+pub use round_trip::{Load, migrate_back_and_forth, reopen_back_and_forth, wait_for_exit};
 
 use crate::guarantees::Check;
 use crate::multiprocess::{Process, ProcessWorkload, WorkloadReport};

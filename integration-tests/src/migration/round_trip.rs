@@ -36,19 +36,8 @@ pub async fn migrate_back_and_forth(
     migrations: usize,
 ) -> WorkloadReport {
     let workload = ProcessWorkload::new(program, deployment, PARTITIONS, load.groups).await;
-    let mut members = Vec::new();
-    for group in workload.groups() {
-        for number in 0..load.members {
-            let role = Role::Consume { group: group.to_string(), handler_time: Duration::ZERO };
-            members.push(workload.start(&format!("{group}-member-{number}"), role).await);
-        }
-    }
-    let mut producers = Vec::new();
-    let rate = load.rate / u64::try_from(load.producers).unwrap_or(1);
-    for number in 0..load.producers {
-        producers.push(workload.start(&format!("producer-{number}"), Role::Produce { rate }).await);
-    }
-
+    let consume = |group| Role::Consume { group, handler_time: Duration::ZERO };
+    let (producers, members) = start_clients(&workload, load, |rate| Role::Produce { rate }, consume).await;
     let names: Vec<String> = deployment.clusters().iter().map(|(name, _)| name.to_string()).collect();
     // About two seconds of traffic before each migration, so that it meets running clients and existing data.
     let warm_up = 2 * load.rate;
@@ -63,6 +52,68 @@ pub async fn migrate_back_and_forth(
         workload.until_handled(warm_up, to).await;
     }
     finish(workload, producers, members, Check::CLEAN).await
+}
+
+/// The peer of [`migrate_back_and_forth`]: changes the entries of the topic and then of its groups, `switches` times, while
+/// plain rdkafka clients follow them without a fence. The report counts what that loses and reorders.
+///
+/// # Panics
+/// If the clients do not follow in time.
+pub async fn reopen_back_and_forth(
+    program: &Path,
+    deployment: &Deployment,
+    load: Load,
+    switches: usize,
+) -> WorkloadReport {
+    let workload = ProcessWorkload::new(program, deployment, PARTITIONS, load.groups).await;
+    let consume = |group| Role::PlainConsume { group };
+    let (producers, members) =
+        start_clients(&workload, load, |rate| Role::PlainProduce { rate }, consume).await;
+    let names: Vec<String> = deployment.clusters().iter().map(|(name, _)| name.to_string()).collect();
+    let warm_up = 2 * load.rate;
+    workload.until_handled(warm_up, &names[0]).await;
+    for number in 0..switches {
+        let to = &names[(number + 1) % 2];
+        let switch = async {
+            deployment.set_topic_cluster(workload.topic(), to).await;
+            for group in workload.groups() {
+                deployment.set_group_cluster(group, to).await;
+            }
+            workload.until_handled(warm_up, to).await;
+        };
+        workload.as_migration(switch).await;
+        workload.until_handled(warm_up, to).await;
+    }
+    for producer in producers {
+        producer.finish().await;
+    }
+    workload.until_nothing_is_handled(Duration::from_secs(2)).await;
+    for member in members {
+        member.finish().await;
+    }
+    workload.check(&[])
+}
+
+/// Returns the producers and the members.
+async fn start_clients(
+    workload: &ProcessWorkload,
+    load: Load,
+    produce: fn(u64) -> Role,
+    consume: fn(String) -> Role,
+) -> (Vec<Process>, Vec<Process>) {
+    let mut members = Vec::new();
+    for group in workload.groups() {
+        for number in 0..load.members {
+            members
+                .push(workload.start(&format!("{group}-member-{number}"), consume(group.to_string())).await);
+        }
+    }
+    let mut producers = Vec::new();
+    let rate = load.rate / u64::try_from(load.producers).unwrap_or(1);
+    for number in 0..load.producers {
+        producers.push(workload.start(&format!("producer-{number}"), produce(rate)).await);
+    }
+    (producers, members)
 }
 
 /// Waits for a coordinator process to exit, for up to five times the usual timeout.

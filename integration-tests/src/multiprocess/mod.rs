@@ -5,6 +5,7 @@ mod coordinator;
 pub mod journal;
 mod journal_set;
 mod monitor;
+mod plain;
 mod process;
 mod report;
 mod role;
@@ -20,7 +21,7 @@ use zms_core::migration::{Phase, Record};
 use zms_sdk::spi::SharedRegistry;
 use zms_sdk::{GroupName, TopicName};
 
-use journal::Journal;
+use journal::{Entry, Journal, now};
 use journal_set::{JournalScope, JournalSet};
 use monitor::MigrationMonitor;
 
@@ -44,6 +45,7 @@ pub struct ProcessWorkload {
     topic: TopicName,
     groups: Vec<GroupName>,
     journals: Mutex<JournalSet>,
+    phases: Arc<Journal>,
     monitor: MigrationMonitor,
 }
 
@@ -73,7 +75,7 @@ impl ProcessWorkload {
                 create_journal(JournalScope::Group(group.to_string()), &format!("offsets-of-{group}"));
             (deployment.offset_queries(&topic, group, partitions), journal)
         });
-        let monitor = MigrationMonitor::start(deployment, &topic, phases, offsets.collect());
+        let monitor = MigrationMonitor::start(deployment, &topic, Arc::clone(&phases), offsets.collect());
         Self {
             program: program.to_owned(),
             connect: deployment.connect_string().to_owned(),
@@ -82,6 +84,7 @@ impl ProcessWorkload {
             topic,
             groups: names,
             journals: Mutex::new(journals),
+            phases,
             monitor,
         }
     }
@@ -109,10 +112,7 @@ impl ProcessWorkload {
     /// # Panics
     /// If the process does not become ready.
     pub async fn start_with_registry(&self, connect: &str, name: &str, role: Role) -> Process {
-        let group = match &role {
-            Role::Consume { group, .. } => Some(group.clone()),
-            Role::Produce { .. } | Role::Coordinate { .. } => None,
-        };
+        let group = role.group().map(str::to_owned);
         let (connect, topic) = (connect.to_owned(), self.topic.to_string());
         let spec = |journal| ProcessSpec { connect, name: name.to_owned(), topic, journal, role };
         let command = |journal: PathBuf| {
@@ -159,6 +159,29 @@ impl ProcessWorkload {
         };
         let before = handled();
         eventually(&format!("messages are handled on {cluster}"), || handled() >= before + more).await;
+    }
+
+    /// Runs `switch`, and reports the pauses that overlap it as those of a migration.
+    pub async fn as_migration(&self, switch: impl Future<Output = ()>) {
+        let enter = |phase: Phase| {
+            self.phases.append(&Entry::Entered { at: now(), phase: phase.to_string(), round: 0 });
+        };
+        enter(Phase::Drain);
+        switch.await;
+        enter(Phase::Idle);
+    }
+
+    /// Waits until every group has handled everything acknowledged so far, or nothing more for `patience`.
+    pub async fn until_nothing_is_handled(&self, patience: Duration) {
+        let outstanding = || {
+            self.journals.lock().poll();
+            self.journals.lock().outstanding()
+        };
+        let mut before = u64::MAX;
+        while (1..before).contains(&outstanding()) {
+            before = outstanding();
+            tokio::time::sleep(patience).await;
+        }
     }
 
     /// Returns the record of the topic's current or last migration.

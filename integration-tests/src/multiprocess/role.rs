@@ -21,8 +21,13 @@ use crate::deployment::CLOSE_TIMEOUT;
 use crate::guarantees::Record;
 use crate::wait::eventually;
 
-const KEYS: u64 = 64;
-const TICK: Duration = Duration::from_millis(10);
+pub(super) const KEYS: u64 = 64;
+pub(super) const TICK: Duration = Duration::from_millis(10);
+
+/// Returns the number of messages that a producer has sent after `ticks`.
+pub(super) fn sends_due(rate: u64, ticks: u32) -> u64 {
+    (rate * u64::from(ticks)).div_ceil(100)
+}
 
 /// The specification of one child process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -44,7 +49,7 @@ pub struct ProcessSpec {
 pub enum Role {
     /// Sends numbered messages over 64 keys.
     Produce {
-        /// Messages per second, rounded up to a multiple of 100.
+        /// Messages per second.
         rate: u64,
     },
     /// Consumes as a group member with four workers.
@@ -56,6 +61,26 @@ pub enum Role {
     },
     /// Coordinates a migration, and exits when it ends.
     Coordinate(MigrationTask),
+    /// Like [`Produce`](Self::Produce), with a plain rdkafka producer that reopens when the topic's entry changes.
+    PlainProduce {
+        /// Messages per second.
+        rate: u64,
+    },
+    /// Consumes with a plain rdkafka consumer that reopens when the group's entry changes.
+    PlainConsume {
+        /// The group.
+        group: String,
+    },
+}
+
+impl Role {
+    /// Returns the group of a consumer.
+    pub(super) fn group(&self) -> Option<&str> {
+        match self {
+            Self::Consume { group, .. } | Self::PlainConsume { group } => Some(group),
+            Self::Produce { .. } | Self::PlainProduce { .. } | Self::Coordinate(_) => None,
+        }
+    }
 }
 
 impl ProcessSpec {
@@ -71,10 +96,13 @@ impl ProcessSpec {
         if let Role::Coordinate(task) = &self.role {
             return task.run(&self.connect, &self.name, &self.topic, stop).await;
         }
+        if let Role::PlainProduce { .. } | Role::PlainConsume { .. } = self.role {
+            return super::plain::run(self, stop).await;
+        }
         let journal = Arc::new(Journal::open(&self.journal)?);
         let zms = self.connect().await?;
         match self.role {
-            Role::Coordinate(_) => {}
+            Role::Coordinate(_) | Role::PlainProduce { .. } | Role::PlainConsume { .. } => {}
             Role::Produce { rate } => {
                 let producer = zms.producer(&self.topic).await?;
                 SendLoop { name: self.name, producer, journal, in_flight: Arc::default() }
@@ -115,12 +143,12 @@ impl SendLoop {
     /// Sends without waiting for results.
     async fn run(self, rate: u64, mut stop: oneshot::Receiver<()>) {
         let mut ticks = tokio::time::interval(TICK);
-        let sends_per_tick = rate.div_ceil(100);
-        let mut next = 0_u64..;
+        let mut tick = 0;
         print_line(READY);
         while stop.try_recv().is_err_and(|error| error == oneshot::error::TryRecvError::Empty) {
             ticks.tick().await;
-            for index in next.by_ref().take(usize::try_from(sends_per_tick).unwrap_or(usize::MAX)) {
+            tick += 1;
+            for index in sends_due(rate, tick - 1)..sends_due(rate, tick) {
                 self.send(index % KEYS, index / KEYS).await;
             }
         }
