@@ -191,8 +191,9 @@ impl Driver {
     async fn read(&mut self) -> Result<ObservedState, MigrationError> {
         loop {
             let reader = Reader::new(&self.shared.registry, &self.shared.groups, Some(&self.wake));
-            match reader.read(&self.topic).await {
-                Ok(mut state) => {
+            match Box::pin(reader.read_with_ranges(&self.topic)).await {
+                Ok((mut state, ranges)) => {
+                    self.coordinator.found_acked_ranges(ranges);
                     self.observe_pause(state.migration());
                     self.group_timer.observe(&state);
                     self.standbys.expire(&state);
@@ -408,6 +409,7 @@ fn time_left(blocker: &Blocker) -> Option<Duration> {
     match blocker {
         Blocker::TooSoon { left }
         | Blocker::BackOff { left, .. }
+        | Blocker::WatchingWrites { left, .. }
         | Blocker::EndsYoung { left, .. }
         | Blocker::RollingBack { left }
         | Blocker::Linger { left } => Some(*left),

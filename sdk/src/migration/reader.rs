@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
+use tokio::try_join;
 use zms_core::{
     metadata::{
         GroupMeta, MetaError, TopicMeta,
@@ -10,8 +13,9 @@ use zms_core::{
         path,
     },
     migration::{
-        Client, CutoverOffsets, GroupRecord, History, NodeState, ObservedState, Record, Versioned,
-        registration::RegistrationData,
+        AckedRanges, Client, CutoverOffsets, GroupRecord, History, NodeState, ObservedState, Record,
+        Versioned,
+        registration::{RegistrationData, parse_acked_ranges},
     },
 };
 
@@ -26,6 +30,9 @@ use crate::{
 };
 
 const CONCURRENT_REQUESTS: usize = 32;
+
+/// The parse error of each unreadable znode, by path.
+type Unreadable = Mutex<BTreeMap<String, String>>;
 
 /// Reads the registry's part of an [`ObservedState`].
 pub(super) struct Reader<'a> {
@@ -44,65 +51,97 @@ impl<'a> Reader<'a> {
         Self { registry, groups, wake }
     }
 
-    /// Reads the topic's state. The order of the reads matters.
+    /// Reads the topic's state.
     pub(super) async fn read(&self, topic: &TopicName) -> Result<ObservedState, RegistryError> {
-        let mut state = ObservedState::default();
-        let mut unreadable = BTreeMap::new();
-        state.record = self.read_entry(path::migration(topic), Record::parse, &mut unreadable).await?;
-        state.marks =
-            self.read_entry(path::migration_offsets(topic), CutoverOffsets::parse, &mut unreadable).await?;
-        state.history =
-            self.read_entry(path::migration_history(topic), History::parse, &mut unreadable).await?;
-        for group in self.groups_with_record(topic).await? {
+        Ok(Box::pin(self.read_with_ranges(topic)).await?.0)
+    }
+
+    /// Reads the topic's state, and the ranges that its producers have published.
+    ///
+    /// The order of the stages matters. The reads within a stage are concurrent, because paused producers wait for them.
+    pub(super) async fn read_with_ranges(
+        &self,
+        topic: &TopicName,
+    ) -> Result<(ObservedState, BTreeMap<String, AckedRanges>), RegistryError> {
+        let unreadable = &Unreadable::default();
+        let record = self.read_entry(path::migration(topic), Record::parse, unreadable).await?;
+        let (marks, history, parts) = try_join!(
+            self.read_entry(path::migration_offsets(topic), CutoverOffsets::parse, unreadable),
+            self.read_entry(path::migration_history(topic), History::parse, unreadable),
+            self.read_group_records(topic, unreadable),
+        )?;
+        let entry_path = path::topic(topic);
+        let (entry, groups) = try_join!(
+            self.read_entry(entry_path.clone(), TopicMeta::parse, unreadable),
+            self.read_groups(topic, unreadable),
+        )?;
+        let members = concurrently(groups.keys().cloned().collect(), |group| async move {
+            let clients = self.clients(&path::group(&group), topic).await?;
+            Ok(Some((group, clients)))
+        });
+        let (producers, members) = try_join!(self.registrations(&entry_path, topic), members)?;
+        let ranges = producers.iter().map(|(name, data)| (name.clone(), parse_acked_ranges(data))).collect();
+        let state = ObservedState {
+            record,
+            marks,
+            history,
+            parts,
+            topic: entry.content().cloned(),
+            groups,
+            unreadable: std::mem::take(&mut unreadable.lock()),
+            producers: parse_clients(producers),
+            members,
+            facts: BTreeMap::new(),
+        };
+        Ok((state, ranges))
+    }
+
+    async fn read_group_records(
+        &self,
+        topic: &TopicName,
+        unreadable: &Unreadable,
+    ) -> Result<BTreeMap<GroupName, NodeState<GroupRecord>>, RegistryError> {
+        concurrently(self.groups_with_record(topic).await?, |group| async move {
             let path = path::migration_group(topic, &group);
-            let group_record = self.read_entry(path, GroupRecord::parse, &mut unreadable).await?;
-            state.parts.insert(group, group_record);
-        }
-        let node = self.read_entry(path::topic(topic), TopicMeta::parse, &mut unreadable).await?;
-        state.topic = node.content().cloned();
-        self.read_groups(topic, &mut state, &mut unreadable).await?;
-        state.unreadable = unreadable;
-        state.producers = self.clients(&path::topic(topic), topic).await?;
-        for group in state.groups.keys() {
-            state.members.insert(group.clone(), self.clients(&path::group(group), topic).await?);
-        }
-        Ok(state)
+            Ok(Some((group, self.read_entry(path, GroupRecord::parse, unreadable).await?)))
+        })
+        .await
     }
 
     async fn read_groups(
         &self,
         topic: &TopicName,
-        state: &mut ObservedState,
-        unreadable: &mut BTreeMap<String, String>,
-    ) -> Result<(), RegistryError> {
+        unreadable: &Unreadable,
+    ) -> Result<BTreeMap<GroupName, Versioned<GroupMeta>>, RegistryError> {
+        let mut groups = Vec::new();
         for binding in self.groups.read().await?.values() {
             match binding {
-                Binding::To(group, of) if of.contains(topic) => {
-                    let node =
-                        self.read_entry(path::group(group), GroupMeta::parse_entry, unreadable).await?;
-                    // The coordinator sees and switches only this topic of a group that has several.
-                    let view = node
-                        .content()
-                        .and_then(|node| Some(Versioned::new(node.value.for_topic(topic)?, node.version)));
-                    state.groups.extend(view.map(|view| (group.clone(), view)));
-                }
+                Binding::To(group, of) if of.contains(topic) => groups.push(group.clone()),
                 Binding::Unreadable { path, reason, topics } => {
                     // An unreadable group that belongs to other topics does not block this one.
                     if topics.as_ref().is_none_or(|topics| topics.iter().any(|it| it == topic.as_str())) {
-                        unreadable.insert(path.clone(), reason.clone());
+                        unreadable.lock().insert(path.clone(), reason.clone());
                     }
                 }
                 Binding::To(..) | Binding::Empty => {}
             }
         }
-        Ok(())
+        concurrently(groups, |group| async move {
+            let node = self.read_entry(path::group(&group), GroupMeta::parse_entry, unreadable).await?;
+            // The coordinator sees and switches only this topic of a group that has several.
+            let view = node
+                .content()
+                .and_then(|node| Some(Versioned::new(node.value.for_topic(topic)?, node.version)));
+            Ok(view.map(|view| (group, view)))
+        })
+        .await
     }
 
     async fn read_entry<T>(
         &self,
         path: String,
         parse: impl FnOnce(&str, &[u8]) -> Result<Option<T>, MetaError>,
-        unreadable: &mut BTreeMap<String, String>,
+        unreadable: &Unreadable,
     ) -> Result<NodeState<T>, RegistryError> {
         let Some(node) = self.node(&path).await? else { return Ok(NodeState::Missing) };
         let (parsed, node) = match settings::restore(&**self.registry, &path, node.clone()).await {
@@ -114,7 +153,7 @@ impl<'a> Reader<'a> {
             Ok(Some(value)) => NodeState::There(Versioned::new(value, node.version)),
             Ok(None) => NodeState::Empty(node.version),
             Err(error) => {
-                unreadable.insert(path, error.to_string());
+                unreadable.lock().insert(path, error.to_string());
                 NodeState::Empty(node.version)
             }
         })
@@ -132,14 +171,20 @@ impl<'a> Reader<'a> {
         parent: &str,
         topic: &TopicName,
     ) -> Result<BTreeMap<String, Client>, RegistryError> {
-        let names = self.registry.children(parent).await?.unwrap_or_default();
-        let clients = stream::iter(names).map(|name| async move {
+        Ok(parse_clients(self.registrations(parent, topic).await?))
+    }
+
+    async fn registrations(
+        &self,
+        parent: &str,
+        topic: &TopicName,
+    ) -> Result<BTreeMap<String, Bytes>, RegistryError> {
+        concurrently(self.registry.children(parent).await?.unwrap_or_default(), |name| async move {
             let node = self.node(&format!("{parent}/{name}")).await?;
             let node = node.filter(|node| LiveClient::new(name.clone(), &node.data).is_for_topic(topic));
-            Ok::<_, RegistryError>(node.map(|node| (name, RegistrationData::parse(&node.data))))
-        });
-        let clients: Vec<_> = clients.buffered(CONCURRENT_REQUESTS).try_collect().await?;
-        Ok(clients.into_iter().flatten().collect())
+            Ok(node.map(|node| (name, node.data)))
+        })
+        .await
     }
 
     async fn node(&self, path: &str) -> Result<Option<Node>, RegistryError> {
@@ -151,4 +196,20 @@ impl<'a> Reader<'a> {
             }
         }
     }
+}
+
+fn parse_clients(registrations: BTreeMap<String, Bytes>) -> BTreeMap<String, Client> {
+    registrations.into_iter().map(|(name, data)| (name, RegistrationData::parse(&data))).collect()
+}
+
+/// Reads a value for each key, and leaves out the keys that have none.
+async fn concurrently<K: Ord, V, F>(
+    keys: Vec<K>,
+    read: impl FnMut(K) -> F,
+) -> Result<BTreeMap<K, V>, RegistryError>
+where
+    F: Future<Output = Result<Option<(K, V)>, RegistryError>>,
+{
+    let found: Vec<_> = stream::iter(keys).map(read).buffered(CONCURRENT_REQUESTS).try_collect().await?;
+    Ok(found.into_iter().flatten().collect())
 }

@@ -8,8 +8,8 @@ use zms_core::migration::{CoordinatorConfig, Now};
 use super::{clusters::Clusters, copy::CopyLimits, groups::Groups, inventory::ScanCache};
 use crate::{engine::Engines, registry::port::SharedRegistry, util::clock::unix_ms};
 
-/// The maximum number of topics whose producers one process pauses at a time. A pause takes a few tenths of a
-/// second, during which held records use buffer memory.
+/// The maximum number of topics whose producers one process pauses at a time. Held records use buffer memory
+/// during a pause.
 const MAX_PAUSED_TOPICS: usize = 8;
 
 /// The state that all migrations of a [`Migrator`](super::Migrator) and its clones share.

@@ -10,9 +10,7 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use zms_core::{
-    metadata::name::TopicName, migration::registration::RegistrationData, routing::route::Source,
-};
+use zms_core::{metadata::name::TopicName, routing::route::Source};
 
 use super::{
     adoption::Adoption,
@@ -36,7 +34,7 @@ pub(super) struct Entry {
     /// Held across registry calls.
     pub(super) registration: tokio::sync::Mutex<Registration>,
     /// The latest migration acknowledgement that has not been passed to the registration yet, and its session.
-    pub(super) pending_ack: Mutex<Option<(u64, RegistrationData)>>,
+    pub(super) pending_ack: Mutex<Option<(u64, String)>>,
     /// Held while a route is pushed, so that the routes of one entry are adopted in order.
     pub(super) adoption: tokio::sync::Mutex<Adoption>,
     status: watch::Sender<EntryStatus>,

@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, Weak};
 
-use zms_core::migration::{Write, Written, registration::RegistrationData};
+use zms_core::migration::{AckedRanges, Write, Written, registration::RegistrationData};
 
 use super::{entry::Entry, router::Router};
 use crate::registry::{
@@ -18,7 +18,12 @@ pub(crate) trait MigrationWriter: Send + Sync {
     ///
     /// `session` is that of the acknowledged route. The call is ignored in a later session, whose registration must not
     /// acknowledge anything until a route has been read in that session.
-    fn acknowledge(&self, session: u64, data: RegistrationData);
+    fn acknowledge(&self, session: u64, data: RegistrationData) {
+        self.acknowledge_with(session, &data, &AckedRanges::default());
+    }
+
+    /// Like [`acknowledge`](Self::acknowledge), with a paused producer's ranges.
+    fn acknowledge_with(&self, session: u64, data: &RegistrationData, ranges: &AckedRanges);
 
     /// Applies a write and then triggers a re-read, whatever the outcome.
     fn commit(&self, write: Write) -> BoxFuture<'_, Written>;
@@ -41,9 +46,9 @@ impl EntryWriter {
 }
 
 impl MigrationWriter for EntryWriter {
-    fn acknowledge(&self, session: u64, data: RegistrationData) {
+    fn acknowledge_with(&self, session: u64, data: &RegistrationData, ranges: &AckedRanges) {
         let Some((router, entry)) = self.upgrade() else { return };
-        *entry.pending_ack.lock() = Some((session, data));
+        *entry.pending_ack.lock() = Some((session, data.to_json_with(ranges)));
         router.clone().runtime.spawn(async move {
             if let Err(error) = write_ack(&router, &entry).await {
                 tracing::debug!(entry = %entry.target, %error, "cannot write the acknowledgement; retrying");
@@ -82,8 +87,8 @@ impl MigrationWriter for EntryWriter {
 /// Writes the latest acknowledgement, so the order in which concurrent tasks run does not matter.
 async fn write_ack(router: &Router, entry: &Entry) -> Result<(), RegistryError> {
     let mut registration = entry.registration.lock().await;
-    let Some((session, data)) = entry.pending_ack.lock().take() else { return Ok(()) };
-    if !registration.set_ack(session, &data) {
+    let Some((session, json)) = entry.pending_ack.lock().take() else { return Ok(()) };
+    if !registration.set_ack(session, json) {
         return Ok(());
     }
     let _permit = router.calls.acquire().await;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use zms_core::{
     metadata::name::TopicName,
-    migration::registration::{RegistrationData, RegistrationName, StartedAt},
+    migration::registration::{RegistrationName, StartedAt},
     stats::statistics::is_internal,
 };
 
@@ -58,7 +58,7 @@ impl Registration {
         let path = format!("{}/{name}", target.path());
         let data = target.registration().filter(|_| !is_internal(target.name()));
         let topic = target.share().map(|share| share.topic.clone());
-        let initial = data.map(|data| encode(&data, topic.as_ref()));
+        let initial = data.map(|data| encode(data.to_json(), topic.as_ref()));
         let node = initial.map(|initial| EphemeralNode { path, topic, initial, ack: None, written: None });
         Self { node, created_in: None, may_exist: false, left: false, warned: false }
     }
@@ -115,11 +115,11 @@ impl Registration {
 
     /// Sets the acknowledgement for `session`. Returns `false` if the node does not exist in that session, was removed,
     /// or the entry does not register.
-    pub(super) fn set_ack(&mut self, session: u64, data: &RegistrationData) -> bool {
+    pub(super) fn set_ack(&mut self, session: u64, json: String) -> bool {
         let Some(node) = self.node.as_mut().filter(|_| !self.left && self.created_in == Some(session)) else {
             return false;
         };
-        node.ack = Some((session, encode(data, node.topic.as_ref())));
+        node.ack = Some((session, encode(json, node.topic.as_ref())));
         true
     }
 
@@ -181,8 +181,7 @@ impl Registration {
 }
 
 /// Adds the field `topic`, by which a migration tells the members of its topic from those of the group's other topics.
-fn encode(data: &RegistrationData, topic: Option<&TopicName>) -> Bytes {
-    let json = data.to_json();
+fn encode(json: String, topic: Option<&TopicName>) -> Bytes {
     match topic.zip(json.strip_suffix('}')) {
         // A topic's name needs no escaping.
         Some((topic, fields)) => format!(r#"{fields},"topic":"{topic}"}}"#).into(),
@@ -192,7 +191,10 @@ fn encode(data: &RegistrationData, topic: Option<&TopicName>) -> Bytes {
 
 #[cfg(test)]
 mod tests {
-    use zms_core::{metadata::name::GroupName, migration::registration::Role};
+    use zms_core::{
+        metadata::name::GroupName,
+        migration::registration::{RegistrationData, Role},
+    };
 
     use super::*;
     use crate::registry::MemoryRegistry;

@@ -30,12 +30,13 @@
 //! | `<record>/g-<group>` | [`GroupRecord`] | the coordinator, and consumers when the group switches |
 //! | `<record>/g-upgrade-zmsctl-to-migrate-this-topic` | the guard against coordinators of version 0.1.0 | the driver, through [`Write::guarded`] |
 //! | `<record>/history` | [`History`] | the coordinator |
-//! | a client's registration | [`RegistrationData`](registration::RegistrationData) with an [`Ack`] | the client |
+//! | a client's registration | [`RegistrationData`](registration::RegistrationData) with an [`Ack`], and a paused producer's [`AckedRanges`] | the client |
 //!
 //! An unknown schema or phase parses as [`Phase::Unknown`], and clients hold their traffic rather than guess.
 
 mod accepted_risks;
 mod ack;
+mod acked_ranges;
 mod barrier;
 mod check;
 mod codec;
@@ -63,6 +64,7 @@ pub use self::cutover_offsets::{CutoverOffsets, History, PastCutoverOffsets};
 pub use self::group_record::{GroupKind, GroupRecord, GroupState};
 pub use crate::consumer::start_offset::StartRule;
 pub use ack::{Ack, AckPhase, Round};
+pub use acked_ranges::AckedRanges;
 pub use barrier::{Barrier, ConsumerBarriers};
 pub use check::{Check, CheckStatus, Risk};
 pub use codec::OtherFields;

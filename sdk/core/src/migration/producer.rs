@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{
-    Ack, AckPhase, GROW_PROTO, Mode, Phase, ProducerRoute, Record, Round, TopicView, Versioned, Write,
-    WriteOp, Written, ack::producers_ack, producer_route,
+    Ack, AckPhase, AckedRanges, GROW_PROTO, Mode, Phase, ProducerRoute, Record, Round, TopicView, Versioned,
+    Write, WriteOp, Written, ack::producers_ack, producer_route,
 };
 use crate::{
     metadata::{
@@ -100,6 +100,7 @@ pub struct ProducerParticipant {
     resent_for: Option<String>,
     acked: Option<PublishedAck>,
     max_acked: Vec<i64>,
+    acked_ranges: AckedRanges,
     oldest_in_flight_ms: u64,
 }
 
@@ -132,6 +133,7 @@ impl ProducerParticipant {
             resent_for: None,
             acked: None,
             max_acked: Vec::new(),
+            acked_ranges: AckedRanges::default(),
             oldest_in_flight_ms: 0,
         }
     }
@@ -159,9 +161,21 @@ impl ProducerParticipant {
     ///
     /// `max_acked` has, for each source partition, the offset after this producer's last acknowledged record, or 0.
     pub fn quiet(&mut self, round: &Round, max_acked: &[i64]) -> Vec<ProducerEffect> {
+        self.quiet_with(round, max_acked, AckedRanges::default())
+    }
+
+    /// Like [`quiet`](Self::quiet), with the offsets that [`ranges_source`](Self::ranges_source) has recently acknowledged.
+    /// They let the coordinator end the pause without waiting.
+    pub fn quiet_with(
+        &mut self,
+        round: &Round,
+        max_acked: &[i64],
+        ranges: AckedRanges,
+    ) -> Vec<ProducerEffect> {
         if matches!(&self.instruction, Some(Instruction::Hold { round: Some(instruction), .. }) if instruction == round)
         {
             self.quiet = Some(round.clone());
+            self.acked_ranges = ranges;
             self.max_acked = max_acked.to_vec();
         }
         self.updated_ack()
@@ -209,6 +223,20 @@ impl ProducerParticipant {
             delivery_timeout_ms: self.delivery_timeout_ms,
             oldest_in_flight_ms: self.oldest_in_flight_ms,
         }
+    }
+
+    /// Returns the ranges to store with the [`data`](Self::data) of `session`. Only an acknowledgement of `fence` has them.
+    pub fn acked_ranges(&self, session: u64) -> Option<&AckedRanges> {
+        let acked = self.acked.as_ref().filter(|acked| acked.session == session)?;
+        (acked.ack.phase == AckPhase::Fence).then_some(&self.acked_ranges)
+    }
+
+    /// Returns the cluster whose acknowledged offsets the driver should collect for [`quiet_with`](Self::quiet_with).
+    /// Collection must start before the effects of the same view are executed.
+    pub fn ranges_source(&self) -> Option<&ClusterName> {
+        let record = &self.record()?.value;
+        let is_used = record.mode == Mode::Ordered || record.mode.is_grow();
+        record.from.as_ref().filter(|_| is_used && matches!(record.phase, Phase::Prepare | Phase::Fence))
     }
 
     /// Returns the current route, or `None` before the first view.
@@ -259,6 +287,9 @@ impl ProducerParticipant {
         }
         // A new round needs a new report that nothing is in flight.
         self.quiet = self.quiet.take().filter(|round| instruction.is_in(round));
+        if self.quiet.is_none() {
+            self.acked_ranges = AckedRanges::default();
+        }
         effects.push(match instruction.clone() {
             Instruction::Release(cluster) => ProducerEffect::Release { cluster },
             Instruction::Hold { round, limit, reason } => ProducerEffect::Hold { round, limit, reason },

@@ -10,7 +10,7 @@ use jiff::{Timestamp, tz::Offset};
 use crate::{
     consumer::assignor::Peer,
     metadata::json_tree::{Map, Value, parse_object},
-    migration::{Ack, PROTO},
+    migration::{Ack, AckedRanges, PROTO},
 };
 
 const SEPARATOR: &str = "||";
@@ -18,6 +18,7 @@ const SEPARATOR: &str = "||";
 const NUMBERS: u64 = 100_000;
 /// Larger data is ignored.
 const MAX_DATA: usize = 64 * 1024;
+const ACKED_RANGES: &str = "ackedRanges";
 
 /// The name of a client's node: `<ip>||<instance>||<sdk version>||<local date-time>||<number>`.
 ///
@@ -166,6 +167,20 @@ impl RegistrationData {
     /// assert_eq!(RegistrationData::parse(b""), None);
     /// ```
     pub fn to_json(&self) -> String {
+        Value::Object(self.fields()).to_string()
+    }
+
+    /// Like [`to_json`](Self::to_json), with a paused producer's `ranges` unless they make the data too large to be read.
+    pub fn to_json_with(&self, ranges: &AckedRanges) -> String {
+        let mut fields = self.fields();
+        if !ranges.is_empty() {
+            fields.insert(ACKED_RANGES.to_owned(), ranges.to_value());
+        }
+        let json = Value::Object(fields).to_string();
+        if json.len() > MAX_DATA { self.to_json() } else { json }
+    }
+
+    fn fields(&self) -> Map {
         let role = match self.role {
             Role::Producer => "producer",
             Role::Member => "member",
@@ -190,7 +205,7 @@ impl RegistrationData {
         if self.oldest_in_flight_ms > 0 {
             put("oldestInflightMs", self.oldest_in_flight_ms.into());
         }
-        Value::Object(fields).to_string()
+        fields
     }
 
     /// Parses a znode's data, ignoring unknown fields. Returns `None` if it is empty or invalid, which
@@ -231,6 +246,13 @@ impl RegistrationData {
     pub fn is_slow(oldest_in_flight_ms: u64, hold_limit_ms: u64) -> bool {
         oldest_in_flight_ms > hold_limit_ms / 2
     }
+}
+
+/// Returns the ranges in a producer's registration data. They are empty if they are missing or invalid.
+pub fn parse_acked_ranges(registration: &[u8]) -> AckedRanges {
+    let fields =
+        Some(registration).filter(|data| data.len() <= MAX_DATA).and_then(|data| parse_object(data).ok());
+    fields.and_then(|fields| AckedRanges::from_value(fields.get(ACKED_RANGES)?)).unwrap_or_default()
 }
 
 /// Classifies a consumer by its registration data. Returns `None` for a consumer that does not join the group.

@@ -13,6 +13,7 @@ mod java;
 mod notice;
 mod recovery;
 mod resumption;
+mod unknown_writers;
 mod verification;
 
 use std::{sync::Arc, time::Duration};

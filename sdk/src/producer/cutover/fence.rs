@@ -16,7 +16,9 @@ use tokio::{
 };
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
-    migration::{Phase, ProducerEffect, ProducerParticipant, Round, TopicView, Write, Written},
+    migration::{
+        AckedRanges, Mode, Phase, ProducerEffect, ProducerParticipant, Round, TopicView, Write, Written,
+    },
     routing::route::TopicRoute,
 };
 
@@ -24,7 +26,7 @@ use super::route_swap::{Cutover, CutoverState};
 use crate::{
     producer::{
         clients::ClientLease,
-        pipeline::{ClientBinding, HoldReason},
+        pipeline::{ClientBinding, HoldReason, RangeCollector, TopicPipeline},
     },
     routing::MigrationWriter,
 };
@@ -35,6 +37,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const LATENCY_INTERVAL: Duration = Duration::from_millis(500);
 /// The time between two attempts to recall records from a dead cluster.
 const RECALL_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a client sends without lingering when a pause begins or ends.
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// A topic's migration state machine, and the tasks that work for it.
 pub(super) struct MigrationState {
@@ -42,6 +46,9 @@ pub(super) struct MigrationState {
     /// Writes to the registry. `None` if the topic only follows routes.
     pub(super) writer: Option<Arc<dyn MigrationWriter>>,
     fence: Option<Fence>,
+    /// The fence has ended, and the held records are about to be sent.
+    is_resuming: bool,
+    ranges: Option<RangeCollector>,
     target: Option<Target>,
     departure_task: Option<Task>,
     /// A registry write, or the read that follows it. No other write starts until that read has ended.
@@ -55,11 +62,19 @@ impl MigrationState {
             participant: ProducerParticipant::new(topic, delivery_timeout),
             writer: None,
             fence: None,
+            is_resuming: false,
+            ranges: None,
             target: None,
             departure_task: None,
             write_task: None,
             latency_task: None,
         }
+    }
+
+    /// Returns `true` if `lease` is for the target's client, and that has fetched the topic's metadata during this pause.
+    pub(super) fn has_fresh_metadata(&self, lease: &ClientLease) -> bool {
+        let target = self.target.as_ref().filter(|target| target.is_fresh);
+        target.and_then(|target| target.lease.as_ref()).is_some_and(|target| target.same_client(lease))
     }
 
     fn is_fenced_in(&self, round: &Round) -> bool {
@@ -77,7 +92,9 @@ struct Fence {
 /// Keeps the client of a migration's target open until the migration ends.
 struct Target {
     migration_id: String,
-    lease: Option<ClientLease>,
+    lease: Option<Arc<ClientLease>>,
+    /// The client has fetched the topic's metadata during the current pause.
+    is_fresh: bool,
     _task: Task,
 }
 
@@ -118,7 +135,27 @@ pub(super) async fn on_route(cutover: &Arc<Cutover>, state: &mut CutoverState, r
     let record = route.moving.as_ref().map(|moving| Arc::new(moving.record.clone()));
     let view = TopicView { session: route.session, record, cluster: route.cluster.name.clone() };
     let effects = migration.participant.adopt(view);
+    let source = migration.participant.ranges_source();
+    if migration.ranges.as_ref().map(|ranges| &ranges.cluster) != source {
+        migration.ranges = source.map(|source| cutover.pipeline.acked.collect_ranges(source));
+    }
     perform(cutover, state, effects).await;
+}
+
+/// Called once sends follow the route. The records that a fence has held have waited long enough for their batches.
+pub(super) fn on_followed(cutover: &Cutover, migration: &mut MigrationState) {
+    if mem::take(&mut migration.is_resuming) {
+        flush_now(&cutover.pipeline);
+        migration.target.iter_mut().for_each(|target| target.is_fresh = false);
+    }
+}
+
+/// Sends the records that linger in the topic's client.
+fn flush_now(pipeline: &TopicPipeline) {
+    if let Some(binding) = pipeline.binding().filter(|_| pipeline.in_flight() > 0) {
+        let client = binding.lease.client().clone();
+        pipeline.shared.runtime.spawn_blocking(move || client.hurry(FLUSH_TIMEOUT));
+    }
 }
 
 /// Performs the effects in order. Boxed because the tasks that it spawns call it too.
@@ -134,13 +171,16 @@ fn perform<'a>(
             match effect {
                 ProducerEffect::Hold { round, limit, reason } => {
                     cutover.pipeline.hold(HoldReason::Route(reason));
-                    start_fence(cutover, migration, round, limit);
+                    let moving = state.route.as_ref().and_then(|route| route.moving.as_ref());
+                    let is_ordered = moving.is_some_and(|moving| moving.record.value.mode == Mode::Ordered);
+                    start_fence(cutover, migration, round, limit, is_ordered);
                 }
                 // `Cutover::adopt` follows the route next, and that releases the pipeline.
-                ProducerEffect::Release { .. } => migration.fence = None,
+                ProducerEffect::Release { .. } => migration.is_resuming |= migration.fence.take().is_some(),
                 ProducerEffect::Warm { id, cluster } => {
                     let task = Task::spawn(cutover, |cutover| prepare_target(cutover, id.clone(), cluster));
-                    migration.target = Some(Target { migration_id: id, lease: None, _task: task });
+                    migration.target =
+                        Some(Target { migration_id: id, lease: None, is_fresh: false, _task: task });
                 }
                 ProducerEffect::ReportLeft { round, cluster } => {
                     let task = Task::spawn(cutover, |cutover| report_departure(cutover, round, cluster));
@@ -150,7 +190,9 @@ fn perform<'a>(
                 ProducerEffect::Acknowledge => {
                     let session = state.route.as_ref().and_then(|route| route.session);
                     if let (Some(writer), Some(session)) = (&migration.writer, session) {
-                        writer.acknowledge(session, migration.participant.data(session));
+                        let (participant, none) = (&migration.participant, AckedRanges::default());
+                        let ranges = participant.acked_ranges(session).unwrap_or(&none);
+                        writer.acknowledge_with(session, &participant.data(session), ranges);
                     }
                 }
                 ProducerEffect::Write(write) => {
@@ -175,6 +217,7 @@ fn start_fence(
     migration: &mut MigrationState,
     round: Option<Round>,
     timeout: Option<Duration>,
+    is_ordered: bool,
 ) {
     let since = migration.fence.as_ref().map_or_else(Instant::now, |fence| fence.since);
     let mut tasks = Vec::new();
@@ -184,7 +227,26 @@ fn start_fence(
             tasks.push(Task::spawn(cutover, |cutover| expire_fence(cutover, round.clone(), deadline)));
         }
     }
+    if let Some(target) = &mut migration.target {
+        target.is_fresh = false;
+        // In strict mode the target may still be closed.
+        if let Some(lease) = target.lease.clone().filter(|_| is_ordered && round.is_some()) {
+            tasks.push(Task::spawn(cutover, |cutover| refresh_target(cutover, lease)));
+        }
+    }
     migration.fence = Some(Fence { round, since, _tasks: tasks });
+}
+
+/// Fetches the target's metadata while the producer waits for the coordinator, so that the switch does not have to.
+/// Partitions may have been added since the client was opened.
+async fn refresh_target(cutover: Weak<Cutover>, lease: Arc<ClientLease>) {
+    let Some(cutover) = cutover.upgrade() else { return };
+    if !cutover.pipeline.skips_warm_up(&lease) && cutover.pipeline.fetch_metadata(&lease).await.is_ok() {
+        let migration = &mut cutover.state.lock().await.migration;
+        if let Some(target) = migration.target.as_mut().filter(|_| migration.fence.is_some()) {
+            target.is_fresh = true;
+        }
+    }
 }
 
 /// Waits until nothing is in flight on any cluster, and then lets the state machine acknowledge the fence.
@@ -192,6 +254,7 @@ async fn report_drained(cutover: Weak<Cutover>, round: Round) {
     let Some(cutover) = cutover.upgrade() else { return };
     let pipeline = &cutover.pipeline;
     let flush = pipeline.binding().map(|binding| binding.lease.flush_early(&pipeline.shared.runtime));
+    flush_now(pipeline);
     pipeline.wait_idle(&[], |_| false).await;
     drop(flush);
     let mut state = cutover.state.lock().await;
@@ -200,7 +263,8 @@ async fn report_drained(cutover: Weak<Cutover>, round: Round) {
         let moving = state.route.as_ref().and_then(|route| route.moving.as_ref());
         let source = moving.and_then(|moving| moving.record.value.from.as_ref());
         let max_acked = source.map_or_else(Vec::new, |source| pipeline.acked.on(source).offsets());
-        let effects = state.migration.participant.quiet(&round, &max_acked);
+        let ranges = state.migration.ranges.as_ref().map(RangeCollector::ranges).unwrap_or_default();
+        let effects = state.migration.participant.quiet_with(&round, &max_acked, ranges);
         perform(&cutover, &mut state, effects).await;
     }
 }
@@ -269,7 +333,7 @@ async fn prepare_target(cutover: Weak<Cutover>, id: String, cluster: ClusterName
                 let mut state = cutover.state.lock().await;
                 let target = state.migration.target.as_mut().filter(|target| target.migration_id == id);
                 let Some(target) = target else { return };
-                target.lease = Some(lease);
+                target.lease = Some(Arc::new(lease));
                 let effects = state.migration.participant.warmed(&id);
                 return perform(&cutover, &mut state, effects).await;
             }

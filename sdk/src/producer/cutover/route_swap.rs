@@ -102,6 +102,7 @@ impl Cutover {
         } else {
             self.follow(&mut state, route).await;
         }
+        fence::on_followed(&self, &mut state.migration);
         state.busy = None;
     }
 
@@ -159,7 +160,11 @@ impl Cutover {
         let (pipeline, cluster) = (&self.pipeline, next.cluster().clone());
         let current = pipeline.active_owned().filter(|current| !Arc::ptr_eq(&current.binding, &next.binding));
         if let Some(current) = current {
-            pipeline.warm_up(&next).await;
+            if state.migration.has_fresh_metadata(&next.binding.lease) {
+                next.on_metadata();
+            } else {
+                pipeline.warm_up(&next).await;
+            }
             pipeline.hold(HoldReason::Switching(cluster.clone()));
             // Sends that wait for buffer memory no longer depend on the old cluster.
             pipeline.quota.assign_cluster(&cluster);

@@ -7,10 +7,13 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicI64, AtomicUsize, Ordering},
     },
+    time::Instant,
 };
 
 use parking_lot::Mutex;
-use zms_core::metadata::name::ClusterName;
+use zms_core::{metadata::name::ClusterName, migration::AckedRanges};
+
+use super::recent_acks::RecentAcks;
 
 /// One topic's acknowledged offsets on each cluster. The lock is not on the send path.
 #[derive(Default)]
@@ -37,6 +40,31 @@ impl AckedByCluster {
     pub(crate) fn rotate(&self) {
         self.0.lock().iter().for_each(|(_, acked)| acked.rotate());
     }
+
+    /// Starts to collect every offset that `cluster` acknowledges. A cluster must have one collector at most.
+    pub(crate) fn collect_ranges(&self, cluster: &ClusterName) -> RangeCollector {
+        let acked = self.for_new_client(cluster);
+        acked.recent.enable();
+        RangeCollector { cluster: cluster.clone(), acked }
+    }
+}
+
+/// Collects a cluster's acknowledged offsets until it is dropped.
+pub(crate) struct RangeCollector {
+    pub(crate) cluster: ClusterName,
+    acked: Arc<AckedOffsets>,
+}
+
+impl RangeCollector {
+    pub(crate) fn ranges(&self) -> AckedRanges {
+        self.acked.recent.ranges(Instant::now())
+    }
+}
+
+impl Drop for RangeCollector {
+    fn drop(&mut self) {
+        self.acked.recent.disable();
+    }
 }
 
 /// For each partition, the highest recently acknowledged offset plus one, or 0 if there is none.
@@ -47,6 +75,7 @@ impl AckedByCluster {
 pub(crate) struct AckedOffsets {
     generations: [Generation; 2],
     current: AtomicUsize,
+    recent: RecentAcks,
 }
 
 /// Offsets are stored in chunks that double in size and never move, so that recording one is a single atomic maximum.
@@ -59,9 +88,10 @@ type Chunk = OnceLock<Box<[AtomicI64]>>;
 const CHUNKS: usize = 20;
 
 impl AckedOffsets {
-    /// Records an acknowledgement. Call this before the record's in-flight count ends, which publishes it to other
-    /// threads.
+    /// Records an acknowledgement. Call this for every record, before its in-flight count ends, which publishes it to
+    /// other threads.
     pub(crate) fn record(&self, partition: i32, offset: i64) {
+        self.recent.record(partition, offset);
         let Some((chunk, index)) = locate(partition) else { return };
         let generation = &self.generations[self.current.load(Ordering::Relaxed)];
         let chunks = generation.get_or_init(|| Box::new(array::from_fn(|_| OnceLock::new())));

@@ -8,6 +8,7 @@ mod block;
 mod delivery;
 mod failed;
 mod hold;
+mod recent_acks;
 mod record;
 mod reply;
 mod retry;
@@ -17,6 +18,7 @@ mod staging;
 mod topic;
 
 pub(super) use self::{
+    acked::RangeCollector,
     delivery::in_delivery_report,
     hold::HoldReason,
     record::{FailedAttempt, PendingRecord, RouteWait, SendContext},

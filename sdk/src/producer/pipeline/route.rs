@@ -91,7 +91,7 @@ impl ActiveRoute {
     }
 
     /// Records that the client has the topic's metadata.
-    pub(super) fn on_metadata(&self) {
+    pub(crate) fn on_metadata(&self) {
         if !self.binding.has_metadata.swap(true, Ordering::Relaxed)
             && let Some(pipeline) = self.pipeline.upgrade()
         {

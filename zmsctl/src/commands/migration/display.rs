@@ -195,6 +195,7 @@ fn without_times(progress: &MigrationProgress) -> MigrationProgress {
     for blocker in &mut progress.waits_for {
         if let Blocker::TooSoon { left }
         | Blocker::BackOff { left, .. }
+        | Blocker::WatchingWrites { left, .. }
         | Blocker::EndsYoung { left, .. }
         | Blocker::Linger { left } = blocker
         {

@@ -12,7 +12,7 @@ use crate::{context::Context, error::CommandError, time::parse_duration};
 
 #[derive(Debug, Clone, Copy, Default, ValueEnum)]
 enum ModeArg {
-    /// Keeps order per key. Producers pause for a few tenths of a second. All clients must use this SDK.
+    /// Keeps order per key. Producers pause briefly. All clients must use this SDK.
     #[default]
     Ordered,
     /// Keeps order per key with any producer, by fencing the old cluster while producers pause. Java producers do not

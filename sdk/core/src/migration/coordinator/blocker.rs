@@ -250,6 +250,14 @@ pub enum Blocker {
         /// The remaining time.
         left: Duration,
     },
+    /// The coordinator watches the source for unregistered producers before it pauses the registered ones.
+    #[error("cluster {cluster}: checking for unregistered producers for another {}", short(*left))]
+    WatchingWrites {
+        /// The source.
+        cluster: ClusterName,
+        /// The remaining time.
+        left: Duration,
+    },
     /// A producer has not paused yet.
     #[error("producer {client} still has sends in flight (cutover attempt {round})")]
     ProducerNotQuiet {

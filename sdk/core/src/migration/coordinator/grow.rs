@@ -108,6 +108,7 @@ impl StepContext<'_> {
         if let Some((failed, left)) = memory.back_off(self.now.monotonic) {
             return Ok(wait(Blocker::BackOff { failed, left }));
         }
+        self.await_baseline(memory)?;
         if let Some(refusal) = self.request_partitions(growth, true, memory)? {
             return Ok(self.abort_for(refusal, memory));
         }
@@ -128,11 +129,7 @@ impl StepContext<'_> {
             self.request_partitions(growth, false, memory)?;
         }
         let ends = self.unchanged_ends(growth, memory)?;
-        let offsets = if self.migration().legacy {
-            self.ends_now()?
-        } else {
-            self.stable_source_ends("fence", memory)?
-        };
+        let offsets = self.quiet_source_ends(memory)?;
         // Consumers ignore a barrier beyond the log end, so records sent with `acks=1` must be replicated first.
         if self.with_acked_offsets(&offsets) != offsets {
             return Err(wait(Blocker::EndsYoung { cluster: self.from.clone(), left: self.settings.quiet }));

@@ -16,6 +16,7 @@ pub(super) struct Memory {
     fence: Option<(Round, Duration)>,
     pub(super) fence_inputs: super::broker_fence_choice::FenceInputs,
     pub(super) grow: super::grow::GrowMemory,
+    pub(super) writers: super::unknown_writers::WriterMemory,
     ends: Option<Stable>,
     /// The number of failed cutover attempts, and the earliest time of the next one.
     failed_attempts: u32,

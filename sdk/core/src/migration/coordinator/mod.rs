@@ -5,7 +5,7 @@
 //! | `idle` to `init` | `begin.rs` |
 //! | `init` | `init.rs` |
 //! | `prepare` | `prepare.rs`, `copy/` |
-//! | `fence`, `cut`, `settle` | `pause_producers.rs` |
+//! | `fence`, `cut`, `settle` | `pause_producers.rs`, `unknown_writers.rs` |
 //! | `drain` | `drain.rs`, `java_groups.rs` |
 //! | `closing` | `finish.rs`, `final_offsets.rs` |
 //! | a partition increase | `grow_start.rs`, `grow.rs` |
@@ -38,6 +38,7 @@ mod recovery;
 mod refusal;
 mod safeguard;
 mod step;
+mod unknown_writers;
 mod unread;
 
 pub use self::blocker::{Blocker, Warning};
@@ -83,7 +84,8 @@ use crate::metadata::{
 ///
 /// The driver runs this loop:
 ///
-/// 1. Read an [`ObservedState`], in the order documented there.
+/// 1. Read an [`ObservedState`], in the order documented there. Report the producers' ranges with
+///    [`found_acked_ranges`](Self::found_acked_ranges).
 /// 2. Call [`step`](Self::step). On [`Step::Look`], query the brokers, add the responses to the same state,
 ///    and call it again.
 /// 3. Execute the step. Report a write with [`wrote`](Self::wrote) and a broker action with
@@ -152,6 +154,7 @@ impl Coordinator {
     pub fn step(&mut self, now: Now, state: &ObservedState) -> Step {
         let step = self.decide(now, state);
         self.memory.fence_inputs.step_ended(&step);
+        self.memory.writers.step_ended(&step);
         step
     }
 

@@ -55,8 +55,8 @@ impl<T> NodeState<T> {
 
 /// The input of a coordinator step.
 ///
-/// The driver must read the fields in declaration order, finishing each before it starts the next, because
-/// the coordinator's conclusions depend on that order. Any step other than [`Step::Look`](super::Step)
+/// The driver must read the fields in four stages, finishing each before it starts the next, because the
+/// coordinator's conclusions depend on that order: the record, its children, the entries, and the registrations. Any step other than [`Step::Look`](super::Step)
 /// consumes the state, and the driver reads it again from the record on.
 ///
 /// The registry fields are always complete. Brokers are queried only on request.

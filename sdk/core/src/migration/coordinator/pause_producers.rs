@@ -11,8 +11,7 @@ use super::{
     without,
 };
 use crate::migration::{
-    AckPhase, CutoverOffsets, Mode, Phase, Record, Risk, producer::end_of_round,
-    registration::RegistrationData,
+    AckPhase, CutoverOffsets, Mode, Phase, Record, producer::end_of_round, registration::RegistrationData,
 };
 
 impl StepContext<'_> {
@@ -41,9 +40,9 @@ impl StepContext<'_> {
         }
         wait_for_all(self.group_conflicts(&[self.from]))?;
         self.await_producer_acks(AckPhase::Fence)?;
-        let [source, target] = [self.from, self.to].map(BrokerQuery::topic);
-        self.state.ask(vec![source, target, BrokerQuery::ends(self.from)])?;
-        if let Some(few) = self.too_few_partitions()? {
+        // One query for each cluster, because a broker answers the requests of a connection one at a time.
+        self.state.ask(vec![BrokerQuery::topic(self.to), BrokerQuery::ends(self.from)])?;
+        if let Some(few) = self.fewer_partitions_than(self.state.ends(self.from)?.len())? {
             return Err(wait(few));
         }
         self.copy_is_ready(memory)?;
@@ -55,9 +54,7 @@ impl StepContext<'_> {
                 vec![self.check_topic()?],
             ));
         }
-        // The operator has accepted producers that do not pause, so the log end offsets may never be stable.
-        let accepts_writers = self.migration().legacy || self.migration().accepts(Risk::StrandedProducers);
-        let ends = if accepts_writers { self.ends_now()? } else { self.stable_source_ends("fence", memory)? };
+        let ends = self.quiet_source_ends(memory)?;
         self.copy_remainder(&ends, memory)?;
         self.cut_over(self.purpose("cut over"), self.in_phase(Phase::Drain), &ends)
     }

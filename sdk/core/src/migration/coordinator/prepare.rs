@@ -40,6 +40,7 @@ impl StepContext<'_> {
         if let Some((failed, left)) = memory.back_off(self.now.monotonic) {
             return Ok(wait(Blocker::BackOff { failed, left }));
         }
+        self.await_baseline(memory)?;
         let round = self.migration().round + 1;
         if self.migration().mode == Mode::Fast {
             return self.fast_cutover(Record { round, ..self.in_phase(Phase::Settle) });
@@ -173,13 +174,18 @@ impl StepContext<'_> {
     }
 
     pub(super) fn too_few_partitions(&self) -> Decision<Option<Blocker>> {
-        let count = |cluster: &ClusterName| -> Decision<usize> {
-            let topic = self.state.topic_on(cluster)?;
-            topic
-                .map(|topic| topic.partitions)
-                .ok_or_else(|| wait(Blocker::NoSuchTopic { cluster: cluster.clone() }))
-        };
-        let (from_count, to_count) = (count(self.from)?, count(self.to)?);
+        self.fewer_partitions_than(self.partitions_on(self.from)?)
+    }
+
+    fn partitions_on(&self, cluster: &ClusterName) -> Decision<usize> {
+        let topic = self.state.topic_on(cluster)?;
+        topic
+            .map(|topic| topic.partitions)
+            .ok_or_else(|| wait(Blocker::NoSuchTopic { cluster: cluster.clone() }))
+    }
+
+    pub(super) fn fewer_partitions_than(&self, from_count: usize) -> Decision<Option<Blocker>> {
+        let to_count = self.partitions_on(self.to)?;
         let (from, to) = (self.from.clone(), self.to.clone());
         Ok((to_count < from_count).then_some(Blocker::FewerPartitions { from, from_count, to, to_count }))
     }

@@ -37,6 +37,10 @@ pub(crate) enum Safeguard {
     CheckedBeginning,
     /// The cutover offsets cover the offsets that producers report as acknowledged.
     AckedOffsets,
+    /// The baseline for detecting unregistered producers is read a quiet period before the fence.
+    EarlyBaseline,
+    /// Paused producers account for every offset since the baseline, not only for the last one.
+    EveryOffsetAccounted,
     /// Fast mode reads the cutover offsets after every producer has left the source.
     Settling,
     /// A group switches only if the record is unchanged since it was read.

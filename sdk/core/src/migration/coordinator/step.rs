@@ -137,7 +137,9 @@ pub struct SafetyOverrides {
 pub struct CoordinatorConfig {
     /// A display name, which is stored in the migration record.
     pub name: String,
-    /// How long the source's log end offsets must be stable while producers are paused. Defaults to 100 ms.
+    /// How long the source must receive no record from an unregistered producer before the cutover. Producers are paused
+    /// for this time in strict mode, or if they cannot account for the source's recent records. They report only those of
+    /// the last 2 s. Defaults to 100 ms.
     pub quiet: Duration,
     /// How long a closed topic's log end offsets must be stable to count as final. Use the brokers'
     /// `replica.lag.time.max.ms` plus a margin. Defaults to 35 s.

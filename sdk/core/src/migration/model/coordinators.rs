@@ -1,6 +1,6 @@
 //! Coordinator actors: a [`Coordinator`] and its driver, which can stall before every step and be killed at any time.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use super::{
     copy::{CopierStage, CopyScenario},
@@ -14,10 +14,10 @@ use super::{
 use crate::{
     consumer::commit_metadata::StartTag,
     migration::{
-        Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit, Coordinator, CoordinatorConfig,
-        GroupMembers, MigrationRequest, NodeState, Now, ObservedState, PartitionEnds, PartitionRequest,
-        Phase, Refusal, Safeguard, SafetyOverrides, Step, Task, TopicAccess, TopicFacts, Versioned, Write,
-        WriteState, Written,
+        AckedRanges, Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit, Coordinator,
+        CoordinatorConfig, GroupMembers, MigrationRequest, NodeState, Now, ObservedState, PartitionEnds,
+        PartitionRequest, Phase, Refusal, Safeguard, SafetyOverrides, Step, Task, TopicAccess, TopicFacts,
+        Versioned, Write, WriteState, Written,
         coordinator::{Overrides, Remedy},
         without,
     },
@@ -128,7 +128,11 @@ impl Scenario {
                     stage: Stage::Idle,
                 };
             }
-            Event::Reads => self.decide(state, who, state.observed()),
+            Event::Reads => {
+                let ranges = state.acked_ranges();
+                state.coordinators[who].machine.as_mut().expect("a coordinator").found_acked_ranges(ranges);
+                self.decide(state, who, state.observed());
+            }
             Event::Looks => {
                 let Stage::Looks(looking) = std::mem::take(&mut state.coordinators[who].stage) else {
                     return;
@@ -245,7 +249,7 @@ impl Scenario {
         let lag = if self.confirms_replication { super::java::REPLICA_LAG } else { lag };
         let settings = CoordinatorConfig {
             name: String::new(),
-            quiet: zero,
+            quiet: self.quiet.length(),
             lag,
             linger: zero,
             rest: zero,
@@ -267,6 +271,7 @@ impl Scenario {
     fn decide(&self, state: &mut State, who: usize, observed: ObservedState) {
         let now = self.now(state, who);
         let step = state.coordinators[who].machine.as_mut().expect("a coordinator").step(now, &observed);
+        self.check_quiet_period(state, &step);
         self.check_java_step(state, &step);
         self.end_unfenced_writes(state, &step);
         let fences = self.fence.map(|_| self.fence_response(state));
@@ -343,7 +348,7 @@ impl Scenario {
         let monotonic = machine.stall_deadline().filter(|_| state.down).unwrap_or(monotonic);
         let has_no_requests = state.brokers.iter().all(|broker| broker.requested.is_none());
         let monotonic = machine.abort_deadline().filter(|_| has_no_requests).unwrap_or(monotonic);
-        Now { monotonic: monotonic.max(state.outage.clock), unix_ms: 0 }
+        Now { monotonic: monotonic.max(state.outage.clock).max(state.clock.now), unix_ms: 0 }
     }
 
     /// Commits a write. Without [`Safeguard::KeptRecord`], the last write of a migration deletes the record.
@@ -433,6 +438,12 @@ impl Scenario {
 }
 
 impl State {
+    fn acked_ranges(&self) -> BTreeMap<String, AckedRanges> {
+        let producers = self.producers.iter().enumerate();
+        let reporting = producers.filter(|(_, it)| it.has_session() && !it.published_ranges.is_empty());
+        reporting.map(|(who, producer)| (format!("p{who}"), producer.published_ranges.clone())).collect()
+    }
+
     /// Reads the whole registry atomically. Every resulting write checks the record's version, so reading it
     /// piecewise would add no behaviours.
     fn observed(&self) -> ObservedState {

@@ -18,3 +18,4 @@ mod scenario;
 mod shared;
 mod state;
 mod tests;
+mod unknown_writers;

@@ -4,12 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     nodes::{RECORD, TOPIC},
-    scenario::Scenario,
+    scenario::{Scenario, is_in},
     state::{A, RecordRead, State, cluster, index, topic_name},
+    unknown_writers::QuietPeriod,
 };
 use crate::migration::{
-    Mode, Phase, ProducerEffect, ProducerParticipant, Record, Round, Safeguard, TopicView, Versioned, Write,
-    registration::RegistrationData, without,
+    AckedRanges, Mode, Phase, ProducerEffect, ProducerParticipant, Record, Round, Safeguard, TopicView,
+    Versioned, Write, registration::RegistrationData, without,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -57,6 +58,11 @@ pub(super) struct Producer {
     pub(super) next: u8,
     pub(super) flight: Vec<Send>,
     max_acked: [Vec<i64>; 2],
+    /// The cluster whose acknowledged offsets it collects, and those offsets.
+    collected: Option<(usize, AckedRanges)>,
+    pub(super) published_ranges: AckedRanges,
+    /// When a broker last stored one of its records, if the scenario has a quiet period.
+    pub(super) stored_at: Option<Duration>,
     /// The number of added partitions that its client knows on each cluster. A late starter meets a stale broker.
     added: [usize; 2],
     /// The partition count that the record requires on the current cluster.
@@ -81,6 +87,9 @@ impl Producer {
             next: 0,
             flight: Vec::new(),
             max_acked: [Vec::new(), Vec::new()],
+            collected: None,
+            published_ranges: AckedRanges::default(),
+            stored_at: None,
             added: [0; 2],
             required: 0,
         }
@@ -96,6 +105,7 @@ impl Producer {
 
     fn publish(&mut self) {
         self.registered = Some(self.part.data(self.session));
+        self.published_ranges = self.part.acked_ranges(self.session).cloned().unwrap_or_default();
         self.is_unpublished = false;
     }
 
@@ -259,7 +269,8 @@ impl Scenario {
                 let producer = &mut state.producers[who];
                 let round = producer.holding.take().expect("holding");
                 let acked = producer.max_acked[source].clone();
-                let effects = producer.part.quiet(&round, &acked);
+                let ranges = producer.collected.clone().map(|(_, ranges)| ranges).unwrap_or_default();
+                let effects = producer.part.quiet_with(&round, &acked, ranges);
                 self.producer_effects(state, who, effects);
             }
             Event::SaysLeft => {
@@ -329,6 +340,11 @@ impl Scenario {
         producer.required = growth.map_or(0, |barrier| barrier.partitions);
         let view = TopicView { session: Some(producer.session), record, cluster: on };
         let effects = producer.part.adopt(view);
+        let collects = self.quiet != QuietPeriod::Zero && !is_in(self.producers_without_ranges, who);
+        let source = producer.part.ranges_source().map(index).filter(|_| collects);
+        if producer.collected.as_ref().map(|(at, _)| *at) != source {
+            producer.collected = source.map(|at| (at, AckedRanges::default()));
+        }
         self.producer_effects(state, who, effects);
     }
 
@@ -430,6 +446,9 @@ impl Scenario {
         let send = state.producers[who].flight[place].clone();
         let offset = self.append(state, send.message, send.cluster, send.added);
         state.producers[who].flight[place].stored = Some(offset);
+        if self.quiet != QuietPeriod::Zero && send.cluster == state.source() {
+            state.producers[who].stored_at = Some(state.clock.now);
+        }
         self.check_stored(state, &send, offset);
     }
 
@@ -467,11 +486,16 @@ impl Scenario {
         let partitions = [A, 1].map(|at| state.brokers[at].logs.len());
         let send = state.producers[who].flight.remove(place);
         state.acked |= 1 << send.message;
+        let partition = self.partition(send.message, send.cluster, send.added);
+        let end = i64::try_from(send.stored.expect("stored")).unwrap() + 1;
+        if let Some((_, ranges)) =
+            state.producers[who].collected.as_mut().filter(|(at, _)| *at == send.cluster)
+        {
+            ranges.insert(partition, end - 1..end);
+        }
         if self.acks_one {
-            let partition = self.partition(send.message, send.cluster, send.added);
             let acked = &mut state.producers[who].max_acked[send.cluster];
             acked.resize(partitions[send.cluster], 0);
-            let end = i64::try_from(send.stored.expect("stored")).unwrap() + 1;
             acked[partition] = acked[partition].max(end);
         }
         let is_read = state.group_on() == send.cluster || state.running().is_some();

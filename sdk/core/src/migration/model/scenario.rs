@@ -13,6 +13,7 @@ use super::{
     refusals::{Outage, Requests},
     shared::Shared,
     state::{A, B, Broker, Budgets, GAP, State, cluster, topic_name},
+    unknown_writers::{QuietClock, QuietPeriod},
 };
 use crate::{
     metadata::{Format, GroupMeta, TopicMeta},
@@ -30,6 +31,9 @@ pub(super) struct Scenario {
     pub(super) late_producers: Set,
     pub(super) java_producers: Set,
     pub(super) offline_producers: Set,
+    /// The producers that report no acknowledged ranges: those of version 0.1.0, or with `acks=0`.
+    pub(super) producers_without_ranges: Set,
+    pub(super) quiet: QuietPeriod,
     /// The number of messages per producer.
     pub(super) messages: u8,
     pub(super) in_flight: usize,
@@ -103,6 +107,8 @@ impl Default for Scenario {
             late_producers: 0,
             java_producers: 0,
             offline_producers: 0,
+            producers_without_ranges: 0,
+            quiet: QuietPeriod::Zero,
             messages: 1,
             in_flight: 1,
             keys: 1,
@@ -163,6 +169,7 @@ pub(super) enum Action {
     Replicates(usize, usize),
     /// A cluster applies a request for partitions.
     AddsPartitions(usize),
+    QuietPeriodPasses,
     SourceReturns,
     /// The source dies during a migration, and the operator continues without it.
     SourceDies,
@@ -205,6 +212,7 @@ impl Action {
             Self::LateSendIsLost(_)
             | Self::Replicates(..)
             | Self::AddsPartitions(_)
+            | Self::QuietPeriodPasses
             | Self::SourceReturns
             | Self::RestoreTopic
             | Self::SwitchGroup => false,
@@ -212,7 +220,7 @@ impl Action {
     }
 }
 
-fn is_in(set: Set, who: usize) -> bool {
+pub(super) fn is_in(set: Set, who: usize) -> bool {
     set >> who & 1 == 1
 }
 
@@ -282,6 +290,7 @@ impl Scenario {
             dirty: false,
             lenient: self.accepts_stragglers,
             outage: Outage::default(),
+            clock: QuietClock::default(),
             wrong: Vec::new(),
         };
         state.put(TOPIC, &topic, 0);
@@ -381,6 +390,7 @@ impl Model for Scenario {
             actions.extend(broker.requested.map(|_| Action::AddsPartitions(at)));
         }
         self.outages_may(state, actions);
+        actions.extend(state.clock.is_awaited.then_some(Action::QuietPeriodPasses));
         if state.down && (!self.for_good || state.budgets.deaths > 0) {
             actions.push(Action::SourceReturns);
         }
@@ -418,6 +428,7 @@ impl Model for Scenario {
             }
             Action::Replicates(at, partition) => next.brokers[*at].high[*partition] += 1,
             Action::AddsPartitions(at) => next.brokers[*at].add_partitions(),
+            Action::QuietPeriodPasses => next.clock.advance(),
             Action::SourceReturns => next.down = false,
             Action::SourceDies => {
                 next.budgets.deaths -= 1;

@@ -87,6 +87,7 @@ pub(super) struct State {
     /// The operator accepts that messages may stay on the old cluster.
     pub(super) lenient: bool,
     pub(super) outage: super::refusals::Outage,
+    pub(super) clock: super::unknown_writers::QuietClock,
     /// The invariants that the last step violated.
     pub(super) wrong: Vec<&'static str>,
 }

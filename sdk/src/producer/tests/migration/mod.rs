@@ -90,9 +90,13 @@ impl MigrationFixture {
     }
 
     async fn registration(&self) -> Option<RegistrationData> {
+        RegistrationData::parse(&self.registration_bytes().await?)
+    }
+
+    async fn registration_bytes(&self) -> Option<Bytes> {
         let name = self.operator.children(TOPIC).await.unwrap()?.pop()?;
         let node = self.operator.read(&format!("{TOPIC}/{name}")).await.unwrap()?;
-        RegistrationData::parse(&node.data)
+        Some(node.data)
     }
 
     async fn acknowledges(&self, phase: AckPhase, round: u64) -> RegistrationData {

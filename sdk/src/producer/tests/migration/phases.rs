@@ -1,5 +1,7 @@
 //! A producer's acknowledgements, held records and hold times in each phase.
 
+use zms_core::migration::registration::parse_acked_ranges;
+
 use super::*;
 
 #[tokio::test(start_paused = true)]
@@ -41,6 +43,38 @@ async fn each_phase_is_acknowledged_and_every_send_arrives_once_and_in_order() {
     assert!(stats.longest_stall >= Duration::from_secs(3), "{:?}", stats.longest_stall);
     assert_eq!((stats.late_switches, stats.not_sent, stats.ended_rounds), (0, 0, 0));
     fixture.base.assert_everything_returned();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_paused_producer_reports_every_offset_since_prepare() {
+    let fixture = MigrationFixture::on("a").await;
+    let reported = async || {
+        let ranges = parse_acked_ranges(&fixture.registration_bytes().await.unwrap());
+        ranges.of_partition(0).flatten().collect::<Vec<_>>()
+    };
+    fixture.base.assert_delivered([fixture.start("1").await], "a").await;
+    fixture.prepare().await;
+    let sends = [fixture.start("2").await, fixture.start("3").await, fixture.start("4").await];
+    fixture.base.assert_delivered(sends, "a").await;
+    fixture.fence(1).await;
+    assert_eq!(reported().await, [2, 3, 4]);
+    fixture.write(record("prepare", 1)).await;
+    fixture.acknowledges(AckPhase::Prepare, 1).await;
+    assert_eq!(reported().await, Vec::<i64>::new());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_targets_metadata_is_fetched_before_the_cutover_instead_of_after_it() {
+    let fixture = MigrationFixture::on("a").await;
+    let fetches = || fixture.engine().cluster("b").warmed().len();
+    fixture.prepare().await;
+    fixture.fence(1).await;
+    let held = fixture.start("1").await;
+    fixture.settle().await;
+    assert_eq!(fetches(), 2);
+    fixture.cut_over(record("drain", 1), "b").await;
+    fixture.releases_to("b", held).await;
+    assert_eq!(fetches(), 2);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,0 +1,118 @@
+//! Detects unregistered producers, if possible without keeping the registered ones paused.
+//!
+//! A cutover needs a period of [`quiet`](super::CoordinatorConfig::quiet) without a record from an unregistered producer. That
+//! period passes in `prepare`: the coordinator reads the source's log end offsets as a baseline, and waits. In `fence`,
+//! producers report the offsets that were acknowledged to them. If those cover every offset from the baseline to the log end,
+//! nobody else has written. Otherwise the period starts again, with producers paused.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use rangemap::RangeSet;
+
+use super::{
+    Blocker, Coordinator, Safeguard, Step,
+    context::{Decision, StepContext, wait},
+    memory::Memory,
+    without,
+};
+use crate::migration::{AckPhase, AckedRanges, Mode, Risk, Round};
+
+/// The delay beyond the quiet period after which a baseline is read again. Producers report only recent offsets.
+const MAX_DELAY: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+pub(super) struct WriterMemory {
+    baseline: Option<Baseline>,
+    /// The ranges in the observed state's registrations, by name.
+    reported: BTreeMap<String, AckedRanges>,
+}
+
+/// The source's log end offsets before a cutover attempt.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct Baseline {
+    attempt: Round,
+    ends: Vec<i64>,
+    read_at: Duration,
+    /// The quiet period had passed before the attempt began. Another coordinator may begin it earlier.
+    has_waited: bool,
+    /// It replaces an outdated one. That happens once, so that slow brokers cannot postpone the attempt forever.
+    is_renewed: bool,
+}
+
+impl WriterMemory {
+    /// Every step but a query consumes the observed state.
+    pub(super) fn step_ended(&mut self, step: &Step) {
+        if !matches!(step, Step::Look(_)) {
+            self.reported.clear();
+        }
+    }
+}
+
+impl Coordinator {
+    /// Reports the [`AckedRanges`] of the observed state's producers, by registration name. Each must come from the same
+    /// read as that producer's acknowledgement. Without them, a topic that receives records is paused for the quiet period.
+    pub fn found_acked_ranges(&mut self, ranges: BTreeMap<String, AckedRanges>) {
+        self.memory.writers.reported = ranges;
+    }
+}
+
+impl StepContext<'_> {
+    /// Whether the operator has accepted producers that do not pause, so that the log end offsets may never be stable.
+    fn accepts_writers(&self) -> bool {
+        let record = self.migration();
+        record.legacy || (record.accepts(Risk::StrandedProducers) && !record.mode.is_grow())
+    }
+
+    /// Phase `prepare`: succeeds once the baseline for the next attempt is as old as the quiet period.
+    pub(super) fn await_baseline(&self, memory: &mut Memory) -> Decision<()> {
+        let (mode, quiet, now) = (&self.migration().mode, self.settings.quiet, self.now.monotonic);
+        if !(*mode == Mode::Ordered || mode.is_grow()) || self.accepts_writers() || quiet.is_zero() {
+            return Ok(());
+        }
+        let attempt = Round { round: self.migration().round + 1, ..self.round() };
+        let ends = self.ends_now()?;
+        let known = memory.writers.baseline.take().filter(|known| known.attempt == attempt);
+        let is_renewed = known.is_some();
+        let known = known.filter(|known| {
+            known.is_renewed || now.saturating_sub(known.read_at) <= quiet.saturating_add(MAX_DELAY)
+        });
+        let new = Baseline { attempt, ends, read_at: now, has_waited: false, is_renewed };
+        let baseline = memory.writers.baseline.insert(known.unwrap_or(new));
+        let left = quiet.saturating_sub(now.saturating_sub(baseline.read_at));
+        if !left.is_zero() && !without(Safeguard::EarlyBaseline) {
+            return Err(wait(Blocker::WatchingWrites { cluster: self.from.clone(), left }));
+        }
+        baseline.has_waited = true;
+        Ok(())
+    }
+
+    /// Phase `fence`: returns the source's log end offsets once no unregistered producer has written for the quiet period.
+    pub(super) fn quiet_source_ends(&self, memory: &mut Memory) -> Decision<Vec<i64>> {
+        let ends = self.ends_now()?;
+        if self.accepts_writers() || self.is_accounted_for(&ends, &memory.writers) {
+            return Ok(ends);
+        }
+        self.stable_source_ends("fence", memory)
+    }
+
+    /// Returns `true` if every record since the baseline was acknowledged to a producer that is now paused.
+    fn is_accounted_for(&self, ends: &[i64], memory: &WriterMemory) -> bool {
+        let is_usable = |baseline: &&Baseline| {
+            baseline.has_waited && baseline.attempt == self.round() && baseline.ends.len() == ends.len()
+        };
+        let Some(baseline) = memory.baseline.as_ref().filter(is_usable) else { return false };
+        let paused =
+            self.state.sdk_producers().filter(|(_, data)| self.has_acknowledged(data, AckPhase::Fence));
+        let reported: Vec<_> = paused.filter_map(|(name, _)| memory.reported.get(name)).collect();
+        let mut partitions = baseline.ends.iter().zip(self.with_acked_offsets(ends)).enumerate();
+        partitions.all(|(partition, (&start, end))| {
+            // A log that has shrunk was truncated or created again.
+            if end <= start {
+                return end == start;
+            }
+            let start = if without(Safeguard::EveryOffsetAccounted) { end - 1 } else { start };
+            let acked: RangeSet<i64> = reported.iter().flat_map(|it| it.of_partition(partition)).collect();
+            acked.get(&start).is_some_and(|range| range.end >= end)
+        })
+    }
+}
