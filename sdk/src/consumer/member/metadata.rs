@@ -2,7 +2,7 @@
 //!
 //! A client refreshes its metadata every five minutes, and the group cannot switch before it has consumed every partition.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tracing::debug;
 use zms_core::routing::cutover::ClientTarget;
@@ -12,6 +12,9 @@ use crate::{
     consumer::partition::{assigned::AssignedPartitions, timer::Timer},
     engine::ConsumerClient,
 };
+
+/// The timeout of a refresh that can also wait for the cutover. An unresponsive target must not delay a shutdown.
+const EARLY_TIMEOUT: Duration = Duration::from_millis(250);
 
 pub(super) struct MetadataRefresh {
     /// The id of the migration during which the metadata was last refreshed.
@@ -41,7 +44,8 @@ impl MetadataRefresh {
         if !is_wanted || !self.retry.is_due(Instant::now()) {
             return;
         }
-        let refreshed = client.partitions(REQUEST_TIMEOUT).and_then(|count| {
+        let is_early = needed <= known && !target.wants_metadata_refresh();
+        let refreshed = client.partitions(if is_early { EARLY_TIMEOUT } else { REQUEST_TIMEOUT }).and_then(|count| {
             let count = usize::try_from(count).unwrap_or_default();
             if count > known {
                 client.refresh_partitions(REQUEST_TIMEOUT)?;

@@ -157,7 +157,7 @@ async fn the_callback_of_a_refused_record_runs_on_the_client_and_can_send_it_aga
     let (fixture, producer) = busy().await;
     let again = producer.clone();
     let resend = move |result: Result<Receipt, SendError>| {
-        again.send_oneway(result.unwrap_err().into_message().unwrap())
+        again.send_oneway(result.unwrap_err().into_message().unwrap());
     };
     producer.send_with(message("refused"), resend).await;
     let sends = stage(&producer, BUSY..BUSY + 1);
