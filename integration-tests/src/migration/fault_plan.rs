@@ -90,8 +90,8 @@ impl ScheduledFault {
     fn new(fault: Fault, random: &mut Rng) -> Self {
         let phases = [Phase::Init, Phase::Prepare, Phase::Fence, Phase::Drain, Phase::Closing];
         let phase = phases[random.usize(0..phases.len())].clone();
-        // The fence takes a fraction of a second; the other phases take seconds.
-        let latest = if phase == Phase::Fence { 300 } else { 1500 };
+        // The fence takes a few round trips; the other phases take seconds.
+        let latest = if phase == Phase::Fence { 10 } else { 1500 };
         let after = Duration::from_millis(random.u64(0..latest));
         // Up to one and a half session timeouts.
         let duration = Duration::from_millis(random.u64(100..15_000));

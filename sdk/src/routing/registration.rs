@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use zms_core::{
     metadata::name::TopicName,
-    migration::registration::{RegistrationName, StartedAt},
+    migration::registration::{RegistrationData, RegistrationName, StartedAt},
     stats::statistics::is_internal,
 };
 
@@ -146,7 +146,14 @@ impl Registration {
             Some((data, version)) if data != ack => {
                 match registry.set(&node.path, ack.clone(), version).await {
                     Err(RegistryError::Missing { .. }) => None,
-                    version => Some((ack, version?)),
+                    Err(error) => {
+                        // ZooKeeper drops a connection whose request is too large. The offset ranges are optional.
+                        let plain = RegistrationData::parse(&ack).map(|data| data.to_json());
+                        let plain = plain.map_or(ack, |json| encode(json, node.topic.as_ref()));
+                        node.ack = Some((created_in, plain));
+                        return Err(error);
+                    }
+                    Ok(version) => Some((ack, version)),
                 }
             }
             current => current,
@@ -191,10 +198,7 @@ fn encode(json: String, topic: Option<&TopicName>) -> Bytes {
 
 #[cfg(test)]
 mod tests {
-    use zms_core::{
-        metadata::name::GroupName,
-        migration::registration::{RegistrationData, Role},
-    };
+    use zms_core::{metadata::name::GroupName, migration::registration::Role};
 
     use super::*;
     use crate::registry::MemoryRegistry;

@@ -45,13 +45,14 @@ impl MetadataRefresh {
             return;
         }
         let is_early = needed <= known && !target.wants_metadata_refresh();
-        let refreshed = client.partitions(if is_early { EARLY_TIMEOUT } else { REQUEST_TIMEOUT }).and_then(|count| {
-            let count = usize::try_from(count).unwrap_or_default();
-            if count > known {
-                client.refresh_partitions(REQUEST_TIMEOUT)?;
-            }
-            Ok(count)
-        });
+        let refreshed =
+            client.partitions(if is_early { EARLY_TIMEOUT } else { REQUEST_TIMEOUT }).and_then(|count| {
+                let count = usize::try_from(count).unwrap_or_default();
+                if count > known {
+                    client.refresh_partitions(REQUEST_TIMEOUT)?;
+                }
+                Ok(count)
+            });
         match refreshed {
             Ok(partitions) if partitions >= needed => {
                 let retry = Timer::new(Instant::now());

@@ -39,6 +39,8 @@ const LATENCY_INTERVAL: Duration = Duration::from_millis(500);
 const RECALL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a client sends without lingering when a pause begins or ends.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(20);
+/// After a longer pause, the switch fetches the target's metadata again.
+const FRESH_FOR: Duration = Duration::from_millis(100);
 
 /// A topic's migration state machine, and the tasks that work for it.
 pub(super) struct MigrationState {
@@ -71,9 +73,10 @@ impl MigrationState {
         }
     }
 
-    /// Returns `true` if `lease` is for the target's client, and that has fetched the topic's metadata during this pause.
+    /// Returns `true` if `lease` is for the target's client, and that has just fetched the topic's metadata.
     pub(super) fn has_fresh_metadata(&self, lease: &ClientLease) -> bool {
-        let target = self.target.as_ref().filter(|target| target.is_fresh);
+        let target =
+            self.target.as_ref().filter(|it| it.refreshed_at.is_some_and(|at| at.elapsed() < FRESH_FOR));
         target.and_then(|target| target.lease.as_ref()).is_some_and(|target| target.same_client(lease))
     }
 
@@ -93,8 +96,8 @@ struct Fence {
 struct Target {
     migration_id: String,
     lease: Option<Arc<ClientLease>>,
-    /// The client has fetched the topic's metadata during the current pause.
-    is_fresh: bool,
+    /// When the client fetched the topic's metadata during the current pause.
+    refreshed_at: Option<Instant>,
     _task: Task,
 }
 
@@ -146,7 +149,7 @@ pub(super) async fn on_route(cutover: &Arc<Cutover>, state: &mut CutoverState, r
 pub(super) fn on_followed(cutover: &Cutover, migration: &mut MigrationState) {
     if mem::take(&mut migration.is_resuming) {
         flush_now(&cutover.pipeline);
-        migration.target.iter_mut().for_each(|target| target.is_fresh = false);
+        migration.target.iter_mut().for_each(|target| target.refreshed_at = None);
     }
 }
 
@@ -180,7 +183,7 @@ fn perform<'a>(
                 ProducerEffect::Warm { id, cluster } => {
                     let task = Task::spawn(cutover, |cutover| prepare_target(cutover, id.clone(), cluster));
                     migration.target =
-                        Some(Target { migration_id: id, lease: None, is_fresh: false, _task: task });
+                        Some(Target { migration_id: id, lease: None, refreshed_at: None, _task: task });
                 }
                 ProducerEffect::ReportLeft { round, cluster } => {
                     let task = Task::spawn(cutover, |cutover| report_departure(cutover, round, cluster));
@@ -228,7 +231,7 @@ fn start_fence(
         }
     }
     if let Some(target) = &mut migration.target {
-        target.is_fresh = false;
+        target.refreshed_at = None;
         // In strict mode the target may still be closed.
         if let Some(lease) = target.lease.clone().filter(|_| is_ordered && round.is_some()) {
             tasks.push(Task::spawn(cutover, |cutover| refresh_target(cutover, lease)));
@@ -244,7 +247,7 @@ async fn refresh_target(cutover: Weak<Cutover>, lease: Arc<ClientLease>) {
     if !cutover.pipeline.skips_warm_up(&lease) && cutover.pipeline.fetch_metadata(&lease).await.is_ok() {
         let migration = &mut cutover.state.lock().await.migration;
         if let Some(target) = migration.target.as_mut().filter(|_| migration.fence.is_some()) {
-            target.is_fresh = true;
+            target.refreshed_at = Some(Instant::now());
         }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use zms_core::{
     migration::{
-        Ack, AckPhase, ActiveMigration, Phase, Write, WriteOp, Written,
+        Ack, AckPhase, AckedRanges, ActiveMigration, Phase, Write, WriteOp, Written,
         registration::{RegistrationData, Role},
     },
     routing::route::Traffic,
@@ -169,6 +169,24 @@ async fn a_failed_acknowledgement_is_written_after_the_reconnect() {
         let quiet = sink.acknowledge(AckPhase::Fence);
         wait_for_registration(&operator, &quiet).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_acknowledgement_is_repeated_without_its_offset_ranges() {
+    let operator = Operator::with_topic().await;
+    operator.put(RECORD, &record("fence", 1)).await;
+    let Service { client, sink, .. } = &operator.service().await;
+    wait_for_registration(&operator, &sink.acknowledge(AckPhase::Prepare)).await;
+    let ack = Some(Ack::of(&sink.moving().record.value, AckPhase::Fence));
+    let (data, mut ranges) =
+        (RegistrationData { ack, ..RegistrationData::new(Role::Producer) }, AckedRanges::default());
+    ranges.insert(0, 3..9);
+    client.inner.fail_next(Fault::RequestLost);
+    sink.writer().acknowledge_with(sink.last().session.unwrap(), &data, &ranges);
+    wait_for_registration(&operator, &data).await;
+    let name = operator.children("/zms/topic/t").await.remove(0);
+    let node = operator.0.read(&format!("/zms/topic/t/{name}")).await.unwrap().unwrap();
+    assert_eq!(node.data, data.to_json());
 }
 
 #[tokio::test(start_paused = true)]

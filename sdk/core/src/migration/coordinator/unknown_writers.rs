@@ -32,6 +32,8 @@ pub(super) struct WriterMemory {
 struct Baseline {
     attempt: Round,
     ends: Vec<i64>,
+    /// The registered producers. With `acks=1`, one that leaves may have written records that the log end does not show yet.
+    producers: Vec<String>,
     read_at: Duration,
     /// The quiet period had passed before the attempt began. Another coordinator may begin it earlier.
     has_waited: bool,
@@ -76,7 +78,8 @@ impl StepContext<'_> {
         let known = known.filter(|known| {
             known.is_renewed || now.saturating_sub(known.read_at) <= quiet.saturating_add(MAX_DELAY)
         });
-        let new = Baseline { attempt, ends, read_at: now, has_waited: false, is_renewed };
+        let producers = self.state.sdk_producers().map(|(name, _)| name.clone()).collect();
+        let new = Baseline { attempt, ends, producers, read_at: now, has_waited: false, is_renewed };
         let baseline = memory.writers.baseline.insert(known.unwrap_or(new));
         let left = quiet.saturating_sub(now.saturating_sub(baseline.read_at));
         if !left.is_zero() && !without(Safeguard::EarlyBaseline) {
@@ -101,6 +104,9 @@ impl StepContext<'_> {
             baseline.has_waited && baseline.attempt == self.round() && baseline.ends.len() == ends.len()
         };
         let Some(baseline) = memory.baseline.as_ref().filter(is_usable) else { return false };
+        if !baseline.producers.iter().all(|name| self.state.producers.contains_key(name)) {
+            return false;
+        }
         let paused =
             self.state.sdk_producers().filter(|(_, data)| self.has_acknowledged(data, AckPhase::Fence));
         let reported: Vec<_> = paused.filter_map(|(name, _)| memory.reported.get(name)).collect();
