@@ -84,7 +84,7 @@ fn execute(cli: Cli) -> Result<View, CommandError> {
         runtime.map_err(|error| CommandError::Other(format!("cannot start the runtime: {error}")))?;
     let result = runtime.block_on(async {
         let context = Context::new(cli.registry, cli.output);
-        let result = cli.command.run(&context).await;
+        let result = Box::pin(cli.command.run(&context)).await;
         context.close().await;
         result
     });
