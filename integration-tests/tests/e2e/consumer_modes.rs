@@ -191,6 +191,8 @@ async fn standalone_consumer_follows_its_topic() {
     eventually("both consumers have caught up", || seen.count() == 5 && all.count() == 10).await;
     deployment.set_topic_cluster(&topic, "b").await;
     eventually("the consumer has the new route", || sub.inspect().route.as_str() == "b").await;
+    let producer = zms.producer(topic.as_str()).await.unwrap();
+    eventually("the producer has it too", || producer.cluster().is_some_and(|it| it.as_str() == "b")).await;
     send(&zms, &topic, 1, 10..13).await;
     eventually("both consumers read the new cluster", || seen.count() == 8 && all.count() == 13).await;
     assert_eq!(seen.of(1), numbers(5..13));

@@ -28,7 +28,7 @@ impl Producer {
     }
 
     /// Like [`send_with`](Self::send_with), for a message that borrows its contents. On a busy topic, sending a small
-    /// message allocates nothing.
+    /// message needs no allocation of its own.
     pub async fn send_borrowed_with(
         &self,
         message: MessageRef<'_>,

@@ -75,15 +75,15 @@ async fn a_failing_partitioner_fails_only_its_message() {
         assert!(batch.into_iter().map(|sent| sent.unwrap().partition).eq([3, 2]));
     }
 
-    // Under load records are staged. One that fails there is not returned to its sender.
+    // Under load records are staged. The buffer keeps their blocks for reuse.
     let (orders, deadline) = (zms.producer("orders").await.unwrap(), Instant::now() + TIMEOUT);
-    loop {
-        let sent = join_all((0..200).map(|_| orders.send(keyed(2)))).await;
+    let idle_blocks = || zms.status().sends.pool.idle_blocks;
+    let before = idle_blocks();
+    while idle_blocks() <= before {
+        let message = |number| if number == 900 { Message::new("x").key("high") } else { keyed(2) };
+        let mut sent = join_all((0..1_000).map(|number| orders.send(message(number)))).await;
+        assert_eq!(assert_rejected(sent.remove(900), "chose partition 4").into_message(), Some(message(900)));
         assert!(sent.into_iter().all(|sent| sent.unwrap().partition == 1));
-        let error = assert_rejected(orders.send(Message::new("x").key("high")).await, "chose partition 4");
-        if error.into_message().is_none() {
-            break;
-        }
         assert!(Instant::now() < deadline, "no record was staged");
     }
     assert_eq!(orders.send(keyed(2)).await.unwrap().partition, 1);

@@ -64,17 +64,19 @@ async fn a_paused_producer_reports_every_offset_since_prepare() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_targets_metadata_is_fetched_before_the_cutover_instead_of_after_it() {
-    let fixture = MigrationFixture::on("a").await;
-    let fetches = || fixture.engine().cluster("b").warmed().len();
-    fixture.prepare().await;
-    fixture.fence(1).await;
-    let held = fixture.start("1").await;
-    fixture.settle().await;
-    assert_eq!(fetches(), 2);
-    fixture.cut_over(record("drain", 1), "b").await;
-    fixture.releases_to("b", held).await;
-    assert_eq!(fetches(), 2);
+async fn the_targets_metadata_is_fetched_after_the_cutover_only_if_the_pause_was_long() {
+    for (pause, after_cutover) in [(Duration::from_millis(10), 2), (Duration::from_secs(3), 3)] {
+        let fixture = MigrationFixture::on("a").await;
+        let fetches = || fixture.engine().cluster("b").warmed().len();
+        fixture.prepare().await;
+        fixture.fence(1).await;
+        let held = fixture.start("1").await;
+        sleep(pause).await;
+        assert_eq!(fetches(), 2);
+        fixture.cut_over(record("drain", 1), "b").await;
+        fixture.releases_to("b", held).await;
+        assert_eq!(fetches(), after_cutover, "after {pause:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
