@@ -80,7 +80,8 @@ async fn a_failing_partitioner_fails_only_its_message() {
     let idle_blocks = || zms.status().sends.pool.idle_blocks;
     let before = idle_blocks();
     while idle_blocks() <= before {
-        let message = |number| if number == 900 { Message::new("x").key("high") } else { keyed(2) };
+        let message =
+            |number| Message::new(vec![0; 100]).key(if number == 900 { &b"high"[..] } else { &[2] });
         let mut sent = join_all((0..1_000).map(|number| orders.send(message(number)))).await;
         assert_eq!(assert_rejected(sent.remove(900), "chose partition 4").into_message(), Some(message(900)));
         assert!(sent.into_iter().all(|sent| sent.unwrap().partition == 1));
