@@ -14,7 +14,7 @@ const LINEAR: Goal = Goal::AtMost(1.25);
 /// The length of the clock tick in `/proc`, which Linux fixes whatever the kernel's own tick is.
 const TICK: Duration = Duration::from_millis(10);
 
-/// What one instance has used for all of its busy topics together.
+/// The total cost of one instance's busy topics.
 #[derive(Debug, Default, Clone, Copy)]
 pub(super) struct Cost {
     pub(super) busy: usize,

@@ -40,8 +40,8 @@ pub trait Completion: Any + Send {
     /// Called exactly once, on the client's thread. Must not block.
     fn complete(self: Box<Self>, outcome: Outcome);
 
-    /// Called instead of [`complete`](Self::complete) when several records complete together. Work that they share can be
-    /// deferred to `batch`.
+    /// An engine may call this instead of [`complete`](Self::complete) when several records complete together. Work that
+    /// they share can be deferred to `batch`. The Kafka engine does not call it.
     fn complete_in(self: Box<Self>, outcome: Outcome, _batch: &mut Batch) {
         self.complete(outcome);
     }

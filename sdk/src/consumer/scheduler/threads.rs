@@ -147,7 +147,7 @@ impl Scheduler {
             }
             state.idle.push(Arc::clone(&signal));
             signal.wait_for(&mut state, KEEP_ALIVE);
-            // Whoever wakes a thread takes it off the list, and counts it as starting.
+            // `State::wake_idle` removes a thread from the list when it wakes it, and counts it as starting.
             if let Some(index) = state.idle.iter().position(|idle| Arc::ptr_eq(idle, &signal)) {
                 state.idle.remove(index);
                 return;

@@ -46,7 +46,7 @@ impl ClientGroup {
         self.assignments.iter().map(|it| &it.client)
     }
 
-    /// Removes the matching clients. Their topics are assigned anew when they next need a client.
+    /// Removes the matching clients. Their topics are assigned again when they next need a client.
     pub(super) fn remove_where(&mut self, matches: impl Fn(&CachedClient) -> bool) -> Vec<Arc<CachedClient>> {
         self.assignments.extract_if(.., |it| matches(&it.client)).map(|it| it.client).collect()
     }
