@@ -1,0 +1,173 @@
+//! Queues records while the topic is held, and sends them or lets them expire.
+
+use std::{
+    mem,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use tokio::time::{Instant, sleep_until};
+use zms_core::producer::hold::Held;
+
+use super::{CompletionGuard, TopicPipeline};
+use crate::{
+    producer::pipeline::{
+        failed::FailedSends,
+        hold::{CloseState, HoldReason, HoldState},
+        record::PendingRecord,
+    },
+    util::timeout::bounded,
+};
+
+/// The least and the most time between two checks for expired records.
+const MIN_EXPIRY_INTERVAL: Duration = Duration::from_millis(10);
+const MAX_EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The end of the hold queue at which a record is added.
+#[derive(Clone, Copy)]
+pub(super) enum QueueEnd {
+    Back,
+    Front,
+}
+
+impl TopicPipeline {
+    /// Sends the held records, oldest first, and then opens the topic, so that no new record overtakes a held one.
+    ///
+    /// Dropping the future leaves the remaining records held.
+    pub(crate) async fn release(self: &Arc<Self>) {
+        self.send_held(true).await;
+    }
+
+    /// Like [`release`](Self::release), but rejected and recalled records stay queued.
+    pub(crate) async fn release_without_retries(self: &Arc<Self>) {
+        self.send_held(false).await;
+    }
+
+    async fn send_held(self: &Arc<Self>, with_retries: bool) {
+        let _completing = CompletionGuard::new(&**self);
+        self.state.lock().retries.begin_release();
+        while !self.hold_if_denied() {
+            let records = self.dequeue_or_open(with_retries);
+            if records.is_empty() {
+                return;
+            }
+            let count = records.len();
+            let has_client_failed = !self.send_dequeued(records);
+            // Not earlier: `close` waits for this count to reach zero, and then closes the clients.
+            self.shared.uncount_held(count);
+            if has_client_failed {
+                return;
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Sends records that have left the hold queue. If the client has failed, puts the rest back and returns `false`.
+    fn send_dequeued(self: &Arc<Self>, records: Vec<PendingRecord>) -> bool {
+        let (mut rest, mut failed) = (records.into_iter(), FailedSends::new(self));
+        let unsent =
+            rest.by_ref().map(|record| self.produce(record.into(), &mut failed)).find(|it| !it.is_empty());
+        let Some(unsent) = unsent else { return true };
+        self.leave_gate(rest.len());
+        let newest_first = unsent.into_iter().chain(rest).rev();
+        let unqueued: Vec<_> =
+            newest_first.filter_map(|record| self.enqueue(record, QueueEnd::Front, &mut failed)).collect();
+        unqueued.into_iter().rev().for_each(|record| self.submit_record(record, &mut failed));
+        false
+    }
+
+    /// Queues a record, or fails it if the topic accepts none. Returns it if the topic has been released meanwhile.
+    pub(super) fn enqueue(
+        self: &Arc<Self>,
+        mut record: PendingRecord,
+        end: QueueEnd,
+        failed: &mut FailedSends<'_>,
+    ) -> Option<PendingRecord> {
+        let mut state = self.state.lock();
+        if self.has_route() {
+            record.route_wait = None;
+        }
+        let reason = if state.failed_attempt.as_ref().is_some_and(|failure| failure.fails(&record)) {
+            Some(state.reason.clone())
+        } else if state.close_state != CloseState::Open {
+            None
+        } else if matches!(state.reason, HoldReason::Unusable { .. }) {
+            Some(state.reason.clone())
+        } else if self.gate.is_held() {
+            let deadline = self.deadline(&record);
+            match end {
+                QueueEnd::Back => state.queue.push(record, deadline),
+                QueueEnd::Front => state.queue.put_back(Held { item: record, deadline }),
+            }
+            self.count_held(&mut state);
+            return None;
+        } else {
+            return Some(record);
+        };
+        drop(state);
+        failed.push(self.failure(record, reason.as_ref()));
+        None
+    }
+
+    /// Takes the next records to send out of the queues. Opens the topic if there are none.
+    fn dequeue_or_open(&self, with_retries: bool) -> Vec<PendingRecord> {
+        let mut state = self.state.lock();
+        let mut records = state.pop_chunk(with_retries);
+        if records.is_empty() {
+            state.set_reason(HoldReason::Open);
+            if state.close_state == CloseState::Open {
+                self.gate.open();
+            }
+        }
+        // Counted under the lock, so that a record is always either held or in flight.
+        for _ in &records {
+            self.gate.enter_held();
+        }
+        self.shared.counters.record_stall(state.longest_stall(&records));
+        drop(state);
+        self.shared.record_hold_times(&mut records);
+        records
+    }
+
+    /// Counts a record that was just queued, and starts the expiry task if it is not running.
+    pub(super) fn count_held(self: &Arc<Self>, state: &mut HoldState) {
+        self.shared.counters.held_now.fetch_add(1, Ordering::Relaxed);
+        if !mem::replace(&mut state.has_expiry_task, true) {
+            self.shared.runtime.spawn(self.clone().expire_held());
+        }
+    }
+
+    /// Fails held records at their deadlines, until the queues are empty.
+    async fn expire_held(self: Arc<Self>) {
+        loop {
+            let deadline = {
+                let mut state = self.state.lock();
+                let deadline = state.next_deadline();
+                state.has_expiry_task = deadline.is_some();
+                deadline
+            };
+            let Some(deadline) = deadline else { return };
+            let now = Instant::now();
+            sleep_until(deadline.clamp(now + MIN_EXPIRY_INTERVAL, now + MAX_EXPIRY_INTERVAL)).await;
+            let _completing = CompletionGuard::new(&*self);
+            let (expired, reason) = {
+                let mut state = self.state.lock();
+                let expired = state.expire(Instant::now());
+                self.shared.counters.record_stall(state.longest_stall(&expired));
+                (expired, state.reason.clone())
+            };
+            self.fail_dequeued(expired, Some(&reason));
+        }
+    }
+
+    /// Returns when `record` expires if it is held.
+    pub(super) fn deadline(&self, record: &PendingRecord) -> std::time::Instant {
+        let timeout = match (&record.route_wait, &*self.active.load()) {
+            // The resolver ends the wait for a first route.
+            (Some(_), _) => bounded(Duration::MAX),
+            (None, Some(active)) => active.limits.delivery_timeout,
+            (None, None) => self.shared.config.delivery_timeout(),
+        };
+        (record.context.attempt.accepted_at + timeout).into_std()
+    }
+}

@@ -1,0 +1,125 @@
+//! Queues records that a cluster has rejected, or that were recalled from it, for another attempt.
+
+use std::{mem, sync::Arc};
+
+use parking_lot::MutexGuard;
+use zms_core::routing::route::TopicRoute;
+
+use super::{CompletionGuard, TopicPipeline};
+use crate::{
+    engine::EngineError,
+    producer::{
+        pipeline::{
+            delivery::{InFlightRecord, explain_rejection},
+            failed::FailedSends,
+            hold::{CloseState, HoldReason, HoldState},
+            record::PendingRecord,
+            retry::DenialRetry,
+            route::{ActiveRoute, ClientBinding},
+        },
+        status::SendError,
+    },
+};
+
+impl TopicPipeline {
+    /// Queues a record that its cluster has rejected, holds the topic, and tells the listener. Returns the record if
+    /// waiting cannot help it.
+    pub(in crate::producer::pipeline) fn requeue_rejected(
+        self: &Arc<Self>,
+        record: PendingRecord,
+    ) -> Option<PendingRecord> {
+        let deadline = self.deadline(&record);
+        let mut state = self.state.lock();
+        if let Some(record) = state.push_rejected(record, deadline) {
+            return Some(record);
+        }
+        self.gate.hold();
+        self.count_held(&mut state);
+        self.shared.counters.returned.increment();
+        self.start_review(state);
+        None
+    }
+
+    /// Stops a release at its first denial, because the client would reject every further record at once.
+    pub(super) fn hold_if_denied(&self) -> bool {
+        let mut state = self.state.lock();
+        let Some(cluster) = state.retries.denied_by.clone() else { return false };
+        state.set_reason(HoldReason::Rejected(cluster));
+        self.start_review(state);
+        true
+    }
+
+    /// Calls the listener, outside the lock, unless a review is running already.
+    fn start_review(&self, mut state: MutexGuard<'_, HoldState>) {
+        let is_new = !mem::replace(&mut state.retries.is_under_review, true);
+        drop(state);
+        if is_new && let Some(listener) = self.listener.upgrade() {
+            listener.on_rejected();
+        }
+    }
+
+    /// Ends the review if no record waits for it, or if only a new route can help. Returns whether it has ended.
+    pub(crate) fn try_end_review(&self) -> bool {
+        self.state.lock().try_end_review()
+    }
+
+    /// Holds the topic for one retry of the records that the cluster of `active` has denied.
+    pub(crate) fn prepare_denial_retry(&self, active: &ActiveRoute) -> DenialRetry {
+        let mut state = self.state.lock();
+        let retry = state.prepare_denial_retry(active);
+        if matches!(retry, DenialRetry::Now) {
+            self.gate.hold();
+        }
+        retry
+    }
+
+    /// Fails the records that the cluster of `route` has rejected, unless the topic waits for a new route.
+    pub(crate) fn fail_rejected(&self, route: &TopicRoute) {
+        let _completing = CompletionGuard::new(self);
+        let rejected = {
+            let mut state = self.state.lock();
+            if state.reason.needs_new_route() {
+                return;
+            }
+            state.retries.confirm(&route.cluster.name)
+        };
+        self.shared.uncount_held(rejected.len());
+        for PendingRecord { message, context, .. } in rejected {
+            let Some(attempt) = &context.attempt.previous else { continue };
+            let EngineError { kind, reason } = explain_rejection(route, &attempt.error, message.size());
+            let (topic, cluster, partition) =
+                (self.name.clone(), route.cluster.name.clone(), message.partition);
+            let message = message.into();
+            FailedSends::new(self)
+                .push((context, SendError::NotSent { topic, cluster, partition, kind, reason, message }));
+        }
+    }
+
+    /// Makes the next denial start a review, even if one was just confirmed.
+    pub(crate) fn forget_confirmed_denial(&self) {
+        self.state.lock().retries.forget_confirmed_denial();
+    }
+
+    /// Takes the topic's unacknowledged records back from a client, and queues them ahead of all new ones. Their delivery
+    /// reports from that client are ignored. Returns their number. The topic must be held.
+    pub(crate) fn recall(self: &Arc<Self>, binding: &Arc<ClientBinding>) -> usize {
+        let recalled = binding.recall();
+        let count = recalled.len();
+        for mut recalled in recalled {
+            recalled.mark_in_doubt();
+            // The record counts as in flight until it has been queued.
+            let InFlightRecord { record, count: _in_flight } = recalled;
+            let deadline = self.deadline(&record);
+            let mut state = self.state.lock();
+            if state.close_state == CloseState::Closed {
+                drop(state);
+                self.fail(record, None);
+            } else {
+                state.retries.records.push(record, deadline);
+                self.count_held(&mut state);
+            }
+            self.shared.counters.recalled.increment();
+        }
+        count
+    }
+}
