@@ -39,6 +39,33 @@ fn every_part_of_a_message_arrives_unchanged() {
 }
 
 #[test]
+fn the_smallest_headers_arrive_between_records_without_any() {
+    let shapes = [
+        Message::new("p"),
+        Message::new("p").key("k"),
+        Message::new(vec![0; 200]),
+        Message::new(""),
+        Message::tombstone("k"),
+        Message::new("p").null_header(""),
+        Message::new("p").header("", ""),
+        Message::new("").null_header(""),
+    ];
+    let pairs = shapes.iter().flat_map(|first| shapes.iter().flat_map(move |second| [first, second]));
+    let sent: Vec<_> = pairs.map(|message| message.clone().partition(0)).collect();
+    for codec in ["none", "lz4"] {
+        let (cluster, producer) = with_producer(1, &[("linger.ms", "50"), ("compression.type", codec)]);
+        send_all(&*producer, sent.clone());
+        assert_eq!(producer.close(TIMEOUT), 0);
+
+        let member = Member::receiving(&cluster, sent.len());
+        let received: Vec<_> =
+            member.records.iter().map(|record| (&record.payload, &record.headers)).collect();
+        assert_eq!(received, sent.iter().map(|it| (&it.payload, &it.headers)).collect::<Vec<_>>(), "{codec}");
+        member.client.close();
+    }
+}
+
+#[test]
 fn batches_are_small_and_a_large_record_is_alone() {
     let full = Records::FULL;
     let small = |count: usize| std::iter::repeat_n(Message::new(vec![b's'; 10]), count);
