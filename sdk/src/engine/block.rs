@@ -40,6 +40,14 @@ impl BlockRecords {
         }
     }
 
+    /// Returns the bytes of all payloads, keys and headers.
+    pub(crate) fn size(&self) -> usize {
+        match self {
+            Self::One(message) => message.size(),
+            Self::Packed(packed) => packed.bytes.len(),
+        }
+    }
+
     pub(crate) fn get(&self, index: usize) -> MessageRef<'_> {
         match self {
             Self::One(message) => message.into(),

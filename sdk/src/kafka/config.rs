@@ -140,6 +140,15 @@ impl ClientSettings {
         self.config.create_native_config().ok()?.get(property).ok()?.parse().ok()
     }
 
+    /// Returns a property's value if it has been set.
+    pub(super) fn get(&self, property: &str) -> Option<&str> {
+        self.config.get(property)
+    }
+
+    pub(super) fn has_default_partitioner(&self) -> bool {
+        self.get(PARTITIONER.0) == Some(PARTITIONER.1)
+    }
+
     /// A monitor for the connections of a client with these settings.
     pub(super) fn monitor(&self) -> ConnectionMonitor {
         ConnectionMonitor::new(self.config.get("security.protocol"), self.config.get("sasl.password"))

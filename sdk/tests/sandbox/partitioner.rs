@@ -34,6 +34,28 @@ fn assert_rejected(result: Result<Receipt, SendError>, reason: &str) -> SendErro
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn keyed_messages_keep_their_partition_in_a_block_with_keyless_ones() {
+    let sandbox = crate::common::sandbox(8, &[("orders", "a")]).await;
+    let mut partitions_of_keys = Vec::new();
+    // The second options select librdkafka's own partitioner.
+    for options in
+        [ProducerOptions::new(), ProducerOptions::new().property("sticky.partitioning.linger.ms", "10")]
+    {
+        let zms = sandbox.builder().producer(options).connect().await.unwrap();
+        zms.send("orders", Message::new("x")).await.unwrap();
+        let keys = (0..40).map(keyed).chain([Message::new("x").key("")]);
+        let mixed: Vec<_> =
+            keys.flat_map(|it| [Message::new("x"), it, Message::new("x").partition(3)]).collect();
+        let sent = zms.producer("orders").await.unwrap().send_batch(mixed).await;
+        let partitions: Vec<_> = sent.into_iter().map(|sent| sent.unwrap().partition).collect();
+        assert!(partitions.chunks(3).all(|sent| sent[2] == 3), "{partitions:?}");
+        partitions_of_keys.push(partitions.chunks(3).map(|sent| sent[1]).collect::<Vec<_>>());
+        zms.close(TIMEOUT).await.unwrap();
+    }
+    assert_eq!(partitions_of_keys[0], partitions_of_keys[1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_partitioner_decides_for_the_keyed_messages_of_its_topic() {
     let sandbox = crate::common::sandbox(8, &[("orders", "a"), ("other", "a")]).await;
     for sticky in ["10", "0"] {

@@ -12,6 +12,7 @@ mod commit;
 mod configs;
 mod consumer;
 mod create;
+mod enqueue;
 mod event;
 mod fence_acls;
 mod group_offsets;
@@ -29,6 +30,7 @@ mod queue;
 mod raw;
 mod record;
 mod request;
+mod rotation;
 mod sys;
 mod timeout;
 mod token;
@@ -61,6 +63,7 @@ pub(super) use self::{
     produce::{DeliveryReport, NativeProducer, RecordId},
     queue::{Messages, Wake, WatchedQueue},
     record::{MessageRef, Persistence, flush_slice},
+    rotation::BatchLimits,
     timeout::{deadline, remaining},
     token::set_token,
     topic_id::{TopicIdRequest, may_write},

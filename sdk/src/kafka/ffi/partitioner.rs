@@ -1,13 +1,13 @@
-//! Runs a [`Partitioner`] as librdkafka's partitioner callback.
+//! librdkafka's partitioner callback, which runs a [`Partitioner`] and follows a topic's [rotation](super::rotation).
 //!
 //! librdkafka calls it with the partition count that the client knows at that moment: in the produce call, or on its own
-//! thread once the topic's first metadata arrives. Records without a key go to its sticky partitioner instead.
+//! thread once the topic's first metadata arrives. Records without a key arrive only if its sticky partitioner is off.
 
-use std::{collections::HashMap, ffi::c_void, ptr, slice};
+use std::{cell::Cell, collections::HashMap, ffi::c_void, ptr, slice};
 
 use parking_lot::Mutex;
 
-use super::{produce::RecordId, sys};
+use super::{produce::RecordId, rotation::BatchLimits, sys};
 use crate::engine::{EngineError, Partitioner};
 
 /// A partitioner, and its errors for records that librdkafka is about to fail as `UnknownPartition`.
@@ -30,13 +30,35 @@ impl NativePartitioner {
 pub(crate) trait PartitionerContext {
     /// Returns the partitioner. It must keep its address when the context moves.
     fn partitioner(&self) -> Option<&NativePartitioner>;
+
+    /// Returns the limits of a batch if records without a key rotate. The sticky partitioner must be off then.
+    fn rotation(&self) -> Option<BatchLimits>;
 }
 
-/// Makes `partitioner` choose the partitions of every topic.
+thread_local! {
+    /// The preferred partition for the record without a key that this thread is producing.
+    static PREFERRED: Cell<Option<i32>> = const { Cell::new(None) };
+    static CHOSEN: Cell<Option<i32>> = const { Cell::new(None) };
+}
+
+/// Runs `produce`, which enqueues one record without a key. The record goes to the first partition from `preferred` on that
+/// has a leader, or to a random one. Returns that partition, or `None` if librdkafka has not chosen one yet.
+pub(super) fn preferring(preferred: Option<i32>, produce: impl FnOnce()) -> Option<i32> {
+    PREFERRED.set(preferred);
+    CHOSEN.set(None);
+    produce();
+    PREFERRED.set(None);
+    CHOSEN.get()
+}
+
+/// Installs the callback for every topic. Without a `partitioner`, it hashes keys with murmur2.
 ///
 /// # Safety
 /// `config` must be alive and not shared. `partitioner` must outlive the client that is created from it.
-pub(super) unsafe fn set_partitioner(config: *mut sys::rd_kafka_conf_t, partitioner: &NativePartitioner) {
+pub(super) unsafe fn set_partitioner(
+    config: *mut sys::rd_kafka_conf_t,
+    partitioner: Option<&NativePartitioner>,
+) {
     // SAFETY: by contract. The configuration owns its default topic configuration, and the callback only reads the opaque.
     unsafe {
         let mut topic_config = sys::rd_kafka_conf_get_default_topic_conf(config);
@@ -44,7 +66,8 @@ pub(super) unsafe fn set_partitioner(config: *mut sys::rd_kafka_conf_t, partitio
             topic_config = sys::rd_kafka_topic_conf_new();
             sys::rd_kafka_conf_set_default_topic_conf(config, topic_config);
         }
-        sys::rd_kafka_topic_conf_set_opaque(topic_config, ptr::from_ref(partitioner).cast_mut().cast());
+        let opaque = partitioner.map_or(ptr::null(), ptr::from_ref);
+        sys::rd_kafka_topic_conf_set_opaque(topic_config, opaque.cast_mut().cast());
         sys::rd_kafka_topic_conf_set_partitioner_cb(topic_config, Some(partition));
     }
 }
@@ -57,11 +80,23 @@ unsafe extern "C" fn partition(
     partitioner: *mut c_void,
     record: *mut c_void,
 ) -> i32 {
-    // Such a record arrives only if sticky partitioning is turned off.
     if key.is_null() {
+        // SAFETY: this is a partitioner, in which librdkafka allows the call.
+        let has_leader =
+            |partition: &i32| unsafe { sys::rd_kafka_topic_partition_available(topic, *partition) != 0 };
+        let first = PREFERRED.get().map(|preferred| preferred % partitions);
+        let chosen = first.and_then(|first| (first..partitions).chain(0..first).find(has_leader));
         // SAFETY: these are the arguments that librdkafka passes to any partitioner.
-        return unsafe {
+        let chosen = chosen.unwrap_or_else(|| unsafe {
             sys::rd_kafka_msg_partitioner_random(topic, key, key_length, partitions, partitioner, record)
+        });
+        CHOSEN.set(Some(chosen));
+        return chosen;
+    }
+    if partitioner.is_null() {
+        // SAFETY: as above.
+        return unsafe {
+            sys::rd_kafka_msg_partitioner_murmur2(topic, key, key_length, partitions, partitioner, record)
         };
     }
     // SAFETY: the key lives through the call, and the partitioner is valid by the contract of `set_partitioner`.

@@ -3,13 +3,7 @@
 //! librdkafka gets pointers into a block, and a [`RecordId`] as each record's opaque value. The producer keeps the block
 //! until librdkafka has reported or refused all of its records.
 
-use std::{
-    collections::BTreeMap,
-    ffi::{c_int, c_void},
-    ptr,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, ffi::c_void, ptr, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use rdkafka::{
@@ -24,24 +18,22 @@ use zms_core::metadata::name::TopicName;
 use super::{
     client::native_config,
     code::ErrorCode,
+    enqueue::enqueue,
     event::{ClientError, Event},
     partitioner::{PartitionerContext, set_partitioner},
     record::{self, Persistence},
     request::Queue,
-    sys::{self, rd_kafka_vtype_t as Tag},
+    sys,
     topic_handles::TopicHandles,
 };
-use crate::{
-    engine::{BlockRecords, RecordBlock},
-    message::{HeaderList, MessageRef},
-};
+use crate::engine::{BlockRecords, RecordBlock};
 
 /// Identifies a record among those that a client has: its block's number, and its index in the block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct RecordId(usize);
 
 impl RecordId {
-    fn new(block: usize, index: usize) -> Self {
+    pub(super) fn new(block: usize, index: usize) -> Self {
         Self(block * BlockRecords::MAX + index)
     }
 
@@ -49,7 +41,7 @@ impl RecordId {
         Self(opaque.addr())
     }
 
-    fn opaque(self) -> *mut c_void {
+    pub(super) fn opaque(self) -> *mut c_void {
         ptr::without_provenance_mut(self.0)
     }
 
@@ -127,9 +119,9 @@ impl Blocks {
 impl<C: ClientContext + PartitionerContext> FromClientConfigAndContext<C> for NativeProducer<C> {
     fn from_config_and_context(config: &ClientConfig, context: C) -> KafkaResult<Self> {
         let native = native_config(config, sys::RD_KAFKA_EVENT_DR)?;
-        if let Some(partitioner) = context.partitioner() {
+        if context.partitioner().is_some() || context.rotation().is_some() {
             // SAFETY: the configuration is ours. `Client` drops its context after it has destroyed librdkafka's client.
-            unsafe { set_partitioner(native.ptr(), partitioner) };
+            unsafe { set_partitioner(native.ptr(), context.partitioner()) };
         }
         let client = Client::new(config, native, RDKafkaType::RD_KAFKA_PRODUCER, context)?;
         Ok(Self {
@@ -141,7 +133,7 @@ impl<C: ClientContext + PartitionerContext> FromClientConfigAndContext<C> for Na
     }
 }
 
-impl<C: ClientContext> NativeProducer<C> {
+impl<C: ClientContext + PartitionerContext> NativeProducer<C> {
     pub(crate) fn client(&self) -> &Client<C> {
         &self.client
     }
@@ -159,16 +151,15 @@ impl<C: ClientContext> NativeProducer<C> {
         let records = block.records();
         assert!((1..=BlockRecords::MAX).contains(&records.len()), "each record needs an id");
         let number = self.blocks.lock().insert(block.clone(), records.len());
-        let all = || (0..records.len()).map(|index| (RecordId::new(number, index), records.get(index)));
-        let mut rejected = Vec::new();
+        let rotation = self.client.context().rotation();
         let submitted = self.topics.with(self.client(), topic, |topic| {
             // SAFETY: the handle is alive. The records borrow from the block, which stays in `blocks` until each of them has
             // been reported or rejected.
-            unsafe { produce_all(self.client.native_ptr(), topic, all(), &mut rejected) }
+            unsafe { enqueue(self.client.native_ptr(), topic, rotation, (number, records)) }
         });
-        if let Err(code) = submitted {
-            rejected.extend(all().map(|(id, _)| (id, code)));
-        }
+        let rejected = submitted.unwrap_or_else(|code| {
+            (0..records.len()).map(|index| (RecordId::new(number, index), code)).collect()
+        });
         if !rejected.is_empty() {
             self.blocks.lock().release(number, rejected.len());
         }
@@ -241,137 +232,4 @@ fn read_reports(event: &Event, into: &mut Vec<DeliveryReport>) {
             retry_reason: None,
         });
     }
-}
-
-/// Makes one librdkafka call for each run of records that have the same partition setting, and neither headers nor a
-/// timestamp. A call with mixed partitions would lose a record whose partition does not exist.
-///
-/// # Safety
-/// The handles must be alive, and each payload must stay unchanged until its record is reported or rejected.
-unsafe fn produce_all<'a>(
-    client: *mut sys::rd_kafka_t,
-    topic: *mut sys::rd_kafka_topic_t,
-    records: impl ExactSizeIterator<Item = (RecordId, MessageRef<'a>)>,
-    rejected: &mut Vec<Rejected>,
-) {
-    let (count, mut run) = (records.len(), Vec::<sys::rd_kafka_message_t>::new());
-    for (id, record) in records {
-        let ((payload, len), (key, key_len)) = (parts(record.payload), parts(record.key));
-        let partition = record.partition.unwrap_or(-1);
-        let headers = native_headers(record.headers);
-        let joins_run = count > 1 && headers.is_null() && record.timestamp_ms.is_none();
-        if !joins_run || run.first().is_some_and(|first| first.partition != partition) {
-            // SAFETY: by contract.
-            unsafe { produce_run(topic, &mut run, rejected) };
-        }
-        if joins_run {
-            let (err, rkt) = (NO_ERROR, ptr::null_mut());
-            run.reserve(count - run.len());
-            run.push(sys::rd_kafka_message_t {
-                err,
-                rkt,
-                partition,
-                payload,
-                len,
-                key,
-                key_len,
-                offset: 0,
-                _private: id.opaque(),
-            });
-            continue;
-        }
-        // SAFETY: by contract; librdkafka copies the key and does not free the payload. The list of tagged arguments ends
-        // with END, and the headers belong to librdkafka if this succeeds.
-        let code = unsafe {
-            sys::rd_kafka_producev(
-                client,
-                Tag::RD_KAFKA_VTYPE_RKT,
-                topic,
-                Tag::RD_KAFKA_VTYPE_PARTITION,
-                partition,
-                Tag::RD_KAFKA_VTYPE_VALUE,
-                payload,
-                len,
-                Tag::RD_KAFKA_VTYPE_KEY,
-                key,
-                key_len,
-                Tag::RD_KAFKA_VTYPE_OPAQUE,
-                id.opaque(),
-                Tag::RD_KAFKA_VTYPE_TIMESTAMP,
-                record.timestamp_ms.unwrap_or(0),
-                Tag::RD_KAFKA_VTYPE_HEADERS,
-                headers,
-                Tag::RD_KAFKA_VTYPE_END,
-            )
-        };
-        if code != ErrorCode::NO_ERROR {
-            rejected.push((id, code));
-            if !headers.is_null() {
-                // SAFETY: made above, and still ours since the call failed.
-                unsafe { sys::rd_kafka_headers_destroy(headers) };
-            }
-        }
-    }
-    // SAFETY: by contract.
-    unsafe { produce_run(topic, &mut run, rejected) };
-}
-
-const NO_ERROR: sys::rd_kafka_resp_err_t = sys::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR;
-
-/// Produces messages of one partition setting, and empties `run`.
-///
-/// # Safety
-/// As for [`produce_all`].
-unsafe fn produce_run(
-    topic: *mut sys::rd_kafka_topic_t,
-    run: &mut Vec<sys::rd_kafka_message_t>,
-    rejected: &mut Vec<Rejected>,
-) {
-    let Some(partition) = run.first().map(|first| first.partition) else { return };
-    let (messages, count) = (run.as_mut_ptr(), c_int::try_from(run.len()).unwrap_or(c_int::MAX));
-    // SAFETY: by contract, and there are `count` messages. librdkafka copies the keys, frees no payload, and sets each
-    // message's `err`.
-    if unsafe { sys::rd_kafka_produce_batch(topic, partition, 0, messages, count) } < count {
-        for message in (0..run.len()).map(|index| messages.wrapping_add(index)) {
-            // SAFETY: the message is in `run`. A topic's error may be any broker code, so a valid value is restored.
-            let (code, opaque) = unsafe {
-                let code = ErrorCode::read(&raw const (*message).err);
-                (&raw mut (*message).err).write(NO_ERROR);
-                (code, (*message)._private)
-            };
-            if code != ErrorCode::NO_ERROR {
-                rejected.push((RecordId::from_opaque(opaque), code));
-            }
-        }
-    }
-    run.clear();
-}
-
-fn parts(bytes: Option<&[u8]>) -> (*mut c_void, usize) {
-    bytes.map_or((ptr::null_mut(), 0), |bytes| (bytes.as_ptr().cast_mut().cast(), bytes.len()))
-}
-
-/// Copies headers to a new librdkafka list. Returns null if there are none.
-fn native_headers(headers: HeaderList<'_>) -> *mut sys::rd_kafka_headers_t {
-    let count = headers.count();
-    if count == 0 {
-        return ptr::null_mut();
-    }
-    // SAFETY: makes a list of our own.
-    let list = unsafe { sys::rd_kafka_headers_new(count) };
-    for (name, value) in headers {
-        let (start, length) = parts(value);
-        // SAFETY: the list is ours; name and value live through the call, which copies them. It fails only for lists
-        // that may not be changed. No allocation is larger than `isize::MAX`.
-        let _ = unsafe {
-            sys::rd_kafka_header_add(
-                list,
-                name.as_ptr().cast(),
-                name.len().cast_signed(),
-                start,
-                length.cast_signed(),
-            )
-        };
-    }
-    list
 }

@@ -13,21 +13,27 @@ use parking_lot::Mutex;
 use rdkafka::client::{Client, ClientContext};
 use zms_core::metadata::name::TopicName;
 
-use super::{code::ErrorCode, sys};
+use super::{code::ErrorCode, rotation::Rotation, sys};
 
 /// The handles of one client. Must be dropped before it.
 #[derive(Default)]
 pub(super) struct TopicHandles {
     /// The lock-free fast path, keyed by the address of the name. Frequent producers pass clones of one `TopicName`.
     by_address: ArcSwap<HashMap<usize, CachedHandle, BuildHasherDefault<AddressHasher>>>,
-    by_name: Mutex<HashMap<TopicName, Arc<Handle>>>,
+    by_name: Mutex<HashMap<TopicName, Arc<Topic>>>,
 }
 
 #[derive(Clone)]
 struct CachedHandle {
-    handle: Arc<Handle>,
+    handle: Arc<Topic>,
     /// Keeps the address from being reused for another name.
     _name: TopicName,
+}
+
+/// A topic of a producer.
+pub(super) struct Topic {
+    pub(super) handle: Handle,
+    pub(super) rotation: Mutex<Rotation>,
 }
 
 pub(super) struct Handle(pub(super) *mut sys::rd_kafka_topic_t);
@@ -50,25 +56,26 @@ impl TopicHandles {
         &self,
         client: &Client<impl ClientContext>,
         name: &TopicName,
-        act: impl FnOnce(*mut sys::rd_kafka_topic_t) -> R,
+        act: impl FnOnce(&Topic) -> R,
     ) -> Result<R, ErrorCode> {
         if let Some(cached) = self.by_address.load().get(&name_address(name)) {
-            return Ok(act(cached.handle.0));
+            return Ok(act(&cached.handle));
         }
         let handle = self.get_or_create(client, name)?;
-        Ok(act(handle.0))
+        Ok(act(&handle))
     }
 
     fn get_or_create(
         &self,
         client: &Client<impl ClientContext>,
         name: &TopicName,
-    ) -> Result<Arc<Handle>, ErrorCode> {
+    ) -> Result<Arc<Topic>, ErrorCode> {
         let mut by_name = self.by_name.lock();
         if let Some(handle) = by_name.get(name) {
             return Ok(handle.clone());
         }
-        let handle = Arc::new(topic_handle(client, name.as_str())?);
+        let handle =
+            Arc::new(Topic { handle: topic_handle(client, name.as_str())?, rotation: Mutex::default() });
         by_name.insert(name.clone(), handle.clone());
         // Only the first address of each name is cached, which bounds the map. The copy is small, because a client's
         // topics are limited.

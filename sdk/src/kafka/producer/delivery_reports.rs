@@ -17,7 +17,10 @@ use crate::{
     kafka::{
         connection::ConnectionMonitor,
         error::{failure, from_code},
-        ffi::{DeliveryReport, ErrorCode, NativePartitioner, PartitionerContext, Persistence, RecordId},
+        ffi::{
+            BatchLimits, DeliveryReport, ErrorCode, NativePartitioner, PartitionerContext, Persistence,
+            RecordId,
+        },
         logging::ClientLog,
         tokens::ClusterTokenSource,
     },
@@ -37,6 +40,7 @@ pub(super) struct ProducerContext {
     pub(super) token_source: ClusterTokenSource,
     /// Boxed because librdkafka keeps its address.
     pub(super) partitioner: Option<Box<NativePartitioner>>,
+    pub(super) rotation: Option<BatchLimits>,
 }
 
 impl ProducerContext {
@@ -49,6 +53,10 @@ impl ProducerContext {
 impl PartitionerContext for ProducerContext {
     fn partitioner(&self) -> Option<&NativePartitioner> {
         self.partitioner.as_deref()
+    }
+
+    fn rotation(&self) -> Option<BatchLimits> {
+        self.rotation
     }
 }
 

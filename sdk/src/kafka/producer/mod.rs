@@ -36,7 +36,7 @@ use super::{
     config::ClientSettings,
     connection::ConnectionMonitor,
     error::{failure, from_code},
-    ffi::{self, NativePartitioner, NativeProducer, deadline},
+    ffi::{self, BatchLimits, NativePartitioner, NativeProducer, deadline},
     logging::ClientLog,
     metadata::{TopicIdLookup, topic_info},
     offsets::known_log_ranges,
@@ -71,8 +71,9 @@ pub(super) struct KafkaProducer {
     poll_thread: ThreadId,
 }
 
-/// The lowest `linger.ms` at which records may be staged, which delays them by about a millisecond.
-const MIN_STAGING_LINGER_MS: f64 = 2.0;
+/// The lowest `linger.ms` at which records may be staged, which delays them by about a millisecond. Below it, batches are also
+/// too small for a rotation of partitions.
+const MIN_LINGER: Duration = Duration::from_millis(2);
 
 impl KafkaProducer {
     pub(super) fn open(
@@ -90,14 +91,17 @@ impl KafkaProducer {
                 settings.put(property, &value.to_string());
             }
         }
+        let linger =
+            settings.value("linger.ms").and_then(|ms: f64| Duration::try_from_secs_f64(ms / 1e3).ok());
+        let linger = linger.filter(|linger| *linger >= MIN_LINGER);
         let context = ProducerContext {
+            rotation: linger.and_then(|linger| enable_rotation(&mut settings, linger, partitioner.is_some())),
             log: Arc::clone(&log),
             token_source: tokens.of(&spec.cluster.name),
             partitioner: partitioner.map(NativePartitioner::new).map(Box::new),
         };
         let native: Arc<Native> = Arc::new(settings.open(context)?);
         let monitor = Arc::new(settings.monitor());
-        let lingers = settings.value("linger.ms").is_some_and(|linger: f64| linger >= MIN_STAGING_LINGER_MS);
         let close_signal = Arc::new(CloseSignal::default());
         let handler = DeliveryReportHandler {
             counters: Arc::clone(&counters),
@@ -112,7 +116,7 @@ impl KafkaProducer {
             handler,
             close_signal: Arc::clone(&close_signal),
             staging: Arc::clone(&staging),
-            lingers,
+            lingers: linger.is_some(),
         };
         let thread = thread::Builder::new()
             .name("zms-producer".to_owned())
@@ -280,6 +284,20 @@ impl fmt::Debug for KafkaProducer {
             .field("outstanding", &self.outstanding())
             .finish_non_exhaustive()
     }
+}
+
+/// Replaces librdkafka's sticky partitioner, unless the application has configured it or another built-in partitioner.
+fn enable_rotation(
+    settings: &mut ClientSettings,
+    linger: Duration,
+    has_partitioner: bool,
+) -> Option<BatchLimits> {
+    const STICKY: &str = "sticky.partitioning.linger.ms";
+    let (records, bytes) = (settings.value("batch.num.messages")?, settings.value("batch.size")?);
+    (settings.get(STICKY).is_none() && (has_partitioner || settings.has_default_partitioner())).then(|| {
+        settings.put(STICKY, "0");
+        BatchLimits { records, bytes, linger }
+    })
 }
 
 fn closed() -> EngineError {

@@ -9,6 +9,7 @@ mod identity;
 mod migration;
 mod outage;
 mod parking;
+mod rotation;
 mod round_trip;
 mod settings;
 mod undecodable;
