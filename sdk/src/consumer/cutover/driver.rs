@@ -145,6 +145,8 @@ impl CutoverDriver {
             let due = self.client.next_poll(&primary);
             sleeper.sleep_until(due).await;
         }
+        // A stopped partition no longer advances over transaction markers.
+        primary.track_logs();
         let end = self.backlog_deadline();
         while Instant::now() < end && self.read_backlog(&primary) {
             sleeper.sleep_until(end).await;

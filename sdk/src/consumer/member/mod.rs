@@ -457,7 +457,7 @@ impl Member {
     }
 
     /// Records each partition's log range, and advances idle partitions over offsets that hold no record to handle.
-    fn track_logs(&mut self) {
+    pub(crate) fn track_logs(&mut self) {
         self.track_logs_at = Instant::now() + LOG_END_INTERVAL;
         if self.assigned.is_topic_recreated() {
             return;

@@ -97,6 +97,12 @@ impl ClientState {
         &self.target().route
     }
 
+    pub(super) fn track_logs(&mut self) {
+        if let Self::Connected(connected) = self {
+            connected.member.track_logs();
+        }
+    }
+
     pub(super) fn assigned(&self) -> Option<&AssignedPartitions> {
         match self {
             Self::Connecting(_) => None,
