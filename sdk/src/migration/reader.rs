@@ -1,11 +1,11 @@
 //! Reads a topic's state from the registry, in the order that [`ObservedState`] requires.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
-use tokio::try_join;
+use tokio::{time::Instant, try_join};
 use zms_core::{
     metadata::{
         GroupMeta, MetaError, TopicMeta,
@@ -13,8 +13,8 @@ use zms_core::{
         path,
     },
     migration::{
-        AckedRanges, Client, CutoverOffsets, GroupRecord, History, NodeState, ObservedState, Record,
-        Versioned,
+        AckPhase, AckedRanges, Client, CutoverOffsets, GroupRecord, History, NodeState, ObservedState, Phase,
+        Record, Versioned,
         registration::{RegistrationData, parse_acked_ranges},
     },
 };
@@ -30,6 +30,8 @@ use crate::{
 };
 
 const CONCURRENT_REQUESTS: usize = 32;
+/// How long a read waits for producers to acknowledge a fence.
+const ACK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The parse error of each unreadable znode, by path.
 type Unreadable = Mutex<BTreeMap<String, String>>;
@@ -70,16 +72,15 @@ impl<'a> Reader<'a> {
             self.read_entry(path::migration_history(topic), History::parse, unreadable),
             self.read_group_records(topic, unreadable),
         )?;
-        let entry_path = path::topic(topic);
         let (entry, groups) = try_join!(
-            self.read_entry(entry_path.clone(), TopicMeta::parse, unreadable),
+            self.read_entry(path::topic(topic), TopicMeta::parse, unreadable),
             self.read_groups(topic, unreadable),
         )?;
         let members = concurrently(groups.keys().cloned().collect(), |group| async move {
             let clients = self.clients(&path::group(&group), topic).await?;
             Ok(Some((group, clients)))
         });
-        let (producers, members) = try_join!(self.registrations(&entry_path, topic), members)?;
+        let (producers, members) = try_join!(self.producers(topic, record.content()), members)?;
         let ranges = producers.iter().map(|(name, data)| (name.clone(), parse_acked_ranges(data))).collect();
         let state = ObservedState {
             record,
@@ -174,12 +175,53 @@ impl<'a> Reader<'a> {
         Ok(parse_clients(self.registrations(parent, topic).await?))
     }
 
+    /// Reads the registrations of the topic's producers. In phase `fence`, a driver reads those again that have not
+    /// acknowledged yet, as they change. That equals a slow read of the last stage, and saves paused producers the others.
+    async fn producers(
+        &self,
+        topic: &TopicName,
+        record: Option<&Versioned<Record>>,
+    ) -> Result<BTreeMap<String, Bytes>, RegistryError> {
+        let parent = &path::topic(topic);
+        let mut producers = self.registrations(parent, topic).await?;
+        let fence = record.map(|record| &record.value).filter(|record| record.phase == Phase::Fence);
+        let Some((wake, fence)) = self.wake.zip(fence) else { return Ok(producers) };
+        let is_late = |data: &Bytes| {
+            RegistrationData::parse(data)
+                .is_some_and(|data| !data.ack.is_some_and(|ack| ack.is_of(fence, AckPhase::Fence)))
+        };
+        let mut late: Vec<_> =
+            producers.iter().filter(|(_, data)| is_late(data)).map(|(name, _)| name.clone()).collect();
+        let deadline = Instant::now() + ACK_TIMEOUT;
+        while !late.is_empty() && Instant::now() < deadline && wake.wait(deadline - Instant::now()).await {
+            let count = late.len();
+            let again = self.named_registrations(parent, topic, late).await?;
+            // A producer that has left stays late, because only the next listing shows a successor.
+            if again.len() < count {
+                break;
+            }
+            late = again.iter().filter(|(_, data)| is_late(data)).map(|(name, _)| name.clone()).collect();
+            producers.extend(again);
+        }
+        Ok(producers)
+    }
+
     async fn registrations(
         &self,
         parent: &str,
         topic: &TopicName,
     ) -> Result<BTreeMap<String, Bytes>, RegistryError> {
-        concurrently(self.registry.children(parent).await?.unwrap_or_default(), |name| async move {
+        self.named_registrations(parent, topic, self.registry.children(parent).await?.unwrap_or_default())
+            .await
+    }
+
+    async fn named_registrations(
+        &self,
+        parent: &str,
+        topic: &TopicName,
+        names: Vec<String>,
+    ) -> Result<BTreeMap<String, Bytes>, RegistryError> {
+        concurrently(names, |name| async move {
             let node = self.node(&format!("{parent}/{name}")).await?;
             let node = node.filter(|node| LiveClient::new(name.clone(), &node.data).is_for_topic(topic));
             Ok(node.map(|node| (name, node.data)))

@@ -20,9 +20,9 @@ impl ChangeSignal {
         self.watched.lock().insert(path.to_owned());
     }
 
-    /// Waits up to `timeout` for a change since the last wait.
-    pub(super) async fn wait(&self, timeout: Duration) {
-        let _ = tokio::time::timeout(timeout, self.changed.notified()).await;
+    /// Waits up to `timeout` for a change since the last wait. Returns whether there was one.
+    pub(super) async fn wait(&self, timeout: Duration) -> bool {
+        tokio::time::timeout(timeout, self.changed.notified()).await.is_ok()
     }
 }
 

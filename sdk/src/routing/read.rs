@@ -1,10 +1,12 @@
 //! Reads the nodes of a topic or group and builds its route, from the registry or from the snapshot.
 //!
 //! The migration protocol depends on the read order: first the migration record and its children, then the topic or
-//! group node, then the cluster nodes.
+//! group node, then the cluster that it names. During a migration, clients wait for each round trip, so the record's
+//! children are read together, and the clusters that the record names are read together with the topic or group node.
 
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use zms_core::{
     metadata::{
         ChangeId, ClusterMeta, ClusterSpec, GroupMeta, MetaError, TopicMeta,
@@ -69,7 +71,7 @@ pub(super) async fn read(
     bound: Option<TopicName>,
     context: ReadContext<'_>,
 ) -> Result<ReadResult, RegistryError> {
-    let mut reader = RouteReader { context, nodes: Nodes::new(), specs: Vec::new() };
+    let mut reader = RouteReader { context, nodes: Nodes::new(), specs: Vec::new(), prefetched: Vec::new() };
     let read = match target {
         RouteTarget::Topic { topic, .. } => reader.topic(topic, MigrationDetail::Record).await,
         RouteTarget::Reader { topic, .. } => reader.topic(topic, MigrationDetail::CutoverOffsets).await,
@@ -96,6 +98,8 @@ struct RouteReader<'a> {
     nodes: Nodes,
     /// The clusters read so far. Each is read once, so that the route is consistent.
     specs: Vec<Arc<ClusterSpec>>,
+    /// Nodes that were read and are not parsed yet, by path.
+    prefetched: Vec<(String, Result<Option<Node>, ReadError>)>,
 }
 
 /// The reason why a read ended early.
@@ -114,7 +118,9 @@ impl RouteReader<'_> {
         if let Some(migration) = migration.as_mut().filter(|_| detail == MigrationDetail::CutoverOffsets) {
             self.add_cutover_offsets(topic, migration).await?;
         }
-        let meta = self.parsed(&path::topic(topic), TopicMeta::parse).await?.ok_or_else(missing)?.value;
+        let path = &path::topic(topic);
+        self.prefetch_with_clusters(path, migration.as_ref()).await;
+        let meta = self.parsed(path, TopicMeta::parse).await?.ok_or_else(missing)?.value;
         let target =
             topic_target(record_of(migration.as_ref()), &meta, &self.context.router.config.addresses);
         let Target { cluster, traffic } = target;
@@ -151,6 +157,7 @@ impl RouteReader<'_> {
             None => self.parsed(path, GroupMeta::parse_entry).await?.ok_or_else(missing)?.value.topic,
         };
         let mut migration = self.migration_for_group(&bound, group).await?;
+        self.prefetch_with_clusters(path, migration.as_ref()).await;
         let mut meta = self.group_entry(path, &bound).await?;
         if meta.value.topic != bound {
             if share.is_some() {
@@ -159,6 +166,7 @@ impl RouteReader<'_> {
                 return Err(ReadAbort::Refused(Rejection { fault, changed: None }));
             }
             self.nodes.clear();
+            self.prefetched.clear();
             let now_bound = meta.value.topic;
             migration = self.migration_for_group(&now_bound, group).await?;
             meta = self.group_entry(path, &now_bound).await?;
@@ -221,8 +229,15 @@ impl RouteReader<'_> {
         group: &GroupName,
     ) -> Result<Option<ActiveMigration>, ReadAbort> {
         let Some(mut migration) = self.migration(topic).await? else { return Ok(None) };
+        let group_record = path::migration_group(topic, group);
+        self.prefetch(vec![
+            path::migration_offsets(topic),
+            path::migration_history(topic),
+            group_record.clone(),
+        ])
+        .await;
         self.add_cutover_offsets(topic, &mut migration).await?;
-        migration.part = self.optional_node(&path::migration_group(topic, group), GroupRecord::parse).await?;
+        migration.part = self.optional_node(&group_record, GroupRecord::parse).await?;
         Ok(Some(migration))
     }
 
@@ -312,13 +327,32 @@ impl RouteReader<'_> {
         Ok(spec)
     }
 
+    /// Prefetches a topic or group node together with the source and the target, if a migration is running.
+    async fn prefetch_with_clusters(&mut self, entry: &str, migration: Option<&ActiveMigration>) {
+        let Some(record) = record_of(migration).filter(|record| record.is_running()) else { return };
+        let clusters = [&record.from, &record.to].into_iter().flatten().map(path::cluster);
+        let mut paths: Vec<_> = [entry.to_owned()].into_iter().chain(clusters).collect();
+        paths.dedup();
+        self.prefetch(paths).await;
+    }
+
+    /// Reads nodes concurrently, for the next calls of [`parsed`](Self::parsed).
+    async fn prefetch(&mut self, paths: Vec<String>) {
+        let nodes = Box::pin(join_all(paths.iter().map(|path| self.context.source.node(path)))).await;
+        self.prefetched = paths.into_iter().zip(nodes).collect();
+    }
+
     /// Reads and parses a node. Returns `None` if it is missing or has no data yet.
     async fn parsed<T>(
         &mut self,
         path: &str,
         parse: impl FnOnce(&str, &[u8]) -> Result<Option<T>, MetaError>,
     ) -> Result<Option<Versioned<T>>, ReadAbort> {
-        let (parsed, node) = match self.context.source.node(path).await {
+        let node = match self.prefetched.iter().position(|(prefetched, _)| prefetched == path) {
+            Some(index) => self.prefetched.swap_remove(index).1,
+            None => self.context.source.node(path).await,
+        };
+        let (parsed, node) = match node {
             Ok(node) => (node.as_ref().map_or(Ok(None), |node| parse(path, &node.data)), node),
             Err(ReadError::Unreadable(error)) => (Err(error), None),
             Err(ReadError::Registry(error)) => return Err(ReadAbort::Failed(error)),
