@@ -33,7 +33,7 @@ enum Task {
     /// Migrate a topic of 8 partitions back and forth, and measure how long sends and handlers pause, beside plain
     /// rdkafka clients that close and reopen without a fence.
     Migrate {
-        /// Number of migrations. Every second one goes back.
+        /// Number of migrations, after one in each direction that warms the servers up. Every second one goes back.
         #[arg(long, default_value_t = 10)]
         runs: usize,
         /// Messages per second, from four producers. Two groups of two members consume them.
@@ -106,22 +106,27 @@ fn program() -> std::io::Result<PathBuf> {
     std::env::current_exe()
 }
 
+/// The first switches are printed, but left out of the medians: the brokers' JVMs load and compile their code in them.
+const WARM_UP: usize = 2;
+
 async fn migrate(runs: usize, rate: u64) -> Outcome {
     let deployment = Deployment::shared().await;
     let load = Load { producers: 4, rate, groups: 2, members: 2 };
-    let report = migrate_back_and_forth(&program()?, &deployment, load, runs).await;
-    let peer = reopen_back_and_forth(&program()?, &deployment, load, runs).await;
+    let report = migrate_back_and_forth(&program()?, &deployment, load, WARM_UP + runs).await;
+    let peer = reopen_back_and_forth(&program()?, &deployment, load, WARM_UP + runs).await;
     println!("The send pause is the longest time from a send to its acknowledgement.");
     println!("The handler pause is the longest time without a handler call in a group.");
     println!("      ordered migration          close and reopen");
     println!("run   send pause  handler pause  send pause  handler pause");
-    for (number, (ours, theirs)) in (1..).zip(report.migrations.iter().zip(&peer.migrations)) {
+    for (index, (ours, theirs)) in report.migrations.iter().zip(&peer.migrations).enumerate() {
+        let number = index.checked_sub(WARM_UP).map_or("cold".to_owned(), |run| (run + 1).to_string());
         let [a, b, c, d] = [ours.send, ours.gap, theirs.send, theirs.gap].map(|pause| pause.as_millis());
-        println!("{number:3}   {a:7} ms  {b:10} ms  {c:7} ms  {d:10} ms");
+        println!("{number:>4}  {a:7} ms  {b:10} ms  {c:7} ms  {d:10} ms");
     }
     for (name, report) in [("ordered migration", &report), ("close and reopen with plain rdkafka", &peer)] {
-        let of =
-            |part: fn(&Pauses) -> Duration| median_and_range(report.migrations.iter().map(part).collect());
+        let of = |part: fn(&Pauses) -> Duration| {
+            median_and_range(report.migrations.iter().skip(WARM_UP).map(part).collect())
+        };
         println!("{name}:\n  send pause: {}", of(|each| each.send));
         println!("  handler pause: {}\n  {report}", of(|each| each.gap));
     }
