@@ -187,13 +187,14 @@ impl<'a> Reader<'a> {
         let fence = record.map(|record| &record.value).filter(|record| record.phase == Phase::Fence);
         let Some((wake, fence)) = self.wake.zip(fence) else { return Ok(producers) };
         let is_late = |data: &Bytes| {
-            RegistrationData::parse(data)
-                .is_some_and(|data| !data.ack.is_some_and(|ack| ack.is_of(fence, AckPhase::Fence)))
+            let participant = RegistrationData::parse(data).filter(RegistrationData::takes_part);
+            participant.is_some_and(|data| !data.ack.is_some_and(|ack| ack.is_of(fence, AckPhase::Fence)))
         };
         let mut late: Vec<_> =
             producers.iter().filter(|(_, data)| is_late(data)).map(|(name, _)| name.clone()).collect();
-        let deadline = Instant::now() + ACK_TIMEOUT;
+        let (deadline, mut has_changed) = (Instant::now() + ACK_TIMEOUT, false);
         while !late.is_empty() && Instant::now() < deadline && wake.wait(deadline - Instant::now()).await {
+            has_changed = true;
             let count = late.len();
             let again = self.named_registrations(parent, topic, late).await?;
             // A producer that has left stays late, because only the next listing shows a successor.
@@ -202,6 +203,9 @@ impl<'a> Reader<'a> {
             }
             late = again.iter().filter(|(_, data)| is_late(data)).map(|(name, _)| name.clone()).collect();
             producers.extend(again);
+        }
+        if has_changed {
+            wake.repeat();
         }
         Ok(producers)
     }

@@ -24,6 +24,11 @@ impl ChangeSignal {
     pub(super) async fn wait(&self, timeout: Duration) -> bool {
         tokio::time::timeout(timeout, self.changed.notified()).await.is_ok()
     }
+
+    /// Ends the next wait at once, for a caller that has not read everything that may have changed.
+    pub(super) fn repeat(&self) {
+        self.changed.notify_one();
+    }
 }
 
 impl ChangeListener for ChangeSignal {

@@ -41,8 +41,8 @@ thread_local! {
     static CHOSEN: Cell<Option<i32>> = const { Cell::new(None) };
 }
 
-/// Runs `produce`, which enqueues one record without a key. The record goes to the first partition from `preferred` on that
-/// has a leader, or to a random one. Returns that partition, or `None` if librdkafka has not chosen one yet.
+/// Runs `produce`, which enqueues one record without a key. The record goes to the first partition that has a leader, from
+/// `preferred` or a random one on. Returns that partition, or `None` if librdkafka has not chosen one yet.
 pub(super) fn preferring(preferred: Option<i32>, produce: impl FnOnce()) -> Option<i32> {
     PREFERRED.set(preferred);
     CHOSEN.set(None);
@@ -84,17 +84,14 @@ unsafe extern "C" fn partition(
         // SAFETY: this is a partitioner, in which librdkafka allows the call.
         let has_leader =
             |partition: &i32| unsafe { sys::rd_kafka_topic_partition_available(topic, *partition) != 0 };
-        let first = PREFERRED.get().map(|preferred| preferred % partitions);
-        let chosen = first.and_then(|first| (first..partitions).chain(0..first).find(has_leader));
-        // SAFETY: these are the arguments that librdkafka passes to any partitioner.
-        let chosen = chosen.unwrap_or_else(|| unsafe {
-            sys::rd_kafka_msg_partitioner_random(topic, key, key_length, partitions, partitioner, record)
-        });
+        let first =
+            PREFERRED.get().map_or_else(|| fastrand::i32(0..partitions), |preferred| preferred % partitions);
+        let chosen = (first..partitions).chain(0..first).find(has_leader).unwrap_or(first);
         CHOSEN.set(Some(chosen));
         return chosen;
     }
     if partitioner.is_null() {
-        // SAFETY: as above.
+        // SAFETY: these are the arguments that librdkafka passes to any partitioner.
         return unsafe {
             sys::rd_kafka_msg_partitioner_murmur2(topic, key, key_length, partitions, partitioner, record)
         };

@@ -104,8 +104,9 @@ impl<'a> MessageRef<'a> {
         let following = next.key().filter(filled).or_else(|| next.payload().filter(filled));
         let Some((payload, following)) = self.payload().filter(filled).zip(following) else { return false };
         let gap = following.as_ptr().addr().wrapping_sub(payload.as_ptr_range().end.addr());
-        // SAFETY: both messages are live and point into librdkafka's buffers, so the few bytes between them are readable.
-        // The pointer is librdkafka's own, not one that is limited to the payload.
+        // SAFETY: the byte is in the payload's buffer, unless the record is corrupt in that way and the next buffer is adjacent.
+        // Even then it shares a page with one of the two live messages, so a volatile read of it cannot trap, and any value
+        // leads to the right result. The pointer is librdkafka's own, not one that is limited to the payload.
         RECORD_GAP.contains(&gap)
             && *IS_IN_PLACE
             && unsafe { (*self.message).payload.cast::<u8>().wrapping_add(payload.len()).read_volatile() }

@@ -8,6 +8,7 @@ mod cluster;
 mod edits;
 mod failing;
 mod faulty_registry;
+mod fence_acks;
 mod groups;
 mod java;
 mod notice;

@@ -85,6 +85,29 @@ async fn a_topic_reads_the_record_first_and_each_migration_cluster_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_nodes_whose_order_does_not_matter_are_read_together() {
+    let operator = Operator::with_clusters().await;
+    operator.put("/zms/consumergroup/g", "clusterName=a\nbindingTopic=t").await;
+    operator.put(RECORD, &record("prepare", 0)).await;
+    let client = operator.client();
+    let router = client.router(config());
+    let mut lease = router.group(&group("g")).await.unwrap();
+    // The number of reads that have begun while one does not return.
+    let stages = [(RECORD, 1), ("/zms/migration/t/offsets", 4), ("/zms/consumergroup/g", 7)];
+    for (round, (stalled, begun)) in (1..).zip(stages) {
+        lease.routes.mark_unchanged();
+        client.forget_calls();
+        client.stall(stalled);
+        operator.put(RECORD, &record("fence", round)).await;
+        // The virtual clock advances only when every task waits.
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        assert_eq!(client.calls().len(), begun, "{:?}", client.calls());
+        client.release();
+        lease.routes.changed().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_group_reads_its_migration_nodes_before_its_own() {
     let operator = Operator::with_clusters().await;
     operator.put("/zms/consumergroup/g", "clusterName=a\nbindingTopic=t").await;

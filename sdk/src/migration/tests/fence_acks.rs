@@ -1,0 +1,82 @@
+//! A driver's read of the registry in phase `fence`. The clock is virtual.
+
+use std::sync::Weak;
+
+use tokio::time::{Instant, sleep};
+use zms_core::migration::{
+    Ack, AckPhase, PROTO, Record,
+    registration::{RegistrationData, Role},
+};
+
+use super::*;
+use crate::{
+    migration::{groups::Groups, reader::Reader, wake::ChangeSignal},
+    registry::port::ChangeListener,
+};
+
+const PRODUCER: &str = "/zms/topic/orders/p1";
+const DELAY: Duration = Duration::from_millis(30);
+
+enum Producer {
+    Acknowledges,
+    Leaves,
+    Hangs,
+}
+
+/// Reads the state while the only producer acts after [`DELAY`]. Returns the time taken, and whether the state has its
+/// acknowledgement.
+async fn read_while(producer: Producer) -> (Duration, bool) {
+    let deployment = Deployment::new().await;
+    let _member = member(&deployment);
+    let (session, orders) = (deployment.registry.connect(), topic("orders"));
+    let data = RegistrationData { proto: PROTO, ..RegistrationData::new(Role::Producer) };
+    let acknowledge = async |phase| {
+        let path = path::migration(&orders);
+        let record =
+            Record::parse(&path, &session.read(&path).await.unwrap().unwrap().data).unwrap().unwrap();
+        let data = RegistrationData { ack: Some(Ack::of(&record, phase)), ..data.clone() };
+        deployment.overwrite(PRODUCER, data.to_json()).await;
+    };
+    session.register(PRODUCER, data.to_json().into()).await.unwrap();
+    let mut run = deployment.start(to_b());
+    await_phase(&mut run, Phase::Prepare).await;
+    acknowledge(AckPhase::Prepare).await;
+    await_phase(&mut run, Phase::Fence).await;
+    assert_eq!(run.stop().await.unwrap().phase, Phase::Fence);
+
+    let (registry, wake) = (deployment.registry.connect().shared(), Arc::new(ChangeSignal::default()));
+    registry.listen(Arc::downgrade(&wake) as Weak<dyn ChangeListener>);
+    let (groups, began) = (Groups::new(Arc::clone(&registry)), Instant::now());
+    let reader = Reader::new(&registry, &groups, Some(&wake));
+    let (state, ()) = tokio::join!(reader.read(&orders), async {
+        sleep(DELAY).await;
+        match producer {
+            Producer::Acknowledges => acknowledge(AckPhase::Fence).await,
+            Producer::Leaves => session.unregister(PRODUCER).await.unwrap(),
+            Producer::Hangs => {}
+        }
+    });
+    let ack = state.unwrap().producers["p1"].clone().unwrap().ack.unwrap();
+    let took = began.elapsed();
+    assert_eq!(
+        wake.wait(DELAY).await,
+        !matches!(producer, Producer::Hangs),
+        "the driver hears of every change"
+    );
+    (took, ack.phase == AckPhase::Fence)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_ends_with_the_last_acknowledgement() {
+    assert_eq!(read_while(Producer::Acknowledges).await, (DELAY, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_that_leaves_during_the_read_still_blocks_the_cutover() {
+    assert_eq!(read_while(Producer::Leaves).await, (DELAY, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_does_not_wait_long_for_a_hung_producer() {
+    assert_eq!(read_while(Producer::Hangs).await, (Duration::from_millis(100), false));
+}
