@@ -1,6 +1,9 @@
 //! Reads a topic's state from the registry, in the order that [`ObservedState`] requires.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -190,22 +193,25 @@ impl<'a> Reader<'a> {
             let participant = RegistrationData::parse(data).filter(RegistrationData::takes_part);
             participant.is_some_and(|data| !data.ack.is_some_and(|ack| ack.is_of(fence, AckPhase::Fence)))
         };
-        let mut late: Vec<_> =
-            producers.iter().filter(|(_, data)| is_late(data)).map(|(name, _)| name.clone()).collect();
+        let late_names = |read: &BTreeMap<String, Bytes>| -> Vec<String> {
+            read.iter().filter(|(_, data)| is_late(data)).map(|(name, _)| name.clone()).collect()
+        };
+        let mut late = late_names(&producers);
         let (deadline, mut has_changed) = (Instant::now() + ACK_TIMEOUT, false);
         while !late.is_empty() && Instant::now() < deadline && wake.wait(deadline - Instant::now()).await {
             has_changed = true;
-            let count = late.len();
             let again = self.named_registrations(parent, topic, late).await?;
-            // A producer that has left stays late, because only the next listing shows a successor.
-            if again.len() < count {
-                break;
-            }
-            late = again.iter().filter(|(_, data)| is_late(data)).map(|(name, _)| name.clone()).collect();
+            late = late_names(&again);
             producers.extend(again);
         }
         if has_changed {
+            // The driver has not seen the changes of other nodes.
             wake.repeat();
+            // Producers may have registered or left meanwhile.
+            let names: BTreeSet<_> = self.registry.children(parent).await?.into_iter().flatten().collect();
+            producers.retain(|name, _| names.contains(name));
+            let new = names.into_iter().filter(|name| !producers.contains_key(name)).collect();
+            producers.extend(self.named_registrations(parent, topic, new).await?);
         }
         Ok(producers)
     }

@@ -16,8 +16,13 @@ const BY_COUNT: [(&str, &str); 2] = [("linger.ms", "50000"), ("batch.num.message
 
 #[test]
 fn each_partition_with_a_leader_gets_a_batch_in_turn() {
-    let (cluster, producer) = with_producer(4, &BY_COUNT);
-    cluster.move_leader("orders", 2, -1).unwrap();
+    let cluster = MockCluster::start(2).unwrap();
+    cluster.create_topic("orders", 4).unwrap();
+    for (partition, leader) in [(0, 1), (1, 1), (2, 2), (3, 1)] {
+        cluster.move_leader("orders", partition, leader).unwrap();
+    }
+    cluster.broker_down(2).unwrap();
+    let producer = producer(&cluster, &BY_COUNT);
     // A produce call creates the topic's handle, for which the client then keeps the metadata.
     send_all(&*producer, numbered(0, 0..3));
     let mut partitions = partitions_of(&*producer, 18);

@@ -19,13 +19,13 @@ const DELAY: Duration = Duration::from_millis(30);
 
 enum Producer {
     Acknowledges,
-    Leaves,
+    IsReplaced,
     Hangs,
 }
 
-/// Reads the state while the only producer acts after [`DELAY`]. Returns the time taken, and whether the state has its
-/// acknowledgement.
-async fn read_while(producer: Producer) -> (Duration, bool) {
+/// Reads the state while the only producer acts after [`DELAY`]. Returns the time taken, and the phase that each
+/// producer has acknowledged.
+async fn read_while(producer: Producer) -> (Duration, Vec<(String, Option<AckPhase>)>) {
     let deployment = Deployment::new().await;
     let _member = member(&deployment);
     let (session, orders) = (deployment.registry.connect(), topic("orders"));
@@ -52,31 +52,41 @@ async fn read_while(producer: Producer) -> (Duration, bool) {
         sleep(DELAY).await;
         match producer {
             Producer::Acknowledges => acknowledge(AckPhase::Fence).await,
-            Producer::Leaves => session.unregister(PRODUCER).await.unwrap(),
+            Producer::IsReplaced => {
+                session.register("/zms/topic/orders/p2", data.to_json().into()).await.unwrap();
+                session.unregister(PRODUCER).await.unwrap();
+            }
             Producer::Hangs => {}
         }
     });
-    let ack = state.unwrap().producers["p1"].clone().unwrap().ack.unwrap();
     let took = began.elapsed();
     assert_eq!(
         wake.wait(DELAY).await,
         !matches!(producer, Producer::Hangs),
         "the driver hears of every change"
     );
-    (took, ack.phase == AckPhase::Fence)
+    let acks =
+        state.unwrap().producers.into_iter().map(|(name, data)| (name, data.unwrap().ack.map(|it| it.phase)));
+    (took, acks.collect())
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_read_ends_with_the_last_acknowledgement() {
-    assert_eq!(read_while(Producer::Acknowledges).await, (DELAY, true));
+    assert_eq!(
+        read_while(Producer::Acknowledges).await,
+        (DELAY, vec![("p1".to_owned(), Some(AckPhase::Fence))])
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_producer_that_leaves_during_the_read_still_blocks_the_cutover() {
-    assert_eq!(read_while(Producer::Leaves).await, (DELAY, false));
+async fn producers_are_listed_again_after_the_wait() {
+    assert_eq!(read_while(Producer::IsReplaced).await, (DELAY, vec![("p2".to_owned(), None)]));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_read_does_not_wait_long_for_a_hung_producer() {
-    assert_eq!(read_while(Producer::Hangs).await, (Duration::from_millis(100), false));
+    assert_eq!(
+        read_while(Producer::Hangs).await,
+        (Duration::from_millis(100), vec![("p1".to_owned(), Some(AckPhase::Prepare))])
+    );
 }
