@@ -141,9 +141,14 @@ impl Runner<'_> {
     fn rounds(&mut self, contest: &Contest) -> Result<Vec<Vec<Sample>>, Failure> {
         let mut rounds = Vec::new();
         for run in 0..=self.arguments.runs {
+            // The sides take turns to go first, because a run leaves work for the broker and the disk.
+            let mut sides: Vec<_> = contest.sides().collect();
+            let turn = usize::try_from(run)? % sides.len();
+            sides.rotate_left(turn);
             let round: Result<Vec<Sample>, Failure> =
-                contest.sides().map(|side| self.measure(contest.work, run, side)).collect();
-            let round = round?;
+                sides.into_iter().map(|side| self.measure(contest.work, run, side)).collect();
+            let mut round = round?;
+            round.rotate_right(turn);
             // The first round warms up caches and the broker, and is not counted.
             if run > 0 {
                 rounds.push(round);
@@ -159,6 +164,9 @@ impl Runner<'_> {
         let output = child::output_within(process, TIMEOUT)?;
         let sample = Sample::from_json(&output)?;
         println!("{}", report::run_line(run, side, &sample));
+        if matches!(work.stage, TopicSetup::Fresh { .. }) {
+            self.servers()?.cluster.delete_topic(&job.topic)?;
+        }
         Ok(sample)
     }
 

@@ -22,7 +22,10 @@ enum Servers {
 impl Cluster {
     /// Starts a real Kafka cluster with one broker.
     pub(crate) fn start_kafka() -> Result<Self, Failure> {
-        Ok(Self { servers: Servers::Kafka(KafkaCluster::start(1)?), topics: 0 })
+        // A deleted topic's files go at once. The default delays would remove them during a later measurement.
+        let builder = KafkaCluster::builder().property("log.segment.delete.delay.ms", "100");
+        let cluster = builder.property("log.initial.task.delay.ms", "100").start()?;
+        Ok(Self { servers: Servers::Kafka(cluster), topics: 0 })
     }
 
     /// Starts librdkafka's mock cluster.
@@ -51,6 +54,14 @@ impl Cluster {
         let topic = format!("bench-{work}-{}", self.topics);
         self.create_topic_named(&topic, partitions)?;
         Ok(topic)
+    }
+
+    /// Frees a topic's disk space and page cache. A mock's topics are small, and stay.
+    pub(crate) fn delete_topic(&self, topic: &str) -> Result<(), Failure> {
+        match &self.servers {
+            Servers::Kafka(cluster) => Ok(cluster.delete_topic(topic)?),
+            Servers::Mock(_) => Ok(()),
+        }
     }
 
     pub(crate) fn create_topic_named(&mut self, topic: &str, partitions: i32) -> Result<(), Failure> {
