@@ -84,14 +84,17 @@ pub(super) const AWAITED: Workload = Workload {
     what: "the same, each message a future that is awaited, with 10,000 in flight",
     ours: awaited::<100>,
     standards: &[],
-    incumbents: &[Incumbent {
-        name: "future",
-        what: "rdkafka FutureProducer",
-        goal: Goal::AtLeast(1.6),
-        cpu_goal: Some(Goal::AtMost(0.6)),
-        prepare: None,
-        measure: future::<100>,
-    }],
+    incumbents: &[
+        Incumbent {
+            name: "future",
+            what: "rdkafka FutureProducer",
+            goal: Goal::AtLeast(1.6),
+            cpu_goal: Some(Goal::AtMost(0.6)),
+            prepare: None,
+            measure: future::<100>,
+        },
+        Incumbent { measure: produce_floor::measure_windowed::<100, IN_FLIGHT>, ..floor::<100>() },
+    ],
     ..SMALL
 };
 

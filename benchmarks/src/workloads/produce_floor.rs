@@ -8,7 +8,7 @@
 use std::{ffi::CString, ptr};
 
 use rdkafka::{
-    bindings as sys,
+    ClientConfig, bindings as sys,
     client::{Client, DefaultClientContext},
     types::RDKafkaType,
 };
@@ -23,11 +23,20 @@ use crate::{
 const BATCH: u64 = 128;
 
 pub(super) fn measure<const SIZE: usize>(job: &Job) -> Result<Sample, Failure> {
-    let (config, payload) = (peer_config(job)?, vec![b'x'; SIZE]);
+    measure_with::<SIZE>(job, &peer_config(job)?)
+}
+
+/// Like [`measure`], with at most `WINDOW` messages in flight.
+pub(super) fn measure_windowed<const SIZE: usize, const WINDOW: usize>(job: &Job) -> Result<Sample, Failure> {
+    measure_with::<SIZE>(job, peer_config(job)?.set("queue.buffering.max.messages", WINDOW.to_string()))
+}
+
+fn measure_with<const SIZE: usize>(job: &Job, config: &ClientConfig) -> Result<Sample, Failure> {
+    let payload = vec![b'x'; SIZE];
     let (native, name) = (config.create_native_config()?, CString::new(job.topic.as_str())?);
     // SAFETY: the configuration is ours.
     unsafe { sys::rd_kafka_conf_set_events(native.ptr(), sys::RD_KAFKA_EVENT_DR) };
-    let client = Client::new(&config, native, RDKafkaType::RD_KAFKA_PRODUCER, DefaultClientContext)?;
+    let client = Client::new(config, native, RDKafkaType::RD_KAFKA_PRODUCER, DefaultClientContext)?;
     // SAFETY: the handles are released before the client is dropped, and the payload is dropped after it.
     unsafe {
         let topic = sys::rd_kafka_topic_new(client.native_ptr(), name.as_ptr(), ptr::null_mut());
