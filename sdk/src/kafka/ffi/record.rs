@@ -94,7 +94,7 @@ impl<'a> MessageRef<'a> {
         (known && timestamp != -1).then_some(timestamp)
     }
 
-    /// Returns `true` only if a fetched message certainly has no headers. librdkafka allocates three times to find that out.
+    /// Returns `true` only if a fetched message certainly has no headers. librdkafka allocates memory to find that out.
     ///
     /// The header count follows the payload. It is read only if `next` begins a few bytes later, because a corrupt record may
     /// end, with its buffer, before the count.
