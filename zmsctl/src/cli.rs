@@ -5,8 +5,8 @@ use clap_complete::Shell;
 
 use crate::{
     commands::{
-        clients, cluster, config, consume, dlq, doctor, group, migration, produce, registry, settings, top,
-        topic, verify, watch,
+        clients, cluster, config, consume, dlq, doctor, group, migration, produce, registry, serve, settings,
+        top, topic, verify, watch,
     },
     context::{Context, RegistryArgs},
     error::{CommandError, EXIT_CODES},
@@ -88,6 +88,9 @@ pub(crate) enum Command {
     /// Evaluate alert rules on topics and groups, and run a command when one fires.
     #[command(after_help = watch::HELP)]
     Watch(watch::WatchArgs),
+    /// Serve a read-only web page, Prometheus metrics and JSON.
+    #[command(after_help = serve::HELP)]
+    Serve(serve::ServeArgs),
     /// Send messages to a topic through the SDK.
     Produce(produce::ProduceArgs),
     /// Join a consumer group, print its messages and commit their offsets.
@@ -120,6 +123,7 @@ impl Command {
             Self::Clients(args) => args.run(&context.admin().await?).await,
             Self::Top(args) => args.run(context).await,
             Self::Watch(args) => args.run(context).await,
+            Self::Serve(args) => args.run(context).await,
             Self::Produce(args) => args.run(context).await,
             Self::Consume(args) => args.run(context).await,
             Self::Dlq(command) => command.run(context).await,

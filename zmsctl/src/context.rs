@@ -18,7 +18,7 @@ use crate::{error::CommandError, output::view::Output, time::parse_duration};
 /// The instance name in registrations and broker logs.
 const INSTANCE: &str = "zmsctl";
 
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct RegistryArgs {
     /// ZooKeeper connection string, with an optional chroot.
@@ -65,6 +65,7 @@ pub(crate) struct Context {
     registry: OnceCell<SharedRegistry>,
 }
 
+#[derive(Clone)]
 enum RegistrySource {
     ZooKeeper(RegistryArgs),
     #[cfg(test)]
@@ -81,6 +82,11 @@ impl Context {
     pub(crate) fn memory(registry: &zms_sdk::testing::MemoryRegistry, output: Output) -> Self {
         let source = RegistrySource::Memory(registry.clone());
         Self { source, timeout: Duration::from_secs(5), output, registry: OnceCell::new() }
+    }
+
+    /// Returns a context with the same options and a registry session of its own, which the caller must close.
+    pub(crate) fn with_own_session(&self) -> Self {
+        Self { source: self.source.clone(), registry: OnceCell::new(), ..*self }
     }
 
     /// The timeout for one request, from `--wait`.

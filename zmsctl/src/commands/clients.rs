@@ -1,6 +1,7 @@
 //! `zmsctl clients`: lists the registered clients, and whether each takes part in migrations.
 
 use clap::Args;
+use futures_util::future::join_all;
 use serde_json::{Value, json};
 use zms_core::migration::PROTO;
 use zms_sdk::{
@@ -15,8 +16,11 @@ use crate::{
 
 const COLUMNS: &[&str] = &["role", "of", "ip", "instance", "version", "started", "moves"];
 
+/// Registry requests in flight at a time.
+const PIPELINED: usize = 64;
+
 /// Lists the clients of all topics and groups by default.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct ClientsArgs {
     /// List the producers of this topic.
     #[arg(long)]
@@ -27,21 +31,8 @@ pub(crate) struct ClientsArgs {
 }
 
 impl ClientsArgs {
-    pub(crate) async fn run(mut self, admin: &Admin) -> Result<View, CommandError> {
-        let all = self.topic.is_empty() && self.group.is_empty();
-        if all {
-            let topics = admin.topics().await?;
-            let groups = admin.group_entries().await?;
-            self.topic = topics.iter().filter_map(|entry| TopicName::new(&entry.name).ok()).collect();
-            self.group = groups.iter().filter_map(|entry| GroupName::new(&entry.name).ok()).collect();
-        }
-        let mut rows = Vec::new();
-        for topic in &self.topic {
-            collect(&mut rows, "producer", topic.as_str(), admin.producers(topic).await, all)?;
-        }
-        for group in &self.group {
-            collect(&mut rows, "member", group.as_str(), admin.members(group).await, all)?;
-        }
+    pub(crate) async fn run(self, admin: &Admin) -> Result<View, CommandError> {
+        let rows = self.rows(admin).await?;
         let legacy = rows.iter().filter(|row| row["moves"] != TAKES_PART).count() as u64;
         if legacy > 0 {
             note(&format!(
@@ -51,6 +42,33 @@ impl ClientsArgs {
             ));
         }
         Ok(View::Many { columns: COLUMNS, rows })
+    }
+
+    /// Returns one row for each client, producers first.
+    pub(crate) async fn rows(mut self, admin: &Admin) -> Result<Vec<Value>, CommandError> {
+        let all = self.topic.is_empty() && self.group.is_empty();
+        if all {
+            let topics = admin.topics().await?;
+            let groups = admin.group_entries().await?;
+            self.topic = topics.iter().filter_map(|entry| TopicName::new(&entry.name).ok()).collect();
+            self.group = groups.iter().filter_map(|entry| GroupName::new(&entry.name).ok()).collect();
+        }
+        let mut rows = Vec::new();
+        for topics in self.topic.chunks(PIPELINED) {
+            for (topic, clients) in
+                topics.iter().zip(join_all(topics.iter().map(|it| admin.producers(it))).await)
+            {
+                collect(&mut rows, "producer", topic.as_str(), clients, all)?;
+            }
+        }
+        for groups in self.group.chunks(PIPELINED) {
+            for (group, clients) in
+                groups.iter().zip(join_all(groups.iter().map(|it| admin.members(it))).await)
+            {
+                collect(&mut rows, "member", group.as_str(), clients, all)?;
+            }
+        }
+        Ok(rows)
     }
 }
 

@@ -10,6 +10,7 @@ pub(crate) mod group;
 pub(crate) mod migration;
 pub(crate) mod produce;
 pub(crate) mod registry;
+pub(crate) mod serve;
 pub(crate) mod settings;
 pub(crate) mod top;
 pub(crate) mod topic;

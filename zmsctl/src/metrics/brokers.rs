@@ -47,6 +47,8 @@ pub(crate) struct Brokers {
     admin: Admin,
     timeout: Duration,
     clients: Mutex<HashMap<ClusterName, CachedClient>>,
+    /// Clusters that samples leave out, with the reason.
+    skipped: parking_lot::Mutex<HashMap<ClusterName, Unknown>>,
 }
 
 /// A client, with the entry that it was opened for.
@@ -55,7 +57,12 @@ type CachedClient = (ClusterMeta, Arc<dyn ClusterAdmin>);
 impl Brokers {
     /// `timeout` applies to each request.
     pub(crate) fn new(admin: Admin, timeout: Duration) -> Self {
-        Self { admin, timeout, clients: Mutex::default() }
+        Self { admin, timeout, clients: Mutex::default(), skipped: parking_lot::Mutex::default() }
+    }
+
+    /// Leaves these clusters out of samples, so that one that is known to be down does not delay the others.
+    pub(crate) fn skip(&self, clusters: HashMap<ClusterName, Unknown>) {
+        *self.skipped.lock() = clusters;
     }
 
     /// Reads a group's progress over all of its topics, on `cluster` or else on those that its entry names.
@@ -133,7 +140,12 @@ impl Brokers {
         targets: &[Target],
         indexes: &[usize],
     ) -> Vec<(usize, Reading)> {
-        let client = match self.client(cluster).await.map_err(Unknown::from) {
+        let skipped = self.skipped.lock().get(cluster).cloned();
+        let client = match skipped {
+            Some(reason) => Err(reason),
+            None => self.client(cluster).await.map_err(Unknown::from),
+        };
+        let client = match client {
             Ok(client) => client,
             Err(unknown) => return indexes.iter().map(|index| (*index, Err(unknown.clone()))).collect(),
         };

@@ -1,4 +1,4 @@
-//! Live measurements for `top` and `watch`, from the clients' statistics and the brokers' offsets.
+//! Live measurements for `top`, `watch` and `serve`, from the clients' statistics and the brokers' offsets.
 
 mod aggregator;
 mod brokers;

@@ -19,8 +19,8 @@ const FIRST_WINDOW: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub(crate) struct WindowArgs {
-    /// The period over which rates from broker offsets are averaged, and which --once waits for. Choose at least twice
-    /// the consumers' commit interval. [default: 10s at first, growing to 1m]
+    /// The period over which rates from broker offsets are averaged. The first rate takes this long. Choose at least
+    /// twice the consumers' commit interval. [default: 10s at first, growing to 1m]
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     window: Option<Duration>,
 }

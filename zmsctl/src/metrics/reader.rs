@@ -77,7 +77,20 @@ impl StatsReader {
         Ok(Self { zms, state, subscriptions })
     }
 
-    /// Whether the statistics topic for this kind is registered.
+    /// Returns the kinds whose statistics topic is in the registry.
+    pub(crate) async fn registered(admin: &Admin) -> Result<Vec<Kind>, CommandError> {
+        let mut kinds = Vec::new();
+        for (topic, kind) in TOPICS {
+            match admin.topic(&TopicName::new(topic)?).await {
+                Ok(_) => kinds.push(kind),
+                Err(AdminError::Missing { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(kinds)
+    }
+
+    /// Whether the statistics topic for this kind was registered when the reader opened.
     pub(crate) fn has(&self, kind: Kind) -> bool {
         self.subscriptions.iter().any(|(reported, _)| *reported == kind)
     }

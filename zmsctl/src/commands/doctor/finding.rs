@@ -100,6 +100,16 @@ pub(super) fn list(findings: &[Finding]) -> String {
     merge(findings).iter().map(|(finding, subjects)| finding.text(subjects) + "\n").collect()
 }
 
+/// Merges findings as [`list`] does.
+pub(super) fn merged_json(findings: &[Finding]) -> Vec<Value> {
+    let json = |(finding, subjects): (&Finding, Vec<&str>)| {
+        let mut json = finding.json();
+        json["subjects"] = json!(subjects);
+        json
+    };
+    merge(findings).into_iter().map(json).collect()
+}
+
 /// Counts the findings of a severity as [`list`] prints them.
 pub(super) fn count_listed(findings: &[Finding], severity: Severity) -> u64 {
     merge(findings).iter().filter(|(finding, _)| finding.severity == severity).count() as u64

@@ -59,7 +59,7 @@ Examples:
   zmsctl doctor --output json | jq '.findings[] | select(.severity == \"error\")'
 ";
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(after_help = ABOUT)]
 pub(crate) struct DoctorArgs {
     /// Check only this cluster, with its topics and groups.
@@ -102,6 +102,11 @@ impl DoctorArgs {
         findings.sort_by(|one, other| (one.severity, &one.subject).cmp(&(other.severity, &other.subject)));
         Ok((snapshot.scope, findings))
     }
+}
+
+/// Runs all checks. A finding that applies to several entries is returned once, with their names in `subjects`.
+pub(crate) async fn merged_findings(context: &Context) -> Result<Vec<Value>, CommandError> {
+    Ok(finding::merged_json(&DoctorArgs::default().examine(context).await?.1))
 }
 
 fn report(scope: &Scope, findings: &[Finding], output: Output) -> View {

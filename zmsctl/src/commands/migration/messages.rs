@@ -10,7 +10,7 @@ use zms_sdk::{
 const ABORTABLE: [Phase; 4] = [Phase::Init, Phase::Prepare, Phase::Fence, Phase::Cut];
 
 /// Returns the phases of a migration in this mode, in order.
-pub(super) fn phases(mode: &Mode) -> &'static [Phase] {
+pub(crate) fn phases(mode: &Mode) -> &'static [Phase] {
     use Phase::{Closing, Cut, Drain, Fence, Init, Prepare, Settle};
     match mode {
         _ if mode.is_grow() => &[Prepare, Fence, Cut],
@@ -21,7 +21,7 @@ pub(super) fn phases(mode: &Mode) -> &'static [Phase] {
     }
 }
 
-pub(super) fn describe_phase(mode: &Mode, phase: &Phase, from: &str, to: &str) -> String {
+pub(crate) fn describe_phase(mode: &Mode, phase: &Phase, from: &str, to: &str) -> String {
     match phase {
         Phase::Prepare if mode.is_grow() => "clients confirm that they can pause".to_owned(),
         Phase::Fence if mode.is_grow() => "clients pause, and the end offsets become the barrier".to_owned(),

@@ -22,14 +22,14 @@ pub(super) fn headline(progress: &MigrationProgress) -> String {
 }
 
 /// Returns the number of acknowledgements received and required, or `None` if the phase requires none.
-pub(super) fn acks(progress: &MigrationProgress) -> Option<(usize, usize)> {
+pub(crate) fn acks(progress: &MigrationProgress) -> Option<(usize, usize)> {
     let count = |wanted| progress.clients.iter().filter(|client| client.answer == wanted).count();
     let (given, awaited) = (count(AckStatus::Given), count(AckStatus::Awaited));
     (given + awaited > 0).then_some((given, given + awaited))
 }
 
 /// Describes a group's progress, without its name.
-pub(super) fn group(progress: &MigrationProgress, group: &GroupProgress) -> String {
+pub(crate) fn group(progress: &MigrationProgress, group: &GroupProgress) -> String {
     let mut text = format!("on {}", group.cluster);
     let left = progress.left.as_ref().or(progress.from.as_ref());
     match (group.behind, left) {
@@ -49,7 +49,7 @@ pub(super) fn group(progress: &MigrationProgress, group: &GroupProgress) -> Stri
 }
 
 /// Returns the coordinator's current error, if any, and the blockers with their remedies.
-pub(super) fn blockers(progress: &MigrationProgress) -> Vec<String> {
+pub(crate) fn blockers(progress: &MigrationProgress) -> Vec<String> {
     let mut lines: Vec<String> = progress.trouble.iter().map(|error| sanitize(error)).collect();
     let shown = progress.waits_for.iter().filter(|blocker| !matches!(blocker, Blocker::Copying { .. }));
     lines.extend(shown.clone().take(MAX_BLOCKERS).map(|blocker| with_remedy(progress, blocker)));
@@ -77,7 +77,7 @@ fn with_remedy(progress: &MigrationProgress, blocker: &Blocker) -> String {
 }
 
 /// The progress of one or more history copies.
-pub(super) fn copied(copied: u64, total: u64) -> String {
+pub(crate) fn copied(copied: u64, total: u64) -> String {
     let percent = copied.saturating_mul(100).checked_div(total).unwrap_or(100);
     format!("{copied} of {total} offsets copied ({percent}%)")
 }

@@ -14,17 +14,24 @@ use crate::{
 const PIPELINED: usize = 64;
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Snapshot {
+pub(crate) struct Snapshot {
     pub(super) observations: BTreeMap<(Kind, String), Observation>,
+    /// The topics of each group.
+    pub(crate) group_topics: BTreeMap<String, Vec<String>>,
     /// The error of the last refresh.
     pub(super) error: Option<String>,
 }
 
 impl Snapshot {
     /// Observes the readable entries whose names contain `filter`.
-    pub(super) async fn collect(sampler: &mut Sampler, filter: &str) -> Result<Self, CommandError> {
+    pub(crate) async fn collect(sampler: &mut Sampler, filter: &str) -> Result<Self, CommandError> {
         let admin = sampler.admin();
         let (topics, groups) = (admin.topics().await?, admin.group_entries().await?);
+        let group_topics = groups.iter().filter_map(|entry| {
+            let topics = entry.meta.as_ref().ok()?.as_ref()?.topic_names();
+            Some((entry.name.clone(), topics.iter().map(ToString::to_string).collect()))
+        });
+        let group_topics = group_topics.collect();
         let groups: Vec<_> = groups
             .into_iter()
             .filter(|entry| entry.name.contains(filter))
@@ -38,7 +45,7 @@ impl Snapshot {
                 Some(Target::topic(TopicName::new(&entry.name).ok()?, entry.meta.ok()??))
             }),
         );
-        Ok(Self { observations: sampler.observe(&targets).await, error: None })
+        Ok(Self { observations: sampler.observe(&targets).await, group_topics, error: None })
     }
 
     /// Observes again. Without the registry, only the names and their clusters are kept.

@@ -20,10 +20,10 @@ use tokio::{
     time::sleep_until,
 };
 
+pub(crate) use self::{collector::Snapshot, table::Tables};
 use self::{
-    collector::Snapshot,
     screen::{KeyAction, Screen},
-    table::{GROUP_COLUMNS, Sort, TOPIC_COLUMNS, Tables},
+    table::{GROUP_COLUMNS, Sort, TOPIC_COLUMNS},
 };
 use crate::{
     context::Context,

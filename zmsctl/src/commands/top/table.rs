@@ -53,20 +53,20 @@ impl Sort {
 
 /// The topics and groups that are registered or reported.
 #[derive(Debug, Default)]
-pub(super) struct Tables {
-    pub(super) topics: Vec<Value>,
-    pub(super) groups: Vec<Value>,
+pub(crate) struct Tables {
+    pub(crate) topics: Vec<Value>,
+    pub(crate) groups: Vec<Value>,
     /// The reasons why some values are unknown.
-    pub(super) problems: Vec<String>,
+    pub(crate) problems: Vec<String>,
     /// For each cluster, the first reason why offsets are unknown.
-    pub(super) offset_problems: BTreeMap<String, String>,
+    pub(crate) offset_problems: BTreeMap<String, String>,
     /// Some rates need another sample, at this time.
     pub(super) pending: Option<Instant>,
 }
 
 impl Tables {
     /// Includes only names that contain `filter`. `problems` has the kinds whose reports may be missing.
-    pub(super) fn new(
+    pub(crate) fn new(
         snapshot: &Snapshot,
         stats: &BTreeMap<(Kind, String), ClientStats>,
         problems: &BTreeMap<Kind, Unknown>,
@@ -165,7 +165,7 @@ mod tests {
             observed(Kind::Group, "billing", 3, Some(7)),
             observed(Kind::Group, "audit", 0, None),
         ];
-        let snapshot = Snapshot { observations: observations.into(), error: None };
+        let snapshot = Snapshot { observations: observations.into(), ..Snapshot::default() };
         let busy = |rate| ClientStats { instances: 2, rate, ..ClientStats::default() };
         let stats = [
             ((Kind::Topic, "orders".to_owned()), busy(10.04)),

@@ -1,0 +1,123 @@
+//! Lists the running migrations, and finds what each waits for.
+//!
+//! The list needs only the registry. Blockers need the brokers, so during a failover each costs a timeout.
+
+use std::{collections::HashSet, sync::Arc};
+
+use futures_util::{StreamExt, future::join_all, stream};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+use zms_core::{metadata::path, migration::MigrationRecord};
+use zms_sdk::{
+    ClusterName, TopicName,
+    admin::AdminError,
+    migration::{MigrationProgress, Migrator},
+};
+
+use super::{Collectors, Schedule, catch_panic};
+use crate::{
+    commands::{
+        migration::{messages, progress},
+        serve::store::migration_key,
+    },
+    error::CommandError,
+    time::now_ms,
+};
+
+/// Registry requests in flight at a time.
+const PIPELINED: usize = 64;
+
+/// Migrations examined at a time. Each occupies a few blocking threads.
+const CONCURRENT: usize = 8;
+
+impl Collectors {
+    pub(super) async fn list_migrations(&self) {
+        self.repeat(&self.store.migrations, Schedule::MIGRATIONS, async || self.migrations().await).await;
+    }
+
+    async fn migrations(&self) -> Result<Vec<Value>, CommandError> {
+        let (registry, admin) = (self.registry().await?, self.admin().await?);
+        let names = registry.children(path::MIGRATIONS).await.map_err(AdminError::from)?.unwrap_or_default();
+        let topics: Vec<_> = names.iter().filter_map(|name| TopicName::new(name).ok()).collect();
+        let mut rows = Vec::new();
+        for topics in topics.chunks(PIPELINED) {
+            for (topic, record) in
+                topics.iter().zip(join_all(topics.iter().map(|it| admin.migration(it))).await)
+            {
+                match record {
+                    Ok(record) => {
+                        rows.extend(record.filter(MigrationRecord::is_running).map(|it| row(topic, &it)));
+                    }
+                    Err(error @ AdminError::Unreadable(_)) => rows.push(json!({
+                        "topic": topic.as_str(),
+                        "phase": "unreadable",
+                        "description": error.to_string(),
+                    })),
+                    Err(error) => return Err(error.into()),
+                }
+            }
+        }
+        Ok(rows)
+    }
+
+    pub(super) async fn find_blockers(&self) {
+        // Its Kafka clients are kept only while a migration is running.
+        let mut migrator = None;
+        loop {
+            let running = self.store.migrations.get();
+            let keys: HashSet<_> = running.iter().map(migration_key).collect();
+            self.store.blockers.lock().retain(|key, _| keys.contains(key));
+            if running.is_empty() {
+                migrator = None;
+            } else if migrator.is_none() {
+                migrator = self.context.migrator().await.ok();
+            }
+            if let Some(migrator) = &migrator {
+                stream::iter(&*running)
+                    .for_each_concurrent(CONCURRENT, |row| self.examine(migrator, row))
+                    .await;
+            }
+            sleep(self.period(Schedule::MIGRATIONS)).await;
+        }
+    }
+
+    /// A failure leaves the last blockers in place, with their time.
+    async fn examine(&self, migrator: &Migrator, row: &Value) {
+        let Some(Ok(topic)) = row["topic"].as_str().map(TopicName::new) else { return };
+        if let Ok(Some(status)) = catch_panic(async { Ok(migrator.status(&topic).await?) }).await {
+            let key = json!({ "topic": topic.as_str(), "id": status.id, "phase": status.phase.to_string() });
+            self.store.blockers.lock().insert(migration_key(&key), Arc::new(blockers(&status)));
+        }
+    }
+}
+
+fn row(topic: &TopicName, record: &MigrationRecord) -> Value {
+    let [from, to] = [&record.from, &record.to].map(|cluster| cluster.as_ref().map(ClusterName::as_str));
+    let description =
+        messages::describe_phase(&record.mode, &record.phase, from.unwrap_or("?"), to.unwrap_or("?"));
+    json!({
+        "topic": topic.as_str(),
+        "id": record.id,
+        "from": from,
+        "to": to,
+        "mode": record.mode.to_string(),
+        "phase": record.phase.to_string(),
+        "phases": messages::phases(&record.mode).iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "description": description,
+        "startedAtMs": record.started_at_ms,
+        "begunBy": record.coordinator,
+    })
+}
+
+/// The lines of `zmsctl migrate status`.
+fn blockers(status: &MigrationProgress) -> Value {
+    let copy = status.copy().map(|copy| progress::copied(copy.copied, copy.total));
+    let acks = progress::acks(status).map(|(given, all)| format!("{given} of {all} clients are ready"));
+    let groups =
+        status.groups.iter().map(|group| format!("group {} {}", group.name, progress::group(status, group)));
+    json!({
+        "waitsFor": progress::blockers(status),
+        "progress": copy.into_iter().chain(acks).chain(groups).collect::<Vec<_>>(),
+        "checkedAtMs": now_ms(),
+    })
+}

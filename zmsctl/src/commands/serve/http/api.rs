@@ -1,0 +1,163 @@
+//! The JSON responses.
+
+use std::collections::{BTreeMap, HashMap};
+
+use serde_json::{Value, json};
+
+use super::table::{Query, Row};
+use crate::{
+    commands::serve::{
+        history::Subject,
+        store::{Store, migration_key},
+    },
+    time::now_ms,
+};
+
+/// The number of samples in a row's `trend`.
+const TREND: usize = 36;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Table {
+    Topics,
+    Groups,
+    Clients,
+    Migrations,
+    Findings,
+}
+
+impl Table {
+    pub(super) const ALL: [Self; 5] =
+        [Self::Topics, Self::Groups, Self::Clients, Self::Migrations, Self::Findings];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Topics => "topics",
+            Self::Groups => "groups",
+            Self::Clients => "clients",
+            Self::Migrations => "migrations",
+            Self::Findings => "findings",
+        }
+    }
+
+    /// No other field is served.
+    #[rustfmt::skip]
+    fn columns(self) -> &'static [&'static str] {
+        match self {
+            Self::Topics => &[
+                "topic", "cluster", "standby", "failover", "failoverReason", "migration",
+                "instances", "rate", "source", "failures", "p50Ms", "p99Ms", "maxMs",
+            ],
+            Self::Groups => &[
+                "group", "topics", "cluster", "instances", "rate", "source", "failures", "p50Ms", "p99Ms", "maxMs", "lag",
+            ],
+            Self::Clients => &["role", "of", "ip", "instance", "version", "started", "moves"],
+            Self::Migrations => &[
+                "topic", "id", "from", "to", "mode", "phase", "phases", "description", "startedAtMs", "begunBy",
+                "waitsFor", "progress", "checkedAtMs",
+            ],
+            Self::Findings => &["severity", "subject", "subjects", "found", "meaning", "action"],
+        }
+    }
+
+    /// Returns one page of the table.
+    pub(super) fn page(self, store: &Store, query: &str) -> Result<Value, String> {
+        let query = Query::parse(query, self.columns())?;
+        let plain = |rows: &[Value]| (rows.len(), query.select(rows.iter().map(Row::plain)));
+        let (source, (total, (matched, mut rows))) = match self {
+            Self::Topics => ("traffic", topics(store, &query)),
+            Self::Groups => ("traffic", plain(&store.traffic.get().groups)),
+            Self::Clients => ("clients", plain(&store.clients.get())),
+            Self::Migrations => ("migrations", migrations(store, &query)),
+            Self::Findings => ("findings", plain(&store.findings.get())),
+        };
+        match self {
+            Self::Topics => add_trends(store, Subject::Topic, "topic", &mut rows),
+            Self::Groups => add_trends(store, Subject::Group, "group", &mut rows),
+            _ => {}
+        }
+        let freshness = store.freshness().remove(source);
+        Ok(
+            json!({ "total": total, "matched": matched, "offset": query.offset, "freshness": freshness, "rows": rows }),
+        )
+    }
+}
+
+/// The number of all rows, the number of matching rows, and a page of those.
+type Selection = (usize, (usize, Vec<Value>));
+
+fn topics(store: &Store, query: &Query) -> Selection {
+    let (traffic, migrations, controller) =
+        (store.traffic.get(), store.migrations.get(), store.controller.lock().clone());
+    let phases: HashMap<_, _> =
+        migrations.iter().map(|row| (row["topic"].as_str(), json!({ "migration": row["phase"] }))).collect();
+    let rows = traffic.topics.iter().map(|row| {
+        let name = row["topic"].as_str();
+        // The controller's `cluster` comes first, so that it agrees with `standby`.
+        Row([name.and_then(|name| controller.topics.get(name)), phases.get(&name), Some(row)])
+    });
+    (traffic.topics.len(), query.select(rows))
+}
+
+fn migrations(store: &Store, query: &Query) -> Selection {
+    let (migrations, blockers) = (store.migrations.get(), store.blockers.lock().clone());
+    let rows = migrations
+        .iter()
+        .map(|row| Row([Some(row), blockers.get(&migration_key(row)).map(|it| &**it), None]));
+    (migrations.len(), query.select(rows))
+}
+
+fn add_trends(store: &Store, subject: Subject, key: &str, rows: &mut [Value]) {
+    let history = store.history.lock();
+    for row in rows {
+        row["trend"] = json!(history.trend(subject, row[key].as_str().unwrap_or_default(), TREND));
+    }
+}
+
+/// Returns the state of the registry, the clusters and the controller, and the size of each table.
+pub(super) fn status(store: &Store) -> Value {
+    let (traffic, findings, controller) =
+        (store.traffic.get(), store.findings.get(), store.controller.lock().clone());
+    let clusters = store.clusters.get();
+    let clusters = clusters.iter().map(|cluster| {
+        let mut value = json!(cluster);
+        value["totals"] = json!(traffic.totals.get(&cluster.name).copied().unwrap_or_default());
+        value
+    });
+    let mut failover = BTreeMap::<_, usize>::new();
+    for state in controller.topics.values().filter_map(|topic| topic["failover"].as_str()) {
+        *failover.entry(state).or_default() += 1;
+    }
+    let found = |severity: &str| findings.iter().filter(|finding| finding["severity"] == severity).count();
+    json!({
+        "version": env!("CARGO_PKG_VERSION"),
+        "nowMs": now_ms(),
+        "registry": { "address": store.registry_address, "connected": store.is_connected() },
+        "freshness": store.freshness(),
+        "clusters": clusters.collect::<Vec<_>>(),
+        "counts": {
+            "topics": traffic.topics.len(),
+            "groups": traffic.groups.len(),
+            "clients": store.clients.get().len(),
+            "migrations": store.migrations.get().len(),
+            "errors": found("error"),
+            "warnings": found("warning"),
+            "notes": found("note"),
+        },
+        "problems": traffic.problems,
+        "failover": failover,
+        "controller": controller.summary,
+    })
+}
+
+/// Returns the history of one topic, group or cluster, or of all clusters.
+pub(super) fn history(store: &Store, query: &str) -> Result<Value, String> {
+    let parameters: Vec<_> = form_urlencoded::parse(query.as_bytes()).collect();
+    let (subject, name) = match &parameters[..] {
+        [] => (Subject::Cluster, None),
+        [(key, name)] if key == "cluster" => (Subject::Cluster, Some(&**name)),
+        [(key, name)] if key == "topic" => (Subject::Topic, Some(&**name)),
+        [(key, name)] if key == "group" => (Subject::Group, Some(&**name)),
+        _ => return Err("expected at most one of the parameters cluster, topic and group".to_owned()),
+    };
+    Ok(store.history.lock().json(subject, name))
+}

@@ -1,0 +1,99 @@
+//! The routes. Every response is computed from the store, without a request to the registry or a cluster.
+
+mod api;
+mod guard;
+mod listener;
+mod prometheus;
+mod table;
+
+use std::{net::IpAddr, sync::Arc};
+
+use axum::{
+    Json, Router,
+    extract::RawQuery,
+    http::{StatusCode, header::CONTENT_TYPE},
+    middleware::from_fn_with_state,
+    response::{IntoResponse, Response},
+    routing::{MethodRouter, get},
+};
+use serde_json::json;
+use tokio::{sync::Semaphore, task::spawn_blocking};
+
+use self::api::Table;
+pub(super) use self::{guard::is_loopback, listener::serve};
+use super::store::Store;
+
+/// The number of responses that are computed at a time.
+const CONCURRENT: usize = 2;
+
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+
+/// The page's files: path, content type and content.
+const FILES: &[(&str, &str, &str)] = &[
+    ("/", "text/html; charset=utf-8", include_str!("../page/index.html")),
+    ("/style.css", "text/css; charset=utf-8", include_str!("../page/style.css")),
+    ("/icon.svg", "image/svg+xml", include_str!("../page/icon.svg")),
+    ("/api.js", SCRIPT, include_str!("../page/api.js")),
+    ("/app.js", SCRIPT, include_str!("../page/app.js")),
+    ("/chart.js", SCRIPT, include_str!("../page/chart.js")),
+    ("/detail.js", SCRIPT, include_str!("../page/detail.js")),
+    ("/dom.js", SCRIPT, include_str!("../page/dom.js")),
+    ("/format.js", SCRIPT, include_str!("../page/format.js")),
+    ("/lists.js", SCRIPT, include_str!("../page/lists.js")),
+    ("/overview.js", SCRIPT, include_str!("../page/overview.js")),
+    ("/table.js", SCRIPT, include_str!("../page/table.js")),
+];
+
+/// `bound` is the address that the server listens on.
+pub(super) fn router(store: Arc<Store>, bound: IpAddr) -> Router {
+    let responder = Responder { store, permits: Arc::new(Semaphore::new(CONCURRENT)) };
+    let mut router = Router::new()
+        .route(
+            "/metrics",
+            responder.get(|store, _| Ok(([(CONTENT_TYPE, prometheus::TYPE)], prometheus::render(store)))),
+        )
+        .route("/api/status", responder.get(|store, _| Ok(Json(api::status(store)))))
+        .route("/api/history", responder.get(|store, query| api::history(store, query).map(Json)));
+    for table in Table::ALL {
+        let page = responder.get(move |store, query| table.page(store, query).map(Json));
+        router = router.route(&format!("/api/{}", table.name()), page);
+    }
+    for &(path, kind, content) in FILES {
+        router = router.route(path, get(async move || ([(CONTENT_TYPE, kind)], content)));
+    }
+    router
+        .fallback(async || error(StatusCode::NOT_FOUND, "no such path; see /, /metrics and /api/status"))
+        .layer(from_fn_with_state(bound, guard::guard))
+}
+
+#[derive(Clone)]
+struct Responder {
+    store: Arc<Store>,
+    permits: Arc<Semaphore>,
+}
+
+impl Responder {
+    /// Runs `respond` with the query string on a blocking thread, because it may sort thousands of rows. Its error
+    /// describes a bad request.
+    fn get<R: IntoResponse>(
+        &self,
+        respond: impl Fn(&Store, &str) -> Result<R, String> + Copy + Send + Sync + 'static,
+    ) -> MethodRouter {
+        let Self { store, permits } = self.clone();
+        get(move |RawQuery(query): RawQuery| async move {
+            let permit = permits.acquire_owned().await;
+            let response = spawn_blocking(move || {
+                let _permit = permit;
+                match respond(&store, &query.unwrap_or_default()) {
+                    Ok(response) => response.into_response(),
+                    Err(reason) => error(StatusCode::BAD_REQUEST, &reason),
+                }
+            });
+            response.await.unwrap_or_else(|_| error(StatusCode::INTERNAL_SERVER_ERROR, "internal error"))
+        })
+    }
+}
+
+fn error(status: StatusCode, reason: &str) -> Response {
+    (status, Json(json!({ "error": reason }))).into_response()
+}

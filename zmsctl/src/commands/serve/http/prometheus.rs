@@ -1,0 +1,151 @@
+//! Renders the store in Prometheus's text format.
+//!
+//! An unknown or stale value has no sample, so that an alert never evaluates an old number as a current one.
+
+use std::fmt::Write as _;
+
+use serde_json::Value;
+
+use crate::commands::serve::store::{ClusterState, Controller, Store};
+
+pub(super) const TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// The gauges of topics and of groups: the column of `top`, its divisor, the name's suffix and the help text.
+const COLUMNS: [(&str, f64, &str, &str); 4] = [
+    ("instances", 1.0, "instances", "Connected clients."),
+    ("rate", 1.0, "messages_per_second", "Messages sent or handled per second."),
+    ("failures", 1.0, "failures_per_second", "Failed sends or handler calls per second."),
+    ("p99Ms", 1000.0, "latency_p99_seconds", "The 99th percentile of the slowest instance."),
+];
+
+pub(super) fn render(store: &Store) -> String {
+    let mut out = Exposition::default();
+    let freshness = store.freshness();
+    out.gauge("registry_connected", "1 while ZooKeeper is connected.").sample(&[], store.is_connected());
+    let mut gauge =
+        out.gauge("source_stale", "1 while a source has no current data. Its metrics are then left out.");
+    for (source, freshness) in &freshness {
+        gauge.sample(&[("source", source)], freshness.stale);
+    }
+
+    let is_current = |source: &str| freshness.get(source).is_some_and(|it| !it.stale);
+    if is_current("clusters") {
+        let mut gauge = out.gauge("cluster_up", "1 if a broker answered the last probe.");
+        for cluster in &*store.clusters.get() {
+            gauge.sample(&[("cluster", &cluster.name)], cluster.state == ClusterState::Up);
+        }
+    }
+    if is_current("traffic") {
+        let traffic = store.traffic.get();
+        for (kind, rows) in [("topic", &traffic.topics), ("group", &traffic.groups)] {
+            for (column, divisor, suffix, help) in COLUMNS {
+                out.gauge(&format!("{kind}_{suffix}"), help).column(kind, rows, column, divisor);
+            }
+        }
+        out.gauge("group_lag", "Messages after the committed offsets.").column(
+            "group",
+            &traffic.groups,
+            "lag",
+            1.0,
+        );
+    }
+    if is_current("migrations") {
+        let mut gauge = out.gauge("migration_running", "1 for each running migration.");
+        for row in &*store.migrations.get() {
+            gauge.sample(&["topic", "from", "to", "mode", "phase"].map(|key| (key, text(&row[key]))), 1);
+        }
+    }
+    if is_current("findings") {
+        let (findings, mut gauge) =
+            (store.findings.get(), out.gauge("findings", "The findings of zmsctl doctor."));
+        for severity in ["error", "warning", "note"] {
+            let count = findings.iter().filter(|finding| finding["severity"] == severity).count();
+            gauge.sample(&[("severity", severity)], u32::try_from(count).unwrap_or(u32::MAX));
+        }
+    }
+    let controller = store.controller.lock().clone();
+    failover(&mut out, &controller);
+    out.0
+}
+
+fn failover(out: &mut Exposition, controller: &Controller) {
+    let Some(is_leader) = controller.summary["isLeader"].as_bool() else { return };
+    out.gauge("controller_leader", "1 if this process is the elected failover controller.")
+        .sample(&[], is_leader);
+    let mut gauge = out.gauge("topic_failover", "1 for each topic that has a standby, with its state.");
+    for (topic, fields) in &controller.topics {
+        let [cluster, standby, state] = ["cluster", "standby", "failover"].map(|key| text(&fields[key]));
+        gauge.sample(&[("topic", topic), ("cluster", cluster), ("standby", standby), ("state", state)], 1);
+    }
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+#[derive(Default)]
+struct Exposition(String);
+
+struct Gauge<'a> {
+    out: &'a mut String,
+    name: String,
+}
+
+impl Exposition {
+    fn gauge(&mut self, name: &str, help: &str) -> Gauge<'_> {
+        let name = format!("zmsctl_{name}");
+        // Writing to a string cannot fail.
+        let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} gauge");
+        Gauge { out: &mut self.0, name }
+    }
+}
+
+impl Gauge<'_> {
+    fn sample(&mut self, labels: &[(&str, &str)], value: impl Into<f64>) {
+        self.out.push_str(&self.name);
+        for (index, (label, text)) in labels.iter().enumerate() {
+            let text = text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
+            let _ = write!(self.out, "{}{label}=\"{text}\"", if index == 0 { '{' } else { ',' });
+        }
+        let _ = writeln!(self.out, "{} {}", if labels.is_empty() { "" } else { "}" }, value.into());
+    }
+
+    /// Leaves out names that are only reported, because anyone can write to the statistics topics.
+    fn column(&mut self, kind: &str, rows: &[Value], column: &str, divisor: f64) {
+        for row in rows {
+            if let (Some(cluster), Some(value)) = (row["cluster"].as_str(), row[column].as_f64()) {
+                self.sample(&[(kind, text(&row[kind])), ("cluster", cluster)], value / divisor);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_label_cannot_end_its_value_or_its_line() {
+        let mut out = Exposition::default();
+        out.gauge("lag", "Help.").sample(&[("group", "a\"} 1\nup{x=\"\\"), ("cluster", "订单")], 2.5);
+        assert_eq!(out.0.lines().nth(2), Some(r#"zmsctl_lag{group="a\"} 1\nup{x=\"\\",cluster="订单"} 2.5"#));
+        assert_eq!(out.0.lines().count(), 3);
+    }
+
+    #[test]
+    fn the_controller_has_metrics_once_it_has_a_status() {
+        let store = Store::default();
+        assert!(!render(&store).contains("controller_leader"));
+        let topic =
+            json!({ "name": "orders", "cluster": "a", "standby": "b", "state": "protected", "reason": null });
+        *store.controller.lock() = Arc::new(json!({ "isLeader": true, "topics": [topic] }).into());
+        let metrics = render(&store);
+        assert!(metrics.contains("\nzmsctl_controller_leader 1\n"), "{metrics}");
+        let sample = r#"zmsctl_topic_failover{topic="orders",cluster="a",standby="b",state="protected"} 1"#;
+        assert!(metrics.contains(sample), "{metrics}");
+    }
+}

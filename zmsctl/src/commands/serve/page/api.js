@@ -1,0 +1,86 @@
+// The server's JSON, and the requests for it.
+
+/**
+ * @typedef {{ updatedAtMs: number | null, ageMs: number | null, stale: boolean, error: string | null }} Freshness
+ * @typedef {{ topics: number, groups: number, rate: number | null, lag: number | null }} Totals
+ * @typedef {{ name: string, state: string, error: string | null }} Health
+ * @typedef {Health & { bootstrap: string | null, sinceMs: number, totals: Totals }} Cluster
+ * @typedef {{ atMs: number, topic: string | null, text: string }} ControllerEvent
+ *
+ * @typedef {object} Controller
+ * @property {string} name
+ * @property {string | null} leader
+ * @property {boolean} isLeader
+ * @property {boolean} dryRun
+ * @property {string[]} candidates
+ * @property {(Health & { forMs: number })[]} clusters
+ * @property {ControllerEvent[]} events
+ *
+ * @typedef {object} Status
+ * @property {number} nowMs
+ * @property {{ address: string, connected: boolean }} registry
+ * @property {Record<'clusters' | 'traffic' | 'clients' | 'migrations' | 'findings', Freshness>} freshness
+ * @property {Cluster[]} clusters
+ * @property {Record<keyof Rows | 'errors' | 'warnings' | 'notes', number | undefined>} counts
+ * @property {string[]} problems
+ * @property {Record<string, number>} failover
+ * @property {Controller | null} controller
+ *
+ * @typedef {Record<'instances' | 'rate' | 'failures' | 'p99Ms', number | null>} Measurements
+ * @typedef {Measurements & { cluster: string | null, trend: (number | null)[] }} Traffic
+ * @typedef {Traffic & Record<'standby' | 'failover' | 'failoverReason' | 'migration', string | null> & { topic: string }} Topic
+ * @typedef {Traffic & { group: string, topics: string[], lag: number | null }} Group
+ * @typedef {Record<'role' | 'of' | 'moves', string> & Record<'ip' | 'instance' | 'version' | 'started', string | null>} Client
+ * @typedef {Record<'severity' | 'subject' | 'found' | 'meaning' | 'action', string> & { subjects: string[] }} Finding
+ *
+ * @typedef {object} Migration
+ * @property {string} topic
+ * @property {string | null} from
+ * @property {string | null} to
+ * @property {string | null} mode
+ * @property {string} phase
+ * @property {string[] | null} phases
+ * @property {string} description
+ * @property {number | null} startedAtMs
+ * @property {string | null} begunBy
+ * @property {string[] | null} waitsFor
+ * @property {string[] | null} progress
+ * @property {number | null} checkedAtMs
+ *
+ * @typedef {{ topics: Topic, groups: Group, clients: Client, migrations: Migration, findings: Finding }} Rows
+ * @typedef {{ name: string, rate: (number | null)[], lag: (number | null)[] }} Series
+ * @typedef {{ timesMs: number[], series: Series[] }} History
+ * @typedef {Record<string, string>} Params
+ */
+
+/**
+ * @template Row
+ * @typedef {{ total: number, matched: number, offset: number, freshness: Freshness, rows: Row[] }} Page
+ */
+
+const TIMEOUT_MS = 8000;
+
+/** The server has answered, and refused the request. */
+export class Refused extends Error {}
+
+/**
+ * @param {string} path
+ * @param {Params} params
+ */
+async function get(path, params) {
+  const response = await fetch(`api/${path}?${new URLSearchParams(params)}`, {
+    signal: AbortSignal.timeout(TIMEOUT_MS),
+  });
+  const body = await response.json();
+  if (!response.ok) throw new Refused(body.error);
+  return body;
+}
+
+/** @returns {Promise<Status>} */
+export const getStatus = () => get('status', {});
+
+/** @type {(params: Params) => Promise<History>} */
+export const getHistory = (params) => get('history', params);
+
+/** @type {<Name extends keyof Rows>(table: Name, params: Params) => Promise<Page<Rows[Name]>>} */
+export const getPage = (table, params) => get(table, params);

@@ -1,0 +1,78 @@
+// The views of one topic and of one group.
+
+import { getHistory, getPage } from './api.js';
+import { chart } from './chart.js';
+import { href, html } from './dom.js';
+import { colour, empty, number, panel } from './format.js';
+import { events } from './overview.js';
+import { CLIENTS, GROUPS, migration, TOPICS, table } from './table.js';
+
+/** @import { History, Page, Params, Status } from './api.js' */
+/** @import { View } from './app.js' */
+/** @import { Column } from './table.js' */
+
+const LIMIT = '20';
+
+/**
+ * Shows the first rows of a table, with a link to the rest.
+ * @type {<Row>(title: string, columns: Column<Row>[], page: Page<Row>, status: Status, all: string) => Element}
+ */
+const excerpt = (title, columns, page, status, all) =>
+  panel(
+    title,
+    page.freshness,
+    page.rows.length > 0 ? table(columns, page.rows, status) : page.freshness.ageMs !== null && empty('None.'),
+    page.matched > page.rows.length && html('a', { class: 'more', href: all }, `All ${number(page.matched)} →`),
+  );
+
+/** @type {(title: string, key: 'rate' | 'lag', history: History, cluster: string | null, status: Status) => Element} */
+function historyPanel(title, key, { timesMs, series }, cluster, status) {
+  const lines = series.map((it) => ({ name: it.name, colour: colour(status, cluster), values: it[key] }));
+  return panel(title, status.freshness.traffic, chart(title, timesMs, lines, []));
+}
+
+/** @type {View} */
+export async function topic({ name = '' }, status) {
+  /** @type {Params[]} */
+  const [ofGroups, ofClients] = [{ topics: name }, { role: 'producer', of: name }];
+  const [entry, history, migrations, groups, clients] = await Promise.all([
+    getPage('topics', { topic: name }),
+    getHistory({ topic: name }),
+    getPage('migrations', { topic: name }),
+    getPage('groups', { ...ofGroups, limit: LIMIT }),
+    getPage('clients', { ...ofClients, limit: LIMIT }),
+  ]);
+  const [row] = entry.rows;
+  if (!row) return () => panel(`Topic ${name}`, entry.freshness, empty('No such topic has been read.'));
+  const own = status.controller?.events.filter((event) => event.topic === name) ?? [];
+  return () => [
+    excerpt(`Topic ${name}`, TOPICS, entry, status, ''),
+    ...migrations.rows.map((it) => panel('Running migration', migrations.freshness, migration(it, status))),
+    historyPanel('Messages per second', 'rate', history, row.cluster, status),
+    excerpt('Consumer groups', GROUPS, groups, status, href('groups', ofGroups)),
+    excerpt('Producers', CLIENTS, clients, status, href('clients', ofClients)),
+    own.length > 0 && panel('Failover events', null, events(own)),
+  ];
+}
+
+/** @type {View} */
+export async function group({ name = '' }, status) {
+  const ofClients = { role: 'member', of: name };
+  const [entry, history, clients] = await Promise.all([
+    getPage('groups', { group: name }),
+    getHistory({ group: name }),
+    getPage('clients', { ...ofClients, limit: LIMIT }),
+  ]);
+  const [row] = entry.rows;
+  if (!row) return () => panel(`Group ${name}`, entry.freshness, empty('No such group has been read.'));
+  return () => [
+    excerpt(`Group ${name}`, GROUPS, entry, status, ''),
+    html(
+      'div',
+      { class: 'pair' },
+      historyPanel('Messages per second', 'rate', history, row.cluster, status),
+      historyPanel('Lag', 'lag', history, row.cluster, status),
+    ),
+    excerpt('Consumers', CLIENTS, clients, status, href('clients', ofClients)),
+  ];
+}

@@ -1,0 +1,159 @@
+// Shows each kind of row.
+
+import { sparkline } from './chart.js';
+import { entryLink, html } from './dom.js';
+import { badge, clusterLink, colour, duration, number, prose } from './format.js';
+
+/** @import { Client, Finding, Group, Migration, Status, Topic, Traffic } from './api.js' */
+/** @import { Child } from './dom.js' */
+
+/**
+ * @template Row
+ * @typedef {object} Column
+ * @property {string} title
+ * @property {string} [key] The field that it sorts by.
+ * @property {boolean} [isNumber]
+ * @property {(row: Row, status: Status) => Child} cell
+ */
+
+/** The current order, such as `-rate`, and the address of another. @typedef {{ by: string, link: (by: string) => string }} Sorting */
+
+/** The number of names that a merged finding lists. */
+const LISTED_SUBJECTS = 20;
+
+/** @type {<Key extends string>(title: string, key: Key) => Column<Record<Key, number | null>>} */
+const numeric = (title, key) => ({ title, key, isNumber: true, cell: (row) => number(row[key]) });
+
+/** @type {<Key extends string>(title: string, key: Key) => Column<Record<Key, string | null>>} */
+const textual = (title, key) => ({ title, key, cell: (row) => row[key] ?? '–' });
+
+/** @type {(title: string) => Column<Traffic>} */
+const trend = (title) => ({ title, cell: (row, status) => sparkline(row.trend, colour(status, row.cluster)) });
+
+/** @type {Column<Traffic>} */
+const CLUSTER = { title: 'Cluster', key: 'cluster', cell: (row, status) => clusterLink(status, row.cluster) };
+
+/** @type {Column<Topic>[]} */
+export const TOPICS = [
+  { title: 'Topic', key: 'topic', cell: (row) => entryLink('topic', row.topic) },
+  CLUSTER,
+  { title: 'Standby', key: 'standby', cell: (row, status) => clusterLink(status, row.standby) },
+  {
+    title: 'State',
+    key: 'failover',
+    cell: (row) => [
+      row.failover && badge(row.failover),
+      row.migration && row.failover !== 'draining' && badge(`migration: ${row.migration}`, 'busy'),
+      row.failoverReason && html('small', {}, prose(row.failoverReason)),
+    ],
+  },
+  numeric('Producers', 'instances'),
+  numeric('Messages/s', 'rate'),
+  trend('Recent rate'),
+  numeric('Failures/s', 'failures'),
+  numeric('p99 ms', 'p99Ms'),
+];
+
+/** @type {Column<Group>[]} */
+export const GROUPS = [
+  { title: 'Group', key: 'group', cell: (row) => entryLink('group', row.group) },
+  {
+    title: 'Topics',
+    cell: (row) => row.topics.flatMap((name, index) => [index > 0 && ', ', entryLink('topic', name)]),
+  },
+  CLUSTER,
+  numeric('Consumers', 'instances'),
+  numeric('Messages/s', 'rate'),
+  numeric('Lag', 'lag'),
+  trend('Recent lag'),
+  numeric('Failures/s', 'failures'),
+  numeric('p99 ms', 'p99Ms'),
+];
+
+/** @type {Column<Client>[]} */
+export const CLIENTS = [
+  textual('Instance', 'instance'),
+  textual('Address', 'ip'),
+  { title: 'Role', key: 'role', cell: (row) => (row.role === 'producer' ? 'producer' : 'consumer') },
+  { title: 'Topic or group', key: 'of', cell: (row) => entryLink(row.role === 'producer' ? 'topic' : 'group', row.of) },
+  textual('Version', 'version'),
+  textual('Started', 'started'),
+  {
+    title: 'Migrations',
+    key: 'moves',
+    cell: (row) => (row.moves === 'takes part' ? row.moves : html('span', { class: 'badge warn' }, row.moves)),
+  },
+];
+
+/** @type {<Row>(column: Column<Row>, sorting?: Sorting) => Element} */
+function header({ title, key, isNumber }, sorting) {
+  const attributes = { scope: 'col', class: isNumber && 'number' };
+  if (!sorting || !key) return html('th', attributes, title);
+  const order = { [key]: 'ascending', [`-${key}`]: 'descending' }[sorting.by];
+  const descends = order ? order === 'ascending' : isNumber;
+  const link = html('a', { href: sorting.link(descends ? `-${key}` : key) }, title);
+  return html('th', { ...attributes, 'aria-sort': order }, link);
+}
+
+/** @type {<Row>(columns: Column<Row>[], rows: Row[], status: Status, sorting?: Sorting) => Element} */
+export function table(columns, rows, status, sorting) {
+  const headers = columns.map((column) => header(column, sorting));
+  const body = rows.map((row) => {
+    const cells = columns.map((column) => html('td', { class: column.isNumber && 'number' }, column.cell(row, status)));
+    return html('tr', {}, cells);
+  });
+  const content = html('table', {}, html('thead', {}, html('tr', {}, headers)), html('tbody', {}, body));
+  return html('div', { class: 'scroll' }, content);
+}
+
+/** @type {(row: Migration, status: Status) => Element} */
+export function migration(row, status) {
+  const phases = (row.phases ?? [row.phase]).map((phase) =>
+    html('li', { 'aria-current': phase === row.phase && 'step' }, phase),
+  );
+  const started = row.startedAtMs && `started ${duration(status.nowMs - row.startedAtMs)} ago by ${row.begunBy}`;
+  const checked = row.checkedAtMs ? `checked ${duration(status.nowMs - row.checkedAtMs)} ago` : 'not checked yet';
+  return html(
+    'article',
+    {},
+    html(
+      'div',
+      { class: 'title' },
+      html('h3', {}, entryLink('topic', row.topic)),
+      html(
+        'span',
+        {},
+        clusterLink(status, row.from),
+        row.to !== row.from && ' → ',
+        row.to !== row.from && clusterLink(status, row.to),
+      ),
+      row.mode && badge(row.mode),
+      html('ol', { class: 'phases', 'aria-label': 'Phases' }, phases),
+    ),
+    html('p', {}, row.description),
+    (row.waitsFor ?? []).map((text) => html('p', { class: 'blocker' }, html('b', {}, 'Waiting: '), prose(text))),
+    html('small', {}, [...(row.progress ?? []), started, checked].filter(Boolean).join(' · ')),
+  );
+}
+
+/** @param {Finding} row */
+export function finding({ severity, subject, subjects, found, meaning, action }) {
+  const [kind] = subject.split(' ');
+  const isMerged = subjects.length > 1;
+  const names = subjects.slice(0, LISTED_SUBJECTS).map((it) => it.slice(it.indexOf(' ') + 1));
+  const more = subjects.length > names.length ? ` and ${number(subjects.length - names.length)} more` : '';
+  const title = isMerged ? `each of ${number(subjects.length)} ${kind}s` : subject;
+  return html(
+    'article',
+    {},
+    html('p', {}, badge(severity), ' ', html('b', {}, title), ': ', prose(found)),
+    isMerged && html('p', {}, names.join(', '), more),
+    html('small', {}, prose(meaning)),
+    html(
+      'small',
+      {},
+      html('b', {}, isMerged ? `Do, for ${subject} and likewise for the others: ` : 'Do: '),
+      prose(action),
+    ),
+  );
+}

@@ -1,0 +1,196 @@
+//! The latest results of the collectors, and their age.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::{Arc, OnceLock},
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use serde::Serialize;
+use serde_json::Value;
+use tokio::sync::watch;
+use zms_sdk::spi::{Session, SessionState};
+
+use super::history::History;
+use crate::time::now_ms;
+
+/// The time by which a round may be later than the previous one suggests, before its data counts as stale.
+const GRACE: Duration = Duration::from_secs(5);
+
+/// Everything that requests read. No lock is held while the registry or a cluster is queried.
+#[derive(Default)]
+pub(super) struct Store {
+    pub(super) registry_address: String,
+    pub(super) session: OnceLock<watch::Receiver<Session>>,
+    pub(super) clusters: Source<Vec<Cluster>>,
+    pub(super) traffic: Source<Traffic>,
+    pub(super) clients: Source<Vec<Value>>,
+    pub(super) migrations: Source<Vec<Value>>,
+    pub(super) findings: Source<Vec<Value>>,
+    /// What each running migration waits for, by [`migration_key`].
+    pub(super) blockers: Mutex<HashMap<String, Arc<Value>>>,
+    pub(super) controller: Mutex<Arc<Controller>>,
+    pub(super) history: Mutex<History>,
+}
+
+impl Store {
+    pub(super) fn new(registry_address: String) -> Self {
+        Self { registry_address, ..Self::default() }
+    }
+
+    pub(super) fn is_connected(&self) -> bool {
+        self.session.get().is_some_and(|session| session.borrow().state == SessionState::Connected)
+    }
+
+    /// The freshness of each source, by its name in JSON and metrics.
+    pub(super) fn freshness(&self) -> BTreeMap<&'static str, Freshness> {
+        let (now, is_connected) = (Instant::now(), self.is_connected());
+        BTreeMap::from([
+            // Probes continue without the registry.
+            ("clusters", self.clusters.freshness(now, true)),
+            ("traffic", self.traffic.freshness(now, is_connected)),
+            ("clients", self.clients.freshness(now, is_connected)),
+            ("migrations", self.migrations.freshness(now, is_connected)),
+            ("findings", self.findings.freshness(now, is_connected)),
+        ])
+    }
+}
+
+/// Identifies one phase of one migration, because blockers say nothing about another.
+pub(super) fn migration_key(migration: &Value) -> String {
+    format!("{} {} {}", migration["topic"], migration["id"], migration["phase"])
+}
+
+/// A cluster and the result of its probes. It has none of the entry's properties, which can hold secrets.
+#[derive(Debug, Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Cluster {
+    pub(super) name: String,
+    pub(super) bootstrap: Option<String>,
+    pub(super) state: ClusterState,
+    pub(super) since_ms: u64,
+    pub(super) error: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum ClusterState {
+    Up,
+    /// The last probe has failed.
+    Failing,
+    /// The last two probes have failed.
+    Down,
+    /// No client can be opened for the entry.
+    Unknown,
+}
+
+/// The rows of `zmsctl top`.
+#[derive(Debug, Default)]
+pub(super) struct Traffic {
+    pub(super) topics: Vec<Value>,
+    pub(super) groups: Vec<Value>,
+    /// By cluster.
+    pub(super) totals: BTreeMap<String, Totals>,
+    /// The reasons why some values are unknown.
+    pub(super) problems: Vec<String>,
+}
+
+/// The sums of a cluster's known values. A sum is `None` if all of its values are unknown.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
+pub(super) struct Totals {
+    pub(super) topics: usize,
+    pub(super) groups: usize,
+    pub(super) rate: Option<f64>,
+    pub(super) lag: Option<f64>,
+}
+
+/// The failover controller's status.
+#[derive(Debug, Default)]
+pub(super) struct Controller {
+    /// The status without its topics, or null.
+    pub(super) summary: Value,
+    /// For each topic with a standby, the fields that its row gains.
+    pub(super) topics: BTreeMap<String, Value>,
+}
+
+/// The last successful result of one collector.
+#[derive(Default)]
+pub(super) struct Source<T>(Mutex<SourceState<T>>);
+
+#[derive(Default)]
+struct SourceState<T> {
+    data: Arc<T>,
+    update: Option<Update>,
+    error: Option<String>,
+}
+
+#[derive(Clone, Copy)]
+struct Update {
+    at: Instant,
+    unix_ms: u64,
+    stale_after: Duration,
+}
+
+/// How far a source can be trusted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Freshness {
+    /// `None` until the first round has succeeded.
+    pub(super) updated_at_ms: Option<u64>,
+    pub(super) age_ms: Option<u64>,
+    pub(super) stale: bool,
+    pub(super) error: Option<String>,
+}
+
+impl<T> Source<T> {
+    pub(super) fn get(&self) -> Arc<T> {
+        Arc::clone(&self.0.lock().data)
+    }
+
+    /// `next_in` is the expected time until the next result.
+    pub(super) fn publish(&self, data: T, next_in: Duration) {
+        let update = Update { at: Instant::now(), unix_ms: now_ms(), stale_after: next_in * 2 + GRACE };
+        let state = SourceState { data: Arc::new(data), update: Some(update), error: None };
+        // The old data is freed after the lock is released.
+        let _old = std::mem::replace(&mut *self.0.lock(), state);
+    }
+
+    /// Keeps the data, and marks it as stale.
+    pub(super) fn fail(&self, error: String) {
+        self.0.lock().error = Some(error);
+    }
+
+    fn freshness(&self, now: Instant, is_reachable: bool) -> Freshness {
+        let state = self.0.lock();
+        let age = |update: Update| now.saturating_duration_since(update.at);
+        let is_current = state.update.is_some_and(|update| age(update) <= update.stale_after);
+        Freshness {
+            updated_at_ms: state.update.map(|update| update.unix_ms),
+            age_ms: state.update.and_then(|update| age(update).as_millis().try_into().ok()),
+            stale: !is_current || !is_reachable || state.error.is_some(),
+            error: state.error.clone(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn data_is_stale_when_it_is_missing_late_or_cannot_be_refreshed() {
+        let (source, period) = (Source::<u8>::default(), Duration::from_secs(10));
+        let is_stale = |after, is_reachable| source.freshness(Instant::now() + after, is_reachable).stale;
+        assert!(is_stale(Duration::ZERO, true));
+        source.publish(7, period);
+        assert!(!is_stale(period * 2, true));
+        assert!(is_stale(period * 3, true));
+        assert!(is_stale(Duration::ZERO, false));
+        source.fail("timed out".to_owned());
+        assert!(is_stale(Duration::ZERO, true));
+        assert_eq!(*source.get(), 7);
+        source.publish(8, period);
+        assert!(!is_stale(Duration::ZERO, true));
+    }
+}
