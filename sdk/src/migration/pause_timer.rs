@@ -39,12 +39,29 @@ impl PauseTimer {
             && (was_paused || round != last_round)
         {
             self.measured += 1;
-            self.longest = self.longest.max(since.elapsed());
+            // Zero means that a pause was not measured.
+            self.longest = self.longest.max(since.elapsed()).max(Duration::from_nanos(1));
         }
     }
 
     /// Returns the longest of `rounds` pauses, or zero if one of them was not measured.
     pub(super) fn longest(&self, rounds: u64) -> Duration {
         if self.measured < rounds { Duration::ZERO } else { self.longest }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pause_shorter_than_a_clock_tick_counts_as_measured() {
+        let mut timer = PauseTimer::default();
+        timer.observe(0, false);
+        timer.start();
+        timer.observe(1, true);
+        timer.observe(1, false);
+        assert!(!timer.longest(1).is_zero());
+        assert!(timer.longest(2).is_zero());
     }
 }
