@@ -10,6 +10,8 @@ pub const TOPICS: &str = "/zms/topic";
 pub const GROUPS: &str = "/zms/consumergroup";
 /// The parent of all migration records.
 pub const MIGRATIONS: &str = "/zms/migration";
+/// The parent of the failover controllers' ephemeral nodes.
+pub const CONTROLLERS: &str = "/zms/controller";
 /// The root of the backups of settings. ZMS neither writes nor lists it.
 pub const SETTINGS: &str = "/zms/settings";
 

@@ -16,10 +16,11 @@ use crate::metadata::name::ClusterName;
 const CLUSTER: Key = Key { properties: "clusterName", json: &["cluster"] };
 const TYPE: Key = Key { properties: "type", json: &["type"] };
 pub(super) const STATISTICS: Key = Key { properties: "statisticsLogger", json: &["statisticsLogger"] };
+pub(super) const STANDBY: Key = Key { properties: "standbyCluster", json: &["standbyCluster"] };
 pub(super) const PRODUCER: Key = Key { properties: "producer.", json: &["producer"] };
 
 pub(super) const KEYS: &[Key] =
-    &[CLUSTER, STATISTICS, PRODUCER, gray_release::ADDRESSES, gray_release::CLUSTER];
+    &[CLUSTER, STANDBY, STATISTICS, PRODUCER, gray_release::ADDRESSES, gray_release::CLUSTER];
 /// The keys that ZMS's console writes, with their defaults.
 const ZMS_KEYS: &[(Key, &str)] =
     &[(CLUSTER, ""), (TYPE, "topic"), (gray_release::ADDRESSES, ""), (gray_release::CLUSTER, "")];
@@ -63,6 +64,9 @@ pub struct TopicMeta {
     pub cluster: ClusterName,
     /// The gray release, if any.
     pub gate: Option<GrayRelease>,
+    /// The cluster that a controller fails the topic over to. Routing does not depend on it, so an invalid value counts as
+    /// none.
+    pub standby: Option<ClusterName>,
     /// Where clients send their statistics.
     pub statistics: StatisticsLogger,
     /// Producer overrides such as `profile` and `linger`, not yet validated. In `.properties` format their keys start
@@ -78,7 +82,7 @@ impl TopicMeta {
         document.complete_for_java(ZMS_KEYS);
         document.set_text(&CLUSTER, Some(cluster.as_str()));
         let (statistics, producer) = (StatisticsLogger::default(), BTreeMap::new());
-        Self { cluster, gate: None, statistics, producer, document }
+        Self { cluster, gate: None, standby: None, statistics, producer, document }
     }
 
     /// Parses a node's data. Returns `None` if the node is empty.
@@ -95,6 +99,7 @@ impl TopicMeta {
         Ok(Self {
             cluster: cluster.ok_or_else(|| document.missing(&CLUSTER, "the name of the topic's cluster"))?,
             gate: GrayRelease::read(&document)?,
+            standby: standby(&document),
             statistics: StatisticsLogger::from_text(document.text(&STATISTICS)?.as_deref()),
             producer: document.table(&PRODUCER)?,
             document,
@@ -126,6 +131,9 @@ impl TopicMeta {
     fn written_to(&self, mut document: Document) -> Document {
         document.set_text(&CLUSTER, Some(self.cluster.as_str()));
         GrayRelease::write(self.gate.as_ref(), &mut document);
+        if standby(&document) != self.standby {
+            document.set_text(&STANDBY, self.standby.as_ref().map(ClusterName::as_str));
+        }
         let found = document.text(&STATISTICS).ok().flatten();
         if StatisticsLogger::from_text(found.as_deref()) != self.statistics {
             document.set_text(&STATISTICS, Some(self.statistics.as_str()));
@@ -143,4 +151,8 @@ impl TopicMeta {
     pub fn format(&self) -> Format {
         self.document.format()
     }
+}
+
+fn standby(document: &Document) -> Option<ClusterName> {
+    cluster_name(document, &STANDBY).ok().flatten()
 }

@@ -44,6 +44,7 @@ mod consumers;
 mod coordinator;
 mod copy;
 mod cutover_offsets;
+pub mod failover;
 mod group_record;
 mod growth;
 mod guard;

@@ -17,7 +17,7 @@ const SEPARATOR: &str = "||";
 /// The exclusive upper bound of a name's random number.
 const NUMBERS: u64 = 100_000;
 /// Larger data is ignored.
-const MAX_DATA: usize = 64 * 1024;
+pub(super) const MAX_DATA: usize = 64 * 1024;
 const ACKED_RANGES: &str = "ackedRanges";
 
 /// The name of a client's node: `<ip>||<instance>||<sdk version>||<local date-time>||<number>`.
@@ -53,6 +53,11 @@ impl RegistrationName {
             started_at: started_at.to_string(),
             number: u32::try_from(random % NUMBERS).ok(),
         }
+    }
+
+    /// Returns `part` with `_` for each character that is invalid in a path or a name.
+    pub fn clean(part: &str) -> String {
+        clean(part)
     }
 
     /// Parses any child name. Missing parts are empty, and surplus parts are attributed to the instance.

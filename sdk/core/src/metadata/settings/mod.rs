@@ -25,7 +25,7 @@ pub(super) const MARKER: Key = Key { properties: "sdkSettingsSince", json: &["sd
 /// The keys that the console does not write, by the parent of the entry.
 const ERASED_KEYS: [(&str, &[Key]); 3] = [
     (path::CLUSTERS, &[cluster::KAFKA_ID, cluster::PROPERTIES]),
-    (path::TOPICS, &[topic::STATISTICS, topic::PRODUCER]),
+    (path::TOPICS, &[topic::STANDBY, topic::STATISTICS, topic::PRODUCER]),
     (path::GROUPS, &[group::CONSUMER]),
 ];
 

@@ -109,6 +109,14 @@ pub(crate) enum Safeguard {
     CutBeforePartitions,
     /// An abort in `cut` waits until every request for the partitions has expired.
     PartitionRequestsExpire,
+    /// A failover needs a majority of the reporting producers.
+    ProducersAgree,
+    /// The standby has responded since the source stopped responding.
+    FreshStandbyProbe,
+    /// The time in which a controller did not probe is no part of an outage.
+    ObservedOutage,
+    /// A controller waits between two migrations of a topic.
+    CoolDown,
 }
 
 /// Returns `true` if a test has disabled the rule, which never happens in this build.
