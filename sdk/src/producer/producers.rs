@@ -26,7 +26,7 @@ use super::{
     options::{ProducerConfig, ProducerConfigError, check_max_message},
     pipeline::{HoldReason, ProducerShared, TopicPipeline},
     status::{PoolStats, ProducerStats, TopicMetrics},
-    topics::{Resolver, TopicRef, TopicTable, detect_recreation, maintain},
+    topics::{Resolver, TopicRef, TopicTable, detect_recreation, maintain, report_reachability},
 };
 use crate::{
     engine::Engine,
@@ -57,6 +57,7 @@ impl Producers {
         let topics = Arc::new(TopicTable::new(shared.clone()));
         shared.runtime.spawn(maintain(shared.client_failed.clone(), Arc::downgrade(&topics)));
         shared.runtime.spawn(detect_recreation(shared.metadata_fetched.clone(), Arc::downgrade(&topics)));
+        shared.runtime.spawn(report_reachability(Arc::downgrade(&topics)));
         Arc::new(Self {
             shared,
             topics,

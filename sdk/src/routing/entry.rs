@@ -10,7 +10,11 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use zms_core::{metadata::name::TopicName, routing::route::Source};
+use zms_core::{
+    metadata::{TopicMeta, name::TopicName, path},
+    migration::failover::ProducerReport,
+    routing::route::Source,
+};
 
 use super::{
     adoption::Adoption,
@@ -20,6 +24,7 @@ use super::{
     peers::group_entry,
     registration::Registration,
     route::{Resolution, Route},
+    snapshot::Nodes,
     target::RouteTarget,
     task_state::TaskState,
     watch_index::EntryId,
@@ -35,6 +40,8 @@ pub(super) struct Entry {
     pub(super) registration: tokio::sync::Mutex<Registration>,
     /// The latest migration acknowledgement that has not been passed to the registration yet, and its session.
     pub(super) pending_ack: Mutex<Option<(u64, String)>>,
+    /// The producer's latest report, which the registration may not have yet.
+    pub(super) report: Mutex<Option<ProducerReport>>,
     /// Held while a route is pushed, so that the routes of one entry are adopted in order.
     pub(super) adoption: tokio::sync::Mutex<Adoption>,
     status: watch::Sender<EntryStatus>,
@@ -52,6 +59,8 @@ pub(super) struct EntryStatus {
     pub(super) route: Option<Route>,
     /// The topics in the group entry that the route was read from.
     pub(super) group_topics: Vec<TopicName>,
+    /// Whether the topic entry that the route was read from has a standby.
+    pub(super) has_standby: bool,
     /// Whether a route is being pushed to the client.
     pub(super) adopting: bool,
     /// Why the latest read was rejected.
@@ -94,6 +103,7 @@ impl Entry {
             writer,
             registration: tokio::sync::Mutex::new(registration),
             pending_ack: Mutex::default(),
+            report: Mutex::default(),
             adoption: tokio::sync::Mutex::default(),
             status: watch::Sender::default(),
             work: Mutex::default(),
@@ -155,7 +165,9 @@ impl Entry {
     /// Publishes the route that the client now uses.
     pub(super) fn set_route(&self, Resolution { route, nodes }: &Resolution) {
         let topics = group_entry(nodes).map(|entry| entry.topic_names()).unwrap_or_default();
+        let has_standby = matches!(route, Route::Topic(route) if has_standby(&route.topic, nodes));
         self.update(|status| {
+            status.has_standby = has_standby;
             let is_change = status.route.is_some() && status.group_topics != topics;
             status.group_topics = topics;
             if is_change && let Some(reason) = self.unfollowed_change(status) {
@@ -165,6 +177,10 @@ impl Entry {
             status.route = Some(route.clone());
             status.fault = None;
         });
+    }
+
+    pub(super) fn has_standby(&self) -> bool {
+        self.status.borrow().has_standby
     }
 
     pub(super) fn status(&self) -> watch::Receiver<EntryStatus> {
@@ -185,4 +201,11 @@ impl Entry {
     pub(super) fn unfollowed_change(&self, status: &EntryStatus) -> Option<String> {
         status.route.as_ref().and_then(|_| unfollowed_change(self.target.share(), &status.group_topics))
     }
+}
+
+fn has_standby(topic: &TopicName, nodes: &Nodes) -> bool {
+    let path = path::topic(topic);
+    let entry =
+        nodes.get(path.as_str()).and_then(|node| TopicMeta::parse(&path, &node.as_ref()?.data).ok()?);
+    entry.is_some_and(|entry| entry.standby.is_some())
 }

@@ -3,7 +3,9 @@
 
 use std::sync::{Arc, Weak};
 
-use zms_core::migration::{AckedRanges, Write, Written, registration::RegistrationData};
+use zms_core::migration::{
+    AckedRanges, Write, Written, failover::ProducerReport, registration::RegistrationData,
+};
 
 use super::{entry::Entry, router::Router};
 use crate::registry::{
@@ -24,6 +26,14 @@ pub(crate) trait MigrationWriter: Send + Sync {
 
     /// Like [`acknowledge`](Self::acknowledge), with a paused producer's ranges.
     fn acknowledge_with(&self, session: u64, data: &RegistrationData, ranges: &AckedRanges);
+
+    /// Returns whether the topic has a standby, so that failover controllers need the producer's reports.
+    fn has_standby(&self) -> bool {
+        false
+    }
+
+    /// Adds a report to the producer's registration, in this and later sessions. The write runs in the background.
+    fn report(&self, _report: ProducerReport) {}
 
     /// Applies a write and then triggers a re-read, whatever the outcome.
     fn commit(&self, write: Write) -> BoxFuture<'_, Written>;
@@ -49,12 +59,19 @@ impl MigrationWriter for EntryWriter {
     fn acknowledge_with(&self, session: u64, data: &RegistrationData, ranges: &AckedRanges) {
         let Some((router, entry)) = self.upgrade() else { return };
         *entry.pending_ack.lock() = Some((session, data.to_json_with(ranges)));
-        router.clone().runtime.spawn(async move {
-            if let Err(error) = write_ack(&router, &entry).await {
-                tracing::debug!(entry = %entry.target, %error, "cannot write the acknowledgement; retrying");
-                router.mark_dirty(&entry);
-            }
-        });
+        spawn_update(router, entry);
+    }
+
+    fn has_standby(&self) -> bool {
+        self.entry.upgrade().is_some_and(|entry| entry.has_standby())
+    }
+
+    fn report(&self, report: ProducerReport) {
+        let Some((router, entry)) = self.upgrade() else { return };
+        let previous = entry.report.lock().replace(report.clone());
+        if previous != Some(report) {
+            spawn_update(router, entry);
+        }
     }
 
     fn commit(&self, write: Write) -> BoxFuture<'_, Written> {
@@ -84,11 +101,22 @@ impl MigrationWriter for EntryWriter {
     }
 }
 
-/// Writes the latest acknowledgement, so the order in which concurrent tasks run does not matter.
-async fn write_ack(router: &Router, entry: &Entry) -> Result<(), RegistryError> {
+fn spawn_update(router: Arc<Router>, entry: Arc<Entry>) {
+    router.clone().runtime.spawn(async move {
+        if let Err(error) = update_registration(&router, &entry).await {
+            tracing::debug!(entry = %entry.target, %error, "cannot update the registration; retrying");
+            router.mark_dirty(&entry);
+        }
+    });
+}
+
+/// Writes the latest acknowledgement and report, so the order in which concurrent tasks run does not matter.
+async fn update_registration(router: &Router, entry: &Entry) -> Result<(), RegistryError> {
     let mut registration = entry.registration.lock().await;
-    let Some((session, json)) = entry.pending_ack.lock().take() else { return Ok(()) };
-    if !registration.set_ack(session, json) {
+    let ack = entry.pending_ack.lock().take();
+    let has_ack = ack.is_some_and(|(session, json)| registration.set_ack(session, json));
+    let has_report = registration.set_report(entry.report.lock().clone());
+    if !(has_ack || has_report) {
         return Ok(());
     }
     let _permit = router.calls.acquire().await;

@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use zms_core::{
     metadata::name::TopicName,
-    migration::registration::{RegistrationData, RegistrationName, StartedAt},
+    migration::{
+        failover::ProducerReport,
+        registration::{RegistrationData, RegistrationName, StartedAt},
+    },
     stats::statistics::is_internal,
 };
 
@@ -33,7 +36,9 @@ struct EphemeralNode {
     initial: Bytes,
     /// The acknowledgement that replaces the initial data, and the session that it is valid in.
     ack: Option<(u64, Bytes)>,
-    /// The last acknowledgement known to be written, and the resulting node version.
+    /// A producer's report, which is added to either of these.
+    report: Option<ProducerReport>,
+    /// The last data known to be written, and the resulting node version.
     written: Option<(Bytes, i32)>,
 }
 
@@ -59,7 +64,14 @@ impl Registration {
         let data = target.registration().filter(|_| !is_internal(target.name()));
         let topic = target.share().map(|share| share.topic.clone());
         let initial = data.map(|data| encode(data.to_json(), topic.as_ref()));
-        let node = initial.map(|initial| EphemeralNode { path, topic, initial, ack: None, written: None });
+        let node = initial.map(|initial| EphemeralNode {
+            path,
+            topic,
+            initial,
+            ack: None,
+            report: None,
+            written: None,
+        });
         Self { node, created_in: None, may_exist: false, left: false, warned: false }
     }
 
@@ -123,7 +135,12 @@ impl Registration {
         true
     }
 
-    /// Writes the acknowledgement unless it is already written.
+    /// Sets the producer's report. Returns `true` if it has changed.
+    pub(super) fn set_report(&mut self, report: Option<ProducerReport>) -> bool {
+        self.node.as_mut().is_some_and(|node| std::mem::replace(&mut node.report, report) != node.report)
+    }
+
+    /// Writes the acknowledgement and the report unless they are already written.
     ///
     /// The write is conditional on a version read from this node. If a new session has started, the node is missing or
     /// different, so an acknowledgement cannot leak from one session into the next.
@@ -135,25 +152,28 @@ impl Registration {
         else {
             return Ok(());
         };
-        let Some((_, ack)) = node.ack.clone().filter(|(session, _)| *session == created_in) else {
+        let ack = node.ack.clone().filter(|(session, _)| *session == created_in).map(|(_, ack)| ack);
+        if ack.is_none() && node.report.is_none() {
             return Ok(());
-        };
+        }
+        let wanted = ack.clone().unwrap_or_else(|| node.initial.clone());
+        let wanted = node.report.as_ref().and_then(|it| it.added_to(&wanted)).map_or(wanted, Bytes::from);
         let current = match node.written.take() {
             None => registry.read(&node.path).await?.map(|found| (found.data, found.version)),
             known => known,
         };
         node.written = match current {
-            Some((data, version)) if data != ack => {
-                match registry.set(&node.path, ack.clone(), version).await {
+            Some((data, version)) if data != wanted => {
+                match registry.set(&node.path, wanted.clone(), version).await {
                     Err(RegistryError::Missing { .. }) => None,
                     Err(error) => {
                         // ZooKeeper drops a connection whose request is too large. The offset ranges are optional.
-                        let plain = RegistrationData::parse(&ack).map(|data| data.to_json());
-                        let plain = plain.map_or(ack, |json| encode(json, node.topic.as_ref()));
-                        node.ack = Some((created_in, plain));
+                        if let Some(plain) = ack.as_deref().and_then(RegistrationData::parse) {
+                            node.ack = Some((created_in, encode(plain.to_json(), node.topic.as_ref())));
+                        }
                         return Err(error);
                     }
-                    Ok(version) => Some((ack, version)),
+                    Ok(version) => Some((wanted, version)),
                 }
             }
             current => current,

@@ -10,5 +10,5 @@ pub(super) use self::lease::MANY_TOPICS;
 pub(super) use self::{
     cache::{CLOSE_GRACE, ClientCache, LeaseError},
     early_flush::FlushGuard,
-    lease::{ClientKey, ClientLease},
+    lease::{ClientId, ClientKey, ClientLease},
 };

@@ -45,8 +45,6 @@ const FRESH_FOR: Duration = Duration::from_millis(100);
 /// A topic's migration state machine, and the tasks that work for it.
 pub(super) struct MigrationState {
     participant: ProducerParticipant,
-    /// Writes to the registry. `None` if the topic only follows routes.
-    pub(super) writer: Option<Arc<dyn MigrationWriter>>,
     fence: Option<Fence>,
     /// The fence has ended, and the held records are about to be sent.
     is_resuming: bool,
@@ -62,7 +60,6 @@ impl MigrationState {
     pub(super) fn new(topic: TopicName, delivery_timeout: Duration) -> Self {
         Self {
             participant: ProducerParticipant::new(topic, delivery_timeout),
-            writer: None,
             fence: None,
             is_resuming: false,
             ranges: None,
@@ -192,20 +189,20 @@ fn perform<'a>(
                 ProducerEffect::TakeBack { from, to } => recall(cutover, state, &from, &to).await,
                 ProducerEffect::Acknowledge => {
                     let session = state.route.as_ref().and_then(|route| route.session);
-                    if let (Some(writer), Some(session)) = (&migration.writer, session) {
+                    if let (Some(writer), Some(session)) = (cutover.writer(), session) {
                         let (participant, none) = (&migration.participant, AckedRanges::default());
                         let ranges = participant.acked_ranges(session).unwrap_or(&none);
                         writer.acknowledge_with(session, &participant.data(session), ranges);
                     }
                 }
                 ProducerEffect::Write(write) => {
-                    if let (Some(writer), None) = (migration.writer.clone(), &migration.write_task) {
+                    if let (Some(writer), None) = (cutover.writer(), &migration.write_task) {
                         migration.write_task =
                             Some(Task::spawn(cutover, |cutover| commit(cutover, writer, write)));
                     }
                 }
                 ProducerEffect::ReadAgain => {
-                    let Some(writer) = migration.writer.clone() else { continue };
+                    let Some(writer) = cutover.writer() else { continue };
                     let task = Task::spawn(cutover, |cutover| read_again(cutover, writer));
                     // The write's task may be the one that is running this.
                     migration.write_task.replace(task).into_iter().for_each(Task::detach);

@@ -25,8 +25,7 @@ pub(super) async fn review(cutover: Arc<Cutover>) {
     let pipeline = &cutover.pipeline;
     tracing::warn!(topic = %pipeline.name, "the cluster rejected a record; checking whether the topic has migrated");
     loop {
-        let writer = cutover.state.lock().await.migration.writer.clone();
-        let is_fresh = match writer {
+        let is_fresh = match cutover.writer() {
             Some(writer) => timeout(REFRESH_TIMEOUT, writer.refresh()).await.is_ok(),
             None => true,
         };

@@ -42,6 +42,8 @@ pub(crate) struct Cutover {
     pub(super) state: Mutex<CutoverState>,
     /// The number of newer routes that wait for `state`.
     queued_routes: AtomicUsize,
+    /// Writes to the registry. `None` if the topic only follows routes.
+    writer: parking_lot::Mutex<Option<Arc<dyn MigrationWriter>>>,
 }
 
 pub(super) struct CutoverState {
@@ -71,6 +73,7 @@ impl Cutover {
                 pipeline,
                 state: Mutex::new(CutoverState { route: None, abandoned: Vec::new(), migration, busy: None }),
                 queued_routes: AtomicUsize::new(0),
+                writer: parking_lot::Mutex::default(),
             }
         })
     }
@@ -95,7 +98,9 @@ impl Cutover {
         self.pipeline.forget_confirmed_denial();
         state.route = Some(route.clone());
         state.busy = Some(busy);
-        state.migration.writer = writer.or(state.migration.writer.take());
+        if writer.is_some() {
+            *self.writer.lock() = writer;
+        }
         fence::on_route(&self, &mut state, &route).await;
         if self.follows(&route) {
             self.connector.replace_rejection(None);
@@ -114,6 +119,10 @@ impl Cutover {
         if self.has_client_failed() || !self.follows(&route) {
             self.follow(&mut state, route).await;
         }
+    }
+
+    pub(crate) fn writer(&self) -> Option<Arc<dyn MigrationWriter>> {
+        self.writer.lock().clone()
     }
 
     pub(crate) fn has_client_failed(&self) -> bool {

@@ -63,6 +63,11 @@ impl TopicMeter {
         self.histograms.get().is_some() || self.failed.load(Relaxed) > 0
     }
 
+    /// Returns the number of acknowledged sends.
+    pub(crate) fn delivered(&self) -> u64 {
+        self.histograms.get().map_or(0, |live| live.delivered.load(Relaxed))
+    }
+
     /// Records reports that arrived after `time`, for payloads of `sizes`. `delivered` of them were acknowledgements.
     pub(crate) fn record_reports(
         &self,

@@ -1,6 +1,7 @@
 //! The topics of a handle: their table, the lookup of their first route, and their periodic maintenance.
 
 mod maintenance;
+mod reachability;
 mod recreation;
 mod resolver;
 mod table;
@@ -8,5 +9,6 @@ mod topic_ref;
 
 pub(crate) use self::resolver::{Demand, Resolver};
 pub(super) use self::{
-    maintenance::maintain, recreation::detect_recreation, table::TopicTable, topic_ref::TopicRef,
+    maintenance::maintain, reachability::report_reachability, recreation::detect_recreation,
+    table::TopicTable, topic_ref::TopicRef,
 };
