@@ -11,7 +11,7 @@ use zms_core::metadata::{
 use super::{
     Admin, Entry, Safety,
     error::AdminError,
-    store::{ATTEMPTS, EntryKind, contended},
+    store::{ATTEMPTS, EntryKind, RoutedEntry, contended},
     validate::{ensure_unused, refused_settings},
 };
 use crate::config::address;
@@ -97,7 +97,7 @@ impl Admin {
     /// Removes a cluster. The check for users can miss a topic that is added concurrently.
     ///
     /// # Errors
-    /// [`AdminError::Missing`]; [`AdminError::InUse`] with the topics and groups on it, unless forced.
+    /// [`AdminError::Missing`]; [`AdminError::InUse`] with the topics and groups on it and the topics whose standby it is, unless forced.
     pub async fn remove_cluster(&self, name: &ClusterName, safety: Safety) -> Result<(), AdminError> {
         for _ in 0..ATTEMPTS {
             if safety == Safety::Checked {
@@ -136,7 +136,13 @@ impl Admin {
     }
 
     async fn refuse_if_used(&self, name: &ClusterName) -> Result<(), AdminError> {
-        let topics = self.store.list_on::<TopicMeta>(name).await?;
+        let mut topics = self.store.list::<TopicMeta>().await?;
+        topics.retain(|entry| match &entry.meta {
+            Ok(topic) => topic
+                .as_ref()
+                .is_some_and(|it| it.clusters().contains(&name) || it.standby.as_ref() == Some(name)),
+            Err(_) => true,
+        });
         let groups = self.store.list_on::<GroupMeta>(name).await?;
         let topics = topics.iter().map(|entry| format!("topic {}", entry.name));
         let groups = groups.iter().map(|entry| format!("group {}", entry.name));

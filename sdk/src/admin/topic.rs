@@ -2,7 +2,7 @@
 
 use zms_core::{
     metadata::{
-        Format, GroupMeta, TopicMeta,
+        ClusterMeta, Format, GroupMeta, TopicMeta,
         name::{ClusterName, TopicName},
         property::{self, Scope},
     },
@@ -17,7 +17,10 @@ use super::{
     store::{ATTEMPTS, EntryKind, Properties, contended},
     validate::{check_gate, ensure_unused},
 };
-use crate::producer::{ProducerConfigError, check_overrides};
+use crate::{
+    producer::{ProducerConfigError, check_overrides},
+    registry::port::Op,
+};
 
 impl Admin {
     /// Adds a topic on `cluster`. `fill` sets its other fields. This does not create the topic in Kafka.
@@ -37,7 +40,8 @@ impl Admin {
         fill(&mut meta);
         check(&empty, &meta)?;
         for _ in 0..ATTEMPTS {
-            let (clusters, guards) = self.store.clusters(&meta).await?;
+            let (clusters, mut guards) = self.store.clusters(&meta).await?;
+            guards.extend(self.standby_guard(&empty, &meta).await?);
             check_producer_settings(None, &meta, &clusters)?;
             self.protect_java(None, &JavaRoute::topic(name, &meta)).await?;
             if self.store.add(name.as_str(), &meta, &guards).await? {
@@ -95,6 +99,20 @@ impl Admin {
     /// [`AdminError::Unreadable`].
     pub async fn migration(&self, name: &TopicName) -> Result<Option<MigrationRecord>, AdminError> {
         self.store.record(name).await
+    }
+
+    /// Returns a check that a new standby still exists.
+    pub(super) async fn standby_guard(
+        &self,
+        before: &TopicMeta,
+        after: &TopicMeta,
+    ) -> Result<Option<Op>, AdminError> {
+        let Some(standby) = after.standby.as_ref().filter(|_| before.standby != after.standby) else {
+            return Ok(None);
+        };
+        let found = self.store.find::<ClusterMeta>(standby.as_str()).await?;
+        check_producer_settings(None, after, &[found.meta.properties])?;
+        Ok(Some(Op::Check { path: ClusterMeta::path(standby.as_str()), version: found.version }))
     }
 
     pub(super) async fn refuse_if_topic_used(

@@ -187,6 +187,7 @@ impl Admin {
             ops.push(self.store.no_migration_guard(name).await?);
             self.protect_java(Some(&JavaRoute::topic(name, before)), &JavaRoute::topic(name, after)).await?;
         }
+        ops.extend(self.standby_guard(before, after).await?);
         let clusters = dependencies.properties(after);
         check_producer_settings(Some((before, &dependencies.properties(before))), after, &clusters)?;
         let Some(write) = replacement(name.as_str(), found, after)? else { return Ok(Vec::new()) };

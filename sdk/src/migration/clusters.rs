@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::{
-    sync::{Semaphore, SemaphorePermit},
+    sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit},
     time::Instant,
 };
 use zms_core::{
@@ -31,7 +31,8 @@ use crate::{
 };
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum number of concurrent queries. Each occupies a blocking thread.
+/// The maximum number of concurrent queries of one cluster. Each occupies a blocking thread. The clusters do not share
+/// the limit, because queries of a dead source would delay the cutover of its other topics.
 const MAX_QUERIES: usize = 48;
 /// The maximum number of concurrent actions. They have a separate limit because joining a group takes
 /// seconds, and must not delay the queries that paused producers wait for.
@@ -44,11 +45,11 @@ const MAX_IDENTITY_AGE: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(super) struct Clusters {
     pub(super) registry: SharedRegistry,
-    engines: Engines,
+    pub(super) engines: Engines,
     known: Mutex<HashMap<ClusterName, Known>>,
     secrets: Secrets,
     security: SecurityGuard,
-    query_permits: Semaphore,
+    query_permits: Mutex<HashMap<ClusterName, Arc<Semaphore>>>,
     actions: Semaphore,
 }
 
@@ -67,7 +68,7 @@ impl Clusters {
             known: Mutex::default(),
             secrets: Secrets::default(),
             security: SecurityGuard::default(),
-            query_permits: Semaphore::new(MAX_QUERIES),
+            query_permits: Mutex::default(),
             actions: Semaphore::new(MAX_ACTIONS),
         }
     }
@@ -95,7 +96,7 @@ impl Clusters {
     ) -> Result<BrokerResponse, EngineError> {
         let fence = self.fence_for_query(topic, query).await?;
         let (asked, of) = (query.clone(), topic.clone());
-        let _permit = self.query_permits.acquire().await;
+        let _permit = self.query_permit(query.cluster()).await;
         let age =
             if matches!(query, BrokerQuery::Identity { .. }) { MAX_IDENTITY_AGE } else { Duration::MAX };
         self.call(query.cluster(), age, move |client| fence.answer(client, &of, &asked, QUERY_TIMEOUT)).await
@@ -107,8 +108,14 @@ impl Clusters {
         cluster: &ClusterName,
         query: impl FnOnce(&dyn MigrationClient, Duration) -> Result<T, EngineError> + Send + 'static,
     ) -> Result<T, EngineError> {
-        let _permit = self.query_permits.acquire().await;
+        let _permit = self.query_permit(cluster).await;
         self.call(cluster, Duration::MAX, move |client| query(client, QUERY_TIMEOUT)).await
+    }
+
+    async fn query_permit(&self, cluster: &ClusterName) -> Option<OwnedSemaphorePermit> {
+        let new = || Arc::new(Semaphore::new(MAX_QUERIES));
+        let permits = Arc::clone(self.query_permits.lock().entry(cluster.clone()).or_insert_with(new));
+        permits.acquire_owned().await.ok()
     }
 
     /// Runs a blocking query against a cluster's [`Inspector`].

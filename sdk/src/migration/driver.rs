@@ -13,7 +13,7 @@ use zms_core::{
     metadata::{name::TopicName, path},
     migration::{
         Blocker, BrokerAction, Coordinator, FenceKind, Mode, NodeState, ObservedState, PartitionRequest,
-        Phase, Record, Step, Task, Warning, Write,
+        Phase, Record, Step, Task, TaskOutcome, Warning, Write,
     },
 };
 
@@ -69,6 +69,8 @@ pub(super) struct Driver {
     conflicts: u32,
     /// The last round of a partition increase that this run has read.
     grow_rounds: u64,
+    /// The run has ended before its start, because its precondition no longer held.
+    is_outdated: bool,
 }
 
 impl Driver {
@@ -96,6 +98,7 @@ impl Driver {
             java_wait: None,
             conflicts: 0,
             grow_rounds: 0,
+            is_outdated: false,
         }
     }
 
@@ -111,7 +114,7 @@ impl Driver {
     ) -> Result<MigrationReport, MigrationError> {
         let progress = self.progress.clone();
         let report = self.run().await;
-        let has_nothing_to_verify = self.is_abort() || self.coordinator.is_growing();
+        let has_nothing_to_verify = self.is_abort() || self.coordinator.is_growing() || self.is_outdated;
         std::mem::take(&mut self.standbys).leave().await;
         drop(self);
         let report = report?;
@@ -142,6 +145,13 @@ impl Driver {
             if let Step::Look(queries) = step {
                 look_up(&self.shared.clusters, &self.topic, queries, &mut self.coordinator, &mut state).await;
                 continue;
+            }
+            let precondition = options.as_ref().and_then(|options| options.precondition);
+            let is_start = matches!(step, Step::Commit(_) | Step::Wait(_))
+                && !state.migration().is_some_and(Record::is_running);
+            if is_start && precondition.is_some_and(|precondition| !precondition.holds(&state)) {
+                self.is_outdated = true;
+                return Ok(MigrationReport::new(&self.topic, TaskOutcome::NothingToDo, &state));
             }
             if target::create_for(&step, &self.shared.clusters, &self.topic, &state, options.as_ref()).await?
             {

@@ -48,6 +48,10 @@ impl MigrationHandle {
         self.preflight.as_mut()?.wait_for(Option::is_some).await.ok()?.clone()
     }
 
+    pub(super) fn is_finished(&self) -> bool {
+        self.task.is_finished()
+    }
+
     /// Returns the current progress.
     pub fn progress(&self) -> MigrationProgress {
         self.progress.borrow().clone()

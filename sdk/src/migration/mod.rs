@@ -54,6 +54,7 @@
 //! | check again that the target accepts writes and the consumers have followed | [`Migrator::verify`] |
 //! | list finished migrations | [`Migrator::history`] |
 //! | add partitions and keep the order per key | [`Migrator::grow`], [`Migrator::preflight_grow`] |
+//! | fail topics over automatically | [`Migrator::prepare_standbys`], [`Controller::start`] |
 //! | remove a write fence | [`Migrator::reopen`] |
 //! | migrate all topics of a cluster | [`Migrator::drain_cluster`], [`Migrator::plan_drain`] |
 //!
@@ -64,6 +65,7 @@ mod copy;
 mod drain;
 mod driver;
 mod error;
+mod failover;
 mod group_timer;
 mod groups;
 mod grow;
@@ -72,6 +74,7 @@ mod history;
 mod inventory;
 mod json;
 mod migrator;
+mod node_cache;
 mod options;
 mod pause_timer;
 mod preflight;
@@ -93,6 +96,7 @@ mod write_fence;
 pub use zms_core::migration::{
     AclGrant, AclOperation, Blocker, Check, CheckStatus, CoordinatorConfig, FenceKind, MigrationPlan, Mode,
     PastOutcome, Phase, Risk, SafetyOverrides, StoppedMigration, Warning,
+    failover::{ClusterState, FailoverPolicy},
 };
 // Released here, but no operator API mentions them.
 #[doc(hidden)]
@@ -101,6 +105,10 @@ pub use zms_core::migration::{Acl, GroupState, TopicAccess};
 pub use self::{
     drain::{ClusterDrain, DrainOptions, DrainProgress, TopicDrain, TopicPlan, TopicState},
     error::MigrationError,
+    failover::{
+        ClusterStatus, Controller, ControllerEvent, ControllerOptions, ControllerStatus, FailoverState,
+        TopicStatus,
+    },
     grow::GrowOptions,
     handle::MigrationHandle,
     history::PastMigration,

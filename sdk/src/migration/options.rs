@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
 use zms_core::{
     consumer::commit_metadata::StartTag,
     metadata::name::ClusterName,
-    migration::{FenceKind, MigrationRequest, Mode, Record, Risk, SafetyOverrides},
+    migration::{FenceKind, MigrationRequest, Mode, ObservedState, Record, Risk, SafetyOverrides},
 };
 
 /// Options for [`Migrator::start`](super::Migrator::start).
@@ -19,6 +20,24 @@ pub struct MigrationOptions {
     pub(super) copies_history: bool,
     hold_limit: Duration,
     pub(super) overrides: SafetyOverrides,
+    pub(super) moves_linked_topics: bool,
+    pub(super) precondition: Option<Precondition>,
+}
+
+/// The registry state that a controller has based its decision on.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Precondition {
+    pub(super) entry_version: i32,
+    pub(super) record_version: Option<i32>,
+    pub(super) deadline: Instant,
+}
+
+impl Precondition {
+    pub(super) fn holds(&self, state: &ObservedState) -> bool {
+        state.topic.as_ref().map(|entry| entry.version) == Some(self.entry_version)
+            && state.record.version() == self.record_version
+            && Instant::now() <= self.deadline
+    }
 }
 
 impl MigrationOptions {
@@ -33,6 +52,8 @@ impl MigrationOptions {
             accepted_risks: Vec::new(),
             hold_limit: Duration::from_millis(Record::DEFAULT_HOLD_LIMIT_MS),
             overrides: SafetyOverrides::default(),
+            moves_linked_topics: true,
+            precondition: None,
         }
     }
 
@@ -91,6 +112,18 @@ impl MigrationOptions {
     #[must_use]
     pub fn permits(mut self, overrides: SafetyOverrides) -> Self {
         self.overrides = overrides;
+        self
+    }
+
+    /// Lets the topic migrate without the other topics of its groups.
+    pub(super) fn without_linked_topics(mut self) -> Self {
+        self.moves_linked_topics = false;
+        self
+    }
+
+    /// Starts the migration only while `precondition` holds. Otherwise the run has nothing to do.
+    pub(super) fn only_if(mut self, precondition: Precondition) -> Self {
+        self.precondition = Some(precondition);
         self
     }
 

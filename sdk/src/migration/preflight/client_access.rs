@@ -15,7 +15,7 @@ use zms_core::{
 use super::context::Context;
 use crate::{engine::inspect::ReadAccess, migration::text::first_few};
 
-pub(super) const NAME: &str = "client-access";
+pub(in crate::migration) const NAME: &str = "client-access";
 /// A group that only a wildcard ACL matches.
 const PROBE_GROUP: &str = "0-zms-access-probe";
 

@@ -34,7 +34,8 @@ struct Linked {
 }
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
-    if !context.state.groups.values().any(|entry| entry.value.has_several_topics()) {
+    let is_linked = context.state.groups.values().any(|entry| entry.value.has_several_topics());
+    if !(is_linked && context.options.moves_linked_topics) {
         return Vec::new();
     }
     let Context { topic, target, .. } = *context;

@@ -29,7 +29,9 @@ use zms_core::{
 };
 
 use self::context::Context;
-pub(super) use self::{java_entries::recheck_java_entries, linked::preflight_linked};
+pub(super) use self::{
+    client_access::NAME as CLIENT_ACCESS, java_entries::recheck_java_entries, linked::preflight_linked,
+};
 use super::{error::MigrationError, inventory::ScanCache, options::MigrationOptions, shared::Shared};
 
 /// Runs every check that queries the brokers, concurrently. The results keep this order.

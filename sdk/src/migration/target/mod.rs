@@ -26,7 +26,7 @@ pub(super) use self::{
 use super::{clusters::Clusters, error::MigrationError, options::MigrationOptions, text::doctor};
 use crate::engine::{EngineError, FailureKind, NewTopic, migration::TopicConfig};
 
-const TOPIC: &str = "target-topic";
+pub(super) const TOPIC: &str = "target-topic";
 const REPLICATION: &str = "target-replication";
 pub(super) const SETTINGS: &str = "target-settings";
 const MIN_IN_SYNC: &str = "min.insync.replicas";
@@ -101,7 +101,11 @@ impl TargetTopic<'_> {
     }
 
     /// Creates the topic like the source and waits for its leaders. Returns `false` if the engine does not describe topics.
-    async fn create(&self, partitions: usize, options: &MigrationOptions) -> Result<bool, MigrationError> {
+    pub(super) async fn create(
+        &self,
+        partitions: usize,
+        options: &MigrationOptions,
+    ) -> Result<bool, MigrationError> {
         let refused = |block| MigrationError::Refused(vec![Blocker::Check(Box::new(block))]);
         let Some(Creation { topic, checks }) = self.plan(partitions).await.map_err(refused)? else {
             return Ok(false);

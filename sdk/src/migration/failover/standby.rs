@@ -1,0 +1,157 @@
+//! Checks in advance that a topic could fail over to a cluster, and creates the topic there.
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use zms_core::{
+    metadata::name::{ClusterName, TopicName},
+    migration::{Blocker, BrokerAction, BrokerQuery, BrokerResponse, Check, CheckStatus, Mode},
+};
+
+use super::topics::reports;
+use crate::migration::{
+    MigrationError, MigrationOptions, Migrator,
+    preflight::{CLIENT_ACCESS, DrainCache},
+    target::{self, TargetTopic},
+};
+
+const NAME: &str = "standby";
+/// The number of topics that are checked at a time.
+const CONCURRENCY: usize = 16;
+
+impl Migrator {
+    /// Checks for each topic whether a failover to its standby would work. Writes nothing. Cancel safe.
+    ///
+    /// The results are those of the preflight checks. One blocks if the failover would not start, or if clients could not
+    /// use the standby. What would block only a planned migration is a warning.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`].
+    pub async fn check_standbys(
+        &self,
+        standbys: &[(TopicName, ClusterName)],
+    ) -> Result<Vec<Vec<Check>>, MigrationError> {
+        let batch = &DrainCache::default();
+        let checks = standbys.iter().map(|(topic, standby)| async move {
+            let mut checks = self.preflight_standby(topic, standby, batch).await?;
+            if checks.iter().all(|check| check.status != CheckStatus::Block) {
+                checks.extend(self.missing_topic(topic, standby).await);
+                checks.extend(self.silent_producers(topic).await?);
+            }
+            Ok(checks)
+        });
+        stream::iter(checks.collect::<Vec<_>>()).buffered(CONCURRENCY).try_collect().await
+    }
+
+    /// Creates each topic on its standby like a migration would, unless it exists or a check blocks. Returns the checks
+    /// as [`check_standbys`](Self::check_standbys) does. The topics' entries are not changed.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`].
+    pub async fn prepare_standbys(
+        &self,
+        standbys: &[(TopicName, ClusterName)],
+    ) -> Result<Vec<Vec<Check>>, MigrationError> {
+        let batch = &DrainCache::default();
+        let checks = standbys.iter().map(|(topic, standby)| async move {
+            let mut checks = self.preflight_standby(topic, standby, batch).await?;
+            if checks.iter().all(|check| check.status != CheckStatus::Block) {
+                let failure = self.create_on_standby(topic, standby, &checks).await?;
+                checks.extend(failure);
+            }
+            Ok(checks)
+        });
+        stream::iter(checks.collect::<Vec<_>>()).buffered(CONCURRENCY).try_collect().await
+    }
+
+    /// A forced migration does not compare the clusters, so this runs the checks of an ordered one.
+    async fn preflight_standby(
+        &self,
+        topic: &TopicName,
+        standby: &ClusterName,
+        batch: &DrainCache,
+    ) -> Result<Vec<Check>, MigrationError> {
+        let options = MigrationOptions::to(standby.clone()).accept_legacy().without_linked_topics();
+        let mut checks = Box::pin(self.preflight_in(topic, &options, batch)).await?.checks;
+        if checks.iter().all(|check| check.status != CheckStatus::Block) {
+            return Ok(checks);
+        }
+        let forced = Box::pin(self.preflight_in(topic, &options.mode(Mode::Forced), batch)).await?.checks;
+        // A topic that does not exist on the standby yet is the caller's concern.
+        let will_be_created =
+            checks.iter().any(|it| it.name == target::TOPIC && it.status == CheckStatus::Pass);
+        let blocks = forced.into_iter().filter(|check| check.status == CheckStatus::Block);
+        let missing = Blocker::NoSuchTopic { cluster: standby.clone() }.to_string();
+        let blocks: Vec<_> = blocks.filter(|check| !(will_be_created && check.detail == missing)).collect();
+        checks.retain(|check| blocks.iter().all(|block| block.detail != check.detail));
+        for check in checks.iter_mut().filter(|check| check.status == CheckStatus::Block) {
+            if !affects_clients(check) {
+                check.status = CheckStatus::Warn;
+            }
+        }
+        checks.extend(blocks);
+        Ok(checks)
+    }
+
+    async fn missing_topic(&self, topic: &TopicName, standby: &ClusterName) -> Option<Check> {
+        let found = self.shared.clusters.answer(topic, BrokerQuery::Topic { cluster: standby.clone() }).await;
+        let detail = match found {
+            BrokerResponse::Topic(Some(_)) => return None,
+            BrokerResponse::Unreadable(reason) => {
+                format!("the topic cannot be described on {standby}: {reason}")
+            }
+            _ => format!("the topic does not exist on {standby}"),
+        };
+        Some(Check::block(NAME, detail, format!("zmsctl topic set {topic} --standby {standby}")))
+    }
+
+    /// Finds a topic whose registered producers cannot confirm an outage.
+    async fn silent_producers(&self, topic: &TopicName) -> Result<Option<Check>, MigrationError> {
+        let reports = reports(&self.shared.registry, topic).await?;
+        let detail = "none of the registered producers reports on its cluster, so no outage can be confirmed";
+        let remedy =
+            "run a producer with this version of the SDK; Java clients and version 0.1.0 do not report";
+        Ok((!reports.is_empty() && reports.iter().all(Option::is_none))
+            .then(|| Check::warn(NAME, detail, remedy)))
+    }
+
+    /// Returns a block if the topic is not on the standby afterwards.
+    async fn create_on_standby(
+        &self,
+        topic: &TopicName,
+        standby: &ClusterName,
+        checks: &[Check],
+    ) -> Result<Option<Check>, MigrationError> {
+        let Some(missing) = self.missing_topic(topic, standby).await else { return Ok(None) };
+        let (clusters, state) = (&self.shared.clusters, &self.reader().read(topic).await?);
+        let Some(source) = state.topic.as_ref().map(|entry| &entry.value.cluster) else {
+            return Ok(Some(missing));
+        };
+        let found = clusters.answer(topic, BrokerQuery::Topic { cluster: source.clone() }).await;
+        let BrokerResponse::Topic(Some(facts)) = found else { return Ok(Some(missing)) };
+        let accepted = checks.iter().filter_map(|check| check.risk);
+        let options = accepted.fold(MigrationOptions::to(standby.clone()), MigrationOptions::accept);
+        let target = TargetTopic { clusters, topic, source, target: standby, state };
+        let created = match target.create(facts.partitions, &options).await {
+            Ok(true) => Ok(()),
+            Ok(false) => {
+                let (cluster, partitions, settings) = (standby.clone(), facts.partitions, facts.settings);
+                let action = BrokerAction::CreateTopic { cluster, partitions, settings };
+                clusters.turn().await.act(topic, action).await.map_err(|error| error.reason)
+            }
+            Err(error) => Err(error.to_string()),
+        };
+        Ok(created.err().map(|reason| {
+            Check::block(
+                NAME,
+                format!("the topic cannot be created on {standby}: {reason}"),
+                "resolve that, then run the command again",
+            )
+        }))
+    }
+}
+
+/// Returns whether a block means that sends or fetches would fail on the standby.
+fn affects_clients(check: &Check) -> bool {
+    use zms_core::migration::Risk::{SmallerMessageLimit, UnderMinIsr};
+    [target::TOPIC, CLIENT_ACCESS].contains(&check.name)
+        || matches!(check.risk, Some(SmallerMessageLimit | UnderMinIsr))
+}
