@@ -20,7 +20,7 @@ Environment:
   ZMS_ACL      same as --acl
   ZMS_FORMAT   same as --format of the add commands
   ZMS_IP       this host's addresses, for gray release (default: detected)
-  RUST_LOG     log filter for stderr (default: error)
+  RUST_LOG     log filter for stderr (default: errors, and the events of `serve`)
 
 Examples:
   export ZMS_ZK=zk1:2181,zk2:2181/prod
@@ -88,7 +88,7 @@ pub(crate) enum Command {
     /// Evaluate alert rules on topics and groups, and run a command when one fires.
     #[command(after_help = watch::HELP)]
     Watch(watch::WatchArgs),
-    /// Serve a read-only web page, Prometheus metrics and JSON.
+    /// Fail topics over to their standby clusters, and serve a read-only web page, Prometheus metrics and JSON.
     #[command(after_help = serve::HELP)]
     Serve(serve::ServeArgs),
     /// Send messages to a topic through the SDK.

@@ -52,7 +52,8 @@ pub(crate) fn note(text: &str) {
 
 /// Sends log lines to stderr, in colour only on a terminal.
 pub(crate) fn init_logging() {
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("error"));
+    let filter = EnvFilter::try_from_default_env()
+        .unwrap_or_else(|_| EnvFilter::new("error,zms_sdk::controller=info"));
     let colour =
         io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let fields = debug_fn(|writer, field, value| {

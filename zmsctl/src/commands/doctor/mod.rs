@@ -13,6 +13,7 @@ mod registry;
 mod settings;
 mod snapshot;
 mod spelling;
+mod standby;
 mod topic;
 mod unread;
 
@@ -40,6 +41,7 @@ Checks that:
   - the settings of each topic and group are valid for a client
   - each topic exists and has leaders, and the size limits of its brokers, config and producers are consistent
   - the registered consumers of each group are members at the brokers
+  - each topic could fail over to its standby, if it has one, and a controller runs
 
 Also reports:
   - unread records on clusters that neither a topic nor its group points to, and writes to a cluster that a topic has left
@@ -99,6 +101,7 @@ impl DoctorArgs {
         findings.extend(clusters.into_iter().chain(unread).chain(members).chain(fences));
         findings.extend(java_settings::check(&admin, &snapshot).await);
         findings.extend(migration::check(context, &snapshot, self, &responding).await?);
+        findings.extend(standby::check(context, &snapshot, &responding).await?);
         findings.sort_by(|one, other| (one.severity, &one.subject).cmp(&(other.severity, &other.subject)));
         Ok((snapshot.scope, findings))
     }

@@ -1,9 +1,10 @@
 //! `zmsctl serve`.
 //!
 //! [`collect`] reads the registry and the clusters into the [`store`], and [`http`] answers requests from the store
-//! alone. [`web`] runs both on threads of their own.
+//! alone. [`web`] runs both on threads of their own, apart from the failover [`controller`].
 
 mod collect;
+mod controller;
 mod history;
 mod http;
 mod store;
@@ -13,15 +14,23 @@ use clap::Args;
 use serde_json::Value;
 use tokio::sync::watch;
 
-use self::web::{WebArgs, WebServer};
+use self::{
+    controller::ControllerArgs,
+    web::{WebArgs, WebServer},
+};
 use crate::{context::Context, error::CommandError, output::view::View, signal::Interrupt};
 
 pub(crate) const HELP: &str = "\
+Topics that have a standby (`zmsctl topic set T --standby B`) fail over to it when no broker of their cluster responds and
+most of their producers confirm that. Of several controllers, an elected one acts. Events are logged on stderr.
+
 The page is at /, Prometheus metrics at /metrics, and JSON at /api/status. There is no authentication, and no request
 changes anything. The command runs until Ctrl-C or SIGTERM.
 
 Examples:
   zmsctl serve
+  zmsctl serve --dry-run
+  zmsctl serve --down-after 10s --failback-after 30m
   zmsctl serve --listen 127.0.0.1:0 --output json
 ";
 
@@ -29,16 +38,21 @@ Examples:
 pub(crate) struct ServeArgs {
     #[command(flatten)]
     web: WebArgs,
+    #[command(flatten)]
+    controller: ControllerArgs,
 }
 
 impl ServeArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
-        context.registry().await?;
+        let registry = context.registry().await?;
         let mut interrupt = Interrupt::install()?;
-        let (_status, controller_status) = watch::channel(Value::Null);
+        let (status, controller_status) = watch::channel(Value::Null);
         let server = WebServer::start(context, self.web, controller_status)?;
-        interrupt.received().await;
+        let result = tokio::select! {
+            () = interrupt.received() => Ok(View::Printed),
+            failure = self.controller.run(registry, status) => Err(failure),
+        };
         server.stop().await;
-        Ok(View::Printed)
+        result
     }
 }

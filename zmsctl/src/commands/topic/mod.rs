@@ -4,6 +4,7 @@ mod create;
 mod presence;
 mod reopen;
 mod show;
+mod standby;
 mod tail;
 
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ use zms_sdk::{
     admin::{Admin, AdminError, EntryName, Format, StatisticsLogger, TopicMeta},
 };
 
-use self::create::CreateArgs;
+use self::{create::CreateArgs, standby::StandbyArgs};
 use crate::{
     args::{
         ForceArgs, GrayReleaseArgs, GrayReleaseChangeArgs, NewEntryArgs, gray_release_json, parse_setting,
@@ -36,7 +37,7 @@ use crate::{
     unread::{self, TopicChange, clusters_of},
 };
 
-const COLUMNS: &[&str] = &["name", "cluster", "gate", "producer", "format"];
+const COLUMNS: &[&str] = &["name", "cluster", "standby", "gate", "producer", "format"];
 
 const ADD_EXAMPLES: &str = "\
 Examples:
@@ -50,6 +51,7 @@ Examples:
   zmsctl topic set orders --producer linger=20ms --unset-producer compression
   zmsctl topic set orders --gate-addresses 10.0.0.7 --gate-cluster b
   zmsctl topic set orders --no-gate
+  zmsctl topic set orders --standby b
   zmsctl topic set orders payments refunds --producer profile=throughput
   zmsctl topic set orders --cluster b --force     # manual switch; then for each group: group set G --cluster b
 ";
@@ -113,7 +115,7 @@ pub(crate) struct AddArgs {
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("change").required(true).multiple(true).args([
-    "cluster", "gate_addresses", "gate_cluster", "no_gate", "statistics", "producer", "unset_producer",
+    "cluster", "standby", "no_standby", "gate_addresses", "gate_cluster", "no_gate", "statistics", "producer", "unset_producer",
 ])))]
 pub(crate) struct SetArgs {
     /// The topic names. A failure of one does not affect the others.
@@ -123,6 +125,8 @@ pub(crate) struct SetArgs {
     /// connected producers.
     #[arg(long)]
     cluster: Option<ClusterName>,
+    #[command(flatten)]
+    standby: StandbyArgs,
     #[command(flatten)]
     gate: GrayReleaseChangeArgs,
     #[command(flatten)]
@@ -198,11 +202,15 @@ impl SetArgs {
             if let Some(cluster) = &self.cluster {
                 topic.cluster = cluster.clone();
             }
+            self.standby.apply(topic);
             self.gate.apply(&mut topic.gate);
             self.settings.apply(topic, &self.unset_producer);
         };
-        let results = admin.set_topics(&self.names, self.force.safety(), change).await;
-        let changes = self.names.iter().zip(&results).filter_map(|(name, result)| {
+        let refusals = self.standby.prepare(context, &self.names).await?;
+        let accepted = self.names.iter().zip(&refusals).filter(|(_, refusal)| refusal.is_none());
+        let accepted: Vec<_> = accepted.map(|(name, _)| name.clone()).collect();
+        let results = admin.set_topics(&accepted, self.force.safety(), change).await;
+        let changes = accepted.iter().zip(&results).filter_map(|(name, result)| {
             let meta = result.as_ref().ok()?.clone();
             let left = before.get(name)? - &clusters_of(&meta.cluster, meta.gate.as_ref());
             Some((name.clone(), TopicChange { meta, left }))
@@ -213,7 +221,7 @@ impl SetArgs {
                 && before.get(*name) != Some(&clusters_of(&meta.cluster, meta.gate.as_ref()))
         });
         java_entries::warn(&admin, rerouted.map(|(name, _)| EntryName::Topic(name.clone()))).await;
-        let view = self.report(&admin, results).await;
+        let view = self.report(&admin, refusals, results).await;
         if let Some(cluster) = &self.cluster {
             presence::warn(context, cluster, changes.keys()).await;
         }
@@ -221,13 +229,17 @@ impl SetArgs {
         view
     }
 
+    /// `results` are those of the topics without a refusal. Only `--standby` refuses any, and it excludes `--cluster`.
     async fn report(
         &self,
         admin: &Admin,
+        refusals: Vec<Option<CommandError>>,
         results: Vec<Result<TopicMeta, AdminError>>,
     ) -> Result<View, CommandError> {
         let Some(cluster) = &self.cluster else {
-            return results_view(&self.names, results.into_iter().map(|result| result.map_err(Into::into)));
+            let mut results = results.into_iter().map(|result| result.map_err(Into::into));
+            let all = refusals.into_iter().filter_map(|refusal| refusal.map(Err).or_else(|| results.next()));
+            return results_view(&self.names, all);
         };
         let unswitched = unswitched_groups(admin, &self.names, cluster).await;
         let results = self.names.iter().zip(results).map(|(name, result)| match (result, &unswitched) {
@@ -358,6 +370,7 @@ fn json(name: &str, topic: &TopicMeta) -> Value {
     json!({
         "name": name,
         "cluster": topic.cluster.as_str(),
+        "standby": topic.standby.as_ref().map(ClusterName::as_str),
         "gate": gray_release_json(topic.gate.as_ref()),
         "statisticsLogger": topic.statistics.as_str(),
         "producer": topic.producer,

@@ -137,11 +137,15 @@ impl<'a> Comparison<'a, '_> {
         let cluster = &table.cluster;
         self.need_cluster(step, "cluster", cluster)?;
         self.need_gate(step, table.gate.as_ref())?;
+        if let Some(standby) = &table.standby {
+            self.need_cluster(step, "standby", standby)?;
+        }
         let (path, before) = (path::topic(name), self.snapshot.topics.get(name)?);
         keep_format(step, &table.encoding, before.map(TopicMeta::format))?;
         let format = self.entry_format(&table.encoding, cluster);
         let mut meta = before.cloned().unwrap_or_else(|| TopicMeta::new(&path, format, cluster.clone()));
         (meta.cluster, meta.gate) = (cluster.clone(), table.gate.clone());
+        meta.standby.clone_from(&table.standby);
         // Any other stored value means `message`.
         if [&meta.statistics, &table.statistics].contains(&&StatisticsLogger::Disk) {
             meta.statistics = table.statistics.clone();

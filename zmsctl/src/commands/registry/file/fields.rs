@@ -41,6 +41,7 @@ pub(crate) fn of_cluster(path: &str, meta: &ClusterMeta) -> Fields {
 pub(crate) fn of_topic(path: &str, meta: &TopicMeta) -> Fields {
     without_defaults(json!({
         "cluster": meta.cluster.as_str(),
+        "standby": meta.standby.as_ref().map(ToString::to_string),
         "format": meta.format().to_string(),
         "statistics": (meta.statistics == StatisticsLogger::Disk).then_some("disk"),
         "gate": gray_release_json(meta.gate.as_ref()),

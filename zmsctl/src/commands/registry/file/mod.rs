@@ -52,6 +52,7 @@ pub(super) struct ClusterTable {
 
 pub(super) struct TopicTable {
     pub(super) cluster: ClusterName,
+    pub(super) standby: Option<ClusterName>,
     pub(super) gate: Option<GrayRelease>,
     pub(super) statistics: StatisticsLogger,
     pub(super) producer: Settings,

@@ -137,6 +137,7 @@ fn cluster(table: &mut Table<'_>) -> Option<ClusterTable> {
 fn topic(name: &TopicName, table: &mut Table<'_>) -> Option<TopicTable> {
     table.require("cluster");
     let cluster = table.parsed("cluster", ClusterName::from_str);
+    let standby = table.parsed("standby", ClusterName::from_str);
     let statistics = table.parsed("statistics", |text| match text {
         "message" => Ok(StatisticsLogger::Message),
         "disk" => Ok(StatisticsLogger::Disk),
@@ -152,6 +153,7 @@ fn topic(name: &TopicName, table: &mut Table<'_>) -> Option<TopicTable> {
     let (gate, producer, encoding) = (gate(table), table.settings("producer"), encoding(table));
     Some(TopicTable {
         cluster: cluster?,
+        standby,
         gate,
         statistics: statistics.unwrap_or_default(),
         producer,

@@ -1,0 +1,106 @@
+//! Finds standbys that would not work, and topics that no controller watches.
+
+use zms_core::{metadata::path, migration::failover::standby_of};
+use zms_sdk::{
+    ClusterName, TopicName,
+    admin::AdminError,
+    migration::{Check, CheckStatus},
+};
+
+use super::{finding::Finding, snapshot::RegistrySnapshot};
+use crate::{context::Context, error::CommandError, output::text::plural};
+
+const NO_FAILOVER: &str = "the topic does not fail over when its cluster goes down";
+
+/// `responding` are the clusters in scope that have responded, so that a dead one does not cost a timeout for each topic.
+pub(super) async fn check(
+    context: &Context,
+    snapshot: &RegistrySnapshot,
+    responding: &[ClusterName],
+) -> Result<Vec<Finding>, CommandError> {
+    let admin = context.admin().await?;
+    let is_dead = |cluster: &ClusterName| {
+        snapshot.scope.clusters.contains(cluster.as_str()) && !responding.contains(cluster)
+    };
+    let (mut findings, mut pairs, mut count) = (Vec::new(), Vec::new(), 0);
+    for (name, entry) in snapshot.topics.iter().filter(|(name, _)| snapshot.scope.topics.contains(*name)) {
+        let (Ok(topic), Ok(Some(entry))) = (TopicName::new(name), entry) else { continue };
+        let Some(configured) = &entry.standby else { continue };
+        count += 1;
+        if snapshot.migrations.contains_key(name) {
+            continue;
+        }
+        let subject = format!("topic {name}");
+        let is_on_standby = *configured == entry.cluster;
+        // An unreadable record is already a finding.
+        let record = if is_on_standby { admin.migration(&topic).await.ok().flatten() } else { None };
+        let Some(standby) = standby_of(entry, record.as_ref()) else {
+            findings.push(
+                Finding::warning(subject, format!("is on its own standby, cluster {configured}"))
+                    .means(NO_FAILOVER)
+                    .action(format!(
+                        "migrate it back, or choose another: zmsctl topic set {name} --standby CLUSTER"
+                    )),
+            );
+            continue;
+        };
+        if is_on_standby {
+            findings.push(
+                Finding::note(&subject, format!("has failed over from {standby} to {configured}"))
+                    .means(format!("it stays on {configured}, and {standby} serves as its standby"))
+                    .action(format!("to fail back: zmsctl topic migrate {name} --to {standby}")),
+            );
+        }
+        if !snapshot.clusters.contains_key(standby.as_str()) {
+            findings.push(
+                Finding::error(subject, format!("its standby, cluster {standby}, is not in the registry"))
+                    .means(NO_FAILOVER)
+                    .action(format!("add the cluster, or run `zmsctl topic set {name} --no-standby`")),
+            );
+        } else if is_dead(standby) {
+            findings.push(
+                Finding::error(subject, format!("its standby, cluster {standby}, does not respond"))
+                    .means(NO_FAILOVER)
+                    .action("restore that cluster, or choose another standby"),
+            );
+        } else if !is_dead(&entry.cluster) {
+            pairs.push((topic, standby.clone()));
+        }
+    }
+    if count == 0 {
+        return Ok(findings);
+    }
+    let results = context.migrator().await?.check_standbys(&pairs).await?;
+    for ((topic, standby), checks) in pairs.iter().zip(results) {
+        findings.extend(checks.iter().filter_map(|check| finding(topic, standby, check)));
+    }
+    let controllers =
+        context.registry().await?.children(path::CONTROLLERS).await.map_err(AdminError::from)?;
+    if controllers.unwrap_or_default().is_empty() {
+        findings.push(
+            Finding::warning(
+                "registry",
+                format!("no controller runs for {} with a standby", plural(count, "topic")),
+            )
+            .means("no topic fails over")
+            .action("run `zmsctl serve`"),
+        );
+    }
+    Ok(findings)
+}
+
+/// Leaves out the warnings that any migration of the topic would have.
+fn finding(topic: &TopicName, standby: &ClusterName, check: &Check) -> Option<Finding> {
+    let (subject, found) = (format!("topic {topic}"), format!("standby {standby}: {}", check.detail));
+    let finding = match check.status {
+        CheckStatus::Block => {
+            Finding::error(subject, found).means("a failover would not start, or clients would fail after it")
+        }
+        CheckStatus::Warn if check.name == "standby" => Finding::warning(subject, found).means(NO_FAILOVER),
+        CheckStatus::Warn if check.risk.is_some() => {
+            Finding::warning(subject, found).means("a failover would go ahead in spite of this")
+        }
+        _ => return None,
+    };
+    Some(finding.action(check.remedy.clone().unwrap_or_default()))
+}

@@ -1,0 +1,65 @@
+//! The failover controller of `zmsctl serve`.
+
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::Value;
+use tokio::sync::watch;
+use zms_sdk::{
+    migration::{Controller, ControllerOptions, FailoverPolicy},
+    spi::SharedRegistry,
+};
+
+use crate::{error::CommandError, time::parse_duration};
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Failover")]
+pub(super) struct ControllerArgs {
+    /// Report what the controller would do, without writing to the registry or taking part in the election.
+    #[arg(long)]
+    dry_run: bool,
+    /// How long no broker of a cluster must respond before it counts as down.
+    #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = parse_duration)]
+    down_after: Duration,
+    /// The least time between the end of a topic's failover or failback and the start of the next.
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_cool_down)]
+    cool_down: Duration,
+    /// Migrate topics back once the cluster that they left has been up for this long. By default an operator does that.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    failback_after: Option<Duration>,
+}
+
+impl ControllerArgs {
+    /// Runs the controller and publishes its status. Returns only if the controller has panicked.
+    pub(super) async fn run(
+        &self,
+        registry: SharedRegistry,
+        published: watch::Sender<Value>,
+    ) -> CommandError {
+        let mut policy = FailoverPolicy::default();
+        (policy.down_after, policy.cool_down) = (self.down_after, self.cool_down);
+        policy.failback_after = self.failback_after;
+        let host = tokio::task::spawn_blocking(host_name).await.unwrap_or_default();
+        let options =
+            ControllerOptions::new(host.as_deref().unwrap_or("zmsctl")).policy(policy).dry_run(self.dry_run);
+        let controller = Controller::start(registry, options);
+        let mut status = controller.status();
+        while status.changed().await.is_ok() {
+            let value = serde_json::to_value(&*status.borrow_and_update());
+            published.send_replace(value.unwrap_or_default());
+        }
+        CommandError::Other("the failover controller has stopped unexpectedly".to_owned())
+    }
+}
+
+fn parse_cool_down(text: &str) -> Result<Duration, String> {
+    zms_core::metadata::input::duration(text)
+        .filter(Duration::is_zero)
+        .map_or_else(|| parse_duration(text), Ok)
+}
+
+fn host_name() -> Option<String> {
+    let name =
+        std::fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| std::env::var("HOSTNAME")).ok()?;
+    Some(name.trim().to_owned()).filter(|name| !name.is_empty())
+}
