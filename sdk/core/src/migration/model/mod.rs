@@ -3,6 +3,7 @@
 
 mod coordinators;
 mod copy;
+mod failover;
 mod fences;
 mod growth;
 mod invariants;
