@@ -1,19 +1,27 @@
 //! Checks in advance that a topic could fail over to a cluster, and creates the topic there.
 
+use std::time::Duration;
+
 use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::time::{Instant, sleep};
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
-    migration::{Blocker, BrokerAction, BrokerQuery, BrokerResponse, Check, CheckStatus, Mode},
+    migration::{
+        Blocker, BrokerAction, BrokerQuery, BrokerResponse, Check, CheckStatus, Mode, PartitionResponse, Risk,
+    },
 };
 
 use super::topics::reports;
 use crate::migration::{
     MigrationError, MigrationOptions, Migrator,
+    grow::request_partitions,
     preflight::{CLIENT_ACCESS, DrainCache},
     target::{self, TargetTopic},
 };
 
 const NAME: &str = "standby";
+const RETRY: &str = "resolve that, then run the command again";
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of topics that are checked at a time.
 const CONCURRENCY: usize = 16;
 
@@ -41,8 +49,8 @@ impl Migrator {
         stream::iter(checks.collect::<Vec<_>>()).buffered(CONCURRENCY).try_collect().await
     }
 
-    /// Creates each topic on its standby like a migration would, unless it exists or a check blocks. Returns the checks
-    /// as [`check_standbys`](Self::check_standbys) does. The topics' entries are not changed.
+    /// Creates each topic on its standby like a migration would, or adds the partitions that it lacks there, unless a check
+    /// blocks. Returns the checks as [`check_standbys`](Self::check_standbys) does. The topics' entries are not changed.
     ///
     /// # Errors
     /// [`MigrationError::Registry`].
@@ -53,6 +61,16 @@ impl Migrator {
         let batch = &DrainCache::default();
         let checks = standbys.iter().map(|(topic, standby)| async move {
             let mut checks = self.preflight_standby(topic, standby, batch).await?;
+            let mut blocks = checks.iter().filter(|check| check.status == CheckStatus::Block).peekable();
+            if blocks.peek().is_some() && blocks.all(|check| check.name == target::TOPIC) {
+                match self.grow_standby(topic, standby).await? {
+                    Ok(()) => checks = self.preflight_standby(topic, standby, batch).await?,
+                    Err(reason) => {
+                        let detail = format!("partitions cannot be added on {standby}: {reason}");
+                        checks.push(Check::block(NAME, detail, RETRY));
+                    }
+                }
+            }
             if checks.iter().all(|check| check.status != CheckStatus::Block) {
                 let failure = self.create_on_standby(topic, standby, &checks).await?;
                 checks.extend(failure);
@@ -113,6 +131,42 @@ impl Migrator {
             .then(|| Check::warn(NAME, detail, remedy)))
     }
 
+    /// Raises the standby's partition count to the source's. No client uses the standby, so no order is at stake.
+    async fn grow_standby(
+        &self,
+        topic: &TopicName,
+        standby: &ClusterName,
+    ) -> Result<Result<(), String>, MigrationError> {
+        let Some(entry) = self.reader().read(topic).await?.topic else { return Ok(Ok(())) };
+        let (wanted, found) =
+            (self.partitions(topic, &entry.value.cluster).await, self.partitions(topic, standby).await);
+        let Some((wanted, _)) = wanted.zip(found).filter(|(wanted, found)| found < wanted) else {
+            return Ok(Ok(()));
+        };
+        if let PartitionResponse::Refused(reason) | PartitionResponse::Failed(reason) =
+            request_partitions(&self.shared.clusters, topic, (standby, wanted), false).await
+        {
+            return Ok(Err(reason));
+        }
+        // The brokers learn of the partitions after the response.
+        let deadline = Instant::now() + BrokerAction::LIMIT;
+        while Instant::now() < deadline {
+            let ends = self.shared.clusters.answer(topic, BrokerQuery::ends(standby)).await;
+            if matches!(ends, BrokerResponse::Ends(ends) if ends.len() >= wanted) {
+                break;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(Ok(()))
+    }
+
+    async fn partitions(&self, topic: &TopicName, cluster: &ClusterName) -> Option<usize> {
+        match self.shared.clusters.answer(topic, BrokerQuery::Topic { cluster: cluster.clone() }).await {
+            BrokerResponse::Topic(facts) => facts.map(|facts| facts.partitions),
+            _ => None,
+        }
+    }
+
     /// Returns a block if the topic is not on the standby afterwards.
     async fn create_on_standby(
         &self,
@@ -140,18 +194,13 @@ impl Migrator {
             Err(error) => Err(error.to_string()),
         };
         Ok(created.err().map(|reason| {
-            Check::block(
-                NAME,
-                format!("the topic cannot be created on {standby}: {reason}"),
-                "resolve that, then run the command again",
-            )
+            Check::block(NAME, format!("the topic cannot be created on {standby}: {reason}"), RETRY)
         }))
     }
 }
 
 /// Returns whether a block means that sends or fetches would fail on the standby.
 fn affects_clients(check: &Check) -> bool {
-    use zms_core::migration::Risk::{SmallerMessageLimit, UnderMinIsr};
     [target::TOPIC, CLIENT_ACCESS].contains(&check.name)
-        || matches!(check.risk, Some(SmallerMessageLimit | UnderMinIsr))
+        || matches!(check.risk, Some(Risk::SmallerMessageLimit | Risk::UnderMinIsr))
 }

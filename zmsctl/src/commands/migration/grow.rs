@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
+use zms_core::migration::{CheckStatus, failover::standby_of};
 use zms_sdk::{
     TopicName,
     admin::AdminError,
@@ -22,7 +23,7 @@ use super::{
 use crate::{
     context::Context,
     error::CommandError,
-    output::{text::sanitize, view::View},
+    output::{print::note, text::sanitize, view::View},
     time::parse_duration,
 };
 
@@ -63,7 +64,16 @@ impl GrowArgs {
             return self.plan(context).await;
         }
         let run = Box::pin(self.start_or_resume(context));
-        monitor(&self.name, run, Expected::Migrated, context.output()).await
+        let view = monitor(&self.name, run, Expected::Migrated, context.output()).await?;
+        if !matches!(view, View::Report { failure: Some(_), .. })
+            && let Err(error) = grow_standby(context, &self.name).await
+        {
+            note(&sanitize(&format!(
+                "warning: {error}; check the standby: zmsctl doctor --topic {}",
+                self.name
+            )));
+        }
+        Ok(view)
     }
 
     async fn start_or_resume(&self, context: &Context) -> Result<MigrationHandle, CommandError> {
@@ -134,6 +144,20 @@ impl GrowArgs {
         let reason = format!("{topic} cannot grow to {partitions} partitions; see the blocking checks");
         let failure = (!preflight.can_begin()).then_some(CommandError::Refused(reason));
         Ok(View::Report { value, text: lines.join("\n") + "\n", failure })
+    }
+}
+
+/// Gives the topic's standby, if it has one, the new partition count.
+async fn grow_standby(context: &Context, topic: &TopicName) -> Result<(), CommandError> {
+    let admin = context.admin().await?;
+    let (entry, record) = (admin.topic(topic).await?, admin.migration(topic).await?);
+    let Some(standby) = standby_of(&entry, record.as_ref()) else { return Ok(()) };
+    let checks = context.migrator().await?.prepare_standbys(&[(topic.clone(), standby.clone())]).await?;
+    match checks.iter().flatten().find(|check| check.status == CheckStatus::Block) {
+        None => Ok(()),
+        Some(block) => {
+            Err(CommandError::Refused(format!("the standby {standby} would not work: {}", block.detail)))
+        }
     }
 }
 
