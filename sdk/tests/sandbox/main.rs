@@ -26,5 +26,6 @@ mod send_api;
 mod settings;
 mod several_topics;
 mod shutdown;
+mod standby;
 mod stress;
 mod support;

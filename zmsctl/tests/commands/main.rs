@@ -20,6 +20,7 @@ mod migration;
 mod migration_safety;
 mod secured;
 mod several_topics;
+mod standby;
 mod support;
 mod tail;
 mod top_and_watch;

@@ -97,6 +97,12 @@ impl MigrationClient for Cluster {
         self.brokers.reports_members.then_some(self)
     }
 
+    fn broker_count(&self, _: Duration) -> Result<Option<usize>, EngineError> {
+        let is_down =
+            self.brokers.topics.lock().iter().any(|((on, _), topic)| *on == self.name && topic.is_down);
+        if is_down { no_response() } else { Ok(Some(1)) }
+    }
+
     fn answer(
         &self,
         topic: &TopicName,

@@ -7,6 +7,7 @@ mod clients;
 mod cluster;
 mod edits;
 mod failing;
+mod failover;
 mod faulty_registry;
 mod fence_acks;
 mod groups;
