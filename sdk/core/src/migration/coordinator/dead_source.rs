@@ -22,8 +22,14 @@ impl StepContext<'_> {
         if self.migration().was_closed && self.migration().phase.is_before_the_flip() {
             self.reopen_target(memory)?.map_or(Ok(()), Err)?;
         }
-        let staying: Vec<MigratingGroup<'_>> =
+        let mut staying: Vec<MigratingGroup<'_>> =
             self.migrating_groups().filter(|group| group.node.value.cluster != *self.to).collect();
+        if self.migration().phase.is_before_the_flip() {
+            // Committing a group's start offsets takes seconds, and producers must not wait for that.
+            staying.retain(|group| {
+                self.has_sdk_consumers(group.name) || self.without_offsets.contains(group.name)
+            });
+        }
         for group in staying.iter().filter(|group| !self.without_offsets.contains(group.name)) {
             // SDK consumers commit their own start offsets, and so may other members that have joined the target.
             if !self.has_sdk_consumers(group.name) && self.state.live_members(self.to, group.name)?.count == 0
@@ -60,7 +66,7 @@ impl StepContext<'_> {
         (self.is_forced() && can_force) || self.is_partly_forced()
     }
 
-    /// A forced cutover was split into batches, and some groups have yet to follow.
+    /// Some groups have yet to follow a forced cutover: those without SDK consumers, or those of a later batch.
     fn is_partly_forced(&self) -> bool {
         let record = self.migration();
         record.mode == Mode::Forced
