@@ -134,6 +134,15 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
         Ok(None)
     }
 
+    /// Sends a cheap request to any broker; `None` if the engine does not offer this. A failover controller calls it twice a
+    /// second. By default it counts the brokers.
+    ///
+    /// # Errors
+    /// [`EngineError`] when no broker responds.
+    fn ping(&self, timeout: Duration) -> Result<Option<()>, EngineError> {
+        Ok(self.broker_count(timeout)?.map(drop))
+    }
+
     /// Counts the live brokers; `None` if the engine does not offer this.
     ///
     /// # Errors

@@ -96,6 +96,16 @@ pub(crate) fn broker_ids(
     Ok(brokers(&Metadata::fetch(client, None, timeout)?))
 }
 
+/// Sends a small request to any broker. librdkafka cannot request the brokers alone, so this names a topic, which need not
+/// exist.
+pub(crate) fn ping(
+    client: &Client<impl ClientContext>,
+    topic: &str,
+    timeout: Duration,
+) -> Result<(), ErrorCode> {
+    Metadata::fetch(client, Some(topic), timeout).map(drop)
+}
+
 fn brokers(metadata: &Metadata) -> Vec<i32> {
     // SAFETY: the array has the stated length and lives as long as the response.
     unsafe { pointers((*metadata.0).brokers, (*metadata.0).broker_cnt).map(|it| (*it).id).collect() }

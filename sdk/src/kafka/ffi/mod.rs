@@ -56,7 +56,8 @@ pub(super) use self::{
     inventory::{group_names, inspect_group, protocol_types},
     list::{End, ListEntry, LogEnds, entries, position, request_log_ends, watermarks},
     metadata::{
-        PartitionMetadata, TopicOverview, broker_ids, partition_counts, topic_overview, topic_partitions,
+        PartitionMetadata, TopicOverview, broker_ids, partition_counts, ping, topic_overview,
+        topic_partitions,
     },
     partitioner::{NativePartitioner, PartitionerContext},
     partitions::create_partitions,

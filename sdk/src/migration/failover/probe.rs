@@ -140,7 +140,7 @@ fn is_inconclusive(error: &EngineError) -> bool {
     matches!(error.kind, FailureKind::Denied | FailureKind::Unsuited)
 }
 
-/// Asks the cluster for its brokers, and returns the first client that got a response.
+/// Pings the cluster, and returns the first client that got a response.
 ///
 /// A client sends the request to one broker, which may be the only one that hangs. After a failure, a new client for each
 /// bootstrap server therefore asks too.
@@ -170,7 +170,7 @@ async fn probe(
 }
 
 fn ask(client: Arc<dyn MigrationClient>) -> Result<KeptClient, EngineError> {
-    client.broker_count(TIMEOUT)?.ok_or_else(|| unsuited("the cluster's engine has no probe".to_owned()))?;
+    client.ping(TIMEOUT)?.ok_or_else(|| unsuited("the cluster's engine has no probe".to_owned()))?;
     Ok(KeptClient(Some(client)))
 }
 

@@ -97,6 +97,11 @@ impl MigrationClient for KafkaAdmin {
         read_topic_config(self, topic, timeout).map(Some)
     }
 
+    fn ping(&self, timeout: Duration) -> Result<Option<()>, EngineError> {
+        self.request(timeout, |client, left| ffi::ping(client, "zms-probe", left).map_err(from_code))
+            .map(Some)
+    }
+
     fn broker_count(&self, timeout: Duration) -> Result<Option<usize>, EngineError> {
         let brokers =
             self.request(timeout, |client, left| ffi::broker_ids(client, left).map_err(from_code))?;
