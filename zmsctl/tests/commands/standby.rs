@@ -52,6 +52,8 @@ fn a_standby_is_created_checked_exported_and_removed() {
     assert!(controller.stop().expect(0).stderr.contains("is the leader"));
     assert!(problems(&deployment).contains("no controller runs"));
 
+    assert!(!deployment.run("doctor").stdout.contains("zms-probe"));
+
     deployment.done("topic set $T --no-standby");
     assert_eq!((standby(), problems(&deployment)), (Value::Null, String::new()));
 }

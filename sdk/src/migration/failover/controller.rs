@@ -91,7 +91,7 @@ impl ControllerOptions {
 /// Fails topics over to their standby clusters, as a task on the current tokio runtime. `zmsctl serve` runs one.
 ///
 /// Any number of controllers may run; they elect one that acts. All state is in the registry, so dropping the handle is
-/// safe at any time. Another controller takes over when this one's registry session ends.
+/// safe at any time, and another controller then takes over.
 #[derive(Debug)]
 #[must_use = "dropping the handle stops the controller"]
 pub struct Controller {

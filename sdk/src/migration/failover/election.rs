@@ -2,11 +2,15 @@
 //!
 //! Safety does not depend on the result: every migration step is a compare-and-set, so two leaders only duplicate work.
 
+use std::{sync::Arc, time::Duration};
+
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use zms_core::metadata::path::CONTROLLERS;
 
 use crate::registry::port::{RegistryError, SharedRegistry};
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Election {
     registry: SharedRegistry,
@@ -45,7 +49,7 @@ impl Election {
         self.candidates().await
     }
 
-    pub(super) async fn leave(&mut self) -> Result<(), RegistryError> {
+    async fn leave(&mut self) -> Result<(), RegistryError> {
         self.session = None;
         self.registry.unregister(&self.path()).await
     }
@@ -63,5 +67,18 @@ impl Election {
 
     fn path(&self) -> String {
         format!("{CONTROLLERS}/{}", self.name)
+    }
+}
+
+/// The registry session may outlive the controller.
+impl Drop for Election {
+    fn drop(&mut self) {
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+        let (registry, path) = (Arc::clone(&self.registry), self.path());
+        runtime.spawn(async move {
+            while let Err(RegistryError::Unavailable { .. }) = registry.unregister(&path).await {
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+        });
     }
 }

@@ -36,6 +36,8 @@ struct Run {
 }
 
 struct Failure {
+    /// The delay applies only while the decision stays the same.
+    decision: Decision,
     reason: String,
     retry_at: Instant,
     delay: Duration,
@@ -79,24 +81,24 @@ impl Runs {
                         events.push(Some(&topic), format!("the migration has ended: {report}"));
                     }
                 }
-                Err(error) => self.failed(topic, error.to_string(), events),
+                Err(error) => self.failed(topic, run.decision, error.to_string(), events),
             }
         }
     }
 
-    fn failed(&mut self, topic: TopicName, reason: String, events: &mut Events) {
+    fn failed(&mut self, topic: TopicName, decision: Decision, reason: String, events: &mut Events) {
         let last = self.failures.get(&topic);
         if last.is_none_or(|last| last.reason != reason) {
             events.push(Some(&topic), format!("the migration failed: {reason}"));
         }
         let delay = last.map_or(FIRST_RETRY, |last| (last.delay * 2).min(MAX_RETRY));
-        self.failures.insert(topic, Failure { reason, retry_at: Instant::now() + delay, delay });
+        self.failures.insert(topic, Failure { decision, reason, retry_at: Instant::now() + delay, delay });
     }
 
     /// Starts and stops runs so that they match the decisions. A topic that is not listed loses its run.
     pub(super) fn apply(&mut self, decisions: &[(Topic, Decision)], events: &mut Events) {
         let wanted: BTreeMap<_, _> = decisions.iter().map(|(topic, it)| (&topic.name, it)).collect();
-        self.failures.retain(|topic, _| wanted.get(topic).is_some_and(|it| needs_run(it)));
+        self.failures.retain(|topic, failure| wanted.get(topic) == Some(&&failure.decision));
         self.running.retain(|topic, run| match wanted.get(topic) {
             Some(Decision::Resume) if run.is_new_migration() => {
                 run.decision = Decision::Resume;
@@ -188,7 +190,7 @@ pub(super) fn describe(topic: &Topic, decision: &Decision) -> String {
         Decision::FailOver(to) => format!("failing over from {cluster} to {to}"),
         Decision::FailBack(to) => format!("failing back from {cluster} to {to}"),
         Decision::Force => format!("forcing the running migration, because {cluster} is down"),
-        Decision::Abort => "aborting the migration, because its target is down".to_owned(),
+        Decision::Abort => format!("aborting the migration; the topic stays on {cluster}"),
         _ => "resuming the migration".to_owned(),
     }
 }

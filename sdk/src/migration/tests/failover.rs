@@ -113,6 +113,7 @@ async fn a_topic_fails_over_and_its_source_is_drained_when_it_returns() {
     let died = Instant::now();
     controller.until_topic("b", FailoverState::Draining).await;
     assert!((3..5).contains(&died.elapsed().as_secs()), "{:?}", died.elapsed());
+    sleep(Duration::from_secs(5)).await;
     assert_eq!(deployment.admin().group(&group("billing")).await.unwrap().cluster, cluster("b"));
 
     deployment.set_up("a", true).await;
@@ -201,6 +202,9 @@ async fn a_leader_that_reaches_no_cluster_resigns() {
     second.until(|status| status.candidates.len() == 2).await;
     unreachable.topics.lock().values_mut().for_each(|topic| topic.is_down = true);
     second.until(|status| status.is_leader).await;
+    // A controller also resigns when it is dropped while its session lasts.
+    drop(second.controller);
+    first.until(|status| status.candidates.is_empty()).await;
     assert_eq!(deployment.record().await, None);
 }
 

@@ -37,7 +37,7 @@ use crate::{
     unread::{self, TopicChange, clusters_of},
 };
 
-const COLUMNS: &[&str] = &["name", "cluster", "standby", "gate", "producer", "format"];
+const COLUMNS: &[&str] = &["name", "cluster", "gate", "producer", "format", "standby"];
 
 const ADD_EXAMPLES: &str = "\
 Examples:

@@ -5,11 +5,13 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 use super::{ClusterHealth, ClusterState, Votes};
 use crate::{
     metadata::{TopicMeta, name::ClusterName},
-    migration::{Mode, Now, Phase, Record, Safeguard, without},
+    migration::{Mode, Now, PastOutcome, Phase, Record, Safeguard, without},
 };
 
 /// Starts the coordinator's name in the record of a controller's migration.
 const CONTROLLER: &str = "controller ";
+/// A failover that has not cut over is aborted once its source has been up for this long.
+const RECOVERED_AFTER: Duration = Duration::from_secs(30);
 
 /// Returns the coordinator name by which every controller recognizes the migrations of the controller `name`.
 pub fn mark_as_controller(name: &str) -> String {
@@ -74,7 +76,7 @@ pub enum Decision {
     Resume,
     /// Continue the running migration as a forced one.
     Force,
-    /// Abort the running migration, whose target is down.
+    /// Abort the running migration, because its target is down or its source has recovered.
     Abort,
 }
 
@@ -125,7 +127,12 @@ pub fn standby_of<'a>(entry: &'a TopicMeta, record: Option<&'a Record>) -> Optio
     if *standby != entry.cluster {
         return Some(standby);
     }
-    let record = record.filter(|record| is_automatic(entry, record))?;
+    // An aborted migration to a cluster that the topic has left before was a failback.
+    let is_aborted_failback = |record: &Record| {
+        record.was_closed
+            && record.past.last().is_some_and(|it| it.id == record.id && it.outcome == PastOutcome::Aborted)
+    };
+    let record = record.filter(|record| is_automatic(entry, record) || is_aborted_failback(record))?;
     match (record.from.as_ref()?, record.to.as_ref()?) {
         (other, here) | (here, other) if here == standby && other != standby => Some(other),
         _ => None,
@@ -173,15 +180,20 @@ impl TopicSituation<'_> {
         let ends = record.from.as_ref().zip(record.to.as_ref()).filter(|_| record.phase.is_before_the_flip());
         let Some((from, to)) = ends.filter(|(from, to)| from != to) else { return otherwise };
         let is_by_controller = record.coordinator.starts_with(CONTROLLER);
+        let is_needless = record.mode == Mode::Forced && self.health(from).observed() >= RECOVERED_AFTER;
         if is_by_controller
             && record.phase != Phase::Cut
-            && self.state(to) == ClusterState::Down
             && self.state(from) == ClusterState::Up
+            && (is_needless || self.state(to) == ClusterState::Down)
         {
             return Decision::Abort;
         }
-        let involves_standby = self.entry.standby.as_ref().is_some_and(|it| it == from || it == to);
-        if record.mode == Mode::Forced || !involves_standby || self.state(from) != ClusterState::Down {
+        let standby = self.entry.standby.as_ref();
+        let is_failback = standby == Some(from) && (is_by_controller || record.was_closed);
+        if record.mode == Mode::Forced
+            || !(standby == Some(to) || is_failback)
+            || self.state(from) != ClusterState::Down
+        {
             return otherwise;
         }
         match self.confirm_outage(to) {
@@ -232,6 +244,7 @@ impl TopicSituation<'_> {
 
     fn is_due_back(&self, home: &ClusterName) -> bool {
         self.entry.standby.as_ref() == Some(&self.entry.cluster)
+            && self.record.is_some_and(|record| is_automatic(self.entry, record))
             && self.policy.failback_after.is_some_and(|after| self.health(home).observed() >= after)
     }
 
@@ -241,5 +254,85 @@ impl TopicSituation<'_> {
 
     fn state(&self, cluster: &ClusterName) -> ClusterState {
         self.health(cluster).state(self.now.monotonic, self.policy.down_after)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        metadata::Format,
+        migration::{
+            FinishedMigration,
+            failover::{Probe, ProbeOutcome},
+        },
+    };
+
+    fn name(name: &str) -> ClusterName {
+        ClusterName::new(name).unwrap()
+    }
+
+    /// Decides about a topic with the standby `b`, after `seconds` in which only `dead` has not responded.
+    fn decision(on: &str, record: &Record, dead: &str, seconds: u64) -> Decision {
+        let mut clusters = BTreeMap::<_, ClusterHealth>::new();
+        for (cluster, second) in
+            ["a", "b", "c"].into_iter().flat_map(|it| (0..seconds).map(move |at| (it, at)))
+        {
+            let outcome = if cluster == dead { ProbeOutcome::TimedOut } else { ProbeOutcome::Responded };
+            let (started, ended) = (Duration::from_secs(second), Duration::from_secs(second + 1));
+            clusters.entry(name(cluster)).or_default().record(Probe { started, ended, outcome });
+        }
+        let mut entry = TopicMeta::new("/zms/topic/t", Format::Json, name(on));
+        entry.standby = Some(name("b"));
+        decide(&TopicSituation {
+            now: Now { monotonic: Duration::from_secs(seconds), unix_ms: 1_000_000 },
+            policy: FailoverPolicy { failback_after: Some(Duration::ZERO), ..FailoverPolicy::default() },
+            rest: Duration::from_secs(60),
+            clusters: &clusters,
+            record: Some(record),
+            entry: &entry,
+            votes: Some(Votes { reachable: 0, unreachable: 1 }),
+        })
+    }
+
+    fn record(from: &str, to: &str, phase: Phase) -> Record {
+        Record { id: "m".to_owned(), phase, from: Some(name(from)), to: Some(name(to)), ..Record::default() }
+    }
+
+    fn ended(from: &str, to: &str, outcome: PastOutcome) -> Record {
+        let past = vec![FinishedMigration { id: "m".to_owned(), outcome, ended_at_ms: 0 }];
+        Record { past, ..record(from, to, Phase::Idle) }
+    }
+
+    #[test]
+    fn a_topic_that_an_operator_moved_to_its_standby_does_not_fail_over() {
+        let moved = ended("a", "b", PastOutcome::Moved);
+        assert_eq!(decision("b", &moved, "b", 5), Decision::Wait(Obstacle::OnStandby(name("b"))));
+    }
+
+    #[test]
+    fn an_aborted_manual_failback_keeps_the_protection_and_is_not_repeated() {
+        let aborted = Record { was_closed: true, ..ended("b", "a", PastOutcome::Aborted) };
+        assert_eq!(decision("b", &aborted, "", 5), Decision::Protected);
+        assert_eq!(decision("b", &aborted, "b", 5), Decision::FailOver(name("a")));
+    }
+
+    #[test]
+    fn a_migration_to_a_third_cluster_is_not_forced() {
+        for from in ["a", "b"] {
+            let running = record(from, "c", Phase::Prepare);
+            assert_eq!(decision(from, &running, from, 5), Decision::Wait(Obstacle::OtherMigration));
+        }
+    }
+
+    #[test]
+    fn a_stalled_failover_is_aborted_once_the_source_has_recovered() {
+        let stalled = Record {
+            mode: Mode::Forced,
+            coordinator: mark_as_controller("one"),
+            ..record("a", "b", Phase::Prepare)
+        };
+        assert_eq!(decision("a", &stalled, "", 5), Decision::Resume);
+        assert_eq!(decision("a", &stalled, "", 30), Decision::Abort);
     }
 }
