@@ -128,6 +128,8 @@ impl Record {
     pub(super) fn without_growth(mut self) -> Self {
         let field = self.others.get(FIELD);
         let last = field.and_then(|field| Self::parse("", field.get("last")?.as_str()?.as_bytes()).ok()?);
+        // An increase replaces only an idle record. Any other is damaged, and restoring it could hold every client.
+        let last = last.filter(|last| !last.is_running());
         self.others.set(FIELD, Some(object!({ "id": self.id.as_str() })));
         Self { past: self.past, others: self.others, closed: self.closed, ..last.unwrap_or_default() }
     }

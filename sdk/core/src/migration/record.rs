@@ -228,6 +228,11 @@ impl Record {
         aborted.map(|past| past.id.clone()).collect()
     }
 
+    /// Returns the number of the next cutover attempt. It wraps, because a repeated number would revive acknowledgements.
+    pub(super) fn next_round(&self) -> u64 {
+        self.round.wrapping_add(1)
+    }
+
     fn read(document: &Document) -> Result<Self, MetaError> {
         let phase = document.text(&PHASE)?;
         let cluster = |key| document.parsed(key, "a cluster name", |text| ClusterName::new(text).ok());

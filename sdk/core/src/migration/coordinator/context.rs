@@ -309,7 +309,7 @@ impl<'a> StepContext<'a> {
     fn is_rewrite(&self, node: &Versioned<TopicMeta>) -> bool {
         node.value.cluster == *self.from
             && node.value.gate.is_none()
-            && node.version == self.migration().topic_version + 1
+            && Some(node.version) == self.migration().topic_version.checked_add(1)
             && !without(Safeguard::TolerateRewrite)
     }
 

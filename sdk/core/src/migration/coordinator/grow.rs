@@ -112,7 +112,7 @@ impl StepContext<'_> {
         if let Some(refusal) = self.request_partitions(growth, true, memory)? {
             return Ok(self.abort_for(refusal, memory));
         }
-        let record = Record { round: self.migration().round + 1, ..self.in_phase(Phase::Fence) };
+        let record = Record { round: self.migration().next_round(), ..self.in_phase(Phase::Fence) };
         let purpose = self.purpose(&format!("pause clients, round {}", record.round));
         Ok(self.commit(purpose, record, vec![self.check_topic()?]))
     }

@@ -41,7 +41,7 @@ impl StepContext<'_> {
             return Ok(wait(Blocker::BackOff { failed, left }));
         }
         self.await_baseline(memory)?;
-        let round = self.migration().round + 1;
+        let round = self.migration().next_round();
         if self.migration().mode == Mode::Fast {
             return self.fast_cutover(Record { round, ..self.in_phase(Phase::Settle) });
         }

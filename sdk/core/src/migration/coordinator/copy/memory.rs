@@ -79,7 +79,7 @@ impl CopyMemory {
     pub(super) fn fits(&self, remainder: u64, hold_limit: Duration) -> bool {
         let is_comparable = |last: Transaction| {
             last.took <= (hold_limit / 4).max(SHORT_TRANSACTION)
-                && remainder <= 2 * last.offsets + REMAINDER_MARGIN
+                && remainder <= last.offsets.saturating_mul(2).saturating_add(REMAINDER_MARGIN)
         };
         remainder == 0 || self.caught_up.is_some_and(is_comparable)
     }
@@ -95,7 +95,8 @@ impl CopyMemory {
 
 /// Sums the offsets by which each partition of `to` is ahead of `from`.
 pub(super) fn distance(from: &[i64], to: &[i64]) -> u64 {
-    from.iter().zip(to).filter_map(|(from, to)| u64::try_from(to - from).ok()).sum()
+    let ahead = from.iter().zip(to).filter(|(from, to)| from < to);
+    ahead.map(|(from, to)| to.abs_diff(*from)).fold(0, u64::saturating_add)
 }
 
 #[cfg(test)]
@@ -117,6 +118,13 @@ mod tests {
         assert!(!fits(4999, 1, 1));
         assert!(!fits(5000, 3, 1));
         assert!(!fits(5000, 1, 50_000));
+    }
+
+    #[test]
+    fn the_distance_saturates() {
+        assert_eq!(distance(&[3, 9], &[5, 1]), 2);
+        assert_eq!(distance(&[i64::MAX], &[i64::MIN]), 0);
+        assert_eq!(distance(&[i64::MIN, 0], &[i64::MAX, 1]), u64::MAX);
     }
 
     #[test]

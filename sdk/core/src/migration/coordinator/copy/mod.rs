@@ -260,7 +260,8 @@ impl StepContext<'_> {
     }
 
     fn claim_copy(&self, copy: HistoryCopy, memory: &mut Memory) -> Step {
-        let copy = HistoryCopy { epoch: copy.epoch + 1, rate: self.copy.rate.or(copy.rate), ..copy };
+        let copy =
+            HistoryCopy { epoch: copy.epoch.wrapping_add(1), rate: self.copy.rate.or(copy.rate), ..copy };
         memory.copy.claiming = Some(copy.epoch);
         let record = self.migration().clone().with_history_copy(Some(copy));
         self.commit(self.purpose("take over the history copy"), record, Vec::new())
