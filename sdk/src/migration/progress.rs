@@ -1,6 +1,6 @@
 //! The progress of a migration, for display and monitoring.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use serde::Serialize;
 use zms_core::{
@@ -235,9 +235,15 @@ fn behind(state: &ObservedState, record: &Record, group: &GroupName) -> Option<u
     let migration::BrokerResponse::Committed(commits) = state.facts.get(&asked)? else { return None };
     let left = offsets.iter().enumerate().map(|(partition, mark)| {
         let position = commits.get(partition).and_then(Option::as_ref).map_or(0, |commit| commit.offset);
-        u64::try_from(mark - position).unwrap_or_default()
+        position..*mark
     });
-    Some(left.sum())
+    Some(count_offsets(left))
+}
+
+/// Returns the total length of the ranges. It saturates, because the registry may store any number as an offset.
+pub(super) fn count_offsets(ranges: impl Iterator<Item = Range<i64>>) -> u64 {
+    let ranges = ranges.filter(|range| !range.is_empty());
+    ranges.map(|range| range.end.abs_diff(range.start)).fold(0, u64::saturating_add)
 }
 
 fn clients(state: &ObservedState, record: Option<&Record>) -> Vec<ClientProgress> {

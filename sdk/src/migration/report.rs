@@ -8,7 +8,10 @@ use zms_core::{
     migration::{CutoverOffsets, Mode, ObservedState, TaskOutcome},
 };
 
-use super::{json, progress::was_skipped};
+use super::{
+    json,
+    progress::{count_offsets, was_skipped},
+};
 
 /// The result of a run. Counts cover the whole migration, and durations only the part that this run observed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,8 +95,7 @@ impl MigrationReport {
 }
 
 fn stragglers(offsets: &CutoverOffsets) -> u64 {
-    let late = offsets.final_to.iter().zip(&offsets.drain_to).map(|(last, mark)| last - mark);
-    late.filter_map(|late| u64::try_from(late).ok()).sum()
+    count_offsets(offsets.drain_to.iter().zip(&offsets.final_to).map(|(cutover, last)| *cutover..*last))
 }
 
 fn milliseconds<S: serde::Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {
@@ -142,5 +144,21 @@ impl fmt::Display for MigrationReport {
             write!(f, ", group {group} was skipped")?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_stored_offsets_can_be_counted() {
+        let count = |drain_to: &[i64], final_to: &[i64]| {
+            let (drain_to, final_to) = (drain_to.to_vec(), final_to.to_vec());
+            stragglers(&CutoverOffsets { drain_to, final_to, ..CutoverOffsets::default() })
+        };
+        assert_eq!(count(&[3, 9], &[5, 1]), 2);
+        assert_eq!(count(&[i64::MAX], &[i64::MIN]), 0);
+        assert_eq!(count(&[i64::MIN, 0], &[i64::MAX, 1]), u64::MAX);
     }
 }
