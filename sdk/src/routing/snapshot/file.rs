@@ -39,12 +39,14 @@ pub(super) fn save(
     changed: &Nodes,
 ) -> io::Result<()> {
     let existing = read(path)?.unwrap_or_default();
-    if !existing.is_empty() && !existing.starts_with(HEAD.as_bytes()) {
-        return Err(io::Error::other("the existing file is not a registry snapshot; choose another path"));
-    }
     let (mut nodes, overlay) = match decode(&existing, registry) {
         Ok(contents) => (contents.nodes, changed),
-        Err(_) => (BTreeMap::new(), adopted),
+        Err(_) if existing.is_empty() || existing.starts_with(HEAD.as_bytes()) => (BTreeMap::new(), adopted),
+        Err(_) => {
+            return Err(io::Error::other(
+                "the existing file is not a registry snapshot; choose another path",
+            ));
+        }
     };
     for (path, node) in overlay {
         match node {
@@ -73,16 +75,26 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
 
 fn decode(bytes: &[u8], registry: &str) -> Result<Contents, String> {
     let Head { format, schema, registry: written_for } =
-        serde_json::from_slice(bytes).map_err(|error| format!("not a snapshot: {error}"))?;
+        serde_json::from_slice(bytes).map_err(|error| format!("not a snapshot: {}", describe(&error)))?;
     if format != FORMAT || schema != SCHEMA {
         return Err(format!("not a snapshot of schema {SCHEMA}"));
     }
     if written_for != registry {
         return Err("it was written for another registry".to_owned());
     }
-    let body: Body<'_> = serde_json::from_slice(bytes).map_err(|error| format!("damaged: {error}"))?;
+    let body: Body<'_> =
+        serde_json::from_slice(bytes).map_err(|error| format!("damaged: {}", describe(&error)))?;
     let nodes = body.nodes.into_iter().map(|(path, entry)| (path.into_owned(), entry.into_node()));
     Ok(Contents { written_at_ms: body.written_at_ms, nodes: nodes.collect() })
+}
+
+/// Omits the value that `serde` quotes in an error of type or range. It has any length, and may be a secret.
+fn describe(error: &serde_json::Error) -> String {
+    let message = error.to_string();
+    if error.is_data() && !message.starts_with("missing field") {
+        return format!("unexpected value at line {} column {}", error.line(), error.column());
+    }
+    message
 }
 
 /// The file as written. The field order makes it start with [`HEAD`].
@@ -251,6 +263,27 @@ mod tests {
         let node = r#"{"format":"zms-registry-snapshot","schema":1,"registry":"r1","writtenAtMs":1,"nodes":{"/x":{}}}"#;
         fs::write(&path, node).unwrap();
         assert!(load(&path, "r1").unwrap_err().starts_with("damaged: missing field"));
+    }
+
+    #[test]
+    fn an_error_does_not_quote_the_file() {
+        let entry = format!(r#"{HEAD},"schema":1,"registry":"r1","nodes":{{"/x":"password=hunter2"}}}}"#);
+        for text in [r#""hunter2""#, r#"{"schema":"hunter2"}"#, &entry] {
+            let reason = decode(text.as_bytes(), "r1").unwrap_err();
+            assert!(reason.contains("unexpected value at line 1") && !reason.contains("hunter2"), "{reason}");
+        }
+    }
+
+    #[test]
+    fn a_reformatted_snapshot_is_still_updated() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("snapshot.json");
+        save_one(&path).unwrap();
+        let json: serde_json::Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+        fs::write(&path, format!("{json:#}")).unwrap();
+        let nodes = Nodes::from([("/t/y".into(), Some(node("b", 2)))]);
+        save(&path, "r1", 2, &nodes, &nodes).unwrap();
+        assert_eq!(load(&path, "r1").unwrap().nodes.into_keys().collect::<Vec<_>>(), ["/t/x", "/t/y"]);
     }
 
     #[test]
