@@ -81,8 +81,12 @@ pub enum ConfigFault {
 }
 
 impl ConfigFault {
-    /// Escapes unprintable characters from the file, which could control a terminal or forge a log line.
-    pub(super) fn escape_controls(&mut self) {
+    /// Escapes unprintable characters from the file, which could control a terminal or forge a log line, and shortens
+    /// long text.
+    pub(super) fn make_printable(&mut self) {
+        if let Self::Value { value, .. } = self {
+            shorten(value, MAX_VALUE_BYTES);
+        }
         let texts = match self {
             Self::Unreadable { file: place, reason } | Self::Syntax { place, reason } => vec![place, reason],
             Self::Unknown { place, key, hint } => vec![place, key, hint],
@@ -97,6 +101,20 @@ impl ConfigFault {
                     _ => text.extend(char.escape_debug()),
                 }
             }
+            shorten(text, MAX_TEXT_BYTES);
         }
+    }
+}
+
+const MAX_VALUE_BYTES: usize = 256;
+/// Fits the longest list of valid settings.
+const MAX_TEXT_BYTES: usize = 1024;
+
+/// Removes the middle, because a place ends with its line number and a reason with the accepted values.
+fn shorten(text: &mut String, max_bytes: usize) {
+    if text.len() > max_bytes {
+        let start = (0..=max_bytes / 2).rfind(|at| text.is_char_boundary(*at)).unwrap_or(0);
+        let end = (text.len() - max_bytes / 2..).find(|at| text.is_char_boundary(*at)).unwrap_or(start);
+        text.replace_range(start..end, "…");
     }
 }

@@ -157,7 +157,7 @@ impl<'a> ConfigSource<'a> {
     pub(crate) fn finish(mut self) -> Result<(), ConfigError> {
         let unknown: Vec<ConfigFault> = self.entries.iter().map(|entry| self.unknown(entry)).collect();
         self.faults.extend(unknown);
-        self.faults.iter_mut().for_each(ConfigFault::escape_controls);
+        self.faults.iter_mut().for_each(ConfigFault::make_printable);
         if self.faults.is_empty() { Ok(()) } else { Err(ConfigError { faults: self.faults }) }
     }
 

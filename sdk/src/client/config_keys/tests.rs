@@ -141,6 +141,19 @@ fn a_client_certificate_needs_its_key_and_the_ca() {
 }
 
 #[test]
+fn long_keys_and_values_are_shortened_in_errors() {
+    let long = "é".repeat(5000);
+    for (file, end) in [
+        (format!("resolve_timeout = 'x{long}'"), "from 0ms to 1h"),
+        (format!("['{long}']\nx = 1"), "consumer and group.NAME"),
+        (format!("[producer.properties]\n'linger.ms' = '{long}'"), "expected a number"),
+    ] {
+        let errors = refused(&file, &[]);
+        assert!(errors[0].len() < 1200 && errors[0].contains('…') && errors[0].ends_with(end), "{errors:?}");
+    }
+}
+
+#[test]
 fn a_password_is_never_shown() {
     for file in [
         "[zookeeper]\nauth = 'hunter2'",
