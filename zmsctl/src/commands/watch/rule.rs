@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr, time::Duration};
 
 use zms_sdk::{GroupName, TopicName};
 
-use crate::{metrics::Kind, pattern::has_wildcard, time::parse_duration};
+use crate::{metrics::Kind, output::text::sanitize, pattern::has_wildcard, time::parse_duration};
 
 /// An alert rule.
 #[derive(Debug, Clone, PartialEq)]
@@ -91,8 +91,9 @@ pub(super) struct ParseError {
 impl fmt::Display for ParseError {
     /// Prints the rule with a caret under the error.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let before = self.rule[..self.at].chars().count();
-        write!(f, "\n  {}\n  {:before$}^ expected {}", self.rule, "", self.expected)
+        // A formatting width would panic above 65,535.
+        let indent = " ".repeat(self.rule[..self.at].chars().count());
+        write!(f, "\n  {}\n  {indent}^ expected {}", sanitize(&self.rule), self.expected)
     }
 }
 
@@ -167,7 +168,8 @@ impl<'a> Parser<'a> {
         let start = self.skip_blanks();
         let name = self.word(|char| char != ')').trim_end().to_owned();
         let is_name = if is_topic { TopicName::new(&name).is_ok() } else { GroupName::new(&name).is_ok() };
-        if !is_name && !has_wildcard(&name) {
+        let is_pattern = has_wildcard(&name) && !name.contains(char::is_control);
+        if !is_name && !is_pattern {
             return Err(self.unexpected(start, format!("the name of {what}")));
         }
         self.one_of(&[(")", ())], || ")".to_owned())?;
@@ -262,6 +264,14 @@ mod tests {
     }
 
     #[test]
+    fn any_rule_can_be_shown_in_an_error() {
+        let shown = |rule: &str| rule.parse::<Rule>().unwrap_err().to_string();
+        assert!(shown("lag\u{1b}[2J").starts_with("\n  lag\u{fffd}[2J\n     ^ expected"));
+        let indent = " ".repeat(70_000);
+        assert!(shown(&format!("{indent}x")).contains(&format!("\n  {indent}^ expected")));
+    }
+
+    #[test]
     fn errors_point_at_the_offending_token() {
         for (rule, at, expected) in [
             ("", 0, "one of lag, age,"),
@@ -269,6 +279,7 @@ mod tests {
             ("lag billing > 1", 4, "( and a group"),
             ("lag() > 1", 4, "the name of a group"),
             ("send_rate(a b) > 1", 10, "the name of a topic"),
+            ("lag(*\u{1b}) > 1", 4, "the name of a group"),
             ("lag(billing > 1", 15, ")"),
             ("lag(billing) 1", 13, "one of > >= < <="),
             ("lag(billing) > many for 2m", 15, "a number"),
