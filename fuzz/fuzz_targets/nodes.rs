@@ -3,7 +3,11 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use zms_core::{metadata::{ClusterMeta, GrayRelease, GroupMeta, TopicMeta, ChangeId, name::ClusterName}, migration::MigrationRecord, routing::resolve::{cluster_spec, group_target, topic_target}};
+use zms_core::{
+    metadata::{ChangeId, ClusterMeta, GrayRelease, GroupMeta, TopicMeta, name::ClusterName},
+    migration::MigrationRecord,
+    routing::resolve::{cluster_spec, group_target, topic_target},
+};
 
 fuzz_target!(|data: &[u8]| {
     let record = MigrationRecord::parse("/r", data).ok().flatten();

@@ -1,0 +1,57 @@
+//! Reads the input as a service's configuration file. That validates Kafka properties with librdkafka, but opens no client
+//! and resolves no reference to a secret.
+#![no_main]
+
+use std::fs;
+
+use libfuzzer_sys::{fuzz_mutator, fuzz_target};
+use toml::de::{DeTable, DeValue};
+use zms_core::metadata::property::is_secret;
+use zms_fuzz::{SECRET, assert_one_line, temporary_file};
+use zms_sdk::ZmsBuilder;
+
+fuzz_mutator!(|data: &mut [u8], size: usize, max: usize, seed: u32| {
+    zms_fuzz::mutate(data, size, max, seed)
+});
+
+fuzz_target!(|data: &[u8]| {
+    let path = temporary_file();
+    fs::write(&path, data).expect("a writable temporary directory");
+    let shown = match ZmsBuilder::from_config(&path) {
+        Ok(builder) => format!("{builder:?}"),
+        Err(error) => {
+            assert!(!error.faults().is_empty());
+            error.faults().iter().for_each(|fault| assert_one_line(fault, 4096));
+            format!("{error} {error:?}")
+        }
+    };
+    // The harness cannot locate the secret in a UTF-16 file.
+    if let Some(text) = shown.contains(SECRET).then(|| str::from_utf8(data).ok()).flatten() {
+        let table = DeTable::parse(text.trim_start_matches('\u{feff}'));
+        let is_public = table.is_ok_and(|table| may_show(&DeValue::Table(table.into_inner()), ""));
+        assert!(is_public, "shows a secret: {shown}");
+    }
+});
+
+/// Returns `true` if [`SECRET`] occurs in a key, or in a value that is no password.
+fn may_show(value: &DeValue<'_>, path: &str) -> bool {
+    match value {
+        DeValue::Table(table) => table.iter().any(|(key, value)| {
+            let key = key.get_ref();
+            key.contains(SECRET) || may_show(value.get_ref(), &format!("{path}.{key}"))
+        }),
+        DeValue::Array(values) => values.iter().any(|value| may_show(value.get_ref(), path)),
+        DeValue::String(text) => text.contains(SECRET) && !is_password(path, text),
+        _ => false,
+    }
+}
+
+fn is_password(path: &str, text: &str) -> bool {
+    match path {
+        // The user's name comes first, and is no secret.
+        ".zookeeper.auth" | ".zookeeper.sasl" => {
+            text.split_once(':').is_none_or(|(user, _)| !user.contains(SECRET))
+        }
+        _ => path.split_once(".properties.").is_some_and(|(_, name)| is_secret(name)),
+    }
+}
