@@ -21,6 +21,7 @@ pub struct MigrationOptions {
     hold_limit: Duration,
     pub(super) overrides: SafetyOverrides,
     pub(super) moves_linked_topics: bool,
+    pub(super) is_checked_in_advance: bool,
     pub(super) precondition: Option<Precondition>,
 }
 
@@ -53,6 +54,7 @@ impl MigrationOptions {
             hold_limit: Duration::from_millis(Record::DEFAULT_HOLD_LIMIT_MS),
             overrides: SafetyOverrides::default(),
             moves_linked_topics: true,
+            is_checked_in_advance: false,
             precondition: None,
         }
     }
@@ -118,6 +120,12 @@ impl MigrationOptions {
     /// Lets the topic migrate without the other topics of its groups.
     pub(super) fn without_linked_topics(mut self) -> Self {
         self.moves_linked_topics = false;
+        self
+    }
+
+    /// Limits the preflight to what an outage can have changed, because sends are waiting.
+    pub(super) fn checked_in_advance(mut self) -> Self {
+        self.is_checked_in_advance = true;
         self
     }
 

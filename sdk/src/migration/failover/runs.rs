@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 use zms_core::{
     metadata::name::TopicName,
-    migration::{Mode, Phase, SafetyOverrides, failover::Decision},
+    migration::{Mode, SafetyOverrides, failover::Decision},
 };
 
 use super::{status::Events, topics::Topic};
@@ -59,18 +59,8 @@ impl Runs {
         Self { migrator, running: BTreeMap::new(), failures: BTreeMap::new() }
     }
 
-    /// Reports the cutovers and the runs that have ended since the last call.
+    /// Reports the runs that have ended since the last call.
     pub(super) async fn collect(&mut self, events: &mut Events) {
-        for (topic, run) in &mut self.running {
-            let progress = run.handle.progress();
-            if !run.has_cut_over && matches!(progress.phase, Phase::Drain | Phase::Closing) {
-                run.has_cut_over = true;
-                if let Some(to) = progress.to.filter(|_| run.decision != Decision::Abort) {
-                    events
-                        .push(Some(topic), format!("producers send to {to}; draining the previous cluster"));
-                }
-            }
-        }
         let ended = self.running.iter().filter(|(_, run)| run.handle.is_finished());
         for topic in ended.map(|(topic, _)| topic.clone()).collect::<Vec<_>>() {
             let Some(run) = self.running.remove(&topic) else { continue };
@@ -97,6 +87,17 @@ impl Runs {
 
     /// Starts and stops runs so that they match the decisions. A topic that is not listed loses its run.
     pub(super) fn apply(&mut self, decisions: &[(Topic, Decision)], events: &mut Events) {
+        for (topic, _) in decisions.iter().filter(|(topic, _)| topic.has_cut_over()) {
+            let Some(run) = self.running.get_mut(&topic.name) else { continue };
+            let to = topic.record().and_then(|record| record.to.as_ref());
+            let is_news = !std::mem::replace(&mut run.has_cut_over, true) && run.decision != Decision::Abort;
+            if let Some(to) = to.filter(|_| is_news) {
+                events.push(
+                    Some(&topic.name),
+                    format!("producers send to {to}; draining the previous cluster"),
+                );
+            }
+        }
         let wanted: BTreeMap<_, _> = decisions.iter().map(|(topic, it)| (&topic.name, it)).collect();
         self.failures.retain(|topic, failure| wanted.get(topic) == Some(&&failure.decision));
         self.running.retain(|topic, run| match wanted.get(topic) {
@@ -111,8 +112,7 @@ impl Runs {
         let mut starting = self.running.values().filter(|run| run.is_starting()).count();
         for (topic, decision) in decisions {
             let is_early = self.failures.get(&topic.name).is_some_and(|it| Instant::now() < it.retry_at);
-            let has_cut_over =
-                topic.record().is_some_and(|it| it.is_running() && !it.phase.is_before_the_flip());
+            let has_cut_over = topic.has_cut_over();
             if is_early
                 || self.running.contains_key(&topic.name)
                 || (!has_cut_over && starting >= MAX_STARTING)
@@ -143,7 +143,9 @@ impl Runs {
                 .resume(&topic.name, SafetyOverrides { source_is_dead, ..SafetyOverrides::default() })
         };
         Some(match decision {
-            Decision::FailOver(to) => start(MigrationOptions::to(to.clone()).mode(Mode::Forced)),
+            Decision::FailOver(to) => {
+                start(MigrationOptions::to(to.clone()).mode(Mode::Forced).checked_in_advance())
+            }
             Decision::FailBack(to) => start(MigrationOptions::to(to.clone())),
             Decision::Resume => resume(false),
             Decision::Force => resume(true),

@@ -31,6 +31,10 @@ impl Topic {
         self.record.as_ref().map(|record| &record.value)
     }
 
+    pub(super) fn has_cut_over(&self) -> bool {
+        self.record().is_some_and(|record| record.is_running() && !record.phase.is_before_the_flip())
+    }
+
     /// Counts the producers' reports about the topic's cluster.
     pub(super) async fn votes(&self, registry: &SharedRegistry) -> Result<Votes, RegistryError> {
         Ok(Votes::count(

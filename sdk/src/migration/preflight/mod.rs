@@ -21,7 +21,7 @@ mod transactions;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::{BoxFuture, join, join_all};
 use tokio::sync::{OnceCell, watch};
 use zms_core::{
     metadata::name::TopicName,
@@ -36,6 +36,11 @@ use super::{error::MigrationError, inventory::ScanCache, options::MigrationOptio
 
 /// Runs every check that queries the brokers, concurrently. The results keep this order.
 async fn run_checks(context: &Context<'_>) -> Vec<Check> {
+    if context.options.is_checked_in_advance {
+        let (java, replicas) =
+            join(java_entries::checks(context), context.if_inspectable(replicas::checks(context))).await;
+        return [java, replicas].concat();
+    }
     // The effect on unregistered producers depends on the fence, so it is chosen first.
     let fence = fence::checks(context).await;
     let checks: Vec<BoxFuture<'_, Vec<Check>>> = vec![
