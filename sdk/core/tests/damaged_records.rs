@@ -1,6 +1,5 @@
 //! Checks the coordinator's steps on records that parse, but hold values that no coordinator writes.
-
-#![cfg(test)]
+#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::time::Duration;
 
@@ -48,6 +47,7 @@ fn answered(query: BrokerQuery) -> (BrokerQuery, BrokerResponse) {
         BrokerQuery::Topic { .. } => {
             BrokerResponse::Topic(Some(TopicFacts { partitions: 1, ..TopicFacts::default() }))
         }
+        BrokerQuery::Identity { cluster } => BrokerResponse::Identity(cluster.to_string()),
         BrokerQuery::Ends { .. } => BrokerResponse::Ends(vec![PartitionEnds::default()]),
         BrokerQuery::Access { .. } => BrokerResponse::Access(TopicAccess::Unchecked),
         BrokerQuery::Writes { .. } => BrokerResponse::Writes(WriteState::Open { previous: None }),
