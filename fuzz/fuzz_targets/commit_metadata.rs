@@ -108,7 +108,7 @@ fn check_tracker(start: i64, done: &DoneSet, limit: usize) {
         );
         match delivered {
             Delivered::Accepted if offset % 2 == 0 => {
-                assert_eq!(tracker.complete(offset), Completed::Counted)
+                assert_eq!(tracker.complete(offset), Completed::Counted);
             }
             Delivered::Accepted => unfinished.push(offset),
             _ => {}

@@ -9,6 +9,7 @@ use zms_core::{
     metadata::MetaError,
     migration::{
         CutoverOffsets, GroupRecord, History, Phase, Record,
+        failover::ProducerReport,
         registration::{RegistrationData, RegistrationName, parse_acked_ranges},
     },
 };
@@ -77,6 +78,11 @@ fn check_registration(data: &[u8]) {
         assert!(encoded.len() <= data.len() + 64, "{} bytes became {}", data.len(), encoded.len());
         assert_eq!(RegistrationData::parse(encoded.as_bytes()), Some(registration));
         assert_eq!(parse_acked_ranges(encoded.as_bytes()), ranges);
+        if let Some(report) = ProducerReport::parse(data) {
+            let reported = report.added_to(encoded.as_bytes()).expect("the report fits");
+            assert_eq!(ProducerReport::parse(reported.as_bytes()), Some(report));
+            assert_eq!(RegistrationData::parse(reported.as_bytes()), RegistrationData::parse(data));
+        }
     }
     if let Ok(text) = str::from_utf8(data) {
         let name = RegistrationName::parse(text);

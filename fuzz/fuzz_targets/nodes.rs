@@ -45,8 +45,9 @@ fn check_topic(mut topic: TopicMeta, data: &[u8]) {
         None => Some(GrayRelease { addresses: vec!["10.0.0.1".to_owned()], cluster: name("gray") }),
     };
     topic.cluster = name("new");
+    topic.standby = topic.standby.is_none().then(|| name("standby"));
     let read = TopicMeta::parse("/t", &topic.encode()).expect("readable").expect("not empty");
-    assert_eq!((read.cluster, read.gate), (topic.cluster, topic.gate));
+    assert_eq!((read.cluster, read.gate, read.standby), (topic.cluster, topic.gate, topic.standby));
     assert_eq!((read.statistics, read.producer), (topic.statistics, topic.producer));
 }
 
