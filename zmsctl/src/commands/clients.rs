@@ -20,7 +20,7 @@ const COLUMNS: &[&str] = &["role", "of", "ip", "instance", "version", "started",
 const PIPELINED: usize = 64;
 
 /// Lists the clients of all topics and groups by default.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Args)]
 pub(crate) struct ClientsArgs {
     /// List the producers of this topic.
     #[arg(long)]
@@ -31,8 +31,15 @@ pub(crate) struct ClientsArgs {
 }
 
 impl ClientsArgs {
-    pub(crate) async fn run(self, admin: &Admin) -> Result<View, CommandError> {
-        let rows = self.rows(admin).await?;
+    pub(crate) async fn run(mut self, admin: &Admin) -> Result<View, CommandError> {
+        let all = self.topic.is_empty() && self.group.is_empty();
+        if all {
+            let topics = admin.topics().await?;
+            let groups = admin.group_entries().await?;
+            self.topic = topics.iter().filter_map(|entry| TopicName::new(&entry.name).ok()).collect();
+            self.group = groups.iter().filter_map(|entry| GroupName::new(&entry.name).ok()).collect();
+        }
+        let rows = rows(admin, &self.topic, &self.group, all).await?;
         let legacy = rows.iter().filter(|row| row["moves"] != TAKES_PART).count() as u64;
         if legacy > 0 {
             note(&format!(
@@ -43,35 +50,29 @@ impl ClientsArgs {
         }
         Ok(View::Many { columns: COLUMNS, rows })
     }
-
-    /// Returns one row for each client, producers first.
-    pub(crate) async fn rows(mut self, admin: &Admin) -> Result<Vec<Value>, CommandError> {
-        let all = self.topic.is_empty() && self.group.is_empty();
-        if all {
-            let topics = admin.topics().await?;
-            let groups = admin.group_entries().await?;
-            self.topic = topics.iter().filter_map(|entry| TopicName::new(&entry.name).ok()).collect();
-            self.group = groups.iter().filter_map(|entry| GroupName::new(&entry.name).ok()).collect();
-        }
-        let mut rows = Vec::new();
-        for topics in self.topic.chunks(PIPELINED) {
-            for (topic, clients) in
-                topics.iter().zip(join_all(topics.iter().map(|it| admin.producers(it))).await)
-            {
-                collect(&mut rows, "producer", topic.as_str(), clients, all)?;
-            }
-        }
-        for groups in self.group.chunks(PIPELINED) {
-            for (group, clients) in
-                groups.iter().zip(join_all(groups.iter().map(|it| admin.members(it))).await)
-            {
-                collect(&mut rows, "member", group.as_str(), clients, all)?;
-            }
-        }
-        Ok(rows)
-    }
 }
 
+/// Returns one row for each client, producers first.
+pub(crate) async fn rows(
+    admin: &Admin,
+    topics: &[TopicName],
+    groups: &[GroupName],
+    skips_missing: bool,
+) -> Result<Vec<Value>, CommandError> {
+    let mut rows = Vec::new();
+    for topics in topics.chunks(PIPELINED) {
+        for (topic, clients) in topics.iter().zip(join_all(topics.iter().map(|it| admin.producers(it))).await)
+        {
+            collect(&mut rows, "producer", topic.as_str(), clients, skips_missing)?;
+        }
+    }
+    for groups in groups.chunks(PIPELINED) {
+        for (group, clients) in groups.iter().zip(join_all(groups.iter().map(|it| admin.members(it))).await) {
+            collect(&mut rows, "member", group.as_str(), clients, skips_missing)?;
+        }
+    }
+    Ok(rows)
+}
 /// The `migration_support` value of a client that supports the migration protocol.
 const TAKES_PART: &str = "takes part";
 
@@ -83,16 +84,16 @@ fn migration_support(client: &LiveClient) -> &'static str {
     }
 }
 
-/// Appends the clients of one entry. When listing `all` entries, skips one that was removed concurrently.
+/// Appends the clients of one entry. `skips_missing` ignores one that was removed concurrently.
 fn collect(
     rows: &mut Vec<Value>,
     role: &str,
     name: &str,
     clients: Result<Vec<LiveClient>, AdminError>,
-    all: bool,
+    skips_missing: bool,
 ) -> Result<(), CommandError> {
     let clients = match clients {
-        Err(AdminError::Missing { .. }) if all => Vec::new(),
+        Err(AdminError::Missing { .. }) if skips_missing => Vec::new(),
         clients => clients?,
     };
     rows.extend(clients.iter().map(|client| row(role, name, client)));

@@ -116,7 +116,10 @@ pub(super) struct Controller {
 
 /// The last successful result of one collector.
 #[derive(Default)]
-pub(super) struct Source<T>(Mutex<SourceState<T>>);
+pub(super) struct Source<T> {
+    state: Mutex<SourceState<T>>,
+    has_run: watch::Sender<bool>,
+}
 
 #[derive(Default)]
 struct SourceState<T> {
@@ -145,7 +148,12 @@ pub(super) struct Freshness {
 
 impl<T> Source<T> {
     pub(super) fn get(&self) -> Arc<T> {
-        Arc::clone(&self.0.lock().data)
+        Arc::clone(&self.state.lock().data)
+    }
+
+    /// The error of the last round, if it has failed.
+    pub(super) fn error(&self) -> Option<String> {
+        self.state.lock().error.clone()
     }
 
     /// `next_in` is the expected time until the next result.
@@ -153,16 +161,23 @@ impl<T> Source<T> {
         let update = Update { at: Instant::now(), unix_ms: now_ms(), stale_after: next_in * 2 + GRACE };
         let state = SourceState { data: Arc::new(data), update: Some(update), error: None };
         // The old data is freed after the lock is released.
-        let _old = std::mem::replace(&mut *self.0.lock(), state);
+        let _old = std::mem::replace(&mut *self.state.lock(), state);
+        self.has_run.send_replace(true);
     }
 
     /// Keeps the data, and marks it as stale.
     pub(super) fn fail(&self, error: String) {
-        self.0.lock().error = Some(error);
+        self.state.lock().error = Some(error);
+        self.has_run.send_replace(true);
+    }
+
+    /// Waits until a round has ended, with or without success.
+    pub(super) async fn first_round(&self) {
+        let _ = self.has_run.subscribe().wait_for(|has_run| *has_run).await;
     }
 
     fn freshness(&self, now: Instant, is_reachable: bool) -> Freshness {
-        let state = self.0.lock();
+        let state = self.state.lock();
         let age = |update: Update| now.saturating_duration_since(update.at);
         let is_current = state.update.is_some_and(|update| age(update) <= update.stale_after);
         Freshness {

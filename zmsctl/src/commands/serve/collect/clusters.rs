@@ -1,4 +1,4 @@
-//! Probes every cluster of the registry, including those that the failover controller has no interest in.
+//! Probes every cluster of the registry, so that samples can leave out one that is down.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

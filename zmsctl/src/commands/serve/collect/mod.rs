@@ -1,5 +1,6 @@
 //! Refreshes the store in the background. Each source has its own loop, so that a timeout in one delays no other.
 
+mod clients;
 mod clusters;
 mod controller;
 mod migrations;
@@ -26,7 +27,7 @@ use zms_sdk::{admin::Admin, spi::SharedRegistry};
 
 use super::store::{Source, Store};
 use crate::{
-    commands::{clients::ClientsArgs, doctor},
+    commands::doctor,
     context::Context,
     error::CommandError,
     metrics::{StatsReader, WindowArgs},
@@ -107,6 +108,8 @@ impl Collectors {
                 join!(self.list_clients(), self.list_migrations(), self.find_blockers());
             }
             Job::Findings => {
+                // In a large registry, the checks would delay the first list of topics.
+                self.store.traffic.first_round().await;
                 let findings = async || doctor::merged_findings(&self.context).await;
                 self.repeat(&self.store.findings, Schedule::FINDINGS, findings).await;
             }
@@ -115,18 +118,6 @@ impl Collectors {
 
     pub(super) async fn close(&self, limit: Duration) {
         let _ = timeout(limit, async { join!(self.replace_statistics(None), self.context.close()) }).await;
-    }
-
-    async fn list_clients(&self) {
-        let clients = async || {
-            let mut rows = ClientsArgs::default().rows(&self.admin().await?).await?;
-            for row in rows.iter_mut().filter_map(Value::as_object_mut) {
-                // A client can write anything there, at any length.
-                row.shift_remove("data");
-            }
-            Ok(rows)
-        };
-        self.repeat(&self.store.clients, Schedule::CLIENTS, clients).await;
     }
 
     async fn registry(&self) -> Result<SharedRegistry, CommandError> {

@@ -14,7 +14,10 @@ use crate::{
     commands::{
         serve::{
             history::{Sample, Subject},
-            store::{ClusterState, Totals, Traffic},
+            store::{
+                ClusterState::{self, Down, Failing},
+                Totals, Traffic,
+            },
         },
         top::{Snapshot, Tables},
     },
@@ -28,6 +31,7 @@ const NO_STATISTICS: &str = "failures and latency need the statistics topics (se
 
 impl Collectors {
     pub(super) async fn sample_traffic(&self) {
+        self.store.clusters.first_round().await;
         let mut sampler = None;
         let round = async || {
             let traffic = self.traffic(&mut sampler).await;
@@ -42,11 +46,13 @@ impl Collectors {
 
     async fn traffic(&self, sampler: &mut Option<(Sampler, Arc<Brokers>)>) -> Result<Traffic, CommandError> {
         let (registry, admin) = (self.registry().await?, self.admin().await?);
+        // The first sample does not wait for a second probe, because the page is empty until then.
+        let skipped: &[_] = if sampler.is_none() { &[Down, Failing] } else { &[Down] };
         let (sampler, brokers) = sampler.get_or_insert_with(|| {
             let brokers = Arc::new(Brokers::new(admin, self.context.timeout()));
             (Sampler::new(registry, Arc::clone(&brokers), self.window), brokers)
         });
-        brokers.skip(self.down_clusters());
+        brokers.skip(self.clusters_in(skipped));
         let snapshot = Snapshot::collect(sampler, "").await?;
 
         let (stats, problems) = if let Some(reader) = &*self.statistics.lock() {
@@ -67,13 +73,12 @@ impl Collectors {
         Ok(Traffic { topics, groups, totals, problems })
     }
 
-    fn down_clusters(&self) -> HashMap<ClusterName, Unknown> {
+    fn clusters_in(&self, states: &[ClusterState]) -> HashMap<ClusterName, Unknown> {
         let clusters = self.store.clusters.get();
-        let down =
-            clusters.iter().filter(|cluster| cluster.state == ClusterState::Down).filter_map(|cluster| {
-                let reason = format!("cluster {} is down, so its offsets are unknown", cluster.name);
-                Some((ClusterName::new(&cluster.name).ok()?, CommandError::Unavailable(reason).into()))
-            });
+        let down = clusters.iter().filter(|cluster| states.contains(&cluster.state)).filter_map(|cluster| {
+            let reason = format!("cluster {} does not answer, so its offsets are unknown", cluster.name);
+            Some((ClusterName::new(&cluster.name).ok()?, CommandError::Unavailable(reason).into()))
+        });
         down.collect()
     }
 

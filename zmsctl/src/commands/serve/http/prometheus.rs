@@ -72,6 +72,9 @@ fn failover(out: &mut Exposition, controller: &Controller) {
     let Some(is_leader) = controller.summary["isLeader"].as_bool() else { return };
     out.gauge("controller_leader", "1 if this process is the elected failover controller.")
         .sample(&[], is_leader);
+    if !controller.summary["registryError"].is_null() {
+        return;
+    }
     let mut gauge = out.gauge("topic_failover", "1 for each topic that has a standby, with its state.");
     for (topic, fields) in &controller.topics {
         let [cluster, standby, state] = ["cluster", "standby", "failover"].map(|key| text(&fields[key]));

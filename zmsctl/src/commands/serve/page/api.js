@@ -13,6 +13,7 @@
  * @property {boolean} isLeader
  * @property {boolean} dryRun
  * @property {string[]} candidates
+ * @property {string | null} registryError
  * @property {(Health & { forMs: number })[]} clusters
  * @property {ControllerEvent[]} events
  *

@@ -63,11 +63,11 @@ const STRETCHED = { viewBox: `0 0 ${SIZE} ${SIZE}`, preserveAspectRatio: 'none' 
 /** @param {(number | null)[]} values */
 const highest = (values) => values.reduce((/** @type {number} */ max, value) => Math.max(max, value ?? 0), 0);
 
-/** @type {(values: (number | null)[], colour: string) => Element} */
-export const sparkline = (values, colour) =>
+/** @param {(number | null)[]} values */
+export const sparkline = (values) =>
   svg(
     'svg',
-    { class: `spark ${colour}`, 'aria-hidden': 'true', ...STRETCHED },
+    { class: 'spark', 'aria-hidden': 'true', ...STRETCHED },
     paths(values, (index) => index / Math.max(values.length - 1, 1), highest(values) || 1),
   );
 

@@ -3,7 +3,7 @@
 import { getHistory, getPage } from './api.js';
 import { chart } from './chart.js';
 import { href, html } from './dom.js';
-import { colour, empty, number, panel } from './format.js';
+import { empty, number, panel } from './format.js';
 import { events } from './overview.js';
 import { CLIENTS, GROUPS, migration, TOPICS, table } from './table.js';
 
@@ -25,10 +25,20 @@ const excerpt = (title, columns, page, status, all) =>
     page.matched > page.rows.length && html('a', { class: 'more', href: all }, `All ${number(page.matched)} →`),
   );
 
-/** @type {(title: string, key: 'rate' | 'lag', history: History, cluster: string | null, status: Status) => Element} */
-function historyPanel(title, key, { timesMs, series }, cluster, status) {
-  const lines = series.map((it) => ({ name: it.name, colour: colour(status, cluster), values: it[key] }));
-  return panel(title, status.freshness.traffic, chart(title, timesMs, lines, []));
+/** @type {(title: string, key: 'rate' | 'lag', history: History, status: Status) => Element} */
+function historyPanel(title, key, { timesMs, series }, status) {
+  const lines = series.map((it) => ({ name: it.name, colour: '', values: it[key] }));
+  const own = status.controller?.events.filter((event) => series.some((it) => it.name === event.topic)) ?? [];
+  return panel(
+    title,
+    status.freshness.traffic,
+    chart(
+      title,
+      timesMs,
+      lines,
+      own.map((event) => event.atMs),
+    ),
+  );
 }
 
 /** @type {View} */
@@ -48,7 +58,7 @@ export async function topic({ name = '' }, status) {
   return () => [
     excerpt(`Topic ${name}`, TOPICS, entry, status, ''),
     ...migrations.rows.map((it) => panel('Running migration', migrations.freshness, migration(it, status))),
-    historyPanel('Messages per second', 'rate', history, row.cluster, status),
+    historyPanel('Messages per second', 'rate', history, status),
     excerpt('Consumer groups', GROUPS, groups, status, href('groups', ofGroups)),
     excerpt('Producers', CLIENTS, clients, status, href('clients', ofClients)),
     own.length > 0 && panel('Failover events', null, events(own)),
@@ -70,8 +80,8 @@ export async function group({ name = '' }, status) {
     html(
       'div',
       { class: 'pair' },
-      historyPanel('Messages per second', 'rate', history, row.cluster, status),
-      historyPanel('Lag', 'lag', history, row.cluster, status),
+      historyPanel('Messages per second', 'rate', history, status),
+      historyPanel('Lag', 'lag', history, status),
     ),
     excerpt('Consumers', CLIENTS, clients, status, href('clients', ofClients)),
   ];

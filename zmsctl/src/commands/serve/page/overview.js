@@ -49,10 +49,16 @@ export function events(all) {
 /** @param {Status} status */
 function failover({ controller, failover: states }) {
   if (!controller) return panel('Failover', null, empty('The controller has no status yet.'));
-  const { leader, isLeader, dryRun, candidates } = controller;
-  const role = leader ? `${leader} is in charge${isLeader ? ' (this process)' : ''}` : 'No controller is in charge';
+  const { leader, isLeader, dryRun, candidates, registryError } = controller;
+  const role = leader ? `Leader: ${leader}${isLeader ? ' (this process)' : ''}` : 'No controller is elected';
   const counts = Object.entries(states).map(([state, count]) =>
-    html('a', { href: href('topics', { failover: state }) }, html('b', {}, number(count)), ' ', badge(state)),
+    html(
+      'a',
+      { class: 'count', href: href('topics', { failover: state }) },
+      html('b', {}, number(count)),
+      ' ',
+      badge(state),
+    ),
   );
   const none = html('span', {}, prose('No topic has a standby. `zmsctl topic set TOPIC --standby CLUSTER` sets one.'));
   return panel(
@@ -60,6 +66,7 @@ function failover({ controller, failover: states }) {
     null,
     html('div', { class: 'title' }, counts.length > 0 ? counts : none, dryRun && badge('dry run')),
     html('small', {}, `${role} · ${plural(candidates.length, 'candidate')}`),
+    registryError && html('p', {}, badge('stale'), ` The controller cannot read the registry: ${registryError}`),
     events(controller.events),
   );
 }

@@ -2,7 +2,7 @@
 
 import { sparkline } from './chart.js';
 import { entryLink, html } from './dom.js';
-import { badge, clusterLink, colour, duration, number, prose } from './format.js';
+import { badge, clusterLink, duration, number, prose } from './format.js';
 
 /** @import { Client, Finding, Group, Migration, Status, Topic, Traffic } from './api.js' */
 /** @import { Child } from './dom.js' */
@@ -28,7 +28,7 @@ const numeric = (title, key) => ({ title, key, isNumber: true, cell: (row) => nu
 const textual = (title, key) => ({ title, key, cell: (row) => row[key] ?? '–' });
 
 /** @type {(title: string) => Column<Traffic>} */
-const trend = (title) => ({ title, cell: (row, status) => sparkline(row.trend, colour(status, row.cluster)) });
+const trend = (title) => ({ title, cell: (row) => sparkline(row.trend) });
 
 /** @type {Column<Traffic>} */
 const CLUSTER = { title: 'Cluster', key: 'cluster', cell: (row, status) => clusterLink(status, row.cluster) };
