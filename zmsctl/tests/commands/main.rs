@@ -19,6 +19,7 @@ mod messages;
 mod migration;
 mod migration_safety;
 mod secured;
+mod serve;
 mod several_topics;
 mod standby;
 mod support;

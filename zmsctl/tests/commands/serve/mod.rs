@@ -1,0 +1,8 @@
+//! The web page of `zmsctl serve`, its JSON and its metrics.
+
+mod api;
+mod browser;
+mod http;
+mod page;
+mod safety;
+mod server;
