@@ -3,7 +3,7 @@
 import { getHistory, getPage } from './api.js';
 import { chart } from './chart.js';
 import { href, html } from './dom.js';
-import { empty, number, panel } from './format.js';
+import { empty, number, panel, prose } from './format.js';
 import { events } from './overview.js';
 import { CLIENTS, GROUPS, migration, TOPICS, table } from './table.js';
 
@@ -57,6 +57,7 @@ export async function topic({ name = '' }, status) {
   const own = status.controller?.events.filter((event) => event.topic === name) ?? [];
   return () => [
     excerpt(`Topic ${name}`, TOPICS, entry, status, ''),
+    row.failoverReason && panel('Failover state', null, prose(row.failoverReason)),
     ...migrations.rows.map((it) => panel('Running migration', migrations.freshness, migration(it, status))),
     historyPanel('Messages per second', 'rate', history, status),
     excerpt('Consumer groups', GROUPS, groups, status, href('groups', ofGroups)),

@@ -83,10 +83,10 @@ export async function overview(_, status) {
   const [history, topics, migrations, findings] = await Promise.all([
     getHistory({}),
     getPage('topics', { sort: '-rate', limit: '6' }),
-    getPage('migrations', { limit: '2' }),
+    getPage('migrations', { limit: '1' }),
     getPage('findings', { limit: '3' }),
   ]);
-  const marks = status.controller?.events.map((event) => event.atMs) ?? [];
+  const marks = status.controller?.events.flatMap((event) => (event.topic ? event.atMs : [])) ?? [];
   /** @type {(title: string, key: 'rate' | 'lag') => Element} */
   const traffic = (title, key) => {
     const lines = history.series.map((it) => ({ name: it.name, colour: colour(status, it.name), values: it[key] }));

@@ -44,7 +44,7 @@ export const TOPICS = [
     cell: (row) => [
       row.failover && badge(row.failover),
       row.migration && row.failover !== 'draining' && badge(`migration: ${row.migration}`, 'busy'),
-      row.failoverReason && html('small', {}, prose(row.failoverReason)),
+      row.failoverReason && html('small', { class: 'brief', title: row.failoverReason }, row.failoverReason),
     ],
   },
   numeric('Producers', 'instances'),
