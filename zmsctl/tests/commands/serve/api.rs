@@ -152,8 +152,8 @@ fn collection_leaks_neither_threads_nor_descriptors() {
     let await_rounds = |rounds| {
         for _ in 0..rounds {
             let updated = |status: &Value| status["freshness"]["findings"]["updatedAtMs"].clone();
-            let last = updated(&server.get("/api/status").json());
-            server.await_json("/api/status", |status| updated(status) != last);
+            let before = updated(&server.get("/api/status").json());
+            server.await_json("/api/status", |status| updated(status) != before);
         }
     };
     await_rounds(3);
