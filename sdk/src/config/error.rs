@@ -114,7 +114,8 @@ const MAX_TEXT_BYTES: usize = 1024;
 fn shorten(text: &mut String, max_bytes: usize) {
     if text.len() > max_bytes {
         let start = (0..=max_bytes / 2).rfind(|at| text.is_char_boundary(*at)).unwrap_or(0);
-        let end = (text.len() - max_bytes / 2..).find(|at| text.is_char_boundary(*at)).unwrap_or(start);
+        let end =
+            (text.len() - max_bytes / 2..=text.len()).find(|at| text.is_char_boundary(*at)).unwrap_or(start);
         text.replace_range(start..end, "…");
     }
 }

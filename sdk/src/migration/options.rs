@@ -20,9 +20,18 @@ pub struct MigrationOptions {
     pub(super) copies_history: bool,
     hold_limit: Duration,
     pub(super) overrides: SafetyOverrides,
-    pub(super) moves_linked_topics: bool,
-    pub(super) is_checked_in_advance: bool,
+    pub(super) checks: PreflightScope,
     pub(super) precondition: Option<Precondition>,
+}
+
+/// The preflight checks that a migration runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum PreflightScope {
+    All,
+    /// The topic may migrate without the other topics of its groups.
+    SingleTopic,
+    /// Only what an outage can have changed. The other checks ran in advance, and sends are waiting.
+    Failover,
 }
 
 /// The registry state that a controller has based its decision on.
@@ -53,8 +62,7 @@ impl MigrationOptions {
             accepted_risks: Vec::new(),
             hold_limit: Duration::from_millis(Record::DEFAULT_HOLD_LIMIT_MS),
             overrides: SafetyOverrides::default(),
-            moves_linked_topics: true,
-            is_checked_in_advance: false,
+            checks: PreflightScope::All,
             precondition: None,
         }
     }
@@ -117,15 +125,8 @@ impl MigrationOptions {
         self
     }
 
-    /// Lets the topic migrate without the other topics of its groups.
-    pub(super) fn without_linked_topics(mut self) -> Self {
-        self.moves_linked_topics = false;
-        self
-    }
-
-    /// Limits the preflight to what an outage can have changed, because sends are waiting.
-    pub(super) fn checked_in_advance(mut self) -> Self {
-        self.is_checked_in_advance = true;
+    pub(super) fn checks(mut self, scope: PreflightScope) -> Self {
+        self.checks = scope;
         self
     }
 

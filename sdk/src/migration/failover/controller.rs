@@ -175,6 +175,8 @@ impl Rounds {
         self.elect().await?;
         let (topics, unreadable) = self.topics.read().await?;
         let decisions = self.decide(topics).await?;
+        // The event of an outage precedes those of its failovers.
+        self.observe_clusters();
         if self.status.is_leader {
             self.runs.apply(&decisions, &mut self.events);
         } else {

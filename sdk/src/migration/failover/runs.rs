@@ -10,7 +10,9 @@ use zms_core::{
 
 use super::{status::Events, topics::Topic};
 use crate::migration::{
-    MigrationHandle, MigrationOptions, MigrationOutcome, Migrator, options::Precondition, text::first_few,
+    MigrationHandle, MigrationOptions, MigrationOutcome, Migrator,
+    options::{Precondition, PreflightScope},
+    text::first_few,
 };
 
 /// The number of topics that may be between the decision to migrate and their cutover.
@@ -135,18 +137,19 @@ impl Runs {
             record_version: topic.record_version,
             deadline: Instant::now() + DECISION_TIMEOUT,
         };
-        let start = |options: MigrationOptions| {
-            self.migrator.start(&topic.name, options.without_linked_topics().only_if(precondition))
-        };
+        let start =
+            |options: MigrationOptions| self.migrator.start(&topic.name, options.only_if(precondition));
         let resume = |source_is_dead| {
             self.migrator
                 .resume(&topic.name, SafetyOverrides { source_is_dead, ..SafetyOverrides::default() })
         };
         Some(match decision {
             Decision::FailOver(to) => {
-                start(MigrationOptions::to(to.clone()).mode(Mode::Forced).checked_in_advance())
+                start(MigrationOptions::to(to.clone()).mode(Mode::Forced).checks(PreflightScope::Failover))
             }
-            Decision::FailBack(to) => start(MigrationOptions::to(to.clone())),
+            Decision::FailBack(to) => {
+                start(MigrationOptions::to(to.clone()).checks(PreflightScope::SingleTopic))
+            }
             Decision::Resume => resume(false),
             Decision::Force => resume(true),
             Decision::Abort => self.migrator.abort(&topic.name),

@@ -15,6 +15,7 @@ use super::topics::reports;
 use crate::migration::{
     MigrationError, MigrationOptions, Migrator,
     grow::request_partitions,
+    options::PreflightScope,
     preflight::{CLIENT_ACCESS, DrainCache},
     target::{self, TargetTopic},
 };
@@ -87,7 +88,8 @@ impl Migrator {
         standby: &ClusterName,
         batch: &DrainCache,
     ) -> Result<Vec<Check>, MigrationError> {
-        let options = MigrationOptions::to(standby.clone()).accept_legacy().without_linked_topics();
+        let options =
+            MigrationOptions::to(standby.clone()).accept_legacy().checks(PreflightScope::SingleTopic);
         let mut checks = Box::pin(self.preflight_in(topic, &options, batch)).await?.checks;
         if checks.iter().all(|check| check.status != CheckStatus::Block) {
             return Ok(checks);

@@ -18,8 +18,12 @@ use zms_core::{
 use super::{DrainCache, Preflight, context::Context};
 use crate::{
     migration::{
-        error::MigrationError, groups::Binding, migrator::Migrator, options::MigrationOptions,
-        shared::Shared, text::first_few,
+        error::MigrationError,
+        groups::Binding,
+        migrator::Migrator,
+        options::{MigrationOptions, PreflightScope},
+        shared::Shared,
+        text::first_few,
     },
     registry::port::RegistryError,
 };
@@ -35,7 +39,7 @@ struct Linked {
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let is_linked = context.state.groups.values().any(|entry| entry.value.has_several_topics());
-    if !(is_linked && context.options.moves_linked_topics) {
+    if !is_linked || context.options.checks != PreflightScope::All {
         return Vec::new();
     }
     let Context { topic, target, .. } = *context;

@@ -32,11 +32,16 @@ use self::context::Context;
 pub(super) use self::{
     client_access::NAME as CLIENT_ACCESS, java_entries::recheck_java_entries, linked::preflight_linked,
 };
-use super::{error::MigrationError, inventory::ScanCache, options::MigrationOptions, shared::Shared};
+use super::{
+    error::MigrationError,
+    inventory::ScanCache,
+    options::{MigrationOptions, PreflightScope},
+    shared::Shared,
+};
 
 /// Runs every check that queries the brokers, concurrently. The results keep this order.
 async fn run_checks(context: &Context<'_>) -> Vec<Check> {
-    if context.options.is_checked_in_advance {
+    if context.options.checks == PreflightScope::Failover {
         let (java, replicas) =
             join(java_entries::checks(context), context.if_inspectable(replicas::checks(context))).await;
         return [java, replicas].concat();

@@ -195,7 +195,9 @@ async fn the_next_controller_finishes_a_failover_even_without_the_standby_settin
 async fn a_leader_that_reaches_no_cluster_resigns() {
     let deployment = Deployment::with_standby().await;
     let unreachable = Brokers::default();
-    ["a", "b"].into_iter().for_each(|name| unreachable.add(&cluster(name), &topic("orders"), &[0]));
+    for name in ["a", "b"] {
+        unreachable.add(&cluster(name), &topic("orders"), &[0]);
+    }
     let first = deployment.controller_on(unreachable.clone(), |options| options);
     first.until(|status| status.is_leader).await;
     let second = deployment.controller(|options| options);

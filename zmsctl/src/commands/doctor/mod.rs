@@ -101,7 +101,7 @@ impl DoctorArgs {
         findings.extend(clusters.into_iter().chain(unread).chain(members).chain(fences));
         findings.extend(java_settings::check(&admin, &snapshot).await);
         findings.extend(migration::check(context, &snapshot, self, &responding).await?);
-        findings.extend(standby::check(context, &snapshot, &responding).await?);
+        findings.extend(Box::pin(standby::check(context, &snapshot, &responding)).await?);
         findings.sort_by(|one, other| (one.severity, &one.subject).cmp(&(other.severity, &other.subject)));
         Ok((snapshot.scope, findings))
     }
