@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
+use crate::resources::local_ports;
 use crate::services::ServiceError;
 use crate::services::port::{PortLease, loopback};
 
@@ -43,6 +44,8 @@ struct State {
     mode: Mode,
     next_id: u64,
     connections: HashMap<u64, Connection>,
+    /// The ids of the processes that get no response.
+    refused: Vec<u32>,
 }
 
 #[derive(Debug)]
@@ -65,7 +68,7 @@ impl Proxy {
     /// # Errors
     /// When no port is free.
     pub fn start(target: u16) -> Result<Self, ServiceError> {
-        let state = State { mode: Mode::Cut, next_id: 0, connections: HashMap::new() };
+        let state = State { mode: Mode::Cut, next_id: 0, connections: HashMap::new(), refused: Vec::new() };
         let shared =
             Arc::new(Shared { target: loopback(target), state: Mutex::new(state), changed: Condvar::new() });
         let proxy = Self { shared, port: PortLease::any()?, listener: Mutex::new(None) };
@@ -99,6 +102,24 @@ impl Proxy {
     /// Closes the current connections, and keeps accepting new ones.
     pub fn drop_connections(&self) {
         self.shared.close_all();
+    }
+
+    /// Closes the connections of process `pid` and leaves its new ones unanswered. Other processes are not affected.
+    /// Needs `/proc`.
+    pub fn refuse(&self, pid: u32) {
+        self.shared.lock().refused.push(pid);
+        let ports = local_ports(pid);
+        let mut state = self.shared.lock();
+        for (_, connection) in state.connections.extract_if(|_, it| comes_from(&it.client, &ports)) {
+            connection.close();
+        }
+        self.shared.changed.notify_all();
+    }
+
+    /// Undoes [`refuse`](Self::refuse).
+    pub fn admit(&self, pid: u32) {
+        self.shared.lock().refused.retain(|refused| *refused != pid);
+        self.shared.changed.notify_all();
     }
 
     /// Stops forwarding in both directions without closing anything, like a network partition. New connections are
@@ -206,6 +227,13 @@ impl Shared {
     }
 
     fn serve(self: &Arc<Self>, id: u64, client: TcpStream) -> io::Result<()> {
+        let refused = self.lock().refused.clone();
+        if let Some(pid) = refused.into_iter().find(|pid| comes_from(&client, &local_ports(*pid))) {
+            let is_refused =
+                |state: &mut State| state.refused.contains(&pid) && state.connections.contains_key(&id);
+            self.changed.wait_while(&mut self.lock(), is_refused);
+            return Ok(());
+        }
         if !self.await_open(id) {
             return Ok(());
         }
@@ -260,6 +288,10 @@ impl Shared {
         }
         self.changed.notify_all();
     }
+}
+
+fn comes_from(client: &TcpStream, ports: &[u16]) -> bool {
+    client.peer_addr().is_ok_and(|peer| ports.contains(&peer.port()))
 }
 
 impl Connection {

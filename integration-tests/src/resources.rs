@@ -1,10 +1,11 @@
-//! Resource usage of this process.
+//! Resource usage of a process.
 
 use std::fs;
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-/// A snapshot of this process's threads, sockets and memory.
+/// A snapshot of a process's threads, sockets and memory.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub struct Resources {
     /// All threads.
@@ -15,6 +16,8 @@ pub struct Resources {
     pub kafka_clients: usize,
     /// Open sockets.
     pub sockets: usize,
+    /// Open file descriptors of every kind.
+    pub descriptors: usize,
     /// Resident memory in bytes.
     pub resident: usize,
 }
@@ -25,28 +28,48 @@ impl Resources {
     /// # Panics
     /// If there is no `/proc`.
     pub fn now() -> Self {
-        let tasks = fs::read_dir("/proc/self/task").expect("Linux lists threads");
+        Self::of(std::process::id()).expect("Linux reports on this process")
+    }
+
+    /// Reads the usage of process `pid`. Returns `None` if it has exited.
+    pub fn of(pid: u32) -> Option<Self> {
+        let tasks = fs::read_dir(format!("/proc/{pid}/task")).ok()?;
         // A thread may exit between the listing and the read.
         let names: Vec<String> =
             tasks.flatten().filter_map(|task| fs::read_to_string(task.path().join("comm")).ok()).collect();
-        let files = fs::read_dir("/proc/self/fd").expect("Linux lists open files").flatten();
-        let sockets = files
-            .filter_map(|file| fs::read_link(file.path()).ok())
-            .filter(|target| target.to_string_lossy().starts_with("socket:"))
-            .count();
-        Self {
+        let files = open_files(pid);
+        Some(Self {
             threads: names.len(),
             kafka_threads: names.iter().filter(|name| name.starts_with("rdk:")).count(),
             kafka_clients: names.iter().filter(|name| name.trim() == "rdk:main").count(),
-            sockets,
-            resident: resident(),
-        }
+            sockets: files.iter().filter(|target| target.to_string_lossy().starts_with("socket:")).count(),
+            descriptors: files.len(),
+            resident: resident(pid)?,
+        })
     }
 }
 
-fn resident() -> usize {
-    let status = fs::read_to_string("/proc/self/status").expect("Linux reports memory usage");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("VmRSS is listed");
-    let kib: usize = line.trim_end_matches("kB").trim().parse().expect("VmRSS is a number");
-    kib * 1024
+/// Returns the local ports of the IPv4 TCP sockets that process `pid` has open.
+pub(crate) fn local_ports(pid: u32) -> Vec<u16> {
+    let files = open_files(pid);
+    let inodes: Vec<_> =
+        files.iter().filter_map(|file| file.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')).collect();
+    let port = |line: &str| {
+        let mut fields = line.split_ascii_whitespace();
+        let (address, inode) = (fields.nth(1)?, fields.nth(7)?);
+        u16::from_str_radix(address.split_once(':')?.1, 16).ok().filter(|_| inodes.contains(&inode))
+    };
+    fs::read_to_string("/proc/net/tcp").unwrap_or_default().lines().filter_map(port).collect()
+}
+
+fn open_files(pid: u32) -> Vec<PathBuf> {
+    let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+    files.filter_map(|file| fs::read_link(file.path()).ok()).collect()
+}
+
+fn resident(pid: u32) -> Option<usize> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let kib: usize = line.trim_end_matches("kB").trim().parse().ok()?;
+    Some(kib * 1024)
 }

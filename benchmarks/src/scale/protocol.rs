@@ -50,7 +50,7 @@ impl fmt::Display for Started {
         let Self { connected_ms, known_ms, used_ms, .. } = self;
         write!(f, "connected={connected_ms}ms known={known_ms}ms used={used_ms}ms")?;
         for (when, now) in [("first", self.first), ("known", self.known), ("used", self.used)] {
-            let Resources { threads, kafka_threads, kafka_clients, sockets, resident } = now;
+            let Resources { threads, kafka_threads, kafka_clients, sockets, resident, .. } = now;
             write!(
                 f,
                 "\n  {when}: clients={kafka_clients} threads={threads} kafka_threads={kafka_threads} sockets={sockets} rss={}KiB",

@@ -59,8 +59,16 @@ impl Deployment {
         zookeeper: &ZooKeeperServer,
         clusters: &[(&str, &KafkaCluster)],
     ) -> Self {
+        Self::at(format, &zookeeper.connect_string(), clusters).await
+    }
+
+    /// Like [`with_format`](Self::with_format), on the `ZooKeeper` servers at the comma-separated `addresses`.
+    ///
+    /// # Panics
+    /// If a registry operation fails.
+    pub async fn at(format: Format, addresses: &str, clusters: &[(&str, &KafkaCluster)]) -> Self {
         init_logging();
-        let connect = format!("{}/{}", zookeeper.connect_string(), Shared::unique("deployment"));
+        let connect = format!("{addresses}/{}", Shared::unique("deployment"));
         let registry = ZooKeeper::connect(ZooKeeperOptions::new(&connect)).await.expect("ZooKeeper serves");
         let registry: SharedRegistry = Arc::new(registry);
         let admin = Admin::new(Arc::clone(&registry));
@@ -91,8 +99,13 @@ impl Deployment {
 
     /// Returns the connect string of the same registry through a proxy in front of its server.
     pub fn connect_string_via(&self, proxy: &Proxy) -> String {
+        self.connect_string_at(&proxy.address())
+    }
+
+    /// Returns the connect string of the same registry at other comma-separated `addresses`.
+    pub fn connect_string_at(&self, addresses: &str) -> String {
         let chroot = self.connect.rsplit('/').next().unwrap_or_default();
-        format!("{}/{chroot}", proxy.address())
+        format!("{addresses}/{chroot}")
     }
 
     /// Returns the registry's connect string, including the chroot.
@@ -129,6 +142,14 @@ impl Deployment {
     /// # Panics
     /// If a cluster or the registry rejects the topic.
     pub async fn topic(&self, prefix: &str, partitions: i32) -> TopicName {
+        self.topic_on(&self.clusters[0].0, prefix, partitions).await
+    }
+
+    /// Like [`topic`](Self::topic), but registers the topic on `home`.
+    ///
+    /// # Panics
+    /// If a cluster or the registry rejects the topic.
+    pub async fn topic_on(&self, home: &ClusterName, prefix: &str, partitions: i32) -> TopicName {
         let name = Shared::unique(prefix);
         for (_, cluster) in &self.clusters {
             let (cluster, name) = (cluster.clone(), name.clone());
@@ -136,8 +157,7 @@ impl Deployment {
             created.expect("creating does not panic").expect("a new topic is created");
         }
         let name = TopicName::new(name).expect("a topic's name");
-        let (first, _) = &self.clusters[0];
-        self.admin.add_topic(&name, self.format, first, |_| ()).await.expect("a new topic is added");
+        self.admin.add_topic(&name, self.format, home, |_| ()).await.expect("a new topic is added");
         name
     }
 

@@ -90,6 +90,15 @@ impl OffsetWatcher {
         queries: Vec<OffsetQuery>,
         on_commit: impl Fn(&str, &PartitionCommit) + Send + 'static,
     ) -> Self {
+        Self::with_interval(POLL_INTERVAL, queries, on_commit)
+    }
+
+    /// Like [`start`](Self::start), with another interval between the polls.
+    pub(crate) fn with_interval(
+        interval: Duration,
+        queries: Vec<OffsetQuery>,
+        on_commit: impl Fn(&str, &PartitionCommit) + Send + 'static,
+    ) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         let thread = thread::spawn(move || {
@@ -101,7 +110,7 @@ impl OffsetWatcher {
                         on_commit(&query.cluster, &found);
                     }
                 }
-                thread::sleep(POLL_INTERVAL);
+                thread::sleep(interval);
             }
         });
         Self { stop, thread: Some(thread) }

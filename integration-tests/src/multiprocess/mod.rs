@@ -9,6 +9,7 @@ mod plain;
 mod process;
 mod report;
 mod role;
+mod service;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -32,8 +33,10 @@ use crate::wait::{TIMEOUT, eventually};
 
 pub use coordinator::MigrationTask;
 pub use process::Process;
+pub(crate) use process::{ASSIGNED, READY};
 pub use report::{Failures, GroupReport, Pauses, WorkloadReport};
 pub use role::{ProcessSpec, Role};
+pub use service::{Service, Traffic};
 
 /// A topic, its groups, and the child processes that produce and consume it.
 #[derive(Debug)]

@@ -17,9 +17,9 @@ use zms_sdk::{Delivery, Message, Outcome, Producer, Receipt, SendError, Zms};
 use super::coordinator::MigrationTask;
 use super::journal::{Entry, Journal, Span, now};
 use super::process::{READY, print_line};
+use super::service::Service;
 use crate::deployment::CLOSE_TIMEOUT;
 use crate::guarantees::Record;
-use crate::wait::eventually;
 
 pub(super) const KEYS: u64 = 64;
 pub(super) const TICK: Duration = Duration::from_millis(10);
@@ -36,9 +36,9 @@ pub struct ProcessSpec {
     pub connect: String,
     /// The process's name in the registry and in messages.
     pub name: String,
-    /// The topic.
+    /// The topic. Empty for a [`Service`], which names its own.
     pub topic: String,
-    /// The path of its journal.
+    /// The path of its journal. For a [`Service`], a directory with one journal per topic or group.
     pub journal: PathBuf,
     /// Its role.
     pub role: Role,
@@ -59,6 +59,8 @@ pub enum Role {
         /// The handler time per message.
         handler_time: Duration,
     },
+    /// Produces to several topics, or consumes in several groups.
+    Service(Service),
     /// Coordinates a migration, and exits when it ends.
     Coordinate(MigrationTask),
     /// Like [`Produce`](Self::Produce), with a plain rdkafka producer that reopens when the topic's entry changes.
@@ -78,7 +80,7 @@ impl Role {
     pub(super) fn group(&self) -> Option<&str> {
         match self {
             Self::Consume { group, .. } | Self::PlainConsume { group } => Some(group),
-            Self::Produce { .. } | Self::PlainProduce { .. } | Self::Coordinate(_) => None,
+            Self::Produce { .. } | Self::PlainProduce { .. } | Self::Coordinate(_) | Self::Service(_) => None,
         }
     }
 }
@@ -96,18 +98,23 @@ impl ProcessSpec {
         if let Role::Coordinate(task) = &self.role {
             return task.run(&self.connect, &self.name, &self.topic, stop).await;
         }
+        if let Role::Service(service) = &self.role {
+            return service.run(&self, stop).await;
+        }
         if let Role::PlainProduce { .. } | Role::PlainConsume { .. } = self.role {
             return super::plain::run(self, stop).await;
         }
         let journal = Arc::new(Journal::open(&self.journal)?);
         let zms = self.connect().await?;
         match self.role {
-            Role::Coordinate(_) | Role::PlainProduce { .. } | Role::PlainConsume { .. } => {}
+            Role::Coordinate(_)
+            | Role::Service(_)
+            | Role::PlainProduce { .. }
+            | Role::PlainConsume { .. } => {}
             Role::Produce { rate } => {
                 let producer = zms.producer(&self.topic).await?;
-                SendLoop { name: self.name, producer, journal, in_flight: Arc::default() }
-                    .run(rate, stop)
-                    .await;
+                print_line(READY);
+                SendLoop::new(&self.name, producer, journal).run(rate, KEYS, 1, stop).await;
             }
             Role::Consume { group, handler_time } => {
                 let handler = move |delivery| handle(delivery, handler_time, Arc::clone(&journal));
@@ -131,7 +138,7 @@ impl ProcessSpec {
     }
 }
 
-struct SendLoop {
+pub(super) struct SendLoop {
     name: String,
     producer: Producer,
     journal: Arc<Journal>,
@@ -140,19 +147,25 @@ struct SendLoop {
 }
 
 impl SendLoop {
-    /// Sends without waiting for results.
-    async fn run(self, rate: u64, mut stop: oneshot::Receiver<()>) {
-        let mut ticks = tokio::time::interval(TICK);
+    pub(super) fn new(name: &str, producer: Producer, journal: Arc<Journal>) -> Self {
+        Self { name: name.to_owned(), producer, journal, in_flight: Arc::default() }
+    }
+
+    /// Sends every `stride` ticks without waiting for results, and returns once every send has one.
+    pub(super) async fn run(self, rate: u64, keys: u64, stride: u32, mut stop: oneshot::Receiver<()>) {
+        let mut ticks = tokio::time::interval(TICK * stride);
         let mut tick = 0;
-        print_line(READY);
         while stop.try_recv().is_err_and(|error| error == oneshot::error::TryRecvError::Empty) {
             ticks.tick().await;
-            tick += 1;
-            for index in sends_due(rate, tick - 1)..sends_due(rate, tick) {
-                self.send(index % KEYS, index / KEYS).await;
+            tick += stride;
+            for index in sends_due(rate, tick - stride)..sends_due(rate, tick) {
+                self.send(index % keys, index / keys).await;
             }
         }
-        eventually("each message has its result", || self.in_flight.load(Relaxed) == 0).await;
+        // `end_of_input` limits this wait.
+        while self.in_flight.load(Relaxed) > 0 {
+            tokio::time::sleep(TICK).await;
+        }
     }
 
     async fn send(&self, key: u64, number: u64) {
@@ -188,7 +201,7 @@ fn entry(result: Result<Receipt, SendError>, called: Duration, stream: Stream, n
     }
 }
 
-async fn handle(delivery: Delivery, handler_time: Duration, journal: Arc<Journal>) -> Outcome {
+pub(super) async fn handle(delivery: Delivery, handler_time: Duration, journal: Arc<Journal>) -> Outcome {
     let began = now();
     let at = Position {
         cluster: delivery.cluster().to_string(),

@@ -18,5 +18,6 @@ pub use install::{
 };
 pub use kafka::{Acls, Broker, KafkaBuilder, KafkaCluster, KafkaVersion};
 pub use process::process_exists;
+pub(crate) use process::watch;
 pub use shared::Shared;
 pub use zookeeper::{ZooKeeperBuilder, ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion};

@@ -308,7 +308,8 @@ pub fn process_exists(pid: u32) -> bool {
     pid.is_some_and(|pid| test_kill_process(pid) != Err(rustix::io::Errno::SRCH))
 }
 
-fn watch(pid: u32) -> io::Result<Child> {
+/// Starts a process that kills `pid` when this one exits. Kill it as soon as `pid` is reaped.
+pub(crate) fn watch(pid: u32) -> io::Result<Child> {
     Command::new("sh")
         .args(["-c", WATCHDOG, "sh", &pid.to_string()])
         .stdin(Stdio::piped())

@@ -8,7 +8,7 @@ use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use rdkafka::ClientConfig;
-use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
+use rdkafka::admin::{AdminClient, AdminOptions, NewPartitions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaResult;
@@ -83,6 +83,27 @@ pub(super) fn delete_topic(bootstrap: &str, name: &str) -> Result<(), ServiceErr
             return Err(failed(format!("topic `{name}` is still there after {TIMEOUT:?}")));
         }
         thread::sleep(POLL);
+    }
+    Ok(())
+}
+
+pub(super) fn partitions(bootstrap: &str, name: &str) -> Result<usize, ServiceError> {
+    let failed = |problem: String| ServiceError::Request { name: format!("Kafka at {bootstrap}"), problem };
+    let client: BaseConsumer = config(bootstrap).create().map_err(|error| failed(error.to_string()))?;
+    let metadata =
+        client.fetch_metadata(Some(name), REQUEST_TIMEOUT).map_err(|error| failed(error.to_string()))?;
+    let count = metadata.topics().first().map(|topic| topic.partitions().len());
+    count.filter(|count| *count > 0).ok_or_else(|| failed(format!("it does not list topic `{name}`")))
+}
+
+pub(super) fn add_partitions(bootstrap: &str, name: &str, total: usize) -> Result<(), ServiceError> {
+    let failed = |problem: String| ServiceError::Request { name: format!("Kafka at {bootstrap}"), problem };
+    let client: AdminClient<DefaultClientContext> =
+        config(bootstrap).create().map_err(|error| failed(error.to_string()))?;
+    let options = AdminOptions::new().request_timeout(Some(TIMEOUT)).operation_timeout(Some(TIMEOUT));
+    let results = block_on(client.create_partitions([&NewPartitions::new(name, total)], &options));
+    for result in results.map_err(|error| failed(error.to_string()))? {
+        result.map_err(|(topic, code)| failed(format!("adding partitions to `{topic}`: {code}")))?;
     }
     Ok(())
 }

@@ -160,6 +160,22 @@ impl KafkaCluster {
         admin::delete_topic(&self.direct_bootstrap(), name)
     }
 
+    /// Returns the number of a topic's partitions.
+    ///
+    /// # Errors
+    /// When the cluster does not list the topic within two seconds.
+    pub fn partitions(&self, name: &str) -> Result<usize, ServiceError> {
+        admin::partitions(&self.direct_bootstrap(), name)
+    }
+
+    /// Raises the number of a topic's partitions to `total`, as Kafka's own tools do.
+    ///
+    /// # Errors
+    /// When the cluster rejects the request, or does not respond within a minute.
+    pub fn add_partitions(&self, name: &str, total: usize) -> Result<(), ServiceError> {
+        admin::add_partitions(&self.direct_bootstrap(), name, total)
+    }
+
     fn addresses(&self, address: impl Fn(&Broker) -> String) -> String {
         self.brokers().iter().map(address).collect::<Vec<_>>().join(",")
     }
