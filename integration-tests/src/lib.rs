@@ -4,7 +4,8 @@
 //! - [`deployment`] registers clusters, topics and groups, and runs producers and members inside the test's process.
 //!   [`multiprocess`] runs them as child processes that can be killed, and [`java`] runs Java clients.
 //! - [`guarantees`] checks for loss, duplicates and reordering.
-//! - [`migration`] has the scenarios that the tests share with `./dev bench` and `./dev chaos`.
+//! - [`migration`] has the scenarios that the tests share with `./dev bench` and `./dev chaos`, and the fault
+//!   campaigns.
 //!
 //! Servers are JVM processes on loopback ports, of the versions pinned in `services/pom.xml`. They die with the process
 //! that started them, even if it is killed. Calls that control a server block, with a timeout. In async code, wrap them

@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{Parser, Subcommand, ValueEnum as _};
+use clap::{Parser, Subcommand, ValueEnum as _, value_parser};
 use futures_util::{StreamExt as _, stream};
 use zms_integration_tests::deployment::Deployment;
+use zms_integration_tests::migration::campaign::{self, Programs};
 use zms_integration_tests::migration::{
     ChaosKind, FaultPlan, Load, Switch, drain, java_pause, migrate_back_and_forth, reopen_back_and_forth,
     run_chaos,
@@ -53,8 +54,11 @@ enum Task {
         busy: usize,
     },
     /// Migrate topics while clients, the coordinator or the registry fail at random points.
+    #[command(args_conflicts_with_subcommands = true)]
     Chaos {
-        /// The kind of fault [default: all].
+        #[command(subcommand)]
+        campaign: Option<Campaign>,
+        /// The kind of fault [default: each in turn].
         kind: Option<ChaosKind>,
         /// Runs of each kind.
         #[arg(long, env = "ZMS_RUNS", default_value_t = 50)]
@@ -74,6 +78,31 @@ enum Task {
     },
 }
 
+/// The campaigns with `zmsctl serve`, which must be in this program's directory.
+#[derive(Subcommand)]
+enum Campaign {
+    /// Kill every broker of a cluster under load, and measure how soon its topics are acknowledged on their standby.
+    Failover {
+        /// Number of failovers.
+        #[arg(long, default_value_t = 20, value_parser = value_parser!(u32).range(1..))]
+        runs: u32,
+        /// Brokers in each cluster.
+        #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..=9))]
+        brokers: u8,
+    },
+    /// Inject the faults that must not cause a failover, then kill the leading controller during one.
+    Controller,
+    /// Migrate, grow and fail over topics while servers, connections, clients and controllers fail at random.
+    All {
+        /// How long faults are injected. Start-up and recovery take a few more minutes.
+        #[arg(long, default_value_t = 10, value_parser = value_parser!(u32).range(1..=1440))]
+        minutes: u32,
+        /// Seed of the faults and operations [default: random].
+        #[arg(long, env = "ZMS_SEED")]
+        seed: Option<u64>,
+    },
+}
+
 #[tokio::main]
 async fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
@@ -81,10 +110,10 @@ async fn main() -> ExitCode {
         Task::Migrate { runs, rate, java: true } => migrate_java(runs, rate).await,
         Task::Migrate { runs, rate, java: false } => migrate(runs, rate).await,
         Task::Drain { topics, busy } => drain_cluster(topics, busy).await,
-        Task::Chaos { kind, runs, seed, at_once } => {
+        Task::Chaos { campaign: Some(campaign), .. } => run_campaign(campaign).await,
+        Task::Chaos { campaign: None, kind, runs, seed, at_once } => {
             let kinds = kind.map_or(ChaosKind::value_variants().to_vec(), |kind| vec![kind]);
-            // Short enough to type.
-            let seed = seed.unwrap_or_else(|| fastrand::u64(..1_000_000));
+            let seed = seed.unwrap_or_else(random_seed);
             chaos(&kinds, seed..seed + runs, at_once).await
         }
     };
@@ -182,6 +211,38 @@ async fn drain_cluster(topics: usize, busy: usize) -> Outcome {
     }
 }
 
+/// Returns a seed that is short enough to type.
+fn random_seed() -> u64 {
+    fastrand::u64(..1_000_000)
+}
+
+async fn run_campaign(campaign: Campaign) -> Outcome {
+    let programs = Programs::beside(&program()?)?;
+    let (command, run): (_, Box<dyn FnOnce() + Send>) = match campaign {
+        Campaign::Failover { runs, brokers } => (
+            format!("failover --runs {runs} --brokers {brokers}"),
+            Box::new(move || campaign::failover(&programs, runs, brokers.into())),
+        ),
+        Campaign::Controller => ("controller".to_owned(), Box::new(move || campaign::controller(programs))),
+        Campaign::All { minutes, seed } => {
+            let seed = seed.unwrap_or_else(random_seed);
+            let length = Duration::from_secs(u64::from(minutes) * 60);
+            (
+                format!("all --minutes {minutes} --seed {seed}"),
+                Box::new(move || campaign::all(programs, length, seed)),
+            )
+        }
+    };
+    println!("./dev chaos {command}");
+    if let Err(failure) = tokio::task::spawn_blocking(run).await {
+        let panic = failure.try_into_panic()?;
+        let reason = panic.downcast_ref::<String>().map_or("see the panic above", String::as_str);
+        return Err(format!("FAILED: {reason}\nrepeat with: ./dev chaos {command}").into());
+    }
+    println!("passed");
+    Ok(())
+}
+
 async fn chaos(kinds: &[ChaosKind], seeds: Range<u64>, at_once: usize) -> Outcome {
     let program = program()?;
     let plans = kinds.iter().flat_map(|kind| seeds.clone().map(|seed| (*kind, seed)));
@@ -214,7 +275,7 @@ async fn chaos(kinds: &[ChaosKind], seeds: Range<u64>, at_once: usize) -> Outcom
 
 #[cfg(test)]
 mod tests {
-    use zms_integration_tests::documents::command_lines;
+    use zms_integration_tests::documents::{command_lines, project};
 
     use super::*;
 
@@ -226,9 +287,19 @@ mod tests {
         }
         let ours = ["migrate", "drain", "chaos"];
         lines.retain(|line| line.words.get(1).is_some_and(|task| ours.contains(&task.as_str())));
+        // The script handles this one itself.
+        lines.retain(|line| line.words != ["./dev", "chaos", "planted"]);
         assert!(lines.len() >= ours.len(), "{lines:?}");
         for line in lines {
             Arguments::try_parse_from(&line.words).unwrap_or_else(|error| panic!("{}: {error}", line.place));
         }
+    }
+
+    #[test]
+    fn the_planted_bugs_still_apply() {
+        let mut git = std::process::Command::new("git");
+        git.current_dir(project()).args(["apply", "--check", "integration-tests/planted-bugs.patch"]);
+        let output = git.output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 }

@@ -1,6 +1,7 @@
 //! Migration scenarios on real clusters, under load and with injected faults. The tests run them at a small scale;
 //! `./dev bench` and `./dev chaos` run them at a large one.
 
+pub mod campaign;
 mod chaos;
 mod drain;
 mod fault_plan;

@@ -1,0 +1,66 @@
+//! The fault campaigns that run `zmsctl serve`. `docs/fault-campaigns.md` describes them.
+//!
+//! A campaign blocks, and needs a tokio runtime for its registry client, so call it through `spawn_blocking`. It panics
+//! on a violation. The servers then keep their logs.
+
+mod all;
+mod audit;
+mod checker;
+mod controller;
+mod failover;
+mod faults;
+mod operator;
+mod plan;
+mod serve;
+mod site;
+mod timeline;
+mod usage;
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread;
+use std::time::{Duration, Instant};
+
+pub use all::all;
+pub use controller::controller;
+pub use failover::failover;
+pub use site::Programs;
+
+/// The timeout of a wait that includes a restart of brokers or the end of a migration, on a busy machine.
+const PATIENCE: Duration = Duration::from_secs(360);
+const POLL: Duration = Duration::from_millis(100);
+
+/// Ends the campaign. The caller prints the reason, so this skips the panic hook.
+fn fail(reason: String) -> ! {
+    std::panic::resume_unwind(Box::new(reason))
+}
+
+/// Polls `attempt` until it succeeds, and fails the campaign with its last error after `limit`.
+fn until<T>(limit: Duration, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let deadline = Instant::now() + limit;
+    loop {
+        match attempt() {
+            Ok(value) => return value,
+            Err(reason) if Instant::now() > deadline => fail(format!("after {limit:?}, {reason}")),
+            Err(_) => thread::sleep(POLL),
+        }
+    }
+}
+
+/// Returns `Ok` if `holds`, else the reason.
+fn ensure(holds: bool, reason: impl FnOnce() -> String) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(reason()) }
+}
+
+/// Joins a thread, and passes its failure on.
+fn join<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
+    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// Sets a flag if its thread fails, so that the other threads stop.
+struct SetOnPanic<'a>(&'a AtomicBool);
+
+impl Drop for SetOnPanic<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_or(thread::panicking(), Relaxed);
+    }
+}
