@@ -213,9 +213,12 @@ impl Rounds {
     }
 
     async fn elect(&mut self) -> Result<(), RegistryError> {
-        // A controller that reaches no cluster would keep the others from acting.
-        let can_act =
-            !self.status.dry_run && self.status.clusters.iter().any(|it| it.state == ClusterState::Up);
+        // A controller that reaches no cluster would keep the others from acting. One failed probe does not show that.
+        let is_candidate = self.status.candidates.contains(&self.status.name);
+        let counts = |it: &ClusterStatus| {
+            it.state == ClusterState::Up || (is_candidate && it.state == ClusterState::Failing)
+        };
+        let can_act = !self.status.dry_run && self.status.clusters.iter().any(counts);
         self.status.candidates = self.election.update(can_act).await?;
         let leader = self.status.candidates.first().cloned();
         self.status.is_leader = leader.as_ref() == Some(&self.status.name);
