@@ -110,7 +110,7 @@ impl Collectors {
             Job::Findings => {
                 // In a large registry, the checks would delay the first list of topics.
                 self.store.traffic.first_round().await;
-                let findings = async || doctor::merged_findings(&self.context).await;
+                let findings = async || Box::pin(doctor::merged_findings(&self.context)).await;
                 self.repeat(&self.store.findings, Schedule::FINDINGS, findings).await;
             }
         }
