@@ -1,13 +1,18 @@
 //! A `ZooKeeper` server that requires TLS, client certificates and SASL.
 
 use std::fmt::Write as _;
-use std::{fs, path::Path, sync::Arc, time::Duration};
+use std::{
+    fs,
+    path::Path,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use zms_integration_tests::services::{ZooKeeperServer, require_services};
 use zms_sdk::{
     Zms, ZmsBuilder,
     registry::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls},
-    spi::{RegistryError, SessionState, SharedRegistry},
+    spi::{Registry, RegistryError, SessionState, SharedRegistry},
 };
 
 use crate::{
@@ -26,11 +31,20 @@ struct SecuredZooKeeper {
 }
 
 impl SecuredZooKeeper {
-    fn start() -> Self {
+    async fn start() -> Self {
         let authority = Authority::new();
         let (keys, trusted) = (authority.key_store("zookeeper"), authority.trust_store());
         let server = ZooKeeperServer::builder().tls(&keys, &trusted, PASSWORD).sasl("svc", RIGHT);
-        Self { authority, server: server.start().unwrap() }
+        let secured = Self { authority, server: server.start().unwrap() };
+        // On a busy machine, a new JVM's first TLS handshakes can take longer than a client waits.
+        let (options, started) = (secured.options(secured.tls("first")).sasl("svc", RIGHT), Instant::now());
+        loop {
+            match ZooKeeper::connect(options.clone()).await {
+                Ok(session) => break session.close().await,
+                Err(error) => assert!(started.elapsed() < TIMEOUT * 3, "{error}"),
+            }
+        }
+        secured
     }
 
     fn address(&self) -> String {
@@ -64,7 +78,7 @@ async fn registry_works_with_tls_and_sasl() {
         return;
     }
     logs::capture();
-    let secured = SecuredZooKeeper::start();
+    let secured = SecuredZooKeeper::start().await;
     let (client, operator) = (secured.connect("client").await, secured.connect("operator").await);
     let recorder = Recorder::listening_to(&*client);
 
@@ -90,7 +104,7 @@ async fn config_file_supplies_certificates_and_password() {
         return;
     }
     logs::capture();
-    let secured = SecuredZooKeeper::start();
+    let secured = SecuredZooKeeper::start().await;
     let directory = tempfile::tempdir().unwrap();
     let (config, password) = (directory.path().join("zms.toml"), directory.path().join("password"));
     fs::write(&password, RIGHT).unwrap();
@@ -113,7 +127,7 @@ async fn connection_errors_name_the_cause_and_no_secret() {
         return;
     }
     logs::capture();
-    let (secured, other_authority) = (SecuredZooKeeper::start(), Authority::new());
+    let (secured, other_authority) = (SecuredZooKeeper::start().await, Authority::new());
     let tls = secured.tls("client");
     let anonymous = ZooKeeperTls::new(file(&secured.authority.pem()));
     let wrong_ca = ZooKeeperTls::new(file(&other_authority.pem()));
