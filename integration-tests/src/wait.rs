@@ -30,3 +30,21 @@ pub async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
         tokio::time::sleep(POLL).await;
     }
 }
+
+/// Waits until `remaining` is zero. The timeout restarts whenever it reaches a new minimum, because the time that a backlog
+/// takes depends on the machine's load.
+///
+/// # Panics
+/// If there is no progress within [`TIMEOUT`].
+pub async fn eventually_drained(what: &str, mut remaining: impl FnMut() -> u64) {
+    let mut least = remaining();
+    while least > 0 {
+        let before = least;
+        eventually(what, || {
+            least = least.min(remaining());
+            least < before
+        })
+        .await;
+        tokio::time::sleep(POLL).await;
+    }
+}

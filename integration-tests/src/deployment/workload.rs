@@ -9,7 +9,7 @@ use zms_sdk::{Delivery, GroupName, Outcome, Subscriber, Subscription, TopicName,
 use super::offsets::{OffsetQuery, OffsetWatcher, PartitionCommit};
 use super::{Deployment, HandlerStats, LoadProducer};
 use crate::guarantees::{Check, Guarantees, Record};
-use crate::wait::eventually;
+use crate::wait::eventually_drained;
 
 const HANDLER_TIME: Duration = Duration::from_millis(1);
 
@@ -152,7 +152,7 @@ impl Workload {
     /// # Panics
     /// If that does not happen in time.
     pub async fn until_all_handled(&self) {
-        eventually("everything acknowledged is handled", || self.guarantees.outstanding() == 0).await;
+        eventually_drained("everything acknowledged is handled", || self.guarantees.outstanding()).await;
     }
 
     /// Returns the group's committed offsets on a cluster, by partition.

@@ -29,7 +29,7 @@ use monitor::MigrationMonitor;
 use crate::deployment::Deployment;
 use crate::guarantees::Check;
 use crate::services::run_directory;
-use crate::wait::{TIMEOUT, eventually};
+use crate::wait::{TIMEOUT, eventually, eventually_drained};
 
 pub use coordinator::MigrationTask;
 pub use process::Process;
@@ -221,11 +221,11 @@ impl ProcessWorkload {
     /// # Panics
     /// If that does not happen in time.
     pub async fn until_all_handled(&self) {
-        let is_all_handled = || {
+        let outstanding = || {
             self.journals.lock().poll();
-            self.journals.lock().outstanding() == 0
+            self.journals.lock().outstanding()
         };
-        eventually("everything acknowledged is handled", is_all_handled).await;
+        eventually_drained("everything acknowledged is handled", outstanding).await;
     }
 
     /// Checks the journals. All processes must have exited.

@@ -6,7 +6,7 @@ use std::time::Instant;
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, RemoteMember, Workload};
 use zms_integration_tests::guarantees::Check;
 use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
-use zms_integration_tests::wait::eventually;
+use zms_integration_tests::wait::{eventually, eventually_drained};
 use zms_sdk::producer::ProducerOptions;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -80,7 +80,8 @@ async fn broker_restart_causes_no_loss_or_reordering() {
     .await
     .unwrap();
     let target = producer.sent().started + 200;
-    eventually("messages are handled after the restart", || workload.handled().count() > target).await;
+    let remaining = || target.saturating_sub(workload.handled().count());
+    eventually_drained("messages are handled after the restart", remaining).await;
 
     let sent = producer.finish().await;
     workload.until_all_handled().await;
