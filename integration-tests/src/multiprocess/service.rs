@@ -38,7 +38,7 @@ pub enum Service {
     },
 }
 
-/// What one producer sends to one topic.
+/// The traffic of one producer to one topic.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Traffic {
     /// Messages per second.

@@ -117,7 +117,7 @@ pub(super) fn cut_off<'a>(
     pairs.for_each(|(proxy, pid)| proxy.admit(pid));
 }
 
-/// What the processes of a [`Fleet`] run.
+/// The workload of the processes of a [`Fleet`].
 #[derive(Debug)]
 pub(super) enum Program {
     Service(Service),

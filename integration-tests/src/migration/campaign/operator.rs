@@ -15,7 +15,7 @@ use crate::multiprocess::journal::{Span, now};
 
 /// A topic stops growing here.
 pub(super) const MAX_PARTITIONS: u8 = 8;
-/// What a long campaign must have done, beside its faults.
+/// The operations that a long campaign must include, beside its faults.
 pub(super) const OPERATIONS: &[&str] = &[
     "ordered migration",
     "strict migration",

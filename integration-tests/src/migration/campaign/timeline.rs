@@ -11,7 +11,7 @@ pub(super) const RECOVERY: Duration = Duration::from_secs(20);
 /// The end of an interval that has not ended.
 pub(super) const OPEN: Duration = Duration::from_secs(u32::MAX as u64);
 
-/// What a fault does to clients.
+/// The effect of a fault on clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
     /// A member ended without its last commit.
@@ -47,7 +47,7 @@ impl Change {
     }
 }
 
-/// What the checker knows about a message.
+/// The checker's state for one message.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Subject<'a> {
     pub(super) topic: &'a str,

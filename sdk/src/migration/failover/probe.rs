@@ -28,7 +28,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const LONG_OUTAGE: Duration = Duration::from_secs(60);
 const LONG_OUTAGE_INTERVAL: Duration = Duration::from_secs(4);
 
-/// What the probes have found out about a cluster.
+/// The probe results of one cluster.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Findings {
     pub(super) health: ClusterHealth,

@@ -55,7 +55,7 @@ pub struct TopicSituation<'a> {
     pub votes: Option<Votes>,
 }
 
-/// What a controller does about a topic.
+/// A controller's action for one topic.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Decision {
     /// The topic has no standby.
