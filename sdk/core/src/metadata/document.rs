@@ -322,12 +322,12 @@ impl fmt::Debug for Document {
 }
 
 /// Detects UTF-16 and UTF-32 by the byte order mark, or by the zero bytes of leading ASCII characters.
+///
+/// Each pattern ends with a byte that no appended field starts with, so a readable entry stays readable.
 fn wide_encoding(data: &[u8]) -> Option<&'static str> {
     match data {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] | [_, 0, 0, 0, ..] | [0, 0, 0, _, ..] => {
-            Some("UTF-32")
-        }
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, _, 0, ..] | [0, _, 0, _, ..] => Some("UTF-16"),
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] | [_, 0, 0, 0, ..] | [0, 0, 0, ..] => Some("UTF-32"),
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, _, 0, ..] | [0, _, 0, ..] => Some("UTF-16"),
         _ => None,
     }
 }

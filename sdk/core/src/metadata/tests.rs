@@ -127,6 +127,12 @@ fn utf_16_and_utf_32_are_named_in_the_error() {
 }
 
 #[test]
+fn truncated_utf_16_is_rejected() {
+    let expected = MetaError::Encoding { path: CLUSTER.to_owned(), encoding: "UTF-16" };
+    assert_eq!(ClusterMeta::parse(CLUSTER, b"\0#\0"), Err(expected));
+}
+
+#[test]
 fn latin_1_is_reported() {
     let meta = ClusterMeta::parse(CLUSTER, b"bootAddr=h\nproperties.sasl.username=Jos\xe9").unwrap().unwrap();
     assert_eq!(meta.warnings(), [MetaWarning::InvalidUtf8]);
