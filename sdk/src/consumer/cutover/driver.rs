@@ -202,13 +202,16 @@ impl CutoverDriver {
         }
     }
 
+    fn secondary_partitions(&self) -> Option<Arc<AssignedPartitions>> {
+        self.secondary.as_ref()?.context.view().assigned.clone()
+    }
+
     /// Tells the machine what the clients, the write and the probes have achieved, and runs the probes that it asks for.
     fn report_progress(&mut self, primary: &ClientState) {
         if self.write.take_if(|write| write.try_recv().is_ok()).is_some() {
             self.machine.handle_write_finished();
         }
-        let secondary =
-            self.secondary.as_ref().and_then(|secondary| secondary.context.view().assigned.clone());
+        let secondary = self.secondary_partitions();
         let clients = [primary.assigned(), secondary.as_deref()];
         self.machine.handle_progress(clients);
         self.drain_lag.poll(&self.client, self.machine.route(), clients);
@@ -259,6 +262,7 @@ impl CutoverDriver {
                     // The update that precedes a promotion already resumes the secondary.
                     if target.cluster() == self.machine.primary().cluster() {
                         primary.assigned().inspect(|assigned| assigned.notify_demoted());
+                        self.secondary_partitions().inspect(|assigned| assigned.notify_promoted());
                     }
                     if let Some(secondary) = &self.secondary {
                         secondary.update(self.with_latest_settings(target), rejoin);

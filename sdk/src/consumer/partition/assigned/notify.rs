@@ -53,6 +53,7 @@ impl AssignedPartitions {
 
     /// Makes `Assigned` due for all partitions, when the group arrives on a migration's target.
     pub(crate) fn notify_promoted(&self) {
+        self.replace_notifications(Notification::New, Notification::Due);
         self.replace_notifications(Notification::OnDemand, Notification::Due);
     }
 
