@@ -50,7 +50,7 @@ fn a_standby_is_created_checked_exported_and_removed() {
     let refused = deployment.run("topic set $T --standby b");
     assert!(refused.code != 0 && refused.stderr.contains("max.message.bytes"), "{refused:?}");
     assert!(controller.stop().expect(0).stderr.contains("is the leader"));
-    assert!(problems(&deployment).contains("no controller runs"));
+    await_that("the controller has left", || problems(&deployment).contains("no controller runs"));
 
     assert!(!deployment.run("doctor").stdout.contains("zms-probe"));
 

@@ -50,10 +50,11 @@ fn json_and_metrics_follow_the_traffic() {
     server.await_json(&format!("/api/history?group={name}"), |history| {
         history["series"][0]["lag"].as_array().is_some_and(|lags| lags.contains(&json!(3.0)))
     });
-    server.await_current();
-    let metrics = server.get("/metrics").body;
-    assert_contains(&metrics, &format!("\nzmsctl_group_lag{{group=\"{name}\",cluster=\"a\"}} 3\n"));
-    assert_contains(&metrics, "\nzmsctl_registry_connected 1\n");
+    let lag = format!("\nzmsctl_group_lag{{group=\"{name}\",cluster=\"a\"}} 3\n");
+    await_that("the metrics have the lag", || {
+        let metrics = server.get("/metrics").body;
+        metrics.contains(&lag) && metrics.contains("\nzmsctl_registry_connected 1\n")
+    });
 
     let (producer, topic) = (Operator { registry: operator.registry.clone() }, name.clone());
     let traffic =
@@ -68,8 +69,12 @@ fn json_and_metrics_follow_the_traffic() {
         "meters": [{ "type": "messageSuccessRate", "min1Rate": 1.0 }],
         "timers": [{ "type": "sendCostRate", "percent99": 9.5 }],
     });
-    operator.done(&["produce", "statistic_topic_producerinfo", &report.to_string()]);
+    let reporter = Operator { registry: operator.registry.clone() };
+    let reports = Repeating::every(Duration::from_secs(2), move || {
+        reporter.done(&["produce", "statistic_topic_producerinfo", &report.to_string()]);
+    });
     server.await_json(&format!("/api/topics?topic={name}"), |page| page["rows"][0]["p99Ms"] == 9.5);
+    drop(reports);
 
     let missing = Shared::unique("missing");
     operator.done(&["topic", "add", &missing, "--cluster", "a"]);

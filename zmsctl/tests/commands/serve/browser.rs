@@ -100,11 +100,16 @@ impl Browser {
             "[...document.querySelectorAll({})].map(it => it.innerText).join('\\n')",
             json!(selector)
         );
+        self.await_true(&format!("{texts}.includes({})", json!(part)));
+    }
+
+    #[track_caller]
+    pub(super) fn await_true(&self, expression: &str) {
         let deadline = Instant::now() + TIMEOUT;
-        while !self.evaluate(&texts).as_str().unwrap().contains(part) {
+        while self.evaluate(expression) != true {
             assert!(
                 Instant::now() < deadline,
-                "no {part:?} in {selector}: {}",
+                "{expression} is still false: {}",
                 self.evaluate("document.body.innerText")
             );
             thread::sleep(Duration::from_millis(50));

@@ -5,12 +5,12 @@ use std::{io::Write, process::Stdio, time::Duration};
 use serde_json::json;
 use zms_integration_tests::{
     services::{KafkaCluster, Shared},
-    wait::TIMEOUT,
+    wait::{TIMEOUT, await_that},
 };
 use zms_sdk::spi::{Op, Registry};
 
 use super::{browser::Browser, server::Server};
-use crate::support::{Background, Deployment, Operator, Repeating, assert_contains};
+use crate::support::{Background, Deployment, Operator, Repeating};
 
 /// Markup that would run a script, in a form that fits into the name of a znode.
 const MARKUP: &str = r#""><img src=x onerror=alert(1)>"#;
@@ -23,8 +23,8 @@ fn the_page_shows_a_blocked_migration_and_keeps_names_as_text() {
     fixture.done("group add $T --topic $T");
     fixture.produce("one\ntwo\nthree\n");
     // This producer never acknowledges, which blocks the migration.
-    let silent = format!("/zms/topic/$T/10.0.0.1||{MARKUP}\u{202e}||1||2024-05-01T10:00:00||7");
-    fixture.register(&silent, r#"{"proto":1,"role":"producer"}"#);
+    let silent = format!("/zms/topic/{topic}/10.0.0.1||{MARKUP}\u{202e}||1||2024-05-01T10:00:00||7");
+    fixture.operator.create_nodes(&[(&silent, r#"{"proto":1,"role":"producer"}"#)]);
     let _migration = fixture.start("");
     fixture.await_status(|status| status["phase"] == "prepare");
     fixture.operator.create_nodes(&[(&format!("/zms/topic/{MARKUP}"), "{")]);
@@ -37,10 +37,7 @@ fn the_page_shows_a_blocked_migration_and_keeps_names_as_text() {
     browser.await_text(".blocker", MARKUP);
     browser.await_text(".phases [aria-current]", "prepare");
     browser.await_text("figcaption", "a 3");
-    assert_eq!(
-        browser.evaluate("[...document.querySelectorAll('.plot .line')].some(it => it.getBBox().width > 0)"),
-        true
-    );
+    browser.await_true("[...document.querySelectorAll('.plot .line')].some(it => it.getBBox().width > 0)");
     assert_text_only();
 
     browser.select("Clients");
@@ -86,16 +83,18 @@ fn the_page_follows_a_failover() {
     fixture.done(&format!("cluster add b --bootstrap {}", fixture.target().bootstrap()));
     fixture.create(&source, "--cluster a --register");
     fixture.done("topic set $T --standby b");
+
+    let server = Server::start(&fixture.operator);
+    browser.open(&server.url);
+    browser.await_text(".count", "1 protected");
+    browser.await_text("small", "(this process)");
+
+    // Without a producer, a broker that stalls while the page loads causes no failover.
     let mut producer = fixture.operator.command(&["produce", topic]).stdin(Stdio::piped()).spawn().unwrap();
     let mut input = producer.stdin.take().unwrap();
     let _producer = Background(Some(producer));
     let _traffic = Repeating::every(Duration::from_millis(100), move || drop(input.write_all(b"x\n")));
-
-    let server = Server::start(&fixture.operator);
     server.await_json("/api/topics", |page| page["rows"][0]["rate"].as_f64() > Some(0.0));
-    browser.open(&server.url);
-    browser.await_text(".count", "1 protected");
-    browser.await_text("small", "(this process)");
 
     source.broker(0).proxy().unwrap().cut();
     browser.await_text("#alerts", "Cluster a is down.");
@@ -105,7 +104,7 @@ fn the_page_follows_a_failover() {
     browser.await_text("tbody td:nth-child(2)", "b");
     browser.assert_no_errors();
     let state = format!(r#"zmsctl_topic_failover{{topic="{topic}",cluster="b","#);
-    assert_contains(&server.get("/metrics").body, &state);
+    await_that("the metrics have the state", || server.get("/metrics").body.contains(&state));
 }
 
 #[test]

@@ -42,9 +42,16 @@ impl Server {
 
     /// Waits for the URL, which `command` must print as JSON.
     pub(super) fn spawn(command: &mut Command) -> Self {
-        let mut process = Background(Some(command.spawn().unwrap()));
-        let mut line = String::new();
-        BufReader::new(process.child().stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+        let (deadline, mut line) = (Instant::now() + TIMEOUT, String::new());
+        let process = loop {
+            let mut process = Background(Some(command.spawn().unwrap()));
+            if BufReader::new(process.child().stdout.as_mut().unwrap()).read_line(&mut line).unwrap() > 0 {
+                break process;
+            }
+            // On a busy machine, connecting to the registry can take longer than a short `--wait`.
+            let exited = process.wait().expect(6);
+            assert!(Instant::now() < deadline, "{exited:?}");
+        };
         let url = serde_json::from_str::<Value>(&line).unwrap()["url"].as_str().unwrap().to_owned();
         let port = url.trim_end_matches('/').rsplit_once(':').unwrap().1.parse().unwrap();
         Self { process, url, port }
