@@ -22,7 +22,8 @@ use crate::{
     registry::port::RegistryError,
 };
 
-const TIMEOUT: Duration = Duration::from_millis(1500);
+/// Two timeouts must cover the default `down_after`, although each may end a millisecond early.
+const TIMEOUT: Duration = Duration::from_millis(1520);
 const INTERVAL: Duration = Duration::from_millis(500);
 /// A probe of a dead cluster opens several clients, so it is repeated less often once the outage has lasted this long.
 const LONG_OUTAGE: Duration = Duration::from_secs(60);
