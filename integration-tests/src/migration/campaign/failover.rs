@@ -215,6 +215,9 @@ impl Run {
         let slowest = resumed[TOPICS - 1];
         ensure(slowest <= LIMIT, || format!("run {number} took {slowest:.1?}, more than {LIMIT:?}"))?;
         ensure(*rate >= MIN_RATE, || format!("run {number} reached only {rate} of {RATE} messages/s"))?;
+        // Only the requests that were unanswered at the kill can be on both clusters.
+        let copies = self.totals.copies();
+        ensure(copies <= RATE, || format!("run {number} stored {copies} messages twice"))?;
         ensure(*stranded > 0, || format!("run {number} left nothing to drain"))
     }
 }

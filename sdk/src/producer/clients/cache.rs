@@ -135,6 +135,15 @@ impl ClientCache {
         }
     }
 
+    /// Closes the unused clients that still queue recalled records, which they would deliver when their cluster returns.
+    /// librdkafka cannot remove the records of a single topic.
+    pub(crate) fn discard_recalled(&self) {
+        for entry in self.remove_where(CachedClient::has_only_recalled_records) {
+            tracing::debug!(cluster = %entry.key.cluster.name, "closing a producer client whose messages were resent");
+            self.spawn_close(&entry, Duration::ZERO);
+        }
+    }
+
     /// Closes all clients in parallel, and opens none from now on. Returns the number of records that they failed.
     ///
     /// `deadline` is read only after [`shorten_close`](Self::shorten_close) can see the clients, so that no earlier

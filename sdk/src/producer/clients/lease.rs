@@ -93,6 +93,7 @@ pub(super) struct CachedClient {
     pub(super) flush: FlushDemand,
     pub(super) meter: ClientMeter,
     is_marked_failed: AtomicBool,
+    has_recalled_records: AtomicBool,
     last_released: Mutex<Option<Instant>>,
     metadata: Arc<MetadataRequests>,
 }
@@ -107,6 +108,7 @@ impl CachedClient {
             flush: FlushDemand::default(),
             meter: ClientMeter::default(),
             is_marked_failed: AtomicBool::new(false),
+            has_recalled_records: AtomicBool::new(false),
             last_released: Mutex::new(None),
             metadata,
         })
@@ -123,6 +125,13 @@ impl CachedClient {
     pub(super) fn has_failed(&self) -> bool {
         self.is_marked_failed.load(Ordering::Acquire)
             || self.client.get().is_some_and(|client| client.fatal().is_some())
+    }
+
+    /// Returns whether the client would send nothing but duplicates. Every record that was not recalled holds a lease.
+    pub(super) fn has_only_recalled_records(&self) -> bool {
+        self.leases.load(Ordering::Acquire) == 0
+            && self.has_recalled_records.load(Ordering::Acquire)
+            && self.in_flight() > 0
     }
 
     /// Returns the time since the last lease ended, or `None` if the client is leased or has records in flight.
@@ -228,6 +237,11 @@ impl ClientLease {
     /// Marks the client as unusable for all of its topics.
     pub(crate) fn mark_failed(&self) {
         self.entry.0.is_marked_failed.store(true, Ordering::Release);
+    }
+
+    /// Makes the cache close the client as soon as no topic uses it.
+    pub(crate) fn mark_recalled(&self) {
+        self.entry.0.has_recalled_records.store(true, Ordering::Release);
     }
 
     pub(crate) fn has_failed(&self) -> bool {

@@ -189,6 +189,9 @@ impl ClientBinding {
         }
         let recalled =
             self.lease.client().recall_blocks(&|block| ours(block).is_some_and(|it| it.is_on(self)));
+        if !recalled.is_empty() {
+            self.lease.mark_recalled();
+        }
         recalled.into_iter().filter_map(|(block, index)| ours(&*block)?.take(index)).collect()
     }
 

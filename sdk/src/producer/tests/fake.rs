@@ -374,6 +374,9 @@ impl ProducerClient for FakeClient {
                 return 0;
             }
             self.cluster.closed.fetch_add(1, Ordering::SeqCst);
+            if self.cluster.dead.load(Ordering::SeqCst) {
+                self.outstanding.fetch_sub(self.ghosts.lock().drain(..).count(), Ordering::SeqCst);
+            }
             if self.cluster.dead.load(Ordering::SeqCst) || self.fatal().is_some() {
                 queue.drain(..).collect()
             } else {

@@ -28,6 +28,7 @@ pub(crate) async fn maintain(client_failed: Arc<Notify>, topics: Weak<TopicTable
         let Some(topics) = topics.upgrade() else { return };
         let shared = &topics.shared;
         shared.clients.close_idle(shared.config.options.idle_timeout);
+        shared.clients.discard_recalled();
         let has_evicted = shared.clients.evict_failed();
         if rotated_at.elapsed() >= ACKED_RETENTION {
             rotated_at = Instant::now();

@@ -5,6 +5,7 @@ use super::*;
 #[tokio::test(start_paused = true)]
 async fn a_forced_migration_resends_unacknowledged_messages_first() {
     let fixture = MigrationFixture::on("a").await;
+    let _keeps_the_client_open = fixture.base.producer("audit", "a").await;
     fixture.engine().cluster("a").dead.store(true, Ordering::SeqCst);
     let mut stuck = start_numbered(&fixture.base, &fixture.producer, 3).await;
     fixture.cut_over(record_of("forced", "closing", 0), "b").await;
@@ -19,6 +20,27 @@ async fn a_forced_migration_resends_unacknowledged_messages_first() {
     assert_eq!(texts(&fixture.base).len(), 7);
     let stats = fixture.base.producers.stats();
     assert_eq!((stats.delivered, stats.unknown, stats.late_switches), (4, 0, 0));
+    fixture.base.assert_everything_returned();
+}
+
+#[tokio::test(start_paused = true)]
+async fn resent_messages_are_discarded_once_no_topic_uses_their_client() {
+    let fixture = MigrationFixture::on("a").await;
+    let (source, audit) = (fixture.engine().cluster("a"), fixture.base.producer("audit", "a").await);
+    source.dead.store(true, Ordering::SeqCst);
+    let stuck = start_numbered(&fixture.base, &fixture.producer, 3).await;
+    fixture.cut_over(record_of("forced", "closing", 0), "b").await;
+    until(|| fixture.engine().cluster("b").queued() == 3).await;
+    fixture.base.assert_delivered(stuck, "b").await;
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(source.closed(), 0, "another topic uses the client");
+
+    fixture.base.adopt(route("audit", "b")).await;
+    assert_eq!(fixture.base.deliver(&audit, "3").await, "b");
+    within(Duration::from_secs(2), until(|| source.closed() == 1 && source.outstanding() == 0)).await;
+    source.dead.store(false, Ordering::SeqCst);
+    fixture.engine().pump();
+    assert_eq!(texts(&fixture.base), ["0", "1", "2", "3"]);
     fixture.base.assert_everything_returned();
 }
 
