@@ -17,7 +17,7 @@ use super::serve::await_protection;
 use super::site::{CLUSTERS, Programs, Site, Topic};
 use super::timeline::{Effect, OPEN};
 use super::usage::Usage;
-use super::{PATIENCE, POLL, SetOnPanic, ensure, fail, join, until};
+use super::{PATIENCE, POLL, SetOnPanic, ensure, fail, join, try_until, until};
 use crate::multiprocess::journal::now;
 use crate::multiprocess::{ASSIGNED, Process, Service, Traffic};
 use crate::services::KafkaCluster;
@@ -102,7 +102,7 @@ pub fn all(programs: Programs, length: Duration, seed: u64) {
     await_sends(site, &mut audit, &producers(&fleets));
     await_idle(site, &mut audit);
     println!("everything has recovered after {} s", now().saturating_sub(clock.faults_end).as_secs());
-    until(REST_TIMEOUT, || {
+    let at_rest = try_until(REST_TIMEOUT, || {
         audit.poll(site, DELAY);
         usages.iter_mut().try_for_each(Usage::check_at_rest)
     });
@@ -119,6 +119,7 @@ pub fn all(programs: Programs, length: Duration, seed: u64) {
     print_report(site, &audit.totals(), &usages);
     audit.finish(site);
     site.assert_no_panics();
+    at_rest.unwrap_or_else(|reason| fail(reason));
     if length >= LONG {
         let checks = usages.iter().try_for_each(Usage::check_memory).and_then(|()| check_coverage(site));
         checks.unwrap_or_else(|reason| fail(reason));

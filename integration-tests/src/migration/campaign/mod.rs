@@ -35,12 +35,17 @@ fn fail(reason: String) -> ! {
 }
 
 /// Polls `attempt` until it succeeds, and fails the campaign with its last error after `limit`.
-fn until<T>(limit: Duration, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+fn until<T>(limit: Duration, attempt: impl FnMut() -> Result<T, String>) -> T {
+    try_until(limit, attempt).unwrap_or_else(|reason| fail(reason))
+}
+
+/// Like [`until`], but returns the error.
+fn try_until<T>(limit: Duration, mut attempt: impl FnMut() -> Result<T, String>) -> Result<T, String> {
     let deadline = Instant::now() + limit;
     loop {
         match attempt() {
-            Ok(value) => return value,
-            Err(reason) if Instant::now() > deadline => fail(format!("after {limit:?}, {reason}")),
+            Ok(value) => return Ok(value),
+            Err(reason) if Instant::now() > deadline => return Err(format!("after {limit:?}, {reason}")),
             Err(_) => thread::sleep(POLL),
         }
     }

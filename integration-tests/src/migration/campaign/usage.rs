@@ -46,8 +46,8 @@ impl Usage {
         self.last = read(&self.name, self.pid);
         let Self { name, first, last, .. } = self;
         for (what, first, last, spare) in [
-            ("threads", first.threads, last.threads, SPARE_THREADS),
             ("descriptors", first.descriptors, last.descriptors, SPARE_DESCRIPTORS),
+            ("threads", first.threads, last.threads, SPARE_THREADS),
         ] {
             ensure(last <= first + spare, || {
                 format!("the {what} of {name} have grown from {first} to {last}")
