@@ -7,7 +7,7 @@ use zms_core::{
         name::shell_quoted,
         property::{self, Scope as Settings},
     },
-    migration::MigrationRecord,
+    migration::{MigrationRecord, Mode, Phase},
 };
 use zms_sdk::{
     ClusterName, GroupName, NameError, TopicName,
@@ -320,8 +320,14 @@ fn unfinished_migration(topic: &str, record: &MigrationRecord) -> Finding {
     };
     let what = if record.mode.is_grow() { "partition increase" } else { "migration" };
     let found = format!("has an unfinished {what} in phase {}, started {started}", record.phase);
+    let meaning = if record.mode == Mode::Forced && record.phase == Phase::Closing {
+        "the topic is on its new cluster; unread messages on the old one wait until it is back, and a controller or a command \
+         then ends the migration"
+    } else {
+        "a migration advances only while a command or a controller runs it; until it ends, groups may not receive new messages"
+    };
     Finding::warning(format!("topic {topic}"), found)
-        .means("a migration advances only while a command runs it; until it ends, groups may not receive new messages")
+        .means(meaning)
         .action(format!(
             "`zmsctl migrate resume {topic}`, which is safe even if another command is running it; `zmsctl migrate status \
              {topic}` shows what it waits for"

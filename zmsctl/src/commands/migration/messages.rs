@@ -154,6 +154,9 @@ pub(super) fn remedy_in_phase(progress: &MigrationProgress, blocker: &Blocker) -
 /// Returns the remedy for a blocker, if its own message does not give one.
 pub(super) fn remedy(topic: &TopicName, blocker: &Blocker) -> Option<String> {
     Some(match blocker {
+        Blocker::AnotherMove { phase, .. } if *phase == Phase::Closing.to_string() => format!(
+            "zmsctl migrate status {topic} shows what it waits for; zmsctl migrate resume {topic} continues it"
+        ),
         Blocker::AnotherMove { phase, .. } => {
             let resume =
                 format!("zmsctl migrate resume {topic} (with --source-is-dead if the old cluster is down)");

@@ -180,8 +180,11 @@ impl RunArgs {
             self.check_groups(&migrator, &[&overrides.skip[..], &without_offsets].concat()).await?;
             Ok(migrator.resume_without_offsets(&self.topic, overrides, without_offsets))
         };
-        let report = monitor(&self.topic, run, Expected::Migrated, context.output()).await?;
-        Ok(fence::add_to_report(context, &self.topic, report).await)
+        let mut view = monitor(&self.topic, run, Expected::Migrated, context.output()).await?;
+        if accept_stragglers {
+            report::mark_unchecked(&mut view);
+        }
+        Ok(fence::add_to_report(context, &self.topic, view).await)
     }
 
     /// Fails unless all `groups` belong to the migration. A misspelled name would otherwise have no effect.

@@ -13,6 +13,8 @@ use crate::{
     },
 };
 
+const LATE_MESSAGES: &str = "late messages";
+
 /// Returns the report, which is a failure unless the outcome is the expected one.
 pub(super) fn view(report: &MigrationReport, is_expected: bool) -> View {
     let failure = (!is_expected).then(|| CommandError::WithCode { message: summary(report), code: 31 });
@@ -54,11 +56,21 @@ pub(super) fn text(report: &MigrationReport) -> String {
             line("group skipped", format!("{group}: its backlog on the old cluster stays unread"));
         }
         if let MigrationOutcome::Moved(_) = report.ending {
-            line("late messages", stragglers(report.stragglers));
+            line(LATE_MESSAGES, stragglers(report.stragglers));
         }
     }
     lines.push(String::new());
     lines.join("\n")
+}
+
+/// Replaces the report's last line, on late messages, after `--accept-stragglers` has skipped the wait for them.
+pub(super) fn mark_unchecked(view: &mut View) {
+    if let View::Report { text, .. } = view
+        && let Some(start) = text.rfind(&format!("\n  {LATE_MESSAGES}"))
+    {
+        let consequence = "not checked; unread and late messages on the old cluster may never be consumed";
+        text.replace_range(start.., &format!("\n  {LATE_MESSAGES:18} {consequence}\n"));
+    }
 }
 
 pub(super) fn pauses(report: &MigrationReport) -> String {
@@ -74,7 +86,7 @@ pub(super) fn pauses(report: &MigrationReport) -> String {
 
 fn stragglers(number: u64) -> String {
     match number {
-        0 => "none".to_owned(),
+        0 => "none seen".to_owned(),
         _ => format!(
             "{} reached the old cluster after the cutover; all were consumed",
             plural(number, "message")

@@ -10,7 +10,7 @@ use zms_sdk::{
     spi::SharedRegistry,
 };
 
-use crate::{error::CommandError, time::parse_duration};
+use crate::{error::CommandError, output::print::note, time::parse_duration};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Failover")]
@@ -42,6 +42,9 @@ impl ControllerArgs {
         let host = tokio::task::spawn_blocking(host_name).await.unwrap_or_default();
         let options =
             ControllerOptions::new(host.as_deref().unwrap_or("zmsctl")).policy(policy).dry_run(self.dry_run);
+        if self.dry_run {
+            note("dry run: this controller writes nothing and takes no part in the election");
+        }
         let controller = Controller::start(registry, options);
         let mut status = controller.status();
         while status.changed().await.is_ok() {

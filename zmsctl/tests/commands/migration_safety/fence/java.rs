@@ -47,7 +47,9 @@ fn a_registration_from_before_the_cutover_is_named_with_remedies() {
             fixture.register(IDLE_PRODUCER, "");
             assert_eq!(fixture.migrate_fenced("--to b"), "config");
         } else {
-            assert_contains(&fixture.run_remedy(&status, "migrate finish").stdout, "unfenced");
+            let report = fixture.run_remedy(&status, "migrate finish").stdout;
+            assert_contains(&report, "unfenced");
+            assert_contains(&report, "late messages      not checked");
         }
     }
 }
