@@ -268,7 +268,7 @@ impl Document {
         }
         match &self.body {
             Body::Json(object) => Value::Object(object.clone()).to_string().into(),
-            Body::Properties(properties) => properties.encode().into(),
+            Body::Properties(properties) => encode_properties(properties).into(),
         }
     }
 
@@ -322,18 +322,27 @@ impl fmt::Debug for Document {
 }
 
 /// Detects UTF-16 and UTF-32 by the byte order mark, or by the zero bytes of leading ASCII characters.
-///
-/// Each pattern ends with a byte that no appended field starts with, so a readable entry stays readable.
 fn wide_encoding(data: &[u8]) -> Option<&'static str> {
     match data {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] | [_, 0, 0, 0, ..] | [0, 0, 0, ..] => Some("UTF-32"),
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, _, 0, ..] | [0, _, 0, ..] => Some("UTF-16"),
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] | [_, 0, 0, 0, ..] | [0, 0, 0, _, ..] => {
+            Some("UTF-32")
+        }
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, _, 0, ..] | [0, _, 0, _, ..] => Some("UTF-16"),
         _ => None,
     }
 }
 
 fn syntax_error(path: &str, format: Format, reason: impl fmt::Display) -> MetaError {
     MetaError::Syntax { path: path.to_owned(), format, reason: reason.to_string() }
+}
+
+/// An edit can change how the text starts. A comment line then keeps it from being read in another format or encoding.
+fn encode_properties(properties: &Properties) -> Vec<u8> {
+    let data = properties.encode();
+    let is_ambiguous = wide_encoding(&data).is_some()
+        || data.starts_with(BYTE_ORDER_MARK)
+        || data.trim_ascii_start().starts_with(b"{");
+    if is_ambiguous { [b"#\n", &data[..]].concat() } else { data }
 }
 
 fn parse_properties(path: &str, data: &[u8]) -> Result<Properties, MetaError> {

@@ -127,9 +127,12 @@ fn utf_16_and_utf_32_are_named_in_the_error() {
 }
 
 #[test]
-fn truncated_utf_16_is_rejected() {
-    let expected = MetaError::Encoding { path: CLUSTER.to_owned(), encoding: "UTF-16" };
-    assert_eq!(ClusterMeta::parse(CLUSTER, b"\0#\0"), Err(expected));
+fn an_edited_entry_with_zero_bytes_stays_readable() {
+    for data in [&b"\0#\0"[..], b"\xef\xbb\xbf\0\0\0\0\0!"] {
+        let mut meta = ClusterMeta::parse(CLUSTER, data).unwrap().unwrap();
+        meta.kafka_id = Some("id".to_owned());
+        assert_eq!(ClusterMeta::parse(CLUSTER, &meta.encode()).unwrap().unwrap().kafka_id, meta.kafka_id);
+    }
 }
 
 #[test]
