@@ -50,6 +50,7 @@ async fn batches_are_bounded_ordered_and_from_one_partition() {
         }
         assert!(calls.iter().all(|(_, offsets)| offsets.len() <= 100));
         assert!(calls.iter().any(|(_, offsets)| offsets.len() > 1));
+        until("all are counted", || counts(&sub).handled >= 1000).await;
         assert_eq!(counts(&sub).handled, 1000);
         sub.shutdown(TIMEOUT).await.unwrap();
     }
@@ -103,6 +104,7 @@ async fn only_failed_messages_are_retried_and_they_are_not_overtaken() {
         })
         .collect();
     assert_eq!(*calls.lock().unwrap(), expected);
+    until("all are counted", || counts(&sub).handled >= 30).await;
     assert_eq!((counts(&sub).failures, counts(&sub).retries, counts(&sub).handled), (15, 15, 30));
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -206,6 +208,7 @@ async fn messages_of_a_batch_are_dead_lettered_individually() {
             fixture.subscriber().ordering(ordering).retry(policy).dead_letters(Arc::new(AcceptAll));
         let sub = now(subscriber.handle_batch_blocking(10, handler)).unwrap();
         until("all is done", || cluster.committed(0) == Some(10)).await;
+        until("all are counted", || counts(&sub).handled >= 10).await;
         let counts = counts(&sub);
         assert_eq!((counts.dead_lettered, counts.retries, counts.handled), (2, 2, 10));
         sub.shutdown(TIMEOUT).await.unwrap();

@@ -140,6 +140,7 @@ async fn offset_advances_only_after_the_dead_letter_is_acknowledged() {
         sink.complete(Ok(()));
         until("the partition continues", || cluster.committed(0) == Some(3)).await;
         assert_eq!(handler.calls(0), [0, 1, 1, 1, 2]);
+        until("all are counted", || counts(&sub).handled >= 6).await;
         let counts = counts(&sub);
         assert_eq!((counts.dead_lettered, counts.dead_letter_failures, counts.handled), (1, 0, 6));
         assert_eq!((counts.failures, counts.skipped, counts.blocked), (3, 0, 0));

@@ -22,16 +22,17 @@ use crate::{
 #[tokio::test]
 async fn open_failure_is_reported_and_retried() {
     let (fixture, cluster) = Fixture::new(1);
-    cluster.state().open_failures = 1;
+    cluster.state().open_failures = usize::MAX;
     cluster.fill(0, 1);
     let script = ScriptedHandler::new();
     let sub = script.subscribe(fixture.subscriber());
     let refused = sub.ready().await.unwrap_err();
     assert!(matches!(&refused, NotReady::Refused { reason, .. } if reason.contains("no such property")));
+    let refusals = usize::MAX - std::mem::take(&mut cluster.state().open_failures);
     until("it is opened", || sub.inspect().state == State::Running).await;
     sub.ready().await.unwrap();
     until("it works", || cluster.committed(0) == Some(1)).await;
-    assert_eq!(counts(&sub).open_failures, 1);
+    assert_eq!(counts(&sub).open_failures, refusals as u64);
     assert_eq!(sub.inspect().failure, None);
     sub.shutdown(TIMEOUT).await.unwrap();
 }

@@ -46,6 +46,8 @@ async fn stuck_keys_do_not_block_others_while_a_worker_is_free() {
         let sub = subscribe(&script, &fixture, 4, blocking);
         // Three of forty keys are stuck, each with fifty messages.
         until("all others are done", || counts(&sub).handled == 37 * 50).await;
+        let has_started = |key| !script.started_for_key(key).is_empty();
+        until("the stuck calls have started", || has_started("k0") && has_started("k2")).await;
         assert_eq!((script.started_for_key("k0"), script.started_for_key("k2")), (vec![0], vec![2]));
         assert_eq!(partition(&sub, 0).position, Some(0));
         (0..3).for_each(|offset| script.release(0, offset));

@@ -26,6 +26,7 @@ async fn handling_does_not_exceed_the_rate_limit() {
         until("all is done", || (0..2).all(|p| cluster.committed(p) == Some(20))).await;
         // Ten at once, and thirty more in a second.
         assert!(began.elapsed() >= Duration::from_millis(990), "{:?}", began.elapsed());
+        until("all are counted", || counts(&sub).handled >= 40).await;
         assert_eq!(counts(&sub).handled, 40);
         sub.shutdown(TIMEOUT).await.unwrap();
     }

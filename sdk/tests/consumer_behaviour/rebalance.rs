@@ -52,7 +52,7 @@ async fn completion_after_a_loss_is_not_committed() {
     cluster.push_event(0, Event::Assign(vec![0]));
     until("it is being handled", || script.started(0) == [0]).await;
     cluster.push_event(0, Event::Lose(vec![0]));
-    until("it is lost", || counts(&sub).losses == 1).await;
+    until("it is lost", || counts(&sub).losses == 1 && cluster.state().members[0].held.is_empty()).await;
     script.release(0, 0);
     until("the late completion is counted", || counts(&sub).late_completions == 1).await;
     assert_eq!(cluster.committed(0), Some(0), "only the start was ever committed");

@@ -44,6 +44,7 @@ async fn stress(ordering: Ordering, blocking: bool) {
             .await;
         }
         let all = u64::try_from(MESSAGES).unwrap() * 4;
+        until("all are counted", || counts(&sub).handled >= all).await;
         assert_eq!((calls.load(Relaxed), counts(&sub).handled), (all, all), "{workers} workers");
         sub.shutdown(TIMEOUT).await.unwrap();
     }

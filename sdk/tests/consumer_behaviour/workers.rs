@@ -120,7 +120,12 @@ async fn a_stuck_handler_degrades_health_until_it_returns() {
             if first.partition() == 0 { Outcome::RetryAfter(TIMEOUT * 10) } else { Outcome::Done }
         });
         cluster.fill(0, 1);
-        until("a retry is pending", || counts(&sub).failures == 1 && sub.health() == Health::Healthy).await;
+        until("a retry is pending", || {
+            counts(&sub).failures == 1
+                && partition(&sub, 0).oldest.is_some_and(|oldest| oldest.worker.is_none())
+                && sub.health() == Health::Healthy
+        })
+        .await;
         script.hold(1, 0);
         cluster.fill(1, 1);
         until("the handler hangs", || script.started(1) == [0]).await;

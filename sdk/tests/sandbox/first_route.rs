@@ -81,6 +81,7 @@ async fn a_send_cancelled_before_the_first_route_sends_nothing() {
     sandbox.topic("orders", 1, "a").await.unwrap();
     zms.send("orders", numbered(1)).await.unwrap();
     assert_stored_in_order(&sandbox, 2).await;
+    until("nothing is held", || zms.status().sends.held == 0).await;
     let sends = zms.status().sends;
     assert_eq!((sends.held, sends.waits.route.now, sends.free_bytes), (0, 0, sends.pool.total));
 }

@@ -153,6 +153,7 @@ async fn health_covers_subscriptions_and_the_registry() {
     let sub = zms.subscribe("billing").handle_blocking(|_| ()).await.unwrap();
     sub.ready().await.unwrap();
     until("it is ready", || zms.health().is_ready()).await;
+    until("it is healthy", || sub.health() == Health::Healthy).await;
     assert_eq!(zms.health().subscriptions[0].group.as_str(), "billing");
 
     sandbox.registry_down();

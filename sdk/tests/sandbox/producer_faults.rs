@@ -42,6 +42,7 @@ fn plain() -> ProducerOptions {
 
 async fn until_buffer_is_free(zms: &Zms) {
     until("the buffer is free", || zms.status().sends.free_bytes == BUFFER).await;
+    until("nothing is held", || zms.status().sends.held == 0).await;
     let stats = zms.status().sends;
     assert_eq!((stats.waiting, stats.held), (0, 0), "{stats:?}");
 }
@@ -160,8 +161,12 @@ async fn flooding_topic_does_not_take_memory_from_other_topics() {
         let sending = zms.try_send("brook", Message::new(vec![7; 1_000])).expect("the buffer has space");
         within("a receipt", sending).await.unwrap();
     }
+    until("the flood still waits for its quota", || {
+        let share = zms.status().sends.waits.topic_share;
+        share.now > 0 && share.ended > 0
+    })
+    .await;
     let stats = zms.status().sends;
-    assert!(stats.waits.topic_share.now > 0 && stats.waits.topic_share.ended > 0, "{stats:?}");
     assert_eq!((stats.waits.cluster_share.ended, stats.waits.buffer.ended), (0, 0), "{stats:?}");
     stop.store(true, SeqCst);
     for task in flood {

@@ -241,7 +241,7 @@ async fn sends_to_an_unknown_topic_time_out_concurrently() {
         assert!(tokio::time::timeout(Duration::from_millis(1), send).await.is_err());
     }
     until("nothing is left of them", || zms.status().topics == 0).await;
-    assert!(zms.status().sends.waits.route.ended >= 140, "{:?}", zms.status().sends.waits);
+    until("every wait has ended", || zms.status().sends.waits.route.ended >= 140).await;
     zms.close(TIMEOUT).await.unwrap();
 }
 

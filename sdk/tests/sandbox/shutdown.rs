@@ -4,7 +4,7 @@ use std::{sync::mpsc, thread, time::Duration};
 
 use zms_sdk::{Delivery, Message, Outcome, SendError, Zms, producer::ProducerOptions};
 
-use crate::support::{TIMEOUT, orders_and_billing};
+use crate::support::{TIMEOUT, orders_and_billing, until};
 
 async fn subscribe(zms: &Zms) -> Result<zms_sdk::Subscription, zms_sdk::SubscribeError> {
     zms.subscribe("billing").workers(2).handle(|_: Delivery| async { Outcome::Done }).await
@@ -58,6 +58,10 @@ async fn close_continues_when_its_future_is_dropped() {
     let busy = zms.subscribe("billing").handle(|_: Delivery| std::future::pending::<()>()).await.unwrap();
     busy.ready().await.unwrap();
     zms.send("orders", Message::new("first")).await.unwrap();
+    let is_handling = || {
+        busy.inspect().partitions.iter().any(|it| it.oldest.as_ref().is_some_and(|it| it.worker.is_some()))
+    };
+    until("the handler runs", is_handling).await;
     let short_close =
         tokio::time::timeout(Duration::from_millis(50), zms.close(Duration::from_secs(10))).await;
     assert!(short_close.is_err());

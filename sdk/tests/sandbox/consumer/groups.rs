@@ -180,6 +180,7 @@ async fn slow_handlers_behind_a_full_buffer_cause_no_eviction() {
         subscriber.property("session.timeout.ms", "5000").property("max.poll.interval.ms", "5000");
     let sub = now(subscriber.handle_blocking(|_| std::thread::sleep(Duration::from_millis(300)))).unwrap();
     until_committed(&kafka, 1, 40).await;
+    until("all are counted", || sub.inspect().counts.handled >= 40).await;
     let counts = sub.inspect().counts;
     assert_eq!((counts.handled, counts.poll_errors, counts.losses, counts.assignments), (40, 0, 0, 1));
     assert_eq!(counts.rewinds, 0, "pausing and resuming delivers nothing twice");

@@ -33,7 +33,8 @@ async fn members_drain_the_old_cluster_and_start_the_new_one_at_its_beginning() 
     (0..4).for_each(|p| b.fill(p, 40));
     until("one message is stuck", || a.committed().get(&3) == Some(&60)).await;
     sender.send_replace(latest(&b));
-    until("the rest of the old cluster is done", || (0..3).all(|p| a.committed()[&p] == 100)).await;
+    until("the rest of the old cluster is done", || (0..3).all(|p| a.committed().get(&p) == Some(&100)))
+        .await;
     assert_eq!(b.committed().len(), 0, "no member has joined the new cluster");
     handler.release_all();
     until_committed(&b, 4, 40).await;

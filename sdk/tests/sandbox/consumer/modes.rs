@@ -118,6 +118,7 @@ async fn paused_member_is_not_evicted() {
     assert_eq!(sub.inspect().counts.handled, 0);
     sub.resume();
     until_committed(&kafka, 2, 5).await;
+    until("all are counted", || sub.inspect().counts.handled >= 10).await;
     let counts = sub.inspect().counts;
     assert_eq!((counts.handled, counts.losses, counts.poll_errors), (10, 0, 0));
     sub.shutdown(TIMEOUT).await.unwrap();

@@ -26,6 +26,7 @@ async fn group_follows_its_topic_without_duplicates_or_reordering() {
     traffic.until_progress().await;
     handled.assert_all_once(&traffic.end().await).await;
     println!("longest time without a call: {:?}", handled.longest_gap());
+    until("the switch is counted", || async { subscription.inspect().counts.switches > 0 }).await;
     let counts = subscription.inspect().counts;
     assert_eq!((counts.switches, counts.forced_switches), (1, 0));
     zms.close(TIMEOUT).await.unwrap();

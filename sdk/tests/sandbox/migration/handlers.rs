@@ -108,14 +108,16 @@ async fn every_kind_of_handler_follows_its_topic_without_duplicates_or_reorderin
     fixture.migrate(Migration::new(1, "a", "b")).await;
     traffic.until_progress().await;
     let sent = traffic.end().await;
+    let rejected: u64 = sent.iter().map(|count| count.div_ceil(50)).sum();
+    let dead_letters = || members[0].0.inspect().counts.dead_lettered;
+    crate::support::until("the dead letters are published", || dead_letters() >= rejected).await;
     for (subscription, handled) in &members {
         handled.assert_all_once(&sent).await;
         subscription.shutdown(TIMEOUT).await.unwrap();
         let counts = subscription.inspect().counts;
         assert_eq!((counts.switches, counts.forced_switches), (1, 0), "{subscription:?}");
     }
-    let rejected: u64 = sent.iter().map(|count| count.div_ceil(50)).sum();
-    assert_eq!(members[0].0.inspect().counts.dead_lettered, rejected);
+    assert_eq!(dead_letters(), rejected);
     assert!(members[1].0.inspect().counts.timeouts > 0);
     zms.close(TIMEOUT).await.unwrap();
 }
@@ -143,6 +145,6 @@ async fn a_migration_waits_for_a_running_handler_and_cancels_only_when_it_leaves
     fixture.until_groups_switch(migration).await;
     fixture.close(migration).await;
     tokio::time::timeout(TIMEOUT, first.cancelled()).await.unwrap();
-    assert_eq!(subscription.inspect().counts.handled, 1);
+    crate::support::until("it is counted", || subscription.inspect().counts.handled == 1).await;
     zms.close(TIMEOUT).await.unwrap();
 }

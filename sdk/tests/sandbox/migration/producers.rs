@@ -184,7 +184,7 @@ async fn fence_waits_for_a_slow_source_but_not_for_linger() {
     let held = held_send(&zms).await;
     let began = std::time::Instant::now();
     fixture.until_acknowledged(TOPIC, migration, AckPhase::Fence, 1).await;
-    assert!(slow.is_finished(), "it has its result before the fence is acknowledged");
+    assert!(zms.status().sends.waits.broker.ended > 0, "it is reported before the fence is acknowledged");
     assert!(began.elapsed() < Duration::from_secs(15), "the linger was waited for: {:?}", began.elapsed());
     switch_topic(&fixture, migration, "drain", 1).await;
     assert_eq!(receipt(slow).await.cluster.as_str(), "a");
