@@ -8,6 +8,7 @@ use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
 use zms_integration_tests::wait::eventually;
 use zms_sdk::ClusterName;
 use zms_sdk::admin::Safety;
+use zms_sdk::consumer::PauseReason;
 use zms_sdk::producer::ProducerOptions;
 
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(40);
@@ -40,7 +41,12 @@ async fn clients_leave_a_dead_cluster_and_handle_its_backlog_later() {
     // Build a backlog on `a`: acknowledged, but not handled.
     let suspend = |group: &mut zms_sdk::admin::GroupMeta| group.suspend = true;
     deployment.admin().set_group(workload.group(), Safety::Checked, suspend).await.unwrap();
-    eventually("a backlog builds up", || workload.guarantees().outstanding() > 100).await;
+    let is_suspended = |member: &zms_sdk::Subscription| {
+        member.inspect().partitions.iter().all(|it| it.paused == Some(PauseReason::Suspended))
+    };
+    eventually("both members are suspended", || members.iter().all(is_suspended)).await;
+    let may_be_fetched = producer.sent().started;
+    eventually("a backlog builds up", || producer.sent().acknowledged() > may_be_fetched + 100).await;
     let before = workload.committed("a").await;
     dying.kill();
     let on_a = producer.sent();

@@ -68,7 +68,12 @@ async fn broker_restart_causes_no_loss_or_reordering() {
     let long_timeout = ProducerOptions::new().property("message.timeout.ms", "120000");
     let producer = deployment.builder("producer").producer(long_timeout).connect().await.unwrap();
     let handles = [deployment.open("member-1").await, deployment.open("member-2").await, producer];
-    let members = [workload.member(&handles[0]).await, workload.member(&handles[1]).await];
+    // If their sessions expired meanwhile, the restarted broker would wait another session timeout for the old members.
+    let long_session = |it: zms_sdk::Subscriber| it.workers(4).property("session.timeout.ms", "120000");
+    let members = [
+        workload.member_with(&handles[0], long_session).await,
+        workload.member_with(&handles[1], long_session).await,
+    ];
     let producer = workload.producer("steady", &handles[2]).await;
     eventually("messages are handled", || workload.handled().count() > 200).await;
 
