@@ -69,6 +69,13 @@ pub(crate) struct PollStatus {
     pub(crate) last_poll: (Instant, SystemTime),
 }
 
+impl PollStatus {
+    /// Records that the subscription has an assignment.
+    pub(crate) fn mark_joined(&mut self) {
+        (self.has_run, self.unassigned_since) = (true, None);
+    }
+}
+
 /// Reports whether a subscription can follow the registry.
 #[derive(Clone)]
 pub(crate) struct RegistryProbe {

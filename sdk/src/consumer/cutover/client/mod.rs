@@ -337,7 +337,7 @@ impl ClientDriver {
                 }
                 if connected.member.assigned.is_joined() && !connected.member.is_rejected() {
                     // Set before the phase, so that a caller who waits for the phase finds the subscription healthy.
-                    self.context.view().has_run = true;
+                    self.context.view().mark_joined();
                     self.context.enter(Phase::Running);
                 }
                 return ClientState::Connected(connected);
@@ -481,7 +481,7 @@ impl ClientDriver {
             view.failure = failure.map(|(error, _)| error.to_string());
         }
         if is_joined {
-            (view.has_run, view.unassigned_since) = (true, None);
+            view.mark_joined();
         } else {
             view.unassigned_since.get_or_insert_with(SystemTime::now);
         }
