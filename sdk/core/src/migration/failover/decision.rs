@@ -160,7 +160,11 @@ impl TopicSituation<'_> {
             return self.without_failover(Obstacle::OnStandby(cluster.clone()));
         };
         if self.is_cooling_down() {
-            return self.without_failover(Obstacle::CoolDown);
+            // A cool-down ends by itself, whereas a dead standby needs an operator.
+            return self.without_failover(match self.state(standby) {
+                ClusterState::Down => Obstacle::StandbyUnavailable(standby.clone()),
+                _ => Obstacle::CoolDown,
+            });
         }
         match self.state(cluster) {
             ClusterState::Up if self.state(standby) != ClusterState::Up => {
@@ -315,6 +319,15 @@ mod tests {
         let aborted = Record { was_closed: true, ..ended("b", "a", PastOutcome::Aborted) };
         assert_eq!(decision("b", &aborted, "", 5), Decision::Protected);
         assert_eq!(decision("b", &aborted, "b", 5), Decision::FailOver(name("a")));
+    }
+
+    #[test]
+    fn a_dead_standby_is_reported_during_a_cool_down() {
+        let mut recent = ended("b", "a", PastOutcome::Moved);
+        recent.past[0].ended_at_ms = 999_000;
+        assert_eq!(decision("a", &recent, "", 5), Decision::Unprotected(Obstacle::CoolDown));
+        let unavailable = Obstacle::StandbyUnavailable(name("b"));
+        assert_eq!(decision("a", &recent, "b", 5), Decision::Unprotected(unavailable));
     }
 
     #[test]
