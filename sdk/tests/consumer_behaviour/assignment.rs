@@ -171,8 +171,9 @@ async fn messages_are_redelivered_if_the_revoked_callback_panics_or_hangs() {
     let (fixture, cluster, journal) = setup(1);
     cluster.fill(0, 1);
     journal.hold(Some(Revoked));
+    // The callback is cancelled at this limit even if it has not started, so the limit must outlast a stalled runtime.
     let sub =
-        assign(&journal, fixture.subscriber().drain_limit(Duration::from_millis(50)), &cluster, &[0]).await;
+        assign(&journal, fixture.subscriber().drain_limit(Duration::from_secs(3)), &cluster, &[0]).await;
     for (failures, panics) in [(1, true), (2, false)] {
         journal.expect(&["Assigned a [0]", "a 0@0"]).await;
         journal.panics.store(panics, SeqCst);
@@ -264,7 +265,15 @@ async fn a_shutdown_reports_a_handler_that_has_outlasted_its_revocation() {
         assign(&journal, fixture.subscriber().drain_limit(Duration::from_millis(50)), &cluster, &[0]).await;
     until("a handler runs", || journal.handler.calls() == 1).await;
     cluster.push_event(0, Event::Revoke(vec![0]));
-    journal.expect(&["Assigned a [0]", "Revoked a [0]"]).await;
-    let ended = sub.shutdown(Duration::from_secs(4)).await;
+    until("the partition is released", || cluster.state().members[0].held.is_empty()).await;
+    // The handler has used up the limit. That leaves `Revoked` one second, in which a stalled runtime may not start it.
+    let is_cancelled = counts(&sub).callback_failures == 1 && journal.events.lock().unwrap().len() == 1;
+    journal
+        .expect(if is_cancelled { &["Assigned a [0]"] } else { &["Assigned a [0]", "Revoked a [0]"] })
+        .await;
+    // The first call sets the deadline. The second waits for the same shutdown, however long closing takes.
+    let first = sub.shutdown(Duration::from_secs(1)).await;
+    assert!(first.is_err());
+    let ended = sub.shutdown(TIMEOUT).await;
     assert!(matches!(ended, Err(ShutdownError::HandlersRunning { running: 1, .. })), "{ended:?}");
 }

@@ -115,7 +115,8 @@ async fn shutdown_meets_its_deadline_with_stuck_handlers() {
             now(subscriber.handle(dead)).unwrap()
         };
         until("both handlers run", || calls.load(SeqCst) == 2).await;
-        let ended = tokio::time::timeout(TIMEOUT, sub.shutdown(Duration::from_secs(4))).await.unwrap();
+        // A quarter of the deadline, up to 2 s, is reserved for closing. A stalled thread needs all of that.
+        let ended = tokio::time::timeout(TIMEOUT, sub.shutdown(Duration::from_secs(8))).await.unwrap();
         assert!(matches!(ended, Err(ShutdownError::HandlersRunning { running: 2, .. })), "{ended:?}");
         assert!(cluster.state().members[0].left);
     }

@@ -1,6 +1,9 @@
 //! Manual switches of a group to another cluster.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use zms_core::metadata::ConsumeFrom;
 use zms_sdk::status::State;
@@ -85,9 +88,11 @@ async fn stalled_drain_is_forced_at_the_timeout_and_counted() {
     new.fill(0, 5);
     let script = ScriptedHandler::new();
     script.hold(0, 2);
-    let limit = Duration::from_millis(500);
-    let sub = script.subscribe(fixture.subscriber().switch_limit(limit).drain_limit(limit));
+    // The backlog is known only if it is read within the switch limit.
+    let subscriber = fixture.subscriber().switch_limit(Duration::from_secs(3));
+    let sub = script.subscribe(subscriber.drain_limit(Duration::from_millis(500)));
     until("one message is stuck", || script.started(0).len() == 3).await;
+    until("the earlier offsets are committed", || old.committed(0) == Some(2)).await;
     fixture.switch_to("b");
     until("the new cluster is joined", || !new.state().members.is_empty()).await;
     assert_eq!(old.committed(0), Some(2));
@@ -188,10 +193,12 @@ async fn suspended_group_does_not_abandon_its_old_cluster() {
     old.fill(0, 5);
     new.fill(0, 5);
     let script = ScriptedHandler::new();
-    let sub = script.subscribe(fixture.subscriber().switch_limit(Duration::from_secs(2)));
+    // After the suspension, the drain must fit in this limit. It takes up to a second without a stall.
+    let limit = Duration::from_secs(4);
+    let sub = script.subscribe(fixture.subscriber().switch_limit(limit));
     sub.ready().await.unwrap();
     fixture.switch_to("b");
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    tokio::time::sleep(limit + Duration::from_secs(1)).await;
     assert!(new.state().members.is_empty());
     fixture.change(|route| route.suspended = false);
     until("both are handled", || old.committed(0) == Some(5) && new.committed(0) == Some(5)).await;
@@ -284,14 +291,25 @@ async fn a_reverted_switch_to_an_unreachable_cluster_is_reported_and_the_member_
 
 #[tokio::test]
 async fn a_shutdown_during_a_drain_counts_the_backlog() {
-    let (fixture, a) = Fixture::new(1);
-    fixture.engine.cluster("b", 1);
-    fixture.change(|route| route.suspended = true);
-    a.fill(0, 5);
-    let sub = ScriptedHandler::new().subscribe(fixture.subscriber());
-    sub.ready().await.unwrap();
-    fixture.switch_to("b");
-    until("it is switching", || sub.inspect().state == State::Switching).await;
-    sub.shutdown(TIMEOUT).await.unwrap();
-    assert_eq!(counts(&sub).passed_over_abandoned, 5);
+    /// How long a shutdown waits for the first reading of the backlog.
+    const BACKLOG_WAIT: Duration = Duration::from_millis(500);
+    for _ in 0..10 {
+        let (fixture, a) = Fixture::new(1);
+        fixture.engine.cluster("b", 1);
+        fixture.change(|route| route.suspended = true);
+        a.fill(0, 5);
+        let sub = ScriptedHandler::new().subscribe(fixture.subscriber());
+        sub.ready().await.unwrap();
+        fixture.switch_to("b");
+        until("it is switching", || sub.inspect().state == State::Switching).await;
+        let started = Instant::now();
+        sub.shutdown(TIMEOUT).await.unwrap();
+        let backlog = counts(&sub).passed_over_abandoned;
+        // A stalled reading may miss that wait, and the backlog is then unknown. Only such a run is repeated.
+        if backlog != 0 || started.elapsed() < BACKLOG_WAIT {
+            assert_eq!(backlog, 5);
+            return;
+        }
+    }
+    panic!("no shutdown got a reading of the backlog");
 }

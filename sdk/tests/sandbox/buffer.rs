@@ -142,10 +142,13 @@ async fn sends_abandoned_by_close_complete_once_and_free_their_memory() {
 async fn close_fails_sends_that_wait_for_memory() {
     let sandbox = sandbox(4, &[("orders", "a")]).await;
     let zms = sandbox.builder().producer(options()).connect().await.unwrap();
-    zms.producer("orders").await.unwrap();
+    let producer = zms.producer("orders").await.unwrap();
     sandbox.cluster("a").unwrap().all_brokers_down().unwrap();
-    let sends: Vec<_> = (0..20).map(|_| send(&zms, "orders", 90_000)).collect();
     let at_its_cap = BUFFER / 2 / 90_704;
+    // A spawned send takes its memory before the client has the message, and could lose the race with the close.
+    let accepted = |_| tokio::spawn(producer.try_send(Message::new(vec![7; 90_000])).unwrap());
+    let mut sends: Vec<_> = (0..at_its_cap).map(accepted).collect();
+    sends.extend((at_its_cap..20).map(|_| send(&zms, "orders", 90_000)));
     until("the topic is at its cap", || zms.status().sends.waiting == 20 - at_its_cap).await;
     let (first, second) = tokio::join!(zms.close(Duration::from_secs(1)), zms.close(Duration::from_secs(1)));
     assert!(first.is_err() && second.is_err(), "messages were abandoned");

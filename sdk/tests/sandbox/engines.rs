@@ -121,8 +121,9 @@ async fn a_kind_without_an_engine_is_refused() {
     let engine = Arc::new(RecordingEngine::default());
     let engines = Engines::default().with(BrokerKind::RocketMq, Arc::clone(&engine) as _);
     let builder = sandbox.builder().engines(engines).engine(Arc::clone(&engine) as _);
-    let zms = builder.resolve_timeout(Duration::from_millis(500)).connect().await.unwrap();
-    let error = zms.producer("b").await.unwrap_err();
+    let zms = builder.resolve_timeout(TIMEOUT).connect().await.unwrap();
+    // The refusal does not wait for the resolve timeout.
+    let error = timeout(TIMEOUT / 2, zms.producer("b")).await.unwrap().unwrap_err();
     assert!(matches!(error, ResolveError::UnsupportedBroker { .. }), "{error}");
     assert_eq!(engine.opened(), [""; 0]);
 }

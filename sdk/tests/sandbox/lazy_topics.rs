@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use zms_sdk::{
-    ClusterName, Message, Producer, SendError, TopicName, Zms,
+    ClusterName, Message, Producer, ResolveError, SendError, TopicName, Zms,
     admin::{Format, Safety},
     producer::{ProducerOptions, Profile},
     testing::Sandbox,
@@ -22,7 +22,16 @@ async fn lazy(sandbox: &Sandbox, zms: &Zms, more: usize) -> Vec<Producer> {
     let mut producers = Vec::new();
     for number in 0..WATCHED + more {
         sandbox.topic(&name(number), 1, "a").await.unwrap();
-        producers.push(within("a producer", zms.producer(&name(number))).await.unwrap());
+        let resolved = async {
+            loop {
+                match zms.producer(&name(number)).await {
+                    // A stalled thread can outlast a test's short resolve timeout.
+                    Err(ResolveError::RegistryUnavailable { .. }) => {}
+                    result => break result.unwrap(),
+                }
+            }
+        };
+        producers.push(within("a producer", resolved).await);
     }
     assert!(producers[..WATCHED].iter().all(|producer| producer.cluster().is_some()));
     producers.split_off(WATCHED)

@@ -245,7 +245,9 @@ async fn sends_to_an_unknown_topic_time_out_concurrently() {
     zms.close(TIMEOUT).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+/// The second send must join after the lookup's first attempt has started. On one thread, tasks start in the order in which
+/// they were spawned, and the first send has spawned the lookup by the time it waits.
+#[tokio::test]
 async fn later_send_finds_a_topic_registered_after_an_earlier_one_timed_out() {
     let sandbox = Sandbox::start(["a"]).await.unwrap();
     let zms = sandbox.builder().resolve_timeout(Duration::from_secs(5)).connect().await.unwrap();
@@ -255,7 +257,6 @@ async fn later_send_finds_a_topic_registered_after_an_earlier_one_timed_out() {
     };
     let first = send();
     until("the first waits", || zms.status().sends.waits.route.now == 1).await;
-    tokio::time::sleep(Duration::from_millis(100)).await;
     let second = send();
     until("the second waits too", || zms.status().sends.waits.route.now == 2).await;
     assert!(first.await.unwrap().is_err());

@@ -265,8 +265,18 @@ async fn a_send_that_waits_for_memory_cuts_the_linger_short() {
     println!("20 messages through a buffer of 2 with a linger of a minute: {:?}", started.elapsed());
     let thread = producer.clone();
     let blocking = std::thread::spawn(move || thread.send_blocking(message(20)));
-    let begun = || pair.producers.stats().delivered + u64::try_from(producer.in_flight()).unwrap();
-    until(|| begun() == 21).await;
+    // `in_flight` counts the message before the client has it, and a close would then refuse it.
+    let client = Arc::clone(producer.topic.binding().unwrap().lease.client());
+    let is_enqueued = std::cell::Cell::new(false);
+    until(|| {
+        // This only looks at the client's blocks, and recalls none.
+        drop(client.recall_blocks(&|block| {
+            is_enqueued.set(is_enqueued.get() || block.records().message(0).payload == message(20).payload);
+            false
+        }));
+        is_enqueued.get() || blocking.is_finished()
+    })
+    .await;
     // No send waits for memory any more, so only the close flushes the last two.
     assert_eq!(within(Duration::from_secs(60), pair.producers.close(Duration::from_secs(50))).await, 0);
     blocking.join().unwrap().unwrap();

@@ -75,8 +75,8 @@ async fn order_survives_holds_switches_and_failing_clients_in_any_mixture() {
         fixture.adopt(route("orders", cluster)).await;
         let before = fixture.engine.log().len();
         until(|| fixture.engine.log().len() > before + 100).await;
-        fixture.engine.cluster(cluster).fail_clients();
         let replaced = fixture.producers.stats().replaced_clients;
+        fixture.engine.cluster(cluster).fail_clients();
         until(|| fixture.producers.stats().replaced_clients > replaced).await;
     }
     stop.store(true, Ordering::SeqCst);
