@@ -50,6 +50,14 @@ pub struct Traffic {
 }
 
 impl Service {
+    /// Returns the file names of the service's journals.
+    pub(crate) fn journals(&self) -> &[String] {
+        match self {
+            Self::Produce { topics, .. } => topics,
+            Self::Consume { groups, .. } => groups,
+        }
+    }
+
     pub(super) async fn run(
         &self,
         spec: &ProcessSpec,

@@ -54,10 +54,9 @@ impl Load {
     pub(super) fn prepare(site: &Site, topics: usize, home: usize) -> Self {
         let topics = site.create_topics(topics, home, PARTITIONS);
         let groups = topics.iter().map(|topic| topic.group.to_string()).collect();
-        let members =
-            vec![site.service("member", &Service::Consume { groups, handler_time: Duration::ZERO })];
+        let service = Service::Consume { groups, handler_time: Duration::ZERO };
         let mut audit = Audit::new(&topics);
-        audit.follow(site, members[0].name());
+        let members = vec![site.service("member", &service, |name| audit.follow(site, name))];
         await_assignment(site, &members);
         Self { topics, audit, members, producers: Vec::new() }
     }
@@ -66,9 +65,7 @@ impl Load {
         let topics = self.topics.iter().map(|topic| topic.name.to_string()).collect();
         let service = Service::Produce { topics, traffic };
         for _ in 0..PRODUCERS {
-            let producer = site.service("producer", &service);
-            self.audit.follow(site, producer.name());
-            self.producers.push(producer);
+            self.producers.push(site.service("producer", &service, |name| self.audit.follow(site, name)));
         }
         self.await_sends(site);
     }

@@ -151,9 +151,7 @@ impl Fleet {
         match &self.program {
             Program::Controller(flags) => start_controller(site, flags),
             Program::Service(service) => {
-                let process = site.service(self.name(), service);
-                audit.lock().follow(site, process.name());
-                process
+                site.service(self.name(), service, |name| audit.lock().follow(site, name))
             }
         }
     }

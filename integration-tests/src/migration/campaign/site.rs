@@ -17,10 +17,10 @@ use zms_core::migration::Record;
 use zms_sdk::admin::{Format, Safety};
 use zms_sdk::{ClusterName, GroupName, TopicName};
 
-use super::timeline::Timeline;
+use super::timeline::{Effect, Timeline};
 use super::{PATIENCE, POLL, ensure, fail, join, until};
 use crate::deployment::Deployment;
-use crate::multiprocess::journal::now;
+use crate::multiprocess::journal::{Span, now};
 use crate::multiprocess::{Process, ProcessSpec, READY, Role, Service};
 use crate::proxy::Proxy;
 use crate::services::{
@@ -226,12 +226,20 @@ impl Site {
     }
 
     /// Starts a service under a new name. One that cannot start, as during a registry outage, is tried again.
-    pub(super) fn service(&self, prefix: &str, service: &Service) -> Process {
+    ///
+    /// `follow` gets the name of every attempt before it starts, when its empty journals exist. A member handles messages
+    /// from its first subscription on, even if a later one fails.
+    pub(super) fn service(&self, prefix: &str, service: &Service, mut follow: impl FnMut(&str)) -> Process {
         until(PATIENCE, || {
-            let name = Shared::unique(prefix);
+            let (name, began) = (Shared::unique(prefix), now());
+            let journal = self.subdirectory(&name);
+            for file in service.journals() {
+                File::create(journal.join(file)).expect("a journal can be created");
+            }
+            follow(&name);
             let spec = ProcessSpec {
                 connect: self.connect.clone(),
-                journal: self.subdirectory(&name),
+                journal,
                 name: name.clone(),
                 topic: String::new(),
                 role: Role::Service(service.clone()),
@@ -239,8 +247,14 @@ impl Site {
             let spec = serde_json::to_string(&spec).expect("the specification is serializable");
             let mut process =
                 self.launch(&name, in_own_session(&self.programs.harness).args(["process", &spec]));
-            self.await_start(&mut process, || self.has_printed(&name, READY))?;
-            Ok(process)
+            let started = self.await_start(&mut process, || self.has_printed(&name, READY));
+            if started.is_err() {
+                self.log(&format!("{name} has not started"));
+                if matches!(service, Service::Consume { .. }) {
+                    self.timeline.lock().add(Effect::MemberCrash, Span::since(began));
+                }
+            }
+            started.map(|()| process)
         })
     }
 
