@@ -91,6 +91,11 @@ impl Proxy {
         self.shared.lock().connections.len()
     }
 
+    /// Returns whether an open connection has lost a response.
+    pub fn has_lost_reply(&self) -> bool {
+        self.shared.lock().connections.values().any(|connection| connection.is_corrupt)
+    }
+
     /// Closes all connections and refuses new ones.
     pub fn cut(&self) {
         self.shared.switch(Mode::Cut);

@@ -132,6 +132,9 @@ async fn restarted_static_member_keeps_its_partitions_without_a_rebalance() {
     })
     .await;
     let partition_before = first.inspect().partitions[0].partition;
+    // The rebalance can end with an empty assignment for the steady member, which is queued before this message.
+    send(&zms, &topic, 1 - partition_before, 0..1).await;
+    eventually("the steady member handles a message", || seen.count() == 1).await;
     let before = steady.inspect().counts;
     first.shutdown(CLOSE_TIMEOUT).await.unwrap();
     send(&zms, &topic, partition_before, 0..10).await;
@@ -140,7 +143,7 @@ async fn restarted_static_member_keeps_its_partitions_without_a_rebalance() {
         again.inspect().partitions.first().is_some_and(|view| view.partition == partition_before)
     })
     .await;
-    eventually("the backlog is handled", || seen.count() == 10).await;
+    eventually("the backlog is handled", || seen.count() == 11).await;
     let after = steady.inspect().counts;
     assert_eq!((after.assignments, after.revocations), (before.assignments, before.revocations));
     zms.close(CLOSE_TIMEOUT).await.unwrap();

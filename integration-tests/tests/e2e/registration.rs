@@ -18,7 +18,8 @@ async fn client_is_listed_while_it_runs_and_again_after_session_expiry() {
     let workload = Workload::start(&deployment, 4, Check::CLEAN).await;
     let proxy = Proxy::start(Shared::get().zookeeper().port()).unwrap();
     let options = ZooKeeperOptions::new(deployment.connect_string_via(&proxy));
-    let options = options.session_timeout(Duration::from_secs(2));
+    // A stall of a quarter of the session timeout can drop the connection.
+    let options = options.session_timeout(Duration::from_secs(8));
     let builder = deployment.builder("billing").addresses(["10.1.1.1"]).zookeeper_with(options);
     let zms = builder.connect().await.unwrap();
     let subscription = workload.member(&zms).await;

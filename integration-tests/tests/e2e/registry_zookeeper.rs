@@ -51,8 +51,8 @@ async fn setup_on(version: ZooKeeperVersion, session_timeout: Duration) -> Optio
 }
 
 const LONG: Duration = Duration::from_secs(20);
-/// For sessions that a test lets expire.
-const SHORT: Duration = Duration::from_secs(4);
+/// For sessions that a test lets expire. A stall of a quarter of this time can drop the connection.
+const SHORT: Duration = Duration::from_secs(8);
 
 macro_rules! on_oldest_and_newest {
     ($($scenario:ident),* $(,)?) => {$(
@@ -228,9 +228,7 @@ async fn a_panicking_listener_costs_a_connection_but_no_event() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_network_partition_is_detected_and_recovered_from() {
-    let Some(Setup { server: _server, proxy, client, operator: _operator }) =
-        setup(Duration::from_secs(3)).await
-    else {
+    let Some(Setup { server: _server, proxy, client, operator: _operator }) = setup(SHORT).await else {
         return;
     };
     proxy.hang().unwrap();

@@ -128,6 +128,7 @@ fn lost_replies_close_only_the_affected_connections() {
 
     proxy.lose_replies().unwrap();
     affected.write_all(b"ping").unwrap();
+    await_that("the reply is discarded", || proxy.has_lost_reply());
     affected.set_read_timeout(Some(SILENCE)).unwrap();
     assert_eq!(affected.read(&mut [0; 4]).unwrap_err().kind(), ErrorKind::WouldBlock);
 

@@ -34,7 +34,8 @@ fn a_wrong_password_is_a_failed_authentication_in_every_command() {
             .stdin(Stdio::piped())
             .spawn()
             .unwrap();
-        child.stdin.take().unwrap().write_all(b"message\n").unwrap();
+        // Only `produce` reads its input, and the other commands may already have exited.
+        let _ = child.stdin.take().unwrap().write_all(b"message\n");
         let ended = end(child).expect(code);
         let output = ended.stdout + &ended.stderr;
         assert!(output.contains("authentication failed") && !output.contains("hunter2"), "{line}: {output}");

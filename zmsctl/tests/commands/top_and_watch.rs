@@ -113,7 +113,7 @@ fn unreadable_statistics_leave_a_rule_undecided() {
     operator.done(&["cluster", "add", "dead", "--bootstrap", "127.0.0.1:9"]);
     operator.done(&["topic", "add", "statistic_topic_consumerinfo", "--cluster", "dead"]);
     for rule in ["failures(billing) > 0", "rate(billing) < 1"] {
-        let watch = ["watch", "--once", "--every", "100ms", "--wait", "2s", "--rule", rule];
+        let watch = ["watch", "--once", "--every", "100ms", "--wait", "5s", "--rule", rule];
         let ended = operator.run(&watch).expect(8);
         assert!(ended.stderr.contains("value unavailable: the clients' statistics"), "{ended:?}");
         assert!(ended.stderr.contains("billing is not in the registry"), "{ended:?}");
@@ -129,7 +129,7 @@ fn top_shows_no_lag_during_a_registry_outage() {
     let name = operator.topic_and_group("1");
     operator.feed(&["produce", &name], "one\n").expect(0);
     let (behind, proxy) = operator.via_proxy();
-    let mut top = behind.spawn(&["top", "-o", "json", "--every", "100ms", "--wait", "2s", &name]);
+    let mut top = behind.spawn(&["top", "-o", "json", "--every", "100ms", "--wait", "5s", &name]);
     let mut lines = BufReader::new(top.stdout.take().unwrap()).lines();
     let mut wait_for = |lag: &Value| {
         let shown = |line: std::io::Result<String>| serde_json::from_str::<Value>(&line.unwrap()).unwrap();

@@ -66,7 +66,8 @@ fn fence_rejects_writes_allows_reads_and_replication_and_is_reversible() {
     let open = BrokerAction::Open { cluster: cluster(), previous: Some("70000".to_owned()) };
     broker.carry_out(&topic(NAME), &open, TIMEOUT).unwrap();
     await_that("the fence is removed", || matches!(writes(&*broker, NAME), WriteState::Open { .. }));
-    assert_eq!(own_settings(&kafka), before);
+    // The answer may come from a broker that leads no partition and does not have the change yet.
+    await_that("the settings are restored", || own_settings(&kafka) == before);
     assert_eq!(send(&kafka, NAME, PRODUCERS[2], &[Some("after")]), [Ok(())]);
 
     let default = BrokerAction::Open { cluster: cluster(), previous: None };

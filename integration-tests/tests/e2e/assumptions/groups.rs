@@ -11,7 +11,7 @@ use zms_integration_tests::wait::await_that;
 use zms_sdk::GroupName;
 use zms_sdk::spi::MigrationClient;
 
-use super::support::{TIMEOUT, client, cluster, open, send, topic};
+use super::support::{TIMEOUT, client, cluster, ends, open, send, topic};
 
 const COMMITS_TOPIC: &str = "assumptions-commits";
 const GAPS_TOPIC: &str = "assumptions-gaps";
@@ -66,6 +66,8 @@ fn aborted_records_do_not_count_as_remaining() {
     assert_eq!(send(kafka, GAPS_TOPIC, &[("acks", "all")], &[Some("message"); 3]), [Ok(()); 3]);
     aborted_transaction(kafka);
     let broker = open(kafka);
+    // The transaction coordinator writes the marker after it has acknowledged the abort.
+    await_that("the marker is written", || ends(&*broker, GAPS_TOPIC)[0].stable == 5);
     let remains = |from, to| {
         let query = BrokerQuery::Remainder { cluster: cluster(), partition: 0, from, to };
         broker.answer(&topic(GAPS_TOPIC), &query, TIMEOUT).unwrap()

@@ -212,8 +212,12 @@ async fn consumer_overtaken_by_retention_continues_at_the_log_start() {
     let left: Vec<i64> = offsets.into_iter().filter(|offset| *offset >= LOG_START).collect();
     assert_eq!(left, (LOG_START..MESSAGES).collect::<Vec<_>>());
     eventually("all is committed", || committed(&sub) == Some(MESSAGES)).await;
-    let counts = sub.inspect().counts;
-    assert_eq!(counts.handled + counts.passed_over_retention, MESSAGES.unsigned_abs());
+    let counted = || {
+        let counts = sub.inspect().counts;
+        counts.handled + counts.passed_over_retention
+    };
+    eventually("all are counted", || counted() >= MESSAGES.unsigned_abs()).await;
+    assert_eq!(counted(), MESSAGES.unsigned_abs());
     zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
 

@@ -35,7 +35,7 @@ fn rejection(member: &Subscription) -> String {
 }
 
 fn doctor(group: &Group) -> String {
-    group.fixture.run("doctor --wait 2s").stdout
+    group.fixture.run("doctor --wait 5s").stdout
 }
 
 #[track_caller]

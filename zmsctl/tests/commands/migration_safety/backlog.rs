@@ -16,7 +16,7 @@ use zms_integration_tests::{
     wait::await_that,
 };
 
-use crate::support::{Deployment, QUICK, REQUEST_TIMEOUT, check, client};
+use crate::support::{Deployment, QUICK, REQUEST_TIMEOUT, admin, check, client};
 
 fn commit(fixture: &Deployment<'_>, cluster: &KafkaCluster, group: &str, partition: i32, offset: i64) {
     let consumer: BaseConsumer =
@@ -94,6 +94,9 @@ fn a_transaction_marker_is_passed_with_rights_on_the_registered_groups_only() {
     source.acls().add(&format!("allow {user} Read group {}-*", fixture.topic));
     fixture.create(source, "--cluster a --register");
     open_transaction(&fixture, source).commit_transaction(REQUEST_TIMEOUT).unwrap();
+    await_that("the marker is written", || {
+        matches!(admin(source).inner().fetch_watermarks(&fixture.topic, 0, REQUEST_TIMEOUT), Ok((_, 2)))
+    });
 
     // The coordinator checks the gap of a stopped group, and a running consumer checks its own.
     fixture.done("group add $T-stopped --topic $T");

@@ -1,7 +1,7 @@
 //! Runs `zmsctl` as an operator does.
 
 use std::{
-    io::Write,
+    io::{ErrorKind, Write},
     path::Path,
     process::{Child, Command, Stdio},
 };
@@ -138,7 +138,11 @@ impl Operator {
     /// Runs a command that reads `input`.
     pub(crate) fn feed(&self, arguments: &[&str], input: &str) -> Exited {
         let mut child = self.command(arguments).stdin(Stdio::piped()).spawn().unwrap();
-        child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+        let written = child.stdin.take().unwrap().write_all(input.as_bytes());
+        // A command that fails may exit before it has read everything.
+        if let Err(error) = written {
+            assert_eq!(error.kind(), ErrorKind::BrokenPipe, "{error}");
+        }
         end(child)
     }
 
