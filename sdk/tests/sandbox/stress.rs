@@ -188,6 +188,7 @@ async fn stress(buffer: usize, run: Duration, seed: u64, close_in_the_middle: bo
     let senders: Vec<_> =
         (0..64).map(|n| tokio::spawn(sender(zms.clone(), n, until, counts.clone()))).collect();
     let chaos = tokio::spawn(inject_faults(sandbox.clone(), until, seed));
+    let mut has_timed_out = false;
     if close_in_the_middle {
         tokio::time::sleep(run / 2).await;
         counts.closing.store(1, SeqCst);
@@ -197,7 +198,7 @@ async fn stress(buffer: usize, run: Duration, seed: u64, close_in_the_middle: bo
             async move { zms.close(Duration::from_millis(1500 + 500 * n)).await }
         });
         let closes = futures_util::future::join_all(closes).await;
-        assert_eq!(closes.len(), 4);
+        has_timed_out = closes.iter().any(Result::is_err);
         assert!(started.elapsed() < TIMEOUT, "{:?}", started.elapsed());
     }
     for sender in senders {
@@ -220,7 +221,9 @@ async fn stress(buffer: usize, run: Duration, seed: u64, close_in_the_middle: bo
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
-    tokio::time::timeout(TIMEOUT, zms.close(TIMEOUT / 2)).await.expect("close hangs").unwrap();
+    let closed = tokio::time::timeout(TIMEOUT, zms.close(TIMEOUT / 2)).await.expect("close hangs");
+    // A fault can outlast the first close, and every later one repeats its result.
+    assert!(closed.is_ok() || has_timed_out, "{closed:?}");
     assert_eq!(status.sends.free_bytes, buffer);
     assert_eq!((status.sends.waiting, status.sends.held), (0, 0));
     assert_eq!(counts.begun.load(SeqCst), counts.ended.load(SeqCst));
