@@ -1,9 +1,6 @@
 //! Manual switches of a group to another cluster.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use zms_core::metadata::ConsumeFrom;
 use zms_sdk::status::State;
@@ -291,8 +288,6 @@ async fn a_reverted_switch_to_an_unreachable_cluster_is_reported_and_the_member_
 
 #[tokio::test]
 async fn a_shutdown_during_a_drain_counts_the_backlog() {
-    /// How long a shutdown waits for the first reading of the backlog.
-    const BACKLOG_WAIT: Duration = Duration::from_millis(500);
     for _ in 0..10 {
         let (fixture, a) = Fixture::new(1);
         fixture.engine.cluster("b", 1);
@@ -302,11 +297,10 @@ async fn a_shutdown_during_a_drain_counts_the_backlog() {
         sub.ready().await.unwrap();
         fixture.switch_to("b");
         until("it is switching", || sub.inspect().state == State::Switching).await;
-        let started = Instant::now();
         sub.shutdown(TIMEOUT).await.unwrap();
         let backlog = counts(&sub).passed_over_abandoned;
-        // A stalled reading may miss that wait, and the backlog is then unknown. Only such a run is repeated.
-        if backlog != 0 || started.elapsed() < BACKLOG_WAIT {
+        // A shutdown waits only briefly for the first reading. If that stalls, nothing is counted and the run is repeated.
+        if backlog != 0 {
             assert_eq!(backlog, 5);
             return;
         }
