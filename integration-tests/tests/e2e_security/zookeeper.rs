@@ -1,12 +1,7 @@
 //! A `ZooKeeper` server that requires TLS, client certificates and SASL.
 
 use std::fmt::Write as _;
-use std::{
-    fs,
-    path::Path,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{fs, path::Path, sync::Arc, time::Duration};
 
 use zms_integration_tests::services::{ZooKeeperServer, require_services};
 use zms_sdk::{
@@ -24,6 +19,7 @@ use crate::{
 
 const RIGHT: &str = "zookeeper-hunter2";
 const WRONG: &str = "mistaken-hunter2";
+const SLOW_SERVER: Duration = Duration::from_secs(300);
 
 struct SecuredZooKeeper {
     authority: Authority,
@@ -31,20 +27,11 @@ struct SecuredZooKeeper {
 }
 
 impl SecuredZooKeeper {
-    async fn start() -> Self {
+    fn start() -> Self {
         let authority = Authority::new();
         let (keys, trusted) = (authority.key_store("zookeeper"), authority.trust_store());
         let server = ZooKeeperServer::builder().tls(&keys, &trusted, PASSWORD).sasl("svc", RIGHT);
-        let secured = Self { authority, server: server.start().unwrap() };
-        // On a busy machine, a new JVM's first TLS handshakes can take longer than a client waits.
-        let (options, started) = (secured.options(secured.tls("first")).sasl("svc", RIGHT), Instant::now());
-        loop {
-            match ZooKeeper::connect(options.clone()).await {
-                Ok(session) => break session.close().await,
-                Err(error) => assert!(started.elapsed() < TIMEOUT * 3, "{error}"),
-            }
-        }
-        secured
+        Self { authority, server: server.start().unwrap() }
     }
 
     fn address(&self) -> String {
@@ -63,9 +50,26 @@ impl SecuredZooKeeper {
 
     async fn connect(&self, name: &str) -> SharedRegistry {
         let options = self.options(self.tls(name)).sasl("svc", RIGHT).acl(NodeAcl::guarded());
-        let registry = ZooKeeper::connect(options).await.unwrap();
-        Arc::new(registry)
+        Arc::new(connect(options).await.unwrap())
     }
+}
+
+/// Connects until the server responds. On a busy machine, a JVM's TLS handshake can take longer than a client waits.
+async fn connect(options: ZooKeeperOptions) -> Result<ZooKeeper, RegistryError> {
+    let answered = async {
+        loop {
+            match ZooKeeper::connect(options.clone()).await {
+                Err(error) if is_unanswered(&error) => {}
+                result => break result,
+            }
+        }
+    };
+    tokio::time::timeout(SLOW_SERVER, answered).await.expect("the server responds")
+}
+
+/// Every TLS failure comes with a diagnosis, so a timeout without one means that the server was slow.
+fn is_unanswered(error: &RegistryError) -> bool {
+    matches!(error, RegistryError::Unavailable { .. }) && !error.to_string().contains("TLS handshake failed")
 }
 
 fn file(path: &Path) -> String {
@@ -78,7 +82,7 @@ async fn registry_works_with_tls_and_sasl() {
         return;
     }
     logs::capture();
-    let secured = SecuredZooKeeper::start().await;
+    let secured = SecuredZooKeeper::start();
     let (client, operator) = (secured.connect("client").await, secured.connect("operator").await);
     let recorder = Recorder::listening_to(&*client);
 
@@ -104,19 +108,20 @@ async fn config_file_supplies_certificates_and_password() {
         return;
     }
     logs::capture();
-    let secured = SecuredZooKeeper::start().await;
+    let secured = SecuredZooKeeper::start();
     let directory = tempfile::tempdir().unwrap();
     let (config, password) = (directory.path().join("zms.toml"), directory.path().join("password"));
     fs::write(&password, RIGHT).unwrap();
     let (ca, identity) = (secured.authority.pem(), secured.authority.key_pem("client"));
     let text = format!(
-        "[zookeeper]\nconnect = {:?}\nca = {ca:?}\ncertificate = {identity:?}\nkey = {identity:?}\nsasl = {:?}\n",
+        "[zookeeper]\nconnect = {:?}\nca = {ca:?}\ncertificate = {identity:?}\nkey = {identity:?}\nsasl = {:?}\n\
+         session_timeout = \"60s\"\nconnect_timeout = \"1h\"\n",
         secured.address(),
         format!("svc:{}", file(&password)),
     );
     fs::write(&config, text).unwrap();
     let builder = ZmsBuilder::from_config(&config).unwrap().without_snapshot();
-    let zms: Zms = tokio::time::timeout(TIMEOUT, builder.connect()).await.unwrap().unwrap();
+    let zms: Zms = tokio::time::timeout(SLOW_SERVER, builder.connect()).await.unwrap().unwrap();
     assert_eq!(zms.status().registry.state, SessionState::Connected);
     zms.close(TIMEOUT).await.unwrap();
 }
@@ -127,7 +132,7 @@ async fn connection_errors_name_the_cause_and_no_secret() {
         return;
     }
     logs::capture();
-    let (secured, other_authority) = (SecuredZooKeeper::start().await, Authority::new());
+    let (secured, other_authority) = (SecuredZooKeeper::start(), Authority::new());
     let tls = secured.tls("client");
     let anonymous = ZooKeeperTls::new(file(&secured.authority.pem()));
     let wrong_ca = ZooKeeperTls::new(file(&other_authority.pem()));
@@ -142,7 +147,7 @@ async fn connection_errors_name_the_cause_and_no_secret() {
         (secured.options(missing_ca), true, "CA certificate: ${file:/surely/not/there.pem} cannot be read"),
     ] {
         let _ = write!(shown, "{options:?}");
-        let error = ZooKeeper::connect(options).await.unwrap_err();
+        let error = connect(options).await.unwrap_err();
         assert!(error.to_string().contains(words), "{error}");
         // Errors that may be transient are retried until the timeout.
         assert_eq!(!matches!(error, RegistryError::Unavailable { .. }), is_final, "{error}");

@@ -70,7 +70,11 @@ async fn diagnose(tls: ZooKeeperTls, connect: String) -> Option<String> {
         let (address, host, stream) =
             servers(&connect).find_map(|(address, host)| Some((address, host, open(address)?)))?;
         let error = probe_handshake(&tls, host, stream).err()?;
-        Some(format!("{address} is listening, but the TLS handshake failed: {}", describe(&error)))
+        Some(if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) {
+            format!("{address} is listening, but gave no response to a TLS handshake within {LIMIT:?}")
+        } else {
+            format!("{address} is listening, but the TLS handshake failed: {}", describe(&error))
+        })
     });
     asked.await.ok().flatten()
 }
