@@ -4,6 +4,10 @@
 #   docker compose down --volumes
 # Without docker: ./dev services up
 #
+# With the RocketMQ cluster `r`:
+#   docker compose --profile rocketmq up --detach --wait
+#   export ZMS_ROCKETMQ=127.0.0.1:9876
+#
 # With metrics: Prometheus, which asks the example `prometheus` on this machine, and Grafana with a dashboard, without login.
 # Both share this machine's network, and listen on loopback only.
 #   docker compose --profile metrics up --detach --wait
@@ -65,6 +69,39 @@ services:
       KAFKA_LISTENERS: CLIENT://:9192,INTERNAL://:19092,CONTROLLER://:19093
       KAFKA_ADVERTISED_LISTENERS: CLIENT://127.0.0.1:9192,INTERNAL://localhost:19092
 
+  rocketmq-namesrv:
+    image: apache/rocketmq:5.3.3
+    profiles: [rocketmq]
+    command: [sh, mqnamesrv]
+    # The broker shares this container's network, so that the address it registers works on both sides.
+    ports: ["127.0.0.1:9876:9876", "127.0.0.1:10911:10911"]
+    environment:
+      JAVA_OPT_EXT: -Xms128m -Xmx128m -Xmn64m
+    healthcheck:
+      test: ["CMD", "bash", "-c", "</dev/tcp/127.0.0.1/9876"]
+      interval: 2s
+      timeout: 10s
+      retries: 30
+
+  rocketmq-broker:
+    image: apache/rocketmq:5.3.3
+    profiles: [rocketmq]
+    network_mode: service:rocketmq-namesrv
+    depends_on:
+      rocketmq-namesrv:
+        condition: service_healthy
+    command: [sh, mqbroker, -n, "127.0.0.1:9876", -c, /etc/rocketmq-broker.conf]
+    configs:
+      - source: rocketmq-broker
+        target: /etc/rocketmq-broker.conf
+    environment:
+      JAVA_OPT_EXT: -Xms256m -Xmx768m -Xmn128m
+    healthcheck:
+      test: ["CMD", "sh", "-c", "sh mqadmin clusterList -n 127.0.0.1:9876 | grep -q broker-a"]
+      interval: 5s
+      timeout: 30s
+      retries: 24
+
   prometheus:
     image: prom/prometheus:v3.5.0
     profiles: [metrics]
@@ -85,3 +122,13 @@ services:
       - ./examples/grafana/datasources.yml:/etc/grafana/provisioning/datasources/zms.yml:ro
       - ./examples/grafana/dashboards.yml:/etc/grafana/provisioning/dashboards/zms.yml:ro
       - ./examples/grafana/dashboard.json:/var/lib/grafana/dashboards/zms.json:ro
+
+configs:
+  rocketmq-broker:
+    content: |
+      brokerName=broker-a
+      brokerIP1=127.0.0.1
+      autoCreateTopicEnable=false
+      autoCreateSubscriptionGroup=false
+      maxMessageSize=1048588
+      fileReservedTime=168

@@ -12,6 +12,7 @@ mod idle;
 mod job;
 mod registry;
 mod report;
+mod rocketmq;
 mod runner;
 mod scale;
 mod settings;
@@ -52,6 +53,11 @@ enum Command {
     /// Run one measurement for `idle`.
     #[command(hide = true)]
     IdleInstance { job: String },
+    /// Compare sending to and consuming from `RocketMQ` with its Java client.
+    Rocketmq(rocketmq::RocketMqArgs),
+    /// Run one measurement for `rocketmq`.
+    #[command(hide = true)]
+    RocketmqInstance(rocketmq::instance::InstanceArgs),
     /// Measure startup, memory, threads and rerouting time with many topics.
     Scale(scale::ScaleArgs),
     /// Draw the results of `--json` as an SVG chart of the SDK's ratios to rdkafka.
@@ -129,6 +135,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Some(Command::Copy(arguments)) => copy::run(&arguments),
         Some(Command::Idle(arguments)) => idle::run(&arguments),
         Some(Command::IdleInstance { job }) => idle::serve(&job),
+        Some(Command::Rocketmq(arguments)) => rocketmq::run(&arguments),
+        Some(Command::RocketmqInstance(arguments)) => rocketmq::instance::serve(&arguments),
         Some(Command::Scale(arguments)) => scale::run(&arguments),
         Some(Command::Chart(arguments)) => chart::run(&arguments),
         Some(Command::Instance { registry, size }) => scale::serve(&registry, &size),

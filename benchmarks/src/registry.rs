@@ -7,8 +7,9 @@ use tokio::runtime::{Builder, Runtime};
 use zms_integration_tests::services::ZooKeeperServer;
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{Admin, Format, Safety},
+    admin::{Admin, BrokerKind, Format, Safety},
     registry::{ZooKeeper, ZooKeeperOptions},
+    spi::{ClusterAdmin, Engine, Engines},
 };
 
 use crate::Failure;
@@ -28,6 +29,10 @@ pub(crate) struct Registry {
 impl Registry {
     /// Starts the server and registers a cluster for each bootstrap address.
     pub(crate) fn start(bootstraps: &[String]) -> Result<Self, Failure> {
+        Self::start_with(&BrokerKind::Kafka, bootstraps)
+    }
+
+    pub(crate) fn start_with(broker: &BrokerKind, bootstraps: &[String]) -> Result<Self, Failure> {
         let server = ZooKeeperServer::start()?;
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let clusters = (0..bootstraps.len()).map(cluster_name).collect::<Result<Vec<_>, _>>()?;
@@ -35,8 +40,9 @@ impl Registry {
             let registry = ZooKeeper::connect(ZooKeeperOptions::new(server.connect_string())).await?;
             let admin = Admin::new(Arc::new(registry));
             for (cluster, bootstrap) in clusters.iter().zip(bootstraps) {
-                let fill =
-                    |entry: &mut zms_sdk::admin::ClusterMeta| bootstrap.clone_into(&mut entry.bootstrap);
+                let fill = |entry: &mut zms_sdk::admin::ClusterMeta| {
+                    (entry.bootstrap, entry.broker) = (bootstrap.clone(), broker.clone());
+                };
                 admin.add_cluster(cluster, Format::Json, fill).await?;
             }
             Ok::<_, Failure>(admin)
@@ -61,6 +67,13 @@ impl Registry {
         let topic = TopicName::new(topic)?;
         self.runtime.block_on(self.admin.add_topic(&topic, Format::Json, &self.clusters[0], fill))?;
         Ok(())
+    }
+
+    /// Opens an admin client for the first cluster.
+    pub(crate) fn cluster_admin(&self) -> Result<Arc<dyn ClusterAdmin>, Failure> {
+        let (engines, entry) =
+            (Engines::default(), self.runtime.block_on(self.admin.cluster(&self.clusters[0]))?);
+        Ok(engines.open_admin(&engines.resolve(&self.clusters[0], &entry)?)?)
     }
 
     /// Registers topics, each on the cluster with the given index.

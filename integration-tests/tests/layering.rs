@@ -28,8 +28,8 @@ const SDK: Rules = Rules {
     layers: &[
         Layers {
             parent: "",
-            children: "spi status testing client migration admin telemetry consumer producer routing settings \
-                       kafka engine registry trace config message util",
+            children: "spi status default_engines testing client migration admin telemetry consumer producer routing settings \
+                       kafka rocketmq engine registry trace config message util",
         },
         Layers {
             parent: "consumer",
@@ -38,7 +38,8 @@ const SDK: Rules = Rules {
         Layers { parent: "producer", children: "topics cutover pipeline clients buffer options status" },
     ],
     restricted: &[
-        ("kafka", "testing client migration"),
+        ("kafka", "default_engines testing client migration"),
+        ("rocketmq", "default_engines"),
         ("producer", "status testing client migration admin telemetry"),
     ],
 };

@@ -75,6 +75,7 @@ pub mod admin;
 mod client;
 pub mod config;
 pub mod consumer;
+mod default_engines;
 #[doc(hidden)]
 pub mod engine;
 pub mod kafka;
@@ -82,6 +83,8 @@ mod message;
 pub mod migration;
 pub mod producer;
 pub mod registry;
+#[cfg(feature = "rocketmq")]
+pub mod rocketmq;
 #[doc(hidden)]
 pub mod routing;
 mod settings;

@@ -9,8 +9,8 @@ pub use zms_core::{
     metadata::{BrokerKind, ChangeId, ClusterSpec, SecretsMark},
     migration::{
         Acl, AclFence, AclGrant, AclOperation, BrokerAction, BrokerQuery, BrokerResponse, Commit,
-        ConfigFence, FenceQuery, FenceSupport, GroupMembers, PartitionEnds, TopicAccess, TopicFacts,
-        WriteFence, WriteState,
+        ConfigFence, FenceQuery, FenceSupport, GroupMembers, PartitionEnds, PendingDeliveries, SealFence,
+        TopicAccess, TopicFacts, WriteFence, WriteState,
     },
     routing::resolve::ClusterFault,
 };
@@ -19,11 +19,11 @@ pub use zms_core::{
 #[doc(inline)]
 pub use crate::{
     engine::{
-        AssignmentListener, Batch, BrokerSettings, COPIED, ClusterAdmin, CommittedOffset, Completion,
-        ConsumerClient, ConsumerControl, ConsumerSpec, DeferredWork, Engine, EngineError, Engines,
-        GroupDescription, GroupMember, LogRange, Membership, NewTopic, OpenError, Outcome, Partitioner,
-        ProducerClient, ProducerSpec, Record, Records, RecordsBuilder, Refused, Start, Ticket, TopicId,
-        TopicInfo, TopicMetadata,
+        AssignmentListener, Batch, BrokerSettings, COPIED, Capabilities, ClusterAdmin, CommittedOffset,
+        Completion, ConsumerClient, ConsumerControl, ConsumerSpec, DeferredWork, Engine, EngineError,
+        Engines, GroupDescription, GroupMember, LogRange, Membership, NewTopic, OpenError, Outcome,
+        Partitioner, ProducerClient, ProducerSpec, Record, Records, RecordsBuilder, Refused, Start, Ticket,
+        TopicId, TopicInfo, TopicMetadata,
         migration::{
             BrokerVersion, CopyError, CopyOffsets, HistoryCopier, MigrationClient, MigrationEngine,
             TopicConfig,

@@ -1,4 +1,4 @@
-//! Opens the connections that commands use: the registry, SDK clients and Kafka admin clients.
+//! Opens the connections that commands use: the registry, SDK clients and the brokers' admin clients.
 
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
@@ -10,7 +10,10 @@ use zms_sdk::{
     admin::{Admin, AdminError, ClusterMeta},
     migration::{CoordinatorConfig, Migrator},
     registry::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls},
-    spi::{ClusterAdmin, ClusterSpec, Engine, Engines, MigrationClient, MigrationEngine, SharedRegistry},
+    spi::{
+        ClusterAdmin, ClusterFault, ClusterSpec, Engine, Engines, MigrationClient, MigrationEngine,
+        SharedRegistry,
+    },
 };
 
 use crate::{error::CommandError, output::view::Output, time::parse_duration};
@@ -51,7 +54,7 @@ pub(crate) struct RegistryArgs {
     #[arg(long, global = true, env = "ZMS_ACL", value_name = "ACL")]
     acl: Option<NodeAcl>,
 
-    /// How long to wait for ZooKeeper or Kafka to answer one request, such as 30s. It does not limit how long the whole
+    /// How long to wait for ZooKeeper or a broker to answer one request, such as 30s. It does not limit how long the whole
     /// command runs.
     #[arg(long, global = true, default_value = "10s", value_parser = parse_duration, value_name = "DURATION")]
     wait: Duration,
@@ -269,6 +272,11 @@ impl fmt::Debug for Credential {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Credential")
     }
+}
+
+/// Returns `false` for a kind of broker that only a service's own engine supports.
+pub(crate) fn has_engine(name: &ClusterName, meta: &ClusterMeta) -> bool {
+    !matches!(Engines::default().resolve(name, meta), Err(ClusterFault::UnsupportedBroker { .. }))
 }
 
 /// Opens an admin client for a cluster entry. Read `meta` with [`Admin::connectable_cluster`].

@@ -13,7 +13,7 @@ mod roundtrip;
 mod route;
 mod schedule;
 mod stuck;
-mod tally;
+pub(crate) mod tally;
 mod tracker;
 mod waits;
 

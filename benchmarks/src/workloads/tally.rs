@@ -9,7 +9,7 @@ use crate::Failure;
 
 /// Counts down delivery reports. The sending thread and the report thread share it.
 #[derive(Default)]
-pub(super) struct Tally {
+pub(crate) struct Tally {
     outstanding: AtomicU64,
     failure: Mutex<Option<String>>,
     settled: Condvar,
@@ -17,12 +17,12 @@ pub(super) struct Tally {
 
 impl Tally {
     /// Expects this many reports from now on. Called while none is outstanding.
-    pub(super) fn expect(&self, messages: u64) {
+    pub(crate) fn expect(&self, messages: u64) {
         self.outstanding.store(messages, Ordering::Release);
     }
 
     /// One message was acknowledged. Costs one atomic decrement.
-    pub(super) fn acknowledged(&self) {
+    pub(crate) fn acknowledged(&self) {
         if self.outstanding.fetch_sub(1, Ordering::AcqRel) == 1 {
             // Taking the lock keeps the notification from falling between a waiter's check and its sleep.
             drop(self.failure.lock().unwrap_or_else(PoisonError::into_inner));
@@ -31,13 +31,13 @@ impl Tally {
     }
 
     /// Records a failed send, which invalidates the measurement.
-    pub(super) fn failed(&self, reason: String) {
+    pub(crate) fn failed(&self, reason: String) {
         self.failure.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(reason);
         self.settled.notify_all();
     }
 
     /// Blocks until all are acknowledged.
-    pub(super) fn wait(&self) -> Result<(), Failure> {
+    pub(crate) fn wait(&self) -> Result<(), Failure> {
         let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
         while self.outstanding.load(Ordering::Acquire) > 0 && failure.is_none() {
             failure = self.settled.wait(failure).unwrap_or_else(PoisonError::into_inner);

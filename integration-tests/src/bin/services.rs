@@ -5,9 +5,11 @@ use std::process::{Command, ExitCode, Stdio};
 
 use clap::{Parser, Subcommand};
 use zms_integration_tests::services::local::{self, LocalServices};
-use zms_integration_tests::services::{Availability, availability};
+use zms_integration_tests::services::{Availability, RocketMqVersion, availability};
 
-/// Runs `ZooKeeper` and the Kafka clusters `a` and `b`, on loopback only.
+const ROCKETMQ_PROFILE: [&str; 2] = ["--profile", "rocketmq"];
+
+/// Runs `ZooKeeper` and the Kafka clusters `a` and `b`, on loopback only, and optionally the `RocketMQ` cluster `r`.
 ///
 /// They run as Java processes, or with docker compose if Java is missing, until `down`.
 #[derive(Parser)]
@@ -27,6 +29,9 @@ enum Task {
         /// Use docker compose even if Java is installed.
         #[arg(long)]
         docker: bool,
+        /// Add the cluster `r`, of version 4.1.0, 4.9.7 or 5.3.3. Without docker, it opens ports on all interfaces.
+        #[arg(long, num_args = 0..=1, default_missing_value = "5.3.3", value_name = "VERSION")]
+        rocketmq: Option<RocketMqVersion>,
     },
     /// Stop the servers and delete their data.
     Down,
@@ -36,7 +41,7 @@ enum Task {
 
 fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
-        Task::Up { brokers, docker } => up(brokers, docker),
+        Task::Up { brokers, docker, rocketmq } => up(brokers, docker, rocketmq),
         Task::Down => down(),
         Task::Status => return status(),
     };
@@ -49,35 +54,57 @@ fn main() -> ExitCode {
     }
 }
 
-fn up(brokers: u8, docker: bool) -> Result<(), String> {
-    if let Some(mut services) = LocalServices::recorded() {
-        if is_up(&services) {
-            eprintln!("already running; `./dev services down` stops the servers");
-        } else {
+fn up(brokers: u8, docker: bool, rocketmq: Option<RocketMqVersion>) -> Result<(), String> {
+    let (mut services, mut state) = match LocalServices::recorded() {
+        Some(services) if is_up(&services) => (services, "already running"),
+        Some(mut services) => {
             restart(&mut services)?;
-            eprintln!(
-                "restarted; `./dev services down` stops the servers and deletes their data. For your shell:"
-            );
+            (services, "restarted")
         }
-        println!("{}", services.exports());
-        return Ok(());
-    }
-    let services = if docker || availability() != Availability::Ready {
-        docker_up(brokers)?
-    } else {
-        eprintln!("starting ZooKeeper and two Kafka clusters (the first time fetches them)…");
-        local::up(brokers.into()).map_err(|error| error.to_string())?
+        None if docker || availability() != Availability::Ready => (docker_up(brokers)?, "started"),
+        None => {
+            eprintln!("starting ZooKeeper and two Kafka clusters (the first time fetches them)…");
+            (local::up(brokers.into()).map_err(|error| error.to_string())?, "started")
+        }
     };
-    eprintln!("started; `./dev services down` stops the servers and deletes their data. For your shell:");
+    if let Some(version) = rocketmq.filter(|_| services.rocketmq.is_none()) {
+        add_rocketmq(&mut services, version)?;
+        state = "started";
+    }
+    if services.rocketmq.is_some() && !services.processes.is_empty() {
+        eprintln!(
+            "warning: RocketMQ opens ports on all network interfaces, without authentication. The tests confine it to a \
+             loopback-only network namespace; on an untrusted network, do the same or use --docker"
+        );
+    }
+    eprintln!("{state}; `./dev services down` stops the servers and deletes their data. For your shell:");
     println!("{}", services.exports());
     Ok(())
+}
+
+fn add_rocketmq(services: &mut LocalServices, version: RocketMqVersion) -> Result<(), String> {
+    if !services.processes.is_empty() {
+        eprintln!("starting RocketMQ {version} (the first time fetches it)…");
+        return local::add_rocketmq(services, version).map_err(|error| error.to_string());
+    }
+    if version != RocketMqVersion::default() {
+        return Err(format!("docker runs RocketMQ {}: omit the version", RocketMqVersion::default()));
+    }
+    services.add_rocketmq_in_docker();
+    services.record().map_err(|error| error.to_string())?;
+    compose_up(services)
+}
+
+fn compose_up(services: &LocalServices) -> Result<(), String> {
+    let profile = services.rocketmq.as_ref().map_or(&[][..], |_| &ROCKETMQ_PROFILE);
+    compose(&[profile, &["up", "--detach", "--wait"]].concat()).map(drop)
 }
 
 /// Restarts the servers that have exited, with their data. Only `down` deletes data.
 fn restart(services: &mut LocalServices) -> Result<(), String> {
     if services.processes.is_empty() {
         eprintln!("restarting the stopped containers with docker compose…");
-        return compose(&["up", "--detach", "--wait"]).map(drop);
+        return compose_up(services);
     }
     let exited = services.processes.iter().filter(|process| !process.is_ours());
     let exited = exited.map(|process| process.name.as_str()).collect::<Vec<_>>().join(", ");
@@ -127,7 +154,7 @@ fn is_up(services: &LocalServices) -> bool {
 
 fn stop(services: &LocalServices) -> Result<(), String> {
     if services.processes.is_empty() {
-        compose(&["down", "--volumes"])?;
+        compose(&[ROCKETMQ_PROFILE, ["down", "--volumes"]].concat())?;
     }
     local::down(services).map_err(|error| error.to_string())
 }
@@ -148,7 +175,7 @@ fn docker_up(brokers: u8) -> Result<LocalServices, String> {
     eprintln!("starting ZooKeeper and two Kafka clusters with docker compose…");
     let services = LocalServices::in_docker();
     services.record().map_err(|error| error.to_string())?;
-    compose(&["up", "--detach", "--wait"])?;
+    compose_up(&services)?;
     Ok(services)
 }
 

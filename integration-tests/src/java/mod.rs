@@ -11,7 +11,7 @@ use std::process::Command;
 
 use rustix::fs::{FlockOperation, flock};
 
-use crate::services::{KafkaVersion, jar_directory};
+use crate::services::{KafkaVersion, RocketMqVersion, jar_directory, run_directory};
 
 pub use console::ZmsConsole;
 pub use service::{Event, RunningService, ZmsService};
@@ -24,9 +24,23 @@ pub fn command(version: KafkaVersion, class: &str) -> Command {
     command_with_properties(version, class, &[])
 }
 
-fn command_with_properties(version: KafkaVersion, class: &str, properties: &[String]) -> Command {
+/// Like [`command`], with the Java client of a `RocketMQ` release.
+///
+/// # Panics
+/// As [`command`].
+pub fn rocketmq_command(version: RocketMqVersion, class: &str) -> Command {
+    // The client writes its log and a broadcast consumer's offsets under the home directory.
+    let home = run_directory("rocketmq-client").expect("a directory for the client");
     let jars = version.class_path().expect("the jars can be fetched");
-    let classes = compile(class, &jars).unwrap_or_else(|error| panic!("cannot compile {class}: {error}"));
+    command_with_jars(&jars, class, &[format!("user.home={}", home.display())])
+}
+
+fn command_with_properties(version: KafkaVersion, class: &str, properties: &[String]) -> Command {
+    command_with_jars(&version.class_path().expect("the jars can be fetched"), class, properties)
+}
+
+fn command_with_jars(jars: &str, class: &str, properties: &[String]) -> Command {
+    let classes = compile(class, jars).unwrap_or_else(|error| panic!("cannot compile {class}: {error}"));
     let mut java = Command::new("java");
     java.args(["-Xmx400m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"])
         .arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=error")

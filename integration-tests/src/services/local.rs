@@ -12,11 +12,16 @@ use super::error::{IoContext, ServiceError};
 use super::install;
 use super::kafka::{Broker, KafkaCluster};
 use super::port::PortLease;
+use super::rocketmq::{RocketMqCluster, RocketMqServer, RocketMqVersion};
 use super::zookeeper::ZooKeeperServer;
 
 const ZOOKEEPER_PORT: u16 = 2181;
 /// Name and first port of each cluster, as in `docker-compose.yml`.
 const CLUSTERS: [(&str, u16); 2] = [("a", 9092), ("b", 9192)];
+/// The ports of the name server and the broker of cluster `r`, as in `docker-compose.yml`.
+const ROCKETMQ_PORTS: [u16; 2] = [9876, 10911];
+/// The prefix of the processes of cluster `r`, whose names are also their directories.
+const ROCKETMQ: &str = "r/";
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The running servers, as recorded in `target/services/state.json`.
@@ -26,6 +31,8 @@ pub struct LocalServices {
     pub zookeeper: String,
     /// Name and bootstrap addresses of each Kafka cluster.
     pub clusters: Vec<(String, String)>,
+    /// The name server of the `RocketMQ` cluster `r`, if it was added.
+    pub rocketmq: Option<String>,
     /// The processes, or none if docker runs the servers.
     pub processes: Vec<Process>,
 }
@@ -49,6 +56,7 @@ impl LocalServices {
         Some(Self {
             zookeeper: text(&state["zookeeper"])?,
             clusters: clusters.map(|(name, at)| Some((name.clone(), text(at)?))).collect::<Option<_>>()?,
+            rocketmq: text(&state["rocketmq"]),
             processes: processes
                 .map(|(name, pid)| {
                     Some(Process { name: name.clone(), pid: u32::try_from(pid.as_u64()?).ok()? })
@@ -63,8 +71,14 @@ impl LocalServices {
         Self {
             zookeeper: format!("127.0.0.1:{ZOOKEEPER_PORT}"),
             clusters: clusters.into(),
+            rocketmq: None,
             processes: Vec::new(),
         }
+    }
+
+    /// Adds the address that `docker-compose.yml` publishes for cluster `r`.
+    pub fn add_rocketmq_in_docker(&mut self) {
+        self.rocketmq = Some(format!("127.0.0.1:{}", ROCKETMQ_PORTS[0]));
     }
 
     /// Saves the state file.
@@ -76,7 +90,7 @@ impl LocalServices {
             self.clusters.iter().map(|(name, at)| (name.clone(), json!(at))).collect();
         let processes: serde_json::Map<_, _> =
             self.processes.iter().map(|process| (process.name.clone(), json!(process.pid))).collect();
-        let state = json!({ "zookeeper": self.zookeeper, "clusters": clusters, "processes": processes });
+        let state = json!({ "zookeeper": self.zookeeper, "clusters": clusters, "rocketmq": self.rocketmq, "processes": processes });
         fs::create_dir_all(install::root()).context("create target/services")?;
         fs::write(state_file(), format!("{state:#}\n")).context("write target/services/state.json")
     }
@@ -87,6 +101,7 @@ impl LocalServices {
         let cluster =
             |(name, at): &(String, String)| format!("export ZMS_KAFKA_{}={at}", name.to_uppercase());
         lines.extend(self.clusters.iter().map(cluster));
+        lines.extend(self.rocketmq.iter().map(|at| format!("export ZMS_ROCKETMQ={at}")));
         // Snapshots of this registry are deleted together with it.
         lines.push(format!("export ZMS_STATE_DIR='{}'", directory().join("state").display()));
         lines.join("\n")
@@ -105,7 +120,9 @@ impl Process {
             name: self.name.clone(),
             problem: "cannot determine how it was started".to_owned(),
         };
-        self.pid = if let Some((cluster, id)) = self.name.rsplit_once('-') {
+        self.pid = if self.name.starts_with(ROCKETMQ) {
+            RocketMqServer::restart_detached(&directory.join(&self.name))?
+        } else if let Some((cluster, id)) = self.name.rsplit_once('-') {
             let id: i32 = id.parse().map_err(|_| unknown())?;
             Broker::restart_detached(id, &directory.join(cluster).join(format!("broker-{id}")))?
         } else {
@@ -153,6 +170,7 @@ pub fn up(brokers: usize) -> Result<LocalServices, ServiceError> {
     let mut services = LocalServices {
         zookeeper: zookeeper.connect_string(),
         clusters: clusters.iter().map(|(name, cluster)| ((*name).to_owned(), cluster.bootstrap())).collect(),
+        rocketmq: None,
         processes: Vec::new(),
     };
     let mut add =
@@ -166,6 +184,24 @@ pub fn up(brokers: usize) -> Result<LocalServices, ServiceError> {
     zookeeper.detach();
     clusters.iter().flat_map(|(_, cluster)| cluster.brokers()).for_each(Broker::detach);
     Ok(services)
+}
+
+/// Starts the `RocketMQ` cluster `r` beside the recorded servers, on its usual ports if those are free.
+///
+/// # Errors
+/// When a server fails to start.
+pub fn add_rocketmq(services: &mut LocalServices, version: RocketMqVersion) -> Result<(), ServiceError> {
+    let cluster = RocketMqCluster::builder(version).at(directory().join(ROCKETMQ), ROCKETMQ_PORTS).start()?;
+    let servers = [("namesrv", cluster.name_server()), ("broker-a", &cluster.brokers()[0])];
+    for (name, server) in servers {
+        services.processes.extend(server.pid().map(|pid| Process { name: format!("{ROCKETMQ}{name}"), pid }));
+    }
+    services.rocketmq = Some(cluster.bootstrap());
+    services.record()?;
+    for (_, server) in servers {
+        server.detach();
+    }
+    Ok(())
 }
 
 /// Restarts the recorded processes that have exited, with their ports and data, and updates the state file. No data is

@@ -7,6 +7,7 @@ mod kafka;
 pub mod local;
 pub(crate) mod port;
 mod process;
+mod rocketmq;
 mod shared;
 mod zookeeper;
 
@@ -19,5 +20,6 @@ pub use install::{
 pub use kafka::{Acls, Broker, KafkaBuilder, KafkaCluster, KafkaVersion};
 pub use process::process_exists;
 pub(crate) use process::watch;
+pub use rocketmq::{RocketMqBuilder, RocketMqCluster, RocketMqServer, RocketMqVersion, confine_to_loopback};
 pub use shared::Shared;
 pub use zookeeper::{ZooKeeperBuilder, ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion};

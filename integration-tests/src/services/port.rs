@@ -46,7 +46,7 @@ impl PortLease {
         loopback(self.port)
     }
 
-    fn try_take(port: u16) -> Option<Self> {
+    pub(crate) fn try_take(port: u16) -> Option<Self> {
         let lock = lock_file(port).ok();
         if let Some(file) = &lock {
             rustix::fs::flock(file, FlockOperation::NonBlockingLockExclusive).ok()?;

@@ -15,6 +15,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, test_kil
 use super::error::{IoContext, ServiceError};
 use super::kafka::KafkaVersion;
 use super::port::loopback;
+use super::rocketmq::RocketMqVersion;
 use super::zookeeper::ZooKeeperVersion;
 
 /// The timeout for a start on a busy machine.
@@ -46,6 +47,7 @@ pub(crate) struct Launch {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Release {
     Kafka(KafkaVersion),
+    RocketMq(RocketMqVersion),
     ZooKeeper(ZooKeeperVersion),
 }
 
@@ -53,6 +55,7 @@ impl Release {
     fn class_path(self) -> Result<String, ServiceError> {
         match self {
             Self::Kafka(version) => version.class_path(),
+            Self::RocketMq(version) => version.class_path(),
             Self::ZooKeeper(version) => version.class_path(),
         }
     }

@@ -102,11 +102,11 @@ async fn unresolvable_names_fail_with_a_remedy() {
     assert!(matches!(error, ResolveError::UnknownCluster { .. }), "{error:?}");
     assert_mentions(&error, &["topic lost", "atlantis", "zmsctl cluster add"]);
 
-    fixture.create_node("/zms/cluster/rocket", "bootAddr=127.0.0.1:9876\nbrokerType=rocketmq").await;
+    fixture.create_node("/zms/cluster/rocket", "bootAddr=127.0.0.1:9876\nbrokerType=pulsar").await;
     fixture.create_node("/zms/topic/launch", "clusterName=rocket\ntype=topic").await;
     let error = fixture.resolve_error("launch").await;
     assert!(matches!(error, ResolveError::UnsupportedBroker { .. }), "{error:?}");
-    assert_mentions(&error, &["topic launch", "rocket", "rocketmq", "kafka"]);
+    assert_mentions(&error, &["topic launch", "rocket", "pulsar", "kafka"]);
 
     fixture.create_node("/zms/cluster/empty", r#"{"schema":1,"bootstrap":""}"#).await;
     fixture.create_node("/zms/topic/homeless", r#"{"schema":1,"cluster":"empty"}"#).await;

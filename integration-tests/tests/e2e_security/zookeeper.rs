@@ -7,7 +7,7 @@ use zms_integration_tests::services::{ZooKeeperServer, require_services};
 use zms_sdk::{
     Zms, ZmsBuilder,
     registry::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls},
-    spi::{Registry, RegistryError, SessionState, SharedRegistry},
+    spi::{RegistryError, SessionState, SharedRegistry},
 };
 
 use crate::{

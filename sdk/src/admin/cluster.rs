@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use zms_core::metadata::{
-    ClusterMeta, Format, GroupMeta, TopicMeta,
+    BrokerKind, ClusterMeta, Format, GroupMeta, TopicMeta,
     name::ClusterName,
     property::{self, Scope, combination::check_cluster},
 };
@@ -161,11 +161,12 @@ pub fn shown_properties(cluster: &ClusterMeta) -> BTreeMap<String, String> {
 
 /// Rejects unusable settings. Existing errors are ignored, so that they do not block a partial fix.
 fn check(before: &ClusterMeta, after: &ClusterMeta) -> Result<(), AdminError> {
-    if after.bootstrap.trim_matches([',', ' ']).is_empty() {
+    if after.bootstrap.trim_matches([',', ';', ' ']).is_empty() {
         let reason = "no server given; expected host:port, separated by commas";
         return Err(AdminError::invalid("bootstrap", reason));
     }
-    let servers = after.bootstrap.split(|c: char| c == ',' || c.is_whitespace());
+    let is_separator = |c: char| c == ',' || (c == ';' && after.broker == BrokerKind::RocketMq);
+    let servers = after.bootstrap.split(|c: char| is_separator(c) || c.is_whitespace());
     for server in servers.filter(|server| !server.is_empty()) {
         if !address::is_broker(server) && before.bootstrap != after.bootstrap {
             let reason = format!("{server} is not host:port; expected servers separated by commas");

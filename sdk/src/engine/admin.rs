@@ -9,6 +9,7 @@ use zms_core::{
 };
 
 use super::{
+    capabilities::Capabilities,
     consumer::{CommittedOffset, LogRange},
     failure::EngineError,
 };
@@ -26,6 +27,11 @@ pub struct TopicInfo {
 
 /// An admin client for one cluster. Every call blocks for up to its timeout.
 pub trait ClusterAdmin: Send + Sync + fmt::Debug {
+    /// Returns the features of the brokers. Does not block.
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::default()
+    }
+
     /// Returns the cluster id that the brokers last reported. Open a new client to learn which cluster is at the address
     /// now.
     ///

@@ -99,10 +99,12 @@ impl PackedRecords {
         Self { bytes: memory, entries: Vec::with_capacity(count) }
     }
 
-    /// Returns whether `message` can be stored. One with an invalid timestamp or partition cannot.
+    /// Returns whether `message` can be stored. One with a delay, or with an invalid timestamp or partition, cannot.
     #[inline]
     pub(crate) fn accepts(message: &MessageRef<'_>) -> bool {
-        message.timestamp_ms.is_none_or(|it| it > 0) && message.partition.is_none_or(|it| it >= 0)
+        message.delay_level == 0
+            && message.timestamp_ms.is_none_or(|it| it > 0)
+            && message.partition.is_none_or(|it| it >= 0)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -143,6 +145,7 @@ impl PackedRecords {
             headers: HeaderList::Encoded(rest),
             timestamp_ms: Some(entry.timestamp_ms).filter(|it| *it != 0),
             partition: Some(entry.partition).filter(|it| *it != ABSENT),
+            delay_level: 0,
         }
     }
 }

@@ -21,7 +21,7 @@ use super::{
     producer::ProducerClient,
 };
 
-/// The engine for each kind of broker. The default supports Kafka only.
+/// The engine for each kind of broker. The default supports Kafka, and `RocketMQ` with the feature `rocketmq`.
 ///
 /// A cluster's registry entry names its [`BrokerKind`]. `Engines` is itself an [`Engine`] and a [`MigrationEngine`] that forwards
 /// each call to the engine of that kind. Pass it to [`ZmsBuilder::engines`](crate::ZmsBuilder::engines) and
@@ -79,6 +79,10 @@ impl Engines {
     /// Returns the kinds that have a [`MigrationEngine`].
     pub(crate) fn migration_kinds(&self) -> Vec<BrokerKind> {
         self.migrations.kinds()
+    }
+
+    pub(crate) fn have_same_kind(one: &ClusterSpec, other: &ClusterSpec) -> bool {
+        kind_of(one).eq_ignore_ascii_case(kind_of(other))
     }
 
     fn for_consumer(&self, spec: &ConsumerSpec) -> Result<(&dyn Engine, ConsumerSpec), OpenError> {
@@ -157,7 +161,7 @@ impl MigrationEngine for Engines {
         source: &ClusterSpec,
         target: &ClusterSpec,
     ) -> Result<Option<Box<dyn HistoryCopier>>, OpenError> {
-        if !kind_of(source).eq_ignore_ascii_case(kind_of(target)) {
+        if !Self::have_same_kind(source, target) {
             return Ok(None);
         }
         let (engine, source) = self.migrations.select(source)?;

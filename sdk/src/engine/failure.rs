@@ -32,6 +32,8 @@ pub enum FailureKind {
     Other,
     /// A fetched batch is corrupt, or this build lacks its compression codec. Its partition stops there.
     Undecodable,
+    /// The message needs a feature that the cluster lacks, such as a delay level on Kafka.
+    Unsupported,
 }
 
 impl FailureKind {
@@ -52,6 +54,11 @@ pub struct EngineError {
 }
 
 impl EngineError {
+    pub(crate) fn no_delay_levels() -> Self {
+        let reason = "the message has a delay level, and these brokers cannot delay messages".to_owned();
+        Self { kind: FailureKind::Unsupported, reason }
+    }
+
     /// Whether the coordinator rejected a consumer that shares no assignor with the group's members.
     pub(crate) fn is_assignor_mismatch(&self) -> bool {
         self.kind == FailureKind::Unsuited && self.reason.starts_with("InconsistentGroupProtocol")

@@ -5,6 +5,7 @@
 
 mod admin;
 mod block;
+mod capabilities;
 pub(crate) mod client_id;
 mod compat;
 mod consumer;
@@ -19,7 +20,9 @@ mod open;
 mod partitioner;
 mod producer;
 mod records;
+pub(crate) mod staging;
 pub(crate) mod standby;
+pub(crate) mod ticket_block;
 
 pub use zms_core::consumer::{assignor::GroupDescription, commit_metadata::TopicId};
 
@@ -31,6 +34,7 @@ pub(crate) use self::records::OwnRecord;
 pub use self::records::{Record, Records, RecordsBuilder};
 pub use self::{
     admin::{BrokerSettings, ClusterAdmin, GroupMember, NewTopic, TopicInfo},
+    capabilities::Capabilities,
     consumer::{
         AssignmentListener, CommittedOffset, ConsumerClient, ConsumerControl, LogRange, Start, TopicMetadata,
     },

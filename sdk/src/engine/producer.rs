@@ -7,6 +7,7 @@ use zms_core::metadata::name::TopicName;
 use super::{
     admin::TopicInfo,
     block::{RecordBlock, RecordInBlock, StagedBlock},
+    capabilities::Capabilities,
     failure::{EngineError, FailureKind},
 };
 use crate::message::Message;
@@ -152,6 +153,11 @@ pub struct Refused {
 
 /// A producer on one cluster, shared by many topics.
 pub trait ProducerClient: Send + Sync + fmt::Debug {
+    /// Returns the features of the brokers. The SDK refuses a message that needs another one. Does not block.
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::default()
+    }
+
     /// Enqueues a record without blocking. Records of one partition are sent in call order.
     ///
     /// # Errors

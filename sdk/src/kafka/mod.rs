@@ -30,14 +30,14 @@ mod tokens;
 use std::{error::Error, sync::Arc, time::Duration};
 
 use zms_core::metadata::{
-    BrokerKind, ClusterSpec,
+    ClusterSpec,
     name::{ClusterName, TopicName},
 };
 
 use self::tokens::TokenCache;
 use crate::engine::{
-    AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError, Engines,
-    GroupDescription, OpenError, Partitioner, ProducerClient, ProducerSpec,
+    AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError, GroupDescription,
+    OpenError, Partitioner, ProducerClient, ProducerSpec,
     migration::{HistoryCopier, MigrationClient, MigrationEngine},
 };
 
@@ -79,16 +79,6 @@ impl KafkaEngine {
     ) -> Self {
         self.tokens = TokenCache::from(source);
         self
-    }
-}
-
-/// The built-in engines. This stands here because the `engine` module must not import an adapter.
-impl Default for Engines {
-    fn default() -> Self {
-        let kafka = Arc::new(KafkaEngine::new());
-        Self::empty()
-            .with(BrokerKind::Kafka, Arc::clone(&kafka) as _)
-            .with_migration(BrokerKind::Kafka, kafka)
     }
 }
 

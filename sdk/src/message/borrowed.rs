@@ -26,6 +26,7 @@ pub struct MessageRef<'a> {
     pub(crate) headers: HeaderList<'a>,
     pub(crate) timestamp_ms: Option<i64>,
     pub(crate) partition: Option<i32>,
+    pub(crate) delay_level: u8,
 }
 
 impl<'a> MessageRef<'a> {
@@ -63,6 +64,12 @@ impl<'a> MessageRef<'a> {
         Self { partition: Some(partition), ..self }
     }
 
+    /// Sets the delay, like [`Message::delay_level`].
+    #[must_use]
+    pub fn delay_level(self, level: u8) -> Self {
+        Self { delay_level: level, ..self }
+    }
+
     /// Returns the total length of the payload, the key, and the headers' names and values.
     #[inline]
     pub fn size(&self) -> usize {
@@ -89,6 +96,7 @@ impl<'a> From<&'a Message> for MessageRef<'a> {
             headers: HeaderList::Owned(&message.headers),
             timestamp_ms: message.timestamp_ms,
             partition: message.partition,
+            delay_level: message.delay_level,
         }
     }
 }
@@ -106,6 +114,7 @@ impl From<MessageRef<'_>> for Message {
             headers: message.headers.map(header).collect(),
             timestamp_ms: message.timestamp_ms,
             partition: message.partition,
+            delay_level: message.delay_level,
         }
     }
 }

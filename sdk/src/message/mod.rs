@@ -26,6 +26,8 @@ pub struct Message {
     pub(crate) headers: Vec<Header>,
     pub(crate) timestamp_ms: Option<i64>,
     pub(crate) partition: Option<i32>,
+    /// 0 for none.
+    pub(crate) delay_level: u8,
 }
 
 /// A message header. Names may repeat, and order is preserved.
@@ -104,7 +106,7 @@ impl Message {
     }
 
     /// Sets the timestamp in milliseconds since the Unix epoch. Defaults to the time at which the message is passed to
-    /// the Kafka client.
+    /// the broker's client.
     #[must_use]
     pub fn timestamp_ms(mut self, timestamp: i64) -> Self {
         self.timestamp_ms = Some(timestamp);
@@ -116,6 +118,22 @@ impl Message {
     pub fn partition(mut self, partition: i32) -> Self {
         self.partition = Some(partition);
         self
+    }
+
+    /// Has the brokers deliver the message later. Levels 1 to 18 are by default 1 s, 5 s, 10 s, 30 s, 1 to 10 minutes, 20 and
+    /// 30 minutes, and 1 and 2 hours; 0 is no delay. The message is not ordered with others, and its receipt has no offset.
+    ///
+    /// Only `RocketMQ` has delay levels. Elsewhere the send fails with
+    /// [`FailureKind::Unsupported`](crate::producer::FailureKind::Unsupported).
+    #[must_use]
+    pub fn delay_level(mut self, level: u8) -> Self {
+        self.delay_level = level;
+        self
+    }
+
+    /// Returns the [delay level](Self::delay_level), if the message has one.
+    pub fn delay(&self) -> Option<u8> {
+        Some(self.delay_level).filter(|level| *level > 0)
     }
 
     /// Returns the payload, or `None` for a tombstone.
@@ -150,7 +168,8 @@ pub struct Receipt {
     pub topic: TopicName,
     /// The partition.
     pub partition: i32,
-    /// The offset, or `None` if the broker did not report one: with `acks=0`, or for a deduplicated retry.
+    /// The offset, or `None` if the broker did not report one: with `acks=0`, for a deduplicated retry, or for a delayed
+    /// message.
     pub offset: Option<i64>,
     /// The timestamp in milliseconds since the Unix epoch, if known.
     pub timestamp_ms: Option<i64>,

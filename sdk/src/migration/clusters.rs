@@ -20,7 +20,7 @@ use zms_core::{
 
 use crate::{
     engine::{
-        EngineError, Engines, FailureKind,
+        Capabilities, ClusterAdmin, EngineError, Engines, FailureKind,
         inspect::{BrokerGroup, Inspector},
         migration::{CopyError, HistoryCopier, MigrationClient, MigrationEngine},
         standby::StandbyMember,
@@ -132,6 +132,12 @@ impl Clusters {
             query(client.inspector().ok_or_else(unsupported)?, timeout)
         })
         .await
+    }
+
+    /// Returns the default for an engine without an admin client, and for a cluster that cannot be opened.
+    pub(super) async fn capabilities(&self, cluster: &ClusterName) -> Capabilities {
+        let found = self.query(cluster, |client, _| Ok(client.admin().map(ClusterAdmin::capabilities))).await;
+        found.ok().flatten().unwrap_or_default()
     }
 
     pub(super) async fn group(&self, cluster: &ClusterName, name: &str) -> Result<BrokerGroup, EngineError> {

@@ -74,7 +74,8 @@ impl MigrationOptions {
         self
     }
 
-    /// Requires this write fence on the source. The default is [`FenceKind::Config`] where it is safe and permitted, and
+    /// Requires this write fence on the source. The default is [`FenceKind::Config`] where it is safe and permitted,
+    /// [`FenceKind::Seal`] on `RocketMQ`, and
     /// [`FenceKind::Unfenced`] elsewhere. Strict mode prefers [`FenceKind::Acl`] while Java producers are registered.
     /// A forced migration falls back to the default.
     #[must_use]

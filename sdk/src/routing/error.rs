@@ -53,7 +53,7 @@ pub enum ResolveError {
     },
     /// The SDK has no engine for the cluster's broker type.
     #[error(
-        "{entry} is on cluster {cluster} of type {kind}, for which no engine is registered; kafka is built in"
+        "{entry} is on cluster {cluster} of type {kind}, for which no engine is registered; kafka is built in, and rocketmq needs the cargo feature `rocketmq`"
     )]
     UnsupportedBroker {
         /// `topic orders` or `group billing`.

@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 use zms_sdk::{
     ClusterName,
-    admin::{Admin, ClusterMeta, EntryName, shown_properties},
+    admin::{Admin, BrokerKind, ClusterMeta, EntryName, shown_properties},
 };
 
 use crate::{
@@ -32,6 +32,7 @@ Examples:
   zmsctl cluster add b --bootstrap b1:9093 --format properties \\
     --property security.protocol=SASL_SSL --property sasl.mechanism=SCRAM-SHA-512 \\
     --property sasl.username=svc --property 'sasl.password=${env:KAFKA_PW}'
+  zmsctl cluster add r --broker rocketmq --bootstrap ns1:9876,ns2:9876
 ";
 
 #[derive(Debug, Subcommand)]
@@ -69,9 +70,12 @@ pub(crate) enum Command {
 pub(crate) struct AddArgs {
     /// The cluster name.
     name: ClusterName,
-    /// Bootstrap servers.
+    /// Kafka's bootstrap servers, or RocketMQ's name servers.
     #[arg(long, value_name = "HOST:PORT,…")]
     bootstrap: String,
+    /// The kind of broker.
+    #[arg(long, value_enum, default_value_t, ignore_case = true)]
+    broker: BrokerArg,
     #[command(flatten)]
     settings: SettingArgs,
     /// Do not record the cluster id. Clients then cannot detect a different cluster at the same address.
@@ -79,6 +83,13 @@ pub(crate) struct AddArgs {
     no_kafka_id: bool,
     #[command(flatten)]
     entry: NewEntryArgs,
+}
+
+#[derive(Debug, Clone, Copy, Default, clap::ValueEnum)]
+enum BrokerArg {
+    #[default]
+    Kafka,
+    Rocketmq,
 }
 
 #[derive(Debug, Args)]
@@ -106,7 +117,7 @@ struct SettingArgs {
     /// The Kafka cluster's own ZooKeeper, where ZMS's console reads topic settings. Empty removes it.
     #[arg(long, value_name = "HOST:PORT,…")]
     server_ips: Option<String>,
-    /// A librdkafka property for all clients of the cluster. Write secrets as ${env:NAME} or ${file:/path}.
+    /// A property for all clients of the cluster, by librdkafka's name. Write secrets as ${env:NAME} or ${file:/path}.
     #[arg(long, value_parser = parse_setting, value_name = "NAME=VALUE")]
     property: Vec<(String, String)>,
 }
@@ -138,13 +149,18 @@ impl AddArgs {
     async fn run(self, admin: &Admin, timeout: Duration) -> Result<View, CommandError> {
         let fill = |cluster: &mut ClusterMeta| {
             cluster.bootstrap.clone_from(&self.bootstrap);
+            cluster.broker = match self.broker {
+                BrokerArg::Kafka => BrokerKind::Kafka,
+                BrokerArg::Rocketmq => BrokerKind::RocketMq,
+            };
             self.settings.apply(cluster, &[]);
         };
         let mut cluster = admin.add_cluster(&self.name, self.entry.format(admin, None).await?, fill).await?;
         java_entries::warn(admin, [EntryName::Cluster(self.name.clone())]).await;
         if self.settings.kafka_id.is_none() && !self.no_kafka_id {
             match self.kafka_id(&cluster, timeout.min(ID_TIMEOUT)).await {
-                Ok(id) => {
+                Ok(None) => {}
+                Ok(Some(id)) => {
                     cluster =
                         admin.set_cluster(&self.name, |cluster| cluster.kafka_id = Some(id.clone())).await?;
                 }
@@ -157,10 +173,22 @@ impl AddArgs {
         Ok(View::One(json(self.name.as_str(), &cluster)))
     }
 
-    async fn kafka_id(&self, cluster: &ClusterMeta, timeout: Duration) -> Result<String, CommandError> {
+    /// Returns `None` for brokers without a stable id.
+    async fn kafka_id(
+        &self,
+        cluster: &ClusterMeta,
+        timeout: Duration,
+    ) -> Result<Option<String>, CommandError> {
         let client = open_cluster(&self.name, cluster)?;
-        run_blocking(move || {
-            client.cluster_id(timeout).map_err(|error| CommandError::Other(error.to_string()))
+        run_blocking(move || match client.cluster_id(timeout) {
+            result if client.capabilities().stable_cluster_id => {
+                result.map(Some).map_err(|error| CommandError::Other(error.to_string()))
+            }
+            Ok(_) => Ok(None),
+            Err(error) => {
+                note(&format!("warning: the cluster was added, but cannot be used from here: {error}"));
+                Ok(None)
+            }
         })
         .await
     }

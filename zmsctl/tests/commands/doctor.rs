@@ -165,7 +165,7 @@ fn all_problems_are_reported_in_one_run() {
         ("error", "cluster dead1", "did not respond within 15s"),
         ("error", "cluster dead2", "did not respond within 15s"),
         ("error", "cluster twin", "the registry has clusterId other"),
-        ("warning", "clusters b and twin", "are the same Kafka cluster"),
+        ("warning", "clusters b and twin", "are the same cluster"),
         ("warning", "cluster plain", "sasl.password is stored in the registry in plain text"),
         ("warning", "cluster plain", "client.id is not used"),
         ("warning", "cluster empty", "the node is empty"),

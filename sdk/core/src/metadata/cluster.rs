@@ -27,7 +27,7 @@ pub enum BrokerKind {
     /// Apache Kafka or a compatible broker. This is the default if the entry names no type.
     #[default]
     Kafka,
-    /// Apache `RocketMQ`. ZMS supports it, but this SDK includes no engine for it.
+    /// Apache `RocketMQ`. Its engine needs the SDK's feature `rocketmq`.
     RocketMq,
     /// Any other type, as written in the entry.
     Other(String),
@@ -62,7 +62,8 @@ impl fmt::Display for BrokerKind {
 /// A cluster entry. [`encode`](Self::encode) writes changed fields and preserves the rest of the node.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterMeta {
-    /// The bootstrap servers, as comma-separated `host:port` pairs. Empty if the entry has none.
+    /// The bootstrap servers, as comma-separated `host:port` pairs; for `RocketMQ`, the name servers, which semicolons may
+    /// separate too. Empty if the entry has none.
     pub bootstrap: String,
     /// The broker type.
     pub broker: BrokerKind,
@@ -155,6 +156,11 @@ impl ClusterMeta {
     fn written_bootstrap(&self, format: Format) -> String {
         match (format, &self.broker) {
             (Format::Properties, BrokerKind::Kafka) => java::bootstrap(self.bootstrap.trim()),
+            // The Java client separates name servers by semicolons.
+            (Format::Properties, BrokerKind::RocketMq) => {
+                let servers = self.bootstrap.split(|it: char| matches!(it, ',' | ';') || it.is_whitespace());
+                servers.filter(|server| !server.is_empty()).collect::<Vec<_>>().join(";")
+            }
             _ => self.bootstrap.trim().to_owned(),
         }
     }

@@ -89,7 +89,9 @@ pub use view::{
     producer_route,
 };
 pub use write::{Versioned, Write, WriteOp, Written};
-pub use write_fence::{AclFence, ConfigFence, FenceKind, FenceSupport, WriteFence, is_fence_config};
+pub use write_fence::{
+    AclFence, ConfigFence, FenceKind, FenceSupport, PendingDeliveries, SealFence, WriteFence, is_fence_config,
+};
 
 #[cfg(all(test, not(loom)))]
 pub(crate) use coordinator::take_away;

@@ -1,6 +1,6 @@
 //! The write fence, which makes a cluster reject writes to a topic that has left it, and its state in the record.
 
-use std::{collections::BTreeMap, fmt};
+use std::{collections::BTreeMap, fmt, ops::Range};
 
 use super::{Acl, AclGrant, AclOperation, Record};
 use crate::metadata::{
@@ -24,12 +24,22 @@ pub enum FenceKind {
     Acl,
     /// The cluster keeps accepting writes. The migration ends once its end offsets have stayed unchanged.
     Unfenced,
+    /// The topic becomes read-only, which only asks producers to leave. Once it is consumed, the brokers reject both writes
+    /// and reads. For `RocketMQ`, which has no other way to reject writes.
+    Seal,
 }
 
 impl FenceKind {
+    /// Returns whether the fence rejects writes while groups still consume, as strict mode requires.
+    pub fn suits_strict_mode(self) -> bool {
+        matches!(self, Self::Config | Self::Acl)
+    }
+
     fn parse(value: &Value) -> Option<Self> {
         let name = value.as_str()?;
-        [Self::Config, Self::Acl, Self::Unfenced].into_iter().find(|kind| kind.to_string() == name)
+        [Self::Config, Self::Acl, Self::Unfenced, Self::Seal]
+            .into_iter()
+            .find(|kind| kind.to_string() == name)
     }
 }
 
@@ -39,6 +49,7 @@ impl fmt::Display for FenceKind {
             Self::Config => "config",
             Self::Acl => "acl",
             Self::Unfenced => "unfenced",
+            Self::Seal => "seal",
         })
     }
 }
@@ -58,6 +69,27 @@ pub struct WriteFence {
     pub config: Option<ConfigFence>,
     /// The change to the topic's ACLs.
     pub acl: Option<AclFence>,
+    /// The seal, which excludes the other two.
+    pub seal: Option<SealFence>,
+}
+
+/// A fence with two stages, for brokers that can reject writes only together with reads.
+///
+/// Setting the fence brings the topic to the stage that it names, in either direction.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+#[non_exhaustive]
+pub struct SealFence {
+    /// Whether the brokers reject writes and reads. Otherwise the topic is marked read-only, and still accepts writes.
+    pub is_sealed: bool,
+    /// The settings that the fence replaces, in a format of the engine's choice.
+    pub previous: String,
+}
+
+impl SealFence {
+    /// Creates the read-only stage.
+    pub fn new(previous: String) -> Self {
+        Self { is_sealed: false, previous }
+    }
 }
 
 /// The topic settings of a fence, and the values that they replace.
@@ -127,6 +159,7 @@ impl WriteFence {
     /// The fence's kind.
     pub fn kind(&self) -> FenceKind {
         match (&self.acl, &self.config) {
+            _ if self.seal.is_some() => FenceKind::Seal,
             (Some(_), _) => FenceKind::Acl,
             (None, Some(_)) => FenceKind::Config,
             (None, None) => FenceKind::Unfenced,
@@ -142,7 +175,12 @@ impl WriteFence {
             })
         });
         let acl = self.acl.map(|acl| object!({ "deny": acl.adds_deny, "allow": acl.adds_allow }));
-        object!({ "config": config, "acl": acl })
+        match &self.seal {
+            Some(seal) => {
+                object!({ "seal": object!({ "sealed": seal.is_sealed, "prev": seal.previous.as_str() }) })
+            }
+            None => object!({ "config": config, "acl": acl }),
+        }
     }
 
     fn read(value: &Value) -> Self {
@@ -156,6 +194,10 @@ impl WriteFence {
             }),
             acl: part("acl")
                 .map(|acl| AclFence { adds_deny: flag(acl, "deny"), adds_allow: flag(acl, "allow") }),
+            seal: part("seal").map(|seal| SealFence {
+                is_sealed: flag(seal, "sealed"),
+                previous: text(seal, "prev").unwrap_or_default(),
+            }),
         }
     }
 }
@@ -168,24 +210,52 @@ pub struct FenceSupport {
     pub config: Result<ConfigFence, String>,
     /// The ACL fence.
     pub acl: Result<AclFence, String>,
+    /// The seal, on brokers that have no other fence.
+    pub seal: Option<SealFence>,
+    /// The messages that such brokers hold outside the topic. Empty unless the query asks for them.
+    pub pending: PendingDeliveries,
+}
+
+/// The queues in which brokers keep messages for a later delivery.
+///
+/// An engine must read the positions of `delayed` first, then `retries`, and the ends of `delayed` last, so that a message
+/// that moves between them meanwhile is not missed.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+pub struct PendingDeliveries {
+    /// The queues of delayed messages, by any stable name. They may hold messages of other topics too.
+    pub delayed: BTreeMap<String, Range<i64>>,
+    /// The retry queues of the query's groups, likewise. Each range is the part that has not been delivered.
+    pub retries: BTreeMap<String, Range<i64>>,
 }
 
 impl FenceSupport {
     /// Combines the two results.
     pub fn new(config: Result<ConfigFence, String>, acl: Result<AclFence, String>) -> Self {
-        Self { config, acl }
+        Self { config, acl, seal: None, pending: PendingDeliveries::default() }
     }
 
-    /// Returns the requested fence. The default is the config fence where it is available, and none elsewhere.
+    /// Describes brokers that offer only a seal.
+    pub fn sealing(seal: SealFence, pending: PendingDeliveries) -> Self {
+        let reason = || "its brokers reject writes only together with reads".to_owned();
+        Self { config: Err(reason()), acl: Err(reason()), seal: Some(seal), pending }
+    }
+
+    /// Returns the requested fence. The default is the config fence or the seal where one is available, and none elsewhere.
     ///
     /// # Errors
     /// The reason why the requested fence is unavailable.
     pub fn choose(&self, requested: Option<FenceKind>) -> Result<WriteFence, String> {
         let config = self.config.clone();
         Ok(match requested {
-            None => WriteFence { config: config.ok(), acl: None },
-            Some(FenceKind::Config) => WriteFence { config: Some(config?), acl: None },
-            Some(FenceKind::Acl) => WriteFence { config: config.ok(), acl: Some(self.acl.clone()?) },
+            None => WriteFence { config: config.ok(), acl: None, seal: self.seal.clone() },
+            Some(FenceKind::Config) => WriteFence { config: Some(config?), ..WriteFence::default() },
+            Some(FenceKind::Acl) => {
+                WriteFence { config: config.ok(), acl: Some(self.acl.clone()?), seal: None }
+            }
+            Some(FenceKind::Seal) => {
+                let seal = self.seal.clone().ok_or("its brokers offer no seal")?;
+                WriteFence { seal: Some(seal), ..WriteFence::default() }
+            }
             Some(FenceKind::Unfenced) => WriteFence::default(),
         })
     }
@@ -223,7 +293,12 @@ impl Record {
     pub fn source_fence(&self) -> Option<FenceKind> {
         let source = self.from.as_ref()?;
         if self.closed.from {
-            return Some(self.write_fence(source).map_or(FenceKind::Config, |fence| fence.kind()));
+            return Some(match self.write_fence(source) {
+                Some(WriteFence { seal: Some(SealFence { is_sealed: false, .. }), .. }) => {
+                    FenceKind::Unfenced
+                }
+                fence => fence.map_or(FenceKind::Config, |fence| fence.kind()),
+            });
         }
         (!self.closed.previous.contains_key(source)).then_some(FenceKind::Unfenced)
     }

@@ -90,7 +90,9 @@ pub enum ClusterFault {
         cluster: ClusterName,
     },
     /// There is no engine for the entry's broker kind.
-    #[error("cluster {cluster} is of type {kind}, for which no engine is registered; kafka is built in")]
+    #[error(
+        "cluster {cluster} is of type {kind}, for which no engine is registered; kafka is built in, and rocketmq needs the cargo feature `rocketmq`"
+    )]
     UnsupportedBroker {
         /// The cluster.
         cluster: ClusterName,

@@ -8,8 +8,6 @@ mod delivery_reports;
 mod poll_thread;
 mod rejected_batch;
 mod size_limit;
-mod staging;
-mod ticket_block;
 
 use std::{
     fmt,
@@ -29,8 +27,6 @@ use self::{
     delivery_reports::{Counters, DeliveryReportHandler, ProducerContext},
     poll_thread::{CloseSignal, PollThread},
     size_limit::SizeLimit,
-    staging::Staging,
-    ticket_block::TicketBlock,
 };
 use super::{
     config::ClientSettings,
@@ -46,6 +42,8 @@ use crate::{
     engine::{
         BlockRecords, Completion, EngineError, FailureKind, OpenError, Partitioner, ProducerClient,
         ProducerSpec, RecordBlock, Refused, StagedBlock, Ticket, TopicInfo, TopicMetadata,
+        staging::{MIN_LINGER, Staging},
+        ticket_block::TicketBlock,
     },
     message::Message,
 };
@@ -71,10 +69,6 @@ pub(super) struct KafkaProducer {
     poll_thread: ThreadId,
 }
 
-/// The lowest `linger.ms` at which records may be staged, which delays them by about a millisecond. Below it, batches are also
-/// too small for a rotation of partitions.
-const MIN_LINGER: Duration = Duration::from_millis(2);
-
 impl KafkaProducer {
     pub(super) fn open(
         spec: &ProducerSpec,
@@ -93,6 +87,7 @@ impl KafkaProducer {
         }
         let linger =
             settings.value("linger.ms").and_then(|ms: f64| Duration::try_from_secs_f64(ms / 1e3).ok());
+        // Below this, batches are also too small for a rotation of partitions.
         let linger = linger.filter(|linger| *linger >= MIN_LINGER);
         let context = ProducerContext {
             rotation: linger.and_then(|linger| enable_rotation(&mut settings, linger, partitioner.is_some())),
@@ -151,11 +146,7 @@ impl KafkaProducer {
 
 impl ProducerClient for KafkaProducer {
     fn produce(&self, topic: &TopicName, message: Message, ticket: Ticket) -> Result<(), Refused> {
-        let block = TicketBlock::of(message, ticket);
-        let Some((_, error)) = self.produce_block(topic, &block).pop() else { return Ok(()) };
-        // A concurrent recall may have taken the record.
-        let Some((message, ticket)) = TicketBlock::take(&*block, &|_| true) else { return Ok(()) };
-        Err(Refused { error, message, ticket })
+        TicketBlock::produce(self, topic, message, ticket)
     }
 
     fn produce_block(&self, topic: &TopicName, block: &Arc<dyn RecordBlock>) -> Vec<(usize, EngineError)> {
@@ -310,6 +301,9 @@ fn validate(message: &Message, size_limit: SizeLimit) -> Option<EngineError> {
     if !size_limit.allows(message) {
         let reason = format!("the message is larger than message.max.bytes ({})", size_limit.message);
         return Some(failure(FailureKind::TooLarge, reason));
+    }
+    if message.delay_level > 0 {
+        return Some(EngineError::no_delay_levels());
     }
     if let Some(timestamp) = message.timestamp_ms.filter(|it| *it <= 0) {
         return Some(failure(FailureKind::Rejected, format!("timestamp {timestamp} cannot be sent")));

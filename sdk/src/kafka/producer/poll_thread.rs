@@ -8,8 +8,11 @@ use std::{
 
 use parking_lot::{Condvar, Mutex};
 
-use super::{Native, delivery_reports::DeliveryReportHandler, staging::Staging};
-use crate::kafka::ffi::{self, DeliveryReport, remaining};
+use super::{Native, delivery_reports::DeliveryReportHandler};
+use crate::{
+    engine::staging::{self, Staging},
+    kafka::ffi::{self, DeliveryReport, remaining},
+};
 
 /// The timeout of one poll, and so the delay before a close is noticed.
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
@@ -73,12 +76,6 @@ pub(super) struct PollThread {
     pub(super) lingers: bool,
 }
 
-/// The number of reports in one poll that enables staging.
-const MIN_REPORTS_FOR_STAGING: usize = 64;
-/// The approximate time for which a record stays staged.
-const STAGING_INTERVAL: Duration = Duration::from_millis(1);
-/// The number of polls without a staged record that disables staging.
-const IDLE_POLLS_BEFORE_UNSTAGING: u32 = 100;
 /// The approximate maximum of reports per poll. One librdkafka event may have more.
 const BATCH_SIZE: usize = 1000;
 /// The interval of checks for calls that still use the client after the close.
@@ -91,7 +88,7 @@ impl PollThread {
         while self.close_signal.requested().is_none() {
             self.fail_unauthenticated();
             let count = self.serve(POLL_TIMEOUT, &mut reports);
-            if self.lingers && count >= MIN_REPORTS_FOR_STAGING {
+            if self.lingers && count >= staging::MIN_REPORTS {
                 self.serve_staged(&mut reports);
             }
             quiet = if count > 0 { 0 } else { quiet.saturating_add(1) };
@@ -123,8 +120,8 @@ impl PollThread {
     fn serve_staged(&mut self, reports: &mut Vec<DeliveryReport>) {
         self.staging.enable();
         let mut idle = 0;
-        while idle < IDLE_POLLS_BEFORE_UNSTAGING && self.close_signal.requested().is_none() {
-            self.serve(STAGING_INTERVAL, reports);
+        while idle < staging::MAX_IDLE_INTERVALS && self.close_signal.requested().is_none() {
+            self.serve(staging::INTERVAL, reports);
             idle = if self.staging.send() { 0 } else { idle + 1 };
         }
         self.staging.disable();

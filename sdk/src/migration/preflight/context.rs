@@ -49,6 +49,7 @@ impl Context<'_> {
         match self.fence.get() {
             Some(FenceKind::Config) => "the fence rejects its sends (\"Message size too large\")",
             Some(FenceKind::Acl) => "the fence rejects its sends (\"Topic authorization failed\")",
+            Some(FenceKind::Seal) => "its sends fail once it finds the topic read-only",
             Some(FenceKind::Unfenced) => "its sends after the migration are acknowledged but never consumed",
             _ => "its sends fail or are never consumed",
         }

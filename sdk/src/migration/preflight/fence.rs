@@ -96,7 +96,21 @@ async fn source_fence(context: &Context<'_>) -> Vec<Check> {
         }
     };
     context.fence.get_or_init(|| fence.kind());
-    vec![chosen(context, &support, &fence)]
+    vec![if fence.seal.is_some() { seal(context) } else { chosen(context, &support, &fence) }]
+}
+
+fn seal(context: &Context<'_>) -> Check {
+    let source = context.source;
+    if context.options.mode == Mode::Strict {
+        let detail =
+            format!("strict mode needs a write fence, but {source} rejects writes only together with reads");
+        return Check::block(FENCE, detail, "use --mode ordered");
+    }
+    let detail = format!(
+        "the topic will be made read-only on {source}, and sealed once it is consumed, after which it cannot be read there; \
+         the end of the migration waits for the delayed messages of its brokers"
+    );
+    Check::pass(FENCE, detail)
 }
 
 async fn support(

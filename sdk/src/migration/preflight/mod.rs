@@ -4,6 +4,7 @@ mod backlog;
 mod client_access;
 mod consumers;
 mod context;
+mod engines;
 mod fence;
 pub(super) mod grow;
 mod history;
@@ -50,6 +51,7 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
     let fence = fence::checks(context).await;
     let checks: Vec<BoxFuture<'_, Vec<Check>>> = vec![
         Box::pin(linked::checks(context)),
+        Box::pin(engines::checks(context)),
         Box::pin(java_entries::checks(context)),
         Box::pin(context.if_inspectable(rights::checks(context))),
         Box::pin(context.if_inspectable(client_access::checks(context))),

@@ -57,7 +57,7 @@ pub(super) fn results(topic: &TopicName, survey: &MigrationPlan) -> Vec<Check> {
     }
     for (name, detail) in [
         (CLIENTS, "every registered client takes part in migrations"),
-        (CLUSTERS, "source and target respond, and are different Kafka clusters"),
+        (CLUSTERS, "source and target respond, and are different clusters"),
         (REGISTRY, "the topic and its groups are on one cluster, and no migration is in progress"),
     ] {
         if checks.iter().all(|check| check.name != name) {

@@ -95,9 +95,22 @@ impl TargetTopic<'_> {
                 format!("review the topic's settings on {}", self.target),
             ));
         } else {
-            checks.extend(comparison.settings());
+            checks.extend(self.compare_settings(&comparison).await);
         }
         Ok(checks)
+    }
+
+    async fn compare_settings(&self, comparison: &Comparison<'_>) -> Vec<Check> {
+        let mut checks = comparison.settings();
+        if !self.clusters.capabilities(self.target).await.topic_settings {
+            for remedy in checks.iter_mut().filter_map(|check| check.remedy.as_mut()) {
+                *remedy = format!(
+                    "unless this is intended, change the brokers of {}; a topic has no settings there",
+                    self.target
+                );
+            }
+        }
+        checks
     }
 
     /// Creates the topic like the source and waits for its leaders. Returns `false` if the engine does not describe topics.
@@ -139,11 +152,16 @@ impl TargetTopic<'_> {
     async fn plan(&self, partitions: usize) -> Result<Option<Creation>, Check> {
         let Some(source) = self.config(self.source).await? else { return Ok(None) };
         let defaults = self.defaults(self.target).await;
+        let has_settings = self.clusters.capabilities(self.target).await.topic_settings;
         let wanted = NewTopic {
             topic: self.topic.clone(),
             partitions: i32::try_from(partitions).unwrap_or(i32::MAX),
             replication: Some(source.replication),
-            settings: definition::overrides(&source, &defaults.settings),
+            settings: if has_settings {
+                definition::overrides(&source, &defaults.settings)
+            } else {
+                TopicSettings::new()
+            },
         };
         let (effective, rule) = (source.settings.clone(), defaults.rule);
         let negotiated = self.clusters.query(self.target, move |client, timeout| {
@@ -165,7 +183,7 @@ impl TargetTopic<'_> {
         checks.extend(comparison.replication(rule, "start more brokers", &lower));
         checks.extend(definition.omissions(self.target));
         checks.extend(match defaults.error {
-            None => comparison.settings(),
+            None => self.compare_settings(&comparison).await,
             Some(error) => vec![Check::unknown(
                 SETTINGS,
                 format!("the defaults of {} cannot be read, so retention and limits are set on the topic, and its other inherited settings may differ: {error}", self.target),

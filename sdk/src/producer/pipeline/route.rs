@@ -24,7 +24,7 @@ use super::{
     topic::TopicPipeline,
 };
 use crate::{
-    engine::{EngineError, FailureKind, RecordBlock},
+    engine::{BlockRecords, EngineError, FailureKind, RecordBlock},
     message::Message,
     producer::{
         clients::ClientLease,
@@ -76,9 +76,15 @@ impl ActiveRoute {
         block: Block,
         failed: &mut FailedSends<'_>,
     ) -> Vec<PendingRecord> {
-        let block = InFlightBlock::start(block, self);
+        let (block, client) = (InFlightBlock::start(block, self), self.binding.lease.client());
+        let refused = match block.records() {
+            BlockRecords::One(message) if message.delay_level > 0 && !client.capabilities().delay_levels => {
+                vec![(0, EngineError::no_delay_levels())]
+            }
+            _ => client.produce_block(&self.topic, &(block.clone() as _)),
+        };
         let mut unsent = Vec::new();
-        for (index, error) in self.binding.lease.client().produce_block(&self.topic, &(block.clone() as _)) {
+        for (index, error) in refused {
             let Some(refused) = block.take(index) else { continue };
             if matches!(error.kind, FailureKind::Fatal | FailureKind::Purged) {
                 self.replace_client();

@@ -117,7 +117,8 @@ impl ClusterCheck {
                 // The topics of the wrong cluster would only produce misleading findings.
                 let topics = if other.is_none() { self.contents(&client, timeout) } else { Vec::new() };
                 checked.findings.extend(other);
-                checked.findings.extend(self.meta.kafka_id.is_none().then(|| missing_id(&subject, &id)));
+                let lacks_id = self.meta.kafka_id.is_none() && client.capabilities().stable_cluster_id;
+                checked.findings.extend(lacks_id.then(|| missing_id(&subject, &id)));
                 checked.findings.extend(topics);
                 checked.id = Some(id);
             }
@@ -255,7 +256,7 @@ fn unfinished(cluster: &str, unchecked: usize, reason: &str) -> Finding {
     .action("check whether the cluster is overloaded or down, and run this again")
 }
 
-/// Reports entries that point to the same Kafka cluster.
+/// Reports entries that point to the same cluster.
 fn same_cluster(checked: &[ClusterResult]) -> Vec<Finding> {
     let mut names: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for one in checked {
@@ -267,7 +268,7 @@ fn same_cluster(checked: &[ClusterResult]) -> Vec<Finding> {
     shared
         .map(|(id, names)| {
             let names = names.into_iter().collect::<Vec<_>>().join(" and ");
-            Finding::warning(format!("clusters {names}"), format!("are the same Kafka cluster, {id}"))
+            Finding::warning(format!("clusters {names}"), format!("are the same cluster, {id}"))
                 .means("a topic cannot be migrated between them, and clients open their connections twice")
                 .action("keep one of the names, and point topics and groups to it")
         })

@@ -230,6 +230,12 @@ pub(super) fn remedy(topic: &TopicName, blocker: &Blocker) -> Option<String> {
         Blocker::TooOldToCopy { .. } | Blocker::UnorderedClient { .. } => {
             "update or stop that client".to_owned()
         }
+        Blocker::PendingDeliveries { .. } => {
+            format!(
+                "a delay ends by itself, and retries need a consumer of this SDK; or leave them behind with zmsctl migrate \
+                 finish {topic} --accept-stragglers"
+            )
+        }
         Blocker::OpenTransaction { .. } => "end the transaction, or wait for its timeout".to_owned(),
         Blocker::GroupBehind { group, suspended: true, .. } => {
             format!("zmsctl group set {} --suspend false", shell_quoted(group))

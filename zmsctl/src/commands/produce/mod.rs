@@ -67,6 +67,9 @@ pub(crate) struct ProduceArgs {
     /// Send to this partition instead of partitioning by key.
     #[arg(long, value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
+    /// Have RocketMQ deliver the messages later: 1 to 4 are 1s, 5s, 10s and 30s, 5 to 14 are 1m to 10m, then 20m, 30m, 1h, 2h.
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..=18), value_name = "LEVEL")]
+    delay_level: Option<u8>,
     /// Send a null payload: a tombstone, which deletes its key on a compacted topic.
     #[arg(long)]
     null: bool,
@@ -143,7 +146,7 @@ impl ProduceArgs {
 
     /// Returns a message with the key, partition and headers that all messages share.
     fn template(&self) -> Message {
-        let mut message = Message::default();
+        let mut message = Message::default().delay_level(self.delay_level.unwrap_or(0));
         if let Some(key) = &self.key {
             message = message.key(key.clone());
         }

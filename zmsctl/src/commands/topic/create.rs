@@ -1,4 +1,4 @@
-//! `zmsctl topic create`: creates a topic in Kafka, and optionally registers it.
+//! `zmsctl topic create`: creates a topic on its brokers, and optionally registers it.
 
 use std::{
     sync::Arc,

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use zms_core::metadata::property::nearest;
-use zms_sdk::{ClusterName, TopicName, admin::BrokerKind};
+use zms_sdk::{ClusterName, TopicName};
 
 use crate::{
     commands::registry::{brokers::Brokers, problem::Problem},
-    context::Context,
+    context::{Context, has_engine},
     output::print::note,
 };
 
@@ -29,7 +29,7 @@ pub(super) async fn warn(
 
 async fn check(context: &Context, cluster: &ClusterName, topics: &[&TopicName]) -> Result<(), Problem> {
     let admin = context.admin().await?;
-    if admin.cluster(cluster).await?.broker != BrokerKind::Kafka {
+    if !has_engine(cluster, &admin.cluster(cluster).await?) {
         return Ok(());
     }
     let brokers = Brokers::connect(context, &admin, cluster, context.timeout().min(TIMEOUT)).await?;

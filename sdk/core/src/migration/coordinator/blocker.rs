@@ -34,7 +34,7 @@ pub enum Blocker {
     },
     /// The source and the target are names for the same Kafka cluster.
     #[error(
-        "clusters {from} and {to} are the same Kafka cluster, {kafka_id}; change the names in the registry instead"
+        "clusters {from} and {to} are the same cluster, {kafka_id}; change the names in the registry instead"
     )]
     SameCluster {
         /// The source.
@@ -336,6 +336,17 @@ pub enum Blocker {
         cluster: ClusterName,
         /// The partition.
         partition: usize,
+    },
+    /// The brokers hold messages that may still reach the topic or its groups on the cluster that it leaves.
+    #[error("cluster {cluster}: waiting for {count} messages in {queue}")]
+    #[non_exhaustive]
+    PendingDeliveries {
+        /// The cluster.
+        cluster: ClusterName,
+        /// A description of the queue.
+        queue: String,
+        /// The number of messages. Delayed ones may belong to other topics.
+        count: u64,
     },
     /// A partition has an open transaction.
     #[error("cluster {cluster}, partition {partition}: waiting for an open transaction at offset {stable}")]

@@ -127,7 +127,7 @@ impl StepContext<'_> {
 /// Stores `fence` with the values that it replaces now, which may have changed since it was chosen.
 ///
 /// Once the fence is saved, another coordinator may be setting it while this one reads. Its settings can be recognised
-/// but its ACLs cannot, so the ACLs are read only before the first save.
+/// but its ACLs and a seal cannot, so those are read only before the first save.
 fn save_fence(
     record: &mut Record,
     cluster: &ClusterName,
@@ -144,6 +144,9 @@ fn save_fence(
     let is_saved = plan.is_saved && record.write_fence(cluster).is_some();
     if let (Some(acl), Ok(now), false) = (&mut fence.acl, current.support.acl, is_saved) {
         *acl = now;
+    }
+    if let (Some(seal), Some(now), false) = (&mut fence.seal, current.support.seal, is_saved) {
+        *seal = now;
     }
     record.set_write_fence(cluster, Some(&fence).filter(|fence| fence.kind() != FenceKind::Unfenced));
     record.set_fence_plan(&FencePlan { chosen: Some((cluster.clone(), fence)), is_saved: true, ..plan });

@@ -9,7 +9,10 @@ use super::{
     memory::Memory,
 };
 use crate::{
-    metadata::{ChangeId, name::ClusterName},
+    metadata::{
+        ChangeId,
+        name::{ClusterName, GroupName},
+    },
     migration::{FenceKind, FenceSupport, Mode, Phase, Record, WriteFence, write_fence::FencePlan},
 };
 
@@ -23,12 +26,14 @@ pub struct FenceQuery {
     pub includes_acl: bool,
     /// The fence was validated when it was chosen. Only the values that it replaces are needed.
     pub is_chosen: bool,
+    /// Requests [`FenceSupport::pending`] for these groups.
+    pub pending_of: Option<Vec<GroupName>>,
 }
 
 impl FenceQuery {
     /// Creates a query that validates both fences.
     pub fn new(cluster: ClusterName) -> Self {
-        Self { cluster, includes_acl: true, is_chosen: false }
+        Self { cluster, includes_acl: true, is_chosen: false, pending_of: None }
     }
 
     fn of(cluster: &ClusterName, kind: Option<FenceKind>) -> Self {
@@ -62,7 +67,7 @@ pub(super) struct FenceInputs {
     pub(super) is_enabled: bool,
     requested: Option<FenceKind>,
     query: Option<FenceQuery>,
-    response: Option<Result<Option<FenceResponse>, String>>,
+    response: Option<Box<Result<Option<FenceResponse>, String>>>,
     pub(super) replication_query: Option<super::ReplicationQuery>,
     pub(super) is_replicated: Option<bool>,
 }
@@ -85,12 +90,12 @@ impl FenceInputs {
     }
 
     /// Returns `None` if the driver or the engine offers no choice of fence.
-    fn ask(&mut self, query: FenceQuery) -> Decision<Option<FenceResponse>> {
+    pub(super) fn ask(&mut self, query: FenceQuery) -> Decision<Option<FenceResponse>> {
         if !self.is_enabled {
             return Ok(None);
         }
         let writes = BrokerQuery::Writes { cluster: query.cluster.clone() };
-        if let Some(response) = self.response.clone() {
+        if let Some(response) = self.response.as_deref().cloned() {
             return response.map_err(|reason| wait(Blocker::NoAnswer { fact: writes, reason }));
         }
         self.query = Some(query);
@@ -117,7 +122,7 @@ impl Coordinator {
     /// Supplies the response to [`fence_query`](Self::fence_query): `Ok(None)` if the engine offers no choice of fence.
     pub fn fence_answered(&mut self, response: Result<Option<FenceResponse>, String>) {
         let inputs = &mut self.memory.fence_inputs;
-        (inputs.query, inputs.response) = (None, Some(response));
+        (inputs.query, inputs.response) = (None, Some(Box::new(response)));
     }
 }
 
@@ -138,7 +143,7 @@ impl StartContext<'_> {
         let Some(response) = inputs.ask(FenceQuery::of(source, requested))? else { return Ok(None) };
         let refuse = |reason| Step::Refused(vec![Blocker::NoFence { cluster: source.clone(), reason }]);
         let fence = response.support.choose(requested).map_err(refuse)?;
-        if fence.kind() == FenceKind::Unfenced && self.request.mode == Mode::Strict {
+        if !fence.kind().suits_strict_mode() && self.request.mode == Mode::Strict {
             return Err(refuse(strict_refusal(&response.support)));
         }
         Ok(Some(FencePlan { chosen: Some((source.clone(), fence)), ..plan }))
@@ -174,9 +179,8 @@ impl StepContext<'_> {
     ) -> Decision<Option<WriteFence>> {
         let plan = self.migration().fence_plan().unwrap_or_default();
         // Only strict mode asks in `prepare`.
-        let suffices = |fence: &WriteFence| {
-            fence.kind() != FenceKind::Unfenced || self.migration().phase != Phase::Prepare
-        };
+        let suffices =
+            |fence: &WriteFence| fence.kind().suits_strict_mode() || self.migration().phase != Phase::Prepare;
         if let Some((chosen_for, fence)) = &plan.chosen
             && chosen_for == cluster
             && suffices(fence)

@@ -82,7 +82,7 @@ impl StepContext<'_> {
     }
 
     /// A range that cannot be read counts as holding records, and so does a log that has shrunk.
-    fn has_records_after(&self, cluster: &ClusterName, offsets: &[i64]) -> Decision<bool> {
+    pub(super) fn has_records_after(&self, cluster: &ClusterName, offsets: &[i64]) -> Decision<bool> {
         let mut ranges = Vec::new();
         for (partition, ends) in self.state.ends(cluster)?.iter().enumerate() {
             let from = offsets.get(partition).copied().unwrap_or(0);

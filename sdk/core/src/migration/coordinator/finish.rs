@@ -24,6 +24,9 @@ impl StepContext<'_> {
             return Ok(self.incomplete("the cluster to close"));
         };
         if !self.overrides.accept_stragglers {
+            if let Some(step) = self.lift_seal_for_unread(tail)? {
+                return Ok(step);
+            }
             if tail == self.from
                 && let Some(step) = self.switch_again(memory)?
             {
@@ -58,11 +61,16 @@ impl StepContext<'_> {
         if !self.migration().touched {
             return self.notify_clients();
         }
+        if !self.overrides.accept_stragglers
+            && let Some(step) = self.seal(tail, memory)?
+        {
+            return Ok(step);
+        }
         self.end(if tail == self.from { PastOutcome::Moved } else { PastOutcome::Aborted })
     }
 
     /// Succeeds once every group that was not skipped has consumed the old cluster up to its final offsets.
-    fn await_all_consumed(&self, tail: &ClusterName) -> Decision<()> {
+    pub(super) fn await_all_consumed(&self, tail: &ClusterName) -> Decision<()> {
         let offsets = self.cutover_offsets().map(|offsets| offsets.final_to.clone()).unwrap_or_default();
         let (mut behind, mut pending_queries) = (Vec::new(), Vec::new());
         for group in self.migrating_groups().filter(|group| group.record.value.state != GroupState::Skipped) {

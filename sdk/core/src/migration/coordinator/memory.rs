@@ -27,6 +27,7 @@ pub(super) struct Memory {
     cooldown_since: Option<Duration>,
     /// When the last Java producer was observed to have left the source.
     pub(super) java_producers_left: Option<Duration>,
+    pub(super) awaited_deliveries: Option<super::seal::AwaitedDeliveries>,
     pub(super) stalls: BTreeMap<GroupName, Stall>,
     /// The reason why the coordinator aborted the migration on its own.
     pub(super) conflict: Option<Blocker>,

@@ -7,7 +7,7 @@
 //! | `prepare` | `prepare.rs`, `copy/` |
 //! | `fence`, `cut`, `settle` | `pause_producers.rs`, `unknown_writers.rs` |
 //! | `drain` | `drain.rs`, `java_groups.rs` |
-//! | `closing` | `finish.rs`, `final_offsets.rs` |
+//! | `closing` | `finish.rs`, `final_offsets.rs`, `seal.rs` |
 //! | a partition increase | `grow_start.rs`, `grow.rs` |
 //!
 //! `broker_fence.rs` closes a cluster for writes, in `cut`, `drain` or `closing`. `recovery.rs` wraps every
@@ -37,6 +37,7 @@ mod prepare;
 mod recovery;
 mod refusal;
 mod safeguard;
+mod seal;
 mod step;
 mod unknown_writers;
 mod unread;

@@ -57,6 +57,14 @@ pub(crate) enum Safeguard {
     StillFinalEnd,
     /// The final end offsets of an unfenced cluster are read again before the migration ends.
     FinalEndReadAgain,
+    /// A read-only topic is sealed before the migration ends.
+    Seal,
+    /// The seal is lifted for records that are still unread.
+    LiftSeal,
+    /// The end offsets of a sealed topic must be stable.
+    StillSealedEnd,
+    /// A sealed topic is left only after the brokers have delivered its delayed messages.
+    PendingDeliveries,
     /// Outside strict mode, Java producers leave the source before it is closed.
     JavaProducersLeave,
     /// A Java group switches before the replica lag has passed only if no record awaits replication.

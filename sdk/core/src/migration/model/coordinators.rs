@@ -383,6 +383,7 @@ impl Scenario {
             BrokerQuery::Writes { .. } if state.outage.half_closed == Some(at) => {
                 BrokerResponse::Writes(WriteState::Changing)
             }
+            BrokerQuery::Writes { .. } if broker.read_only => BrokerResponse::Writes(state.seal_state(at)),
             BrokerQuery::Writes { .. } => BrokerResponse::Writes(if broker.closed {
                 WriteState::Closed
             } else {
@@ -415,9 +416,13 @@ impl Scenario {
             BrokerAction::CreateTopic { .. } => {}
             BrokerAction::Close { .. } => {
                 self.check_close(state, at);
-                state.brokers[at].closed = true;
+                let seal = state.recorded_seal(at);
+                state.brokers[at].read_only = seal.is_some();
+                state.brokers[at].closed = seal.is_none_or(|seal| seal.is_sealed);
             }
-            BrokerAction::Open { .. } => state.brokers[at].closed = false,
+            BrokerAction::Open { .. } => {
+                (state.brokers[at].closed, state.brokers[at].read_only) = (false, false);
+            }
             BrokerAction::CommitAsMember { offsets, tag, aborted, .. } => {
                 if state.members.iter().any(|member| member.joined[at].is_some()) {
                     return Err("the group has members".to_owned());

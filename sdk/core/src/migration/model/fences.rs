@@ -24,6 +24,9 @@ impl Scenario {
         let config =
             (self.fence == Some(FenceKind::Config)).then(ConfigFence::default).ok_or_else(String::new);
         let mut response = FenceResponse::new(FenceSupport::new(config, Err(String::new())));
+        if self.fence == Some(FenceKind::Seal) {
+            response.support = state.seal_support();
+        }
         response.topic_changed = ChangeId(state.version(TOPIC).unwrap().into());
         for (who, producer) in
             state.producers.iter().enumerate().filter(|(_, it)| it.java && it.has_session())

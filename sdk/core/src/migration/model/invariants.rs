@@ -150,8 +150,8 @@ impl State {
         }
         // SDK consumers keep reading the old cluster after the switch, even those that start later.
         let is_java = !self.members.is_empty() && self.members.iter().all(|member| member.java);
-        let is_unfenced =
-            record.value.chosen_fence(&super::state::cluster(from)) == Some(FenceKind::Unfenced);
+        let fence = record.value.chosen_fence(&super::state::cluster(from));
+        let is_unfenced = matches!(fence, Some(FenceKind::Unfenced | FenceKind::Seal));
         if is_java && !is_unfenced && !self.lenient && !self.brokers[from].closed {
             self.record_violation("a Java group switched while the source was open");
         }
@@ -179,7 +179,7 @@ impl State {
             left.messages(partition, position(partition), end).next().is_some()
         });
         let is_open = !left.closed;
-        if is_left {
+        if is_left || left.delayed.0 < left.delayed.1 {
             self.record_violation("the migration ended with messages unconsumed on the old cluster");
         }
         if is_open {
@@ -189,7 +189,8 @@ impl State {
 
     pub(super) fn check_state(&mut self) {
         let is_cut = self.is_in(&Phase::Cut);
-        if self.brokers[self.topic_on()].closed && !is_cut {
+        let current = &self.brokers[self.topic_on()];
+        if (current.closed || current.read_only) && !is_cut {
             self.record_violation("the topic is closed on its current cluster");
         }
         let Some(record) = self.running() else { return };

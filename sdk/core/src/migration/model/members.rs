@@ -246,7 +246,8 @@ impl Scenario {
                     continue;
                 }
                 let limit = barriers.limit(partition).map_or(usize::MAX, |limit| limit.try_into().unwrap());
-                if joined.handled && broker.at[partition] < broker.high[partition].min(limit) {
+                let is_sealed = broker.read_only && broker.closed;
+                if joined.handled && !is_sealed && broker.at[partition] < broker.high[partition].min(limit) {
                     may(Event::Handles(at, partition));
                 }
                 let committed = broker.committed()[partition].unwrap_or(-1);

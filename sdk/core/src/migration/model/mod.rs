@@ -16,6 +16,7 @@ mod placeholders;
 mod producers;
 mod refusals;
 mod scenario;
+mod seal;
 mod shared;
 mod state;
 mod tests;

@@ -169,6 +169,9 @@ pub(super) enum Action {
     Replicates(usize, usize),
     /// A cluster applies a request for partitions.
     AddsPartitions(usize),
+    StraySend,
+    DelayedSend,
+    DelayExpires,
     QuietPeriodPasses,
     SourceReturns,
     /// The source dies during a migration, and the operator continues without it.
@@ -203,6 +206,8 @@ impl Action {
                 matches!(event, Begins | BeginsToAbort | BeginsToGrow | Dies | GrantsRights)
             }
             Self::LateSendArrives(_)
+            | Self::StraySend
+            | Self::DelayedSend
             | Self::SourceDies
             | Self::Console
             | Self::SwitchBack(_)
@@ -212,6 +217,7 @@ impl Action {
             Self::LateSendIsLost(_)
             | Self::Replicates(..)
             | Self::AddsPartitions(_)
+            | Self::DelayExpires
             | Self::QuietPeriodPasses
             | Self::SourceReturns
             | Self::RestoreTopic
@@ -376,6 +382,7 @@ impl Model for Scenario {
         actions.extend(of_producers.into_iter().map(|(who, event)| Action::Producer(who, event)));
         actions.extend(of_members.into_iter().map(|(who, event)| Action::Member(who, event)));
         actions.extend(of_coordinators.into_iter().map(|(who, event)| Action::Coordinator(who, event)));
+        actions.extend(state.unregistered_sends());
         for (send, (_, at)) in state.late_sends.iter().enumerate() {
             actions.push(Action::LateSendIsLost(send));
             let is_dead = state.down && *at == A;
@@ -428,6 +435,9 @@ impl Model for Scenario {
             }
             Action::Replicates(at, partition) => next.brokers[*at].high[*partition] += 1,
             Action::AddsPartitions(at) => next.brokers[*at].add_partitions(),
+            Action::StraySend => self.send_stray(&mut next),
+            Action::DelayedSend => next.send_delayed(),
+            Action::DelayExpires => self.deliver_delayed(&mut next),
             Action::QuietPeriodPasses => next.clock.advance(),
             Action::SourceReturns => next.down = false,
             Action::SourceDies => {
@@ -451,6 +461,7 @@ impl Model for Scenario {
             }
             Action::RequestsFail(requests) => next.outage.begin(*requests),
         }
+        self.forget_commit_tags(&mut next);
         next.check_state();
         self.after_outage_step(&mut next);
         if let Some(expected) = self.expects {

@@ -30,6 +30,10 @@ pub(super) struct Broker {
     /// The high watermark of each partition.
     pub(super) high: Vec<usize>,
     pub(super) closed: bool,
+    /// The first stage of a seal, which rejects nothing. In the second stage the broker is `closed` as well.
+    pub(super) read_only: bool,
+    /// The delivered and the accepted number of delayed messages.
+    pub(super) delayed: (u8, u8),
     /// The partition count of a request that the cluster has received and not applied yet.
     pub(super) requested: Option<usize>,
     pub(super) commits: Vec<Option<(i64, Option<StartTag>)>>,
@@ -60,6 +64,10 @@ pub(super) struct Budgets {
     pub(super) rewrites: u8,
     /// Failures of the source during a migration.
     pub(super) deaths: u8,
+    /// Delayed messages for the source, from an unregistered producer. At most one.
+    pub(super) delays: u8,
+    /// Ordinary messages of that kind. At most one.
+    pub(super) strays: u8,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -227,7 +235,17 @@ impl Broker {
         logs[0] = vec![OLD; old];
         let high = logs.iter().map(Vec::len).collect();
         let (commits, owners, at) = (vec![None; partitions], vec![None; partitions], vec![0; partitions]);
-        Self { logs, high, closed: false, requested: None, commits, owners, at }
+        Self {
+            logs,
+            high,
+            closed: false,
+            read_only: false,
+            delayed: (0, 0),
+            requested: None,
+            commits,
+            owners,
+            at,
+        }
     }
 
     pub(super) fn ends(&self) -> Vec<i64> {

@@ -10,7 +10,7 @@ use std::{
 use futures_util::{StreamExt, future::join_all, stream};
 use zms_sdk::{
     ClusterName, TopicName,
-    admin::{Admin, BrokerKind},
+    admin::Admin,
     spi::{NewTopic, TopicInfo},
 };
 
@@ -27,7 +27,7 @@ use crate::{
         problem::Problem,
         snapshot::Snapshot,
     },
-    context::Context,
+    context::{Context, has_engine},
 };
 
 /// A cluster that has responded, with the names of its topics.
@@ -115,7 +115,7 @@ impl Plan<'_> {
             needed.append(&mut all);
         }
         let connect = async |name: &ClusterName| {
-            if admin.cluster(name).await?.broker != BrokerKind::Kafka {
+            if !has_engine(name, &admin.cluster(name).await?) {
                 return Ok::<_, Problem>(None);
             }
             let brokers = Arc::new(Brokers::connect(context, admin, name, context.timeout()).await?);

@@ -3,25 +3,39 @@
 use std::{any::Any, sync::Arc};
 
 use parking_lot::Mutex;
+use zms_core::metadata::name::TopicName;
 
-use crate::{
-    engine::{BlockRecords, Completion, Outcome, RecordBlock, Ticket},
-    message::Message,
+use super::{
+    block::{BlockRecords, RecordBlock},
+    producer::{Completion, Outcome, ProducerClient, Refused, Ticket},
 };
+use crate::message::Message;
 
-pub(super) struct TicketBlock {
+pub(crate) struct TicketBlock {
     records: BlockRecords,
     /// `None` once the record has been reported or taken back.
     ticket: Mutex<Option<Ticket>>,
 }
 
 impl TicketBlock {
-    pub(super) fn of(message: Message, ticket: Ticket) -> Arc<dyn RecordBlock> {
-        Arc::new(Self { records: BlockRecords::One(message), ticket: Mutex::new(Some(ticket)) })
+    /// Implements [`ProducerClient::produce`] for a client that takes blocks.
+    #[expect(clippy::result_large_err, reason = "the refused message goes back to its owner")]
+    pub(crate) fn produce(
+        client: &dyn ProducerClient,
+        topic: &TopicName,
+        message: Message,
+        ticket: Ticket,
+    ) -> Result<(), Refused> {
+        let block: Arc<dyn RecordBlock> =
+            Arc::new(Self { records: BlockRecords::One(message), ticket: Mutex::new(Some(ticket)) });
+        let Some((_, error)) = client.produce_block(topic, &block).pop() else { return Ok(()) };
+        // A concurrent recall may have taken the record.
+        let Some((message, ticket)) = Self::take(&*block, &|_| true) else { return Ok(()) };
+        Err(Refused { error, message, ticket })
     }
 
     /// Takes the record out of `block` if it has a ticket that matches `wanted`.
-    pub(super) fn take(
+    pub(crate) fn take(
         block: &dyn RecordBlock,
         wanted: &dyn Fn(&dyn Completion) -> bool,
     ) -> Option<(Message, Ticket)> {

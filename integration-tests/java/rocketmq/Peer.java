@@ -1,0 +1,88 @@
+package rocketmq;
+
+import java.io.PrintStream;
+import java.nio.charset.StandardCharsets;
+import java.util.List;
+
+import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
+import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
+import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
+import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
+import org.apache.rocketmq.client.producer.DefaultMQProducer;
+import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
+import org.apache.rocketmq.common.message.Message;
+import org.apache.rocketmq.common.message.MessageExt;
+
+/**
+ * RocketMQ's Java client, used as ZMS uses it. Its output lines start with "peer" and have tab-separated fields.
+ *
+ * <p>Arguments: NAME_SERVER TOPIC produce COUNT, or NAME_SERVER TOPIC consume GROUP orderly|failing.
+ */
+public final class Peer {
+    private static final PrintStream OUT = new PrintStream(System.out, true, StandardCharsets.UTF_8);
+
+    private Peer() {
+    }
+
+    public static void main(String[] arguments) throws Exception {
+        System.setProperty("rocketmq.client.rebalance.waitInterval", "1000");
+        if (arguments[2].equals("produce")) {
+            produce(arguments[0], arguments[1], Integer.parseInt(arguments[3]));
+        } else {
+            consume(arguments[0], arguments[1], arguments[3], arguments[4].equals("orderly"));
+        }
+        System.exit(0);
+    }
+
+    /** Every tenth body is large enough to be compressed. */
+    private static void produce(String nameServer, String topic, int count) throws Exception {
+        DefaultMQProducer producer = new DefaultMQProducer("peer");
+        producer.setNamesrvAddr(nameServer);
+        producer.setSendMsgTimeout(30_000);
+        producer.start();
+        for (int number = 0; number < count; number++) {
+            String key = (number % 2 == 0 ? "customer-" : "\u5ba2\u6237-\ud83d\ude00-") + number;
+            String body = number % 10 == 0 ? "x".repeat(100_000) : "java";
+            Message message = new Message(topic, "paid", key, body.getBytes(StandardCharsets.UTF_8));
+            message.putUserProperty("trace", "7f");
+            producer.send(message, (queues, sent, id) -> queues.get(Math.abs(id.hashCode() % queues.size())), key);
+        }
+        producer.shutdown();
+    }
+
+    /** Runs until standard input ends. A failing consumer returns every new message to the broker for a retry. */
+    private static void consume(String nameServer, String topic, String group, boolean orderly) throws Exception {
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group);
+        consumer.setNamesrvAddr(nameServer);
+        consumer.setPollNameServerInterval(1000);
+        consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
+        consumer.subscribe(topic, "paid");
+        if (orderly) {
+            consumer.registerMessageListener((MessageListenerOrderly) (messages, context) -> {
+                print(messages);
+                return ConsumeOrderlyStatus.SUCCESS;
+            });
+        } else {
+            consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
+                if (messages.get(0).getReconsumeTimes() == 0) {
+                    context.setDelayLevelWhenNextConsume(1);
+                    return ConsumeConcurrentlyStatus.RECONSUME_LATER;
+                }
+                print(messages);
+                return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
+            });
+        }
+        consumer.start();
+        System.in.readAllBytes();
+        consumer.shutdown();
+    }
+
+    private static void print(List<MessageExt> messages) {
+        for (MessageExt message : messages) {
+            String body = new String(message.getBody(), StandardCharsets.UTF_8);
+            String trace = message.getUserProperty("trace");
+            OUT.println(String.join("\t", "peer", body, message.getKeys(), message.getTags(), trace));
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! The process of one name server or broker.
+
+use std::{
+    fmt::Write as _,
+    fs,
+    io::{self, Read, Write as _},
+    net::TcpStream,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use serde_json::{Value, json};
+
+use super::RocketMqVersion;
+use crate::services::{
+    error::{IoContext, ServiceError},
+    port::{PortLease, loopback},
+    process::{Jvm, Launch, Release, accepts},
+};
+
+const CONFIG: &str = "server.properties";
+/// The servers ignore this key, and `restart_detached` reads it.
+const VERSION_KEY: &str = "zmsRelease";
+const CLUSTER_INFO: i32 = 106;
+/// Version 4 does not start without a configuration for its log.
+const LOGBACK: &str = r#"<configuration>
+  <appender name="out" class="ch.qos.logback.core.ConsoleAppender">
+    <encoder><pattern>%d{HH:mm:ss.SSS} %p %m%n</pattern></encoder>
+  </appender>
+  <root level="WARN"><appender-ref ref="out"/></root>
+</configuration>
+"#;
+
+/// A name server or a broker. Dropping it kills it.
+#[derive(Debug)]
+pub struct RocketMqServer {
+    jvm: Jvm,
+    port: u16,
+    /// The port of a broker's name server.
+    name_server: Option<u16>,
+    _ports: Vec<PortLease>,
+}
+
+impl RocketMqServer {
+    /// Writes the server's files without starting it. It listens on the first of `ports`.
+    pub(super) fn configure(
+        directory: PathBuf,
+        version: RocketMqVersion,
+        ports: Vec<PortLease>,
+        name_server: Option<u16>,
+        settings: &[(&str, String)],
+    ) -> Result<Self, ServiceError> {
+        let port = ports[0].port();
+        let mut text = format!("{VERSION_KEY}={version}\nlistenPort={port}\nbindAddress=127.0.0.1\n");
+        let name_server_address = name_server.map(|port| ("namesrvAddr", loopback(port).to_string()));
+        for (name, value) in settings.iter().chain(&name_server_address) {
+            let _ = writeln!(text, "{name}={value}");
+        }
+        fs::create_dir_all(directory.join("conf")).context("create a server's directory")?;
+        fs::write(directory.join(CONFIG), text).context("write a server's configuration")?;
+        for name in ["conf/logback_namesrv.xml", "conf/logback_broker.xml"] {
+            fs::write(directory.join(name), LOGBACK).context("write a log's configuration")?;
+        }
+        Ok(Self {
+            jvm: jvm(directory, version, port, name_server.is_some()),
+            port,
+            name_server,
+            _ports: ports,
+        })
+    }
+
+    /// Restarts the exited server in `directory` so that it outlives this process, and returns its process id.
+    pub(crate) fn restart_detached(directory: &Path) -> Result<u32, ServiceError> {
+        let text = fs::read_to_string(directory.join(CONFIG)).context("read a server's configuration")?;
+        let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
+        let known = || Some((value(VERSION_KEY)?.parse().ok()?, value("listenPort")?.parse().ok()?));
+        let (version, port) = known().ok_or_else(|| ServiceError::Request {
+            name: directory.display().to_string(),
+            problem: "cannot determine how it was started".to_owned(),
+        })?;
+        let name_server = value("namesrvAddr").and_then(|address| address.rsplit_once(':')?.1.parse().ok());
+        let jvm = jvm(directory.to_owned(), version, port, name_server.is_some());
+        jvm.restart_detached(port, || is_ready(port, name_server))
+    }
+
+    /// Returns `127.0.0.1:<port>`.
+    pub fn address(&self) -> String {
+        loopback(self.port).to_string()
+    }
+
+    /// Returns the process id, or `None` after [`kill`](Self::kill).
+    pub fn pid(&self) -> Option<u32> {
+        self.jvm.pid()
+    }
+
+    /// Kills the process with SIGKILL.
+    pub fn kill(&self) {
+        self.jvm.kill();
+    }
+
+    /// Starts the process unless it is running, and waits until it serves and its name server lists it.
+    ///
+    /// # Errors
+    /// When the server does not come up within two minutes: the error shows its log.
+    pub fn restart(&self) -> Result<(), ServiceError> {
+        self.jvm.start(|| is_ready(self.port, self.name_server))
+    }
+
+    /// Sends a request without using the SDK, and returns the response's header and body.
+    ///
+    /// # Errors
+    /// When the server does not respond.
+    pub fn request(&self, code: i32, fields: &Value, body: &[u8]) -> Result<(Value, String), ServiceError> {
+        request(self.port, code, fields, body).context(format_args!("send request {code}"))
+    }
+
+    pub(crate) fn detach(&self) {
+        self.jvm.detach();
+    }
+}
+
+fn jvm(directory: PathBuf, version: RocketMqVersion, port: u16, is_broker: bool) -> Jvm {
+    let (role, heap, main_class) = if is_broker {
+        ("broker", "-Xmx768m", "org.apache.rocketmq.broker.BrokerStartup")
+    } else {
+        ("name server", "-Xmx128m", "org.apache.rocketmq.namesrv.NamesrvStartup")
+    };
+    let mut jvm_options = vec![heap.to_owned()];
+    jvm_options
+        .extend(["user.home", "rocketmq.home.dir"].map(|key| format!("-D{key}={}", directory.display())));
+    // The store unmaps its files by reflection.
+    let packages = ["java.nio", "sun.nio.ch", "jdk.internal.ref"];
+    jvm_options.extend(packages.map(|package| format!("--add-opens=java.base/{package}=ALL-UNNAMED")));
+    Jvm::new(Launch {
+        name: format!("RocketMQ {version} {role} on port {port}"),
+        arguments: vec!["-c".to_owned(), directory.join(CONFIG).display().to_string()],
+        directory,
+        jvm_options,
+        release: Release::RocketMq(version),
+        main_class,
+    })
+}
+
+fn is_ready(port: u16, name_server: Option<u16>) -> bool {
+    let brokers = request(name_server.unwrap_or(port), CLUSTER_INFO, &json!({}), &[]);
+    let own = format!("\"{}\"", loopback(port));
+    brokers.is_ok_and(|(_, brokers)| name_server.is_none() || (brokers.contains(&own) && accepts(port)))
+}
+
+fn request(port: u16, code: i32, fields: &Value, body: &[u8]) -> io::Result<(Value, String)> {
+    let mut stream = TcpStream::connect_timeout(&loopback(port), Duration::from_secs(1))?;
+    stream.set_read_timeout(Some(Duration::from_secs(30)))?;
+    let header = json!({ "code": code, "language": "OTHER", "version": 232, "opaque": 1, "flag": 0, "extFields": fields });
+    let header = header.to_string();
+    let length = |bytes: usize| u32::try_from(bytes).map(u32::to_be_bytes).map_err(io::Error::other);
+    let lengths = [length(4 + header.len() + body.len())?, length(header.len())?].concat();
+    stream.write_all(&[&lengths, header.as_bytes(), body].concat())?;
+    let mut read = |bytes: usize| {
+        let mut buffer = vec![0; bytes];
+        stream.read_exact(&mut buffer).map(|()| buffer)
+    };
+    let number = |bytes: Vec<u8>| bytes.into_iter().fold(0, |sum, byte| sum << 8 | usize::from(byte));
+    let (total, header) = (number(read(4)?), number(read(4)?));
+    let parsed = serde_json::from_slice(&read(header)?)?;
+    Ok((parsed, String::from_utf8_lossy(&read(total.saturating_sub(4 + header))?).into_owned()))
+}

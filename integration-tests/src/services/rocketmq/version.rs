@@ -1,0 +1,59 @@
+//! The `RocketMQ` releases that tests can run.
+
+use std::{fmt, path::Path, str::FromStr};
+
+use super::super::{error::ServiceError, install};
+
+/// A `RocketMQ` release.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RocketMqVersion {
+    /// 4.1.0, which ZMS installs.
+    V4_1,
+    /// 4.9.7.
+    V4_9,
+    /// 5.3.3.
+    #[default]
+    V5_3,
+}
+
+impl RocketMqVersion {
+    /// Returns the releases in `ZMS_ROCKETMQ_VERSIONS`, or else the oldest and the newest.
+    ///
+    /// # Panics
+    /// If the variable names an unknown release.
+    pub fn tested() -> Vec<Self> {
+        let Ok(list) = std::env::var("ZMS_ROCKETMQ_VERSIONS") else { return vec![Self::V4_1, Self::V5_3] };
+        let parse =
+            |name: &str| name.parse().unwrap_or_else(|error| panic!("ZMS_ROCKETMQ_VERSIONS: {error}"));
+        list.split(',').map(parse).collect()
+    }
+
+    /// Returns the class path of the servers and the Java client, and fetches the jars on first use.
+    ///
+    /// # Errors
+    /// When Maven is missing or fails.
+    pub fn class_path(self) -> Result<String, ServiceError> {
+        let pom = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/rocketmq.xml");
+        let release = format!("{self}{}", if self == Self::V4_1 { "-incubating" } else { "" });
+        install::jars_with(&pom, &format!("rocketmq-{self}"), &[("rocketmq", &release)])
+    }
+}
+
+impl fmt::Display for RocketMqVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::V4_1 => "4.1.0",
+            Self::V4_9 => "4.9.7",
+            Self::V5_3 => "5.3.3",
+        })
+    }
+}
+
+impl FromStr for RocketMqVersion {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let known = [Self::V4_1, Self::V4_9, Self::V5_3].into_iter().find(|it| it.to_string() == text);
+        known.ok_or_else(|| format!("expected 4.1.0, 4.9.7 or 5.3.3, not {text:?}"))
+    }
+}

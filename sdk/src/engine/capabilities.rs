@@ -1,0 +1,21 @@
+//! The features in which brokers differ.
+
+/// The features of an engine's brokers. The SDK and `zmsctl` test these, and never the kind of broker.
+///
+/// The default describes Kafka.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Capabilities {
+    /// Brokers can delay a message by a [level](crate::Message::delay_level).
+    pub delay_levels: bool,
+    /// A topic has settings of its own, such as retention and compaction. Otherwise those of the brokers apply.
+    pub topic_settings: bool,
+    /// A cluster keeps its id for life, so that the registry can record it. Otherwise the id only tells clusters apart.
+    pub stable_cluster_id: bool,
+}
+
+impl Default for Capabilities {
+    fn default() -> Self {
+        Self { delay_levels: false, topic_settings: true, stable_cluster_id: true }
+    }
+}

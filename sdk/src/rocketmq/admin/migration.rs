@@ -1,0 +1,208 @@
+//! The broker operations of a migration.
+
+use std::time::Duration;
+
+use zms_core::{
+    metadata::name::TopicName,
+    migration::{
+        BrokerAction, BrokerQuery, BrokerResponse, Commit, FenceQuery, FenceSupport, GroupMembers,
+        PartitionEnds, PendingDeliveries, TopicAccess, TopicFacts, WriteFence, WriteState,
+    },
+};
+
+use super::{RocketMqAdmin, groups::Direction, seal::Stage};
+use crate::{
+    engine::{
+        ClusterAdmin, EngineError, FailureKind, LogRange, NewTopic,
+        inspect::Inspector,
+        migration::{MigrationClient, TopicConfig},
+    },
+    rocketmq::{error::failure, names},
+};
+
+impl RocketMqAdmin {
+    fn topic_facts(&self, topic: &TopicName, timeout: Duration) -> Result<Option<TopicFacts>, EngineError> {
+        let Some(info) = self.topic(topic, timeout)? else { return Ok(None) };
+        Ok(Some(TopicFacts {
+            partitions: usize::try_from(info.partitions).unwrap_or(0),
+            leaderless: info
+                .leaderless
+                .into_iter()
+                .filter_map(|partition| partition.try_into().ok())
+                .collect(),
+            settings: self.topic_settings(topic, timeout)?,
+        }))
+    }
+}
+
+impl MigrationClient for RocketMqAdmin {
+    fn inspector(&self) -> Option<&dyn Inspector> {
+        Some(self)
+    }
+
+    fn admin(&self) -> Option<&dyn ClusterAdmin> {
+        Some(self)
+    }
+
+    fn answer(
+        &self,
+        topic: &TopicName,
+        query: &BrokerQuery,
+        timeout: Duration,
+    ) -> Result<BrokerResponse, EngineError> {
+        Ok(match query {
+            BrokerQuery::Identity { .. } => BrokerResponse::Identity(self.cluster_id(timeout)?),
+            BrokerQuery::Topic { .. } => BrokerResponse::Topic(self.topic_facts(topic, timeout)?),
+            BrokerQuery::Access { .. } => BrokerResponse::Access(TopicAccess::Untold),
+            BrokerQuery::Ends { .. } => {
+                let ends = |LogRange { low, high }| PartitionEnds { start: low, high, stable: high };
+                BrokerResponse::Ends(self.log_ranges(topic, timeout)?.into_iter().map(ends).collect())
+            }
+            BrokerQuery::Writes { .. } => BrokerResponse::Writes(
+                self.with_topic(topic, timeout, async |topic| self.topic_state(topic).await)?
+                    .write_state(None),
+            ),
+            BrokerQuery::Committed { group, .. } => {
+                let group = names::group(group.as_str())?;
+                let offsets =
+                    self.with_topic(topic, timeout, async |topic| self.offsets(&group, topic).await)?;
+                let commit = |offset: Option<i64>| offset.map(|offset| Commit { offset, tag: None });
+                BrokerResponse::Committed(offsets.into_iter().map(commit).collect())
+            }
+            BrokerQuery::Members { group, .. } => {
+                let members = self.members(group, topic, timeout)?;
+                let names = members.iter().map(|member| format!("{} at {}", member.client_id, member.host));
+                BrokerResponse::Members(GroupMembers { count: members.len(), names: names.collect() })
+            }
+            BrokerQuery::Remainder { partition, from, to, .. } => {
+                let partition = i32::try_from(*partition).unwrap_or(i32::MAX);
+                BrokerResponse::Remainder(self.has_messages(topic, (partition, *from..*to), timeout)?)
+            }
+        })
+    }
+
+    fn topic_config(&self, topic: &TopicName, timeout: Duration) -> Result<Option<TopicConfig>, EngineError> {
+        self.with_topic(topic, timeout, async |topic| {
+            let route = self.cluster.existing_route(topic).await?;
+            let (replication, settings) = (route.info().replication, self.settings_of(&route).await?);
+            Ok(Some(TopicConfig { replication, settings, ..TopicConfig::default() }))
+        })
+    }
+
+    /// A name server still responds when all brokers are down, so this asks a broker.
+    fn ping(&self, timeout: Duration) -> Result<Option<()>, EngineError> {
+        self.io.wait(timeout, async {
+            let live = self.cluster.live_brokers().await?;
+            if live.is_empty() {
+                return Err(self.cluster.no_broker());
+            }
+            let ask = async |name: &String| self.cluster.broker(name).await?.log_range("TBW102", 0).await;
+            futures_util::future::select_ok(live.keys().map(|name| Box::pin(ask(name))))
+                .await
+                .map(|_| Some(()))
+        })
+    }
+
+    /// Returns the number of brokers that can hold a replica of one partition.
+    fn broker_count(&self, timeout: Duration) -> Result<Option<usize>, EngineError> {
+        let live = self.io.wait(timeout, self.cluster.live_brokers())?;
+        live.values()
+            .map(|broker| broker.broker_addrs.len())
+            .min()
+            .map(Some)
+            .ok_or_else(|| self.cluster.no_broker())
+    }
+
+    fn create_topic(
+        &self,
+        topic: &NewTopic,
+        validate_only: bool,
+        timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        if validate_only {
+            self.io.wait(timeout, self.plan_queues(topic))?;
+        } else if let Err(error) = ClusterAdmin::create_topic(self, topic, timeout) {
+            self.topic(&topic.topic, timeout)?
+                .filter(|found| found.partitions >= topic.partitions)
+                .ok_or(error)?;
+        }
+        Ok(Some(()))
+    }
+
+    fn fence_support(
+        &self,
+        topic: &TopicName,
+        query: &FenceQuery,
+        timeout: Duration,
+    ) -> Result<Option<FenceSupport>, EngineError> {
+        self.with_topic(topic, timeout, async |topic| {
+            let state = self.topic_state(topic).await?;
+            let pending = match &query.pending_of {
+                Some(groups) => self.pending(&state, groups).await?,
+                None => PendingDeliveries::default(),
+            };
+            Ok(Some(FenceSupport::sealing(state.seal(), pending)))
+        })
+    }
+
+    fn fence_state(
+        &self,
+        topic: &TopicName,
+        fence: &WriteFence,
+        timeout: Duration,
+    ) -> Result<Option<WriteState>, EngineError> {
+        let state = self.with_topic(topic, timeout, async |topic| self.topic_state(topic).await)?;
+        Ok(Some(state.write_state(fence.seal.as_ref())))
+    }
+
+    fn set_fence(
+        &self,
+        topic: &TopicName,
+        fence: &WriteFence,
+        timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        let Some(seal) = &fence.seal else { return Ok(None) };
+        self.with_topic(topic, timeout, async |topic| {
+            self.set_stage(topic, Stage::of(seal), Some(seal)).await
+        })
+        .map(Some)
+    }
+
+    fn remove_fence(
+        &self,
+        topic: &TopicName,
+        fence: &WriteFence,
+        timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        self.with_topic(topic, timeout, async |topic| {
+            self.set_stage(topic, Stage::Open, fence.seal.as_ref()).await
+        })
+        .map(Some)
+    }
+
+    fn carry_out(
+        &self,
+        topic: &TopicName,
+        action: &BrokerAction,
+        timeout: Duration,
+    ) -> Result<(), EngineError> {
+        match action {
+            BrokerAction::CreateTopic { partitions, .. } => {
+                let partitions = i32::try_from(*partitions).unwrap_or(i32::MAX);
+                let topic =
+                    NewTopic { topic: topic.clone(), partitions, replication: None, settings: [].into() };
+                MigrationClient::create_topic(self, &topic, false, timeout).map(drop)
+            }
+            BrokerAction::Close { .. } => Err(failure(
+                FailureKind::Unsuited,
+                "a RocketMQ topic is closed only by a seal in the migration's record",
+            )),
+            BrokerAction::Open { .. } => self.remove_fence(topic, &WriteFence::default(), timeout).map(drop),
+            // Without commit metadata, an aborted migration's start offset stays valid. The group then starts no later.
+            BrokerAction::CommitAsMember { group, offsets, .. } => {
+                let offsets: Vec<_> = (0..).zip(offsets.iter().copied()).collect();
+                self.commit_for_empty_group(group, topic, &offsets, Direction::Forward, timeout)
+            }
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! The admin client, which also serves migrations.
+
+mod groups;
+mod inspect;
+mod migration;
+mod seal;
+mod topics;
+
+use std::{
+    collections::BTreeMap,
+    fmt,
+    ops::Range,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use zms_core::metadata::{
+    ClusterSpec,
+    name::{GroupName, TopicName},
+};
+
+use super::{
+    CAPABILITIES, cluster::Cluster, config::Settings, group::OffsetTable, io_thread::IoThread, names,
+};
+use crate::engine::{
+    BrokerSettings, Capabilities, ClusterAdmin, CommittedOffset, EngineError, GroupMember, LogRange,
+    NewTopic, OpenError, TopicInfo,
+};
+
+/// By broker.
+type OffsetTables = Arc<BTreeMap<String, OffsetTable>>;
+
+pub(super) struct RocketMqAdmin {
+    cluster: Cluster,
+    io: Arc<IoThread>,
+    /// The offsets of all groups, and when they were read. A scan of the groups needs them once for each.
+    offset_tables: Mutex<Option<(Instant, OffsetTables)>>,
+}
+
+impl RocketMqAdmin {
+    pub(super) fn open(cluster: &ClusterSpec) -> Result<Self, OpenError> {
+        let settings = Settings::new(cluster, &[]);
+        let io = IoThread::shared()
+            .map_err(|error| settings.invalid(&format!("cannot start a thread: {error}")))?;
+        Ok(Self { cluster: Cluster::new(&settings)?, io, offset_tables: Mutex::default() })
+    }
+
+    /// Runs requests about a topic, which get its name on the brokers.
+    fn with_topic<T>(
+        &self,
+        topic: &TopicName,
+        timeout: Duration,
+        requests: impl AsyncFnOnce(&str) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        self.io.wait(timeout, requests(&names::topic(topic.as_str())?))
+    }
+}
+
+impl ClusterAdmin for RocketMqAdmin {
+    fn capabilities(&self) -> Capabilities {
+        CAPABILITIES
+    }
+
+    /// A cluster has no id, so this returns the addresses of its masters. It also checks that they accept the access key.
+    fn cluster_id(&self, timeout: Duration) -> Result<String, EngineError> {
+        self.io.wait(timeout, async {
+            let brokers = self.cluster.all_brokers().await?;
+            brokers[0].statistics().await?;
+            Ok(brokers.iter().map(|broker| broker.connection.address.as_str()).collect::<Vec<_>>().join(","))
+        })
+    }
+
+    fn topic(&self, topic: &TopicName, timeout: Duration) -> Result<Option<TopicInfo>, EngineError> {
+        // A topic with an invalid name cannot exist.
+        let Ok(topic) = names::topic(topic.as_str()) else { return Ok(None) };
+        Ok(self.io.wait(timeout, self.cluster.route(&topic))?.map(|route| route.info()))
+    }
+
+    fn create_topic(&self, topic: &NewTopic, timeout: Duration) -> Result<(), EngineError> {
+        self.io.wait(timeout, self.create(topic))
+    }
+
+    fn topic_settings(
+        &self,
+        topic: &TopicName,
+        timeout: Duration,
+    ) -> Result<BTreeMap<String, String>, EngineError> {
+        self.with_topic(topic, timeout, async |topic| {
+            self.settings_of(&self.cluster.existing_route(topic).await?).await
+        })
+    }
+
+    fn broker_settings(&self, timeout: Duration) -> Result<Vec<BrokerSettings>, EngineError> {
+        self.io.wait(timeout, self.all_broker_settings())
+    }
+
+    fn log_ranges(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<LogRange>, EngineError> {
+        self.with_topic(topic, timeout, async |topic| self.logs(topic).await)
+    }
+
+    fn committed(
+        &self,
+        group: &GroupName,
+        topic: &TopicName,
+        timeout: Duration,
+    ) -> Result<Vec<CommittedOffset>, EngineError> {
+        let group = names::group(group.as_str())?;
+        let offsets = self.with_topic(topic, timeout, async |topic| self.offsets(&group, topic).await)?;
+        let commit = |(partition, offset): (i32, Option<i64>)| {
+            Some(CommittedOffset { partition, offset: offset?, metadata: String::new() })
+        };
+        Ok((0..).zip(offsets).filter_map(commit).collect())
+    }
+
+    fn offsets_for_times(
+        &self,
+        topic: &TopicName,
+        timestamp_ms: i64,
+        timeout: Duration,
+    ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
+        self.with_topic(topic, timeout, async |topic| self.time_offsets(topic, timestamp_ms).await)
+    }
+
+    fn set_positions(
+        &self,
+        group: &GroupName,
+        topic: &TopicName,
+        offsets: &[CommittedOffset],
+        timeout: Duration,
+    ) -> Result<(), EngineError> {
+        let offsets: Vec<_> = offsets.iter().map(|commit| (commit.partition, commit.offset)).collect();
+        self.commit_for_empty_group(group, topic, &offsets, groups::Direction::Any, timeout)
+    }
+
+    /// A log has no gaps.
+    fn has_messages(
+        &self,
+        topic: &TopicName,
+        (partition, offsets): (i32, Range<i64>),
+        timeout: Duration,
+    ) -> Result<bool, EngineError> {
+        let logs = self.log_ranges(topic, timeout)?;
+        let log = usize::try_from(partition).ok().and_then(|partition| logs.get(partition));
+        Ok(log.is_some_and(|log| offsets.start.max(log.low) < offsets.end.min(log.high)))
+    }
+
+    fn members(
+        &self,
+        group: &GroupName,
+        topic: &TopicName,
+        timeout: Duration,
+    ) -> Result<Vec<GroupMember>, EngineError> {
+        self.io.wait(timeout, self.members_of(&names::group(group.as_str())?, topic))
+    }
+}
+
+impl fmt::Debug for RocketMqAdmin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RocketMqAdmin").field("cluster", &self.cluster.name).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,203 @@
+//! The write fence. A broker accepts writes to a read-only topic, and rejects them only if the topic has no queues.
+
+use std::{collections::BTreeMap, ops::Range};
+
+use futures_util::future::try_join_all;
+use serde::Deserialize;
+use zms_core::{
+    metadata::name::GroupName,
+    migration::{PendingDeliveries, SealFence, WriteState},
+};
+
+use super::RocketMqAdmin;
+use crate::{
+    engine::{EngineError, FailureKind},
+    rocketmq::{
+        broker::{Broker, QueueCounts, TopicConfig},
+        error::failure,
+        names::{self, RETRY_PREFIX},
+        protocol::{code::request, frame::Request, json},
+    },
+};
+
+/// Holds the delayed messages of all topics, with one queue for each level.
+const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
+
+/// A topic's settings on each of its brokers, read from the brokers themselves.
+pub(super) struct TopicState {
+    brokers: Vec<(Broker, TopicConfig)>,
+    /// The numbers of queues in the topic's layout, which a seal does not change.
+    layout: BTreeMap<String, i32>,
+}
+
+/// The stages of a topic between open and sealed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    Open,
+    ReadOnly,
+    Sealed,
+}
+
+impl Stage {
+    pub(super) fn of(seal: &SealFence) -> Self {
+        if seal.is_sealed { Self::Sealed } else { Self::ReadOnly }
+    }
+}
+
+impl TopicState {
+    fn counts(&self) -> impl Iterator<Item = (&String, QueueCounts)> {
+        self.brokers.iter().map(|(broker, config)| (&broker.name, config.counts()))
+    }
+
+    /// Returns the fence that would replace the current settings.
+    pub(super) fn seal(&self) -> SealFence {
+        SealFence::new(
+            serde_json::to_string(&self.counts().collect::<BTreeMap<_, _>>()).expect("numbers serialize"),
+        )
+    }
+
+    pub(super) fn accepts_clients(&self) -> bool {
+        self.counts().any(|(_, counts)| counts.writable() > 0)
+    }
+
+    /// Without a recorded fence, only a seal counts as closed.
+    pub(super) fn write_state(&self, recorded: Option<&SealFence>) -> WriteState {
+        let is_at =
+            |stage| self.counts().all(|(name, counts)| self.wanted(name, counts, stage, recorded) == counts);
+        if is_at(recorded.map_or(Stage::Sealed, Stage::of)) {
+            WriteState::Closed
+        } else if recorded
+            .map_or_else(|| self.counts().all(|(_, it)| !it.is_sealed()), |_| is_at(Stage::Open))
+        {
+            WriteState::Open { previous: None }
+        } else {
+            WriteState::Changing
+        }
+    }
+
+    /// Returns a broker's settings at `stage`.
+    fn wanted(
+        &self,
+        broker: &str,
+        current: QueueCounts,
+        stage: Stage,
+        recorded: Option<&SealFence>,
+    ) -> QueueCounts {
+        let previous: BTreeMap<String, QueueCounts> =
+            recorded.and_then(|seal| serde_json::from_str(&seal.previous).ok()).unwrap_or_default();
+        let (saved, known) = (previous.get(broker).copied(), self.layout.get(broker).copied().unwrap_or(0));
+        let unsealed = match saved {
+            _ if !current.is_sealed() => current,
+            Some(saved) if saved.total() >= known => saved,
+            _ => QueueCounts::open(known),
+        };
+        // A broker that an operator had made read-only stays so, unless that would leave the topic closed.
+        let stays_read_only =
+            saved.is_some_and(|it| it.writable() == 0) && previous.values().any(|it| it.writable() > 0);
+        match stage {
+            Stage::Sealed if current.is_sealed() => current,
+            Stage::Sealed => current.sealed(),
+            Stage::ReadOnly => unsealed.with_writes(false),
+            Stage::Open if stays_read_only => unsealed,
+            Stage::Open => unsealed.with_writes(true),
+        }
+    }
+}
+
+impl RocketMqAdmin {
+    /// Fails unless every broker of the topic responds.
+    pub(super) async fn topic_state(&self, topic: &str) -> Result<TopicState, EngineError> {
+        let route = self.cluster.existing_route(topic).await?;
+        let read = async |broker: Broker| {
+            let config = broker.topics().await?.remove(topic).ok_or_else(|| self.cluster.no_topic(topic))?;
+            Ok::<_, EngineError>((broker, config))
+        };
+        let brokers = try_join_all(self.cluster.brokers_of(&route).await?.into_iter().map(read)).await?;
+        Ok(TopicState { brokers, layout: route.counts() })
+    }
+
+    /// Brings every broker to `stage`, and waits until the name servers show it.
+    pub(super) async fn set_stage(
+        &self,
+        topic: &str,
+        stage: Stage,
+        recorded: Option<&SealFence>,
+    ) -> Result<(), EngineError> {
+        let current = self.topic_state(topic).await?;
+        let mut expected = BTreeMap::new();
+        for (broker, config) in &current.brokers {
+            let wanted = current.wanted(&broker.name, config.counts(), stage, recorded);
+            if wanted.is_sealed() && stage != Stage::Sealed {
+                let reason = format!(
+                    "the topic's number of queues on {} is unknown; set it with mqadmin updateTopic",
+                    broker.name
+                );
+                return Err(failure(FailureKind::Rejected, reason));
+            }
+            if wanted != config.counts() {
+                broker.put_topic(topic, config, wanted).await?;
+            }
+            expected.insert(broker.name.clone(), wanted);
+        }
+        self.await_registration(topic, &expected).await
+    }
+
+    /// Reads the queues in the order that [`PendingDeliveries`] requires.
+    pub(super) async fn pending(
+        &self,
+        state: &TopicState,
+        groups: &[GroupName],
+    ) -> Result<PendingDeliveries, EngineError> {
+        let mut pending = PendingDeliveries::default();
+        for (broker, _) in &state.brokers {
+            let positions = delay_positions(broker).await?;
+            broker.await_dispatch().await?;
+            let topics = broker.topics().await?;
+            // A group with a name that the brokers do not accept has no retries.
+            for (group, stored) in groups.iter().filter_map(|it| Some((it, names::group(it.as_str()).ok()?)))
+            {
+                let queues =
+                    topics.get(&format!("{RETRY_PREFIX}{stored}")).map_or(0, |it| it.counts().total());
+                let left = retries(broker, &stored, queues).await?.into_iter().enumerate();
+                let name = |queue| format!("retry queue {queue} of group {group} on {}", broker.name);
+                pending.retries.extend(left.map(|(queue, left)| (name(queue), left)));
+            }
+            broker.await_dispatch().await?;
+            let [levels] = broker.settings(["messageDelayLevel"]).await?;
+            for (level, delay) in (1..).zip(levels.unwrap_or_default().split_whitespace()) {
+                let log = broker.log_range(SCHEDULE_TOPIC, level - 1).await?;
+                let position = positions.get(&level).copied().unwrap_or(0).max(log.low);
+                pending
+                    .delayed
+                    .insert(format!("the {delay} delay queue of {}", broker.name), position..log.high);
+            }
+        }
+        Ok(pending)
+    }
+}
+
+/// Returns the next offset that the broker delivers, by delay level.
+async fn delay_positions(broker: &Broker) -> Result<BTreeMap<i32, i64>, EngineError> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Positions {
+        offset_table: BTreeMap<i32, i64>,
+    }
+    let response = broker.connection.call(Request::new(request::DELAY_OFFSETS)).await?;
+    Ok(json::parse::<Positions>(&response.body)?.offset_table)
+}
+
+/// Returns the unconsumed part of each of a group's retry queues.
+async fn retries(broker: &Broker, group: &str, queues: i32) -> Result<Vec<Range<i64>>, EngineError> {
+    let (topic, mut left) = (format!("{RETRY_PREFIX}{group}"), Vec::new());
+    for queue in 0..queues {
+        let log = broker.log_range(&topic, queue).await?;
+        let committed = if log.high == 0 {
+            None
+        } else {
+            broker.group(group).committed(&topic, &[queue]).await?.pop().flatten()
+        };
+        left.push(committed.unwrap_or(0).max(log.low)..log.high);
+    }
+    Ok(left)
+}

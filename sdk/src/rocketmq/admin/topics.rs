@@ -1,0 +1,177 @@
+//! Creates and describes topics.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures_util::future::try_join_all;
+
+use super::RocketMqAdmin;
+use crate::{
+    engine::{BrokerSettings, EngineError, FailureKind, LogRange, NewTopic},
+    rocketmq::{
+        broker::{Broker, Pull, QueueCounts, TopicConfig},
+        error::failure,
+        layout::{MAX_QUEUES, Queue},
+        names::{self, READER_GROUP},
+        route::Route,
+    },
+};
+
+const REGISTRATION_POLL: Duration = Duration::from_millis(20);
+
+/// The settings of a broker that a migration compares with those of a Kafka topic.
+#[derive(Clone, Copy)]
+struct Limits {
+    max_message_bytes: i64,
+    retention_hours: i64,
+    min_in_sync: i64,
+}
+
+impl Limits {
+    async fn read(broker: &Broker) -> Result<Self, EngineError> {
+        let [size, hours, role] =
+            broker.settings(["maxMessageSize", "fileReservedTime", "brokerRole"]).await?;
+        let number = |value: Option<String>| {
+            let invalid =
+                || failure(FailureKind::Other, format!("{} does not report its limits", broker.name));
+            value.and_then(|value| value.parse().ok()).ok_or_else(invalid)
+        };
+        let min_in_sync = if role.as_deref() == Some("SYNC_MASTER") { 2 } else { 1 };
+        Ok(Self { max_message_bytes: number(size)?, retention_hours: number(hours)?, min_in_sync })
+    }
+
+    /// Returns each setting with its names on a Kafka topic and on a Kafka broker.
+    fn as_kafka(self) -> [(&'static str, &'static str, String); 6] {
+        [
+            ("cleanup.policy", "log.cleanup.policy", "delete".to_owned()),
+            ("max.message.bytes", "message.max.bytes", self.max_message_bytes.to_string()),
+            ("message.timestamp.type", "log.message.timestamp.type", "CreateTime".to_owned()),
+            ("min.insync.replicas", "min.insync.replicas", self.min_in_sync.to_string()),
+            ("retention.bytes", "log.retention.bytes", "-1".to_owned()),
+            ("retention.ms", "log.retention.ms", self.retention_hours.saturating_mul(3_600_000).to_string()),
+        ]
+    }
+}
+
+impl RocketMqAdmin {
+    /// Returns the number of queues that each broker would get. Together they have exactly the requested partitions.
+    pub(super) async fn plan_queues(&self, topic: &NewTopic) -> Result<BTreeMap<String, i32>, EngineError> {
+        let rejected = |reason: String| Err(failure(FailureKind::Rejected, reason));
+        names::topic(topic.topic.as_str())?;
+        if let Some(name) = topic.settings.keys().next() {
+            return rejected(format!(
+                "RocketMQ has no settings for one topic, such as {name}; configure its brokers"
+            ));
+        }
+        if !(1..=MAX_QUEUES).contains(&topic.partitions) {
+            return rejected(format!("a topic needs 1 to {MAX_QUEUES} partitions"));
+        }
+        let mut brokers = self.cluster.live_brokers().await?;
+        // Name servers may serve several clusters. In ZMS's registry, an entry has the name of one.
+        if brokers.values().any(|broker| broker.cluster == self.cluster.name.as_str()) {
+            brokers.retain(|_, broker| broker.cluster == self.cluster.name.as_str());
+        }
+        let first = brokers.values().next().ok_or_else(|| self.cluster.no_broker())?;
+        if let Some(other) = brokers.values().find(|broker| broker.cluster != first.cluster) {
+            let (one, other) = (&first.cluster, &other.cluster);
+            return rejected(format!(
+                "the name servers list the clusters {one} and {other}; name the entry after one"
+            ));
+        }
+        let replicas = brokers.values().map(|broker| broker.broker_addrs.len()).min().unwrap_or(1);
+        if topic
+            .replication
+            .is_some_and(|wanted| usize::try_from(wanted).is_ok_and(|wanted| wanted > replicas))
+        {
+            return rejected(format!(
+                "the brokers' slaves determine the replication factor, which is {replicas}"
+            ));
+        }
+        let count = i32::try_from(brokers.len()).unwrap_or(i32::MAX);
+        let shares =
+            (0..count).map(|index| topic.partitions / count + i32::from(index < topic.partitions % count));
+        Ok(brokers.into_keys().zip(shares).filter(|(_, share)| *share > 0).collect())
+    }
+
+    pub(super) async fn create(&self, new: &NewTopic) -> Result<(), EngineError> {
+        let (queues, topic) = (self.plan_queues(new).await?, names::topic(new.topic.as_str())?);
+        // The request would replace an existing topic's settings, and the name servers may not list it yet.
+        let brokers = try_join_all(queues.keys().map(|name| self.cluster.broker(name))).await?;
+        let known = try_join_all(brokers.iter().map(Broker::topics)).await?;
+        if known.iter().any(|topics| topics.contains_key(&topic))
+            || self.cluster.route(&topic).await?.is_some()
+        {
+            return Err(failure(FailureKind::Rejected, format!("topic {} already exists", new.topic)));
+        }
+        let (config, mut expected) = (TopicConfig::default(), BTreeMap::new());
+        for (broker, count) in brokers.iter().zip(queues.values()) {
+            broker.put_topic(&topic, &config, QueueCounts::open(*count)).await?;
+            expected.insert(broker.name.clone(), QueueCounts::open(*count));
+        }
+        self.await_registration(&topic, &expected).await?;
+        self.cluster.reset_layout(&topic, &queues).await
+    }
+
+    /// Waits until the name servers show a change of the topic, so that clients find it.
+    pub(super) async fn await_registration(
+        &self,
+        topic: &str,
+        expected: &BTreeMap<String, QueueCounts>,
+    ) -> Result<(), EngineError> {
+        while self.cluster.live_counts(topic).await? != *expected {
+            tokio::time::sleep(REGISTRATION_POLL).await;
+        }
+        Ok(())
+    }
+
+    /// A topic has the settings of its brokers. If those differ, the strictest apply.
+    pub(super) async fn settings_of(&self, route: &Route) -> Result<BTreeMap<String, String>, EngineError> {
+        let read = async |name: &String| Limits::read(&self.cluster.broker(name).await?).await;
+        let strictest =
+            try_join_all(route.live.keys().map(read)).await?.into_iter().reduce(|one, other| Limits {
+                max_message_bytes: one.max_message_bytes.min(other.max_message_bytes),
+                retention_hours: one.retention_hours.min(other.retention_hours),
+                min_in_sync: one.min_in_sync.max(other.min_in_sync),
+            });
+        let settings = strictest.ok_or_else(|| self.cluster.no_broker())?.as_kafka();
+        Ok(settings.into_iter().map(|(name, _, value)| (name.to_owned(), value)).collect())
+    }
+
+    /// Brokers have names, so they are numbered in that order.
+    pub(super) async fn all_broker_settings(&self) -> Result<Vec<BrokerSettings>, EngineError> {
+        let limits = try_join_all(self.cluster.all_brokers().await?.iter().map(Limits::read)).await?;
+        let settings =
+            |limits: Limits| limits.as_kafka().into_iter().map(|(_, name, value)| (name.to_owned(), value));
+        Ok((0..)
+            .zip(limits)
+            .map(|(broker, limits)| BrokerSettings { broker, settings: settings(limits).collect() })
+            .collect())
+    }
+
+    /// The end offsets include every record that was acknowledged before the call.
+    pub(super) async fn logs(&self, topic: &str) -> Result<Vec<LogRange>, EngineError> {
+        let route = self.dispatched_route(topic).await?;
+        let log = async |(_, queue): (i32, &Queue)| {
+            self.cluster.broker(&queue.broker).await?.log_range(topic, queue.id).await
+        };
+        try_join_all(route.partitions().map(log)).await
+    }
+
+    pub(super) async fn time_offsets(
+        &self,
+        topic: &str,
+        unix_ms: i64,
+    ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
+        let route = self.dispatched_route(topic).await?;
+        try_join_all(route.partitions().map(|(partition, queue)| async move {
+            let pull = Pull { group: READER_GROUP, topic, queue: queue.id };
+            Ok((partition, self.cluster.broker(&queue.broker).await?.offset_for_time(pull, unix_ms).await?))
+        }))
+        .await
+    }
+
+    async fn dispatched_route(&self, topic: &str) -> Result<Route, EngineError> {
+        let route = self.cluster.existing_route(topic).await?;
+        try_join_all(self.cluster.brokers_of(&route).await?.iter().map(Broker::await_dispatch)).await?;
+        Ok(route)
+    }
+}

@@ -1,0 +1,265 @@
+//! The requests to a broker about topics and their logs. Those about groups are in [`super::group`].
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures_util::future::try_join;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    connection::Connection,
+    error::from_response,
+    layout::MAX_QUEUES,
+    protocol::{
+        Malformed,
+        code::{request, response},
+        frame::{Frame, Request},
+        json,
+        record::StoredRecord,
+    },
+};
+use crate::engine::{EngineError, LogRange};
+
+const READ: i32 = 4;
+const WRITE: i32 = 2;
+
+/// How long a broker holds a pull for an empty queue. It checks that limit every 5 s.
+const PULL_WAIT: Duration = Duration::from_secs(10);
+const PULL_TIMEOUT: Duration = Duration::from_secs(25);
+/// Brokers return at most 32 records unless `maxTransferCountOnMessageInMemory` is raised.
+const PULL_RECORDS: i32 = 256;
+const DISPATCH_POLL: Duration = Duration::from_millis(2);
+
+/// A connection to a master.
+#[derive(Clone)]
+pub(super) struct Broker {
+    pub(super) name: String,
+    pub(super) connection: Arc<Connection>,
+}
+
+/// A topic's queues on one broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct QueueCounts {
+    read: i32,
+    write: i32,
+    perm: i32,
+}
+
+impl QueueCounts {
+    pub(super) fn new(read: i32, write: i32, perm: i32) -> Self {
+        Self { read: read.clamp(0, MAX_QUEUES), write: write.clamp(0, MAX_QUEUES), perm }
+    }
+
+    pub(super) fn open(count: i32) -> Self {
+        Self::new(count, count, READ | WRITE)
+    }
+
+    pub(super) fn total(self) -> i32 {
+        self.read.max(self.write)
+    }
+
+    pub(super) fn readable(self) -> i32 {
+        if self.perm & READ == 0 { 0 } else { self.read }
+    }
+
+    /// Clients honour the permission, but brokers do not.
+    pub(super) fn writable(self) -> i32 {
+        if self.perm & WRITE == 0 { 0 } else { self.write }
+    }
+
+    /// Without queues, a broker rejects both sends and pulls. It keeps the messages and the offsets.
+    pub(super) fn is_sealed(self) -> bool {
+        self.total() == 0
+    }
+
+    pub(super) fn sealed(self) -> Self {
+        Self { read: 0, write: 0, ..self.with_writes(false) }
+    }
+
+    pub(super) fn with_writes(self, is_writable: bool) -> Self {
+        Self { perm: if is_writable { self.perm | WRITE } else { self.perm & !WRITE }, ..self }
+    }
+}
+
+/// The settings of a topic on one broker. An update replaces all of them.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct TopicConfig {
+    read_queue_nums: i32,
+    write_queue_nums: i32,
+    perm: i32,
+    topic_filter_type: String,
+    topic_sys_flag: i32,
+    order: bool,
+}
+
+impl Default for TopicConfig {
+    fn default() -> Self {
+        let topic_filter_type = "SINGLE_TAG".to_owned();
+        Self {
+            read_queue_nums: 0,
+            write_queue_nums: 0,
+            perm: 0,
+            topic_filter_type,
+            topic_sys_flag: 0,
+            order: false,
+        }
+    }
+}
+
+impl TopicConfig {
+    pub(super) fn counts(&self) -> QueueCounts {
+        QueueCounts::new(self.read_queue_nums, self.write_queue_nums, self.perm)
+    }
+}
+
+/// Reads a queue.
+#[derive(Clone, Copy)]
+pub(super) struct Pull<'a> {
+    pub(super) group: &'a str,
+    pub(super) topic: &'a str,
+    pub(super) queue: i32,
+}
+
+impl Broker {
+    pub(super) fn error(&self, response: &Frame) -> EngineError {
+        from_response(&self.connection.address, response)
+    }
+
+    /// Pulls the records from `offset` on, and waits for one if there are none.
+    pub(super) async fn pull(&self, pull: Pull<'_>, offset: i64) -> Result<Frame, EngineError> {
+        self.send_pull(pull, offset, PULL_RECORDS, PULL_WAIT).await
+    }
+
+    pub(super) async fn pull_one(&self, pull: Pull<'_>, offset: i64) -> Result<Frame, EngineError> {
+        self.send_pull(pull, offset, 1, Duration::ZERO).await
+    }
+
+    /// The request carries its own subscription. Otherwise the broker would apply the tag filter of another member.
+    async fn send_pull(
+        &self,
+        pull: Pull<'_>,
+        offset: i64,
+        max: i32,
+        wait: Duration,
+    ) -> Result<Frame, EngineError> {
+        const WAITS: i32 = 2;
+        const HAS_SUBSCRIPTION: i32 = 4;
+        let request = Request::new(request::PULL)
+            .field("consumerGroup", pull.group)
+            .field("topic", pull.topic)
+            .field("queueId", pull.queue)
+            .field("queueOffset", offset)
+            .field("maxMsgNums", max)
+            .field("sysFlag", HAS_SUBSCRIPTION | if wait.is_zero() { 0 } else { WAITS })
+            .field("commitOffset", 0)
+            .field("suspendTimeoutMillis", wait.as_millis())
+            .field("subscription", "*")
+            .field("subVersion", 0)
+            .field("expressionType", "TAG");
+        Ok(self.connection.request_within(PULL_TIMEOUT, request).await?)
+    }
+
+    /// The end can be below an acknowledged record, unless [`await_dispatch`](Self::await_dispatch) precedes this.
+    pub(super) async fn log_range(&self, topic: &str, queue: i32) -> Result<LogRange, EngineError> {
+        let offset = async |code| {
+            let response =
+                self.connection.call(Request::new(code).field("topic", topic).field("queueId", queue));
+            // An unknown queue starts at -1 on some versions.
+            Ok::<_, EngineError>(response.await?.field::<i64>("offset")?.max(0))
+        };
+        let (low, high) = try_join(offset(request::LOG_START), offset(request::LOG_END)).await?;
+        Ok(LogRange { low: low.min(high), high })
+    }
+
+    /// Waits until the queues show every record that the broker has acknowledged so far.
+    pub(super) async fn await_dispatch(&self) -> Result<(), EngineError> {
+        let mut first_end = None;
+        loop {
+            let statistics = self.statistics().await?;
+            let number = |name: &str| {
+                let value = statistics.get(name).and_then(|value| value.parse::<i64>().ok());
+                value.ok_or_else(|| Malformed(format!("the statistics lack {name}")))
+            };
+            // The broker reads the end first, so the difference is never too high.
+            let (end, behind) = (number("commitLogMaxOffset")?, number("dispatchBehindBytes")?);
+            if end.saturating_sub(behind) >= *first_end.get_or_insert(end) {
+                return Ok(());
+            }
+            tokio::time::sleep(DISPATCH_POLL).await;
+        }
+    }
+
+    pub(super) async fn statistics(&self) -> Result<BTreeMap<String, String>, EngineError> {
+        #[derive(Deserialize)]
+        struct Statistics {
+            table: BTreeMap<String, String>,
+        }
+        let response = self.connection.call(Request::new(request::RUNTIME_INFO)).await?;
+        Ok(json::parse::<Statistics>(&response.body)?.table)
+    }
+
+    /// Returns the first offset that was stored at or after a time.
+    ///
+    /// The brokers' own search returns the nearest record instead, and any one of those with the same time.
+    pub(super) async fn offset_for_time(
+        &self,
+        pull: Pull<'_>,
+        unix_ms: i64,
+    ) -> Result<Option<i64>, EngineError> {
+        let log = self.log_range(pull.topic, pull.queue).await?;
+        let (mut low, mut high) = (log.low, log.high);
+        while low < high {
+            let middle = low + (high - low) / 2;
+            let response = self.pull_one(pull, middle).await?;
+            let is_earlier = match response.code {
+                response::SUCCESS => StoredRecord::parse(&response.body)?.0.stored_ms < unix_ms,
+                // Retention has deleted the record meanwhile.
+                response::OFFSET_MOVED | response::PULL_AGAIN => true,
+                _ => return Err(self.error(&response)),
+            };
+            (low, high) = if is_earlier { (middle + 1, high) } else { (low, middle) };
+        }
+        Ok((low < log.high).then_some(low))
+    }
+
+    /// Returns every topic, because version 4 has no request for one.
+    pub(super) async fn topics(&self) -> Result<BTreeMap<String, TopicConfig>, EngineError> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "camelCase")]
+        struct Topics {
+            topic_config_table: BTreeMap<String, TopicConfig>,
+        }
+        let response = self.connection.call(Request::new(request::ALL_TOPICS)).await?;
+        Ok(json::parse::<Topics>(&response.body)?.topic_config_table)
+    }
+
+    /// Creates or updates a topic, with `counts` and the other settings of `config`.
+    pub(super) async fn put_topic(
+        &self,
+        topic: &str,
+        config: &TopicConfig,
+        counts: QueueCounts,
+    ) -> Result<(), EngineError> {
+        let request = Request::new(request::UPDATE_TOPIC)
+            .field("topic", topic)
+            .field("defaultTopic", "TBW102")
+            .field("readQueueNums", counts.read)
+            .field("writeQueueNums", counts.write)
+            .field("perm", counts.perm)
+            .field("topicFilterType", &config.topic_filter_type)
+            .field("topicSysFlag", config.topic_sys_flag)
+            .field("order", config.order);
+        self.connection.call(request).await.map(drop)
+    }
+
+    /// Returns these settings of the broker. The others may include secrets, so none is kept.
+    pub(super) async fn settings<const N: usize>(
+        &self,
+        names: [&str; N],
+    ) -> Result<[Option<String>; N], EngineError> {
+        let response = self.connection.call(Request::new(request::BROKER_CONFIG)).await?;
+        let text = String::from_utf8_lossy(&response.body);
+        let value = |name| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+        Ok(names.map(|name| value(name).map(|value| value.trim().to_owned())))
+    }
+}

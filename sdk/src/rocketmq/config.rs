@@ -1,0 +1,84 @@
+//! Reads the properties that apply to `RocketMQ`. They have librdkafka's names, so that one configuration serves both engines.
+
+use std::{collections::BTreeMap, str::FromStr};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use hmac::{Hmac, KeyInit, Mac};
+use sha1::Sha1;
+use zms_core::metadata::ClusterSpec;
+
+use super::protocol::frame::Request;
+use crate::{config::secret, engine::OpenError};
+
+/// The properties of one client. Not `Debug`, because values may be secrets.
+pub(super) struct Settings<'a> {
+    pub(super) cluster: &'a ClusterSpec,
+    properties: BTreeMap<&'a str, &'a str>,
+}
+
+impl<'a> Settings<'a> {
+    /// `own` overrides the cluster's properties.
+    pub(super) fn new(cluster: &'a ClusterSpec, own: &'a [(String, String)]) -> Self {
+        let all = cluster.properties.iter().chain(own.iter().map(|(name, value)| (name, value)));
+        Self { cluster, properties: all.map(|(name, value)| (name.as_str(), value.as_str())).collect() }
+    }
+
+    pub(super) fn name_servers(&self) -> Result<Vec<String>, OpenError> {
+        let servers = self.cluster.bootstrap.split([',', ';']).filter(|server| !server.is_empty());
+        let servers: Vec<_> = servers.map(str::to_owned).collect();
+        if servers.is_empty() { Err(self.invalid("it has no name server")) } else { Ok(servers) }
+    }
+
+    /// Fails if the properties ask for a protection that this engine lacks, rather than connect without it.
+    pub(super) fn access_key(&self) -> Result<Option<AccessKey>, OpenError> {
+        let protocol = self.text("security.protocol")?.unwrap_or_default().to_ascii_uppercase();
+        if !matches!(protocol.as_str(), "" | "PLAINTEXT" | "SASL_PLAINTEXT") {
+            return Err(self.invalid("the RocketMQ engine has no TLS, which security.protocol requires"));
+        }
+        match (self.text("sasl.username")?, self.text("sasl.password")?) {
+            (Some(name), Some(secret)) => Ok(Some(AccessKey { name, secret })),
+            (None, None) => Ok(None),
+            _ => Err(self.invalid("an access key needs both sasl.username and sasl.password")),
+        }
+    }
+
+    pub(super) fn number<T: FromStr>(&self, property: &str, default: T) -> Result<T, OpenError> {
+        let parse = |text: String| {
+            text.trim()
+                .parse()
+                .map_err(|_| self.invalid(&format!("property {property} has an invalid value")))
+        };
+        self.text(property)?.map_or(Ok(default), parse)
+    }
+
+    pub(super) fn invalid(&self, reason: &str) -> OpenError {
+        OpenError::Config { cluster: self.cluster.name.to_string(), reason: reason.to_owned() }
+    }
+
+    fn text(&self, property: &str) -> Result<Option<String>, OpenError> {
+        let resolved = self.properties.get(property).map(|value| secret::resolve(value)).transpose();
+        resolved.map_err(|error| OpenError::Secret {
+            cluster: self.cluster.name.to_string(),
+            property: property.to_owned(),
+            reference: error.annotated_reference(),
+        })
+    }
+}
+
+/// The credentials that sign every request. Not `Debug`.
+#[derive(Clone)]
+pub(super) struct AccessKey {
+    name: String,
+    secret: String,
+}
+
+impl AccessKey {
+    /// The signature covers the values of the fields, in the order of their names, and then the body.
+    pub(super) fn sign(&self, request: Request) -> Request {
+        let request = request.field("AccessKey", &self.name);
+        let mut mac = Hmac::<Sha1>::new_from_slice(self.secret.as_bytes()).expect("any key length is valid");
+        request.fields.values().for_each(|value| mac.update(value.as_bytes()));
+        mac.update(&request.body);
+        request.field("Signature", STANDARD.encode(mac.finalize().into_bytes()))
+    }
+}

@@ -1,0 +1,284 @@
+//! One TCP connection, on which any number of requests wait for their responses.
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicI32, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use bytes::{Buf, Bytes};
+use futures_util::StreamExt;
+use parking_lot::Mutex;
+use tokio::{
+    io::AsyncWriteExt,
+    net::{
+        TcpStream,
+        tcp::{OwnedReadHalf, OwnedWriteHalf},
+    },
+    sync::{mpsc, oneshot},
+    task::AbortHandle,
+    time::{Instant, timeout, timeout_at},
+};
+use tokio_util::codec::LengthDelimitedCodec;
+
+use super::{
+    config::AccessKey,
+    error::{failure, from_response},
+    protocol::{
+        code::response,
+        frame::{Frame, MAX_FRAME, Request},
+    },
+};
+use crate::engine::{EngineError, FailureKind};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// A connection that has answered nothing for this long is replaced. It exceeds the longest wait of a pull.
+const MAX_SILENCE: Duration = Duration::from_secs(30);
+/// Servers close a connection after 120 s without traffic. A send that raced with that would have an unknown outcome.
+const MAX_IDLE: Duration = Duration::from_secs(90);
+/// The number of frames that may wait for the socket.
+const WRITE_QUEUE: usize = 256;
+
+/// Receives the requests that a broker sends to its client. Must not block.
+pub(super) type NoticeHandler = Arc<dyn Fn(&Frame) + Send + Sync>;
+
+/// A request without a response.
+pub(super) struct Unanswered {
+    pub(super) error: EngineError,
+    /// Whether the server may have received the request.
+    pub(super) is_in_doubt: bool,
+}
+
+impl From<Unanswered> for EngineError {
+    fn from(unanswered: Unanswered) -> Self {
+        unanswered.error
+    }
+}
+
+/// Dropping the connection closes it.
+pub(super) struct Connection {
+    pub(super) address: String,
+    access_key: Option<AccessKey>,
+    outgoing: mpsc::Sender<[Bytes; 2]>,
+    state: Arc<Mutex<State>>,
+    next_opaque: AtomicI32,
+    task: AbortHandle,
+}
+
+struct State {
+    waiting: HashMap<i32, oneshot::Sender<Frame>>,
+    last_received: Instant,
+    /// The time of the first request since then.
+    silent_since: Option<Instant>,
+    /// Why the connection has ended.
+    closed: Option<String>,
+}
+
+impl State {
+    fn close(&mut self, reason: String) {
+        self.closed.get_or_insert(reason);
+        self.waiting.clear();
+    }
+}
+
+impl Connection {
+    pub(super) async fn open(
+        address: &str,
+        access_key: Option<AccessKey>,
+        notices: Option<NoticeHandler>,
+    ) -> Result<Self, EngineError> {
+        let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
+        let stream = connected
+            .unwrap_or_else(|elapsed| Err(elapsed.into()))
+            .and_then(|stream| stream.set_nodelay(true).map(|()| stream))
+            .map_err(|error| {
+                failure(FailureKind::Unreachable, format!("cannot connect to {address}: {error}"))
+            })?;
+        let (reader, writer) = stream.into_split();
+        let (outgoing, frames) = mpsc::channel(WRITE_QUEUE);
+        let state = State {
+            waiting: HashMap::new(),
+            last_received: Instant::now(),
+            silent_since: None,
+            closed: None,
+        };
+        let state = Arc::new(Mutex::new(state));
+        let (shared, responses) = (Arc::clone(&state), outgoing.clone());
+        let task = tokio::spawn(async move {
+            let reason = tokio::select! {
+                reason = read(reader, &shared, &responses, notices) => reason,
+                reason = write(writer, frames) => reason,
+            };
+            shared.lock().close(reason);
+        });
+        let (address, task) = (address.to_owned(), task.abort_handle());
+        Ok(Self { address, access_key, outgoing, state, next_opaque: AtomicI32::new(0), task })
+    }
+
+    /// Returns whether requests can be sent. Closes the connection if it has been silent or idle for too long.
+    pub(super) fn is_open(&self) -> bool {
+        let mut state = self.state.lock();
+        let is_stale = match state.silent_since {
+            Some(since) => since.elapsed() > MAX_SILENCE,
+            None => state.last_received.elapsed() > MAX_IDLE,
+        };
+        if is_stale {
+            self.task.abort();
+            state.close("the server does not respond".to_owned());
+        }
+        state.closed.is_none()
+    }
+
+    /// Sends a request, and fails unless the response reports success.
+    pub(super) async fn call(&self, request: Request) -> Result<Frame, EngineError> {
+        self.successful(self.request(request).await?)
+    }
+
+    /// Sends a request, and returns the response whatever its code.
+    pub(super) async fn request(&self, request: Request) -> Result<Frame, Unanswered> {
+        self.request_within(REQUEST_TIMEOUT, request).await
+    }
+
+    pub(super) async fn request_within(
+        &self,
+        limit: Duration,
+        request: Request,
+    ) -> Result<Frame, Unanswered> {
+        let (now, opaque) = (Instant::now(), self.next_opaque.fetch_add(1, Relaxed));
+        let request = match &self.access_key {
+            Some(key) => key.sign(request),
+            None => request,
+        };
+        let (sender, response) = oneshot::channel();
+        let _registration =
+            self.register(opaque, sender, now).ok_or_else(|| self.unanswered(limit, false))?;
+        let frame = [request.encode_head(opaque, false).into(), request.body];
+        let Ok(Ok(())) = timeout_at(now + limit, self.outgoing.send(frame)).await else {
+            return Err(self.unanswered(limit, false));
+        };
+        timeout_at(now + limit, response)
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .ok_or_else(|| self.unanswered(limit, true))
+    }
+
+    pub(super) fn successful(&self, response: Frame) -> Result<Frame, EngineError> {
+        if response.code == response::SUCCESS {
+            Ok(response)
+        } else {
+            Err(from_response(&self.address, &response))
+        }
+    }
+
+    /// Returns `None` if the connection is closed.
+    fn register(
+        &self,
+        opaque: i32,
+        sender: oneshot::Sender<Frame>,
+        now: Instant,
+    ) -> Option<Registration<'_>> {
+        let mut state = self.state.lock();
+        if state.closed.is_some() {
+            return None;
+        }
+        state.silent_since.get_or_insert(now);
+        state.waiting.insert(opaque, sender);
+        Some(Registration { state: &self.state, opaque })
+    }
+
+    fn unanswered(&self, limit: Duration, is_in_doubt: bool) -> Unanswered {
+        let reason = match &self.state.lock().closed {
+            Some(reason) => format!("the connection to {} was closed: {reason}", self.address),
+            None => format!("no response from {} within {limit:?}", self.address),
+        };
+        Unanswered { error: failure(FailureKind::Unreachable, reason), is_in_doubt }
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// Forgets a request that has timed out or was cancelled.
+struct Registration<'a> {
+    state: &'a Mutex<State>,
+    opaque: i32,
+}
+
+impl Drop for Registration<'_> {
+    fn drop(&mut self) {
+        self.state.lock().waiting.remove(&self.opaque);
+    }
+}
+
+/// Dispatches frames, and returns the reason why the connection has ended.
+async fn read(
+    socket: OwnedReadHalf,
+    state: &Mutex<State>,
+    responses: &mpsc::Sender<[Bytes; 2]>,
+    notices: Option<NoticeHandler>,
+) -> String {
+    let mut frames = LengthDelimitedCodec::builder().max_frame_length(MAX_FRAME).new_read(socket);
+    while let Some(data) = frames.next().await {
+        let frame = match data.map(|data| Frame::decode(&data.freeze())) {
+            Ok(Ok(frame)) => frame,
+            Ok(Err(error)) => return format!("invalid frame: {error}"),
+            Err(error) => return error.to_string(),
+        };
+        if frame.is_response() {
+            let mut state = state.lock();
+            (state.last_received, state.silent_since) = (Instant::now(), None);
+            // Version 4.1 responds to a batch twice.
+            if let Some(waiting) = state.waiting.remove(&frame.opaque) {
+                let _ = waiting.send(frame);
+            }
+        } else if frame.expects_response() {
+            // Such as the console's request for a consumer's state, which times out if the queue is full.
+            let head = Request::new(response::NOT_SUPPORTED).encode_head(frame.opaque, true);
+            let _ = responses.try_send([head.into(), Bytes::new()]);
+        } else if let Some(handler) = &notices {
+            handler(&frame);
+        }
+    }
+    "the server has closed it, or is not a RocketMQ server".to_owned()
+}
+
+async fn write(mut socket: OwnedWriteHalf, mut frames: mpsc::Receiver<[Bytes; 2]>) -> String {
+    while let Some([head, body]) = frames.recv().await {
+        if let Err(error) = socket.write_all_buf(&mut head.chain(body)).await {
+            return error.to_string();
+        }
+    }
+    "the client has closed it".to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{io::AsyncReadExt, net::TcpListener};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_oversized_frame_closes_the_connection_and_leaves_the_request_in_doubt() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let connection =
+            Connection::open(&listener.local_addr().unwrap().to_string(), None, None).await.unwrap();
+        let (mut server, _) = listener.accept().await.unwrap();
+        let respond = async {
+            server.read_u32().await.unwrap();
+            server.write_u32(u32::MAX).await.unwrap();
+        };
+        let (first, ()) = tokio::join!(connection.request(Request::new(1)), respond);
+        let first = first.unwrap_err();
+        assert!(first.is_in_doubt && first.error.reason.contains("too big"), "{}", first.error);
+        assert!(!connection.is_open());
+        assert!(!connection.request(Request::new(1)).await.unwrap_err().is_in_doubt);
+    }
+}

@@ -1,0 +1,228 @@
+//! The task that pulls one queue ahead of the polls, up to a limit.
+
+use std::{ops::Range, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+    task::AbortHandle,
+    time::{Instant, sleep},
+};
+use zms_core::backoff::Backoff;
+
+use super::{lease::Lease, shared::Shared};
+use crate::{
+    engine::{EngineError, FailureKind, LogRange, Start},
+    rocketmq::{
+        broker::{Broker, Pull},
+        error::{failure, is_missing_queue},
+        io_thread::IoThread,
+        names::READER_GROUP,
+        protocol::{code::response, frame::Frame},
+    },
+};
+
+/// The limits of what is fetched and not yet polled. One more response may wait for room.
+const PREFETCH_BYTES: u32 = 1 << 20;
+const PREFETCH_CHUNKS: usize = 64;
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+/// How often a sealed queue, or one whose files are being deleted, is tried.
+const BLOCKED_INTERVAL: Duration = Duration::from_millis(200);
+/// A migration lifts its seal for unread records within this time.
+const MAX_SEALED: Duration = Duration::from_secs(15);
+
+/// The records of one response, still encoded.
+pub(super) struct Chunk {
+    pub(super) records: Bytes,
+    /// The offsets that the response covers, of which some may have no record.
+    pub(super) offsets: Range<i64>,
+    _memory: OwnedSemaphorePermit,
+}
+
+/// Dropping the fetcher stops it.
+pub(super) struct Fetcher {
+    chunks: mpsc::Receiver<Chunk>,
+    log: Arc<Mutex<Option<LogRange>>>,
+    task: AbortHandle,
+}
+
+impl Fetcher {
+    pub(super) fn start(
+        io: &IoThread,
+        shared: Arc<Shared>,
+        partition: i32,
+        lease: Option<Arc<Lease>>,
+        start: Start,
+    ) -> Self {
+        let ((sender, chunks), log) = (mpsc::channel(PREFETCH_CHUNKS), Arc::<Mutex<_>>::default());
+        let task = Task {
+            group: shared.group.clone(),
+            shared,
+            partition,
+            lease,
+            next: start,
+            chunks: sender,
+            memory: Arc::new(Semaphore::new(PREFETCH_BYTES as usize)),
+            log: Arc::clone(&log),
+            sealed_since: None,
+        };
+        Self { chunks, log, task: io.spawn(task.run()).abort_handle() }
+    }
+
+    pub(super) fn next_chunk(&mut self) -> Option<Chunk> {
+        self.chunks.try_recv().ok()
+    }
+
+    pub(super) fn known_log(&self) -> Option<LogRange> {
+        *self.log.lock()
+    }
+}
+
+impl Drop for Fetcher {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+struct Task {
+    shared: Arc<Shared>,
+    group: String,
+    partition: i32,
+    lease: Option<Arc<Lease>>,
+    next: Start,
+    chunks: mpsc::Sender<Chunk>,
+    memory: Arc<Semaphore>,
+    log: Arc<Mutex<Option<LogRange>>>,
+    sealed_since: Option<Instant>,
+}
+
+impl Task {
+    async fn run(mut self) {
+        let mut failures = 0_u32;
+        while self.lease.as_ref().is_none_or(|lease| lease.is_valid()) {
+            let Err(error) = self.fetch().await else {
+                failures = 0;
+                continue;
+            };
+            failures = failures.saturating_add(1);
+            self.shared.report(error);
+            sleep(RETRY_BACKOFF.delay(failures, fastrand::u64(..))).await;
+            if self.lease.is_none() {
+                // The master may have a new address.
+                let _ = self.shared.refresh_route().await;
+            }
+        }
+        self.shared.signal.notify();
+    }
+
+    async fn fetch(&mut self) -> Result<(), EngineError> {
+        let (queue, broker) = self.shared.locate(self.partition, self.lease.as_deref()).await?;
+        let (topic, queue) = (queue.topic.as_str(), queue.queue.id);
+        let offset = match self.next {
+            Start::At(offset) => offset,
+            Start::Earliest => broker.log_range(topic, queue).await?.low,
+            Start::Latest => broker.log_range(topic, queue).await?.high,
+        };
+        self.next = Start::At(offset);
+        let pull = Pull { group: &self.group, topic, queue };
+        // The first pull does not wait, so that the log's range is known at once.
+        let is_first = self.log.lock().is_none();
+        let response =
+            if is_first { broker.pull_one(pull, offset).await? } else { broker.pull(pull, offset).await? };
+        if is_missing_queue(&response) {
+            return self.await_unsealing(&broker, topic, queue, offset).await;
+        }
+        self.sealed_since = None;
+        match response.code {
+            response::SUCCESS | response::NO_NEW_MESSAGE | response::PULL_AGAIN => {
+                self.accept(offset, response).await
+            }
+            response::OFFSET_MOVED => self.reposition(&broker, (topic, queue), offset, &response).await,
+            // A reader without a group needs none of its own.
+            response::NO_GROUP if self.lease.is_none() && self.group != READER_GROUP => {
+                READER_GROUP.clone_into(&mut self.group);
+                Ok(())
+            }
+            _ => Err(broker.error(&response)),
+        }
+    }
+
+    async fn accept(&mut self, offset: i64, response: Frame) -> Result<(), EngineError> {
+        let next = response.field::<i64>("nextBeginOffset")?;
+        let log = LogRange {
+            low: response.field("minOffset")?,
+            high: response.field::<i64>("maxOffset")?.max(next),
+        };
+        *self.log.lock() = Some(log);
+        if response.code == response::SUCCESS {
+            self.send(offset..next, response.body).await;
+        } else if next > offset {
+            self.send(offset..next, Bytes::new()).await;
+        } else if response.code == response::PULL_AGAIN {
+            sleep(BLOCKED_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Continues at the log start if the offset is outside the log. The broker's own suggestion varies by version.
+    async fn reposition(
+        &mut self,
+        broker: &Broker,
+        (topic, queue): (&str, i32),
+        offset: i64,
+        response: &Frame,
+    ) -> Result<(), EngineError> {
+        if response.remark().contains("OFFSET_RESET") {
+            let offset = response.field("nextBeginOffset")?;
+            self.next = Start::At(offset);
+            self.lease.iter().for_each(|lease| self.shared.reset(lease, offset));
+            return Ok(());
+        }
+        let mut log = broker.log_range(topic, queue).await?;
+        if offset > log.high {
+            broker.await_dispatch().await?;
+            log = broker.log_range(topic, queue).await?;
+        }
+        *self.log.lock() = Some(log);
+        if (log.low..=log.high).contains(&offset) {
+            sleep(BLOCKED_INTERVAL).await;
+        } else {
+            self.send(log.low..log.low, Bytes::new()).await;
+        }
+        Ok(())
+    }
+
+    /// A sealed queue is an error only if it keeps records from the consumer.
+    async fn await_unsealing(
+        &mut self,
+        broker: &Broker,
+        topic: &str,
+        queue: i32,
+        offset: i64,
+    ) -> Result<(), EngineError> {
+        sleep(BLOCKED_INTERVAL).await;
+        let log = broker.log_range(topic, queue).await?;
+        *self.log.lock() = Some(log);
+        self.sealed_since = (offset < log.high).then(|| self.sealed_since.unwrap_or_else(Instant::now));
+        if self.sealed_since.is_none_or(|since| since.elapsed() < MAX_SEALED) {
+            return Ok(());
+        }
+        let Shared { topic_name, cluster, .. } = &*self.shared;
+        let reason = format!(
+            "partition {} has unread records but cannot be read; if a migration has sealed the topic, run `zmsctl topic \
+             reopen {topic_name} --cluster {}`",
+            self.partition, cluster.name
+        );
+        Err(failure(FailureKind::Other, reason))
+    }
+
+    async fn send(&mut self, offsets: Range<i64>, records: Bytes) {
+        let bytes = u32::try_from(records.len()).unwrap_or(u32::MAX).min(PREFETCH_BYTES);
+        self.next = Start::At(offsets.end);
+        // The semaphore is never closed, and the receiver outlives the task.
+        let Ok(memory) = Arc::clone(&self.memory).acquire_many_owned(bytes).await else { return };
+        let _ = self.chunks.send(Chunk { records, offsets, _memory: memory }).await;
+        self.shared.signal.notify();
+    }
+}

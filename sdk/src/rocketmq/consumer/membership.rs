@@ -1,0 +1,313 @@
+//! The task that keeps a consumer in its group, and holds the locks of the member's share of the queues.
+//!
+//! There is no coordinator. Each round reads the route and the members, computes the share, and locks it. A queue changes its
+//! owner only after the previous one has committed and unlocked it, or its lock has expired.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{debug, info};
+use zms_core::backoff::Backoff;
+
+use super::{
+    lease::{FIRST_RETRY_PARTITION, Lease, Stage},
+    shared::Shared,
+};
+use crate::{
+    engine::{EngineError, FailureKind},
+    rocketmq::{
+        assignor, broker::Broker, connection::Connection, error::failure, group::TopicQueue, layout::Queue,
+        names::RETRY_PREFIX, route::Route,
+    },
+};
+
+const ROUND_INTERVAL: Duration = Duration::from_secs(5);
+/// After a round that has failed, or has not got all of its locks.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+/// Brokers remove a member after 120 s without a heartbeat.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(20);
+/// Keeps an unresponsive broker from delaying the renewal of the other brokers' locks.
+const STEP_TIMEOUT: Duration = Duration::from_secs(3);
+/// The wait for a lock after which the member logs it.
+const SLOW_HANDOVER: Duration = Duration::from_secs(10);
+
+/// Queues by partition.
+type Share = BTreeMap<i32, TopicQueue>;
+
+struct Member {
+    shared: Arc<Shared>,
+    retry_topic: String,
+    route: Option<Arc<Route>>,
+    /// The connection and the time of each broker's last heartbeat.
+    heartbeats: Mutex<HashMap<String, (Weak<Connection>, Instant)>>,
+    /// The retry queues that have had a record, in the order of their partitions.
+    retry_queues: Vec<Queue>,
+    share: Share,
+    waiting_since: Option<Instant>,
+}
+
+/// Runs until the consumer is closed, and then leaves the group.
+pub(super) async fn run(shared: Arc<Shared>) {
+    let mut member = Member {
+        retry_topic: format!("{RETRY_PREFIX}{}", shared.group),
+        shared: Arc::clone(&shared),
+        route: None,
+        heartbeats: Mutex::default(),
+        retry_queues: Vec::new(),
+        share: Share::new(),
+        waiting_since: None,
+    };
+    let mut attempts = 0_u32;
+    // A round is not cancelled, because the locks of its last request would be unknown.
+    while !shared.closed.is_cancelled() {
+        attempts = if member.round().await { 0 } else { attempts.saturating_add(1) };
+        let pause =
+            if attempts == 0 { ROUND_INTERVAL } else { RETRY_BACKOFF.delay(attempts, fastrand::u64(..)) };
+        tokio::select! {
+            () = sleep(pause) => {}
+            () = shared.rebalance.notified() => {}
+            () = shared.closed.cancelled() => {}
+        }
+    }
+    member.leave().await;
+}
+
+async fn step<T>(requests: impl Future<Output = Result<T, EngineError>>) -> Result<T, EngineError> {
+    let timed_out = |_| {
+        Err(failure(FailureKind::Unreachable, format!("no response from RocketMQ within {STEP_TIMEOUT:?}")))
+    };
+    timeout(STEP_TIMEOUT, requests).await.unwrap_or_else(timed_out)
+}
+
+impl Member {
+    /// Returns `true` if the member holds its whole share. Without a new share it renews the previous one.
+    async fn round(&mut self) -> bool {
+        let updated = self.update_share().await.map_err(|error| self.shared.report(error));
+        if self.shared.closed.is_cancelled() {
+            return false;
+        }
+        self.unlock_released().await;
+        let brokers: BTreeSet<String> =
+            self.queues_to_lock().into_values().map(|it| it.queue.broker).collect();
+        let locked = join_all(brokers.iter().map(|broker| step(self.lock(broker)))).await;
+        locked.into_iter().filter_map(Result::err).for_each(|error| self.shared.report(error));
+        self.holds_share() && updated.is_ok()
+    }
+
+    async fn update_share(&mut self) -> Result<(), EngineError> {
+        match step(self.shared.refresh_route()).await {
+            Ok(route) => self.route = Some(route),
+            Err(error) if error.kind == FailureKind::Unreachable && self.route.is_some() => {
+                debug!(group = self.shared.group, %error, "cannot refresh the route; using the previous one");
+            }
+            Err(error) => return Err(error),
+        }
+        let Some(route) = self.route.clone() else { return Ok(()) };
+        let members = self.join(&route).await?;
+        let name = self.shared.topic_name.clone();
+        let (id, topic) = (self.shared.member_id.as_str(), name.as_str());
+        let readable = route.readable();
+        let own = assignor::share(&readable, &assignor::members_of(&members, topic), id).iter().filter_map(
+            |partition| {
+                let queue = route.queue(*partition)?.clone();
+                Some((*partition, TopicQueue { topic: self.shared.topic.clone(), queue }))
+            },
+        );
+        let mut share: Share = own.collect();
+        self.shared.set_has_no_share(share.is_empty());
+        let retries = step(self.retry_share(&members)).await;
+        // A restarted name server lists no broker for a while, so the queues of an unlisted one stay where they are.
+        let is_held =
+            |partition: &i32| self.shared.leases.lock().get(partition).is_some_and(|lease| lease.is_valid());
+        let stays = |(partition, it): &(i32, TopicQueue)| {
+            (!route.live.contains_key(&it.queue.broker) && is_held(partition))
+                || (retries.is_err() && *partition >= FIRST_RETRY_PARTITION)
+        };
+        share.extend(std::mem::take(&mut self.share).into_iter().filter(stays));
+        self.share = share;
+        self.share.extend(retries?);
+        if assignor::is_inconsistent(&members, topic) {
+            let reason = "the group consumes several topics and has members of another client, which assign queues \
+                          differently; messages may be handled twice until those members get a group of their own";
+            self.shared.report(failure(FailureKind::Unsuited, reason));
+        }
+        Ok(())
+    }
+
+    /// Sends the heartbeats that are due, and returns the members according to the first broker that lists this one.
+    async fn join(&self, route: &Route) -> Result<BTreeSet<String>, EngineError> {
+        let names = route.counts().into_keys();
+        let joined = join_all(names.map(|name| async move { step(self.heartbeat(&name)).await })).await;
+        let mut last_error = self.shared.cluster.no_broker();
+        for broker in joined {
+            let members = match broker {
+                Ok(broker) => self.members_on(&broker).await,
+                Err(error) => Err(error),
+            };
+            match members {
+                Ok(members) => return Ok(members),
+                Err(error) => last_error = error,
+            }
+        }
+        Err(last_error)
+    }
+
+    async fn members_on(&self, broker: &Broker) -> Result<BTreeSet<String>, EngineError> {
+        let members = step(broker.group(&self.shared.group).member_ids()).await.and_then(|members| {
+            let unlisted =
+                || failure(FailureKind::Superseded, format!("{} does not list this member", broker.name));
+            Some(members).filter(|members| members.contains(&self.shared.member_id)).ok_or_else(unlisted)
+        });
+        members.inspect_err(|_| drop(self.heartbeats.lock().remove(&broker.name)))
+    }
+
+    async fn heartbeat(&self, name: &str) -> Result<Broker, EngineError> {
+        let Shared { cluster, group, topic, member_id, .. } = &*self.shared;
+        let broker = cluster.broker(name).await?;
+        let connection = Arc::downgrade(&broker.connection);
+        // A broker removes a member when its connection closes.
+        let last =
+            self.heartbeats.lock().get(name).filter(|(on, _)| on.ptr_eq(&connection)).map(|(_, at)| *at);
+        if last.is_none_or(|last| last.elapsed() >= HEARTBEAT_INTERVAL) {
+            if last.is_none() {
+                broker.group(group).ensure(topic).await?;
+            }
+            broker.group(group).heartbeat(member_id, topic).await?;
+            self.heartbeats.lock().insert(name.to_owned(), (connection, Instant::now()));
+        }
+        Ok(broker)
+    }
+
+    /// Returns this member's part of the queues to which Java consumers send their failed messages. A queue that has never had
+    /// a record is left out, so that a group without Java consumers sees only its topic's partitions.
+    async fn retry_share(&mut self, members: &BTreeSet<String>) -> Result<Share, EngineError> {
+        let (cluster, topic) = (&self.shared.cluster, &self.retry_topic);
+        let queues = cluster.live_queues(topic).await?;
+        let members: Vec<_> = members.iter().map(String::as_str).collect();
+        let mut share = Share::new();
+        for queue in assignor::share(&queues, &members, &self.shared.member_id) {
+            if !self.retry_queues.contains(queue) {
+                if cluster.broker(&queue.broker).await?.log_range(topic, queue.id).await?.high == 0 {
+                    continue;
+                }
+                self.retry_queues.push(queue.clone());
+            }
+            let numbered =
+                (FIRST_RETRY_PARTITION..).zip(&self.retry_queues).filter(|(_, known)| *known == queue);
+            share.extend(numbered.map(|(partition, _)| {
+                (partition, TopicQueue { topic: topic.clone(), queue: queue.clone() })
+            }));
+        }
+        Ok(share)
+    }
+
+    /// Withdraws the leases that are lost or no longer in the share, and removes those that the listener has given up.
+    async fn unlock_released(&self) {
+        let leases: Vec<_> = self.shared.leases.lock().values().cloned().collect();
+        for lease in leases.iter().filter(|it| !it.is_valid() || !self.share.contains_key(&it.partition)) {
+            lease.withdraw();
+            self.shared.signal.notify();
+        }
+        let released = leases.iter().filter(|lease| lease.stage() == Stage::Released);
+        join_all(released.map(|lease| async {
+            match step(self.end_lease(lease)).await {
+                // The reset must be committed before the partition starts again.
+                Err(error) if lease.pending_reset().is_some() => return self.shared.report(error),
+                Err(error) => {
+                    debug!(group = self.shared.group, %error, "cannot unlock a queue; its lock will expire");
+                }
+                Ok(()) => {}
+            }
+            self.shared.leases.lock().remove(&lease.partition);
+        }))
+        .await;
+    }
+
+    async fn end_lease(&self, lease: &Lease) -> Result<(), EngineError> {
+        let Shared { cluster, group, member_id, commit_order, .. } = &*self.shared;
+        let TopicQueue { topic, queue } = &lease.queue;
+        commit_order.settle().await;
+        let broker = cluster.broker(&queue.broker).await?;
+        if let Some(offset) = lease.pending_reset() {
+            info!(
+                group,
+                partition = lease.partition,
+                offset,
+                "the group's offset was reset through the brokers"
+            );
+            broker.group(group).commit(topic, queue.id, offset).await?;
+        }
+        broker.group(group).unlock(member_id, std::slice::from_ref(&lease.queue)).await
+    }
+
+    /// Returns the queues of the share without a lease, and those whose lease is in use.
+    fn queues_to_lock(&self) -> Share {
+        let leases = self.shared.leases.lock();
+        let mut queues = self.share.clone();
+        queues.retain(|partition, _| !leases.contains_key(partition));
+        let in_use = leases.values().filter(|lease| lease.stage() != Stage::Released && lease.is_valid());
+        queues.extend(in_use.map(|lease| (lease.partition, lease.queue.clone())));
+        queues
+    }
+
+    async fn lock(&self, name: &str) -> Result<(), EngineError> {
+        let broker = self.shared.cluster.broker(name).await?;
+        let mut wanted = self.queues_to_lock();
+        wanted.retain(|_, it| it.queue.broker == name);
+        let (queues, requested_at) = (wanted.values().cloned().collect::<Vec<_>>(), Instant::now());
+        let locked = broker.group(&self.shared.group).lock(&self.shared.member_id, &queues).await?;
+        let mut leases = self.shared.leases.lock();
+        for (partition, queue) in wanted {
+            let is_locked = locked.contains(&queue);
+            match leases.get(&partition) {
+                Some(lease) => lease.renew(is_locked.then_some(requested_at)),
+                None if is_locked => {
+                    leases.insert(
+                        partition,
+                        Arc::new(Lease::new(partition, queue, broker.clone(), requested_at)),
+                    );
+                }
+                None => {}
+            }
+        }
+        self.shared.signal.notify();
+        Ok(())
+    }
+
+    fn holds_share(&mut self) -> bool {
+        let leases = self.shared.leases.lock();
+        let missing = self.share.keys().filter(|it| leases.get(it).is_none_or(|lease| !lease.is_valid()));
+        let partitions: Vec<_> = missing.collect();
+        self.waiting_since =
+            (!partitions.is_empty()).then(|| self.waiting_since.unwrap_or_else(Instant::now));
+        if self.waiting_since.take_if(|since| since.elapsed() >= SLOW_HANDOVER).is_some() {
+            info!(
+                group = self.shared.group,
+                ?partitions,
+                "waiting for locks; those of a crashed member expire after 60 s"
+            );
+        }
+        partitions.is_empty()
+    }
+
+    /// Unlocks first, so that the members that the broker notifies can take over at once.
+    async fn leave(self) {
+        let Shared { cluster, group, member_id, .. } = &*self.shared;
+        let leases = std::mem::take(&mut *self.shared.leases.lock());
+        for lease in leases.values() {
+            lease.renew(None);
+        }
+        join_all(leases.values().map(|lease| step(self.end_lease(lease)))).await;
+        let brokers = self.heartbeats.into_inner().into_keys();
+        join_all(brokers.map(|name| {
+            step(async move { cluster.broker(&name).await?.group(group).leave(member_id).await })
+        }))
+        .await;
+    }
+}

@@ -1,0 +1,115 @@
+//! Numbers a topic's queues as partitions.
+//!
+//! A route lists only the brokers that are up, and a broker's queues can be added later, so neither gives stable numbers.
+//! The layout does: it grows at its end, and is stored in the name servers' key-value store.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    connection::Connection,
+    error::failure,
+    protocol::{
+        code::{request, response},
+        frame::Request,
+    },
+};
+use crate::engine::{EngineError, FailureKind};
+
+const NAMESPACE: &str = "ZMS_PARTITIONS";
+/// Bounds the memory that a response can claim.
+pub(super) const MAX_QUEUES: i32 = 100_000;
+
+/// One queue of a topic. Queues sort as in the Java client.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) struct Queue {
+    #[serde(rename = "brokerName")]
+    pub(super) broker: String,
+    #[serde(rename = "queueId")]
+    pub(super) id: i32,
+}
+
+/// A stored format: later versions may only add fields.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Layout {
+    /// If name servers differ, the highest revision applies.
+    pub(super) revision: u64,
+    /// The queues in the order of their partitions, as a broker, a first id and an end id.
+    queues: Vec<(String, i32, i32)>,
+    /// The last known number of writable queues of each broker, so that keys keep their queue while a broker is down.
+    pub(super) writable: BTreeMap<String, i32>,
+}
+
+impl Layout {
+    pub(super) fn queues(&self) -> Vec<Queue> {
+        let all =
+            self.queues.iter().flat_map(|(broker, first, end)| (*first..*end).map(move |id| (broker, id)));
+        all.take(MAX_QUEUES as usize).map(|(broker, id)| Queue { broker: broker.clone(), id }).collect()
+    }
+
+    /// Returns the number of queues of each broker.
+    pub(super) fn counts(&self) -> BTreeMap<String, i32> {
+        self.queues.iter().map(|(broker, _, end)| (broker.clone(), *end)).collect()
+    }
+
+    /// Sets a broker's number of queues. Removing queues renumbers the partitions after them.
+    pub(super) fn resize(&mut self, broker: &str, count: i32) {
+        for (_, _, end) in self.queues.iter_mut().filter(|run| run.0 == broker) {
+            *end = count.min(*end);
+        }
+        self.queues.retain(|(_, first, end)| first < end);
+        let known = self.queues.iter().rfind(|run| run.0 == broker).map_or(0, |run| run.2);
+        if known < count {
+            self.queues.push((broker.to_owned(), known, count));
+        }
+        if count == 0 {
+            self.writable.remove(broker);
+        }
+    }
+
+    /// Returns the default if the name server has no layout for the topic.
+    pub(super) async fn read(name_server: &Connection, topic: &str) -> Result<Self, EngineError> {
+        let request = Request::new(request::GET_VALUE).field("namespace", NAMESPACE).field("key", topic);
+        let response = name_server.request(request).await?;
+        if response.code == response::NOT_FOUND {
+            return Ok(Self::default());
+        }
+        serde_json::from_str(&name_server.successful(response)?.field::<String>("value")?).map_err(|_| {
+            let reason = format!(
+                "name server {} has an invalid value for {topic} in {NAMESPACE}",
+                name_server.address
+            );
+            failure(FailureKind::Unsuited, reason)
+        })
+    }
+
+    pub(super) async fn write(&self, name_server: &Connection, topic: &str) -> Result<(), EngineError> {
+        let value = serde_json::to_string(self).expect("strings and numbers serialize");
+        let request = Request::new(request::PUT_VALUE).field("namespace", NAMESPACE).field("key", topic);
+        name_server.call(request.field("value", value)).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn names(layout: &Layout) -> Vec<String> {
+        layout.queues().into_iter().map(|Queue { broker, id }| format!("{broker}{id}")).collect()
+    }
+
+    #[test]
+    fn added_queues_leave_the_other_partitions_their_numbers() {
+        let mut layout = Layout::default();
+        for (broker, count) in [("b", 2), ("c", 1), ("a", 1), ("b", 3), ("c", 1)] {
+            layout.resize(broker, count);
+        }
+        assert_eq!(names(&layout), ["b0", "b1", "c0", "a0", "b2"]);
+        let stored = r#"{"revision":0,"queues":[["b",0,2],["c",0,1],["a",0,1],["b",2,3]],"writable":{}}"#;
+        assert_eq!(serde_json::to_string(&layout).unwrap(), stored);
+        layout.resize("b", 1);
+        layout.resize("c", 0);
+        assert_eq!(names(&layout), ["b0", "a0"]);
+    }
+}

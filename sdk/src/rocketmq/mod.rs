@@ -1,0 +1,85 @@
+//! The `RocketMQ` engine, for brokers from version 4.1 on. Needs the feature `rocketmq`.
+//!
+//! It has its own client for the remoting protocol. The published crates need a 5.x proxy, lack queue locks or require a newer
+//! Rust, and a full client would hide the ordering, retries and rebalances that the SDK must control.
+//!
+//! A partition is one queue of one broker. `sasl.username` and `sasl.password` are the access key and its secret. Properties
+//! without an equivalent are ignored, except a `security.protocol` that requires TLS.
+
+mod admin;
+mod assignor;
+mod broker;
+mod cluster;
+mod config;
+mod connection;
+mod consumer;
+mod error;
+mod group;
+mod io_thread;
+mod layout;
+mod names;
+mod producer;
+mod protocol;
+mod route;
+
+use std::{sync::Arc, time::Duration};
+
+use zms_core::metadata::ClusterSpec;
+
+use self::{admin::RocketMqAdmin, consumer::RocketMqConsumer, producer::RocketMqProducer};
+use crate::engine::{
+    AssignmentListener, Capabilities, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError,
+    OpenError, Partitioner, ProducerClient, ProducerSpec,
+    migration::{MigrationClient, MigrationEngine},
+};
+
+const CAPABILITIES: Capabilities =
+    Capabilities { delay_levels: true, topic_settings: false, stable_cluster_id: false };
+
+/// The engine for `RocketMQ` clusters. [`Engines::default`](crate::spi::Engines) includes it.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct RocketMqEngine;
+
+impl RocketMqEngine {
+    /// Creates the engine.
+    pub fn new() -> Self {
+        Self
+    }
+}
+
+impl Engine for RocketMqEngine {
+    fn open_producer(&self, spec: &ProducerSpec) -> Result<Arc<dyn ProducerClient>, OpenError> {
+        Ok(Arc::new(RocketMqProducer::open(spec, None)?))
+    }
+
+    fn open_producer_with_partitioner(
+        &self,
+        spec: &ProducerSpec,
+        partitioner: Partitioner,
+    ) -> Result<Arc<dyn ProducerClient>, OpenError> {
+        Ok(Arc::new(RocketMqProducer::open(spec, Some(partitioner))?))
+    }
+
+    fn open_consumer(
+        &self,
+        spec: &ConsumerSpec,
+        listener: Arc<dyn AssignmentListener>,
+    ) -> Result<Box<dyn ConsumerClient>, OpenError> {
+        Ok(Box::new(RocketMqConsumer::open(spec, listener)?))
+    }
+
+    fn probe_consumer(&self, spec: &ConsumerSpec, timeout: Duration) -> Result<(), EngineError> {
+        consumer::probe(spec, timeout)
+    }
+
+    fn open_admin(&self, cluster: &ClusterSpec) -> Result<Arc<dyn ClusterAdmin>, OpenError> {
+        Ok(Arc::new(RocketMqAdmin::open(cluster)?))
+    }
+}
+
+impl MigrationEngine for RocketMqEngine {
+    fn open_for_moves(&self, cluster: &ClusterSpec) -> Result<Arc<dyn MigrationClient>, OpenError> {
+        Ok(Arc::new(RocketMqAdmin::open(cluster)?))
+    }
+}

@@ -1,0 +1,166 @@
+//! The producer client. Callers put blocks into an inbox, and one task on the client's own thread batches and sends them.
+//!
+//! Brokers reorder pipelined requests, so each queue has at most one in flight. They do not deduplicate either, so a request
+//! without a response is not repeated: its records have an unknown outcome.
+
+mod batch;
+mod inbox;
+mod queue;
+mod sender;
+mod topic;
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use zms_core::metadata::name::TopicName;
+
+use self::{batch::Limits, inbox::Inbox, sender::Sender};
+use super::{
+    CAPABILITIES, cluster::Cluster, config::Settings, error::failure, io_thread::IoThread, names,
+    route::Route,
+};
+use crate::{
+    engine::{
+        BlockRecords, Capabilities, Completion, EngineError, FailureKind, OpenError, Partitioner,
+        ProducerClient, ProducerSpec, RecordBlock, Refused, StagedBlock, Ticket, TopicInfo,
+        ticket_block::TicketBlock,
+    },
+    message::Message,
+};
+
+/// The flush timeout of a producer that is dropped without `close`.
+const DROP_GRACE: Duration = Duration::from_secs(5);
+
+pub(super) struct RocketMqProducer {
+    cluster: Arc<Cluster>,
+    inbox: Arc<Inbox>,
+    limits: Limits,
+    io: Arc<IoThread>,
+}
+
+impl RocketMqProducer {
+    pub(super) fn open(spec: &ProducerSpec, partitioner: Option<Partitioner>) -> Result<Self, OpenError> {
+        let settings = Settings::new(&spec.cluster, &spec.properties);
+        let (cluster, limits) = (Arc::new(Cluster::new(&settings)?), Limits::read(&settings)?);
+        let io = IoThread::start("zms-producer")
+            .map_err(|error| settings.invalid(&format!("cannot start the producer's thread: {error}")))?;
+        let inbox = Arc::new(Inbox::default());
+        let sender = Sender::new(Arc::clone(&cluster), Arc::clone(&inbox), limits, partitioner);
+        // The thread outlives a dropped producer until its records are reported.
+        let thread = Arc::clone(&io);
+        io.spawn(async move {
+            sender.run().await;
+            drop(thread);
+        });
+        Ok(Self { cluster, inbox, limits, io })
+    }
+
+    fn route(&self, topic: &TopicName, timeout: Duration) -> Result<Route, EngineError> {
+        self.io.wait(timeout, self.cluster.existing_route(&names::topic(topic.as_str())?))
+    }
+}
+
+impl ProducerClient for RocketMqProducer {
+    fn capabilities(&self) -> Capabilities {
+        CAPABILITIES
+    }
+
+    fn produce(&self, topic: &TopicName, message: Message, ticket: Ticket) -> Result<(), Refused> {
+        TicketBlock::produce(self, topic, message, ticket)
+    }
+
+    fn produce_block(&self, topic: &TopicName, block: &Arc<dyn RecordBlock>) -> Vec<(usize, EngineError)> {
+        // Packed records are small and valid.
+        if let BlockRecords::One(message) = block.records()
+            && let Err(error) = self.limits.validate(message)
+        {
+            return vec![(0, error)];
+        }
+        if self.inbox.push(topic, block) {
+            return Vec::new();
+        }
+        (0..block.records().len()).map(|index| (index, closed())).collect()
+    }
+
+    fn takes_blocks(&self) -> bool {
+        true
+    }
+
+    fn stage(&self, block: Arc<dyn StagedBlock>) -> bool {
+        self.inbox.staging.add(block)
+    }
+
+    fn recall(&self, wanted: &dyn Fn(&dyn Completion) -> bool) -> Vec<(Message, Ticket)> {
+        self.inbox.blocks().iter().filter_map(|block| TicketBlock::take(&**block, wanted)).collect()
+    }
+
+    fn recall_blocks(&self, wanted: &dyn Fn(&dyn RecordBlock) -> bool) -> Vec<(Arc<dyn RecordBlock>, usize)> {
+        let blocks = self.inbox.blocks().into_iter().filter(|block| wanted(&**block));
+        blocks.flat_map(|block| (0..block.records().len()).map(move |index| (block.clone(), index))).collect()
+    }
+
+    fn warm(&self, topic: &TopicName, timeout: Duration) -> Result<TopicInfo, EngineError> {
+        self.route(topic, timeout).map(|route| route.info())
+    }
+
+    fn meet(&self, topic: &TopicName, timeout: Duration) {
+        let Ok(route) = self.route(topic, timeout) else { return };
+        let brokers = join_all(route.live.keys().map(|name| self.cluster.broker(name)));
+        let _ = self.io.wait(timeout, async { Ok(brokers.await) });
+    }
+
+    /// Brokers check a key's permission for a topic only when it sends, so this checks that they accept the key at all.
+    fn check_write_access(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
+        let (route, name) = (self.route(topic, timeout)?, names::topic(topic.as_str())?);
+        if route.writable().is_empty() {
+            return Err(read_only(topic));
+        }
+        self.io.wait(timeout, async {
+            for broker in route.live.keys() {
+                self.cluster.broker(broker).await?.log_range(&name, 0).await?;
+            }
+            Ok(())
+        })
+    }
+
+    fn outstanding(&self) -> usize {
+        self.inbox.outstanding()
+    }
+
+    fn hurry(&self, timeout: Duration) {
+        self.inbox.flush(timeout);
+    }
+
+    fn fatal(&self) -> Option<EngineError> {
+        self.inbox.has_crashed().then(|| failure(FailureKind::Fatal, "the producer's task has panicked"))
+    }
+
+    fn close(&self, timeout: Duration) -> usize {
+        self.inbox.begin_close(timeout);
+        // A completion may call this on the client's thread, which must not wait for itself.
+        if self.io.is_current() { self.outstanding() } else { self.inbox.await_close() }
+    }
+}
+
+impl Drop for RocketMqProducer {
+    fn drop(&mut self) {
+        self.inbox.begin_close(DROP_GRACE);
+    }
+}
+
+impl fmt::Debug for RocketMqProducer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RocketMqProducer")
+            .field("cluster", &self.cluster.name)
+            .field("outstanding", &self.outstanding())
+            .finish_non_exhaustive()
+    }
+}
+
+fn closed() -> EngineError {
+    failure(FailureKind::Purged, "the producer is closed")
+}
+
+fn read_only(topic: &TopicName) -> EngineError {
+    failure(FailureKind::Rejected, format!("topic {topic} has no writable queue"))
+}

@@ -1,0 +1,147 @@
+//! Records as a pull returns them, and as a batch sends them.
+
+use std::{
+    borrow::Cow,
+    io::{Read, Write},
+};
+
+use bytes::BufMut;
+use flate2::{Compression, read::ZlibDecoder, write::ZlibEncoder};
+
+use super::{Malformed, Reader};
+
+/// The largest body after decompression.
+pub(crate) const MAX_INFLATED: usize = 32 << 20;
+
+/// The flag of a compressed body. Without further flags the codec is zlib.
+pub(crate) const COMPRESSED: i32 = 1;
+const BORN_HOST_V6: i32 = 1 << 4;
+const STORE_HOST_V6: i32 = 1 << 5;
+const INNER_BATCH: i32 = 1 << 7;
+
+/// The magic numbers of records with a topic length of one and of two bytes.
+const MAGIC_V1: [u8; 4] = [0xda, 0xa3, 0x20, 0xa7];
+const MAGIC_V2: [u8; 4] = [0xda, 0xa3, 0x20, 0xab];
+
+/// One record of a pull response.
+#[derive(Debug)]
+pub(crate) struct StoredRecord<'a> {
+    pub(crate) offset: i64,
+    /// The producer's time.
+    pub(crate) born_ms: i64,
+    /// The broker's time.
+    pub(crate) stored_ms: i64,
+    pub(crate) properties: &'a [u8],
+    flags: i32,
+    body: &'a [u8],
+}
+
+impl<'a> StoredRecord<'a> {
+    /// Parses the first record of `data`, and returns it with the remaining data.
+    pub(crate) fn parse(data: &'a [u8]) -> Result<(Self, &'a [u8]), Malformed> {
+        let mut all = Reader(data);
+        let length = usize::try_from(all.i32()?).unwrap_or(0).saturating_sub(4);
+        let mut reader = Reader(all.bytes(length)?);
+        let magic = reader.array()?;
+        let _checksum_queue_and_flag = reader.bytes(12)?;
+        let (offset, _log_position, flags) = (reader.i64()?, reader.i64()?, reader.i32()?);
+        let host = |flag| if flags & flag == 0 { 8 } else { 20 };
+        let (born_ms, _) = (reader.i64()?, reader.bytes(host(BORN_HOST_V6))?);
+        let (stored_ms, _) = (reader.i64()?, reader.bytes(host(STORE_HOST_V6))?);
+        let _attempts_and_transaction = reader.bytes(12)?;
+        let body = reader.prefixed::<4>()?;
+        let _topic = match magic {
+            MAGIC_V1 => reader.prefixed::<1>()?,
+            MAGIC_V2 => reader.prefixed::<2>()?,
+            _ => return Err(Malformed(format!("unknown record format {magic:02x?}"))),
+        };
+        if !(0..i64::MAX).contains(&offset) {
+            return Err(Malformed(format!("invalid offset {offset}")));
+        }
+        let properties = reader.prefixed::<2>()?;
+        Ok((Self { offset, born_ms, stored_ms, properties, flags, body }, all.0))
+    }
+
+    /// Returns the body, decompressed.
+    pub(crate) fn body(&self) -> Result<Cow<'a, [u8]>, Malformed> {
+        if self.flags & INNER_BATCH != 0 {
+            return Err(Malformed("topics of type BatchCQ are not supported".to_owned()));
+        }
+        if self.flags & COMPRESSED == 0 {
+            return Ok(Cow::Borrowed(self.body));
+        }
+        let inflated = match self.flags >> 8 & 0b111 {
+            0 | 3 => inflate(ZlibDecoder::new(self.body)),
+            1 => inflate(lz4_flex::frame::FrameDecoder::new(self.body)),
+            2 => ruzstd::decoding::StreamingDecoder::new(self.body).map_err(undecodable).and_then(inflate),
+            codec => Err(Malformed(format!("unknown compression codec {codec}"))),
+        };
+        inflated.map(Cow::Owned)
+    }
+}
+
+fn inflate(decoder: impl Read) -> Result<Vec<u8>, Malformed> {
+    let mut body = Vec::new();
+    decoder.take(MAX_INFLATED as u64 + 1).read_to_end(&mut body).map_err(undecodable)?;
+    if body.len() > MAX_INFLATED {
+        return Err(Malformed(format!("the body exceeds {MAX_INFLATED} bytes after decompression")));
+    }
+    Ok(body)
+}
+
+fn undecodable(error: impl std::fmt::Display) -> Malformed {
+    Malformed(format!("the body cannot be decompressed: {error}"))
+}
+
+/// Compresses a body with zlib, the only codec that every client reads.
+pub(crate) fn compress(body: &[u8]) -> Vec<u8> {
+    let mut encoder = ZlibEncoder::new(Vec::new(), Compression::new(5));
+    encoder.write_all(body).and_then(|()| encoder.finish()).expect("writing to memory succeeds")
+}
+
+/// Appends a record to the body of a batch. The caller limits both parts to the range of their length fields.
+#[expect(clippy::cast_possible_truncation, reason = "see above")]
+pub(crate) fn append_to_batch(batch: &mut Vec<u8>, body: &[u8], properties: &str) {
+    batch.put_u32((22 + body.len() + properties.len()) as u32);
+    // The broker fills in the magic number and the checksum. The application's flag is unused.
+    batch.put_bytes(0, 12);
+    batch.put_u32(body.len() as u32);
+    batch.put_slice(body);
+    batch.put_u16(properties.len() as u16);
+    batch.put_slice(properties.as_bytes());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn record(flags: i32, body: &[u8]) -> StoredRecord<'_> {
+        StoredRecord { offset: 0, born_ms: 0, stored_ms: 0, properties: &[], flags, body }
+    }
+
+    #[test]
+    fn every_codec_is_read() {
+        let text = b"a body, a body, a body, a body";
+        let mut lz4 = lz4_flex::frame::FrameEncoder::new(Vec::new());
+        lz4.write_all(text).unwrap();
+        let zstd = ruzstd::encoding::compress_to_vec(&text[..], ruzstd::encoding::CompressionLevel::Fastest);
+        for (codec, body) in [(0, compress(text)), (3, compress(text)), (1, lz4.finish().unwrap()), (2, zstd)]
+        {
+            assert_eq!(&*record(COMPRESSED | codec << 8, &body).body().unwrap(), text);
+            assert!(record(COMPRESSED | codec << 8, b"not compressed").body().is_err());
+        }
+    }
+
+    #[test]
+    fn decompression_is_bounded() {
+        assert_eq!(inflate(std::io::repeat(0).take(MAX_INFLATED as u64)).unwrap().len(), MAX_INFLATED);
+        assert!(inflate(std::io::repeat(0)).unwrap_err().0.contains("exceeds"));
+    }
+
+    #[test]
+    fn a_length_that_covers_nothing_is_an_error() {
+        for length in [i32::MIN, -1, 0, 4, i32::MAX] {
+            assert!(StoredRecord::parse(&[&length.to_be_bytes()[..], &[0; 200]].concat()).is_err());
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Brokers, name servers and members that are killed.
+
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
+
+use futures_util::future::join_all;
+use rustix::process::Signal;
+use zms_integration_tests::{
+    services::RocketMqCluster,
+    wait::{TIMEOUT, await_that, eventually},
+};
+use zms_sdk::{Message, producer::SendOutcome};
+
+use crate::{
+    site::{Handled, Site, numbered, on_each_version, shared},
+    support::Background,
+};
+
+#[test]
+fn nothing_acknowledged_is_lost_when_a_broker_or_the_name_server_is_killed() {
+    on_each_version(|version| {
+        let cluster = RocketMqCluster::builder(version).brokers(2).start().unwrap();
+        let (site, handled, is_over) = (Site::on(&cluster), Handled::default(), AtomicBool::new(false));
+        site.serve(async |zms| {
+            let _subscription = handled.by(zms.subscribe(&site.name)).await;
+            let key_partitions: Vec<_> = site.send(zms, 0..16).await.iter().map(|it| it.partition).collect();
+            let traffic = async {
+                let (mut acknowledged, mut next) = (BTreeSet::new(), 16);
+                while !is_over.load(Relaxed) {
+                    let numbers = next..next + 64;
+                    next = numbers.end;
+                    let sent = zms.send_batch(&site.name, numbers.clone().map(numbered).collect()).await;
+                    for (number, result) in numbers.zip(sent) {
+                        if let Ok(receipt) = result {
+                            assert_eq!(
+                                receipt.partition,
+                                key_partitions[number % 16],
+                                "a key waits for its broker"
+                            );
+                            acknowledged.insert(number);
+                        }
+                    }
+                }
+                acknowledged
+            };
+            let progress = async || handled.at_least(handled.all().len() + 200).await;
+            let faults = async {
+                progress().await;
+                cluster.brokers()[0].kill();
+                let info = || site.admin.topic(&site.topic(), TIMEOUT).unwrap().unwrap();
+                eventually("the name server drops the broker", || info().leaderless == [0, 1, 2]).await;
+                assert_eq!(info().partitions, 6);
+                let keyless = join_all((0..50).map(|_| zms.send(&site.name, Message::new("0")))).await;
+                for result in keyless {
+                    assert!(
+                        result
+                            .as_ref()
+                            .map_or_else(|it| it.outcome() != SendOutcome::NotSent, |it| it.partition >= 3),
+                        "{result:?}"
+                    );
+                }
+                tokio::task::block_in_place(|| cluster.brokers()[0].restart().unwrap());
+                progress().await;
+                cluster.name_server().kill();
+                progress().await;
+                tokio::task::block_in_place(|| cluster.name_server().restart().unwrap());
+                progress().await;
+                is_over.store(true, Relaxed);
+            };
+            let (acknowledged, ()) = tokio::join!(traffic, faults);
+            let is_complete = || acknowledged.is_subset(&handled.numbers().into_iter().collect());
+            eventually("every acknowledged message is handled", is_complete).await;
+        });
+    });
+}
+
+#[test]
+fn a_killed_members_queues_are_taken_over_when_its_locks_expire() {
+    on_each_version(|version| {
+        let (site, handled) = (Site::on(shared(version)), Handled::default());
+        let mut member = Background(Some(site.operator.spawn(&["consume", &site.name])));
+        await_that("the member starts", || {
+            site.admin.committed(&site.group(), &site.topic(), TIMEOUT).unwrap().len() == 6
+        });
+        // It cannot commit these, so all of them must be handled by its successor.
+        member.signal(Signal::STOP);
+        site.serve(async |zms| {
+            site.send(zms, 0..500).await;
+            member.signal(Signal::KILL);
+            let _subscription = handled.by(zms.subscribe(&site.name)).await;
+            handled.at_least(500).await;
+        });
+        handled.assert_once(0..500);
+        handled.assert_ordered();
+    });
+}

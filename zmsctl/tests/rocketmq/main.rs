@@ -1,0 +1,15 @@
+//! Runs the SDK and `zmsctl` against real `RocketMQ` servers.
+//!
+//! Every test begins with [`site::prepare`], which restarts this program in a loopback-only network namespace.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod commands;
+mod conformance;
+mod faults;
+mod java;
+mod migration;
+mod site;
+#[allow(dead_code, unused_imports, reason = "shared with the tests on Kafka")]
+#[path = "../commands/support/mod.rs"]
+mod support;

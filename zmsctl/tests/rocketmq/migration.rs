@@ -1,0 +1,158 @@
+//! Migrations between `RocketMQ` clusters, and between the engines.
+
+use std::{sync::Arc, time::Duration};
+
+use serde_json::{Value, json};
+use zms_integration_tests::{
+    services::{RocketMqCluster, RocketMqVersion, Shared},
+    wait::{TIMEOUT, await_that, eventually},
+};
+use zms_sdk::{
+    TopicName,
+    migration::{CoordinatorConfig, MigrationOptions, MigrationOutcome, Migrator, Risk},
+};
+
+use crate::{
+    site::{Handled, Site, admin_of, numbered, prepare, shared},
+    support::{Background, Operator, block_on, check, end},
+};
+
+/// Migrates without the cooldown that `zmsctl` keeps between two migrations.
+fn migrate(operator: &Operator, topic: &TopicName, to: &str) {
+    let (lag, zero) = (Duration::from_secs(1), Duration::ZERO);
+    let settings = CoordinatorConfig { lag, linger: zero, rest: zero, ..CoordinatorConfig::default() };
+    let options = MigrationOptions::to(to.parse().unwrap()).accept(Risk::SmallerMessageLimit);
+    let migrator = Migrator::with(Arc::new(operator.connect()), settings);
+    let report =
+        block_on(async { tokio::time::timeout(TIMEOUT * 2, migrator.start(topic, options).end()).await });
+    assert_eq!(
+        report.expect("the migration ends").unwrap().ending,
+        MigrationOutcome::Moved(to.parse().unwrap())
+    );
+}
+
+fn add_rocketmq(operator: &Operator, name: &str, cluster: &RocketMqCluster) {
+    operator.done(&["cluster", "add", name, "--broker", "rocketmq", "--bootstrap", &cluster.bootstrap()]);
+}
+
+/// Sends to the first queue as a client does that ignores both the registry and the topic's permission.
+fn send_directly(cluster: &RocketMqCluster, topic: &str, number: usize) -> Value {
+    const SEND: i32 = 310;
+    let fields =
+        json!({ "a": "stray", "b": topic, "c": topic, "d": "1", "e": "0", "f": "0", "g": "1", "h": "0" });
+    cluster.brokers()[0].request(SEND, &fields, number.to_string().as_bytes()).unwrap().0
+}
+
+#[test]
+fn a_topic_goes_from_kafka_to_rocketmq_and_back_under_load() {
+    if !prepare() {
+        return;
+    }
+    for version in RocketMqVersion::tested() {
+        let operator = Operator::with_clusters();
+        add_rocketmq(&operator, "r", shared(version));
+        let name = operator.topic_and_group("6");
+        let topic = TopicName::new(&name).unwrap();
+        let line = format!("verify --topic {name} --group {name} --rate 2000 --count 100000000 -o json");
+        let verify = Background(Some(operator.spawn(&line.split(' ').collect::<Vec<_>>())));
+        let await_traffic = |cluster: &str| {
+            let admin = admin_of(&operator, cluster);
+            let handled = || {
+                admin
+                    .committed(&name.parse().unwrap(), &topic, TIMEOUT)
+                    .unwrap()
+                    .iter()
+                    .map(|it| it.offset)
+                    .sum::<i64>()
+            };
+            let before = handled();
+            await_that("messages are handled", || handled() > before + 2000);
+        };
+        await_traffic("a");
+        for cluster in ["r", "a"] {
+            migrate(&operator, &topic, cluster);
+            await_traffic(cluster);
+        }
+        let report = verify.stop().json();
+        for field in ["lost", "handledAgain", "storedTwice", "reordered", "notSent", "unknown"] {
+            assert_eq!(report[field], 0, "{version}: {report}");
+        }
+        assert_eq!(report["clusters"], json!(["a", "r"]), "{report}");
+    }
+}
+
+#[test]
+fn stray_and_delayed_messages_are_consumed_before_the_source_is_sealed() {
+    if !prepare() {
+        return;
+    }
+    let versions = RocketMqVersion::tested();
+    for (index, version) in versions.iter().enumerate().filter(|_| versions.len() > 1) {
+        let (source, target) = (shared(*version), shared(versions[(index + 1) % versions.len()]));
+        let (site, handled) = (Site::on(source), Handled::default());
+        add_rocketmq(&site.operator, "s", target);
+        site.serve(async |zms| {
+            let _subscription = handled.by(zms.subscribe(&site.name)).await;
+            site.send(zms, 0..100).await;
+            zms.send(&site.name, numbered(100).delay_level(3)).await.unwrap();
+            let line = format!(
+                "topic migrate {} --to s --replica-lag 1s --linger 0s --accept-smaller-message-limit",
+                site.name
+            );
+            let migration = site.operator.spawn(&line.split(' ').collect::<Vec<_>>());
+            let is_read_only = || {
+                let route = source.name_server().request(105, &json!({ "topic": site.name }), &[]).unwrap().1;
+                route.contains("\"perm\":4")
+            };
+            eventually("the source is read-only", is_read_only).await;
+            // Either the brokers reject it, or the group handles it.
+            let is_stored = send_directly(source, &site.name, 101)["code"] == 0;
+            tokio::task::block_in_place(|| end(migration).expect(0));
+            handled.assert_once(0..101 + usize::from(is_stored));
+            assert_ne!(send_directly(source, &site.name, 0)["code"], 0, "the source is sealed");
+
+            assert_eq!(site.send(zms, 200..300).await[0].cluster.as_str(), "s");
+            tokio::task::block_in_place(|| migrate(&site.operator, &site.topic(), "r"));
+            assert_eq!(site.send(zms, 300..400).await[0].cluster.as_str(), "r");
+            handled.at_least(301 + usize::from(is_stored)).await;
+            handled.assert_once((0..101 + usize::from(is_stored)).chain(200..400));
+        });
+    }
+}
+
+#[test]
+fn preflight_blocks_what_cannot_be_safe() {
+    if !prepare() {
+        return;
+    }
+    let cluster = shared(RocketMqVersion::tested()[0]);
+    let site = Site::on(cluster);
+    let (operator, name) = (&site.operator, &site.name);
+    operator.done(&["cluster", "add", "a", "--bootstrap", &Shared::get().a().bootstrap()]);
+    add_rocketmq(operator, "twin", cluster);
+    let blocks = |arguments: &str, words: &str| {
+        let plan = operator.run_line(&format!("topic migrate {arguments} --plan -o json"));
+        assert_ne!(plan.code, 0, "{plan:?}");
+        check(&plan.json(), "block", words);
+    };
+    operator.run_line(&format!("topic migrate {name} --to a --plan")).expect(0);
+    blocks(&format!("{name} --to a --mode strict"), "only together with reads");
+    blocks(&format!("{name} --to a --fence acl"), "cannot fence r");
+    blocks(&format!("{name} --to a --copy-history"), "cannot copy");
+    blocks(&format!("{name} --to twin"), "the same cluster");
+    operator.create_nodes(&[(&format!("/zms/topic/{name}/10.0.0.7||app||1.0||2024-05-01 12:00:00||1"), "")]);
+    blocks(&format!("{name} --to a --legacy"), "cannot change to another kind of broker");
+
+    let (compacted, long) = (Shared::unique("compacted"), Shared::unique("long"));
+    for (topic, setting) in [(&compacted, "cleanup.policy=compact"), (&long, "retention.ms=-1")] {
+        operator
+            .run_line(&format!(
+                "topic create {topic} --cluster a --partitions 1 --config {setting} --register"
+            ))
+            .expect(0);
+    }
+    blocks(&format!("{compacted} --to r --accept-cleanup-policy --accept-history-loss"), "is compacted");
+    blocks(&format!("{long} --to r"), "removes records sooner");
+    operator.done(&["group", "add", "a group", "--topic", &long]);
+    blocks(&format!("{long} --to r"), "does not accept the group name");
+}

@@ -1,0 +1,192 @@
+//! A registry with one cluster, and a service's view of it.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+    thread,
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use zms_integration_tests::{
+    services::{RocketMqCluster, RocketMqVersion, Shared, confine_to_loopback, require_services_and_jdk},
+    wait::{TIMEOUT, eventually},
+};
+use zms_sdk::{
+    ClusterName, Delivery, GroupName, Message, Receipt, Subscriber, Subscription, TopicName, Zms,
+    admin::Admin,
+    spi::{ClusterAdmin, Engine, Engines},
+};
+
+use crate::support::{Operator, block_on};
+
+/// Returns `false` if the test must be skipped.
+pub(crate) fn prepare() -> bool {
+    let can_run = require_services_and_jdk();
+    if can_run {
+        confine_to_loopback(&RocketMqVersion::tested());
+    }
+    can_run
+}
+
+/// Returns the cluster that the tests share. That of 4.1 has two brokers with ZMS's size limit.
+pub(crate) fn shared(version: RocketMqVersion) -> &'static RocketMqCluster {
+    static CLUSTERS: [OnceLock<RocketMqCluster>; 3] = [const { OnceLock::new() }; 3];
+    CLUSTERS[version as usize].get_or_init(|| {
+        match version {
+            RocketMqVersion::V4_1 => {
+                RocketMqCluster::builder(version).brokers(2).setting("maxMessageSize", "65536").start()
+            }
+            _ => RocketMqCluster::builder(version).start(),
+        }
+        .unwrap()
+    })
+}
+
+/// Runs `test` for each tested version, in parallel.
+pub(crate) fn on_each_version(test: impl Fn(RocketMqVersion) + Sync) {
+    if !prepare() {
+        return;
+    }
+    thread::scope(|scope| {
+        for version in RocketMqVersion::tested() {
+            let test = &test;
+            thread::Builder::new()
+                .name(format!("RocketMQ {version}"))
+                .spawn_scoped(scope, move || test(version))
+                .unwrap();
+        }
+    });
+}
+
+/// Runs `test` on Kafka, and then on each tested version of `RocketMQ`.
+pub(crate) fn on_each_engine(test: impl Fn(&Site) + Sync) {
+    if prepare() {
+        test(&Site::new("kafka", &Shared::get().a().bootstrap()));
+        on_each_version(|version| test(&Site::on(shared(version))));
+    }
+}
+
+/// A registry with the cluster `r`, a topic of six partitions, and a group of the same name.
+pub(crate) struct Site {
+    pub(crate) operator: Operator,
+    pub(crate) name: String,
+    pub(crate) admin: Arc<dyn ClusterAdmin>,
+}
+
+impl Site {
+    pub(crate) fn on(cluster: &RocketMqCluster) -> Self {
+        Self::new("rocketmq", &cluster.bootstrap())
+    }
+
+    fn new(broker: &str, bootstrap: &str) -> Self {
+        let (operator, name) = (Operator::new(), Shared::unique("orders"));
+        operator.done(&["cluster", "add", "r", "--broker", broker, "--bootstrap", bootstrap]);
+        let site = Self { admin: admin_of(&operator, "r"), operator, name };
+        site.create(&site.name, 6);
+        site.operator.done(&["group", "add", &site.name, "--topic", &site.name]);
+        site
+    }
+
+    pub(crate) fn create(&self, topic: &str, partitions: u32) {
+        let line =
+            format!("topic create {topic} --cluster r --partitions {partitions} --register --wait 60s");
+        self.operator.run_line(&line).expect(0);
+    }
+
+    pub(crate) fn topic(&self) -> TopicName {
+        TopicName::new(&self.name).unwrap()
+    }
+
+    pub(crate) fn group(&self) -> GroupName {
+        GroupName::new(&self.name).unwrap()
+    }
+
+    /// Runs `service` with a handle, and closes that.
+    pub(crate) fn serve<T>(&self, service: impl AsyncFnOnce(&Zms) -> T) -> T {
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let builder =
+                Zms::builder().zookeeper(&self.operator.registry).without_snapshot().resolve_timeout(TIMEOUT);
+            let zms = builder.connect().await.unwrap();
+            let result = service(&zms).await;
+            zms.close(TIMEOUT).await.unwrap();
+            result
+        })
+    }
+
+    /// Sends these numbers with the tag `paid` on 16 keys, and expects each to be acknowledged.
+    pub(crate) async fn send(&self, zms: &Zms, numbers: std::ops::Range<usize>) -> Vec<Receipt> {
+        zms.send_batch(&self.name, numbers.map(numbered).collect())
+            .await
+            .into_iter()
+            .map(Result::unwrap)
+            .collect()
+    }
+
+    /// Returns the number of partitions of each member, according to the brokers.
+    pub(crate) fn shares(&self) -> Vec<usize> {
+        let members = self.admin.members(&self.group(), &self.topic(), TIMEOUT).unwrap();
+        members.iter().map(|member| member.partitions.len()).collect()
+    }
+}
+
+pub(crate) fn admin_of(operator: &Operator, cluster: &str) -> Arc<dyn ClusterAdmin> {
+    let (name, engines) = (ClusterName::new(cluster).unwrap(), Engines::default());
+    let entry = block_on(Admin::new(Arc::new(operator.connect())).cluster(&name)).unwrap();
+    engines.open_admin(&engines.resolve(&name, &entry).unwrap()).unwrap()
+}
+
+pub(crate) fn numbered(number: usize) -> Message {
+    Message::new(number.to_string()).key(format!("key-{}", number % 16)).tag("paid").header("trace", "7f")
+}
+
+pub(crate) fn number_of(delivery: &Delivery) -> usize {
+    str::from_utf8(delivery.payload().unwrap()).unwrap().parse().unwrap()
+}
+
+/// The messages that handlers have received, in that order.
+#[derive(Clone, Default)]
+pub(crate) struct Handled(Arc<Mutex<Vec<Delivery>>>);
+
+impl Handled {
+    pub(crate) async fn by(&self, subscriber: Subscriber) -> Subscription {
+        let handled = self.clone();
+        let subscriber = subscriber.commit_interval(Duration::from_millis(100));
+        let subscription = subscriber
+            .handle_blocking(move |delivery: Delivery| handled.0.lock().push(delivery))
+            .await
+            .unwrap();
+        tokio::time::timeout(TIMEOUT * 2, subscription.ready()).await.expect("the group is joined").unwrap();
+        subscription
+    }
+
+    pub(crate) fn all(&self) -> Vec<Delivery> {
+        self.0.lock().clone()
+    }
+
+    pub(crate) async fn at_least(&self, count: usize) -> Vec<Delivery> {
+        eventually(&format!("{count} messages are handled"), || self.0.lock().len() >= count).await;
+        self.all()
+    }
+
+    pub(crate) fn numbers(&self) -> Vec<usize> {
+        self.0.lock().iter().map(number_of).collect()
+    }
+
+    /// Asserts that exactly these numbers were handled, each once.
+    #[track_caller]
+    pub(crate) fn assert_once(&self, expected: impl IntoIterator<Item = usize>) {
+        let mut numbers = self.numbers();
+        numbers.sort_unstable();
+        assert_eq!(numbers, Vec::from_iter(expected));
+    }
+
+    #[track_caller]
+    pub(crate) fn assert_ordered(&self) {
+        let mut last = BTreeMap::new();
+        for number in self.numbers() {
+            let previous = last.insert(number % 16, number);
+            assert!(previous < Some(number), "{number} follows {previous:?}");
+        }
+    }
+}
