@@ -27,6 +27,7 @@ const PULL_WAIT: Duration = Duration::from_secs(10);
 const PULL_TIMEOUT: Duration = Duration::from_secs(25);
 /// Brokers return at most 32 records unless `maxTransferCountOnMessageInMemory` is raised.
 const PULL_RECORDS: i32 = 256;
+const SAMPLE_POLL: Duration = Duration::from_millis(100);
 const DISPATCH_POLL: Duration = Duration::from_millis(2);
 
 /// A connection to a master.
@@ -194,8 +195,17 @@ impl Broker {
         struct Statistics {
             table: BTreeMap<String, String>,
         }
-        let response = self.connection.call(Request::new(request::RUNTIME_INFO)).await?;
-        Ok(json::parse::<Statistics>(&response.body)?.table)
+        loop {
+            let response = self.connection.request(Request::new(request::RUNTIME_INFO)).await?;
+            match response.code {
+                response::SUCCESS => return Ok(json::parse::<Statistics>(&response.body)?.table),
+                // The broker fails this way until it has taken its first sample, a second after its start.
+                _ if response.remark().contains("NoSuchElementException") => {
+                    tokio::time::sleep(SAMPLE_POLL).await
+                }
+                _ => return Err(self.error(&response)),
+            }
+        }
     }
 
     /// Returns the first offset that was stored at or after a time.

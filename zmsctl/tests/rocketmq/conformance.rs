@@ -79,9 +79,9 @@ fn each_ordering_handles_every_message_once() {
 fn members_hand_partitions_over_without_loss_or_repetition() {
     on_each_engine(|site| {
         site.serve(async |zms| {
-            let handled = Handled::default();
+            let (handled, peer) = (Handled::default(), site.connect().await);
             let first = handled.by(zms.subscribe(&site.name)).await;
-            let (_, second) = tokio::join!(site.send(zms, 0..2000), handled.by(zms.subscribe(&site.name)));
+            let (_, second) = tokio::join!(site.send(zms, 0..2000), handled.by(peer.subscribe(&site.name)));
             let has_half = || [&first, &second].iter().all(|member| member.inspect().partitions.len() == 3);
             eventually("each member has three partitions", has_half).await;
             let (_, left) = tokio::join!(site.send(zms, 2000..4000), first.shutdown(TIMEOUT));
@@ -158,8 +158,8 @@ fn failed_messages_are_retried_and_then_dead_lettered() {
 fn every_broadcast_instance_gets_every_message_and_a_named_one_resumes() {
     on_each_engine(|site| {
         site.serve(async |zms| {
-            let (unnamed, named) = (Handled::default(), Handled::default());
-            let _unnamed = unnamed.by(zms.subscribe(&site.name).broadcast()).await;
+            let (unnamed, named, peer) = (Handled::default(), Handled::default(), site.connect().await);
+            let _unnamed = unnamed.by(peer.subscribe(&site.name).broadcast()).await;
             for numbers in [0..100, 100..200] {
                 site.send(zms, numbers.clone()).await;
                 let subscription = named.by(zms.subscribe(&site.name).broadcast().instance_id("pod-1")).await;
@@ -180,8 +180,9 @@ fn a_group_consumes_several_topics() {
         site.create(&other, 3);
         site.operator.done(&["group", "add", &group, "--topic", &site.name, "--topic", &other]);
         site.serve(async |zms| {
-            let handled = Handled::default();
-            let _members = [handled.by(zms.subscribe(&group)).await, handled.by(zms.subscribe(&group)).await];
+            let (handled, peer) = (Handled::default(), site.connect().await);
+            let _members =
+                [handled.by(zms.subscribe(&group)).await, handled.by(peer.subscribe(&group)).await];
             site.send(zms, 0..100).await;
             assert!(
                 zms.send_batch(&other, (100..200).map(numbered).collect()).await.iter().all(Result::is_ok)

@@ -14,7 +14,7 @@ use zms_sdk::{
 
 use crate::{
     site::{Handled, Site, admin_of, numbered, prepare, shared},
-    support::{Background, Operator, block_on, check, end},
+    support::{Background, Operator, block_on, check},
 };
 
 /// Migrates without the cooldown that `zmsctl` keeps between two migrations.
@@ -96,10 +96,10 @@ fn stray_and_delayed_messages_are_consumed_before_the_source_is_sealed() {
             site.send(zms, 0..100).await;
             zms.send(&site.name, numbered(100).delay_level(3)).await.unwrap();
             let line = format!(
-                "topic migrate {} --to s --replica-lag 1s --linger 0s --accept-smaller-message-limit",
+                "topic migrate {} --to s --replica-lag 1s --linger 1s --accept-smaller-message-limit",
                 site.name
             );
-            let migration = site.operator.spawn(&line.split(' ').collect::<Vec<_>>());
+            let migration = Background(Some(site.operator.spawn(&line.split(' ').collect::<Vec<_>>())));
             let is_read_only = || {
                 let route = source.name_server().request(105, &json!({ "topic": site.name }), &[]).unwrap().1;
                 route.contains("\"perm\":4")
@@ -107,7 +107,7 @@ fn stray_and_delayed_messages_are_consumed_before_the_source_is_sealed() {
             eventually("the source is read-only", is_read_only).await;
             // Either the brokers reject it, or the group handles it.
             let is_stored = send_directly(source, &site.name, 101)["code"] == 0;
-            tokio::task::block_in_place(|| end(migration).expect(0));
+            tokio::task::block_in_place(|| migration.wait().expect(0));
             handled.assert_once(0..101 + usize::from(is_stored));
             assert_ne!(send_directly(source, &site.name, 0)["code"], 0, "the source is sealed");
 

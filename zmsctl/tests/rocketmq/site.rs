@@ -102,12 +102,15 @@ impl Site {
         GroupName::new(&self.name).unwrap()
     }
 
+    pub(crate) async fn connect(&self) -> Zms {
+        let builder = Zms::builder().zookeeper(&self.operator.registry);
+        builder.without_snapshot().resolve_timeout(TIMEOUT).connect().await.unwrap()
+    }
+
     /// Runs `service` with a handle, and closes that.
     pub(crate) fn serve<T>(&self, service: impl AsyncFnOnce(&Zms) -> T) -> T {
         tokio::runtime::Runtime::new().unwrap().block_on(async {
-            let builder =
-                Zms::builder().zookeeper(&self.operator.registry).without_snapshot().resolve_timeout(TIMEOUT);
-            let zms = builder.connect().await.unwrap();
+            let zms = self.connect().await;
             let result = service(&zms).await;
             zms.close(TIMEOUT).await.unwrap();
             result

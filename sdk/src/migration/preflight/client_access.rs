@@ -41,6 +41,13 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         BrokerResponse::Access(TopicAccess::Unchecked) => {
             return vec![Check::pass(NAME, format!("{cluster} does not enforce ACLs"))];
         }
+        BrokerResponse::Access(TopicAccess::Untold) => {
+            return vec![Check::unknown(
+                NAME,
+                format!("the brokers of {cluster} do not report the rights of their clients"),
+                format!("if {cluster} enforces ACLs, confirm that the producers and consumers have access"),
+            )];
+        }
         BrokerResponse::Access(TopicAccess::Acls(acls)) => Some(acls.as_slice()),
         _ => None,
     };

@@ -12,6 +12,7 @@ use crate::commands::registry::{CONCURRENCY, problem::Problem};
 
 /// The prefixes of the topics that Kafka and the services around it keep their own state in.
 const INTERNAL_PREFIXES: [&str; 3] = ["__", "_schemas", "_confluent"];
+const INTERNAL: &str = "an internal topic";
 
 impl Import<'_> {
     pub(super) async fn topics(&self, listing: &Listing, report: &mut Report) {
@@ -20,14 +21,16 @@ impl Import<'_> {
         }
         let names = listing.names.iter().chain(&listing.internal).filter(|name| self.matches(name));
         let outcomes = stream::iter(names).map(|name| async move {
-            (name.clone(), self.topic(name).await.unwrap_or_else(Outcome::Failed))
+            let is_internal = listing.internal.contains(name);
+            (name.clone(), self.topic(name, is_internal).await.unwrap_or_else(Outcome::Failed))
         });
         report.topics.0 = outcomes.buffer_unordered(CONCURRENCY).collect().await;
     }
 
-    async fn topic(&self, name: &str) -> Result<Outcome, Problem> {
+    async fn topic(&self, name: &str, is_internal: bool) -> Result<Outcome, Problem> {
         let (cluster, topic) = match TopicName::new(name) {
             Ok(topic) => (self.cluster, topic),
+            Err(_) if is_internal => return Ok(left_out(INTERNAL)),
             Err(error) => return Ok(left_out(error.to_string())),
         };
         let migration = self.snapshot.migrations.get(name)?;
@@ -43,8 +46,8 @@ impl Import<'_> {
             None if has_left => return Ok(left_out("the source of a migration")),
             None => {}
         }
-        if INTERNAL_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
-            return Ok(left_out("an internal topic"));
+        if is_internal || INTERNAL_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
+            return Ok(left_out(INTERNAL));
         }
         if statistics::is_internal(name) {
             return Ok(left_out(
