@@ -1,5 +1,5 @@
-//! A client for many Kafka clusters. A service sends to a topic name and subscribes with a group name, and `ZooKeeper` maps
-//! each name to a cluster.
+//! A client for many Kafka and `RocketMQ` clusters. A service sends to a topic name and subscribes with a group name, and
+//! `ZooKeeper` maps each name to a cluster.
 //!
 //! Create one [`Zms`] per process. Send with [`Zms::send`] or a [`Producer`]. Consume with [`Zms::subscribe`], which returns
 //! a [`Subscriber`] to configure and start a [`Subscription`].

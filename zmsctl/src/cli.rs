@@ -115,7 +115,7 @@ impl Command {
             Self::Cluster(command) => command.run(context).await,
             Self::Topic(command) => command.run(context).await,
             Self::Group(command) => command.run(context).await,
-            Self::Migrate(command) => command.run(context).await,
+            Self::Migrate(command) => Box::pin(command.run(context)).await,
             Self::Export => registry::export::run(context).await,
             Self::Apply(args) => args.run(context).await,
             Self::Settings(command) => command.run(context).await,

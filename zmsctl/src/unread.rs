@@ -201,6 +201,8 @@ pub(crate) struct Unread {
     records: u64,
     has_members: bool,
     has_offsets: bool,
+    /// A write fence on this cluster rejects reads too.
+    needs_reopening: bool,
     /// The partitions without a committed offset, by the offset at which the group has to start.
     start_offsets: BTreeMap<i64, Vec<i32>>,
 }
@@ -234,6 +236,15 @@ impl Unread {
     }
 
     pub(crate) fn action(&self) -> String {
+        let Query { cluster, meta, .. } = &self.query;
+        if !self.needs_reopening {
+            return self.reading_steps();
+        }
+        let reopen = format!("`zmsctl topic reopen {} --cluster {cluster}`", meta.topic);
+        format!("{reopen} lifts a migration's seal; then {}", self.reading_steps())
+    }
+
+    fn reading_steps(&self) -> String {
         let Query { cluster, group, meta, topic_cluster } = &self.query;
         let group = shell_quoted(group.as_str());
         let lag = format!("`zmsctl group lag {group} --cluster {cluster}`");
@@ -369,6 +380,7 @@ impl Probe {
             records,
             has_members,
             has_offsets: !offsets.committed.is_empty(),
+            needs_reopening: !self.client.capabilities().readable_when_fenced,
             start_offsets,
         }))
     }

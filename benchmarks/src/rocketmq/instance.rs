@@ -65,7 +65,7 @@ async fn send(zms: &Zms, topic: &str, messages: u64) -> Result<Sample, Failure> 
 /// Measures from the first message to the last.
 async fn consume(zms: &Zms, group: &str, messages: u64) -> Result<Sample, Failure> {
     let next: Arc<Vec<AtomicU64>> = Arc::new((0..KEYS as u64).map(AtomicU64::new).collect());
-    let (handled, watch) = (AtomicU64::new(0), OnceLock::new());
+    let (count, watch) = (AtomicU64::new(0), OnceLock::new());
     let (done, mut result) = mpsc::channel::<Result<Sample, Failure>>(1);
     let handler = move |delivery: Delivery| {
         let watch = watch.get_or_init(Stopwatch::start);
@@ -74,7 +74,7 @@ async fn consume(zms: &Zms, group: &str, messages: u64) -> Result<Sample, Failur
         let key = usize::try_from(number % KEYS as u64).unwrap_or(0);
         if next[key].swap(number.wrapping_add(KEYS as u64), Relaxed) != number {
             let _ = done.try_send(Err(format!("message {number} is out of order").into()));
-        } else if handled.fetch_add(1, Relaxed) + 1 == messages {
+        } else if count.fetch_add(1, Relaxed) + 1 == messages {
             let _ = done.try_send(Ok(watch.stop(messages)));
         }
     };

@@ -5,6 +5,7 @@
 /// The default describes Kafka.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
+#[allow(clippy::struct_excessive_bools, reason = "independent features")]
 pub struct Capabilities {
     /// Brokers can delay a message by a [level](crate::Message::delay_level).
     pub delay_levels: bool,
@@ -12,10 +13,17 @@ pub struct Capabilities {
     pub topic_settings: bool,
     /// A cluster keeps its id for life, so that the registry can record it. Otherwise the id only tells clusters apart.
     pub stable_cluster_id: bool,
+    /// Consumers can still read a topic on the cluster that a migration has left.
+    pub readable_when_fenced: bool,
 }
 
 impl Default for Capabilities {
     fn default() -> Self {
-        Self { delay_levels: false, topic_settings: true, stable_cluster_id: true }
+        Self {
+            delay_levels: false,
+            topic_settings: true,
+            stable_cluster_id: true,
+            readable_when_fenced: true,
+        }
     }
 }

@@ -82,12 +82,13 @@ impl Migrator {
         let failed = |reason: String| refused(Blocker::NotReopened { cluster: cluster.clone(), reason });
         let fence = record.and_then(|record| record.write_fence(cluster));
         let previous = record.and_then(|record| record.closed.previous.get(cluster));
+        let has_own_limit = self.shared.clusters.capabilities(cluster).await.topic_settings;
         let outcome = match self.required_answer(topic, BrokerQuery::topic(cluster)).await? {
             BrokerResponse::Topic(Some(_)) if !self.is_fenced(topic, cluster).await? => {
                 return Ok(Some(ReopenOutcome::AlreadyOpen));
             }
             BrokerResponse::Topic(Some(metadata)) => match metadata.settings.get(ConfigFence::LIMIT) {
-                Some(limit) if previous.is_none() && limit != "0" => {
+                Some(limit) if has_own_limit && previous.is_none() && limit != "0" => {
                     return Err(failed(format!(
                         "no migration has set its max.message.bytes={limit}; raise it with kafka-configs"
                     )));

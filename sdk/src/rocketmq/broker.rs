@@ -181,11 +181,13 @@ impl Broker {
                 let value = statistics.get(name).and_then(|value| value.parse::<i64>().ok());
                 value.ok_or_else(|| Malformed(format!("the statistics lack {name}")))
             };
-            // The broker reads the end first, so the difference is never too high.
+            // With synchronous flushes, version 5 does not count unflushed bytes as behind. The difference is then too high
+            // by those, so a first reading suffices only if nothing is behind.
             let (end, behind) = (number("commitLogMaxOffset")?, number("dispatchBehindBytes")?);
-            if end.saturating_sub(behind) >= *first_end.get_or_insert(end) {
+            if behind <= 0 || first_end.is_some_and(|first| end.saturating_sub(behind) >= first) {
                 return Ok(());
             }
+            first_end.get_or_insert(end);
             tokio::time::sleep(DISPATCH_POLL).await;
         }
     }
@@ -201,7 +203,7 @@ impl Broker {
                 response::SUCCESS => return Ok(json::parse::<Statistics>(&response.body)?.table),
                 // The broker fails this way until it has taken its first sample, a second after its start.
                 _ if response.remark().contains("NoSuchElementException") => {
-                    tokio::time::sleep(SAMPLE_POLL).await
+                    tokio::time::sleep(SAMPLE_POLL).await;
                 }
                 _ => return Err(self.error(&response)),
             }
@@ -223,6 +225,7 @@ impl Broker {
             let response = self.pull_one(pull, middle).await?;
             let is_earlier = match response.code {
                 response::SUCCESS => StoredRecord::parse(&response.body)?.0.stored_ms < unix_ms,
+                _ if response.remark().contains("OFFSET_RESET") => continue,
                 // Retention has deleted the record meanwhile.
                 response::OFFSET_MOVED | response::PULL_AGAIN => true,
                 _ => return Err(self.error(&response)),

@@ -33,8 +33,12 @@ use crate::engine::{
     migration::{MigrationClient, MigrationEngine},
 };
 
-const CAPABILITIES: Capabilities =
-    Capabilities { delay_levels: true, topic_settings: false, stable_cluster_id: false };
+const CAPABILITIES: Capabilities = Capabilities {
+    delay_levels: true,
+    topic_settings: false,
+    stable_cluster_id: false,
+    readable_when_fenced: false,
+};
 
 /// The engine for `RocketMQ` clusters. [`Engines::default`](crate::spi::Engines) includes it.
 #[derive(Debug, Clone, Default)]

@@ -136,7 +136,9 @@ impl Cluster {
     /// Connects to every broker of a topic. Fails if one is down.
     pub(super) async fn brokers_of(&self, route: &Route) -> Result<Vec<Broker>, EngineError> {
         if let Some(queue) = route.queues.iter().find(|queue| !route.live.contains_key(&queue.broker)) {
-            return Err(self.broker_is_down(&queue.broker));
+            let mut error = self.broker_is_down(&queue.broker);
+            error.reason += "; if it was removed for good, delete the topic's key in the name servers' namespace ZMS_PARTITIONS";
+            return Err(error);
         }
         try_join_all(route.live.keys().map(|name| self.broker(name))).await
     }

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use zms_integration_tests::wait::{TIMEOUT, eventually};
 use zms_sdk::{
-    Delivery, Message, Outcome, RetryPolicy, SendError,
+    Delivery, Message, Outcome, RetryPolicy, SendError, Zms,
     consumer::{ConsumeFrom, Exhausted, Ordering, SeekTo},
     producer::{FailureKind, SendOutcome},
     spi::{CommittedOffset, NewTopic},
@@ -283,6 +283,25 @@ fn the_admin_client_sets_offsets_only_for_an_empty_group() {
                 admin.set_positions(&group, &topic, &offsets, TIMEOUT).unwrap_err().kind,
                 FailureKind::Superseded
             );
+        });
+    });
+}
+
+#[test]
+fn the_second_member_of_a_new_group_skips_the_backlog_too() {
+    on_each_engine(|site| {
+        site.serve(async |zms| {
+            site.send(zms, 0..100).await;
+            site.admin.log_ranges(&site.topic(), TIMEOUT).unwrap();
+            let (handled, peer) = (Handled::default(), site.connect().await);
+            let subscribe =
+                |zms| handled.by(Zms::subscribe(zms, &site.name).consume_from(ConsumeFrom::Latest));
+            let _members = tokio::join!(subscribe(zms), subscribe(&peer));
+            let committed = || site.admin.committed(&site.group(), &site.topic(), TIMEOUT).unwrap();
+            eventually("every partition has started", || committed().len() == 6).await;
+            site.send(zms, 100..200).await;
+            handled.at_least(100).await;
+            handled.assert_once(100..200);
         });
     });
 }

@@ -107,7 +107,7 @@ fn an_orderly_java_member_shares_the_group_and_reads_our_messages() {
         await_that("Java takes over", || java.numbers().len() + handled.numbers().len() >= 1100);
         let mut all = [java.numbers(), handled.numbers()].concat();
         all.sort_unstable();
-        assert_eq!(all, Vec::from_iter(0..1100));
+        assert_eq!(all, (0..1100).collect::<Vec<_>>());
         assert!(!handled.numbers().is_empty());
         for fields in java.handled.lock().iter() {
             let key = format!("key-{}", fields[0].parse::<usize>().unwrap() % 16);

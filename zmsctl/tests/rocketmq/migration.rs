@@ -9,7 +9,7 @@ use zms_integration_tests::{
 };
 use zms_sdk::{
     TopicName,
-    migration::{CoordinatorConfig, MigrationOptions, MigrationOutcome, Migrator, Risk},
+    migration::{CoordinatorConfig, MigrationOptions, MigrationOutcome, Migrator, Mode, Risk},
 };
 
 use crate::{
@@ -19,9 +19,13 @@ use crate::{
 
 /// Migrates without the cooldown that `zmsctl` keeps between two migrations.
 fn migrate(operator: &Operator, topic: &TopicName, to: &str) {
+    migrate_in(Mode::Ordered, operator, topic, to);
+}
+
+fn migrate_in(mode: Mode, operator: &Operator, topic: &TopicName, to: &str) {
     let (lag, zero) = (Duration::from_secs(1), Duration::ZERO);
     let settings = CoordinatorConfig { lag, linger: zero, rest: zero, ..CoordinatorConfig::default() };
-    let options = MigrationOptions::to(to.parse().unwrap()).accept(Risk::SmallerMessageLimit);
+    let options = MigrationOptions::to(to.parse().unwrap()).mode(mode).accept(Risk::SmallerMessageLimit);
     let migrator = Migrator::with(Arc::new(operator.connect()), settings);
     let report =
         block_on(async { tokio::time::timeout(TIMEOUT * 2, migrator.start(topic, options).end()).await });
@@ -118,6 +122,34 @@ fn stray_and_delayed_messages_are_consumed_before_the_source_is_sealed() {
             handled.assert_once((0..101 + usize::from(is_stored)).chain(200..400));
         });
     }
+}
+
+#[test]
+fn a_seal_is_lifted_by_a_strict_return_and_by_reopen() {
+    if !prepare() {
+        return;
+    }
+    let (site, handled) = (Site::on(shared(RocketMqVersion::tested()[0])), Handled::default());
+    let (operator, name) = (&site.operator, &site.name);
+    operator.done(&["cluster", "add", "a", "--bootstrap", &Shared::get().a().bootstrap()]);
+    site.serve(async |zms| {
+        let _subscription = handled.by(zms.subscribe(name)).await;
+        site.send(zms, 0..100).await;
+        for (mode, to, first) in
+            [(Mode::Ordered, "a", 100), (Mode::Strict, "r", 200), (Mode::Ordered, "a", 300)]
+        {
+            tokio::task::block_in_place(|| migrate_in(mode, operator, &site.topic(), to));
+            assert_eq!(site.send(zms, first..first + 100).await[0].cluster.as_str(), to);
+        }
+        handled.at_least(400).await;
+        handled.assert_once(0..400);
+        handled.assert_ordered();
+    });
+    operator.done(&["topic", "set", name, "--cluster", "r", "--force"]);
+    let doctor = operator.run(&["doctor", "--topic", name]);
+    assert!(doctor.stdout.contains("the seal fence is in place"), "{doctor:?}");
+    operator.done(&["topic", "reopen", name, "--cluster", "r"]);
+    site.serve(async |zms| assert_eq!(site.send(zms, 0..1).await[0].cluster.as_str(), "r"));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Collects the inputs of [`StartQuery::decide`] from the cluster.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
@@ -87,9 +87,10 @@ fn look_up(
         None if policy.consume_from == ConsumeFrom::Earliest => GroupHistory::Established,
         None => {
             if commits.len() < partitions.len() {
-                let count = partitions.iter().map(|partition| partition + 1).chain(partition_count).max();
-                let all: Vec<i32> = (0..count.unwrap_or(0)).collect();
-                commits = control.committed(&all, remaining())?;
+                let count =
+                    partition_count.or_else(|| partitions.iter().map(|partition| partition + 1).max());
+                let all: BTreeSet<i32> = (0..count.unwrap_or(0)).chain(partitions.iter().copied()).collect();
+                commits = control.committed(&Vec::from_iter(all), remaining())?;
             }
             // Partitions that `start_at` leaves out follow `consume_from`.
             let others = commits.iter().filter(|commit| !policy.explicit.contains_key(&commit.partition));

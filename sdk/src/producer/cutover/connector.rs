@@ -101,9 +101,9 @@ impl Connector {
         target: Arc<ClusterSpec>,
     ) -> Result<ClientLease, String> {
         let shared = &self.pipeline.shared;
-        // In strict mode, the ACL fence of an earlier migration denies all writes until the cutover.
+        // In strict mode, the ACL fence or seal of an earlier migration denies all writes until the cutover.
         let fence = route.moving.as_ref().and_then(|moving| moving.record.value.write_fence(&target.name));
-        let is_fenced = fence.is_some_and(|fence| fence.acl.is_some());
+        let is_fenced = fence.is_some_and(|fence| fence.acl.is_some() || fence.seal.is_some());
         let route = TopicRoute { cluster: target, ..route.clone() };
         let config = self.config_for(&route).map_err(|error| error.to_string())?;
         let key = self.key(route.cluster, config.properties);

@@ -60,11 +60,11 @@ impl TopicState {
         self.counts().any(|(_, counts)| counts.writable() > 0)
     }
 
-    /// Without a recorded fence, only a seal counts as closed.
+    /// Without a recorded fence, a topic counts as closed if no client would send to it.
     pub(super) fn write_state(&self, recorded: Option<&SealFence>) -> WriteState {
         let is_at =
             |stage| self.counts().all(|(name, counts)| self.wanted(name, counts, stage, recorded) == counts);
-        if is_at(recorded.map_or(Stage::Sealed, Stage::of)) {
+        if recorded.map_or_else(|| !self.accepts_clients(), |seal| is_at(Stage::of(seal))) {
             WriteState::Closed
         } else if recorded
             .map_or_else(|| self.counts().all(|(_, it)| !it.is_sealed()), |_| is_at(Stage::Open))

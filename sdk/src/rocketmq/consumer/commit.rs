@@ -1,4 +1,5 @@
-//! Commits offsets in order. A broker handles requests concurrently, so a commit waits for the response to the previous one.
+//! Commits offsets in order. A broker handles requests concurrently, so a partition's commit waits for the response to its
+//! previous one.
 
 use std::{
     collections::HashMap,
@@ -9,7 +10,8 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use zms_core::consumer::commit_metadata::GroupStart;
 
 use super::{lease::Lease, shared::Shared};
 use crate::{
@@ -20,14 +22,15 @@ use crate::{
 #[derive(Default)]
 pub(super) struct CommitOrder {
     next: AtomicU64,
-    /// The last commit of each partition. Locked until its response arrives.
-    sent: Mutex<HashMap<i32, u64>>,
+    /// The number of each partition's last commit. Locked until its response arrives.
+    sent: parking_lot::Mutex<HashMap<i32, Arc<Mutex<u64>>>>,
 }
 
 impl CommitOrder {
-    /// Waits until no commit is in flight.
-    pub(super) async fn settle(&self) {
-        drop(self.sent.lock().await);
+    /// Waits until the partition has no commit in flight.
+    pub(super) async fn turn(&self, partition: i32) -> OwnedMutexGuard<u64> {
+        let sent = Arc::clone(self.sent.lock().entry(partition).or_default());
+        sent.lock_owned().await
     }
 }
 
@@ -37,18 +40,29 @@ pub(super) type PartitionCommit = (i32, i64, Option<Arc<Lease>>);
 pub(super) struct Commit {
     number: u64,
     offsets: Vec<PartitionCommit>,
+    /// Written first, so that a member that sees the offsets finds it.
+    group_start: Option<GroupStart>,
 }
 
 impl Commit {
-    pub(super) fn new(shared: &Shared, offsets: Vec<PartitionCommit>) -> Self {
-        Self { number: shared.commit_order.next.fetch_add(1, Relaxed), offsets }
+    pub(super) fn new(
+        shared: &Shared,
+        offsets: Vec<PartitionCommit>,
+        group_start: Option<GroupStart>,
+    ) -> Self {
+        Self { number: shared.commit_order.next.fetch_add(1, Relaxed), offsets, group_start }
     }
 
-    pub(super) async fn run(mut self, shared: &Shared) -> Result<(), EngineError> {
-        let mut sent = shared.commit_order.sent.lock().await;
-        self.offsets.retain(|(partition, ..)| sent.get(partition).is_none_or(|last| *last < self.number));
-        sent.extend(self.offsets.iter().map(|(partition, ..)| (*partition, self.number)));
+    pub(super) async fn run(self, shared: &Shared) -> Result<(), EngineError> {
+        if let Some(start) = self.group_start {
+            shared.write_group_start(start).await;
+        }
         let commit = async |(partition, offset, lease): PartitionCommit| {
+            let mut last = shared.commit_order.turn(partition).await;
+            if *last > self.number {
+                return Ok(());
+            }
+            *last = self.number;
             if lease.as_ref().is_some_and(|lease| !lease.is_valid()) {
                 return Err(not_owned(partition));
             }

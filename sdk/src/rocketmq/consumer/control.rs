@@ -7,7 +7,8 @@ use futures_util::future::{join_all, try_join_all};
 use super::{
     RocketMqConsumer,
     commit::{Commit, not_owned},
-    lease::{FIRST_RETRY_PARTITION, Lease},
+    lease::Lease,
+    retry_queue::FIRST_RETRY_PARTITION,
 };
 use crate::{
     engine::{CommittedOffset, ConsumerControl, EngineError, FailureKind, LogRange, Start, TopicMetadata},
@@ -27,7 +28,8 @@ impl RocketMqConsumer {
             None if self.membership.is_some() => Err(not_owned(commit.partition)),
             lease => Ok((commit.partition, commit.offset, lease)),
         };
-        Ok(Commit::new(&self.shared, offsets.iter().map(with_lease).collect::<Result<_, _>>()?))
+        let commits = offsets.iter().map(with_lease).collect::<Result<_, _>>()?;
+        Ok(Commit::new(&self.shared, commits, self.shared.group_start.unwritten(offsets)))
     }
 
     fn lease(&self, partition: i32) -> Option<Arc<Lease>> {
@@ -135,6 +137,10 @@ impl ConsumerControl for RocketMqConsumer {
                 .map(|((_, topic), (broker, queues))| self.committed_on(broker, topic, queues));
             let mut commits = try_join_all(each).await?.concat();
             commits.sort_by_key(|commit| commit.partition);
+            // The group's start matters only to a partition without a commit.
+            if (1..partitions.len()).contains(&commits.len()) {
+                commits[0].metadata = self.shared.read_group_start().await;
+            }
             Ok(commits)
         })
     }

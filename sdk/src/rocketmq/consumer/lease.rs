@@ -8,13 +8,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::retry_queue::FIRST_RETRY_PARTITION;
 use crate::rocketmq::{broker::Broker, group::TopicQueue};
 
 /// Half of the 60 s after which a broker gives the lock to another member.
 const VALIDITY: Duration = Duration::from_secs(30);
-
-/// The queues of a group's retry topic are partitions from this number on.
-pub(super) const FIRST_RETRY_PARTITION: i32 = 1_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {

@@ -12,18 +12,18 @@ use std::{
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 use zms_core::backoff::Backoff;
 
 use super::{
-    lease::{FIRST_RETRY_PARTITION, Lease, Stage},
+    lease::{Lease, Stage},
+    retry_queue::{self, FIRST_RETRY_PARTITION},
     shared::Shared,
 };
 use crate::{
     engine::{EngineError, FailureKind},
     rocketmq::{
-        assignor, broker::Broker, connection::Connection, error::failure, group::TopicQueue, layout::Queue,
-        names::RETRY_PREFIX, route::Route,
+        assignor, broker::Broker, connection::Connection, error::failure, group::TopicQueue, route::Route,
     },
 };
 
@@ -42,12 +42,11 @@ type Share = BTreeMap<i32, TopicQueue>;
 
 struct Member {
     shared: Arc<Shared>,
-    retry_topic: String,
     route: Option<Arc<Route>>,
     /// The connection and the time of each broker's last heartbeat.
     heartbeats: Mutex<HashMap<String, (Weak<Connection>, Instant)>>,
-    /// The retry queues that have had a record, in the order of their partitions.
-    retry_queues: Vec<Queue>,
+    /// Another topic of the group, and the members of other clients at the time when it was seen.
+    foreign_topic: Option<(String, Vec<String>)>,
     share: Share,
     waiting_since: Option<Instant>,
 }
@@ -55,16 +54,15 @@ struct Member {
 /// Runs until the consumer is closed, and then leaves the group.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut member = Member {
-        retry_topic: format!("{RETRY_PREFIX}{}", shared.group),
         shared: Arc::clone(&shared),
         route: None,
         heartbeats: Mutex::default(),
-        retry_queues: Vec::new(),
+        foreign_topic: None,
         share: Share::new(),
         waiting_since: None,
     };
     let mut attempts = 0_u32;
-    // A round is not cancelled, because the locks of its last request would be unknown.
+    // A request for locks is not cancelled, because its result would be unknown.
     while !shared.closed.is_cancelled() {
         attempts = if member.round().await { 0 } else { attempts.saturating_add(1) };
         let pause =
@@ -88,10 +86,9 @@ async fn step<T>(requests: impl Future<Output = Result<T, EngineError>>) -> Resu
 impl Member {
     /// Returns `true` if the member holds its whole share. Without a new share it renews the previous one.
     async fn round(&mut self) -> bool {
-        let updated = self.update_share().await.map_err(|error| self.shared.report(error));
-        if self.shared.closed.is_cancelled() {
-            return false;
-        }
+        let closed = self.shared.closed.clone();
+        let Some(updated) = closed.run_until_cancelled(self.update_share()).await else { return false };
+        let updated = updated.map_err(|error| self.shared.report(error));
         self.unlock_released().await;
         let brokers: BTreeSet<String> =
             self.queues_to_lock().into_values().map(|it| it.queue.broker).collect();
@@ -109,19 +106,15 @@ impl Member {
             Err(error) => return Err(error),
         }
         let Some(route) = self.route.clone() else { return Ok(()) };
-        let members = self.join(&route).await?;
+        let (broker, members) = self.join(&route).await?;
         let name = self.shared.topic_name.clone();
         let (id, topic) = (self.shared.member_id.as_str(), name.as_str());
         let readable = route.readable();
-        let own = assignor::share(&readable, &assignor::members_of(&members, topic), id).iter().filter_map(
-            |partition| {
-                let queue = route.queue(*partition)?.clone();
-                Some((*partition, TopicQueue { topic: self.shared.topic.clone(), queue }))
-            },
-        );
-        let mut share: Share = own.collect();
+        let own = assignor::share(&readable, &assignor::members_of(&members, topic), id);
+        let mut share: Share =
+            own.iter().filter_map(|it| Some((*it, self.shared.queue(&route, *it)?))).collect();
         self.shared.set_has_no_share(share.is_empty());
-        let retries = step(self.retry_share(&members)).await;
+        let retries = step(self.retry_share(&route, &members)).await;
         // A restarted name server lists no broker for a while, so the queues of an unlisted one stay where they are.
         let is_held =
             |partition: &i32| self.shared.leases.lock().get(partition).is_some_and(|lease| lease.is_valid());
@@ -136,18 +129,20 @@ impl Member {
             let reason = "the group consumes several topics and has members of another client, which assign queues \
                           differently; messages may be handled twice until those members get a group of their own";
             self.shared.report(failure(FailureKind::Unsuited, reason));
+        } else {
+            self.check_foreign_topics(&broker, &members).await;
         }
         Ok(())
     }
 
-    /// Sends the heartbeats that are due, and returns the members according to the first broker that lists this one.
-    async fn join(&self, route: &Route) -> Result<BTreeSet<String>, EngineError> {
+    /// Sends the heartbeats that are due, and returns the first broker that lists this member, with its list.
+    async fn join(&self, route: &Route) -> Result<(Broker, BTreeSet<String>), EngineError> {
         let names = route.counts().into_keys();
         let joined = join_all(names.map(|name| async move { step(self.heartbeat(&name)).await })).await;
         let mut last_error = self.shared.cluster.no_broker();
         for broker in joined {
             let members = match broker {
-                Ok(broker) => self.members_on(&broker).await,
+                Ok(broker) => self.members_on(&broker).await.map(|members| (broker, members)),
                 Err(error) => Err(error),
             };
             match members {
@@ -186,25 +181,43 @@ impl Member {
 
     /// Returns this member's part of the queues to which Java consumers send their failed messages. A queue that has never had
     /// a record is left out, so that a group without Java consumers sees only its topic's partitions.
-    async fn retry_share(&mut self, members: &BTreeSet<String>) -> Result<Share, EngineError> {
-        let (cluster, topic) = (&self.shared.cluster, &self.retry_topic);
+    async fn retry_share(&mut self, route: &Route, members: &BTreeSet<String>) -> Result<Share, EngineError> {
+        let Shared { cluster, retry_topic: topic, member_id, .. } = &*self.shared;
         let queues = cluster.live_queues(topic).await?;
         let members: Vec<_> = members.iter().map(String::as_str).collect();
         let mut share = Share::new();
-        for queue in assignor::share(&queues, &members, &self.shared.member_id) {
-            if !self.retry_queues.contains(queue) {
-                if cluster.broker(&queue.broker).await?.log_range(topic, queue.id).await?.high == 0 {
-                    continue;
-                }
-                self.retry_queues.push(queue.clone());
+        for queue in assignor::share(&queues, &members, member_id) {
+            let Some(partition) = retry_queue::partition(route, queue) else { continue };
+            if self.share.contains_key(&partition)
+                || cluster.broker(&queue.broker).await?.log_range(topic, queue.id).await?.high > 0
+            {
+                share.insert(partition, TopicQueue { topic: topic.clone(), queue: queue.clone() });
             }
-            let numbered =
-                (FIRST_RETRY_PARTITION..).zip(&self.retry_queues).filter(|(_, known)| *known == queue);
-            share.extend(numbered.map(|(partition, _)| {
-                (partition, TopicQueue { topic: topic.clone(), queue: queue.clone() })
-            }));
         }
         Ok(share)
+    }
+
+    /// Reports members of another client that consume another topic. Each heartbeat replaces the group's topics on the broker,
+    /// so those members' topics show only between their heartbeat and the next one of an SDK member.
+    async fn check_foreign_topics(&mut self, broker: &Broker, members: &BTreeSet<String>) {
+        let Shared { group, topic, retry_topic, .. } = &*self.shared;
+        let foreign: Vec<_> = members.iter().filter(|it| assignor::split(it).1.is_none()).cloned().collect();
+        self.foreign_topic.take_if(|(_, seen_with)| *seen_with != foreign);
+        if !foreign.is_empty()
+            && self.foreign_topic.is_none()
+            && let Ok(connections) = step(broker.group(group).connections()).await
+        {
+            let other =
+                connections.subscription_table.into_keys().find(|it| it != topic && it != retry_topic);
+            self.foreign_topic = other.map(|other| (other, foreign));
+        }
+        if let Some((other, _)) = &self.foreign_topic {
+            let reason = format!(
+                "the group has members of another client, and consumes topic {other} too; some queues stay unread until \
+                 those members get a group of their own"
+            );
+            self.shared.report(failure(FailureKind::Unsuited, reason));
+        }
     }
 
     /// Withdraws the leases that are lost or no longer in the share, and removes those that the listener has given up.
@@ -232,9 +245,18 @@ impl Member {
     async fn end_lease(&self, lease: &Lease) -> Result<(), EngineError> {
         let Shared { cluster, group, member_id, commit_order, .. } = &*self.shared;
         let TopicQueue { topic, queue } = &lease.queue;
-        commit_order.settle().await;
+        drop(commit_order.turn(lease.partition).await);
         let broker = cluster.broker(&queue.broker).await?;
+        let queues = std::slice::from_ref(&lease.queue);
         if let Some(offset) = lease.pending_reset() {
+            if broker.group(group).lock(member_id, queues).await?.is_empty() {
+                let partition = lease.partition;
+                warn!(
+                    group,
+                    partition, offset, "cannot apply an offset reset, because another member has the queue"
+                );
+                return Ok(());
+            }
             info!(
                 group,
                 partition = lease.partition,
@@ -243,7 +265,7 @@ impl Member {
             );
             broker.group(group).commit(topic, queue.id, offset).await?;
         }
-        broker.group(group).unlock(member_id, std::slice::from_ref(&lease.queue)).await
+        broker.group(group).unlock(member_id, queues).await
     }
 
     /// Returns the queues of the share without a lease, and those whose lease is in use.
@@ -266,6 +288,10 @@ impl Member {
         for (partition, queue) in wanted {
             let is_locked = locked.contains(&queue);
             match leases.get(&partition) {
+                // The broker has a new master.
+                Some(lease) if !Arc::ptr_eq(&lease.broker.connection, &broker.connection) => {
+                    lease.renew(None);
+                }
                 Some(lease) => lease.renew(is_locked.then_some(requested_at)),
                 None if is_locked => {
                     leases.insert(

@@ -6,9 +6,11 @@
 mod commit;
 mod control;
 mod fetcher;
+mod group_start;
 mod lease;
 mod membership;
 mod partition;
+mod retry_queue;
 mod shared;
 
 use std::{

@@ -11,6 +11,7 @@ use zms_core::consumer::backpressure::Load;
 use super::{
     fetcher::{Chunk, Fetcher},
     lease::Lease,
+    retry_queue::FIRST_RETRY_PARTITION,
     shared::Shared,
 };
 use crate::{
@@ -47,6 +48,8 @@ impl Budget {
 pub(super) struct Partition {
     number: i32,
     pub(super) lease: Option<Arc<Lease>>,
+    /// For a retry partition, the topic that its records must come from.
+    retried_topic: Option<String>,
     pub(super) is_paused: bool,
     /// `None` until the partition has a start offset.
     fetcher: Option<Fetcher>,
@@ -60,10 +63,20 @@ pub(super) struct Partition {
 
 impl Partition {
     pub(super) fn new(number: i32, lease: Option<Arc<Lease>>) -> Self {
-        Self { number, lease, is_paused: false, fetcher: None, current: None, position: None, stopped: None }
+        Self {
+            number,
+            lease,
+            retried_topic: None,
+            is_paused: false,
+            fetcher: None,
+            current: None,
+            position: None,
+            stopped: None,
+        }
     }
 
     pub(super) fn fetch_from(&mut self, start: Start, shared: &Arc<Shared>, io: &IoThread) {
+        self.retried_topic = (self.number >= FIRST_RETRY_PARTITION).then(|| shared.topic.clone());
         let fetcher = Fetcher::start(io, Arc::clone(shared), self.number, self.lease.clone(), start);
         (self.fetcher, self.current, self.position, self.stopped) = (Some(fetcher), None, None, None);
     }
@@ -125,6 +138,7 @@ impl Partition {
             while !chunk.records.is_empty() && !budget.is_spent() {
                 let (record, rest) = StoredRecord::parse(&chunk.records)?;
                 let (attributes, body) = (Attributes::decode(record.properties), record.body()?);
+                self.check_topic(&attributes)?;
                 let size = attributes.key.as_ref().map_or(0, |key| key.len()) + body.len();
                 if batch.as_ref().is_some_and(|batch| !RecordsBuilder::fits(batch.load(), size)) {
                     into.extend(batch.take().map(RecordsBuilder::build));
@@ -142,6 +156,18 @@ impl Partition {
         let result = decode();
         into.extend(batch.map(RecordsBuilder::build));
         result
+    }
+
+    /// A group has one retry topic for all of its topics.
+    fn check_topic(&self, attributes: &Attributes<'_>) -> Result<(), Malformed> {
+        let Some(own) = &self.retried_topic else { return Ok(()) };
+        match attributes.retry_topic().filter(|topic| *topic != own.as_bytes()) {
+            None => Ok(()),
+            Some(topic) => Err(Malformed(format!(
+                "it is a retry from topic {}, which only a consumer of that topic may handle",
+                String::from_utf8_lossy(topic)
+            ))),
+        }
     }
 
     /// Assumes that the chunk's remaining records have the size of the one at `offset`.

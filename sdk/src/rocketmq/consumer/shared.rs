@@ -18,7 +18,9 @@ use zms_core::metadata::name::TopicName;
 
 use super::{
     commit::CommitOrder,
+    group_start::GroupStartStore,
     lease::{Lease, Stage},
+    retry_queue,
 };
 use crate::{
     engine::{ConsumerSpec, EngineError, FailureKind, OpenError},
@@ -43,10 +45,12 @@ pub(super) struct Shared {
     /// The names on the brokers.
     pub(super) topic: String,
     pub(super) group: String,
+    pub(super) retry_topic: String,
     pub(super) member_id: String,
     pub(super) signal: Signal,
     pub(super) leases: Mutex<BTreeMap<i32, Arc<Lease>>>,
     pub(super) commit_order: CommitOrder,
+    pub(super) group_start: GroupStartStore,
     /// Set while the group has more members than queues, and this member gets none.
     has_no_share: AtomicBool,
     pub(super) rebalance: Notify,
@@ -68,11 +72,13 @@ impl Shared {
             cluster: cluster.with_notices(notice_handler(shared.clone())),
             topic_name: spec.topic.clone(),
             topic,
+            retry_topic: format!("{}{group}", names::RETRY_PREFIX),
             group,
             member_id: assignor::member_id(&spec.client_id, &spec.topic),
             signal: Signal::default(),
             leases: Mutex::default(),
             commit_order: CommitOrder::default(),
+            group_start: GroupStartStore::default(),
             has_no_share: AtomicBool::new(false),
             rebalance: Notify::new(),
             closed: CancellationToken::new(),
@@ -115,16 +121,24 @@ impl Shared {
             return Ok((lease.queue.clone(), lease.broker.clone()));
         }
         let known = self.route.lock().clone();
-        let is_usable =
-            |route: &Arc<Route>| route.queue(partition).is_some_and(|it| route.live.contains_key(&it.broker));
+        let is_usable = |route: &Arc<Route>| {
+            self.queue(route, partition).is_some_and(|it| route.live.contains_key(&it.queue.broker))
+        };
         let route = match known.filter(is_usable) {
             Some(route) => route,
             None => self.refresh_route().await?,
         };
         let missing = || failure(FailureKind::UnknownTopic, format!("partition {partition} does not exist"));
-        let queue = route.queue(partition).ok_or_else(missing)?.clone();
-        let broker = self.cluster.broker(&queue.broker).await?;
-        Ok((TopicQueue { topic: self.topic.clone(), queue }, broker))
+        let queue = self.queue(&route, partition).ok_or_else(missing)?;
+        let broker = self.cluster.broker(&queue.queue.broker).await?;
+        Ok((queue, broker))
+    }
+
+    pub(super) fn queue(&self, route: &Route, partition: i32) -> Option<TopicQueue> {
+        Some(match retry_queue::queue(route, partition) {
+            Some(queue) => TopicQueue { topic: self.retry_topic.clone(), queue },
+            None => TopicQueue { topic: self.topic.clone(), queue: route.queue(partition)?.clone() },
+        })
     }
 
     /// Takes over the leases that the membership task has acquired.

@@ -180,7 +180,10 @@ impl Topic {
         while let Some(record) = self.unrouted.pop_front() {
             match self.choose_queue(&record, now) {
                 Ok(queue) => self.queues[queue].push(record),
-                Err(_) if record.sequence >= accepted_before || self.lookup.error.is_some() => {
+                Err(_)
+                    if record.sequence >= accepted_before
+                        || (self.lookup.error.is_some() && self.writable.is_empty()) =>
+                {
                     return self.unrouted.push_front(record);
                 }
                 Err(error) if self.writable.is_empty() => reporter.report([record], |it| it.returned(&error)),

@@ -68,6 +68,11 @@ enum ListedHeader {
 }
 
 impl<'a> Attributes<'a> {
+    /// Returns the topic from which a Java consumer has sent the message to its retry topic.
+    pub(crate) fn retry_topic(&self) -> Option<&[u8]> {
+        self.headers.iter().find(|(name, _)| name == RETRY_TOPIC)?.1.as_deref()
+    }
+
     /// Appends the properties to `into`.
     pub(crate) fn encode(&self, into: &mut String) {
         let mut envelope =

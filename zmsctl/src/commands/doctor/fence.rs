@@ -1,4 +1,4 @@
-//! Reports an ACL fence on a topic's own cluster, and writes to a cluster that a topic has left.
+//! Reports an ACL fence or a seal on a topic's own cluster, and writes to a cluster that a topic has left.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -47,8 +47,9 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: 
         for cluster in &clusters {
             let fence = record.write_fence(cluster);
             if uses(entry, cluster.as_str()) {
-                if fence.is_some_and(|fence| fence.acl.is_some()) {
-                    findings.extend(acl_fence(context, &topic, cluster).await);
+                let kind = fence.and_then(|it| it.acl.map(|_| "acl").or(it.seal.map(|_| "seal")));
+                if let Some(kind) = kind {
+                    findings.extend(recorded_fence(context, &topic, cluster, kind).await);
                 }
             } else if let Some(past) = history.left(cluster)
                 && let Some(ends) = [&past.final_to, &past.drain_to].into_iter().find(|ends| !ends.is_empty())
@@ -89,17 +90,21 @@ async fn past_migrations(
     Ok(Some((record, context.migration_history(topic).await?)))
 }
 
-async fn acl_fence(context: &Context, topic: &TopicName, cluster: &ClusterName) -> Option<Finding> {
+async fn recorded_fence(
+    context: &Context,
+    topic: &TopicName,
+    cluster: &ClusterName,
+    kind: &str,
+) -> Option<Finding> {
     let is_fenced =
         async { Ok::<_, CommandError>(context.migrator().await?.is_fenced(topic, cluster).await?) };
     match is_fenced.await {
-        Ok(is_fenced) => {
-            is_fenced.then(|| fenced(topic.as_str(), cluster.as_str(), "the acl fence is in place"))
-        }
+        Ok(is_fenced) => is_fenced
+            .then(|| fenced(topic.as_str(), cluster.as_str(), &format!("the {kind} fence is in place"))),
         Err(error) => Some(
             Finding::warning(
                 format!("topic {topic}"),
-                format!("may have an acl fence on cluster {cluster}: {error}"),
+                format!("may have the {kind} fence on cluster {cluster}: {error}"),
             )
             .means("a migration has set one there, under which every send is refused")
             .action("fix the cause and run this again"),

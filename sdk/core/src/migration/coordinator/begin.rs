@@ -22,6 +22,11 @@ use crate::{
     stats::statistics::is_internal,
 };
 
+/// Compares two identities. That of a cluster without an id lists its brokers, which come and go.
+pub(super) fn is_same_cluster(one: &str, other: &str) -> bool {
+    one.split(',').any(|part| other.split(',').any(|it| it == part))
+}
+
 /// The inputs of a step before the migration has started.
 pub(super) struct StartContext<'a> {
     pub(super) copy: super::copy::CopySettings,
@@ -137,7 +142,7 @@ impl StartContext<'_> {
         let mut found: Vec<Blocker> =
             self.queries(from).into_iter().filter_map(|query| self.query_failure(query)).collect();
         if let (Some(one), Some(other)) = (self.identity(from), self.identity(to))
-            && one == other
+            && is_same_cluster(one, other)
             && from != to
         {
             let (from, to) = (from.clone(), to.clone());

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::{
     Blocker, BrokerQuery, BrokerResponse, Safeguard, Step, WriteState,
     access::access_queries,
+    begin::is_same_cluster,
     context::{Decision, StepContext, wait, wait_for_all},
     memory::Memory,
     without,
@@ -162,13 +163,15 @@ impl StepContext<'_> {
         Ok(found)
     }
 
-    fn changed_cluster_id(&self, cluster: &ClusterName, stated: &String) -> Option<Blocker> {
+    fn changed_cluster_id(&self, cluster: &ClusterName, stated: &str) -> Option<Blocker> {
         match self.state.facts.get(&BrokerQuery::Identity { cluster: cluster.clone() })? {
-            BrokerResponse::Identity(found) if found != stated => Some(Blocker::AnotherKafka {
-                cluster: cluster.clone(),
-                stated: stated.clone(),
-                found: found.clone(),
-            }),
+            BrokerResponse::Identity(found) if !is_same_cluster(found, stated) => {
+                Some(Blocker::AnotherKafka {
+                    cluster: cluster.clone(),
+                    stated: stated.to_owned(),
+                    found: found.clone(),
+                })
+            }
             _ => None,
         }
     }
