@@ -1,14 +1,17 @@
 package rocketmq;
 
 import java.io.PrintStream;
+import java.lang.reflect.Method;
 import java.nio.charset.StandardCharsets;
 import java.util.List;
 
+import org.apache.rocketmq.client.ClientConfig;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
 import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
+import org.apache.rocketmq.client.exception.MQClientException;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.Message;
@@ -26,6 +29,11 @@ public final class Peer {
     }
 
     public static void main(String[] arguments) throws Exception {
+        // The client's threads would keep the process alive.
+        Thread.currentThread().setUncaughtExceptionHandler((thread, error) -> {
+            error.printStackTrace();
+            System.exit(1);
+        });
         System.setProperty("rocketmq.client.rebalance.waitInterval", "1000");
         if (arguments[2].equals("produce")) {
             produce(arguments[0], arguments[1], Integer.parseInt(arguments[3]));
@@ -35,12 +43,37 @@ public final class Peer {
         System.exit(0);
     }
 
+    /** The first request can take longer than its default timeout of 3 s, which version 4.1 cannot change. */
+    private static void configure(ClientConfig client, String nameServer) throws ReflectiveOperationException {
+        client.setNamesrvAddr(nameServer);
+        for (Method method : ClientConfig.class.getMethods()) {
+            if (method.getName().equals("setMqClientApiTimeout")) {
+                method.invoke(client, 30_000);
+            }
+        }
+    }
+
+    /** Opens the connection to the name server, because a send does not repeat a lookup that has timed out. */
+    private static void fetchRoute(DefaultMQProducer producer, String topic) throws MQClientException {
+        for (int attempt = 1; ; attempt++) {
+            try {
+                producer.fetchPublishMessageQueues(topic);
+                return;
+            } catch (MQClientException error) {
+                if (attempt == 10) {
+                    throw error;
+                }
+            }
+        }
+    }
+
     /** Every tenth body is large enough to be compressed. */
     private static void produce(String nameServer, String topic, int count) throws Exception {
         DefaultMQProducer producer = new DefaultMQProducer("peer");
-        producer.setNamesrvAddr(nameServer);
+        configure(producer, nameServer);
         producer.setSendMsgTimeout(30_000);
         producer.start();
+        fetchRoute(producer, topic);
         for (int number = 0; number < count; number++) {
             String key = (number % 2 == 0 ? "customer-" : "\u5ba2\u6237-\ud83d\ude00-") + number;
             String body = number % 10 == 0 ? "x".repeat(100_000) : "java";
@@ -54,7 +87,7 @@ public final class Peer {
     /** Runs until standard input ends. A failing consumer returns every new message to the broker for a retry. */
     private static void consume(String nameServer, String topic, String group, boolean orderly) throws Exception {
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group);
-        consumer.setNamesrvAddr(nameServer);
+        configure(consumer, nameServer);
         consumer.setPollNameServerInterval(1000);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe(topic, "paid");
