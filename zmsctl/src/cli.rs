@@ -39,7 +39,7 @@ fn after_help() -> String {
     format!("{EXIT_CODES}\n\n{ENVIRONMENT}")
 }
 
-/// Manage the Kafka clusters, topics and consumer groups of a ZMS registry, and migrate topics between clusters.
+/// Manage the clusters, topics and consumer groups of a ZMS registry, and migrate topics between clusters.
 #[derive(Debug, Parser)]
 #[command(name = "zmsctl", version, after_help = after_help())]
 pub(crate) struct Cli {
@@ -56,7 +56,7 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Manage Kafka clusters.
+    /// Manage clusters.
     #[command(subcommand)]
     Cluster(cluster::Command),
     /// Manage topics and the cluster that each is routed to.

@@ -15,6 +15,8 @@ pub struct Capabilities {
     pub stable_cluster_id: bool,
     /// Consumers can still read a topic on the cluster that a migration has left.
     pub readable_when_fenced: bool,
+    /// A migration may be able to copy retained records to or from the cluster.
+    pub history_copy: bool,
 }
 
 impl Default for Capabilities {
@@ -24,6 +26,7 @@ impl Default for Capabilities {
             topic_settings: true,
             stable_cluster_id: true,
             readable_when_fenced: true,
+            history_copy: true,
         }
     }
 }

@@ -108,7 +108,8 @@ pub(super) async fn request_partitions(
     let name = topic.clone();
     let result = clusters.call(cluster, Duration::MAX, move |client| {
         let result = client.add_partitions(&name, partitions, validate_only, BrokerAction::LIMIT)?;
-        let reason = "this engine cannot add partitions".to_owned();
+        let reason = "its engine has no request for that, so use the brokers' own tools, which reorder keys"
+            .to_owned();
         result.ok_or(EngineError { kind: FailureKind::Unsuited, reason })
     });
     match result.await {

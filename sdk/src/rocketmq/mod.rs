@@ -38,6 +38,7 @@ const CAPABILITIES: Capabilities = Capabilities {
     topic_settings: false,
     stable_cluster_id: false,
     readable_when_fenced: false,
+    history_copy: false,
 };
 
 /// The engine for `RocketMQ` clusters. [`Engines::default`](crate::spi::Engines) includes it.

@@ -164,6 +164,9 @@ impl AddArgs {
                     cluster =
                         admin.set_cluster(&self.name, |cluster| cluster.kafka_id = Some(id.clone())).await?;
                 }
+                Err(failure) if cluster.broker != BrokerKind::Kafka => {
+                    note(&format!("warning: the cluster was added, but cannot be used from here: {failure}"));
+                }
                 Err(failure) => note(&format!(
                     "added without a Kafka id ({failure}); clients cannot detect a different cluster at this address. Once it is reachable, run: zmsctl doctor --cluster {}",
                     self.name
@@ -180,15 +183,9 @@ impl AddArgs {
         timeout: Duration,
     ) -> Result<Option<String>, CommandError> {
         let client = open_cluster(&self.name, cluster)?;
-        run_blocking(move || match client.cluster_id(timeout) {
-            result if client.capabilities().stable_cluster_id => {
-                result.map(Some).map_err(|error| CommandError::Other(error.to_string()))
-            }
-            Ok(_) => Ok(None),
-            Err(error) => {
-                note(&format!("warning: the cluster was added, but cannot be used from here: {error}"));
-                Ok(None)
-            }
+        run_blocking(move || {
+            let id = client.cluster_id(timeout).map_err(|error| CommandError::Other(error.to_string()))?;
+            Ok(client.capabilities().stable_cluster_id.then_some(id))
         })
         .await
     }

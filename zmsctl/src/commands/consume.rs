@@ -185,14 +185,16 @@ impl Printing {
         !self.is_member && failure.contains("GroupAuthorizationFailed")
     }
 
-    /// Fails if the consumer never joined, so that an unreachable cluster does not look like an idle topic.
+    /// Fails if the consumer never joined or a partition never started, so that an unreachable cluster does not look like an idle topic.
     fn check_joined(&self, inspection: &Inspection) -> Result<(), CommandError> {
-        if inspection.counts.assignments > 0 {
+        let is_stalled =
+            inspection.failure.is_some() && inspection.partitions.iter().any(|it| it.position.is_none());
+        if inspection.counts.assignments > 0 && !is_stalled {
             return Ok(());
         }
         let cluster = &inspection.cluster;
         let reason = inspection.failure.as_deref().unwrap_or("timed out waiting for an assignment");
-        let (verb, subject) = (if self.is_member { "join" } else { "read" }, &self.subject);
+        let (verb, subject) = (if self.is_member && !is_stalled { "join" } else { "read" }, &self.subject);
         Err(CommandError::Unavailable(format!("cannot {verb} {subject} on cluster {cluster}: {reason}")))
     }
 }

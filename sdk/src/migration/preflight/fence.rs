@@ -91,7 +91,11 @@ async fn source_fence(context: &Context<'_>) -> Vec<Check> {
     let fence = match support.choose(options.fence.or(prefers_acl.then_some(FenceKind::Acl))) {
         Ok(fence) => fence,
         Err(reason) => {
-            let remedy = "fix that, or run the command without --fence";
+            let remedy = if support.seal.is_some() {
+                "run the command without --fence"
+            } else {
+                "fix that, or run the command without --fence"
+            };
             return vec![Check::block(FENCE, format!("cannot fence {source}: {reason}"), remedy)];
         }
     };

@@ -34,6 +34,12 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         );
         return vec![Check::block(NAME, detail, "use --mode ordered or --mode strict")];
     }
+    for cluster in [source, target] {
+        if !context.clusters.capabilities(cluster).await.history_copy {
+            let detail = format!("the engine of {cluster} cannot copy history");
+            return vec![Check::block(NAME, detail, "migrate without --copy-history")];
+        }
+    }
     let retained = match retained(context, source).await {
         Ok(retained) => retained,
         Err(reason) => return vec![Check::block(NAME, reason, doctor(source))],
@@ -73,6 +79,12 @@ async fn without_copy(context: &Context<'_>) -> Check {
         _ if is_compacted(context) => {
             Check::block(NAME, format!("the topic is compacted, and {detail}"), "add --copy-history")
                 .unless_accepted(Risk::HistoryLoss)
+        }
+        Ok(_)
+            if !context.clusters.capabilities(source).await.history_copy
+                || !context.clusters.capabilities(target).await.history_copy =>
+        {
+            Check::warn(NAME, detail, "if a new group needs them, let it consume them before the migration")
         }
         Ok(_) => Check::warn(NAME, detail, "add --copy-history if they are still needed"),
         Err(reason) => Check::unknown(NAME, format!("{detail}; {reason}"), doctor(source)),

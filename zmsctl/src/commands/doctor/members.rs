@@ -10,7 +10,7 @@ use tokio::{
 use zms_core::consumer::assignor::ASSIGNOR_PROPERTY;
 use zms_sdk::{
     ClusterName, GroupName,
-    admin::{Admin, GroupMeta, LiveClient, absent_consumers},
+    admin::{Admin, BrokerKind, GroupMeta, LiveClient, absent_consumers},
     producer::FailureKind,
     spi::{ClusterAdmin, EngineError},
 };
@@ -31,6 +31,7 @@ pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot, timeout: D
         let topics = snapshot.group_per_topic(name);
         let mut findings = join_all(topics.iter().map(|meta| comparison.group(name, meta))).await;
         findings.dedup();
+        findings.push(comparison.rejected_name(name).await);
         findings.push(comparison.assignor(name).await);
         findings
     });
@@ -78,11 +79,28 @@ impl Comparison<'_> {
                     return Some(
                         Finding::warning(subject, format!("its members cannot be read: {failure}"))
                             .means("its registered consumers may not be receiving messages")
-                            .action("check that the cluster responds and that this identity has Describe on the group"),
+                            .action("check that the cluster responds and that this identity may describe the group"),
                     );
                 }
             }
         }
+    }
+
+    /// Kafka accepts every name that the registry does, but other brokers may not.
+    async fn rejected_name(&self, name: &str) -> Option<Finding> {
+        let (group, meta) = (GroupName::new(name).ok()?, self.snapshot.group(name)?);
+        self.snapshot.cluster(meta.cluster.as_str()).filter(|it| it.broker != BrokerKind::Kafka)?;
+        let (topic, timeout) = (meta.topic.clone(), self.timeout);
+        let rejection =
+            self.request(&meta.cluster, move |client| match client.members(&group, &topic, timeout) {
+                Err(error) if error.kind == FailureKind::Rejected => Ok(Some(error.reason)),
+                result => result.map(|_| None),
+            });
+        Some(
+            Finding::error(format!("group {name}"), rejection.await.ok()??)
+                .means("its consumers cannot start")
+                .action("register the group under another name"),
+        )
     }
 
     /// Runs even if no consumer seems absent, because an unregistered member can take its place in the count.

@@ -1,6 +1,9 @@
 //! Checks a topic's leaders, replication and config.
 
-use zms_sdk::{TopicName, admin::ClusterMeta};
+use zms_sdk::{
+    TopicName,
+    admin::{BrokerKind, ClusterMeta},
+};
 
 use super::{finding::Finding, kafka::TopicDescription, limits::number};
 use crate::output::text::plural;
@@ -40,7 +43,12 @@ pub(super) fn check(
         findings.push(unreadable_config(&subject, cluster));
         return findings;
     }
-    findings.extend(replicas(&subject, info.replication, number(settings, "min.insync.replicas")));
+    findings.extend(replicas(
+        &subject,
+        info.replication,
+        number(settings, "min.insync.replicas"),
+        &meta.broker,
+    ));
     let client = number(&meta.properties, "message.max.bytes").unwrap_or(CLIENT_LIMIT);
     findings.extend(match number(settings, "max.message.bytes") {
         Some(limit) if zms_core::migration::is_fence_config(settings) => {
@@ -65,7 +73,7 @@ fn unreadable_config(subject: &str, cluster: &str) -> Finding {
         .action("grant this principal DescribeConfigs on the topic, and run this again")
 }
 
-fn replicas(subject: &str, replicas: i32, in_sync: Option<u64>) -> Option<Finding> {
+fn replicas(subject: &str, replicas: i32, in_sync: Option<u64>, broker: &BrokerKind) -> Option<Finding> {
     let replicas = u64::try_from(replicas).unwrap_or_default();
     let in_sync = in_sync.unwrap_or(1);
     let factor = plural(replicas, "replica");
@@ -80,7 +88,12 @@ fn replicas(subject: &str, replicas: i32, in_sync: Option<u64>) -> Option<Findin
         return Some(
             Finding::note(subject, "has a single replica")
                 .means("it is unavailable while its broker is down, and a disk failure loses its messages")
-                .action("give it three replicas and min.insync.replicas=2 in production"),
+                .action(match broker {
+                    BrokerKind::RocketMq => {
+                        "give each of its brokers a slave and brokerRole=SYNC_MASTER in production"
+                    }
+                    _ => "give it three replicas and min.insync.replicas=2 in production",
+                }),
         );
     }
     if in_sync == replicas {

@@ -195,6 +195,7 @@ fn hint(topic: &NewTopic, error: &EngineError) -> &'static str {
         FailureKind::Unsuited if topic.replication.is_none() => {
             " (--replication is required on this cluster)"
         }
+        _ if topic.replication.is_none() && topic.settings.is_empty() => "",
         _ => " (check --config, and that --replication does not exceed the number of brokers)",
     }
 }

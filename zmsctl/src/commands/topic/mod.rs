@@ -58,7 +58,7 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Create a topic in Kafka, and with --register in the registry too.
+    /// Create a topic on a cluster, and with --register in the registry too.
     #[command(after_help = create::EXAMPLES)]
     Create(CreateArgs),
     /// Register a topic. This does not create it in Kafka; see `topic create`.

@@ -696,7 +696,7 @@ impl fmt::Display for Warning {
                  consumed"
             ),
             Self::WillBeOpened { cluster } => write!(f, "the topic is closed on {cluster} and will be opened"),
-            Self::UnknownIdentity { cluster } => write!(f, "the Kafka id of cluster {cluster} is not known"),
+            Self::UnknownIdentity { cluster } => write!(f, "the id of cluster {cluster} is not known"),
             Self::Suspended { group } => write!(f, "group {group} is suspended: the migration will wait for it"),
             Self::WillRest { left } => {
                 write!(f, "the last migration has just ended: this one will wait {} before it starts", short(*left))
