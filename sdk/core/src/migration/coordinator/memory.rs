@@ -28,6 +28,8 @@ pub(super) struct Memory {
     /// When the last Java producer was observed to have left the source.
     pub(super) java_producers_left: Option<Duration>,
     pub(super) awaited_deliveries: Option<super::seal::AwaitedDeliveries>,
+    /// The last reading of a sealed topic's end offsets found them stable.
+    pub(super) is_seal_stable: bool,
     pub(super) stalls: BTreeMap<GroupName, Stall>,
     /// The reason why the coordinator aborted the migration on its own.
     pub(super) conflict: Option<Blocker>,

@@ -60,9 +60,14 @@ impl StepContext<'_> {
         let purpose = format!("{FINAL_END} sealed {cluster}, {awaited:?}");
         let ends: Vec<i64> = self.state.ends(cluster)?.iter().map(|ends| ends.high).collect();
         let period = APPEND_TIME.min(self.settings.lag);
-        let left = match memory.observe_ends(purpose, &ends, self.now.monotonic, period) {
-            Stability::Stable => return Ok(None),
+        let stability = memory.observe_ends(purpose, &ends, self.now.monotonic, period);
+        // This reading may be older than the clock, if a later query was slow. The next one is certainly recent enough.
+        let was_stable =
+            std::mem::replace(&mut memory.is_seal_stable, matches!(stability, Stability::Stable));
+        let left = match stability {
             _ if without(Safeguard::StillSealedEnd) => return Ok(None),
+            Stability::Stable if was_stable => return Ok(None),
+            Stability::Stable => Duration::ZERO,
             Stability::Pending { left } => left,
             Stability::Moved { .. } => period,
         };
