@@ -169,6 +169,13 @@ fn a_running_member_follows_a_reset_by_the_console() {
             let _subscription = handled.by(zms.subscribe(&site.name)).await;
             site.send(zms, 0..50).await;
             handled.at_least(50).await;
+            // Version 4 refuses a reset unless every queue has a committed offset.
+            let committed = || site.admin.committed(&site.group(), &site.topic(), TIMEOUT).unwrap();
+            eventually("all is committed", || {
+                let offsets = committed();
+                offsets.len() == 6 && offsets.iter().map(|it| it.offset).sum::<i64>() == 50
+            })
+            .await;
             for broker in shared(version).brokers() {
                 let fields =
                     json!({ "topic": site.name, "group": site.name, "timestamp": "1", "isForce": "true" });
