@@ -20,6 +20,8 @@ impl Installation {
     pub(crate) fn from_git() -> Self {
         let installation = Self { directory: tempfile::tempdir().unwrap() };
         let url = format!("file://{}", project().canonicalize().unwrap().display());
+        // Cargo would reuse the libraries that it has built from an earlier commit.
+        run(cargo(&project()).arg("clean").args(CRATES.iter().flat_map(|name| ["--package", name])));
         installation.build_service(&format!("{{ git = '{url}' }}"));
         installation.install(&["--locked", "--git", &url, "zmsctl"]);
         installation
