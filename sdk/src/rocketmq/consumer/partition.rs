@@ -32,7 +32,7 @@ const MAX_POLL_BYTES: usize = 16 << 20;
 /// How often a record that cannot be decoded is reported.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What one poll may still return.
+/// The remaining message and byte limits of one poll.
 pub(super) struct Budget(Load);
 
 impl Budget {
