@@ -7,12 +7,12 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
-use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, NewPartitions, NewTopic, TopicReplication};
-use rdkafka::client::DefaultClientContext;
+use rdkafka::client::{Client, DefaultClientContext};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaResult;
 use rdkafka::metadata::Metadata;
+use rdkafka::{ClientConfig, ClientContext};
 
 use super::super::error::ServiceError;
 
@@ -38,14 +38,14 @@ pub(super) fn create_topic(
     bootstrap: &str,
     name: &str,
     partitions: i32,
-    replicas: i32,
+    replicas: TopicReplication<'_>,
     settings: &[(&str, &str)],
 ) -> Result<(), ServiceError> {
     let failed = |problem: String| ServiceError::Request { name: format!("Kafka at {bootstrap}"), problem };
     let client: AdminClient<DefaultClientContext> =
         config(bootstrap).create().map_err(|error| failed(error.to_string()))?;
 
-    let mut topic = NewTopic::new(name, partitions, TopicReplication::Fixed(replicas));
+    let mut topic = NewTopic::new(name, partitions, replicas);
     for (key, value) in settings {
         topic = topic.set(key, value);
     }
@@ -55,15 +55,7 @@ pub(super) fn create_topic(
     for result in results {
         result.map_err(|(topic, code)| failed(format!("creating topic `{topic}`: {code}")))?;
     }
-
-    let deadline = Instant::now() + TIMEOUT;
-    while !has_leaders(&client, name, partitions) {
-        if Instant::now() > deadline {
-            return Err(failed(format!("topic `{name}` has partitions without a leader after {TIMEOUT:?}")));
-        }
-        thread::sleep(POLL);
-    }
-    Ok(())
+    await_brokers(client.inner(), name, partitions).map_err(failed)
 }
 
 pub(super) fn delete_topic(bootstrap: &str, name: &str) -> Result<(), ServiceError> {
@@ -76,15 +68,7 @@ pub(super) fn delete_topic(bootstrap: &str, name: &str) -> Result<(), ServiceErr
     for result in results {
         result.map_err(|(topic, code)| failed(format!("deleting topic `{topic}`: {code}")))?;
     }
-
-    let deadline = Instant::now() + TIMEOUT;
-    while !has_leaders(&client, name, 0) {
-        if Instant::now() > deadline {
-            return Err(failed(format!("topic `{name}` is still there after {TIMEOUT:?}")));
-        }
-        thread::sleep(POLL);
-    }
-    Ok(())
+    await_brokers(client.inner(), name, 0).map_err(failed)
 }
 
 pub(super) fn partitions(bootstrap: &str, name: &str) -> Result<usize, ServiceError> {
@@ -108,14 +92,48 @@ pub(super) fn add_partitions(bootstrap: &str, name: &str, total: usize) -> Resul
     Ok(())
 }
 
-/// Returns `true` if exactly `partitions` partitions have leaders. A missing topic has none.
-fn has_leaders(client: &AdminClient<DefaultClientContext>, name: &str, partitions: i32) -> bool {
-    let Ok(metadata) = client.inner().fetch_metadata(Some(name), REQUEST_TIMEOUT) else { return false };
-    let led = |topic: &rdkafka::metadata::MetadataTopic| {
-        let led = topic.partitions().iter().filter(|partition| partition.leader() >= 0).count();
-        i32::try_from(led).is_ok_and(|led| led == partitions)
+/// Waits until every live broker lists exactly `partitions` partitions, all with leaders. A missing topic has none.
+///
+/// Each broker applies the controller's changes at its own pace. One that lags still acknowledges writes to a deleted
+/// topic, and tells clients about its leaders.
+fn await_brokers(client: &Client<impl ClientContext>, name: &str, partitions: i32) -> Result<(), String> {
+    let agree = || {
+        let Ok(first) = client.fetch_metadata(Some(name), REQUEST_TIMEOUT) else { return false };
+        has_leaders(&first, partitions)
+            && first.brokers().iter().all(|broker| {
+                let address = format!("{}:{}", broker.host(), broker.port());
+                is_from(&first, &address)
+                    || metadata_from(&address, name).is_some_and(|own| has_leaders(&own, partitions))
+            })
     };
-    metadata.topics().iter().any(led)
+    let deadline = Instant::now() + TIMEOUT;
+    while !agree() {
+        if Instant::now() > deadline {
+            return Err(format!(
+                "not every broker lists {partitions} partitions of `{name}` after {TIMEOUT:?}"
+            ));
+        }
+        thread::sleep(POLL);
+    }
+    Ok(())
+}
+
+/// Asks the broker at `address`. librdkafka chooses the broker, but a new client nearly always knows only that one.
+fn metadata_from(address: &str, name: &str) -> Option<Metadata> {
+    let client: BaseConsumer = config(address).create().ok()?;
+    client.fetch_metadata(Some(name), REQUEST_TIMEOUT).ok().filter(|metadata| is_from(metadata, address))
+}
+
+/// librdkafka names a broker `host:port/id`.
+fn is_from(metadata: &Metadata, address: &str) -> bool {
+    metadata.orig_broker_name().split('/').next() == Some(address)
+}
+
+fn has_leaders(metadata: &Metadata, partitions: i32) -> bool {
+    metadata.topics().iter().any(|topic| {
+        i32::try_from(topic.partitions().len()) == Ok(partitions)
+            && topic.partitions().iter().all(|partition| partition.leader() >= 0)
+    })
 }
 
 fn config(bootstrap: &str) -> ClientConfig {

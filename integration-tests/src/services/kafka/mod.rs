@@ -9,6 +9,8 @@ mod version;
 use std::sync::{Arc, OnceLock};
 use std::thread;
 
+use rdkafka::admin::TopicReplication;
+
 use super::error::ServiceError;
 use super::zookeeper::ZooKeeperServer;
 
@@ -129,7 +131,7 @@ impl KafkaCluster {
         self.each(Broker::restart)
     }
 
-    /// Creates a topic with a replica on every broker, up to three, and waits until all partitions have leaders.
+    /// Creates a topic with a replica on every broker, up to three, and waits until every live broker knows its leaders.
     ///
     /// # Errors
     /// When the cluster rejects the request, for example because the topic exists, or does not respond within a minute.
@@ -148,10 +150,36 @@ impl KafkaCluster {
         settings: &[(&str, &str)],
     ) -> Result<(), ServiceError> {
         let replicas = i32::try_from(self.brokers().len()).map_or(3, |brokers| brokers.min(3));
-        admin::create_topic(&self.direct_bootstrap(), name, partitions, replicas, settings)
+        admin::create_topic(
+            &self.direct_bootstrap(),
+            name,
+            partitions,
+            TopicReplication::Fixed(replicas),
+            settings,
+        )
     }
 
-    /// Deletes a topic and waits until it is gone from the metadata.
+    /// As [`create_topic_with`](Self::create_topic_with), with the broker ids of each partition's replicas.
+    ///
+    /// # Errors
+    /// As [`create_topic`](Self::create_topic).
+    pub fn create_topic_on(
+        &self,
+        name: &str,
+        replicas: &[&[i32]],
+        settings: &[(&str, &str)],
+    ) -> Result<(), ServiceError> {
+        let partitions = i32::try_from(replicas.len()).unwrap_or(i32::MAX);
+        admin::create_topic(
+            &self.direct_bootstrap(),
+            name,
+            partitions,
+            TopicReplication::Variable(replicas),
+            settings,
+        )
+    }
+
+    /// Deletes a topic and waits until no live broker lists it.
     ///
     /// # Errors
     /// When the cluster rejects the request, for example because there is no such topic, or does not respond within a

@@ -5,15 +5,13 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use rdkafka::ClientConfig;
-use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
-use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::message::Message as _;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use tokio::sync::{Mutex, MutexGuard};
 use zms_integration_tests::deployment::Deployment;
 use zms_integration_tests::services::{KafkaCluster, Shared, ZooKeeperServer, require_services};
-use zms_integration_tests::wait::{TIMEOUT, eventually};
+use zms_integration_tests::wait::{TIMEOUT, await_that, eventually};
 use zms_sdk::admin::Format;
 use zms_sdk::producer::ProducerOptions;
 use zms_sdk::{ClusterName, Message, TopicName, Zms};
@@ -78,14 +76,7 @@ impl ClusterLease {
 
     /// Creates the topic on the cluster without registering it.
     pub(crate) async fn create(&self, name: &str, replicas: &[&[i32]], settings: &[(&str, &str)]) {
-        let admin: AdminClient<DefaultClientContext> = config(&self.cluster).create().unwrap();
-        let mut topic =
-            NewTopic::new(name, i32::try_from(replicas.len()).unwrap(), TopicReplication::Variable(replicas));
-        for (key, value) in settings {
-            topic = topic.set(key, value);
-        }
-        let options = AdminOptions::new().operation_timeout(Some(TIMEOUT)).request_timeout(Some(TIMEOUT));
-        admin.create_topics([&topic], &options).await.unwrap().remove(0).unwrap();
+        tokio::task::block_in_place(|| self.cluster.create_topic_on(name, replicas, settings)).unwrap();
     }
 
     pub(crate) async fn register(&self, name: &str, cluster: &ClusterName) -> TopicName {
@@ -159,8 +150,11 @@ fn read_all(cluster: &KafkaCluster, topic: &str) -> BTreeMap<i32, Vec<Stored>> {
     let mut expected = 0;
     for partition in &partitions {
         from.add_partition_offset(topic, *partition, Offset::Beginning).unwrap();
-        let (low, high) = client.fetch_watermarks(topic, *partition, TIMEOUT).unwrap();
-        expected += high - low;
+        // A broker lists a new partition before it has opened the log.
+        await_that("the leader reports its offsets", || {
+            let range = client.fetch_watermarks(topic, *partition, TIMEOUT);
+            range.map(|(low, high)| expected += high - low).is_ok()
+        });
     }
     client.assign(&from).unwrap();
     let mut stored: BTreeMap<_, Vec<_>> = partitions.iter().map(|id| (*id, Vec::new())).collect();
