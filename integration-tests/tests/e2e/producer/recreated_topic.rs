@@ -26,10 +26,11 @@ async fn assert_delivers(lease: &ClusterLease, zms: &Zms, topic: &TopicName) {
     }
 }
 
-async fn recreate(lease: &ClusterLease, topic: &TopicName, replicas: &[&[i32]]) {
-    let name = topic.to_string();
-    lease.control(move |cluster| cluster.delete_topic(&name).unwrap()).await;
-    lease.create(topic.as_str(), replicas, &[]).await;
+fn recreate(lease: &ClusterLease, topic: &TopicName, replicas: &[&[i32]]) {
+    tokio::task::block_in_place(|| {
+        lease.cluster.delete_topic(topic.as_str()).unwrap();
+        lease.cluster.create_topic_on(topic.as_str(), replicas, &[]).unwrap();
+    });
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -41,7 +42,7 @@ async fn sends_reach_the_same_leader_another_leader_and_fewer_partitions() {
     let layouts: [&[&[i32]]; 3] = [&[&[1], &[2], &[3]], &[&[2], &[3], &[1]], &[&[3]]];
     for replicas in layouts {
         println!("created again on {replicas:?}");
-        recreate(&lease, &topic, replicas).await;
+        recreate(&lease, &topic, replicas);
         assert_delivers(&lease, &zms, &topic).await;
     }
     zms.close(CLOSE_TIMEOUT).await.unwrap();
@@ -58,7 +59,7 @@ async fn sends_reach_a_new_leader_with_a_lower_leader_epoch() {
         .await;
     let zms = lease.open(ProducerOptions::new()).await;
     assert_delivers(&lease, &zms, &topic).await;
-    recreate(&lease, &topic, &[&[2], &[1]]).await;
+    recreate(&lease, &topic, &[&[2], &[1]]);
     assert_delivers(&lease, &zms, &topic).await;
     zms.close(CLOSE_TIMEOUT).await.unwrap();
 }

@@ -70,13 +70,8 @@ impl ClusterLease {
     /// Creates and registers a topic, with the replicas of each partition on the given brokers.
     pub(crate) async fn topic(&self, replicas: &[&[i32]], settings: &[(&str, &str)]) -> TopicName {
         let name = Shared::unique("placed");
-        self.create(&name, replicas, settings).await;
+        tokio::task::block_in_place(|| self.cluster.create_topic_on(&name, replicas, settings)).unwrap();
         self.register(&name, &ClusterName::new("a").unwrap()).await
-    }
-
-    /// Creates the topic on the cluster without registering it.
-    pub(crate) async fn create(&self, name: &str, replicas: &[&[i32]], settings: &[(&str, &str)]) {
-        tokio::task::block_in_place(|| self.cluster.create_topic_on(name, replicas, settings)).unwrap();
     }
 
     pub(crate) async fn register(&self, name: &str, cluster: &ClusterName) -> TopicName {
