@@ -19,7 +19,7 @@ pub use install::{
 };
 pub use kafka::{Acls, Broker, KafkaBuilder, KafkaCluster, KafkaVersion};
 pub use process::process_exists;
-pub(crate) use process::watch;
+pub(crate) use process::{in_own_session, watch};
 pub use rocketmq::{RocketMqBuilder, RocketMqCluster, RocketMqServer, RocketMqVersion, confine_to_loopback};
 pub use shared::Shared;
 pub use zookeeper::{ZooKeeperBuilder, ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion};

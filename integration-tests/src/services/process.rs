@@ -1,5 +1,6 @@
 //! A server's JVM process, which never outlives its owner unless it is detached.
 
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::net::TcpStream;
@@ -41,6 +42,8 @@ pub(crate) struct Launch {
     pub(crate) release: Release,
     pub(crate) main_class: &'static str,
     pub(crate) arguments: Vec<String>,
+    /// Needs the `setsid` program.
+    pub(crate) has_own_session: bool,
 }
 
 /// A server product and its version.
@@ -252,7 +255,8 @@ impl Launch {
         let log_path = self.log();
         let log = File::options().create(true).append(true).open(&log_path).context("open a server's log")?;
         let errors = log.try_clone().context("open a server's log")?;
-        let mut command = Command::new("sh");
+        // Either way Ctrl-C reaches only the test, whose exit then kills the servers.
+        let mut command = if self.has_own_session { in_own_session("sh") } else { in_own_group("sh") };
         command
             .args(["-c", WAIT_FOR_WATCHDOG, "sh", "java"])
             .args(&self.jvm_options)
@@ -264,9 +268,7 @@ impl Launch {
             .args(&self.arguments)
             .stdin(Stdio::piped())
             .stdout(log)
-            .stderr(errors)
-            // Ctrl-C reaches only the test, whose exit then kills the servers.
-            .process_group(0);
+            .stderr(errors);
         Ok(command)
     }
 }
@@ -313,13 +315,26 @@ pub fn process_exists(pid: u32) -> bool {
 
 /// Starts a process that kills `pid` when this one exits. Kill it as soon as `pid` is reaped.
 pub(crate) fn watch(pid: u32) -> io::Result<Child> {
-    Command::new("sh")
+    in_own_group("sh")
         .args(["-c", WATCHDOG, "sh", &pid.to_string()])
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
-        .process_group(0)
         .spawn()
+}
+
+fn in_own_group(program: &str) -> Command {
+    let mut command = Command::new(program);
+    command.process_group(0);
+    command
+}
+
+/// Linux can share CPU time between sessions before it does between threads, so a program with its own session gets a
+/// share that other programs' threads cannot take. `setsid` keeps the process id.
+pub(crate) fn in_own_session(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new("setsid");
+    command.arg(program);
+    command
 }
 
 fn tail(log: &Path) -> String {

@@ -81,7 +81,8 @@ impl Clock {
 /// If a guarantee is violated, a migration does not finish, or a process crashes or leaks.
 pub fn all(programs: Programs, length: Duration, seed: u64) {
     let kafka = KafkaCluster::builder().brokers(3).proxied().property("min.insync.replicas", "2");
-    let site = &Site::start(programs, kafka);
+    // A producer spins while a broker is slow. In one session, all servers together would get no more CPU time than it does.
+    let site = &Site::start(programs, kafka.own_sessions());
     let topics: Vec<_> = (0..2).flat_map(|home| site.create_topics(TOPICS_PER_CLUSTER, home, 2)).collect();
     let audit = Mutex::new(Audit::new(&topics));
     let watchers = audit.lock().watch_commits(site, MAX_PARTITIONS.into());

@@ -24,7 +24,7 @@ use crate::multiprocess::journal::{Span, now};
 use crate::multiprocess::{Process, ProcessSpec, READY, Role, Service};
 use crate::proxy::Proxy;
 use crate::services::{
-    KafkaBuilder, KafkaCluster, Shared, ZooKeeperEnsemble, ZooKeeperVersion, run_directory,
+    KafkaBuilder, KafkaCluster, Shared, ZooKeeperEnsemble, ZooKeeperVersion, in_own_session, run_directory,
 };
 
 /// The names of the clusters. Elsewhere a cluster is an index into these.
@@ -345,14 +345,6 @@ impl Site {
     pub(super) fn restart<E: ToString>(restart: impl Fn() -> Result<(), E>) {
         until(PATIENCE, || restart().map_err(|error| error.to_string()).inspect_err(|_| thread::sleep(POLL)));
     }
-}
-
-/// Linux can share CPU time between sessions before it does between threads. In one session, the clients' hundreds of
-/// threads would starve the checker on a small machine. `setsid` keeps the process id.
-fn in_own_session(program: &Path) -> Command {
-    let mut command = Command::new("setsid");
-    command.arg(program);
-    command
 }
 
 impl Drop for Site {

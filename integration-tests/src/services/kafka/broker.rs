@@ -47,6 +47,7 @@ impl Broker {
         ports: Ports,
         directory: &Path,
         storage: &Storage<'_>,
+        has_own_session: bool,
     ) -> Result<Self, ServiceError> {
         let config = directory.join(CONFIG);
         fs::write(&config, storage.properties).context("write server.properties")?;
@@ -57,7 +58,7 @@ impl Broker {
         } else {
             storage.format(&config)?;
         }
-        let jvm = jvm(id, ports.client.port(), directory, storage.version);
+        let jvm = jvm(id, ports.client.port(), directory, storage.version, has_own_session);
         Ok(Self { id, jvm, ports, log_directory: storage.log_directory.to_owned() })
     }
 
@@ -71,7 +72,7 @@ impl Broker {
             })
         };
         let (client, direct) = (port("CLIENT")?, port("DIRECT")?);
-        jvm(id, client, directory, KafkaVersion::default()).restart_detached(client, || {
+        jvm(id, client, directory, KafkaVersion::default(), false).restart_detached(client, || {
             accepts(client) && admin::lists_broker(&loopback(direct).to_string(), id)
         })
     }
@@ -150,7 +151,7 @@ impl Broker {
     }
 }
 
-fn jvm(id: i32, port: u16, directory: &Path, release: KafkaVersion) -> Jvm {
+fn jvm(id: i32, port: u16, directory: &Path, release: KafkaVersion, has_own_session: bool) -> Jvm {
     Jvm::new(Launch {
         name: format!("Kafka broker {id} on port {port}"),
         directory: directory.to_owned(),
@@ -158,6 +159,7 @@ fn jvm(id: i32, port: u16, directory: &Path, release: KafkaVersion) -> Jvm {
         release: Release::Kafka(release),
         main_class: "kafka.Kafka",
         arguments: vec![directory.join(CONFIG).display().to_string()],
+        has_own_session,
     })
 }
 

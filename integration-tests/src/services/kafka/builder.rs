@@ -22,6 +22,7 @@ pub struct KafkaBuilder {
     version: KafkaVersion,
     has_authorizer: bool,
     proxied: bool,
+    has_own_sessions: bool,
     properties: Vec<(String, String)>,
     users: Vec<String>,
     location: Option<FixedLocation>,
@@ -41,6 +42,7 @@ impl Default for KafkaBuilder {
             version: KafkaVersion::default(),
             has_authorizer: false,
             proxied: false,
+            has_own_sessions: false,
             properties: Vec::new(),
             users: Vec::new(),
             location: None,
@@ -89,6 +91,12 @@ impl KafkaBuilder {
     #[must_use]
     pub fn proxied(mut self) -> Self {
         self.proxied = true;
+        self
+    }
+
+    /// Starts each broker [in its own session](super::super::in_own_session).
+    pub(crate) fn own_sessions(mut self) -> Self {
+        self.has_own_sessions = true;
         self
     }
 
@@ -179,7 +187,7 @@ impl KafkaBuilder {
             log_directory: &log_directory,
             users: &self.users,
         };
-        Broker::prepare(id, ports, &directory, &storage)
+        Broker::prepare(id, ports, &directory, &storage, self.has_own_sessions)
     }
 
     fn server_properties(&self, id: i32, ports: &Ports, quorum: &str, log_directory: &Path) -> String {

@@ -138,6 +138,7 @@ fn jvm(directory: PathBuf, version: RocketMqVersion, port: u16, is_broker: bool)
         jvm_options,
         release: Release::RocketMq(version),
         main_class,
+        has_own_session: false,
     })
 }
 

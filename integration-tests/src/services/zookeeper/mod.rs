@@ -252,6 +252,7 @@ fn jvm(directory: PathBuf, port: u16, builder: &ZooKeeperBuilder) -> Jvm {
         release: Release::ZooKeeper(builder.version),
         main_class: "org.apache.zookeeper.server.quorum.QuorumPeerMain",
         arguments: vec![config.display().to_string()],
+        has_own_session: false,
     })
 }
 
