@@ -35,7 +35,7 @@ crate::util::error::debug_as_display!(ConnectError);
 pub struct CloseError {
     /// The timeout passed to `close`.
     pub limit: Duration,
-    /// The number of sends that were failed.
+    /// The number of sends that were failed, or that still have no result.
     pub undelivered: usize,
     /// The number of subscriptions whose handlers were still running. Their messages will be redelivered.
     pub subscriptions: usize,

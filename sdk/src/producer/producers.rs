@@ -2,7 +2,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, atomic::Ordering},
+    sync::{Arc, OnceLock, atomic::Ordering},
     time::Duration,
 };
 
@@ -48,6 +48,8 @@ pub(crate) struct Producers {
     close_deadline: watch::Sender<Option<Instant>>,
     /// Set to the number of failed records when closing has finished.
     closed: watch::Sender<Option<usize>>,
+    /// The number of sends that had failed when closing began.
+    failed_before_close: OnceLock<u64>,
 }
 
 impl Producers {
@@ -63,6 +65,7 @@ impl Producers {
             topics,
             close_deadline: watch::Sender::new(None),
             closed: watch::Sender::new(None),
+            failed_before_close: OnceLock::new(),
         })
     }
 
@@ -165,13 +168,15 @@ impl Producers {
     }
 
     /// Stops accepting messages, sends the held ones if their topics are released in time, flushes all clients in
-    /// parallel, and fails the rest. Returns the number of failed records. Every send has its result by then.
+    /// parallel, and fails the rest. Returns the number of failed records. Every send has its result by then,
+    /// unless a client overruns the deadline; its remaining records then count as failed.
     ///
     /// Sends that wait for buffer memory fail at once. A second call waits for the same shutdown, and the earliest
     /// deadline applies. Dropping the future does not stop the shutdown. If the handle's runtime is gone, the shutdown
     /// runs on the caller's.
     pub(crate) async fn close(self: &Arc<Self>, timeout: Duration) -> usize {
         let deadline = Instant::now() + timeout;
+        self.failed_before_close.get_or_init(|| self.shared.counters.failed());
         self.close_deadline
             .send_modify(|earliest| *earliest = Some(earliest.map_or(deadline, |it| it.min(deadline))));
         let closing = async {
@@ -183,17 +188,18 @@ impl Producers {
             let mut closed = self.closed.subscribe();
             closed.wait_for(Option::is_some).await.map_or(0, |failed| failed.unwrap_or(0))
         };
-        timeout_at(deadline + CLOSE_OVERRUN, closing).await.unwrap_or_else(|_| self.incomplete())
+        timeout_at(deadline + CLOSE_OVERRUN, closing).await.unwrap_or_else(|_| self.undelivered())
     }
 
     async fn shut_down(self: Arc<Self>) {
         let deadline = || self.close_deadline.borrow().unwrap_or_else(Instant::now);
         self.stop_accepting();
         self.wait_for_held().await;
-        let failed = self.abort_held() + self.shared.clients.close(deadline).await;
+        let aborted = self.abort_held();
+        let purged = self.shared.clients.close(deadline).await;
         // Callbacks of held messages and of replaced clients run on other threads.
         let _late = timeout_at(deadline() + CLOSE_GRACE, self.flush()).await;
-        self.closed.send_replace(Some(failed));
+        self.closed.send_replace(Some(purged.map_or_else(|| self.undelivered(), |purged| aborted + purged)));
     }
 
     /// Gives held records three quarters of the close timeout to be released. The rest is for flushing the clients.
@@ -222,10 +228,14 @@ impl Producers {
         self.topics.pipelines().iter().map(TopicPipeline::abort).sum()
     }
 
-    /// Returns the number of accepted records that have no result yet.
-    fn incomplete(&self) -> usize {
+    /// Returns the number of records that have no result yet or have failed since closing began. It replaces the clients'
+    /// own counts if one is missing. A record that fails during the call may count twice.
+    fn undelivered(&self) -> usize {
+        let counters = &self.shared.counters;
         let in_flight: usize = self.topics.pipelines().iter().map(|pipeline| pipeline.in_flight()).sum();
-        in_flight + self.shared.counters.held_now.load(Ordering::Acquire)
+        let incomplete = in_flight + counters.held_now.load(Ordering::Acquire);
+        let failed = counters.failed().saturating_sub(self.failed_before_close.get().copied().unwrap_or(0));
+        incomplete.saturating_add(usize::try_from(failed).unwrap_or(usize::MAX))
     }
 
     /// Adopts a route on a task of its own, so that a change that has started is finished even if the router stops waiting.

@@ -47,6 +47,11 @@ impl Counters {
         }
     }
 
+    /// Returns the number of sends that have ended without an acknowledgement.
+    pub(crate) fn failed(&self) -> u64 {
+        self.not_sent.value() + self.unknown.value()
+    }
+
     /// Records how long a change of route has held a send.
     pub(crate) fn record_stall(&self, stall: Option<Duration>) {
         self.longest_stall.fetch_max(stall.map_or(0, micros), Ordering::Relaxed);

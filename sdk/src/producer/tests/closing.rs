@@ -147,6 +147,24 @@ async fn clients_close_at_the_same_time() {
     }
 }
 
+/// Runs in real time, because a blocked client keeps a paused clock from advancing.
+#[tokio::test]
+async fn a_client_that_overruns_the_deadline_does_not_hide_its_records() {
+    let (fixture, producer) = orders_on_a().await;
+    let barrier = Arc::new(TimedBarrier::default());
+    fixture.engine.cluster("a").dead.store(true, Ordering::SeqCst);
+    fixture.engine.cluster("a").close_with(&barrier, 2);
+    let sent = start(&fixture, &producer, "1").await;
+    let other = fixture.producer("refunds", "b").await;
+    fixture.adopt(held("refunds", "b")).await;
+    other.send_oneway(message("2"));
+
+    assert_eq!(fixture.producers.close(Duration::ZERO).await, 2, "one is in flight, and one was held");
+    assert!(barrier.meet(2));
+    assert!(sent.await.unwrap().is_err());
+    assert_eq!(fixture.producers.close(Duration::ZERO).await, 2);
+}
+
 #[tokio::test(start_paused = true)]
 async fn dropping_the_handle_flushes_in_the_background() {
     let (fixture, producer) = orders_on_a().await;

@@ -48,7 +48,7 @@ pub(super) struct TimedBarrier {
 
 impl TimedBarrier {
     /// Returns whether `count` threads arrived in time.
-    fn meet(&self, count: usize) -> bool {
+    pub(super) fn meet(&self, count: usize) -> bool {
         let mut arrived = self.arrived.lock();
         *arrived += 1;
         self.changed.notify_all();
