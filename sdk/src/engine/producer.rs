@@ -241,6 +241,14 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     /// [`EngineError`] if the cluster is unreachable or the topic does not exist.
     fn warm(&self, topic: &TopicName, timeout: Duration) -> Result<TopicInfo, EngineError>;
 
+    /// Blocking: checks that a broker responds, for a failover decision. The default fetches the topic's metadata.
+    ///
+    /// # Errors
+    /// [`EngineError`]. Only [`FailureKind::Unreachable`] means that the cluster is down.
+    fn ping(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
+        self.warm(topic, timeout).map(drop)
+    }
+
     /// Blocking: connects to the topic's partition leaders, so that its first records do not wait for that. Best effort.
     fn meet(&self, _topic: &TopicName, _timeout: Duration) {}
 

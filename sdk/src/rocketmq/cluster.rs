@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -9,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::{Either, join_all, select, select_ok, try_join_all};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::time::timeout;
@@ -28,6 +29,8 @@ use crate::engine::{EngineError, FailureKind, OpenError};
 const NAME_SERVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time that a name server may take while others have responded.
 const BROADCAST_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time after which a ping also asks the name servers for new masters.
+const KNOWN_MASTER_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Locked while the connection is opened.
 type Slot = tokio::sync::Mutex<Option<Arc<Connection>>>;
@@ -147,6 +150,35 @@ impl Cluster {
             return Err(self.no_broker());
         }
         try_join_all(live.keys().map(|name| self.broker(name))).await
+    }
+
+    /// Succeeds if any master responds.
+    ///
+    /// The name servers decide nothing: they respond while all brokers are down, and clients that know the brokers work
+    /// without them. They are asked only for masters that this client does not know yet.
+    pub(super) async fn ping(&self) -> Result<(), EngineError> {
+        if let Ok(Ok(())) = timeout(KNOWN_MASTER_TIMEOUT, self.ping_known_masters()).await {
+            return Ok(());
+        }
+        let listed = async {
+            self.live_brokers().await?;
+            self.ping_known_masters().await
+        };
+        match select(pin!(self.ping_known_masters()), pin!(listed)).await {
+            Either::Left((Ok(()), _)) | Either::Right((Ok(()), _)) => Ok(()),
+            Either::Left((Err(_), listed)) => listed.await,
+            Either::Right((Err(error), known)) => known.await.or(Err(error)),
+        }
+    }
+
+    async fn ping_known_masters(&self) -> Result<(), EngineError> {
+        let names: Vec<_> = self.masters.lock().keys().cloned().collect();
+        if names.is_empty() {
+            return Err(self.no_broker());
+        }
+        // Any topic will do. Brokers report an empty log for one that they lack.
+        let ask = async |name: &String| self.broker(name).await?.log_range("TBW102", 0).await;
+        select_ok(names.iter().map(|name| Box::pin(ask(name)))).await.map(drop)
     }
 
     pub(super) fn no_broker(&self) -> EngineError {

@@ -8,13 +8,17 @@ use std::{
 use futures_util::future::join_all;
 use rustix::process::Signal;
 use zms_integration_tests::{
-    services::RocketMqCluster,
+    services::{KafkaCluster, RocketMqCluster, RocketMqVersion, Shared},
     wait::{TIMEOUT, await_that, eventually},
 };
-use zms_sdk::{Message, producer::SendOutcome};
+use zms_sdk::{
+    Message,
+    producer::{FailureKind, SendOutcome},
+    spi::MigrationEngine,
+};
 
 use crate::{
-    site::{Handled, Site, numbered, on_each_version, shared},
+    site::{Handled, Site, numbered, on_each_version, prepare, shared, spec_of},
     support::Background,
 };
 
@@ -74,6 +78,73 @@ fn nothing_acknowledged_is_lost_when_a_broker_or_the_name_server_is_killed() {
             eventually("every acknowledged message is handled", is_complete).await;
         });
     });
+}
+
+/// Kills the topic's cluster while it has a backlog, expects sends to reach the standby, and restarts the cluster.
+fn assert_fails_over(site: &Site, (broker, standby): (&str, &str), kill: impl Fn(), restart: impl Fn()) {
+    let (operator, name, handled) = (&site.operator, &site.name, Handled::default());
+    operator.done(&["cluster", "add", "s", "--broker", broker, "--bootstrap", standby]);
+    operator.done(&["topic", "set", name, "--producer", "deliveryTimeout=120s"]);
+    operator.done(&["topic", "set", name, "--standby", "s", "--wait", "60s"]);
+    let _controller =
+        Background(Some(operator.spawn(&["serve", "--listen", "127.0.0.1:0", "--wait", "60s"])));
+    site.serve(async |zms| {
+        site.send(zms, 0..100).await;
+        kill();
+        // This one may be written to the connection before the client sees it close.
+        if let Err(error) = zms.send(name, numbered(1000)).await {
+            assert_eq!(error.outcome(), SendOutcome::Unknown, "{error}");
+        }
+        assert!(site.send(zms, 100..200).await.iter().all(|receipt| receipt.cluster.as_str() == "s"));
+        let _subscription = handled.by(zms.subscribe(name)).await;
+        handled.at_least(100).await;
+        tokio::task::block_in_place(restart);
+        let is_complete =
+            || (0..200).collect::<BTreeSet<_>>().is_subset(&handled.numbers().into_iter().collect());
+        eventually("every acknowledged message is handled", is_complete).await;
+    });
+}
+
+#[test]
+fn a_topic_fails_over_to_kafka_and_its_backlog_is_handled_later() {
+    on_each_version(|version| {
+        let source = RocketMqCluster::builder(version).start().unwrap();
+        let (broker, standby) = (&source.brokers()[0], Shared::get().a().bootstrap());
+        assert_fails_over(
+            &Site::on(&source),
+            ("kafka", &standby),
+            || broker.kill(),
+            || broker.restart().unwrap(),
+        );
+    });
+}
+
+#[test]
+fn a_topic_fails_over_from_kafka_and_its_backlog_is_handled_later() {
+    if !prepare() {
+        return;
+    }
+    // A standby must accept messages as large as the source does.
+    let source = KafkaCluster::builder().property("message.max.bytes", "65536").start().unwrap();
+    let standby = shared(RocketMqVersion::tested()[0]).bootstrap();
+    let site = Site::new("kafka", &source.bootstrap());
+    assert_fails_over(&site, ("rocketmq", &standby), || source.kill(), || source.restart().unwrap());
+}
+
+#[test]
+fn a_cluster_is_up_while_a_master_responds() {
+    if !prepare() {
+        return;
+    }
+    let cluster = RocketMqCluster::builder(RocketMqVersion::tested()[0]).brokers(2).start().unwrap();
+    let (engines, spec) = spec_of(&Site::on(&cluster).operator, "r");
+    let client = engines.open_for_moves(&spec).unwrap();
+    assert_eq!(client.ping(TIMEOUT).unwrap(), Some(()));
+    cluster.name_server().kill();
+    cluster.brokers()[0].kill();
+    assert_eq!(client.ping(TIMEOUT).unwrap(), Some(()));
+    cluster.brokers()[1].kill();
+    assert_eq!(client.ping(TIMEOUT).unwrap_err().kind, FailureKind::Unreachable);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use zms_integration_tests::{
 use zms_sdk::{
     ClusterName, Delivery, GroupName, Message, Receipt, Subscriber, Subscription, TopicName, Zms,
     admin::Admin,
-    spi::{ClusterAdmin, Engine, Engines},
+    spi::{ClusterAdmin, ClusterSpec, Engine, Engines},
 };
 
 use crate::support::{Operator, block_on};
@@ -79,7 +79,7 @@ impl Site {
         Self::new("rocketmq", &cluster.bootstrap())
     }
 
-    fn new(broker: &str, bootstrap: &str) -> Self {
+    pub(crate) fn new(broker: &str, bootstrap: &str) -> Self {
         let (operator, name) = (Operator::new(), Shared::unique("orders"));
         operator.done(&["cluster", "add", "r", "--broker", broker, "--bootstrap", bootstrap]);
         let site = Self { admin: admin_of(&operator, "r"), operator, name };
@@ -134,9 +134,15 @@ impl Site {
 }
 
 pub(crate) fn admin_of(operator: &Operator, cluster: &str) -> Arc<dyn ClusterAdmin> {
+    let (engines, spec) = spec_of(operator, cluster);
+    engines.open_admin(&spec).unwrap()
+}
+
+pub(crate) fn spec_of(operator: &Operator, cluster: &str) -> (Engines, ClusterSpec) {
     let (name, engines) = (ClusterName::new(cluster).unwrap(), Engines::default());
     let entry = block_on(Admin::new(Arc::new(operator.connect())).cluster(&name)).unwrap();
-    engines.open_admin(&engines.resolve(&name, &entry).unwrap()).unwrap()
+    let spec = engines.resolve(&name, &entry).unwrap();
+    (engines, spec)
 }
 
 pub(crate) fn numbered(number: usize) -> Message {

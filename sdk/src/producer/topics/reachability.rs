@@ -39,7 +39,7 @@ impl Reporter {
 }
 
 /// Runs until the handle is dropped. A client that gets acknowledgements costs no request, and an idle one costs one
-/// metadata request in each round. The registry is written only when a report changes.
+/// request in each round. The registry is written only when a report changes.
 pub(crate) async fn report_reachability(topics: Weak<TopicTable>) {
     let (mut acknowledged, mut next) = (HashMap::<TopicName, u64>::new(), Instant::now());
     loop {
@@ -75,6 +75,6 @@ async fn report(reporters: Vec<Reporter>) {
 async fn responds(reporter: &Reporter) -> bool {
     let (client, topic) = (reporter.binding.lease.client().clone(), reporter.pipeline.name.clone());
     let response =
-        reporter.pipeline.shared.runtime.spawn_blocking(move || client.warm(&topic, PROBE_TIMEOUT));
+        reporter.pipeline.shared.runtime.spawn_blocking(move || client.ping(&topic, PROBE_TIMEOUT));
     !matches!(response.await, Ok(Err(error)) if error.kind == FailureKind::Unreachable)
 }

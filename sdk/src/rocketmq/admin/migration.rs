@@ -89,18 +89,8 @@ impl MigrationClient for RocketMqAdmin {
         })
     }
 
-    /// A name server still responds when all brokers are down, so this asks a broker.
     fn ping(&self, timeout: Duration) -> Result<Option<()>, EngineError> {
-        self.io.wait(timeout, async {
-            let live = self.cluster.live_brokers().await?;
-            if live.is_empty() {
-                return Err(self.cluster.no_broker());
-            }
-            let ask = async |name: &String| self.cluster.broker(name).await?.log_range("TBW102", 0).await;
-            futures_util::future::select_ok(live.keys().map(|name| Box::pin(ask(name))))
-                .await
-                .map(|_| Some(()))
-        })
+        self.io.wait(timeout, self.cluster.ping()).map(Some)
     }
 
     /// Returns the number of brokers that can hold a replica of one partition.

@@ -103,6 +103,10 @@ impl ProducerClient for RocketMqProducer {
         self.route(topic, timeout).map(|route| route.info())
     }
 
+    fn ping(&self, _topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
+        self.io.wait(timeout, self.cluster.ping())
+    }
+
     fn meet(&self, topic: &TopicName, timeout: Duration) {
         let Ok(route) = self.route(topic, timeout) else { return };
         let brokers = join_all(route.live.keys().map(|name| self.cluster.broker(name)));
