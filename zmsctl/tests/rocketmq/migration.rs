@@ -14,7 +14,7 @@ use zms_sdk::{
 
 use crate::{
     site::{Handled, Site, admin_of, numbered, prepare, shared},
-    support::{Background, Operator, block_on, check},
+    support::{Background, Operator, assert_contains, block_on, check},
 };
 
 /// Migrates without the cooldown that `zmsctl` keeps between two migrations.
@@ -41,9 +41,14 @@ fn add_rocketmq(operator: &Operator, name: &str, cluster: &RocketMqCluster) {
 
 /// Sends to the first queue as a client does that ignores both the registry and the topic's permission.
 fn send_directly(cluster: &RocketMqCluster, topic: &str, number: usize) -> Value {
+    send_with_properties(cluster, topic, number, "")
+}
+
+fn send_with_properties(cluster: &RocketMqCluster, topic: &str, number: usize, properties: &str) -> Value {
     const SEND: i32 = 310;
-    let fields =
-        json!({ "a": "stray", "b": topic, "c": topic, "d": "1", "e": "0", "f": "0", "g": "1", "h": "0" });
+    let fields = json!({
+        "a": "stray", "b": topic, "c": topic, "d": "1", "e": "0", "f": "0", "g": "1", "h": "0", "i": properties,
+    });
     cluster.brokers()[0].request(SEND, &fields, number.to_string().as_bytes()).unwrap().0
 }
 
@@ -122,6 +127,72 @@ fn stray_and_delayed_messages_are_consumed_before_the_source_is_sealed() {
             handled.assert_once((0..101 + usize::from(is_stored)).chain(200..400));
         });
     }
+}
+
+#[test]
+fn timer_messages_are_awaited_until_the_operator_leaves_them_behind() {
+    if !prepare() || !RocketMqVersion::tested().contains(&RocketMqVersion::V5_3) {
+        return;
+    }
+    let source =
+        RocketMqCluster::builder(RocketMqVersion::V5_3).setting("timerWheelEnable", "true").start().unwrap();
+    let (site, handled) = (Site::on(&source), Handled::default());
+    let (operator, name) = (&site.operator, &site.name);
+    operator.done(&["cluster", "add", "a", "--bootstrap", &Shared::get().a().bootstrap()]);
+    site.serve(async |zms| {
+        let _subscription = handled.by(zms.subscribe(name)).await;
+        for (number, seconds) in [(0, 15), (1, 3600)] {
+            let timer = format!("TIMER_DELAY_SEC\u{1}{seconds}\u{2}");
+            assert_eq!(send_with_properties(&source, name, number, &timer)["code"], 0);
+        }
+        let line = format!("topic migrate {name} --to a --replica-lag 1s --linger 1s");
+        let migration = Background(Some(operator.spawn(&line.split(' ').collect::<Vec<_>>())));
+        handled.at_least(1).await;
+        tokio::task::block_in_place(|| {
+            await_that("the migration waits for the second timer", || {
+                operator.run(&["migrate", "status", name]).stdout.contains("the timer wheel of broker-a")
+            });
+            operator.done(&["migrate", "finish", name, "--accept-stragglers"]);
+            migration.wait().expect(0);
+        });
+        assert_eq!(site.send(zms, 2..3).await[0].cluster.as_str(), "a");
+        handled.at_least(2).await;
+    });
+    handled.assert_once([0, 2]);
+}
+
+#[test]
+fn doctor_finds_the_records_of_a_broker_that_returns_after_its_removal() {
+    const DELETE_VALUE: i32 = 102;
+    if !prepare() {
+        return;
+    }
+    let source = RocketMqCluster::builder(RocketMqVersion::tested()[0]).brokers(2).start().unwrap();
+    let site = Site::on(&source);
+    let (operator, name) = (&site.operator, &site.name);
+    operator.done(&["cluster", "add", "a", "--bootstrap", &Shared::get().a().bootstrap()]);
+    operator.done(&["produce", name, "--partition", "5", "left", "--count", "3"]);
+    source.brokers()[1].kill();
+    await_that("the name server drops the broker", || {
+        site.admin.topic(&site.topic(), TIMEOUT).unwrap().unwrap().leaderless == [3, 4, 5]
+    });
+    let plan = operator.run_line(&format!("topic migrate {name} --to a --plan"));
+    assert_ne!(plan.code, 0, "{plan:?}");
+    await_that("a tail reports that it cannot start", || {
+        operator.run_line(&format!("topic tail {name} --timeout 3s")).code == 8
+    });
+
+    // The request of `mqadmin deleteKvConfig`.
+    let key = json!({ "namespace": "ZMS_PARTITIONS", "key": name });
+    assert_eq!(source.name_server().request(DELETE_VALUE, &key, &[]).unwrap().0["code"], 0);
+    migrate(operator, &site.topic(), "a");
+
+    source.brokers()[1].restart().unwrap();
+    await_that("the name server lists the broker's queues", || {
+        site.admin.topic(&site.topic(), TIMEOUT).unwrap().unwrap().partitions == 6
+    });
+    let doctor = operator.run(&["doctor", "--topic", name]);
+    assert_contains(&doctor.stdout, &format!("has 3 unread records of topic {name} on cluster r"));
 }
 
 #[test]

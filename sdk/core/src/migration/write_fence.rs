@@ -224,7 +224,8 @@ pub struct FenceSupport {
 pub struct PendingDeliveries {
     /// The queues of delayed messages, by any stable name. They may hold messages of other topics too.
     pub delayed: BTreeMap<String, Range<i64>>,
-    /// The retry queues of the query's groups, likewise. Each range is the part that has not been delivered.
+    /// The retry queues of the query's groups, and other queues that must become empty. Each range is the part that has not
+    /// been delivered.
     pub retries: BTreeMap<String, Range<i64>>,
 }
 

@@ -10,7 +10,7 @@ use zms_core::{
     },
 };
 
-use super::{RocketMqAdmin, groups::Direction, seal::Stage};
+use super::{RocketMqAdmin, groups::Direction, pending::add_pending, seal::Stage};
 use crate::{
     engine::{
         ClusterAdmin, EngineError, FailureKind, LogRange, NewTopic,
@@ -127,10 +127,12 @@ impl MigrationClient for RocketMqAdmin {
     ) -> Result<Option<FenceSupport>, EngineError> {
         self.with_topic(topic, timeout, async |topic| {
             let state = self.topic_state(topic).await?;
-            let pending = match &query.pending_of {
-                Some(groups) => self.pending(&state, groups).await?,
-                None => PendingDeliveries::default(),
-            };
+            let mut pending = PendingDeliveries::default();
+            if let Some(groups) = &query.pending_of {
+                for broker in state.brokers() {
+                    add_pending(&mut pending, broker, topic, groups).await?;
+                }
+            }
             Ok(Some(FenceSupport::sealing(state.seal(), pending)))
         })
     }

@@ -3,6 +3,7 @@
 mod groups;
 mod inspect;
 mod migration;
+mod pending;
 mod seal;
 mod topics;
 

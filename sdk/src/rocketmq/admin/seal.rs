@@ -1,13 +1,9 @@
 //! The write fence. A broker accepts writes to a read-only topic, and rejects them only if the topic has no queues.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
-use serde::Deserialize;
-use zms_core::{
-    metadata::name::GroupName,
-    migration::{PendingDeliveries, SealFence, WriteState},
-};
+use zms_core::migration::{SealFence, WriteState};
 
 use super::RocketMqAdmin;
 use crate::{
@@ -15,13 +11,8 @@ use crate::{
     rocketmq::{
         broker::{Broker, QueueCounts, TopicConfig},
         error::failure,
-        names::{self, RETRY_PREFIX},
-        protocol::{code::request, frame::Request, json},
     },
 };
-
-/// Holds the delayed messages of all topics, with one queue for each level.
-const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
 
 /// A topic's settings on each of its brokers, read from the brokers themselves.
 pub(super) struct TopicState {
@@ -45,6 +36,10 @@ impl Stage {
 }
 
 impl TopicState {
+    pub(super) fn brokers(&self) -> impl Iterator<Item = &Broker> {
+        self.brokers.iter().map(|(broker, _)| broker)
+    }
+
     fn counts(&self) -> impl Iterator<Item = (&String, QueueCounts)> {
         self.brokers.iter().map(|(broker, config)| (&broker.name, config.counts()))
     }
@@ -141,63 +136,4 @@ impl RocketMqAdmin {
         }
         self.await_registration(topic, &expected).await
     }
-
-    /// Reads the queues in the order that [`PendingDeliveries`] requires.
-    pub(super) async fn pending(
-        &self,
-        state: &TopicState,
-        groups: &[GroupName],
-    ) -> Result<PendingDeliveries, EngineError> {
-        let mut pending = PendingDeliveries::default();
-        for (broker, _) in &state.brokers {
-            let positions = delay_positions(broker).await?;
-            broker.await_dispatch().await?;
-            let topics = broker.topics().await?;
-            // A group with a name that the brokers do not accept has no retries.
-            for (group, stored) in groups.iter().filter_map(|it| Some((it, names::group(it.as_str()).ok()?)))
-            {
-                let queues =
-                    topics.get(&format!("{RETRY_PREFIX}{stored}")).map_or(0, |it| it.counts().total());
-                let left = retries(broker, &stored, queues).await?.into_iter().enumerate();
-                let name = |queue| format!("retry queue {queue} of group {group} on {}", broker.name);
-                pending.retries.extend(left.map(|(queue, left)| (name(queue), left)));
-            }
-            broker.await_dispatch().await?;
-            let [levels] = broker.settings(["messageDelayLevel"]).await?;
-            for (level, delay) in (1..).zip(levels.unwrap_or_default().split_whitespace()) {
-                let log = broker.log_range(SCHEDULE_TOPIC, level - 1).await?;
-                let position = positions.get(&level).copied().unwrap_or(0).max(log.low);
-                pending
-                    .delayed
-                    .insert(format!("the {delay} delay queue of {}", broker.name), position..log.high);
-            }
-        }
-        Ok(pending)
-    }
-}
-
-/// Returns the next offset that the broker delivers, by delay level.
-async fn delay_positions(broker: &Broker) -> Result<BTreeMap<i32, i64>, EngineError> {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Positions {
-        offset_table: BTreeMap<i32, i64>,
-    }
-    let response = broker.connection.call(Request::new(request::DELAY_OFFSETS)).await?;
-    Ok(json::parse::<Positions>(&response.body)?.offset_table)
-}
-
-/// Returns the unconsumed part of each of a group's retry queues.
-async fn retries(broker: &Broker, group: &str, queues: i32) -> Result<Vec<Range<i64>>, EngineError> {
-    let (topic, mut left) = (format!("{RETRY_PREFIX}{group}"), Vec::new());
-    for queue in 0..queues {
-        let log = broker.log_range(&topic, queue).await?;
-        let committed = if log.high == 0 {
-            None
-        } else {
-            broker.group(group).committed(&topic, &[queue]).await?.pop().flatten()
-        };
-        left.push(committed.unwrap_or(0).max(log.low)..log.high);
-    }
-    Ok(left)
 }

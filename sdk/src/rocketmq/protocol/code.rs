@@ -17,6 +17,7 @@ pub(crate) mod request {
     pub(crate) const UNLOCK: i32 = 42;
     pub(crate) const ALL_OFFSETS: i32 = 43;
     pub(crate) const DELAY_OFFSETS: i32 = 45;
+    pub(crate) const TIMER_COUNTS: i32 = 61;
     pub(crate) const PUT_VALUE: i32 = 100;
     pub(crate) const GET_VALUE: i32 = 101;
     pub(crate) const ROUTE: i32 = 105;

@@ -166,8 +166,8 @@ impl FormerTopic {
             );
             return Ok(Some(
                 Finding::warning(subject, what)
-                    .means("a producer did not follow the migration, and groups do not consume that cluster")
-                    .action("restart or reconfigure that producer; each group with unread records has a finding of its own"),
+                    .means("a producer did not follow the migration, or a removed broker has returned; groups do not consume that cluster")
+                    .action("restart or reconfigure such a producer; each group with unread records has a finding of its own"),
             ));
         }
         let has_zero_limit = self.may_have_zero_limit

@@ -34,6 +34,10 @@ impl StepContext<'_> {
         self.migration().write_fence(cluster)?.seal
     }
 
+    pub(super) fn is_sealed(&self, cluster: &ClusterName) -> bool {
+        self.seal_of(cluster).is_some_and(|seal| seal.is_sealed)
+    }
+
     /// Returns the step that lifts the seal if a group has not consumed every record, which it could not do under the seal.
     pub(super) fn lift_seal_for_unread(&self, cluster: &ClusterName) -> Decision<Option<Step>> {
         let seal = self.seal_of(cluster).filter(|seal| seal.is_sealed && !without(Safeguard::LiftSeal));
