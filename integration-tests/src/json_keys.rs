@@ -1,4 +1,4 @@
-//! Compares JSON output with a sample from an earlier release. Shared by the tests of the SDK and of `zmsctl`.
+//! Compares JSON output with a sample from an earlier release.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ const ENUM_KEYS: &[&str] = &[
 ];
 
 /// Returns the keys, value types and enum values that `released` has and `current` lacks. Additions are ignored.
-pub(crate) fn missing_keys(released: &Value, current: &Value) -> Vec<String> {
+pub fn missing_keys(released: &Value, current: &Value) -> Vec<String> {
     key_paths("", released).difference(&key_paths("", current)).cloned().collect()
 }
 

@@ -11,12 +11,15 @@
 //! that started them, even if it is killed. Calls that control a server block, with a timeout. In async code, wrap them
 //! in `tokio::task::spawn_blocking`; the handles are cheap to clone.
 
+pub mod cli;
 pub mod deployment;
 pub mod documents;
 pub mod guarantees;
 pub mod java;
+pub mod json_keys;
 pub mod migration;
 pub mod multiprocess;
+pub mod programs;
 pub mod proxy;
 pub mod resources;
 pub mod services;

@@ -1,6 +1,5 @@
 //! Dropping subscriptions and handles without closing them, on a current-thread runtime.
 
-#![cfg(feature = "testing")]
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod common;

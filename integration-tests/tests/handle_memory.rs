@@ -1,7 +1,7 @@
 //! Messages that wait for a dead cluster use no more memory than the send buffer accounts for, whatever their shape.
 //! Each shape is measured in its own process.
 
-#![cfg(all(feature = "testing", target_os = "linux"))]
+#![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 use std::{env, process::Command};

@@ -1,6 +1,5 @@
 //! A resolved secret never appears in errors, status output or the log.
 
-#![cfg(feature = "testing")]
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod common;

@@ -26,7 +26,6 @@ const BATCH: usize = 100;
 const PARALLEL: usize = 64;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: ./dev test full"]
 async fn a_thousand_topics_on_three_clusters_need_three_clients() {
     if !require_services() {
         return;

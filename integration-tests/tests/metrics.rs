@@ -1,6 +1,5 @@
 //! The recorded metrics match the documented names, kinds, units and labels.
 
-#![cfg(feature = "testing")]
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 use std::{

@@ -1,6 +1,5 @@
 //! A trace propagates from the producer to the handler, and on to the handler's sends.
 
-#![cfg(all(feature = "testing", feature = "opentelemetry"))]
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 use std::{collections::BTreeMap, time::Duration};

@@ -1,6 +1,5 @@
 //! At the default level the log has no line per message, and lines about a message give its location.
 
-#![cfg(feature = "testing")]
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod common;

@@ -1,6 +1,5 @@
 //! ZMS statistics go to their topics or to the log, and never delay the service.
 
-#![cfg(feature = "testing")]
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod common;

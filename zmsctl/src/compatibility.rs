@@ -11,7 +11,8 @@ fn released_subcommands_and_arguments_still_exist() {
     let mut cli = Cli::command();
     cli.build();
     let current = describe("zmsctl", &cli);
-    let released = std::fs::read_to_string("tests/fixtures/0.1.0/arguments.txt").unwrap();
+    let released =
+        std::fs::read_to_string("../integration-tests/tests/fixtures/0.1.0/arguments.txt").unwrap();
     for line in released.lines() {
         let (name, properties) = line.split_once(':').unwrap();
         let current = current.get(name).unwrap_or_else(|| panic!("`{name}` was removed"));

@@ -3,13 +3,13 @@
 use serde_json::Value;
 
 #[track_caller]
-pub(crate) fn assert_contains(text: &str, part: &str) {
+pub fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "no {part:?} in:\n{text}");
 }
 
 /// Asserts that a `doctor` report has such a finding, and that every finding has a meaning and an action.
 #[track_caller]
-pub(crate) fn assert_found(report: &Value, severity: &str, subject: &str, words: &str) {
+pub fn assert_found(report: &Value, severity: &str, subject: &str, words: &str) {
     let findings = report["findings"].as_array().unwrap();
     let matches = |finding: &&Value| {
         finding["severity"] == severity
@@ -29,7 +29,7 @@ pub(crate) fn assert_found(report: &Value, severity: &str, subject: &str, words:
 
 /// Returns the check with this status whose detail contains `words`.
 #[track_caller]
-pub(crate) fn check<'a>(output: &'a Value, status: &str, words: &str) -> &'a Value {
+pub fn check<'a>(output: &'a Value, status: &str, words: &str) -> &'a Value {
     let mut checks = output["checks"].as_array().unwrap().iter();
     let found =
         checks.find(|check| check["status"] == status && check["detail"].as_str().unwrap().contains(words));

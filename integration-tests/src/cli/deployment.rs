@@ -4,10 +4,6 @@ use std::{collections::BTreeMap, process::Child, sync::OnceLock};
 
 use rdkafka::admin::{AdminOptions, AlterConfig, ConfigSource, ResourceSpecifier};
 use serde_json::Value;
-use zms_integration_tests::{
-    services::{KafkaCluster, Shared},
-    wait::await_that,
-};
 use zms_sdk::{registry::ZooKeeper, spi::Registry};
 
 use super::{
@@ -15,17 +11,21 @@ use super::{
     operator::Operator,
     process::{Background, Exited, end},
 };
+use crate::{
+    services::{KafkaCluster, Shared},
+    wait::await_that,
+};
 
 /// Shortens a migration's waits, which is safe without lagging followers or late writers.
-pub(crate) const QUICK: &str = "--replica-lag 1s --linger 1s";
-pub(crate) const QUICK_ARGS: [&str; 4] = ["--replica-lag", "1s", "--linger", "1s"];
+pub const QUICK: &str = "--replica-lag 1s --linger 1s";
+pub const QUICK_ARGS: [&str; 4] = ["--replica-lag", "1s", "--linger", "1s"];
 
 /// A registry of its own, and a topic to migrate from cluster `a` to cluster `b`.
 ///
 /// In command lines, znode paths and ACLs, `$T` stands for the topic and `$U` for the user.
-pub(crate) struct Deployment<'a> {
-    pub(crate) operator: Operator,
-    pub(crate) topic: String,
+pub struct Deployment<'a> {
+    pub operator: Operator,
+    pub topic: String,
     clusters: Option<[&'a KafkaCluster; 2]>,
     /// Taken on first use, because the number of test users is limited.
     user: OnceLock<String>,
@@ -34,7 +34,7 @@ pub(crate) struct Deployment<'a> {
 
 impl<'a> Deployment<'a> {
     /// Registers both clusters, and creates and registers the topic. `options` are those of `topic create`.
-    pub(crate) fn new(a: &'a KafkaCluster, b: &'a KafkaCluster, options: &str) -> Self {
+    pub fn new(a: &'a KafkaCluster, b: &'a KafkaCluster, options: &str) -> Self {
         let fixture = Self::between(Operator::new(), a, b);
         fixture.done(&format!("cluster add a --bootstrap {}", a.direct_bootstrap()));
         fixture.done(&format!("cluster add b --bootstrap {}", b.direct_bootstrap()));
@@ -43,110 +43,110 @@ impl<'a> Deployment<'a> {
     }
 
     /// Names the source and the target, and leaves it to the test to register them.
-    pub(crate) fn between(operator: Operator, source: &'a KafkaCluster, target: &'a KafkaCluster) -> Self {
+    pub fn between(operator: Operator, source: &'a KafkaCluster, target: &'a KafkaCluster) -> Self {
         Self { clusters: Some([source, target]), ..Self::on(operator) }
     }
 
-    pub(crate) fn empty() -> Self {
+    pub fn empty() -> Self {
         Self::on(Operator::new())
     }
 
-    pub(crate) fn on(operator: Operator) -> Self {
+    pub fn on(operator: Operator) -> Self {
         let (user, session) = Default::default();
         Self { operator, topic: Shared::unique("orders"), clusters: None, user, session }
     }
 
-    pub(crate) fn source(&self) -> &'a KafkaCluster {
+    pub fn source(&self) -> &'a KafkaCluster {
         self.clusters.unwrap()[0]
     }
 
-    pub(crate) fn target(&self) -> &'a KafkaCluster {
+    pub fn target(&self) -> &'a KafkaCluster {
         self.clusters.unwrap()[1]
     }
 
     /// The operator's user on clusters with an authorizer.
-    pub(crate) fn user(&self) -> &str {
+    pub fn user(&self) -> &str {
         self.user.get_or_init(Shared::unique_user)
     }
 
-    pub(crate) fn expand(&self, text: &str) -> String {
+    pub fn expand(&self, text: &str) -> String {
         let text = text.replace("$T", &self.topic);
         if text.contains("$U") { text.replace("$U", self.user()) } else { text }
     }
 
     /// A registry session that lasts as long as the fixture.
-    pub(crate) fn registry(&self) -> &ZooKeeper {
+    pub fn registry(&self) -> &ZooKeeper {
         self.session.get_or_init(|| self.operator.connect())
     }
 
     /// Returns the data of a znode, or `None` if it does not exist.
-    pub(crate) fn node(&self, path: &str) -> Option<String> {
+    pub fn node(&self, path: &str) -> Option<String> {
         let node = block_on(self.registry().read(&self.expand(path))).unwrap()?;
         Some(String::from_utf8(node.data.to_vec()).unwrap())
     }
 
     /// Creates or replaces the registration of a client that is not running.
-    pub(crate) fn register(&self, path: &str, data: &str) {
+    pub fn register(&self, path: &str, data: &str) {
         block_on(self.registry().register(&self.expand(path), data.to_owned().into())).unwrap();
     }
 
-    pub(crate) fn unregister(&self, path: &str) {
+    pub fn unregister(&self, path: &str) {
         block_on(self.registry().unregister(&self.expand(path))).unwrap();
     }
 
     /// Creates the topic with two partitions.
-    pub(crate) fn create(&self, cluster: &KafkaCluster, options: &str) {
+    pub fn create(&self, cluster: &KafkaCluster, options: &str) {
         self.done(&format!("topic create $T --partitions 2 {options}"));
         await_that("the topic exists", || self.replicas(cluster).len() == 2);
     }
 
-    pub(crate) fn spawn(&self, line: &str) -> Child {
+    pub fn spawn(&self, line: &str) -> Child {
         self.operator.spawn(&self.expand(line).split_whitespace().collect::<Vec<_>>())
     }
 
-    pub(crate) fn background(&self, line: &str) -> Background {
+    pub fn background(&self, line: &str) -> Background {
         Background(Some(self.spawn(line)))
     }
 
-    pub(crate) fn run(&self, line: &str) -> Exited {
+    pub fn run(&self, line: &str) -> Exited {
         end(self.spawn(line))
     }
 
     #[track_caller]
-    pub(crate) fn done(&self, line: &str) -> String {
+    pub fn done(&self, line: &str) -> String {
         self.run(line).expect(0).stdout
     }
 
     /// Runs the first `zmsctl` command that follows a colon in `text`, up to the end of its line.
-    pub(crate) fn paste(&self, text: &str) -> Exited {
+    pub fn paste(&self, text: &str) -> Exited {
         self.run(text.split_once(": zmsctl ").unwrap().1.lines().next().unwrap())
     }
 
     /// Starts the migration to `b`.
-    pub(crate) fn start(&self, options: &str) -> Background {
+    pub fn start(&self, options: &str) -> Background {
         self.background(&format!("topic migrate $T --to b {QUICK} {options}"))
     }
 
-    pub(crate) fn migrate(&self, options: &str) -> Exited {
+    pub fn migrate(&self, options: &str) -> Exited {
         self.start(options).wait()
     }
 
-    pub(crate) fn resume(&self, options: &str) -> Background {
+    pub fn resume(&self, options: &str) -> Background {
         self.background(&format!("migrate resume $T {QUICK} {options}"))
     }
 
     #[track_caller]
-    pub(crate) fn status(&self) -> Value {
+    pub fn status(&self) -> Value {
         self.run("migrate status $T -o json").expect(0).json()
     }
 
     #[track_caller]
-    pub(crate) fn produce(&self, lines: &str) {
+    pub fn produce(&self, lines: &str) {
         self.operator.feed(&["produce", &self.topic], lines).expect(0);
     }
 
     /// Starts an SDK consumer and waits for its registration.
-    pub(crate) fn consume(&self, group: &str) -> Background {
+    pub fn consume(&self, group: &str) -> Background {
         let consumer = self.background(&format!("consume {group}"));
         await_that("the consumer is registered", || {
             self.done(&format!("clients --group {group}")).contains("zmsctl")
@@ -155,14 +155,14 @@ impl<'a> Deployment<'a> {
     }
 
     /// Waits until the migration's status satisfies `holds`.
-    pub(crate) fn await_status(&self, holds: impl Fn(&Value) -> bool) {
+    pub fn await_status(&self, holds: impl Fn(&Value) -> bool) {
         await_that("the migration has the expected status", || {
             holds(&self.run("migrate status $T -o json").json())
         });
     }
 
     /// The number of replicas of each partition.
-    pub(crate) fn replicas(&self, cluster: &KafkaCluster) -> Vec<usize> {
+    pub fn replicas(&self, cluster: &KafkaCluster) -> Vec<usize> {
         let metadata = admin(cluster).inner().fetch_metadata(None, REQUEST_TIMEOUT).unwrap();
         let topics = metadata.topics().iter().filter(|topic| topic.name() == self.topic);
         topics
@@ -171,7 +171,7 @@ impl<'a> Deployment<'a> {
     }
 
     /// The topic's own settings as `name=value`, sorted by name.
-    pub(crate) fn overrides(&self, cluster: &KafkaCluster) -> Vec<String> {
+    pub fn overrides(&self, cluster: &KafkaCluster) -> Vec<String> {
         let admin = admin(cluster);
         let resource = [ResourceSpecifier::Topic(&self.topic)];
         let request = admin.describe_configs(&resource, &AdminOptions::new());
@@ -184,7 +184,7 @@ impl<'a> Deployment<'a> {
     }
 
     /// Replaces the topic's own settings with one.
-    pub(crate) fn configure(&self, cluster: &KafkaCluster, name: &str, value: &str) {
+    pub fn configure(&self, cluster: &KafkaCluster, name: &str, value: &str) {
         let (admin, change) =
             (admin(cluster), AlterConfig::new(ResourceSpecifier::Topic(&self.topic)).set(name, value));
         block_on(admin.alter_configs([&change], &AdminOptions::new())).unwrap().remove(0).unwrap();

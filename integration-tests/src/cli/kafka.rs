@@ -5,7 +5,6 @@ use std::{sync::LazyLock, time::Duration};
 use rdkafka::{ClientConfig, admin::AdminClient, client::DefaultClientContext};
 use tokio::runtime::Runtime;
 use zms_core::metadata::{ChangeId, ClusterSpec};
-use zms_integration_tests::services::{KafkaCluster, Shared};
 use zms_sdk::{
     ClusterName, TopicName,
     kafka::KafkaEngine,
@@ -13,25 +12,26 @@ use zms_sdk::{
 };
 
 use super::process::COMMAND_TIMEOUT;
+use crate::services::{KafkaCluster, Shared};
 
-pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().unwrap());
     RUNTIME.block_on(future)
 }
 
 /// Returns the config of a direct client, which is a super user on a cluster with an authorizer.
-pub(crate) fn client(cluster: &KafkaCluster) -> ClientConfig {
+pub fn client(cluster: &KafkaCluster) -> ClientConfig {
     ClientConfig::new().set("bootstrap.servers", cluster.direct_bootstrap()).clone()
 }
 
-pub(crate) fn admin(cluster: &KafkaCluster) -> AdminClient<DefaultClientContext> {
+pub fn admin(cluster: &KafkaCluster) -> AdminClient<DefaultClientContext> {
     client(cluster).create().unwrap()
 }
 
 /// Opens an admin client for the shared cluster a.
-pub(crate) fn cluster_a() -> std::sync::Arc<dyn ClusterAdmin> {
+pub fn cluster_a() -> std::sync::Arc<dyn ClusterAdmin> {
     let spec = ClusterSpec {
         name: ClusterName::new("a").unwrap(),
         bootstrap: Shared::get().a().bootstrap(),
@@ -44,7 +44,7 @@ pub(crate) fn cluster_a() -> std::sync::Arc<dyn ClusterAdmin> {
 }
 
 /// Returns the number of messages in a topic on the shared cluster a.
-pub(crate) fn messages_of(topic: &str) -> i64 {
+pub fn messages_of(topic: &str) -> i64 {
     let ranges = cluster_a().log_ranges(&TopicName::new(topic).unwrap(), COMMAND_TIMEOUT).unwrap();
     ranges.iter().map(|range| range.high - range.low).sum()
 }

@@ -1,16 +1,12 @@
 //! Runs `zmsctl` as an operator does.
 
 use std::{
+    ffi::OsStr,
     io::{ErrorKind, Write},
-    path::Path,
     process::{Child, Command, Stdio},
 };
 
 use serde_json::Value;
-use zms_integration_tests::{
-    proxy::Proxy,
-    services::{KafkaCluster, Shared},
-};
 use zms_sdk::{
     registry::{ZooKeeper, ZooKeeperOptions},
     spi::Registry,
@@ -20,21 +16,26 @@ use super::{
     kafka::block_on,
     process::{Exited, end},
 };
+use crate::{
+    programs::zmsctl,
+    proxy::Proxy,
+    services::{KafkaCluster, Shared},
+};
 
-pub(crate) struct Operator {
+pub struct Operator {
     /// The connection string, with a chroot of its own on the shared server.
-    pub(crate) registry: String,
+    pub registry: String,
 }
 
 impl Operator {
     /// Uses an empty registry.
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         let chroot = Shared::unique("zmsctl");
         Self { registry: format!("{}/{chroot}", Shared::get().zookeeper().connect_string()) }
     }
 
     /// Uses a registry with the shared clusters a and b.
-    pub(crate) fn with_clusters() -> Self {
+    pub fn with_clusters() -> Self {
         let operator = Self::new();
         for (name, cluster) in [("a", Shared::get().a()), ("b", Shared::get().b())] {
             operator.done(&["cluster", "add", name, "--bootstrap", &cluster.bootstrap()]);
@@ -43,7 +44,7 @@ impl Operator {
     }
 
     /// Registers a cluster that has an authorizer, with the credentials of `user`.
-    pub(crate) fn add_cluster_as(&self, user: &str, name: &str, cluster: &KafkaCluster) {
+    pub fn add_cluster_as(&self, user: &str, name: &str, cluster: &KafkaCluster) {
         let (bootstrap, user) = (cluster.bootstrap(), format!("sasl.username={user}"));
         let mut add = vec!["cluster", "add", name, "--no-kafka-id", "--bootstrap", &bootstrap];
         let password = "sasl.password=${env:ZMSCTL_TEST_PASSWORD}";
@@ -54,7 +55,7 @@ impl Operator {
     }
 
     /// Creates a topic on cluster a and a group of the same name, and returns the name.
-    pub(crate) fn topic_and_group(&self, partitions: &str) -> String {
+    pub fn topic_and_group(&self, partitions: &str) -> String {
         let name = Shared::unique("orders");
         self.done(&["topic", "create", &name, "--cluster", "a", "--partitions", partitions, "--register"]);
         self.done(&["group", "add", &name, "--topic", &name]);
@@ -62,19 +63,19 @@ impl Operator {
     }
 
     /// Returns an operator that reaches the same registry through a proxy.
-    pub(crate) fn via_proxy(&self) -> (Self, Proxy) {
+    pub fn via_proxy(&self) -> (Self, Proxy) {
         let (server, chroot) = self.registry.split_once('/').unwrap();
         let proxy = Proxy::start(server.rsplit_once(':').unwrap().1.parse().unwrap()).unwrap();
         (Self { registry: format!("{}/{chroot}", proxy.address()) }, proxy)
     }
 
     /// Opens a registry session without credentials.
-    pub(crate) fn connect(&self) -> ZooKeeper {
+    pub fn connect(&self) -> ZooKeeper {
         block_on(ZooKeeper::connect(ZooKeeperOptions::new(&self.registry))).unwrap()
     }
 
     /// Runs `action` in a session of its own.
-    pub(crate) fn with_registry<T>(&self, action: impl AsyncFnOnce(&ZooKeeper) -> T) -> T {
+    pub fn with_registry<T>(&self, action: impl AsyncFnOnce(&ZooKeeper) -> T) -> T {
         let registry = self.connect();
         let result = block_on(action(&registry));
         block_on(registry.close());
@@ -82,7 +83,7 @@ impl Operator {
     }
 
     /// Creates znodes without any validation, as another tool would.
-    pub(crate) fn create_nodes(&self, nodes: &[(&str, &str)]) {
+    pub fn create_nodes(&self, nodes: &[(&str, &str)]) {
         self.with_registry(async |registry| {
             for (path, data) in nodes {
                 registry.create(path, data.to_string().into()).await.unwrap();
@@ -90,14 +91,14 @@ impl Operator {
         });
     }
 
-    pub(crate) fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = self.program(env!("CARGO_BIN_EXE_zmsctl"));
+    pub fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = self.program(zmsctl());
         command.args(arguments);
         command
     }
 
     /// Returns a command for any program, with the operator's environment.
-    pub(crate) fn program(&self, name: &str) -> Command {
+    pub fn program(&self, name: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(name);
         command.env("ZMS_ZK", &self.registry).env("ZMSCTL_TEST_PASSWORD", KafkaCluster::PASSWORD);
         let own = ["ZMS_ZK_AUTH", "ZMS_ZK_SASL", "ZMS_ZK_CA", "ZMS_ZK_CERTIFICATE", "ZMS_ZK_KEY"];
@@ -109,34 +110,34 @@ impl Operator {
     }
 
     /// Returns a shell that runs `script` with `zmsctl` on its path.
-    pub(crate) fn shell(&self, script: &str) -> Command {
-        let commands = Path::new(env!("CARGO_BIN_EXE_zmsctl")).parent().unwrap();
+    pub fn shell(&self, script: &str) -> Command {
+        let commands = zmsctl().parent().unwrap();
         let path = format!("{}:{}", commands.display(), std::env::var("PATH").unwrap());
         let mut shell = self.program("sh");
         shell.args(["-e", "-c", script]).env("PATH", path);
         shell
     }
 
-    pub(crate) fn paste(&self, script: &str) -> Exited {
+    pub fn paste(&self, script: &str) -> Exited {
         end(self.shell(script).spawn().unwrap())
     }
 
-    pub(crate) fn spawn(&self, arguments: &[&str]) -> Child {
+    pub fn spawn(&self, arguments: &[&str]) -> Child {
         self.command(arguments).spawn().unwrap()
     }
 
-    pub(crate) fn run(&self, arguments: &[&str]) -> Exited {
+    pub fn run(&self, arguments: &[&str]) -> Exited {
         end(self.spawn(arguments))
     }
 
     /// Runs a command whose arguments are separated by whitespace.
     #[track_caller]
-    pub(crate) fn run_line(&self, line: &str) -> Exited {
+    pub fn run_line(&self, line: &str) -> Exited {
         self.run(&line.split_whitespace().collect::<Vec<_>>())
     }
 
     /// Runs a command that reads `input`.
-    pub(crate) fn feed(&self, arguments: &[&str], input: &str) -> Exited {
+    pub fn feed(&self, arguments: &[&str], input: &str) -> Exited {
         let mut child = self.command(arguments).stdin(Stdio::piped()).spawn().unwrap();
         let written = child.stdin.take().unwrap().write_all(input.as_bytes());
         // A command that fails may exit before it has read everything.
@@ -148,7 +149,7 @@ impl Operator {
 
     /// Runs a command that must succeed, and returns its stdout.
     #[track_caller]
-    pub(crate) fn done(&self, arguments: &[&str]) -> String {
+    pub fn done(&self, arguments: &[&str]) -> String {
         let ended = self.run(arguments);
         assert_eq!(ended.code, 0, "{arguments:?}: {ended:?}");
         ended.stdout
@@ -156,7 +157,7 @@ impl Operator {
 
     /// Runs a command that must succeed, and parses its stdout.
     #[track_caller]
-    pub(crate) fn json(&self, arguments: &[&str]) -> Value {
+    pub fn json(&self, arguments: &[&str]) -> Value {
         self.run(arguments).expect(0).json()
     }
 }

@@ -11,45 +11,45 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 /// Longer than any command takes on a busy machine.
-pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
+pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The exit code and the output of a command.
 #[derive(Debug)]
-pub(crate) struct Exited {
-    pub(crate) code: i32,
-    pub(crate) stdout: String,
-    pub(crate) stderr: String,
+pub struct Exited {
+    pub code: i32,
+    pub stdout: String,
+    pub stderr: String,
 }
 
 impl Exited {
     #[track_caller]
-    pub(crate) fn expect(self, code: i32) -> Self {
+    pub fn expect(self, code: i32) -> Self {
         assert_eq!(self.code, code, "{self:?}");
         self
     }
 
     /// Parses stdout as one JSON value.
     #[track_caller]
-    pub(crate) fn json(&self) -> Value {
+    pub fn json(&self) -> Value {
         serde_json::from_str(&self.stdout).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
 
     /// Parses each line of stdout as JSON.
     #[track_caller]
-    pub(crate) fn json_lines(&self) -> Vec<Value> {
+    pub fn json_lines(&self) -> Vec<Value> {
         self.stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 }
 
 /// Waits for the process to exit, and fails the test on a timeout or a panic.
 #[track_caller]
-pub(crate) fn end(child: Child) -> Exited {
+pub fn end(child: Child) -> Exited {
     end_within(child, COMMAND_TIMEOUT)
 }
 
 /// Like [`end`], for a command that may take longer.
 #[track_caller]
-pub(crate) fn end_within(child: Child, timeout: Duration) -> Exited {
+pub fn end_within(child: Child, timeout: Duration) -> Exited {
     let pid = Pid::from_child(&child);
     let (sender, receiver) = sync_channel(1);
     thread::spawn(move || sender.send(child.wait_with_output()));
@@ -70,30 +70,30 @@ pub(crate) fn end_within(child: Child, timeout: Duration) -> Exited {
 }
 
 /// Sends SIGINT, as Ctrl-C does.
-pub(crate) fn interrupt(child: &Child) {
+pub fn interrupt(child: &Child) {
     kill_process(Pid::from_child(child), Signal::INT).unwrap();
 }
 
 /// A process that is killed when dropped.
-pub(crate) struct Background(pub(crate) Option<Child>);
+pub struct Background(pub Option<Child>);
 
 impl Background {
-    pub(crate) fn child(&mut self) -> &mut Child {
+    pub fn child(&mut self) -> &mut Child {
         self.0.as_mut().unwrap()
     }
 
     /// Interrupts the process, and waits for it to exit.
-    pub(crate) fn stop(mut self) -> Exited {
+    pub fn stop(mut self) -> Exited {
         interrupt(self.child());
         self.wait()
     }
 
-    pub(crate) fn signal(&mut self, signal: Signal) {
+    pub fn signal(&mut self, signal: Signal) {
         kill_process(Pid::from_child(self.child()), signal).unwrap();
     }
 
     #[track_caller]
-    pub(crate) fn wait(mut self) -> Exited {
+    pub fn wait(mut self) -> Exited {
         end(self.0.take().unwrap())
     }
 }
@@ -108,10 +108,10 @@ impl Drop for Background {
 }
 
 /// Repeats an action until dropped.
-pub(crate) struct Repeating(SyncSender<()>, Option<JoinHandle<()>>);
+pub struct Repeating(SyncSender<()>, Option<JoinHandle<()>>);
 
 impl Repeating {
-    pub(crate) fn every(interval: Duration, mut action: impl FnMut() + Send + 'static) -> Self {
+    pub fn every(interval: Duration, mut action: impl FnMut() + Send + 'static) -> Self {
         let (stop, stopped) = sync_channel(1);
         action();
         let thread = thread::spawn(move || {

@@ -6,24 +6,24 @@ use rdkafka::{
     message::{Header, Headers, OwnedHeaders},
     producer::{FutureProducer, FutureRecord},
 };
-use zms_integration_tests::services::KafkaCluster;
 
 use super::kafka::{REQUEST_TIMEOUT, block_on, client};
+use crate::services::KafkaCluster;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct PlainRecord {
-    pub(crate) key: Option<Vec<u8>>,
-    pub(crate) payload: Option<Vec<u8>>,
-    pub(crate) headers: Vec<(String, Option<Vec<u8>>)>,
+pub struct PlainRecord {
+    pub key: Option<Vec<u8>>,
+    pub payload: Option<Vec<u8>>,
+    pub headers: Vec<(String, Option<Vec<u8>>)>,
 }
 
 impl PlainRecord {
-    pub(crate) fn text(key: &str, payload: &str) -> Self {
+    pub fn text(key: &str, payload: &str) -> Self {
         Self { key: Some(key.into()), payload: Some(payload.into()), headers: Vec::new() }
     }
 
     /// Records that a conversion to text, or a confusion of null and empty, would change.
-    pub(crate) fn awkward() -> Vec<Self> {
+    pub fn awkward() -> Vec<Self> {
         let binary: Vec<u8> = (0..=255).collect();
         let headers: [(_, Option<&[u8]>); 6] = [
             ("h", Some(b"1")),
@@ -46,7 +46,7 @@ impl PlainRecord {
 }
 
 /// Appends records to one partition.
-pub(crate) fn write_records(cluster: &KafkaCluster, topic: &str, partition: i32, records: &[PlainRecord]) {
+pub fn write_records(cluster: &KafkaCluster, topic: &str, partition: i32, records: &[PlainRecord]) {
     let producer: FutureProducer = client(cluster).set("enable.idempotence", "true").create().unwrap();
     let send = |plain: &PlainRecord| {
         let add = |all: OwnedHeaders, (key, value): &(String, Option<Vec<u8>>)| {
@@ -64,7 +64,7 @@ pub(crate) fn write_records(cluster: &KafkaCluster, topic: &str, partition: i32,
 }
 
 /// Returns all records of a partition that has no transaction markers.
-pub(crate) fn read_records(cluster: &KafkaCluster, topic: &str, partition: i32) -> Vec<PlainRecord> {
+pub fn read_records(cluster: &KafkaCluster, topic: &str, partition: i32) -> Vec<PlainRecord> {
     let consumer: BaseConsumer =
         client(cluster).set("group.id", "plain-reader").set("enable.auto.commit", "false").create().unwrap();
     let (low, high) = consumer.fetch_watermarks(topic, partition, REQUEST_TIMEOUT).unwrap();

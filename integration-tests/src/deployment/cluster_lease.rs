@@ -1,5 +1,8 @@
 //! A three-broker cluster that the producer tests use one at a time.
 
+#![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "a failure in a helper fails the test")]
+#![allow(missing_docs)]
+
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
@@ -9,32 +12,33 @@ use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::message::Message as _;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use tokio::sync::{Mutex, MutexGuard};
-use zms_integration_tests::deployment::Deployment;
-use zms_integration_tests::services::{KafkaCluster, Shared, ZooKeeperServer, require_services};
-use zms_integration_tests::wait::{TIMEOUT, await_that, eventually};
 use zms_sdk::admin::Format;
 use zms_sdk::producer::ProducerOptions;
 use zms_sdk::{ClusterName, Message, TopicName, Zms};
 
+use crate::deployment::Deployment;
+use crate::services::{KafkaCluster, Shared, ZooKeeperServer, require_services};
+use crate::wait::{TIMEOUT, await_that, eventually};
+
 /// A buffer small enough to fill as soon as something stalls.
-pub(crate) const BUFFER: usize = 1 << 20;
+pub const BUFFER: usize = 1 << 20;
 
 /// Exclusive use of the cluster, with a new deployment on it.
-pub(crate) struct ClusterLease {
-    pub(crate) deployment: Deployment,
-    pub(crate) cluster: KafkaCluster,
+pub struct ClusterLease {
+    pub deployment: Deployment,
+    pub cluster: KafkaCluster,
     _guard: MutexGuard<'static, ()>,
 }
 
 /// A record read back from a log.
-pub(crate) struct Stored {
-    pub(crate) key: String,
-    pub(crate) payload: Vec<u8>,
+pub struct Stored {
+    pub key: String,
+    pub payload: Vec<u8>,
 }
 
 impl ClusterLease {
     /// Waits for the cluster to be free. Returns `None` if real servers cannot run.
-    pub(crate) async fn acquire() -> Option<Self> {
+    pub async fn acquire() -> Option<Self> {
         static LOCK: Mutex<()> = Mutex::const_new(());
         static SERVERS: OnceLock<(ZooKeeperServer, KafkaCluster)> = OnceLock::new();
         if !require_services() {
@@ -54,7 +58,7 @@ impl ClusterLease {
     }
 
     /// Returns options under which nothing times out while a broker is down.
-    pub(crate) fn long_timeouts() -> ProducerOptions {
+    pub fn long_timeouts() -> ProducerOptions {
         ProducerOptions::new()
             .buffer(BUFFER)
             .max_block(Duration::from_secs(300))
@@ -63,31 +67,31 @@ impl ClusterLease {
             .property("reconnect.backoff.max.ms", "500")
     }
 
-    pub(crate) async fn open(&self, options: ProducerOptions) -> Zms {
+    pub async fn open(&self, options: ProducerOptions) -> Zms {
         self.deployment.builder("producer").producer(options).connect().await.unwrap()
     }
 
     /// Creates and registers a topic, with the replicas of each partition on the given brokers.
-    pub(crate) async fn topic(&self, replicas: &[&[i32]], settings: &[(&str, &str)]) -> TopicName {
+    pub async fn topic(&self, replicas: &[&[i32]], settings: &[(&str, &str)]) -> TopicName {
         let name = Shared::unique("placed");
         tokio::task::block_in_place(|| self.cluster.create_topic_on(&name, replicas, settings)).unwrap();
         self.register(&name, &ClusterName::new("a").unwrap()).await
     }
 
-    pub(crate) async fn register(&self, name: &str, cluster: &ClusterName) -> TopicName {
+    pub async fn register(&self, name: &str, cluster: &ClusterName) -> TopicName {
         let name = TopicName::new(name).unwrap();
         self.deployment.admin().add_topic(&name, Format::Json, cluster, |_| ()).await.unwrap();
         name
     }
 
     /// Runs a blocking operation on the cluster.
-    pub(crate) async fn control(&self, operation: impl FnOnce(&KafkaCluster) + Send + 'static) {
+    pub async fn control(&self, operation: impl FnOnce(&KafkaCluster) + Send + 'static) {
         let cluster = self.cluster.clone();
         tokio::task::spawn_blocking(move || operation(&cluster)).await.unwrap();
     }
 
     /// Returns a partition's leader, or -1 if it has none.
-    pub(crate) async fn leader(&self, topic: &TopicName, partition: i32) -> i32 {
+    pub async fn leader(&self, topic: &TopicName, partition: i32) -> i32 {
         let (cluster, topic) = (self.cluster.clone(), topic.to_string());
         let ask = move || {
             let client: BaseConsumer = config(&cluster).create().unwrap();
@@ -102,28 +106,28 @@ impl ClusterLease {
     }
 
     /// Returns all records of a topic, by partition and in offset order.
-    pub(crate) async fn stored(&self, topic: &TopicName) -> BTreeMap<i32, Vec<Stored>> {
+    pub async fn stored(&self, topic: &TopicName) -> BTreeMap<i32, Vec<Stored>> {
         let (cluster, topic) = (self.cluster.clone(), topic.to_string());
         tokio::task::spawn_blocking(move || read_all(&cluster, &topic)).await.unwrap()
     }
 }
 
 /// Waits until all buffer memory is free again.
-pub(crate) async fn until_buffer_is_free(zms: &Zms) {
+pub async fn until_buffer_is_free(zms: &Zms) {
     eventually("the buffer is free", || zms.status().sends.free_bytes == BUFFER).await;
     let stats = zms.status().sends;
     assert_eq!((stats.waiting, stats.held), (0, 0), "{stats:?}");
 }
 
 /// Returns a message of `size` bytes that starts with `number`.
-pub(crate) fn numbered(key: &str, number: u64, size: usize) -> Message {
+pub fn numbered(key: &str, number: u64, size: usize) -> Message {
     let mut payload = format!("{number} ").into_bytes();
     payload.resize(size.max(payload.len()), b'.');
     Message::new(payload).key(key.to_owned())
 }
 
 /// Returns the number of a [`numbered`] message.
-pub(crate) fn number_of(payload: &[u8]) -> u64 {
+pub fn number_of(payload: &[u8]) -> u64 {
     let digits = payload.split(|byte| *byte == b' ').next().unwrap();
     std::str::from_utf8(digits).unwrap().parse().unwrap()
 }

@@ -2,10 +2,12 @@
 //!
 //! Everything goes through the SDK's public API. These helpers panic on failure, which fails the calling test.
 
+pub mod cluster_lease;
 mod handler_stats;
 mod load_producer;
 mod offsets;
 mod remote_member;
+mod traffic;
 mod workload;
 
 use std::sync::Arc;
@@ -26,6 +28,7 @@ pub use load_producer::{LoadProducer, SendStats};
 pub use offsets::PartitionCommit;
 pub(crate) use offsets::{OffsetQuery, OffsetWatcher};
 pub use remote_member::RemoteMember;
+pub use traffic::Traffic;
 pub use workload::Workload;
 
 /// The timeout for closing a handle.

@@ -1,28 +1,32 @@
 //! Steady traffic on one topic, for tests that change the topic's cluster.
 
+#![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "a failure in a helper fails the test")]
+#![allow(missing_docs)]
+
 use std::time::Duration;
 
-use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, LoadProducer, SendStats, Workload};
-use zms_integration_tests::guarantees::Check;
-use zms_integration_tests::wait::eventually;
 use zms_sdk::consumer::Ordering;
 use zms_sdk::{Subscription, Zms};
+
+use crate::deployment::{CLOSE_TIMEOUT, Deployment, LoadProducer, SendStats, Workload};
+use crate::guarantees::Check;
+use crate::wait::eventually;
 
 /// The messages handled on a cluster before the next change, so that every change meets running traffic.
 const WARM_UP_MESSAGES: u64 = 300;
 
 /// Four producers on two handles, and a group of two members on two more.
-pub(crate) struct Traffic {
-    pub(crate) workload: Workload,
-    pub(crate) handles: Vec<Zms>,
-    pub(crate) members: Vec<Subscription>,
+pub struct Traffic {
+    pub workload: Workload,
+    pub handles: Vec<Zms>,
+    pub members: Vec<Subscription>,
     producers: Vec<LoadProducer>,
     acknowledged: u64,
 }
 
 impl Traffic {
     /// Starts the clients, and returns once messages are flowing on cluster `a`.
-    pub(crate) async fn start(deployment: &Deployment, ordering: Ordering) -> Self {
+    pub async fn start(deployment: &Deployment, ordering: Ordering) -> Self {
         let checks = if ordering == Ordering::Key { Check::CLEAN_BY_KEY } else { Check::CLEAN };
         let workload = Workload::start(deployment, 8, checks).await;
         let (mut handles, mut members, mut producers) = (Vec::new(), Vec::new(), Vec::new());
@@ -43,7 +47,7 @@ impl Traffic {
         traffic
     }
 
-    pub(crate) async fn until_handled_on(&self, cluster: &str) {
+    pub async fn until_handled_on(&self, cluster: &str) {
         let before = self.workload.handled().on(cluster);
         let handled = || self.workload.handled().on(cluster) > before + WARM_UP_MESSAGES;
         eventually(&format!("messages are handled on {cluster}"), handled).await;
@@ -51,7 +55,7 @@ impl Traffic {
 
     /// Stops the producers, waits for the group, and asserts that no send failed. Returns the longest pause of a send or
     /// of the group.
-    pub(crate) async fn stop_sending(&mut self, scenario: &str) -> Duration {
+    pub async fn stop_sending(&mut self, scenario: &str) -> Duration {
         let mut sent = Vec::new();
         for producer in self.producers.drain(..) {
             sent.push(producer.finish().await);
@@ -70,7 +74,7 @@ impl Traffic {
     }
 
     /// Closes the handles and checks the guarantees.
-    pub(crate) async fn close(self) {
+    pub async fn close(self) {
         for zms in &self.handles {
             zms.close(CLOSE_TIMEOUT).await.unwrap();
         }

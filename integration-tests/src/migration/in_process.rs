@@ -1,17 +1,21 @@
 //! Runs a coordinator inside the test's process.
 
+#![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "a failure in a helper fails the test")]
+#![allow(missing_docs)]
+
 use std::time::Duration;
 
-use zms_integration_tests::deployment::Deployment;
 use zms_sdk::ClusterName;
 use zms_sdk::migration::{CoordinatorConfig, MigrationHandle, MigrationReport, Migrator};
 
-pub(crate) fn cluster(name: &str) -> ClusterName {
+use crate::deployment::Deployment;
+
+pub fn cluster(name: &str) -> ClusterName {
     ClusterName::new(name).unwrap()
 }
 
 /// Returns a migrator with short waits. A single-broker cluster has no replica lag.
-pub(crate) fn migrator(deployment: &Deployment) -> Migrator {
+pub fn migrator(deployment: &Deployment) -> Migrator {
     let settings = CoordinatorConfig {
         name: "operator".to_owned(),
         lag: Duration::from_secs(2),
@@ -23,7 +27,7 @@ pub(crate) fn migrator(deployment: &Deployment) -> Migrator {
 }
 
 /// Runs a migration to its end, and prints its progress.
-pub(crate) async fn run_to_end(mut run: MigrationHandle) -> MigrationReport {
+pub async fn run_to_end(mut run: MigrationHandle) -> MigrationReport {
     let begun = std::time::Instant::now();
     while let Some(progress) = run.changed().await {
         let waits: Vec<String> = progress.waits_for.iter().map(ToString::to_string).collect();

@@ -5,6 +5,7 @@ pub mod campaign;
 mod chaos;
 mod drain;
 mod fault_plan;
+pub mod in_process;
 mod java_pause;
 mod round_trip;
 

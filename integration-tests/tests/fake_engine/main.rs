@@ -5,7 +5,6 @@ mod assignment;
 mod backpressure;
 mod barrier;
 mod batch;
-#[cfg(feature = "testing")]
 #[path = "../common/mod.rs"]
 mod common;
 mod control;
@@ -28,6 +27,5 @@ mod rebalance;
 mod resize;
 mod retry;
 mod stress;
-#[cfg(feature = "testing")]
 mod warnings;
 mod workers;

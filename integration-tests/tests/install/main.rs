@@ -19,15 +19,14 @@ use installation::{Installation, run};
 const ZSTD: u8 = 4;
 
 #[test]
-#[ignore = "slow: ./dev test install"]
 fn installed_from_git() {
     let installation = Installation::from_git();
     service_follows_a_migration(&installation);
     zmsctl_speaks_tls_and_scram(&installation);
+    tls_to_zookeeper_names_the_feature_that_it_needs(&installation);
 }
 
 #[test]
-#[ignore = "slow: ./dev test install"]
 fn installed_from_packages() {
     service_follows_a_migration(&Installation::from_packages());
 }
@@ -84,6 +83,17 @@ fn zmsctl_speaks_tls_and_scram(installation: &Installation) {
     zmsctl("group add probes --topic probes");
     let report = zmsctl("verify --topic probes --group probes --count 100 -o json");
     assert_eq!(serde_json::from_str::<Value>(&report).unwrap()["verdict"], "clean", "{report}");
+}
+
+/// The workspace's own `zmsctl` is built with this feature.
+fn tls_to_zookeeper_names_the_feature_that_it_needs(installation: &Installation) {
+    for (option, expected) in [("--zk-ca", "without the feature zookeeper-tls"), ("--zk-key", "--zk-ca")] {
+        let mut zmsctl = installation.program("zmsctl");
+        zmsctl.env("ZMS_ZK", new_registry()).args(["cluster", "list", option, "/etc/ssl/ops.pem"]);
+        let refused = zmsctl.output().unwrap();
+        assert_eq!(refused.status.code(), Some(2), "{refused:?}");
+        assert!(String::from_utf8_lossy(&refused.stderr).contains(expected), "{refused:?}");
+    }
 }
 
 fn new_registry() -> String {

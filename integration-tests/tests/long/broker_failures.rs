@@ -18,7 +18,6 @@ const CHECKS: [Check; 4] = [Check::NoLoss, Check::AtLeastOnce, Check::KeyOrder, 
 const OFFSETS: &str = "__consumer_offsets";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: ./dev test full"]
 async fn group_survives_the_loss_of_a_leader_and_of_its_coordinator() {
     if !require_services() {
         return;

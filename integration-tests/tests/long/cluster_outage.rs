@@ -16,7 +16,6 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(40);
 const NEVER: Duration = Duration::from_secs(3600);
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: ./dev test full"]
 async fn clients_leave_a_dead_cluster_and_handle_its_backlog_later() {
     if !require_services() {
         return;

@@ -13,7 +13,6 @@ use zms_sdk::{Subscriber, Zms};
 const ROUNDS: u64 = 3;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: ./dev test full"]
 async fn repeated_rebalances_cause_no_loss_duplicates_or_reordering() {
     let Some(deployment) = Deployment::try_shared().await else { return };
     let until = Instant::now() + soak_time();

@@ -12,11 +12,10 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer},
 };
 use zms_integration_tests::{
+    cli::{Deployment, QUICK, REQUEST_TIMEOUT, admin, check, client},
     services::{KafkaCluster, Shared, require_services},
     wait::await_that,
 };
-
-use crate::support::{Deployment, QUICK, REQUEST_TIMEOUT, admin, check, client};
 
 fn commit(fixture: &Deployment<'_>, cluster: &KafkaCluster, group: &str, partition: i32, offset: i64) {
     let consumer: BaseConsumer =

@@ -1,11 +1,10 @@
 //! The getting-started guide's commands, with exactly the ACLs of `docs/kafka-acls.md`.
 
 use zms_integration_tests::{
+    cli::{Operator, Shell},
     documents::project,
     services::{KafkaCluster, KafkaVersion, require_services_and_jdk},
 };
-
-use crate::{getting_started::Shell, support::Operator};
 
 const SERVICE: &str = "user-1";
 const MIGRATOR: &str = "user-2";

@@ -1,14 +1,18 @@
-//! Migrations on clusters with old brokers, ACLs, replicas and third-party clients.
+//! Migrations under load, with old brokers, ACLs, replicas and third-party clients, and the tests beside ZMS.
 
+#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
+
+mod assumptions;
 mod backlog;
 mod documented_acls;
 mod fence;
 mod history;
+mod java_zms;
 mod preflight;
 mod preflight_access;
 mod recovery;
 mod replicas;
-
 mod target;
+mod under_load;
 mod verification;
 mod versions;

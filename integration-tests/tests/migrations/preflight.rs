@@ -9,12 +9,11 @@ use rdkafka::{
 };
 use serde_json::Value;
 use zms_integration_tests::{
+    cli::{Background, Operator, QUICK_ARGS, Repeating, assert_found},
     services::{KafkaCluster, Shared, require_services},
     wait::{TIMEOUT, await_that},
 };
 use zms_sdk::{Outcome, Zms};
-
-use crate::support::{Background, Operator, QUICK_ARGS, Repeating, assert_found};
 
 /// The JSON output of `topic migrate --to b --plan`.
 pub(super) struct Plan(pub(super) Value);

@@ -3,12 +3,12 @@
 use std::{io::Write, process::Stdio};
 
 use zms_integration_tests::{
+    cli::{Background, Operator, QUICK_ARGS, assert_found, end, messages_of},
     services::{KafkaCluster, KafkaVersion, Shared, require_services_and_jdk},
     wait::await_that,
 };
 
 use super::preflight::Plan;
-use crate::support::{Background, Operator, QUICK_ARGS, assert_found, end, messages_of};
 
 /// Returns an operator whose cluster b has an authorizer, and the user that connects to it.
 fn with_target(target: &KafkaCluster) -> (Operator, String) {

@@ -16,6 +16,9 @@ use zms_core::migration::{
     registration::{RegistrationData, Role},
 };
 use zms_integration_tests::{
+    cli::{
+        Background, Deployment, Exited, Operator, QUICK, block_on, end, end_within, interrupt, messages_of,
+    },
     services::{
         KafkaCluster, Shared, ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion, require_services,
         require_services_and_jdk,
@@ -23,10 +26,6 @@ use zms_integration_tests::{
     wait::{TIMEOUT, await_that},
 };
 use zms_sdk::spi::{Op, Registry};
-
-use crate::support::{
-    Background, Deployment, Exited, Operator, QUICK, block_on, end, end_within, interrupt, messages_of,
-};
 
 /// The starts of the lines that offer a command.
 const AFTER_FIX: &str = "fix this, then run";
@@ -118,7 +117,7 @@ impl Deployment<'_> {
         let (_, command) =
             line.and_then(|line| line.rsplit_once(": ")).unwrap_or_else(|| panic!("{stopped:?}"));
         let mut shell = self.operator.program("/bin/sh");
-        shell.env("PATH", Path::new(env!("CARGO_BIN_EXE_zmsctl")).parent().unwrap());
+        shell.env("PATH", zms_integration_tests::programs::zmsctl().parent().unwrap());
         end(shell.args(["-c", &format!("exec {command} {QUICK}")]).spawn().unwrap())
     }
 

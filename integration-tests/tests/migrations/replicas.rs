@@ -1,11 +1,10 @@
 //! Migrations between clusters of several brokers.
 
 use zms_integration_tests::{
+    cli::{Deployment, REQUEST_TIMEOUT, admin, check},
     services::{KafkaCluster, KafkaVersion, Shared, require_services},
     wait::await_that,
 };
-
-use crate::support::{Deployment, REQUEST_TIMEOUT, admin, check};
 
 fn await_in_sync(fixture: &Deployment<'_>, cluster: &KafkaCluster, replicas: usize) {
     let admin = admin(cluster);

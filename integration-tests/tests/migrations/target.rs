@@ -1,9 +1,10 @@
 //! The replication factor and the settings of the topic on the target.
 
 use serde_json::Value;
-use zms_integration_tests::services::{KafkaCluster, KafkaVersion, Shared, require_services};
-
-use crate::support::{Deployment, check};
+use zms_integration_tests::{
+    cli::{Deployment, check},
+    services::{KafkaCluster, KafkaVersion, Shared, require_services},
+};
 
 #[track_caller]
 fn plan(fixture: &Deployment<'_>, options: &str, code: i32) -> Value {

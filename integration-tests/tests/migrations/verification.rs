@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use zms_integration_tests::{
+    cli::{Deployment, Exited, QUICK, REQUEST_TIMEOUT, assert_found, check, client},
     services::{KafkaCluster, Shared, require_services},
     wait::await_that,
 };
-
-use crate::support::{Deployment, Exited, QUICK, REQUEST_TIMEOUT, assert_found, check, client};
 
 const BRIEFLY: &str = "--verify-timeout 1s";
 

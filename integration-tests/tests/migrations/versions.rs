@@ -4,13 +4,9 @@ use rdkafka::{
     error::RDKafkaErrorCode,
     producer::{FutureProducer, FutureRecord},
 };
-use zms_integration_tests::services::{
-    KafkaCluster, KafkaVersion, ZooKeeperServer, ZooKeeperVersion, require_services,
-};
-
-use crate::{
-    getting_started::Shell,
-    support::{Operator, block_on, client},
+use zms_integration_tests::{
+    cli::{Operator, Shell, block_on, client},
+    services::{KafkaCluster, KafkaVersion, ZooKeeperServer, ZooKeeperVersion, require_services},
 };
 
 fn migrate_to_the_newest(version: KafkaVersion, is_fenced: bool, zookeeper: ZooKeeperVersion, prelude: &str) {

@@ -3,14 +3,12 @@
 use std::path::Path;
 
 use zms_integration_tests::{
+    cli::{Operator, assert_contains, end},
     documents::scripts,
     services::{RocketMqCluster, RocketMqVersion},
 };
 
-use crate::{
-    site::{Site, on_each_version, prepare, shared},
-    support::{Operator, assert_contains, end},
-};
+use crate::site::{Site, on_each_version, prepare, shared};
 
 #[test]
 fn the_manual_commands_and_the_unchanged_quickstart_work() {
@@ -22,7 +20,7 @@ fn the_manual_commands_and_the_unchanged_quickstart_work() {
         let ended = end(shell.env("ZMS_ROCKETMQ", shared(version).bootstrap()).spawn().unwrap()).expect(0);
         assert_eq!(ended.stderr, "", "{ended:?}");
 
-        let quickstart = Path::new(env!("CARGO_BIN_EXE_zmsctl")).with_file_name("quickstart");
+        let quickstart = zms_integration_tests::programs::built("quickstart");
         let mut service = operator.program(quickstart.to_str().unwrap());
         let state = Path::new(env!("CARGO_TARGET_TMPDIR")).join("rocketmq-quickstart");
         let ran = end(service.env("ZMS_STATE_DIR", state).spawn().expect("`./dev test rocketmq` builds it"))

@@ -8,6 +8,7 @@ use std::{
 use futures_util::future::join_all;
 use rustix::process::Signal;
 use zms_integration_tests::{
+    cli::Background,
     services::{KafkaCluster, RocketMqCluster, RocketMqVersion, Shared},
     wait::{TIMEOUT, await_that, eventually},
 };
@@ -17,10 +18,7 @@ use zms_sdk::{
     spi::MigrationEngine,
 };
 
-use crate::{
-    site::{Handled, Site, numbered, on_each_version, prepare, shared, spec_of},
-    support::Background,
-};
+use crate::site::{Handled, Site, numbered, on_each_version, prepare, shared, spec_of};
 
 #[test]
 fn nothing_acknowledged_is_lost_when_a_broker_or_the_name_server_is_killed() {

@@ -11,16 +11,14 @@ use std::{
 use parking_lot::Mutex;
 use serde_json::json;
 use zms_integration_tests::{
+    cli::{Background, end},
     java::rocketmq_command,
     services::RocketMqCluster,
     wait::{TIMEOUT, await_that, eventually},
 };
 use zms_sdk::Message;
 
-use crate::{
-    site::{Handled, Site, on_each_version, shared},
-    support::{Background, end},
-};
+use crate::site::{Handled, Site, on_each_version, shared};
 
 const PEER: &str = "rocketmq.Peer";
 

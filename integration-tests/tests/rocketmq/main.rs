@@ -10,6 +10,3 @@ mod faults;
 mod java;
 mod migration;
 mod site;
-#[allow(dead_code, unused_imports, reason = "shared with the tests on Kafka")]
-#[path = "../commands/support/mod.rs"]
-mod support;

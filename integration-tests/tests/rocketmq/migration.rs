@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
 use zms_integration_tests::{
+    cli::{Background, Operator, assert_contains, block_on, check},
     services::{RocketMqCluster, RocketMqVersion, Shared},
     wait::{TIMEOUT, await_that, eventually},
 };
@@ -12,10 +13,7 @@ use zms_sdk::{
     migration::{CoordinatorConfig, MigrationOptions, MigrationOutcome, Migrator, Mode, Risk},
 };
 
-use crate::{
-    site::{Handled, Site, admin_of, numbered, prepare, shared},
-    support::{Background, Operator, assert_contains, block_on, check},
-};
+use crate::site::{Handled, Site, admin_of, numbered, prepare, shared};
 
 /// Migrates without the cooldown that `zmsctl` keeps between two migrations.
 fn migrate(operator: &Operator, topic: &TopicName, to: &str) {

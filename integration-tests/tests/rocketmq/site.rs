@@ -9,6 +9,7 @@ use std::{
 
 use parking_lot::Mutex;
 use zms_integration_tests::{
+    cli::{Operator, block_on},
     services::{RocketMqCluster, RocketMqVersion, Shared, confine_to_loopback, require_services_and_jdk},
     wait::{TIMEOUT, eventually},
 };
@@ -17,8 +18,6 @@ use zms_sdk::{
     admin::Admin,
     spi::{ClusterAdmin, ClusterSpec, Engine, Engines},
 };
-
-use crate::support::{Operator, block_on};
 
 /// Returns `false` if the test must be skipped.
 pub(crate) fn prepare() -> bool {

@@ -1,6 +1,5 @@
 //! The public API on in-process Kafka clusters. Tests of process-wide state, such as the log, have their own binaries.
 
-#![cfg(feature = "testing")]
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod buffer;
@@ -20,7 +19,6 @@ mod panics;
 mod partitioner;
 mod producer_faults;
 mod registry;
-#[cfg(feature = "signal")]
 mod run;
 mod send_api;
 mod settings;

@@ -5,7 +5,7 @@
 
 mod kafka;
 mod logs;
-#[path = "../e2e/registry_support.rs"]
+#[path = "../servers/registry/support.rs"]
 mod registry_support;
 mod zookeeper;
 

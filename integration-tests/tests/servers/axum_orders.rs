@@ -13,14 +13,15 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::task::block_in_place;
-use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
-use zms_integration_tests::services::KafkaCluster;
-use zms_integration_tests::wait::{TIMEOUT, await_that};
+use zms_integration_tests::{
+    deployment::{CLOSE_TIMEOUT, Deployment},
+    migration::in_process::{cluster, migrator, run_to_end},
+    services::KafkaCluster,
+    wait::{TIMEOUT, await_that},
+};
 use zms_sdk::admin::Format;
 use zms_sdk::migration::MigrationOptions;
 use zms_sdk::{GroupName, Message, TopicName};
-
-use crate::migration::support::{cluster, migrator, run_to_end};
 
 const PARTITIONS: i32 = 2;
 const CUSTOMERS: u64 = 5;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use zms_integration_tests::deployment::Deployment;
-use zms_integration_tests::wait::eventually;
+use zms_integration_tests::{
+    deployment::{Deployment, Traffic},
+    wait::eventually,
+};
 use zms_sdk::consumer::Ordering;
-
-use crate::traffic::Traffic;
 
 /// The longest allowed pause of a send or of the group. A switch takes far less, even on a busy machine.
 const MAX_PAUSE: Duration = Duration::from_secs(45);

@@ -3,7 +3,6 @@
 mod batch_wait;
 mod cancellation;
 mod permanent;
-#[cfg(feature = "tower")]
 mod service;
 mod stream;
 mod timeout;

@@ -12,7 +12,6 @@ use crate::fixture::{Fixture, TIMEOUT, counts, partition, until};
 
 #[tokio::test]
 async fn an_undecodable_message_is_dead_lettered_at_once_with_its_cause() {
-    #[cfg(feature = "testing")]
     let log = crate::common::Log::at(tracing::Level::WARN);
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 257);
@@ -27,7 +26,6 @@ async fn an_undecodable_message_is_dead_lettered_at_once_with_its_cause() {
     let cause =
         "cannot decode the payload as u8: invalid value: integer `256`, expected u8 at line 1 column 3";
     assert_eq!(letters.all(), [(256, 1, cause.to_owned())]);
-    #[cfg(feature = "testing")]
     assert_eq!(log.lines(cause), 1);
     sub.shutdown(TIMEOUT).await.unwrap();
 }

@@ -6,19 +6,16 @@ use zms_integration_tests::services::require_services;
 use super::program;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: ./dev test full"]
 async fn no_loss_or_reordering_when_clients_and_the_coordinator_are_killed() {
     run_seeds(ChaosKind::Kill).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: ./dev test full"]
 async fn no_loss_when_the_registry_restarts_or_is_unreachable() {
     run_seeds(ChaosKind::Registry).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: ./dev test full"]
 async fn strict_mode_keeps_order_when_the_registry_restarts_or_is_unreachable() {
     run_seeds(ChaosKind::RegistryStrict).await;
 }

@@ -1,16 +1,15 @@
 //! A coordinator can stop in any phase, and several can run at once.
 
-use zms_integration_tests::deployment::Deployment;
+use zms_integration_tests::{
+    deployment::{Deployment, Traffic},
+    migration::in_process::{cluster, migrator, run_to_end},
+};
 use zms_sdk::consumer::Ordering;
 use zms_sdk::migration::{MigrationOptions, MigrationOutcome, Phase, SafetyOverrides};
-
-use super::support::{cluster, migrator, run_to_end};
-use crate::traffic::Traffic;
 
 const PHASES: [Phase; 4] = [Phase::Prepare, Phase::Fence, Phase::Drain, Phase::Closing];
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: ./dev test full"]
 async fn two_coordinators_resume_a_migration_that_stopped_in_any_phase() {
     let Some(deployment) = Deployment::try_shared().await else { return };
     let mut traffic = Traffic::start(&deployment, Ordering::Key).await;

@@ -14,7 +14,6 @@ use super::program;
 const WARM_UP_MESSAGES: u64 = 500;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: ./dev test full"]
 async fn sends_continue_on_the_target_and_the_backlog_is_handled_when_the_source_returns() {
     if !require_services() {
         return;

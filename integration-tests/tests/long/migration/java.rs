@@ -16,7 +16,6 @@ use super::program;
 const WARM_UP_MESSAGES: u64 = 300;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: ./dev test full"]
 async fn java_clients_lose_nothing_in_a_migration_and_back() {
     if !require_services_and_jdk() {
         return;

@@ -16,7 +16,6 @@ const WARM_UP_MESSAGES: u64 = 500;
 const OUTAGE: Duration = Duration::from_secs(15);
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: ./dev test full"]
 async fn members_rejoin_the_target_after_its_outage() {
     if !require_services() {
         return;

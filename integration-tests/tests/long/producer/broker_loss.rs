@@ -4,12 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use zms_integration_tests::deployment::CLOSE_TIMEOUT;
-use zms_integration_tests::wait::{TIMEOUT, eventually};
+use zms_integration_tests::{
+    deployment::{
+        CLOSE_TIMEOUT,
+        cluster_lease::{ClusterLease, number_of, numbered, until_buffer_is_free},
+    },
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::producer::FullCause;
 use zms_sdk::{Message, SendError, TopicName, Zms};
-
-use super::support::{ClusterLease, number_of, numbered, until_buffer_is_free};
 
 /// Enough large messages to exceed the topic's quota.
 const STUCK: u64 = 20;
@@ -17,7 +20,6 @@ const LARGE: usize = 60_000;
 const ORDERED: u64 = 400;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: ./dev test full"]
 async fn leaderless_and_under_replicated_partitions_delay_only_their_own_topics() {
     let Some(lease) = ClusterLease::acquire().await else { return };
     let unreplicated = lease.topic(&[&[1], &[2], &[3]], &[]).await;

@@ -2,20 +2,22 @@
 
 use std::time::{Duration, Instant};
 
-use zms_integration_tests::deployment::CLOSE_TIMEOUT;
-use zms_integration_tests::wait::{TIMEOUT, eventually};
+use zms_integration_tests::{
+    deployment::{
+        CLOSE_TIMEOUT,
+        cluster_lease::{BUFFER, ClusterLease, numbered},
+    },
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::admin::Format;
 use zms_sdk::producer::ProducerOptions;
 use zms_sdk::{ClusterName, Message, Producer, TopicName, Zms};
-
-use super::support::{BUFFER, ClusterLease, numbered};
 
 const TASKS: u64 = 8;
 const EACH: u64 = 250;
 const DEAD_TOPICS: usize = 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: ./dev test full"]
 async fn dead_cluster_does_not_delay_a_healthy_one_and_its_topics_switch_concurrently() {
     let Some(lease) = ClusterLease::acquire().await else { return };
     let healthy = lease.topic(&[&[1], &[2], &[3]], &[]).await;

@@ -1,17 +1,20 @@
 //! Many tasks send through a small buffer while the brokers pause for 30 seconds and one of them dies.
 //!
-//! For minutes instead: `ZMS_SOAK_SECONDS=600 cargo test -p zms-integration-tests --test e2e producer::soak -- --ignored --nocapture`
+//! For minutes instead: `ZMS_SOAK_SECONDS=600 ./dev test long producer::soak`
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use zms_integration_tests::deployment::CLOSE_TIMEOUT;
-use zms_integration_tests::wait::eventually;
+use zms_integration_tests::{
+    deployment::{
+        CLOSE_TIMEOUT,
+        cluster_lease::{BUFFER, ClusterLease, number_of, numbered, until_buffer_is_free},
+    },
+    wait::eventually,
+};
 use zms_sdk::{TopicName, Zms};
-
-use super::support::{BUFFER, ClusterLease, number_of, numbered, until_buffer_is_free};
 
 const TASKS: u64 = 64;
 /// The bursts of all tasks together exceed the buffer.
@@ -49,7 +52,6 @@ fn soak_time() -> Duration {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: ./dev test full"]
 async fn every_send_is_accounted_for_through_broker_pauses_and_restarts() {
     let Some(lease) = ClusterLease::acquire().await else { return };
     let one_each: &[&[i32]] = &[&[1], &[2], &[3], &[1]];

@@ -27,7 +27,6 @@ const PRODUCERS: [&[(&str, &str)]; 5] = [
 ];
 
 #[test]
-#[ignore = "slow: ./dev test full"]
 fn fence_rejects_writes_allows_reads_and_replication_and_is_reversible() {
     if !require_services() {
         return;

@@ -39,7 +39,6 @@ fn end_offset_includes_an_open_transaction_and_stable_offset_does_not() {
 }
 
 #[test]
-#[ignore = "slow: ./dev test full"]
 fn end_offset_covers_acknowledged_records_after_a_leader_failure() {
     if !require_services() {
         return;

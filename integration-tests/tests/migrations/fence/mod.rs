@@ -15,14 +15,13 @@ use rdkafka::{
 };
 use serde_json::Value;
 use zms_integration_tests::{
+    cli::{
+        Background, Deployment, Exited, Operator, QUICK, assert_contains, block_on, client, end, messages_of,
+    },
     services::{KafkaCluster, Shared},
     wait::{TIMEOUT, await_that},
 };
 use zms_sdk::spi::Registry;
-
-use crate::support::{
-    Background, Deployment, Exited, Operator, QUICK, assert_contains, block_on, client, end, messages_of,
-};
 
 const IDLE_PRODUCER: &str = "/zms/topic/$T/127.0.0.1||idle-service||2.0.0||2020-01-01T00:00||1";
 

@@ -7,7 +7,11 @@ use rdkafka::{
     admin::{AdminOptions, NewPartitions},
 };
 use rustix::process::Signal;
-use zms_integration_tests::{services::require_services, wait::await_that};
+use zms_integration_tests::{
+    cli::{Background, Deployment, QUICK, admin, block_on},
+    services::require_services,
+    wait::await_that,
+};
 use zms_sdk::{
     ClusterName, TopicName,
     migration::{CoordinatorConfig, MigrationOptions, Migrator},
@@ -15,7 +19,6 @@ use zms_sdk::{
 };
 
 use super::{COMPACT, FAST, Record, assert_fails_with, deployment, live::Service, producer};
-use crate::support::{Background, Deployment, QUICK, admin, block_on};
 
 impl Deployment<'_> {
     /// Migrates through the SDK, which can skip the pause after the previous migration.

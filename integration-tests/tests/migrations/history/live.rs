@@ -11,13 +11,13 @@ use std::{
 
 use tokio::{runtime::Runtime, task::JoinHandle};
 use zms_integration_tests::{
+    cli::{Deployment, block_on},
     services::require_services,
     wait::{TIMEOUT, await_that},
 };
 use zms_sdk::{Delivery, Message, Outcome, Subscriber, Subscription, Zms};
 
 use super::{COMPACT, FAST, Record, deployment, faults::to, producer};
-use crate::support::{Deployment, block_on};
 
 /// Live messages overwrite this many of the topic's keys. Must be even, so that a key keeps its partition.
 const LIVE_KEYS: usize = 1000;

@@ -18,11 +18,10 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer},
 };
 use zms_integration_tests::{
+    cli::{Background, Deployment, Exited, Operator, client},
     services::{KafkaCluster, Shared},
     wait::{TIMEOUT, await_that},
 };
-
-use crate::support::{Background, Deployment, Exited, Operator, client};
 
 const COMPACT: (&str, &str) = ("cleanup.policy", "compact");
 /// Keeps the copy of [`Deployment::fill`] running for minutes.

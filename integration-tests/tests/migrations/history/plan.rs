@@ -1,9 +1,11 @@
 //! The preflight check `history`.
 
-use zms_integration_tests::services::{Shared, require_services, require_services_and_jdk};
+use zms_integration_tests::{
+    cli::{Deployment, Operator},
+    services::{Shared, require_services, require_services_and_jdk},
+};
 
 use super::{COMPACT, assert_fails_with, deployment, deployment_between};
-use crate::support::{Deployment, Operator};
 
 #[test]
 fn every_plan_counts_the_history_and_a_compacted_topic_needs_a_decision() {

@@ -2,12 +2,12 @@
 
 use rdkafka::producer::Producer;
 use zms_integration_tests::{
+    cli::{Deployment, Operator, QUICK},
     services::{Shared, require_services},
     wait::{TIMEOUT, await_that},
 };
 
 use super::{Record, deployment, deployment_between, producer};
-use crate::support::{Deployment, Operator, QUICK};
 
 #[test]
 fn keys_values_headers_and_timestamps_are_preserved() {

@@ -9,6 +9,7 @@ use std::{
 use tokio::{runtime::Runtime, task::JoinHandle};
 use zms_core::verify::stamp;
 use zms_integration_tests::{
+    cli::{Operator, end_within},
     java::{Event, RunningService, ZmsConsole, ZmsService},
     services::{
         KafkaCluster, KafkaVersion, Shared, ZooKeeperServer, ZooKeeperVersion, require_services_and_jdk,
@@ -16,8 +17,6 @@ use zms_integration_tests::{
     wait::{TIMEOUT, await_that},
 };
 use zms_sdk::{Delivery, Message, Outcome, Receipt, SendError, Subscription, Zms};
-
-use crate::support::{Operator, end_within};
 
 /// Messages per second of each of the two producers.
 const RATE: u32 = 500;

@@ -5,13 +5,12 @@ use std::{io::ErrorKind, net::TcpListener, path::Path, time::Duration};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 use zms_integration_tests::{
+    cli::{Deployment, assert_found, end},
     java::ZmsConsole,
     services::{KafkaCluster, Shared, require_services_and_jdk},
     wait::await_that,
 };
 use zms_sdk::{Delivery, Message, Outcome, Subscription, Zms, registry::ZooKeeperOptions, spi::Registry};
-
-use crate::support::{Deployment, assert_found, end};
 
 /// A producer and a consumer of the fixture's topic.
 struct Service {

@@ -2,13 +2,12 @@
 
 use serde_json::Value;
 use zms_integration_tests::{
+    cli::{Exited, Operator, assert_found},
     java::{RunningService, ZmsConsole, ZmsService},
     services::{Shared, require_services_and_jdk},
     wait::await_that,
 };
 use zms_sdk::spi::{Registry, Right};
-
-use crate::support::{Exited, Operator, assert_found};
 
 const AS_OPS: &str = "export ZMS_ZK_AUTH=ops:secret;";
 

@@ -5,13 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use zms_core::metadata::{ChangeId, ClusterSpec, SecretsMark};
 use zms_integration_tests::{
+    cli::{Background, Deployment, QUICK, REQUEST_TIMEOUT, block_on, check, client},
     java::{Event, RunningService, ZmsConsole, ZmsService},
     services::{KafkaCluster, KafkaVersion, Shared, require_services_and_jdk},
     wait::await_that,
 };
 use zms_sdk::{kafka::KafkaEngine, spi::MigrationEngine};
-
-use crate::support::{Background, Deployment, QUICK, REQUEST_TIMEOUT, block_on, check, client};
 
 /// Creates a topic and a group of the same name that Java clients can use.
 fn deployment(source: &KafkaCluster, options: &str) -> Deployment<'static> {

@@ -5,6 +5,7 @@ mod members;
 use std::time::Duration;
 
 use zms_integration_tests::{
+    cli::{block_on, cluster_a},
     java::{ZmsConsole, ZmsService},
     services::{KafkaVersion, Shared, require_services},
     wait::{TIMEOUT, await_that},
@@ -16,8 +17,6 @@ use zms_sdk::{
 };
 
 use self::members::{Group, stop};
-
-use crate::support::{block_on, cluster_a};
 
 const COOPERATIVE: &str = "cooperative-sticky";
 

@@ -17,14 +17,10 @@ use rdkafka::{
 };
 use serde_json::{Value, json};
 use zms_integration_tests::{
+    cli::{Background, Operator, QUICK, Repeating, add_statistics_topics, assert_found, client, row},
     java::ZmsService,
     services::{KafkaCluster, Shared, require_services, require_services_and_jdk},
     wait::await_that,
-};
-
-use crate::{
-    support::{Background, Operator, QUICK, Repeating, assert_found, client},
-    top_and_watch::{add_statistics_topics, row},
 };
 
 const TICK: Duration = Duration::from_millis(20);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, ThreadedProducer};
 use zms_integration_tests::{
+    cli::{Deployment, Operator, QUICK, Repeating, check, client},
     java::ZmsConsole,
     services::{Shared, ZooKeeperServer, ZooKeeperVersion, require_services, require_services_and_jdk},
     wait::await_that,
@@ -12,8 +13,6 @@ use zms_sdk::{
     registry::{ZooKeeper, ZooKeeperOptions},
     spi::{Registry, SessionState},
 };
-
-use crate::support::{Deployment, Operator, QUICK, Repeating, check, client};
 
 /// Adds the clusters in ZMS's format and creates the topic, without an entry.
 fn deployment_on(server: &ZooKeeperServer) -> Deployment<'static> {

@@ -1,16 +1,10 @@
-//! Migrations between real clusters under load. `./dev bench migrate`, `./dev bench drain` and `./dev chaos` run some
-//! of these scenarios at a larger scale.
+//! Migrations between real clusters under load. `./dev bench migrate` and `./dev bench drain` run some of
+//! these scenarios at a larger scale.
 
-mod chaos;
-mod coordinator_failover;
 mod drain;
-mod forced;
-mod java;
 mod modes;
 mod round_trip;
 mod stragglers;
-pub(crate) mod support;
-mod target_outage;
 
 use std::path::Path;
 

@@ -1,11 +1,11 @@
 //! Strict and fast migrations and their reversal under load.
 
-use zms_integration_tests::deployment::Deployment;
+use zms_integration_tests::{
+    deployment::{Deployment, Traffic},
+    migration::in_process::{cluster, migrator, run_to_end},
+};
 use zms_sdk::consumer::Ordering;
 use zms_sdk::migration::{MigrationOptions, MigrationOutcome, Mode};
-
-use super::support::{cluster, migrator, run_to_end};
-use crate::traffic::Traffic;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn strict_migration_does_not_affect_clients() {

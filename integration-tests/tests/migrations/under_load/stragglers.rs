@@ -12,14 +12,13 @@ use rdkafka::{
 use tokio::sync::{Semaphore, SemaphorePermit};
 use zms_integration_tests::{
     deployment::{CLOSE_TIMEOUT, Deployment},
+    migration::in_process::{cluster, migrator, run_to_end},
     wait::eventually,
 };
 use zms_sdk::{
     Delivery, Message,
     migration::{MigrationOptions, MigrationOutcome, Phase},
 };
-
-use super::support::{cluster, migrator, run_to_end};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn late_writes_to_the_source_are_handled_and_reported() {

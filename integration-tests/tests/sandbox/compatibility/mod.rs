@@ -3,9 +3,9 @@
 mod dead_letters;
 mod features;
 mod json;
-#[path = "../../common/json_keys.rs"]
-mod json_keys;
 mod paths;
+
+use zms_integration_tests::json_keys;
 
 fn fixture(name: &str) -> serde_json::Value {
     std::fs::read_to_string(format!("tests/fixtures/0.1.0/{name}")).unwrap().parse().unwrap()

@@ -127,7 +127,7 @@ async fn with_the_broker_down_neither_drop_nor_shutdown_blocks_the_runtime() {
 
 /// A subscription makes all broker requests on its own threads.
 #[tokio::test]
-#[ignore = "slow: ./dev test full"]
+#[ignore = "slow: ./dev test long"]
 async fn slow_broker_does_not_block_the_runtime() {
     let kafka = Kafka::start("a", 2);
     (0..2).for_each(|p| kafka.fill(p, 5));

@@ -61,7 +61,7 @@ async fn a_message_reaches_its_handler_unchanged_and_only_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: ./dev test full"]
+#[ignore = "slow: ./dev test long"]
 async fn repeated_rebalances_lose_nothing() {
     for (protocol, properties) in protocols() {
         let kafka = Kafka::start("a", 4);

@@ -33,7 +33,7 @@ async fn group_follows_its_topic_without_duplicates_or_reordering() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: ./dev test full"]
+#[ignore = "slow: ./dev test long"]
 async fn two_members_follow_three_round_trips() {
     let fixture = Fixture::start(["billing"]).await;
     let (one, two) = (fixture.sandbox.connect().await.unwrap(), fixture.sandbox.connect().await.unwrap());

@@ -51,7 +51,6 @@ async fn subscribe(group: &str, subscriber: Subscriber, handled: Handled) -> Sub
             let call = move |batch: Batch| batch.iter().for_each(|delivery| handled.record(delivery));
             subscriber.batch_wait(Duration::from_millis(200)).handle_batch_blocking(500, call).await
         }
-        #[cfg(feature = "tower")]
         "service" => {
             let service =
                 tower::ServiceBuilder::new().concurrency_limit(1).service_fn(move |it: Delivery| {
@@ -91,7 +90,7 @@ async fn subscribe(group: &str, subscriber: Subscriber, handled: Handled) -> Sub
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_kind_of_handler_follows_its_topic_without_duplicates_or_reordering() {
     let mut groups = vec!["json", "timeout", "batch", "chunks", "stream"];
-    groups.extend(cfg!(feature = "tower").then_some("service"));
+    groups.push("service");
     let fixture = Fixture::start(groups.clone()).await;
     fixture.sandbox.topic("dlq.json", 1, "a").await.unwrap();
     let zms = fixture.sandbox.connect().await.unwrap();

@@ -1,8 +1,9 @@
 //! Clusters with an authorizer.
 
-use zms_integration_tests::services::{KafkaCluster, Shared, require_services_and_jdk};
-
-use crate::support::{Operator, assert_found};
+use zms_integration_tests::{
+    cli::{Operator, assert_found},
+    services::{KafkaCluster, Shared, require_services_and_jdk},
+};
 
 #[test]
 fn doctor_continues_after_a_topic_that_it_cannot_describe() {

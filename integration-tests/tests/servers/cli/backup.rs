@@ -3,12 +3,11 @@
 use std::{fs, path::PathBuf};
 
 use zms_integration_tests::{
+    cli::{Deployment, Exited, Operator, assert_contains, end},
     documents::{project, scripts},
     services::{Shared, require_services},
     wait::await_that,
 };
-
-use crate::support::{Deployment, Exited, Operator, assert_contains, end};
 
 const MANUAL: &str = "docs/import-and-backup.md";
 

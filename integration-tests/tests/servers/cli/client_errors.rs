@@ -6,9 +6,10 @@ use rdkafka::{
     mocking::MockCluster,
     types::{RDKafkaApiKey, RDKafkaRespErr},
 };
-use zms_integration_tests::services::{Shared, require_services};
-
-use crate::support::{Operator, assert_found, end};
+use zms_integration_tests::{
+    cli::{Operator, assert_found, end},
+    services::{Shared, require_services},
+};
 
 #[test]
 fn a_wrong_password_is_a_failed_authentication_in_every_command() {
@@ -74,7 +75,6 @@ fn invalid_librdkafka_settings_are_refused_and_reported() {
 }
 
 #[test]
-#[cfg_attr(feature = "oidc", ignore = "needs a build without the feature oidc")]
 fn a_feature_missing_from_zmsctl_is_only_a_warning() {
     if !require_services() {
         return;

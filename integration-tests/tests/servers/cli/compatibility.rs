@@ -4,9 +4,6 @@
 //! runs one in the background, and `interrupt` stops the one started last. `exit`, `stdout` and `stderr` are the
 //! recorded results. `znode` creates a node with the given `data`.
 
-#[path = "../../../sdk/tests/common/json_keys.rs"]
-mod json_keys;
-
 use std::{
     fs,
     net::TcpListener,
@@ -16,9 +13,11 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use zms_integration_tests::services::{Shared, require_services};
-
-use crate::support::{Exited, Operator, end, interrupt};
+use zms_integration_tests::{
+    cli::{Exited, Operator, end, interrupt},
+    json_keys,
+    services::{Shared, require_services},
+};
 
 #[test]
 fn registry_commands_keep_their_exit_codes_and_json_keys() {
@@ -43,6 +42,7 @@ fn replay(transcript: &str) {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let transcript = fs::read_to_string(format!("tests/fixtures/0.1.0/{transcript}.jsonl"))
         .unwrap()
+        .replace("../sdk/tests/fixtures", "tests/fixtures")
         .replace("$NAME", &Shared::unique("released"))
         .replace("$KAFKA_A", &Shared::get().a().bootstrap())
         .replace("$KAFKA_B", &Shared::get().b().bootstrap())

@@ -8,16 +8,15 @@ use rdkafka::{
 };
 use serde_json::{Value, json};
 use zms_integration_tests::{
+    cli::{
+        Deployment, PlainRecord, QUICK, REQUEST_TIMEOUT, assert_contains, block_on, client, read_records,
+        write_records,
+    },
     documents::scripts,
     services::{Shared, require_services, require_services_and_jdk},
     wait::await_that,
 };
 use zms_sdk::{Delivery, Outcome, Zms};
-
-use crate::support::{
-    Deployment, PlainRecord, QUICK, REQUEST_TIMEOUT, assert_contains, block_on, client, read_records,
-    write_records,
-};
 
 /// The topic `$T`, its group `$T`, and the group's dead-letter topic with two partitions.
 fn deployment(options: &str) -> Deployment<'static> {
@@ -29,7 +28,7 @@ fn deployment(options: &str) -> Deployment<'static> {
 
 /// Returns a dead letter with the headers that version 0.1.0 wrote.
 fn letter(topic: &str, group: &str, key: &str, payload: &str) -> PlainRecord {
-    let released = include_str!("../../../sdk/tests/fixtures/0.1.0/dead-letter-headers.json");
+    let released = include_str!("../../fixtures/0.1.0/dead-letter-headers.json");
     let headers = released.replace("compat-orders", topic).replace("compat-billing", group);
     let headers: Vec<(String, String)> = serde_json::from_str(&headers).unwrap();
     let headers = headers.into_iter().map(|(name, value)| (name, Some(value.into_bytes()))).collect();

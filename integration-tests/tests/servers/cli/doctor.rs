@@ -1,8 +1,9 @@
 //! `doctor`.
 
-use zms_integration_tests::services::{Shared, require_services};
-
-use crate::support::{Operator, assert_found};
+use zms_integration_tests::{
+    cli::{Operator, assert_found},
+    services::{Shared, require_services},
+};
 
 #[test]
 fn misspelled_keys_and_encodings_are_named() {

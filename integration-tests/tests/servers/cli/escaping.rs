@@ -1,8 +1,9 @@
 //! Control characters from the registry, files and arguments do not reach the output.
 
-use zms_integration_tests::services::{Shared, require_services};
-
-use crate::support::{Operator, end};
+use zms_integration_tests::{
+    cli::{Operator, end},
+    services::{Shared, require_services},
+};
 
 /// Sets the terminal's title and clears its screen, in the notation of JSON and TOML.
 const CONTROLS: &str = r"marker\u001b]0;title\u0007\u009b2J";

@@ -1,9 +1,10 @@
 //! Unusual group names that Kafka and `ZooKeeper` accept.
 
 use zms_core::metadata::name::MAX_GROUP_LENGTH;
-use zms_integration_tests::services::{Shared, require_services};
-
-use crate::support::{Operator, end};
+use zms_integration_tests::{
+    cli::{Operator, end},
+    services::{Shared, require_services},
+};
 
 #[test]
 fn groups_with_spaces_or_long_names_consume_and_migrate() {

@@ -18,6 +18,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 use zms_integration_tests::{
+    cli::{Deployment, Operator, Repeating, admin, assert_contains, assert_found, block_on, check, client},
     services::{Shared, require_services, require_services_and_jdk},
     wait::await_that,
 };
@@ -25,10 +26,6 @@ use zms_sdk::{
     Delivery, Message, Subscriber, Subscription, Zms,
     consumer::AssignmentStrategy,
     status::{PartitionView, PauseReason},
-};
-
-use crate::support::{
-    Deployment, Operator, Repeating, admin, assert_contains, assert_found, block_on, check, client,
 };
 
 const KEYS: u64 = 24;

@@ -14,12 +14,11 @@ use rdkafka::{
 };
 use serde_json::{Value, json};
 use zms_integration_tests::{
+    cli::{Deployment, Operator, REQUEST_TIMEOUT, admin, assert_contains, block_on, client},
     documents::scripts,
     services::{KafkaCluster, Shared, require_services, require_services_and_jdk},
     wait::await_that,
 };
-
-use crate::support::{Deployment, Operator, REQUEST_TIMEOUT, admin, assert_contains, block_on, client};
 
 fn consumer(cluster: &KafkaCluster, group: &str) -> BaseConsumer {
     client(cluster).set("group.id", group).set("enable.auto.commit", "false").create().unwrap()
@@ -212,7 +211,7 @@ fn a_denied_topic_fails_the_import_and_an_acl_fence_is_recognised() {
 }
 
 #[test]
-#[ignore = "slow: ./dev test full"]
+#[ignore = "slow: ./dev test long"]
 fn a_thousand_topics_are_imported_and_restored() {
     if !require_services() {
         return;

@@ -6,9 +6,10 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use zms_integration_tests::services::{Shared, require_services};
-
-use crate::support::{Deployment, assert_contains};
+use zms_integration_tests::{
+    cli::{Deployment, assert_contains},
+    services::{Shared, require_services},
+};
 
 fn deployment(options: &str) -> Deployment<'static> {
     Deployment::new(Shared::get().a(), Shared::get().b(), options)

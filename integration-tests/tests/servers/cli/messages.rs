@@ -5,9 +5,11 @@ use std::{
     process::Stdio,
 };
 
-use zms_integration_tests::{services::require_services, wait::await_that};
-
-use crate::support::{Operator, end, interrupt, messages_of};
+use zms_integration_tests::{
+    cli::{Operator, end, interrupt, messages_of},
+    services::require_services,
+    wait::await_that,
+};
 
 #[test]
 fn consume_prints_the_messages_that_produce_sent() {

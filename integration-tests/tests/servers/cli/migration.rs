@@ -8,12 +8,11 @@ use std::{
 
 use serde_json::Value;
 use zms_integration_tests::{
+    cli::{Operator, QUICK_ARGS, assert_found, block_on, end, interrupt},
     services::{Shared, require_services},
     wait::await_that,
 };
 use zms_sdk::spi::Registry;
-
-use crate::support::{Operator, QUICK_ARGS, assert_found, block_on, end, interrupt};
 
 impl Operator {
     fn migrate(&self, topic: &str, more: &[&str]) -> Child {

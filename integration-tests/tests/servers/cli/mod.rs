@@ -1,7 +1,5 @@
 //! Runs `zmsctl` against real `ZooKeeper` and Kafka servers.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 mod access;
 mod backup;
 mod client_errors;
@@ -14,15 +12,13 @@ mod group_names;
 mod grow;
 mod import;
 mod inspection;
-mod java_zms;
 mod messages;
 mod migration;
-mod migration_safety;
+mod output;
 mod secured;
 mod serve;
 mod several_topics;
 mod standby;
-mod support;
 mod tail;
 mod top_and_watch;
 mod topics;

@@ -6,8 +6,10 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
+use zms_integration_tests::programs::zmsctl;
+
 fn completions(stdout: Stdio) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_zmsctl"));
+    let mut command = Command::new(zmsctl());
     command.args(["completions", "bash"]).stdout(stdout).stderr(Stdio::piped());
     command.spawn().expect("starts").wait_with_output().expect("ends")
 }

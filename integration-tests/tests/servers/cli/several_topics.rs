@@ -13,17 +13,16 @@ use rdkafka::{
     consumer::{BaseConsumer, CommitMode, Consumer},
 };
 use zms_integration_tests::{
+    cli::{
+        Deployment, QUICK, REQUEST_TIMEOUT, Repeating, admin, assert_contains, assert_found, block_on, check,
+        client,
+    },
     services::{Shared, require_services},
     wait::await_that,
 };
 use zms_sdk::{
     Message, Subscriber, Subscription, Zms,
     migration::{CoordinatorConfig, DrainOptions, MigrationOptions, Migrator, TopicState},
-};
-
-use crate::support::{
-    Deployment, QUICK, REQUEST_TIMEOUT, Repeating, admin, assert_contains, assert_found, block_on, check,
-    client,
 };
 
 /// Each key has a partition of its own.
@@ -257,7 +256,7 @@ fn the_same_command_completes_an_interrupted_migration_under_load() {
 }
 
 #[test]
-#[ignore = "slow: ./dev test full"]
+#[ignore = "slow: ./dev test long"]
 fn a_group_keeps_consuming_after_one_of_its_migrations_is_aborted() {
     if !require_services() {
         return;

@@ -2,11 +2,10 @@
 
 use serde_json::Value;
 use zms_integration_tests::{
+    cli::Deployment,
     services::{Shared, require_services},
     wait::await_that,
 };
-
-use crate::support::Deployment;
 
 /// Returns `doctor`'s errors and warnings as `severity: found`.
 fn problems(deployment: &Deployment<'_>) -> String {

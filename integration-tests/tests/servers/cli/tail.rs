@@ -2,9 +2,10 @@
 
 use std::io::{BufRead, BufReader};
 
-use zms_integration_tests::services::{Shared, require_services};
-
-use crate::support::{Deployment, PlainRecord, assert_contains, read_records, write_records};
+use zms_integration_tests::{
+    cli::{Deployment, PlainRecord, assert_contains, read_records, write_records},
+    services::{Shared, require_services},
+};
 
 #[test]
 fn printed_json_is_produced_byte_for_byte() {

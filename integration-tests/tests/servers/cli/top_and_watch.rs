@@ -4,19 +4,10 @@ use std::io::{BufRead, BufReader};
 
 use serde_json::Value;
 use zms_integration_tests::{
+    cli::{Operator, add_statistics_topics, end, interrupt, row},
     services::{Shared, require_services},
     wait::await_that,
 };
-
-use crate::support::{Operator, end, interrupt};
-
-pub(crate) fn add_statistics_topics(operator: &Operator) {
-    for topic in ["statistic_topic_producerinfo", "statistic_topic_consumerinfo"] {
-        // The clusters are shared with other tests, and with them the topics. The getting-started guide creates them on a.
-        operator.run(&["topic", "create", topic, "--cluster", "b", "--partitions", "1"]);
-        operator.done(&["topic", "add", topic, "--cluster", "b"]);
-    }
-}
 
 /// Registers the statistics topics, and sends the reports of a Java service for `name`.
 fn observed(name: &str) -> Operator {
@@ -33,11 +24,6 @@ fn observed(name: &str) -> Operator {
     let idle = format!(r#"{{"clientInfo":{{"clientName":"{name}","zmsName":"pod-1","ip":"10.0.0.1"}}}}"#);
     operator.done(&["produce", "statistic_topic_consumerinfo", "--header", "zms-client=7", &idle]);
     operator
-}
-
-pub(crate) fn row<'a>(rows: &'a Value, column: &str, name: &str) -> &'a Value {
-    let rows = rows.as_array().unwrap();
-    rows.iter().find(|row| row[column] == *name).unwrap_or_else(|| panic!("no {name}: {rows:?}"))
 }
 
 #[test]

@@ -1,13 +1,12 @@
 //! `topic create`, and the global options.
 
 use zms_integration_tests::{
+    cli::{Operator, cluster_a, end, interrupt},
     services::{Shared, require_services},
     wait::await_that,
 };
 
 use zms_sdk::TopicName;
-
-use crate::support::{Operator, cluster_a, end, interrupt};
 
 #[test]
 fn a_topic_is_created_on_the_cluster_and_registered_once() {

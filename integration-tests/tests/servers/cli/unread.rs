@@ -5,9 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_integration_tests::services::require_services;
-
-use crate::support::{Exited, Operator, assert_contains, end, interrupt};
+use zms_integration_tests::{
+    cli::{Exited, Operator, assert_contains, end, interrupt},
+    services::require_services,
+};
 
 #[track_caller]
 fn run(operator: &Operator, line: &str) -> Exited {

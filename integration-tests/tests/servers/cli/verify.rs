@@ -6,11 +6,10 @@ use rdkafka::{
     client::DefaultClientContext,
 };
 use zms_integration_tests::{
+    cli::{Operator, block_on, end, interrupt, messages_of},
     services::{Shared, require_services},
     wait::await_that,
 };
-
-use crate::support::{Operator, block_on, end, interrupt, messages_of};
 
 /// Deletes all messages of a single-partition topic on cluster a.
 fn delete_messages(topic: &str) {

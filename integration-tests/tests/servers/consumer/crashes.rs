@@ -53,7 +53,7 @@ async fn killed_member_causes_redelivery_of_uncommitted_messages_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: ./dev test full"]
+#[ignore = "slow: ./dev test long"]
 async fn broker_restart_causes_no_loss_or_reordering() {
     if !require_services() {
         return;

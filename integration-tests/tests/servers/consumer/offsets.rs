@@ -154,7 +154,7 @@ async fn a_partition_added_while_the_group_is_stopped_starts_at_its_beginning() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: ./dev test full"]
+#[ignore = "slow: ./dev test long"]
 async fn the_offsets_of_an_idle_broadcast_instance_do_not_expire() {
     if !require_services() {
         return;

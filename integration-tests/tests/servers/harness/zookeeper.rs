@@ -65,7 +65,7 @@ fn servers_die_with_a_killed_test_process() {
         return host_a_server();
     }
     let mut test = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "--nocapture", "services_zookeeper::servers_die_with_a_killed_test_process"])
+        .args(["--exact", "--nocapture", "harness::zookeeper::servers_die_with_a_killed_test_process"])
         .env(HOST, "1")
         .stdout(Stdio::piped())
         .spawn()

@@ -1,10 +1,11 @@
 //! A topic is deleted and created again under a running producer.
 
-use zms_integration_tests::deployment::CLOSE_TIMEOUT;
+use zms_integration_tests::deployment::{
+    CLOSE_TIMEOUT,
+    cluster_lease::{ClusterLease, number_of, numbered},
+};
 use zms_sdk::producer::ProducerOptions;
 use zms_sdk::{TopicName, Zms};
-
-use super::support::{ClusterLease, number_of, numbered};
 
 /// Sends 5 messages for each of 6 keys to an empty topic, and checks that each is stored once and in order.
 async fn assert_delivers(lease: &ClusterLease, zms: &Zms, topic: &TopicName) {
@@ -49,7 +50,7 @@ async fn sends_reach_the_same_leader_another_leader_and_fewer_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: ./dev test full"]
+#[ignore = "slow: ./dev test long"]
 async fn sends_reach_a_new_leader_with_a_lower_leader_epoch() {
     let Some(lease) = ClusterLease::acquire().await else { return };
     let topic = lease.topic(&[&[3], &[1]], &[]).await;

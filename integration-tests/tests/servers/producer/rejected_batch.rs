@@ -1,11 +1,12 @@
 //! The broker rejects a whole batch.
 
-use zms_integration_tests::deployment::CLOSE_TIMEOUT;
+use zms_integration_tests::deployment::{
+    CLOSE_TIMEOUT,
+    cluster_lease::{ClusterLease, numbered, until_buffer_is_free},
+};
 use zms_sdk::producer::FailureKind;
 use zms_sdk::producer::SendOutcome;
 use zms_sdk::{Message, SendError};
-
-use super::support::{ClusterLease, numbered, until_buffer_is_free};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_message_of_a_rejected_batch_fails_and_the_next_send_succeeds() {

@@ -13,7 +13,7 @@ use zms_sdk::{
     testing::MemoryRegistry,
 };
 
-use crate::registry_support::Recorder;
+use super::support::Recorder;
 
 /// Two clients of one store, each with its own session.
 struct Clients {

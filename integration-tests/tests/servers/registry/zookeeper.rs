@@ -15,7 +15,7 @@ use zms_sdk::{
     spi::{ChangeListener, Op, Registry, RegistryError, Session, SessionState, SharedRegistry},
 };
 
-use crate::registry_support::{Recorder, TIMEOUT, create_protected, session};
+use super::support::{Recorder, TIMEOUT, create_protected, session};
 
 /// A client behind a proxy, and an operator that reaches the server directly.
 struct Setup {

@@ -16,12 +16,15 @@ fn assert_accepted(source: ConfigSource<'_>) {
 
 #[test]
 fn released_file_keys_are_accepted() {
-    assert_accepted(ConfigSource::read(Path::new("tests/fixtures/0.1.0/zms.toml"), &|_| None));
+    assert_accepted(ConfigSource::read(
+        Path::new("../integration-tests/tests/fixtures/0.1.0/zms.toml"),
+        &|_| None,
+    ));
 }
 
 #[test]
 fn released_environment_variables_are_read() {
-    let lines = include_str!("../../../tests/fixtures/0.1.0/environment.txt").lines();
+    let lines = include_str!("../../../../integration-tests/tests/fixtures/0.1.0/environment.txt").lines();
     let unread: BTreeMap<_, _> = lines.map(|line| line.split_once('=').unwrap()).collect();
     let unread = RefCell::new(unread);
     assert_accepted(ConfigSource::new(&|name| unread.borrow_mut().remove(name).map(Into::into)));

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
-#[ignore = "slow: ./dev test full"]
+#[ignore = "slow: ./dev test long"]
 async fn a_run_killed_at_any_write_can_be_resumed() {
     for mode in [Mode::Ordered, Mode::Strict, Mode::Fast] {
         let mut writes = 0;

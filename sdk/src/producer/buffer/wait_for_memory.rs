@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "slow: ./dev test full"]
+    #[ignore = "slow: ./dev test long"]
     async fn a_cancellation_that_races_with_the_grant_leaks_nothing() {
         let quota = undivided(100);
         for _ in 0..10_000 {

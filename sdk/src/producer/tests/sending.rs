@@ -16,7 +16,7 @@ async fn a_receipt_names_the_cluster_partition_and_offset() {
 }
 
 #[tokio::test(start_paused = true)]
-#[ignore = "slow: ./dev test full"]
+#[ignore = "slow: ./dev test long"]
 async fn every_outcome_releases_the_memory_once() {
     let (fixture, producer) = orders_on_a().await;
     let a = fixture.engine.cluster("a");

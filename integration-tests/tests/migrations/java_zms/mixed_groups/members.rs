@@ -15,13 +15,12 @@ use rdkafka::{
     groups::GroupInfo,
 };
 use zms_integration_tests::{
+    cli::{Background, Deployment, admin, block_on, client},
     java,
     services::{KafkaCluster, KafkaVersion, Shared},
     wait::{TIMEOUT, await_that},
 };
 use zms_sdk::{Subscriber, Subscription, Zms, registry::ZooKeeper, spi::Registry};
-
-use crate::support::{Background, Deployment, admin, block_on, client};
 
 /// A topic with four partitions on cluster `a`, and a group of the same name.
 pub(super) struct Group {

@@ -10,10 +10,9 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use zms_integration_tests::{services::require_services, wait::TIMEOUT};
+use zms_integration_tests::{cli::Background, services::require_services, wait::TIMEOUT};
 
 use super::http::send;
-use crate::support::Background;
 
 pub(super) const TAB: &str = "\u{E004}";
 pub(super) const ENTER: &str = "\u{E007}";

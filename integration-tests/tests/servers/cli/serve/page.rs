@@ -4,13 +4,13 @@ use std::{io::Write, process::Stdio, time::Duration};
 
 use serde_json::json;
 use zms_integration_tests::{
+    cli::{Background, Deployment, Operator, Repeating},
     services::{KafkaCluster, Shared},
     wait::{TIMEOUT, await_that},
 };
 use zms_sdk::spi::{Op, Registry};
 
 use super::{browser::Browser, server::Server};
-use crate::support::{Background, Deployment, Operator, Repeating};
 
 /// Markup that would run a script, in a form that fits into the name of a znode.
 const MARKUP: &str = r#""><img src=x onerror=alert(1)>"#;
@@ -108,7 +108,7 @@ fn the_page_follows_a_failover() {
 }
 
 #[test]
-#[ignore = "slow: ./dev test full"]
+#[ignore = "slow: ./dev test long"]
 fn ten_thousand_topics_are_searched_sorted_and_paged() {
     let Some(browser) = Browser::start() else { return };
     let operator = Operator::with_clusters();

@@ -4,12 +4,12 @@ use std::{io::Read, net::TcpStream};
 
 use serde_json::json;
 use zms_integration_tests::{
+    cli::{Deployment, Operator, assert_contains},
     services::{Shared, require_services},
     wait::TIMEOUT,
 };
 
 use super::server::{Server, TABLES};
-use crate::support::{Deployment, Operator, assert_contains};
 
 #[test]
 fn only_reads_with_a_local_host_name_are_answered() {

@@ -7,10 +7,12 @@ use std::{
 };
 
 use serde_json::Value;
-use zms_integration_tests::wait::TIMEOUT;
+use zms_integration_tests::{
+    cli::{Background, Operator},
+    wait::TIMEOUT,
+};
 
 use super::http::{Response, send};
-use crate::support::{Background, Operator};
 
 pub(super) const TABLES: [&str; 5] = ["topics", "groups", "clients", "migrations", "findings"];
 

@@ -1,4 +1,4 @@
-//! Exports and applies files on an in-memory registry. `tests/commands/backup.rs` has the cases that need brokers.
+//! Exports and applies files on an in-memory registry. The target `servers` has the cases with brokers.
 
 use std::{
     collections::BTreeMap,

@@ -50,6 +50,7 @@ impl ProxiedDeployment {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: ./dev test long"]
 async fn one_minute_outage_does_not_affect_traffic_and_changes_are_applied_afterwards() {
     if !require_services() {
         return;

@@ -1,0 +1,9 @@
+//! Scenarios that wait for real timeouts, or that repeat a fault many times.
+
+#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
+
+mod broker_failures;
+mod cluster_outage;
+mod migration;
+mod producer;
+mod rebalances;

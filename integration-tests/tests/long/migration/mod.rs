@@ -1,0 +1,14 @@
+//! Migrations while clients, coordinators or servers fail. `./dev chaos` repeats some of them many times.
+
+mod chaos;
+mod coordinator_failover;
+mod forced;
+mod java;
+mod target_outage;
+
+use std::path::Path;
+
+/// The program for child processes.
+fn program() -> &'static Path {
+    Path::new(env!("CARGO_BIN_EXE_migrations"))
+}

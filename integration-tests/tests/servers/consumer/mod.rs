@@ -1,0 +1,9 @@
+//! Subscriptions on real brokers.
+
+mod crashes;
+mod group_settings;
+mod handlers;
+mod modes;
+mod offsets;
+mod work_stealing;
+mod workers;

@@ -1,0 +1,4 @@
+//! Tests of the servers that the harness starts.
+
+mod kafka;
+mod zookeeper;

@@ -1,0 +1,9 @@
+//! The registry and routing on real `ZooKeeper` servers.
+
+mod contract;
+mod outage;
+mod properties_interop;
+mod registration;
+mod routing;
+mod support;
+mod zookeeper;
