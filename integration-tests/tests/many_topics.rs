@@ -13,7 +13,7 @@ use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
 use zms_integration_tests::resources::Resources;
-use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
+use zms_integration_tests::services::{KafkaCluster, Shared};
 use zms_integration_tests::wait::eventually;
 use zms_sdk::admin::Format;
 use zms_sdk::{ClusterName, Message, TopicName};
@@ -27,9 +27,6 @@ const PARALLEL: usize = 64;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thousand_topics_on_three_clusters_need_three_clients() {
-    if !require_services() {
-        return;
-    }
     let (shared, third) =
         tokio::task::spawn_blocking(|| (Shared::get(), KafkaCluster::start(1).unwrap())).await.unwrap();
     let clusters = [shared.a(), shared.b(), &third];

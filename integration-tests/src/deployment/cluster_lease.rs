@@ -17,7 +17,7 @@ use zms_sdk::producer::ProducerOptions;
 use zms_sdk::{ClusterName, Message, TopicName, Zms};
 
 use crate::deployment::Deployment;
-use crate::services::{KafkaCluster, Shared, ZooKeeperServer, require_services};
+use crate::services::{KafkaCluster, Shared, ZooKeeperServer};
 use crate::wait::{TIMEOUT, await_that, eventually};
 
 /// A buffer small enough to fill as soon as something stalls.
@@ -37,13 +37,10 @@ pub struct Stored {
 }
 
 impl ClusterLease {
-    /// Waits for the cluster to be free. Returns `None` if real servers cannot run.
-    pub async fn acquire() -> Option<Self> {
+    /// Waits for the cluster to be free.
+    pub async fn acquire() -> Self {
         static LOCK: Mutex<()> = Mutex::const_new(());
         static SERVERS: OnceLock<(ZooKeeperServer, KafkaCluster)> = OnceLock::new();
-        if !require_services() {
-            return None;
-        }
         let guard = LOCK.lock().await;
         let start = || {
             std::thread::scope(|scope| {
@@ -54,7 +51,7 @@ impl ClusterLease {
         let (zookeeper, cluster) =
             tokio::task::spawn_blocking(move || SERVERS.get_or_init(start)).await.unwrap();
         let deployment = Deployment::on(zookeeper, &[("a", cluster)]).await;
-        Some(Self { deployment, cluster: cluster.clone(), _guard: guard })
+        Self { deployment, cluster: cluster.clone(), _guard: guard }
     }
 
     /// Returns options under which nothing times out while a broker is down.

@@ -20,7 +20,7 @@ use zms_sdk::spi::{SessionState, SharedRegistry};
 use zms_sdk::{ClusterName, GroupName, TopicName, Zms, ZmsBuilder};
 
 use crate::proxy::Proxy;
-use crate::services::{KafkaCluster, Shared, ZooKeeperServer, require_services};
+use crate::services::{KafkaCluster, Shared, ZooKeeperServer};
 use crate::wait::eventually;
 
 pub use handler_stats::HandlerStats;
@@ -93,11 +93,6 @@ impl Deployment {
     pub async fn shared() -> Self {
         let shared = tokio::task::spawn_blocking(Shared::get).await.expect("the shared servers start");
         Self::on(shared.zookeeper(), &[("a", shared.a()), ("b", shared.b())]).await
-    }
-
-    /// Like [`shared`](Self::shared), but returns `None` if real servers cannot run. See [`require_services`].
-    pub async fn try_shared() -> Option<Self> {
-        if require_services() { Some(Self::shared().await) } else { None }
     }
 
     /// Returns the connect string of the same registry through a proxy in front of its server.

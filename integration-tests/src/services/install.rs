@@ -1,8 +1,7 @@
-//! Finds Java and Maven, fetches the servers' jars, and skips tests that cannot run.
+//! Finds Java and Maven, and fetches the servers' jars.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
@@ -27,46 +26,10 @@ pub enum Availability {
 
 /// Looks for the programs that run the servers.
 pub fn availability() -> Availability {
-    find(&["java", "mvn"])
-}
-
-/// Returns `true` if real servers can run. A test that needs them calls this first, and returns on `false`.
-///
-/// If Java or Maven is missing, it prints the reason, so that the rest of the suite still runs on any machine.
-///
-/// # Panics
-/// Instead of returning `false`, if `ZMS_REQUIRE_SERVICES` is `1`. CI must not skip tests.
-pub fn require_services() -> bool {
-    require(&availability())
-}
-
-/// Like [`require_services`], for tests that compile Java programs and so need a JDK.
-///
-/// # Panics
-/// As [`require_services`].
-pub fn require_services_and_jdk() -> bool {
-    require(&find(&["java", "mvn", "javac"]))
-}
-
-fn find(tools: &[&'static str]) -> Availability {
-    match tools.iter().find(|tool| !runs(tool)) {
+    match ["java", "mvn"].into_iter().find(|tool| !runs(tool)) {
         Some(tool) => Availability::Missing(tool),
         None => Availability::Ready,
     }
-}
-
-fn require(availability: &Availability) -> bool {
-    let Availability::Missing(tool) = availability else { return true };
-    let required = std::env::var("ZMS_REQUIRE_SERVICES").is_ok_and(|value| value == "1");
-    assert!(!required, "ZMS_REQUIRE_SERVICES=1, but `{tool}` is not on the PATH");
-    let thread = std::thread::current();
-    // Bypass the test output capture, so that the skip is visible.
-    let _ = writeln!(
-        std::io::stderr(),
-        "skipped {}: it needs real servers, and `{tool}` is not on the PATH",
-        thread.name().unwrap_or("a test")
-    );
-    false
 }
 
 /// Returns `target/services`, which holds jars, data and logs.

@@ -272,7 +272,6 @@ fn command_line(pid: u32) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::services::require_services;
 
     /// Kills the server even if the test fails.
     struct KillOnDrop(Process);
@@ -286,10 +285,8 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs Java: ./dev test long"]
     fn exited_server_restarts_with_its_data_and_only_on_its_port() {
-        if !require_services() {
-            return;
-        }
         let directory = tempfile::tempdir().expect("a directory");
         let own = directory.path().join("zookeeper");
         fs::create_dir(&own).expect("a directory in it");

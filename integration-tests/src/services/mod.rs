@@ -1,4 +1,4 @@
-//! Real servers for tests, and the check that skips a test if they cannot run.
+//! Real servers for tests.
 
 pub mod certificates;
 mod error;
@@ -13,10 +13,7 @@ mod zookeeper;
 
 pub use error::ServiceError;
 pub(crate) use install::run_directory;
-pub use install::{
-    Availability, availability, jar_directory, jars, java_class_path, require_services,
-    require_services_and_jdk,
-};
+pub use install::{Availability, availability, jar_directory, jars, java_class_path};
 pub use kafka::{Acls, Broker, KafkaBuilder, KafkaCluster, KafkaVersion};
 pub use process::process_exists;
 pub(crate) use process::{in_own_session, watch};

@@ -23,7 +23,7 @@ impl Shared {
     /// Returns the servers. The first call starts them in parallel.
     ///
     /// # Panics
-    /// If they fail to start. Call [`require_services`](super::require_services) first.
+    /// If they fail to start.
     pub fn get() -> &'static Self {
         static SHARED: OnceLock<Shared> = OnceLock::new();
         SHARED.get_or_init(|| {

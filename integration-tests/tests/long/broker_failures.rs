@@ -7,7 +7,7 @@ use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, LoadProducer, Workload};
 use zms_integration_tests::guarantees::Check;
-use zms_integration_tests::services::{Broker, KafkaCluster, ZooKeeperServer, require_services};
+use zms_integration_tests::services::{Broker, KafkaCluster, ZooKeeperServer};
 use zms_integration_tests::wait::eventually;
 use zms_sdk::consumer::Ordering;
 use zms_sdk::{Subscription, Zms};
@@ -19,9 +19,6 @@ const OFFSETS: &str = "__consumer_offsets";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn group_survives_the_loss_of_a_leader_and_of_its_coordinator() {
-    if !require_services() {
-        return;
-    }
     let (zookeeper, cluster) =
         tokio::task::spawn_blocking(|| (ZooKeeperServer::start().unwrap(), KafkaCluster::start(3).unwrap()))
             .await

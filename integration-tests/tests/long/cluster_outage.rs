@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, Workload};
 use zms_integration_tests::guarantees::Check;
-use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
+use zms_integration_tests::services::{KafkaCluster, Shared};
 use zms_integration_tests::wait::eventually;
 use zms_sdk::ClusterName;
 use zms_sdk::admin::Safety;
@@ -17,9 +17,6 @@ const NEVER: Duration = Duration::from_secs(3600);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_leave_a_dead_cluster_and_handle_its_backlog_later() {
-    if !require_services() {
-        return;
-    }
     let (shared, dying) =
         tokio::task::spawn_blocking(|| (Shared::get(), KafkaCluster::start(1).unwrap())).await.unwrap();
     let deployment = Deployment::on(shared.zookeeper(), &[("a", &dying), ("b", shared.b())]).await;

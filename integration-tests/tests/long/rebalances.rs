@@ -14,7 +14,7 @@ const ROUNDS: u64 = 3;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn repeated_rebalances_cause_no_loss_duplicates_or_reordering() {
-    let Some(deployment) = Deployment::try_shared().await else { return };
+    let deployment = Deployment::shared().await;
     let until = Instant::now() + soak_time();
     // Two groups on two topics, on the same handles.
     let by_partition = Workload::start(&deployment, 8, Check::CLEAN).await;

@@ -13,7 +13,7 @@ use rdkafka::{
 };
 use zms_integration_tests::{
     cli::{Deployment, QUICK, REQUEST_TIMEOUT, admin, check, client},
-    services::{KafkaCluster, Shared, require_services},
+    services::{KafkaCluster, Shared},
     wait::await_that,
 };
 
@@ -41,9 +41,6 @@ fn open_transaction(fixture: &Deployment<'_>, cluster: &KafkaCluster) -> BasePro
 
 #[test]
 fn stopped_groups_without_usable_offsets_keep_their_backlog() {
-    if !require_services() {
-        return;
-    }
     let source = Shared::get().a();
     let fixture = Deployment::new(source, Shared::get().b(), "");
     let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap();
@@ -83,9 +80,6 @@ fn stopped_groups_without_usable_offsets_keep_their_backlog() {
 
 #[test]
 fn a_transaction_marker_is_passed_with_rights_on_the_registered_groups_only() {
-    if !require_services() {
-        return;
-    }
     let (fixture, user, source) = (Deployment::empty(), Shared::unique_user(), Shared::authorized());
     fixture.operator.add_cluster_as(&user, "a", source);
     fixture.done(&format!("cluster add b --bootstrap {}", Shared::get().b().bootstrap()));
@@ -123,9 +117,6 @@ fn lagging_without_read() -> Deployment<'static> {
 
 #[test]
 fn a_running_group_is_awaited_without_read_on_the_source() {
-    if !require_services() {
-        return;
-    }
     let fixture = lagging_without_read();
     let group = format!("{}-lagging", fixture.topic);
     let registration = format!("/zms/consumergroup/{group}/10.0.0.1||java||1||t||2");
@@ -143,9 +134,6 @@ fn a_running_group_is_awaited_without_read_on_the_source() {
 
 #[test]
 fn a_stopped_group_can_be_skipped_without_read_on_the_source() {
-    if !require_services() {
-        return;
-    }
     let fixture = lagging_without_read();
     let stopped = fixture.migrate("--accept-stranded-producers").expect(5);
     let remedy = stopped.stderr.lines().rfind(|line| line.contains("--skip-group"));
@@ -155,9 +143,6 @@ fn a_stopped_group_can_be_skipped_without_read_on_the_source() {
 
 #[test]
 fn a_gap_that_cannot_be_checked_is_shown_with_its_cause() {
-    if !require_services() {
-        return;
-    }
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     fixture.done("group add $T-stopped --topic $T");
     fixture.done("group add $T-running --topic $T");
@@ -176,9 +161,6 @@ fn a_gap_that_cannot_be_checked_is_shown_with_its_cause() {
 
 #[test]
 fn the_plan_names_backlogs_that_the_migration_would_not_wait_for() {
-    if !require_services() {
-        return;
-    }
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     fixture.done("group add $T-latest --topic $T --consume-from latest");
     fixture.done("group add $T-cache --topic $T --broadcast");

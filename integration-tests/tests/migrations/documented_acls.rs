@@ -3,7 +3,7 @@
 use zms_integration_tests::{
     cli::{Operator, Shell},
     documents::project,
-    services::{KafkaCluster, KafkaVersion, require_services_and_jdk},
+    services::{KafkaCluster, KafkaVersion},
 };
 
 const SERVICE: &str = "user-1";
@@ -64,9 +64,6 @@ impl Clusters {
 }
 
 fn migrate_with_documented_acls(source_version: KafkaVersion) {
-    if !require_services_and_jdk() {
-        return;
-    }
     let start = |version| KafkaCluster::builder().version(version).authorizer().start().unwrap();
     let clusters =
         Clusters { source_version, source: start(source_version), target: start(KafkaVersion::V4_1) };

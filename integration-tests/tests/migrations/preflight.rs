@@ -10,7 +10,7 @@ use rdkafka::{
 use serde_json::Value;
 use zms_integration_tests::{
     cli::{Background, Operator, QUICK_ARGS, Repeating, assert_found},
-    services::{KafkaCluster, Shared, require_services},
+    services::{KafkaCluster, Shared},
     wait::{TIMEOUT, await_that},
 };
 use zms_sdk::{Outcome, Zms};
@@ -73,9 +73,6 @@ fn send(producer: &ThreadedProducer<DefaultProducerContext>, topic: &str) {
 
 /// Runs a test with Kafka 4.1 and with Kafka 2.2.1 as cluster a. The topic has a registered group of the same name.
 fn on_each_source(test: impl Fn(&Operator, &KafkaCluster, &str)) {
-    if !require_services() {
-        return;
-    }
     for source in [Shared::get().a(), Shared::oldest()] {
         let operator = Operator::new();
         for (name, cluster) in [("a", source), ("b", Shared::get().b())] {
@@ -134,9 +131,6 @@ fn plain_members_and_manually_assigned_consumers_block() {
 
 #[test]
 fn a_consumer_protocol_group_blocks_until_it_stops_and_target_contents_warn() {
-    if !require_services() {
-        return;
-    }
     let (operator, shared) = (Operator::with_clusters(), Shared::get());
     let (topic, group) = (operator.topic_and_group("1"), Shared::unique("next"));
     operator.feed(&["produce", &topic], "one\n").expect(0);
@@ -220,9 +214,6 @@ fn a_producer_that_sends_every_three_seconds_blocks() {
 
 #[test]
 fn an_accepted_producer_does_not_prevent_the_cutover() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let topic = operator.topic_and_group("1");
     operator.done(&["group", "remove", &topic]);

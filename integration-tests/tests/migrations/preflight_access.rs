@@ -4,7 +4,7 @@ use std::{io::Write, process::Stdio};
 
 use zms_integration_tests::{
     cli::{Background, Operator, QUICK_ARGS, assert_found, end, messages_of},
-    services::{KafkaCluster, KafkaVersion, Shared, require_services_and_jdk},
+    services::{KafkaCluster, KafkaVersion, Shared},
     wait::await_that,
 };
 
@@ -20,9 +20,6 @@ fn with_target(target: &KafkaCluster) -> (Operator, String) {
 
 #[test]
 fn each_missing_right_on_the_target_is_named() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let oldest = KafkaCluster::builder().version(KafkaVersion::V2_2).authorizer().start().unwrap();
     for target in [Shared::authorized(), &oldest] {
         let (operator, user) = with_target(target);
@@ -53,9 +50,6 @@ fn each_missing_right_on_the_target_is_named() {
 
 #[test]
 fn unreadable_settings_block_and_a_filtered_group_list_is_unknown() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let (source, operator) = (Shared::authorized(), Operator::new());
     let (user, topic) = (Shared::unique_user(), Shared::unique("orders"));
     operator.add_cluster_as(&user, "a", source);
@@ -79,9 +73,6 @@ fn unreadable_settings_block_and_a_filtered_group_list_is_unknown() {
 
 #[test]
 fn a_producer_without_write_on_the_target_stays_on_the_source() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let target = Shared::authorized();
     let ((operator, user), topic) = (with_target(target), Shared::unique("orders"));
     operator.done(&["topic", "create", &topic, "--cluster", "a", "--partitions", "1", "--register"]);

@@ -19,10 +19,7 @@ use zms_integration_tests::{
     cli::{
         Background, Deployment, Exited, Operator, QUICK, block_on, end, end_within, interrupt, messages_of,
     },
-    services::{
-        KafkaCluster, Shared, ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion, require_services,
-        require_services_and_jdk,
-    },
+    services::{KafkaCluster, Shared, ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion},
     wait::{TIMEOUT, await_that},
 };
 use zms_sdk::spi::{Op, Registry};
@@ -140,9 +137,6 @@ fn assert_says(ended: &Exited, parts: &[&str]) {
 
 #[test]
 fn a_refused_close_releases_producers_onto_the_source() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let fixture = with_authorized_source();
     let load = fixture.load();
     let stopped = fixture.revoking("AlterConfigs topic", || fixture.start("--mode strict")).expect(5);
@@ -159,9 +153,6 @@ fn a_refused_close_releases_producers_onto_the_source() {
 
 #[test]
 fn a_half_applied_fence_is_removed() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let fixture = with_authorized_source();
     let acls = Shared::authorized().acls();
     let load = fixture.load();
@@ -179,9 +170,6 @@ fn a_half_applied_fence_is_removed() {
 
 #[test]
 fn the_source_is_reopened_when_the_target_refuses_to_open() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let fixture = with_authorized_target();
     Shared::authorized().create_topic_with(&fixture.topic, 2, &[("max.message.bytes", "0")]).unwrap();
     let load = fixture.load();
@@ -194,9 +182,6 @@ fn the_source_is_reopened_when_the_target_refuses_to_open() {
 
 #[test]
 fn a_cluster_drain_names_the_refused_topic_and_migrates_the_others() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let fixture = with_authorized_source();
     let (operator, name, user) = (&fixture.operator, &fixture.topic, fixture.user());
     let other = format!("{name}-other");
@@ -214,9 +199,6 @@ fn a_cluster_drain_names_the_refused_topic_and_migrates_the_others() {
 
 #[test]
 fn a_group_can_switch_although_the_target_refuses_its_offsets() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let fixture = with_authorized_target();
     let stopped = fixture.revoking("Read group", || fixture.start("")).expect(5);
     assert_says(&stopped, &["needs Read on group", "--without-offsets"]);
@@ -226,9 +208,6 @@ fn a_group_can_switch_although_the_target_refuses_its_offsets() {
 
 #[test]
 fn a_migration_that_version_0_1_0_left_in_cut_can_be_ended() {
-    if !require_services() {
-        return;
-    }
     for command in ["abort", "finish"] {
         let fixture = deployment(Operator::new(), Some(Shared::oldest()), Some(Shared::get().b()));
         let (operator, name) = (&fixture.operator, &fixture.topic);
@@ -255,9 +234,6 @@ fn a_migration_that_version_0_1_0_left_in_cut_can_be_ended() {
 
 #[test]
 fn many_groups_migrate_under_a_small_zookeeper_request_limit() {
-    if !require_services() {
-        return;
-    }
     let zookeeper = ZooKeeperServer::builder().max_request_bytes(4096).start().unwrap();
     for flag in ["--mode=ordered", "--mode=forced", "--copy-history"] {
         let fixture = plain(Operator { registry: format!("{}/{flag}", zookeeper.connect_string()) });
@@ -277,9 +253,6 @@ fn many_groups_migrate_under_a_small_zookeeper_request_limit() {
 
 #[test]
 fn a_write_that_cannot_be_split_is_a_permanent_error() {
-    if !require_services() {
-        return;
-    }
     let zookeeper = ZooKeeperServer::builder().max_request_bytes(1500).start().unwrap();
     let fixture = plain(Operator { registry: zookeeper.connect_string() });
     add_partitions(&fixture, 150);
@@ -291,9 +264,6 @@ fn a_write_that_cannot_be_split_is_a_permanent_error() {
 
 #[test]
 fn a_pause_during_a_registry_outage_is_reported_as_not_measured() {
-    if !require_services() {
-        return;
-    }
     for output in ["table", "json"] {
         let fixture = plain(Operator::new());
         let (Operator { registry }, proxy) = fixture.operator.via_proxy();
@@ -329,9 +299,6 @@ fn add_partitions(fixture: &Deployment<'_>, total: usize) {
 /// Without a refresh the group waits five minutes, which exceeds the timeout of `end`.
 #[test]
 fn consumers_find_partitions_added_before_and_during_a_migration() {
-    if !require_services() {
-        return;
-    }
     let fixture = plain(Operator::new());
     let (operator, name) = (&fixture.operator, &fixture.topic);
     Shared::get().b().create_topic(name, 4).unwrap();
@@ -355,9 +322,6 @@ fn consumers_find_partitions_added_before_and_during_a_migration() {
 
 /// Kills the leader in `prepare`, and the next leader while producers are paused for the cutover.
 fn migrate_across_zookeeper_elections(version: ZooKeeperVersion) {
-    if !require_services() {
-        return;
-    }
     let ensemble = ZooKeeperEnsemble::start([version; 3]).unwrap();
     let fixture = plain(Operator { registry: ensemble.connect_string() });
     let kill_leader = || {

@@ -2,7 +2,7 @@
 
 use zms_integration_tests::{
     cli::{Deployment, REQUEST_TIMEOUT, admin, check},
-    services::{KafkaCluster, KafkaVersion, Shared, require_services},
+    services::{KafkaCluster, KafkaVersion, Shared},
     wait::await_that,
 };
 
@@ -16,9 +16,6 @@ fn await_in_sync(fixture: &Deployment<'_>, cluster: &KafkaCluster, replicas: usi
 }
 
 fn a_follower_recovers_after_the_migration(version: KafkaVersion, fence: &str) {
-    if !require_services() {
-        return;
-    }
     let source = KafkaCluster::builder().version(version).brokers(2).start().unwrap();
     let fixture = Deployment::new(&source, Shared::replicated(), "--replication 2");
     fixture.produce(&format!("{}\n", "record ".repeat(50)).repeat(20));

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use zms_integration_tests::{
     cli::{Deployment, check},
-    services::{KafkaCluster, KafkaVersion, Shared, require_services},
+    services::{KafkaCluster, KafkaVersion, Shared},
 };
 
 #[track_caller]
@@ -17,9 +17,6 @@ fn configs(settings: &[&str]) -> String {
 
 #[test]
 fn a_created_target_keeps_replicas_own_settings_and_inherited_retention() {
-    if !require_services() {
-        return;
-    }
     let target = KafkaCluster::builder()
         .version(KafkaVersion::V2_5)
         .brokers(2)
@@ -55,9 +52,6 @@ fn a_created_target_keeps_replicas_own_settings_and_inherited_retention() {
 
 #[test]
 fn settings_are_translated_from_the_oldest_kafka() {
-    if !require_services() {
-        return;
-    }
     let target = Shared::get().b();
     let own = [
         "message.format.version=2.1",
@@ -88,9 +82,6 @@ fn settings_are_translated_from_the_oldest_kafka() {
 
 #[test]
 fn settings_are_translated_to_the_oldest_kafka() {
-    if !require_services() {
-        return;
-    }
     let own = [
         "compression.gzip.level=3",
         "message.timestamp.after.max.ms=60000",
@@ -109,9 +100,6 @@ fn settings_are_translated_to_the_oldest_kafka() {
 
 #[test]
 fn too_few_brokers_block_until_accepted() {
-    if !require_services() {
-        return;
-    }
     let target = Shared::get().b();
     let fixture = Deployment::new(Shared::replicated(), target, "--replication 2");
     let planned = plan(&fixture, "", 5);
@@ -126,9 +114,6 @@ fn too_few_brokers_block_until_accepted() {
 
 #[test]
 fn a_factor_below_the_minimum_in_sync_is_rated_by_version() {
-    if !require_services() {
-        return;
-    }
     let minimum = "--config min.insync.replicas=2";
     for (target, effect) in
         [(Shared::oldest(), "reject every send"), (Shared::get().b(), "acknowledge sends with fewer copies")]
@@ -150,9 +135,6 @@ fn a_factor_below_the_minimum_in_sync_is_rated_by_version() {
 
 #[test]
 fn each_risk_of_an_existing_target_needs_its_own_flag() {
-    if !require_services() {
-        return;
-    }
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     let own = [
         "cleanup.policy=compact,delete",
@@ -174,9 +156,6 @@ fn each_risk_of_an_existing_target_needs_its_own_flag() {
 
 #[test]
 fn a_fenced_target_is_compared_by_its_saved_settings() {
-    if !require_services() {
-        return;
-    }
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "--config max.message.bytes=7000");
     fixture.migrate("").expect(0);
     let back = |code| fixture.run("topic migrate $T --to a --plan -o json").expect(code).json();
@@ -189,9 +168,6 @@ fn a_fenced_target_is_compared_by_its_saved_settings() {
 
 #[test]
 fn unreadable_source_settings_block() {
-    if !require_services() {
-        return;
-    }
     let (fixture, user, source) = (Deployment::empty(), Shared::unique_user(), Shared::authorized());
     fixture.operator.add_cluster_as(&user, "a", source);
     fixture.done(&format!("cluster add b --bootstrap {}", Shared::get().b().bootstrap()));
@@ -210,9 +186,6 @@ fn unreadable_source_settings_block() {
 
 #[test]
 fn creation_needs_only_rights_on_the_topic() {
-    if !require_services() {
-        return;
-    }
     let (fixture, user, target) = (Deployment::empty(), Shared::unique_user(), Shared::authorized());
     fixture.done(&format!("cluster add a --bootstrap {}", Shared::get().a().bootstrap()));
     fixture.operator.add_cluster_as(&user, "b", target);
@@ -234,9 +207,6 @@ fn creation_needs_only_rights_on_the_topic() {
 
 #[test]
 fn old_brokers_need_an_explicit_factor_only_if_their_default_is_unreadable() {
-    if !require_services() {
-        return;
-    }
     let cluster = KafkaCluster::builder().version(KafkaVersion::V2_2).authorizer().start().unwrap();
     let (fixture, user) = (Deployment::empty(), Shared::unique_user());
     fixture.operator.add_cluster_as(&user, "a", &cluster);
@@ -252,9 +222,6 @@ fn old_brokers_need_an_explicit_factor_only_if_their_default_is_unreadable() {
 
 #[test]
 fn retention_that_shrinks_after_preflight_blocks_the_cutover() {
-    if !require_services() {
-        return;
-    }
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     fixture.done("group add $T --topic $T");
     let mut consumer = fixture.consume("$T");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use zms_integration_tests::{
     cli::{Deployment, Exited, QUICK, REQUEST_TIMEOUT, assert_found, check, client},
-    services::{KafkaCluster, Shared, require_services},
+    services::{KafkaCluster, Shared},
     wait::await_that,
 };
 
@@ -55,9 +55,6 @@ fn assert_unverified(ended: Exited, words: &str) -> String {
 
 #[test]
 fn a_dead_java_consumer_is_named_until_it_consumes_on_the_target() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment();
     let (topic, instance) = (&fixture.topic, "billing-7 at 127.0.0.7");
     fixture.operator.create_nodes(&[(
@@ -88,9 +85,6 @@ fn a_dead_java_consumer_is_named_until_it_consumes_on_the_target() {
 
 #[test]
 fn a_group_that_never_joins_the_target_is_remembered_after_a_coordinator_kill() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment();
     let mut consumer = fixture.consume("$T");
     // The suspended process stays registered, and keeps the migration in `prepare`.
@@ -106,9 +100,6 @@ fn a_group_that_never_joins_the_target_is_remembered_after_a_coordinator_kill() 
 
 #[test]
 fn stopped_suspended_broadcast_and_skipped_groups_are_no_failure() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment();
     fixture.done("group add $T-suspended --topic $T");
     fixture.done("group add $T-broadcast --topic $T --broadcast");
@@ -147,9 +138,6 @@ fn stopped_suspended_broadcast_and_skipped_groups_are_no_failure() {
 
 #[test]
 fn plain_consumers_that_start_during_the_migration_fail_it() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment();
     kill_in(&fixture, "closing");
     let groups = [fixture.topic.clone(), format!("{}-unregistered", fixture.topic)];
@@ -162,9 +150,6 @@ fn plain_consumers_that_start_during_the_migration_fail_it() {
 
 #[test]
 fn an_accepted_plain_consumer_is_a_warning_for_every_coordinator() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment();
     let _consumer = join(&fixture, Shared::get().a(), &fixture.topic, "rdkafka");
     let migrated = fixture.migrate("--accept-stranded-consumers").expect(0);
@@ -176,9 +161,6 @@ fn an_accepted_plain_consumer_is_a_warning_for_every_coordinator() {
 
 #[test]
 fn a_target_that_rejects_writes_fails_the_migration() {
-    if !require_services() {
-        return;
-    }
     let fenced = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     kill_in(&fenced, "closing");
     fenced.configure(Shared::get().b(), "max.message.bytes", "0");
@@ -203,9 +185,6 @@ fn a_target_that_rejects_writes_fails_the_migration() {
 
 #[test]
 fn a_forced_migration_verifies_its_consumers_too() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment();
     fixture.create(Shared::get().b(), "--cluster b");
     fixture.operator.create_nodes(&[(

@@ -6,13 +6,10 @@ use rdkafka::{
 };
 use zms_integration_tests::{
     cli::{Operator, Shell, block_on, client},
-    services::{KafkaCluster, KafkaVersion, ZooKeeperServer, ZooKeeperVersion, require_services},
+    services::{KafkaCluster, KafkaVersion, ZooKeeperServer, ZooKeeperVersion},
 };
 
 fn migrate_to_the_newest(version: KafkaVersion, is_fenced: bool, zookeeper: ZooKeeperVersion, prelude: &str) {
-    if !require_services() {
-        return;
-    }
     // The getting-started guide's topic names are fixed, so the clusters cannot be shared.
     let source = KafkaCluster::builder().version(version).start().unwrap();
     let target = KafkaCluster::start(1).unwrap();

@@ -91,9 +91,7 @@ fn import_registers_topics_and_groups_and_no_internal_ones() {
 
 #[test]
 fn bad_input_gets_a_clear_error() {
-    if !prepare() {
-        return;
-    }
+    prepare();
     let cluster = shared(RocketMqVersion::tested()[0]);
     let site = Site::on(cluster);
     let fails = |line: &str, words: &str| {

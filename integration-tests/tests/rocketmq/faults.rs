@@ -119,9 +119,7 @@ fn a_topic_fails_over_to_kafka_and_its_backlog_is_handled_later() {
 
 #[test]
 fn a_topic_fails_over_from_kafka_and_its_backlog_is_handled_later() {
-    if !prepare() {
-        return;
-    }
+    prepare();
     // A standby must accept messages as large as the source does.
     let source = KafkaCluster::builder().property("message.max.bytes", "65536").start().unwrap();
     let standby = shared(RocketMqVersion::tested()[0]).bootstrap();
@@ -131,9 +129,7 @@ fn a_topic_fails_over_from_kafka_and_its_backlog_is_handled_later() {
 
 #[test]
 fn a_cluster_is_up_while_a_master_responds() {
-    if !prepare() {
-        return;
-    }
+    prepare();
     let cluster = RocketMqCluster::builder(RocketMqVersion::tested()[0]).brokers(2).start().unwrap();
     let (engines, spec) = spec_of(&Site::on(&cluster).operator, "r");
     let client = engines.open_for_moves(&spec).unwrap();

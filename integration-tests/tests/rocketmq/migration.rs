@@ -52,9 +52,7 @@ fn send_with_properties(cluster: &RocketMqCluster, topic: &str, number: usize, p
 
 #[test]
 fn a_topic_goes_from_kafka_to_rocketmq_and_back_under_load() {
-    if !prepare() {
-        return;
-    }
+    prepare();
     for version in RocketMqVersion::tested() {
         let operator = Operator::with_clusters();
         add_rocketmq(&operator, "r", shared(version));
@@ -90,9 +88,7 @@ fn a_topic_goes_from_kafka_to_rocketmq_and_back_under_load() {
 
 #[test]
 fn stray_and_delayed_messages_are_consumed_before_the_source_is_sealed() {
-    if !prepare() {
-        return;
-    }
+    prepare();
     let versions = RocketMqVersion::tested();
     for (index, version) in versions.iter().enumerate().filter(|_| versions.len() > 1) {
         let (source, target) = (shared(*version), shared(versions[(index + 1) % versions.len()]));
@@ -162,9 +158,7 @@ fn timer_messages_are_awaited_until_the_operator_leaves_them_behind() {
 #[test]
 fn doctor_finds_the_records_of_a_broker_that_returns_after_its_removal() {
     const DELETE_VALUE: i32 = 102;
-    if !prepare() {
-        return;
-    }
+    prepare();
     let source = RocketMqCluster::builder(RocketMqVersion::tested()[0]).brokers(2).start().unwrap();
     let site = Site::on(&source);
     let (operator, name) = (&site.operator, &site.name);
@@ -195,9 +189,7 @@ fn doctor_finds_the_records_of_a_broker_that_returns_after_its_removal() {
 
 #[test]
 fn a_seal_is_lifted_by_a_strict_return_and_by_reopen() {
-    if !prepare() {
-        return;
-    }
+    prepare();
     let (site, handled) = (Site::on(shared(RocketMqVersion::tested()[0])), Handled::default());
     let (operator, name) = (&site.operator, &site.name);
     operator.done(&["cluster", "add", "a", "--bootstrap", &Shared::get().a().bootstrap()]);
@@ -223,9 +215,7 @@ fn a_seal_is_lifted_by_a_strict_return_and_by_reopen() {
 
 #[test]
 fn preflight_blocks_what_cannot_be_safe() {
-    if !prepare() {
-        return;
-    }
+    prepare();
     let cluster = shared(RocketMqVersion::tested()[0]);
     let site = Site::on(cluster);
     let (operator, name) = (&site.operator, &site.name);

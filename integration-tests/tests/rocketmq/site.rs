@@ -10,7 +10,7 @@ use std::{
 use parking_lot::Mutex;
 use zms_integration_tests::{
     cli::{Operator, block_on},
-    services::{RocketMqCluster, RocketMqVersion, Shared, confine_to_loopback, require_services_and_jdk},
+    services::{RocketMqCluster, RocketMqVersion, Shared, confine_to_loopback},
     wait::{TIMEOUT, eventually},
 };
 use zms_sdk::{
@@ -19,13 +19,9 @@ use zms_sdk::{
     spi::{ClusterAdmin, ClusterSpec, Engine, Engines},
 };
 
-/// Returns `false` if the test must be skipped.
-pub(crate) fn prepare() -> bool {
-    let can_run = require_services_and_jdk();
-    if can_run {
-        confine_to_loopback(&RocketMqVersion::tested());
-    }
-    can_run
+/// Moves this process into its network namespace. Every test calls this first.
+pub(crate) fn prepare() {
+    confine_to_loopback(&RocketMqVersion::tested());
 }
 
 /// Returns the cluster that the tests share. That of 4.1 has two brokers with ZMS's size limit.
@@ -44,9 +40,7 @@ pub(crate) fn shared(version: RocketMqVersion) -> &'static RocketMqCluster {
 
 /// Runs `test` for each tested version, in parallel.
 pub(crate) fn on_each_version(test: impl Fn(RocketMqVersion) + Sync) {
-    if !prepare() {
-        return;
-    }
+    prepare();
     thread::scope(|scope| {
         for version in RocketMqVersion::tested() {
             let test = &test;
@@ -60,10 +54,9 @@ pub(crate) fn on_each_version(test: impl Fn(RocketMqVersion) + Sync) {
 
 /// Runs `test` on Kafka, and then on each tested version of `RocketMQ`.
 pub(crate) fn on_each_engine(test: impl Fn(&Site) + Sync) {
-    if prepare() {
-        test(&Site::new("kafka", &Shared::get().a().bootstrap()));
-        on_each_version(|version| test(&Site::on(shared(version))));
-    }
+    prepare();
+    test(&Site::new("kafka", &Shared::get().a().bootstrap()));
+    on_each_version(|version| test(&Site::on(shared(version))));
 }
 
 /// A registry with the cluster `r`, a topic of six partitions, and a group of the same name.

@@ -11,7 +11,7 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use tempfile::TempDir;
 use zms_integration_tests::{
-    services::{KafkaCluster, ZooKeeperServer, require_services},
+    services::{KafkaCluster, ZooKeeperServer},
     wait::eventually,
 };
 use zms_sdk::{
@@ -123,9 +123,6 @@ fn unsigned_token(subject: &str, end: SystemTime) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn credentials_rotate_at_runtime_and_are_never_shown() {
-    if !require_services() {
-        return;
-    }
     logs::capture();
     let servers = SecuredKafka::start().await;
     let mut shown = String::new();

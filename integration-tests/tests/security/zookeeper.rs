@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
-use zms_integration_tests::services::{ZooKeeperServer, require_services};
+use zms_integration_tests::services::ZooKeeperServer;
 use zms_sdk::{
     Zms, ZmsBuilder,
     registry::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls},
@@ -78,9 +78,6 @@ fn file(path: &Path) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn registry_works_with_tls_and_sasl() {
-    if !require_services() {
-        return;
-    }
     logs::capture();
     let secured = SecuredZooKeeper::start();
     let (client, operator) = (secured.connect("client").await, secured.connect("operator").await);
@@ -104,9 +101,6 @@ async fn registry_works_with_tls_and_sasl() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn config_file_supplies_certificates_and_password() {
-    if !require_services() {
-        return;
-    }
     logs::capture();
     let secured = SecuredZooKeeper::start();
     let directory = tempfile::tempdir().unwrap();
@@ -128,9 +122,6 @@ async fn config_file_supplies_certificates_and_password() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connection_errors_name_the_cause_and_no_secret() {
-    if !require_services() {
-        return;
-    }
     logs::capture();
     let (secured, other_authority) = (SecuredZooKeeper::start(), Authority::new());
     let tls = secured.tls("client");

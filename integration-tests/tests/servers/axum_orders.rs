@@ -165,7 +165,7 @@ fn committed_and_stored(cluster: &KafkaCluster) -> (i64, i64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_example_bills_every_order_through_a_migration_and_a_shutdown() {
-    let Some(deployment) = Deployment::try_shared().await else { return };
+    let deployment = Deployment::shared().await;
     let [(_, a), (_, b)] = deployment.clusters() else { unreachable!() };
     let orders = TopicName::new("orders").unwrap();
     for topic in [&orders, &TopicName::new("dlq.billing").unwrap()] {

@@ -11,7 +11,7 @@ use crate::timestamps::YESTERDAY_MS;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn message_arrives_unchanged_at_the_offset_in_its_receipt() {
-    let Some(deployment) = Deployment::try_shared().await else { return };
+    let deployment = Deployment::shared().await;
     let topic = deployment.topic("parts", 8).await;
     let group = deployment.group(&topic).await;
     let zms = deployment.open("service").await;
@@ -57,7 +57,7 @@ async fn message_arrives_unchanged_at_the_offset_in_its_receipt() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restart_causes_no_loss_or_redelivery() {
-    let Some(deployment) = Deployment::try_shared().await else { return };
+    let deployment = Deployment::shared().await;
     let workload = Workload::start(&deployment, 8, Check::CLEAN).await;
     let sending = deployment.open("producer").await;
     let producer = workload.producer("steady", &sending).await;

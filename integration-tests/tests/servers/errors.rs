@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
-use zms_integration_tests::services::require_services;
 use zms_integration_tests::wait::eventually;
 use zms_sdk::admin::Format;
 use zms_sdk::producer::FailureKind;
@@ -80,9 +79,6 @@ fn assert_mentions(error: &impl std::fmt::Display, words: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unresolvable_names_fail_with_a_remedy() {
-    if !require_services() {
-        return;
-    }
     let fixture = Fixture::start().await;
     let error = fixture.resolve_error("nowhere").await;
     assert!(matches!(error, ResolveError::UnknownTopic { .. }), "{error:?}");
@@ -119,9 +115,6 @@ async fn unresolvable_names_fail_with_a_remedy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn undeliverable_messages_fail_with_the_reason() {
-    if !require_services() {
-        return;
-    }
     let fixture = Fixture::start().await;
     fixture.create_node("/zms/cluster/dark", r#"{"schema":1,"bootstrap":"127.0.0.1:1"}"#).await;
     fixture.create_node("/zms/topic/unheard", r#"{"schema":1,"cluster":"dark"}"#).await;
@@ -161,9 +154,6 @@ async fn send_until_accepted(zms: &Zms, topic: &str) -> zms_sdk::Receipt {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn topic_and_group_registered_during_the_wait_are_found() {
-    if !require_services() {
-        return;
-    }
     let fixture = Fixture::start().await;
     let long_timeout =
         fixture.deployment.builder("patient").resolve_timeout(TIMEOUT).connect().await.unwrap();
@@ -190,9 +180,6 @@ async fn topic_and_group_registered_during_the_wait_are_found() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn second_subscription_and_closed_handle_are_rejected() {
-    if !require_services() {
-        return;
-    }
     let fixture = Fixture::start().await;
     let topic = fixture.deployment.topic("once", 1).await;
     let group = fixture.deployment.group(&topic).await;

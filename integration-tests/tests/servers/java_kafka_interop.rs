@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
-use zms_integration_tests::services::{Shared, java_class_path, require_services_and_jdk};
+use zms_integration_tests::services::{Shared, java_class_path};
 use zms_integration_tests::wait::eventually;
 use zms_sdk::admin::{ClusterMeta, Format};
 use zms_sdk::{ClusterName, Delivery, GroupName, Outcome, TopicName, Zms};
@@ -25,9 +25,6 @@ struct Message {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn java_and_rust_choose_the_same_partition_and_read_each_others_records() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let deployment = Deployment::shared().await;
     let bootstrap = Shared::get().a().bootstrap();
     let (from_java, from_rust) =
@@ -51,9 +48,6 @@ async fn java_and_rust_choose_the_same_partition_and_read_each_others_records() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn java_client_reads_entries_written_in_the_properties_format() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let deployment = Deployment::shared().await;
     let (admin, shared) = (deployment.admin(), Shared::get());
     let (a, b) = (ClusterName::new("old-a").unwrap(), ClusterName::new("old-b").unwrap());
@@ -79,9 +73,6 @@ async fn java_client_reads_entries_written_in_the_properties_format() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn zstd_batches_from_java_are_read_between_uncompressed_ones() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let deployment = Deployment::shared().await;
     let (topic, zms) = (deployment.topic("zstd", 1).await, deployment.open("zstd").await);
     let sent = &messages()[..9];

@@ -27,7 +27,7 @@ async fn key_ordered_group_follows_a_switch_and_its_reversal() {
 }
 
 async fn switch_through(clusters: &[&str], ordering: Ordering) {
-    let Some(deployment) = Deployment::try_shared().await else { return };
+    let deployment = Deployment::shared().await;
     let mut traffic = Traffic::start(&deployment, ordering).await;
     for &cluster in clusters {
         deployment.set_topic_cluster(traffic.workload.topic(), cluster).await;

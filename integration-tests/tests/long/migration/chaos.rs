@@ -1,7 +1,6 @@
 //! Migrations with injected faults. `ZMS_SEED` repeats a run, and `ZMS_RUNS` sets the number of runs.
 
 use zms_integration_tests::migration::{ChaosKind, FaultPlan, run_chaos};
-use zms_integration_tests::services::require_services;
 
 use super::program;
 
@@ -21,9 +20,6 @@ async fn strict_mode_keeps_order_when_the_registry_restarts_or_is_unreachable() 
 }
 
 async fn run_seeds(kind: ChaosKind) {
-    if !require_services() {
-        return;
-    }
     let number = |name: &str| std::env::var(name).ok().map(|value| value.parse::<u64>().unwrap());
     let seed = number("ZMS_SEED").unwrap_or_else(|| fastrand::u64(..1_000_000));
     for seed in seed..seed + number("ZMS_RUNS").unwrap_or(1) {

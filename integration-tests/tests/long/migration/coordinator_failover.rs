@@ -11,7 +11,7 @@ const PHASES: [Phase; 4] = [Phase::Prepare, Phase::Fence, Phase::Drain, Phase::C
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_coordinators_resume_a_migration_that_stopped_in_any_phase() {
-    let Some(deployment) = Deployment::try_shared().await else { return };
+    let deployment = Deployment::shared().await;
     let mut traffic = Traffic::start(&deployment, Ordering::Key).await;
     let topic = traffic.workload.topic();
     for (index, to) in ["b", "a", "b", "a"].into_iter().enumerate() {

@@ -6,7 +6,7 @@ use zms_integration_tests::deployment::Deployment;
 use zms_integration_tests::guarantees::Check;
 use zms_integration_tests::migration::{finish, wait_for_exit};
 use zms_integration_tests::multiprocess::{MigrationTask, ProcessWorkload, Role};
-use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
+use zms_integration_tests::services::{KafkaCluster, Shared};
 use zms_sdk::migration::{Mode, Phase};
 
 use super::program;
@@ -15,9 +15,6 @@ const WARM_UP_MESSAGES: u64 = 500;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sends_continue_on_the_target_and_the_backlog_is_handled_when_the_source_returns() {
-    if !require_services() {
-        return;
-    }
     let servers = || (Shared::get(), KafkaCluster::start(1).unwrap());
     let (shared, source) = tokio::task::spawn_blocking(servers).await.unwrap();
     let deployment = Deployment::on(shared.zookeeper(), &[("old", &source), ("b", shared.b())]).await;

@@ -7,7 +7,7 @@ use zms_integration_tests::guarantees::Check;
 use zms_integration_tests::java::ZmsService;
 use zms_integration_tests::migration::{finish, wait_for_exit};
 use zms_integration_tests::multiprocess::{MigrationTask, Process, ProcessWorkload, Role};
-use zms_integration_tests::services::{Shared, require_services_and_jdk};
+use zms_integration_tests::services::Shared;
 use zms_sdk::admin::Format;
 use zms_sdk::migration::Mode;
 
@@ -17,9 +17,6 @@ const WARM_UP_MESSAGES: u64 = 300;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn java_clients_lose_nothing_in_a_migration_and_back() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let shared = tokio::task::spawn_blocking(Shared::get).await.unwrap();
     let clusters = [("a", shared.a()), ("b", shared.b())];
     let deployment = Deployment::with_format(Format::Properties, shared.zookeeper(), &clusters).await;

@@ -6,7 +6,7 @@ use zms_integration_tests::deployment::Deployment;
 use zms_integration_tests::guarantees::Check;
 use zms_integration_tests::migration::{finish, wait_for_exit};
 use zms_integration_tests::multiprocess::{MigrationTask, ProcessWorkload, Role};
-use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
+use zms_integration_tests::services::{KafkaCluster, Shared};
 use zms_sdk::migration::Phase;
 
 use super::program;
@@ -17,9 +17,6 @@ const OUTAGE: Duration = Duration::from_secs(15);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_rejoin_the_target_after_its_outage() {
-    if !require_services() {
-        return;
-    }
     let servers = || (Shared::get(), KafkaCluster::start(1).unwrap());
     let (shared, target) = tokio::task::spawn_blocking(servers).await.unwrap();
     let deployment = Deployment::on(shared.zookeeper(), &[("a", shared.a()), ("new", &target)]).await;

@@ -21,7 +21,7 @@ const ORDERED: u64 = 400;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leaderless_and_under_replicated_partitions_delay_only_their_own_topics() {
-    let Some(lease) = ClusterLease::acquire().await else { return };
+    let lease = ClusterLease::acquire().await;
     let unreplicated = lease.topic(&[&[1], &[2], &[3]], &[]).await;
     let replicated = lease.topic(&[&[1, 2, 3]], &[("min.insync.replicas", "3")]).await;
     let other = lease.topic(&[&[1, 2, 3], &[2, 1, 3]], &[]).await;

@@ -19,7 +19,7 @@ const DEAD_TOPICS: usize = 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_cluster_does_not_delay_a_healthy_one_and_its_topics_switch_concurrently() {
-    let Some(lease) = ClusterLease::acquire().await else { return };
+    let lease = ClusterLease::acquire().await;
     let healthy = lease.topic(&[&[1], &[2], &[3]], &[]).await;
     let dead = ClusterName::new("dead").unwrap();
     let nowhere = |meta: &mut zms_sdk::admin::ClusterMeta| meta.bootstrap = "127.0.0.1:1".to_owned();

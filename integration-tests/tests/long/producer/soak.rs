@@ -53,7 +53,7 @@ fn soak_time() -> Duration {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_send_is_accounted_for_through_broker_pauses_and_restarts() {
-    let Some(lease) = ClusterLease::acquire().await else { return };
+    let lease = ClusterLease::acquire().await;
     let one_each: &[&[i32]] = &[&[1], &[2], &[3], &[1]];
     let mut topics = Vec::new();
     for _ in 0..3 {

@@ -8,7 +8,7 @@ use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::error::RDKafkaErrorCode;
 use zms_core::migration::{BrokerAction, WriteState};
-use zms_integration_tests::services::{KafkaCluster, require_services};
+use zms_integration_tests::services::KafkaCluster;
 use zms_integration_tests::wait::await_that;
 
 use super::support::{TIMEOUT, client, cluster, ends, open, read, send, topic, writes};
@@ -28,9 +28,6 @@ const PRODUCERS: [&[(&str, &str)]; 5] = [
 
 #[test]
 fn fence_rejects_writes_allows_reads_and_replication_and_is_reversible() {
-    if !require_services() {
-        return;
-    }
     let kafka = KafkaCluster::start(3).unwrap();
     kafka.create_topic_with(NAME, 2, &SETTINGS).unwrap();
     let broker = open(&kafka);

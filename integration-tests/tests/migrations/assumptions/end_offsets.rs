@@ -2,16 +2,13 @@
 
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
-use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
+use zms_integration_tests::services::{KafkaCluster, Shared};
 use zms_integration_tests::wait::await_that;
 
 use super::support::{TIMEOUT, client, ends, open, send, topic};
 
 #[test]
 fn end_offset_includes_an_open_transaction_and_stable_offset_does_not() {
-    if !require_services() {
-        return;
-    }
     let kafka = Shared::get().a();
     let name = Shared::unique("orders");
     kafka.create_topic(&name, 1).unwrap();
@@ -40,9 +37,6 @@ fn end_offset_includes_an_open_transaction_and_stable_offset_does_not() {
 
 #[test]
 fn end_offset_covers_acknowledged_records_after_a_leader_failure() {
-    if !require_services() {
-        return;
-    }
     let kafka = KafkaCluster::start(3).unwrap();
     kafka.create_topic("orders", 1).unwrap();
     assert_eq!(send(&kafka, "orders", &[("acks", "all")], &[Some("kept"); 100]), vec![Ok(()); 100]);

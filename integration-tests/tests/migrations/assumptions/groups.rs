@@ -6,7 +6,7 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _};
 use rdkafka::{Offset, TopicPartitionList};
 use zms_core::consumer::commit_metadata::StartTag;
 use zms_core::migration::{BrokerAction, BrokerQuery, BrokerResponse, Commit, GroupMembers};
-use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
+use zms_integration_tests::services::{KafkaCluster, Shared};
 use zms_integration_tests::wait::await_that;
 use zms_sdk::GroupName;
 use zms_sdk::spi::MigrationClient;
@@ -19,9 +19,6 @@ const GROUP: &str = "assumptions-billing";
 
 #[test]
 fn outside_commits_succeed_only_while_the_group_is_empty() {
-    if !require_services() {
-        return;
-    }
     let kafka = Shared::get().a();
     kafka.create_topic(COMMITS_TOPIC, 2).unwrap();
     assert_eq!(send(kafka, COMMITS_TOPIC, &[("acks", "all")], &[Some("message"); 9]), vec![Ok(()); 9]);
@@ -58,9 +55,6 @@ fn outside_commits_succeed_only_while_the_group_is_empty() {
 
 #[test]
 fn aborted_records_do_not_count_as_remaining() {
-    if !require_services() {
-        return;
-    }
     let kafka = Shared::get().a();
     kafka.create_topic(GAPS_TOPIC, 1).unwrap();
     assert_eq!(send(kafka, GAPS_TOPIC, &[("acks", "all")], &[Some("message"); 3]), [Ok(()); 3]);

@@ -9,7 +9,7 @@ use rdkafka::{
     Message as _, Offset, TopicPartitionList,
     consumer::{BaseConsumer, Consumer as _},
 };
-use zms_integration_tests::services::{KafkaVersion, require_services_and_jdk};
+use zms_integration_tests::services::KafkaVersion;
 
 use super::*;
 
@@ -51,9 +51,6 @@ impl Deployment<'_> {
 
 #[test]
 fn an_aborted_rollback_restores_the_fence_and_a_completed_one_removes_it() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let fixture = permitted(Shared::authorized());
     let before = fixture.acls();
     assert_contains(
@@ -82,9 +79,6 @@ fn an_aborted_rollback_restores_the_fence_and_a_completed_one_removes_it() {
 
 #[test]
 fn a_rollback_is_refused_if_the_fence_cannot_be_read_or_removed() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let fixture = permitted(Shared::authorized());
     fixture.migrate_fenced("--to b --fence acl");
     for (right, named) in [
@@ -106,9 +100,6 @@ fn a_rollback_is_refused_if_the_fence_cannot_be_read_or_removed() {
 
 #[test]
 fn reopening_a_deleted_topic_removes_only_the_added_acls() {
-    if !require_services_and_jdk() {
-        return;
-    }
     for own in ["deny intruder Write topic $T", "deny * Write topic $T"] {
         let fixture = permitted(Shared::authorized());
         fixture.add_acl(own);
@@ -127,9 +118,6 @@ fn reopening_a_deleted_topic_removes_only_the_added_acls() {
 
 #[test]
 fn kafka_2_2_is_fenced_by_the_acl_alone() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let cluster = KafkaCluster::builder().version(KafkaVersion::V2_2).authorizer().start().unwrap();
     let fixture = permitted(&cluster);
     assert_contains(&fixture.check_results("write-fence", "--to b --mode strict"), "use --fence acl");
@@ -146,9 +134,6 @@ fn kafka_2_2_is_fenced_by_the_acl_alone() {
 
 #[test]
 fn consumers_that_rely_on_allow_everyone_keep_their_access() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let cluster = KafkaCluster::builder()
         .authorizer()
         .property("allow.everyone.if.no.acl.found", "true")
@@ -181,9 +166,6 @@ fn consumers_that_rely_on_allow_everyone_keep_their_access() {
 #[test]
 fn a_producer_that_missed_the_cutover_reroutes_denied_sends_in_order() {
     const COUNT: usize = 3_000;
-    if !require_services_and_jdk() {
-        return;
-    }
     let fixture = permitted(Shared::authorized());
     let (remote, proxy) = fixture.operator.via_proxy();
     let mut command = remote.command(&["produce", &fixture.topic]);
@@ -215,9 +197,6 @@ fn a_producer_that_missed_the_cutover_reroutes_denied_sends_in_order() {
 
 #[test]
 fn a_missing_write_right_fails_sends_and_granting_it_ends_that() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let fixture = permitted(Shared::authorized());
     fixture.add_acl("allow $U IdempotentWrite cluster kafka-cluster");
     fixture.add_acl("deny $U Write topic $T");

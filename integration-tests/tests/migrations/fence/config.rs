@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rdkafka::producer::Producer as _;
-use zms_integration_tests::services::{KafkaVersion, require_services};
+use zms_integration_tests::services::KafkaVersion;
 
 use super::*;
 
@@ -17,9 +17,6 @@ fn transactional(fixture: &Deployment<'_>) -> FutureProducer {
 
 #[test]
 fn a_rollback_restores_both_settings() {
-    if !require_services() {
-        return;
-    }
     let fixture =
         deployment(Shared::get().a(), &[("compression.type", "lz4"), ("max.message.bytes", "70000")]);
     let before = fixture.settings();
@@ -43,9 +40,6 @@ fn a_rollback_restores_both_settings() {
 
 #[test]
 fn a_transactional_id_stays_usable_after_a_rejected_write() {
-    if !require_services() {
-        return;
-    }
     let (fixture, other) = (deployment(Shared::get().a(), &[]), Shared::unique("other"));
     fixture.source().create_topic(&other, 1).unwrap();
     fixture.migrate_fenced("--to b");
@@ -65,9 +59,6 @@ fn a_transactional_id_stays_usable_after_a_rejected_write() {
 
 #[test]
 fn an_open_transaction_is_consumed_and_later_markers_do_not_delay_the_end() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment(Shared::get().a(), &[]);
     fixture.run("group add $T --topic $T --consume-from earliest").expect(0);
     let producer = transactional(&fixture);
@@ -101,9 +92,6 @@ fn an_open_transaction_is_consumed_and_later_markers_do_not_delay_the_end() {
 
 #[test]
 fn doctor_prints_the_command_that_reopens_a_live_topic() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment(Shared::get().a(), &[]);
     fixture.migrate_fenced("--to b");
     assert!(fixture.is_guarded());
@@ -118,9 +106,6 @@ fn doctor_prints_the_command_that_reopens_a_live_topic() {
 
 #[test]
 fn an_operators_own_limit_is_not_removed() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment(Shared::get().a(), &[("max.message.bytes", "1")]);
     assert_contains(&fixture.run("topic reopen $T").expect(5).stderr, "no migration has set");
     fixture.run("topic create $T --cluster b --partitions 1").expect(0);
@@ -131,9 +116,6 @@ fn an_operators_own_limit_is_not_removed() {
 
 #[test]
 fn an_old_message_format_neither_hides_the_version_nor_leaks_records() {
-    if !require_services() {
-        return;
-    }
     for (version, limit) in
         [(KafkaVersion::V2_8, "max.message.bytes=1"), (KafkaVersion::V3_9, FENCE_SETTINGS[1])]
     {
@@ -154,9 +136,6 @@ fn an_old_message_format_neither_hides_the_version_nor_leaks_records() {
 
 #[test]
 fn the_runbook_frees_a_transactional_id_that_limit_0_has_blocked() {
-    if !require_services() {
-        return;
-    }
     let source = KafkaCluster::start(1).unwrap();
     let fixture = deployment(&source, &[("max.message.bytes", "0")]);
     let producer = transactional(&fixture);

@@ -4,16 +4,13 @@ use std::process::Stdio;
 
 use zms_integration_tests::{
     java::{self, ZmsService},
-    services::{KafkaVersion, require_services, require_services_and_jdk},
+    services::KafkaVersion,
 };
 
 use super::{acl::permitted, *};
 
 #[test]
 fn the_config_fence_waits_until_a_java_producer_has_followed() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let fixture = deployment(Shared::get().a(), &[]);
     let producer = ZmsService::producer(&fixture.operator.registry, &fixture.topic).start();
     let sends_to = |cluster: &str| producer.acknowledged().iter().any(|event| event.cluster == cluster);
@@ -31,9 +28,6 @@ fn the_config_fence_waits_until_a_java_producer_has_followed() {
 
 #[test]
 fn a_registration_from_before_the_cutover_is_named_with_remedies() {
-    if !require_services() {
-        return;
-    }
     for follows in [true, false] {
         let fixture = deployment(Shared::get().a(), &[]);
         fixture.register(IDLE_PRODUCER, "");
@@ -56,9 +50,6 @@ fn a_registration_from_before_the_cutover_is_named_with_remedies() {
 
 #[test]
 fn strict_mode_prefers_the_acl_fence_which_fails_a_java_batch_without_retries() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let fixture = permitted(Shared::authorized());
     fixture.register(IDLE_PRODUCER, "");
     assert_contains(

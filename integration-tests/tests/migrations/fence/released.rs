@@ -1,7 +1,6 @@
 //! Records as version 0.1.0 writes them, and topics as it closes them.
 
 use serde_json::json;
-use zms_integration_tests::services::require_services;
 
 use super::*;
 
@@ -15,9 +14,6 @@ fn record(phase: &str, mode: &str, closed: &Value) -> Value {
 
 #[test]
 fn a_topic_closed_with_limit_0_is_reopened() {
-    if !require_services() {
-        return;
-    }
     for command in ["topic reopen $T --cluster a", &format!("topic migrate $T --to a {QUICK}")] {
         let fixture =
             deployment(Shared::get().a(), &[("max.message.bytes", "0"), ("compression.type", "gzip")]);
@@ -35,9 +31,6 @@ fn a_topic_closed_with_limit_0_is_reopened() {
 
 #[test]
 fn a_resumed_migration_chooses_a_safe_fence() {
-    if !require_services() {
-        return;
-    }
     let started = |source, mode| {
         let fixture = deployment(source, &[]);
         fixture.run("topic create $T --cluster b --partitions 1").expect(0);

@@ -1,14 +1,11 @@
 //! Sources that permit no safe fence.
 
-use zms_integration_tests::services::{KafkaVersion, require_services, require_services_and_jdk};
+use zms_integration_tests::services::KafkaVersion;
 
 use super::*;
 
 #[test]
 fn kafka_2_2_refuses_strict_mode_and_ends_unfenced() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment(Shared::oldest(), &[]);
     fixture.run("group add $T --topic $T").expect(0);
     assert_contains(&fixture.check_results("broker-versions", "--to b"), "a runs Kafka 2.2 or older");
@@ -27,9 +24,6 @@ fn kafka_2_2_refuses_strict_mode_and_ends_unfenced() {
 
 #[test]
 fn a_record_after_the_final_offsets_is_still_consumed() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment(Shared::oldest(), &[]);
     fixture.run("group add $T --topic $T --consume-from earliest").expect(0);
     let first = fixture.spawn("topic migrate $T --to b --replica-lag 1s --linger 10m");
@@ -45,9 +39,6 @@ fn a_record_after_the_final_offsets_is_still_consumed() {
 
 #[test]
 fn kafka_2_5_keeps_its_settings_so_that_followers_can_replicate() {
-    if !require_services() {
-        return;
-    }
     let cluster = KafkaCluster::builder().version(KafkaVersion::V2_5).start().unwrap();
     let fixture = deployment(&cluster, &[]);
     assert_contains(&fixture.check_results("broker-versions", "--to b"), "a runs Kafka 2.3 to 2.5");
@@ -62,9 +53,6 @@ fn kafka_2_5_keeps_its_settings_so_that_followers_can_replicate() {
 
 #[test]
 fn missing_rights_are_named_before_any_producer_pauses() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let fixture = as_user(Shared::authorized());
     for operation in ["Read", "Write", "DescribeConfigs"] {
         fixture.add_acl(&format!("allow $U {operation} topic $T"));

@@ -9,7 +9,6 @@ use rdkafka::{
 use rustix::process::Signal;
 use zms_integration_tests::{
     cli::{Background, Deployment, QUICK, admin, block_on},
-    services::require_services,
     wait::await_that,
 };
 use zms_sdk::{
@@ -48,9 +47,6 @@ pub(super) fn to(cluster: &str) -> MigrationOptions {
 
 #[test]
 fn stalled_and_superseded_coordinators_append_nothing() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment(&[]);
     let mut stalled = fixture.start_slow_copy("");
     stalled.signal(Signal::STOP);
@@ -72,9 +68,6 @@ fn stalled_and_superseded_coordinators_append_nothing() {
 
 #[test]
 fn after_an_abort_the_topic_migrates_with_or_without_history() {
-    if !require_services() {
-        return;
-    }
     for copies_again in [true, false] {
         let fixture = deployment(&[]);
         let mut service = Service::connect(&fixture);
@@ -99,9 +92,6 @@ fn after_an_abort_the_topic_migrates_with_or_without_history() {
 
 #[test]
 fn a_refusal_while_producers_are_paused_releases_them_and_the_copy_resumes() {
-    if !require_services() {
-        return;
-    }
     for mode in ["ordered", "strict"] {
         let fixture = deployment(&[]);
         let running = fixture.copy_with_paused_producer(mode, || {
@@ -137,9 +127,6 @@ impl Deployment<'_> {
 
 #[test]
 fn a_foreign_record_on_the_target_aborts_the_migration() {
-    if !require_services() {
-        return;
-    }
     for during_cutover in [false, true] {
         let fixture = deployment(&[]);
         let write = || {
@@ -162,9 +149,6 @@ fn a_foreign_record_on_the_target_aborts_the_migration() {
 
 #[test]
 fn a_target_that_changes_during_the_copy_blocks_the_cutover() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment(&[]);
     drop(fixture.start_slow_copy(""));
     fixture.configure(fixture.target(), "max.message.bytes", "100000");
@@ -177,9 +161,6 @@ fn a_target_that_changes_during_the_copy_blocks_the_cutover() {
 
 #[test]
 fn partitions_added_during_the_copy_are_copied_once_the_target_has_them() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment(&[]);
     let grow = |cluster| {
         let (client, wanted) = (admin(cluster), NewPartitions::new(&fixture.topic, 3));
@@ -199,9 +180,6 @@ fn partitions_added_during_the_copy_are_copied_once_the_target_has_them() {
 
 #[test]
 fn records_deleted_before_they_are_copied_are_reported_and_abort_a_compacted_copy() {
-    if !require_services() {
-        return;
-    }
     for (policy, code) in [("delete", 0), ("compact,delete", 31)] {
         let fixture = deployment(&[(COMPACT.0, policy)]);
         drop(fixture.start_slow_copy(""));
@@ -216,9 +194,6 @@ fn records_deleted_before_they_are_copied_are_reported_and_abort_a_compacted_cop
 
 #[test]
 fn a_record_that_reaches_the_source_after_the_cutover_is_reported() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment(&[]);
     let group = fixture.add_group("");
     fixture.fill();
@@ -236,9 +211,6 @@ fn a_record_that_reaches_the_source_after_the_cutover_is_reported() {
 
 #[test]
 fn a_dead_source_ends_the_copy_and_groups_skip_the_copied_part() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment(&[]);
     let mut service = Service::connect(&fixture);
     service.consume(service.zms.subscribe(&fixture.add_group("")));

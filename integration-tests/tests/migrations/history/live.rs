@@ -12,7 +12,6 @@ use std::{
 use tokio::{runtime::Runtime, task::JoinHandle};
 use zms_integration_tests::{
     cli::{Deployment, block_on},
-    services::require_services,
     wait::{TIMEOUT, await_that},
 };
 use zms_sdk::{Delivery, Message, Outcome, Subscriber, Subscription, Zms};
@@ -155,9 +154,6 @@ impl Drop for Service {
 
 #[test]
 fn a_million_compacted_records_migrate_under_load_although_the_coordinator_is_killed() {
-    if !require_services() {
-        return;
-    }
     // Both clusters compact the day-old history, but not the live messages.
     let fixture = deployment(&[COMPACT, ("segment.bytes", "4000000"), ("min.compaction.lag.ms", "3600000")]);
     let history = || (0..1_000_000).map(|number| numbered(number, 900_000, "old"));
@@ -197,9 +193,6 @@ fn a_million_compacted_records_migrate_under_load_although_the_coordinator_is_ki
 
 #[test]
 fn every_kind_of_consumer_handles_each_message_once_there_and_back() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment(&[]);
     fixture.fill();
     let mut service = Service::connect(&fixture);
@@ -217,9 +210,6 @@ fn every_kind_of_consumer_handles_each_message_once_there_and_back() {
 
 #[test]
 fn groups_without_members_and_groups_bound_late_start_behind_the_copy() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment(&[]);
     let (operator, topic) = (&fixture.operator, &fixture.topic);
     let groups = [fixture.add_group(""), format!("{topic}-late")];

@@ -2,16 +2,13 @@
 
 use zms_integration_tests::{
     cli::{Deployment, Operator},
-    services::{Shared, require_services, require_services_and_jdk},
+    services::Shared,
 };
 
 use super::{COMPACT, assert_fails_with, deployment, deployment_between};
 
 #[test]
 fn every_plan_counts_the_history_and_a_compacted_topic_needs_a_decision() {
-    if !require_services() {
-        return;
-    }
     let plan = |fixture: &Deployment<'_>, options: &str, code, text: &str| {
         let ended = fixture.start(&format!("--plan {options}")).wait().expect(code);
         assert!(ended.stdout.contains(text), "{text}: {ended:?}");
@@ -34,9 +31,6 @@ fn every_plan_counts_the_history_and_a_compacted_topic_needs_a_decision() {
 
 #[test]
 fn clients_that_are_too_old_block_the_copy_by_name() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment(&[]);
     let group = zms_sdk::GroupName::new(fixture.add_group("")).unwrap();
     let member = format!("{}/old-sdk", zms_core::metadata::path::group(&group));
@@ -50,9 +44,6 @@ fn clients_that_are_too_old_block_the_copy_by_name() {
 
 #[test]
 fn broker_timestamps_are_preserved_by_a_target_with_create_time() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment(&[("message.timestamp.type", "LogAppendTime")]);
     fixture.fill();
     assert_fails_with(&fixture.copy("").wait(), "message.timestamp.type=CreateTime");
@@ -66,9 +57,6 @@ fn broker_timestamps_are_preserved_by_a_target_with_create_time() {
 
 #[test]
 fn each_missing_right_on_the_target_is_named() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let (operator, user, target) = (Operator::new(), Shared::unique_user(), Shared::authorized());
     operator.done(&["cluster", "add", "a", "--bootstrap", &Shared::get().a().bootstrap()]);
     operator.add_cluster_as(&user, "b", target);

@@ -3,7 +3,7 @@
 use rdkafka::producer::Producer;
 use zms_integration_tests::{
     cli::{Deployment, Operator, QUICK},
-    services::{Shared, require_services},
+    services::Shared,
     wait::{TIMEOUT, await_that},
 };
 
@@ -11,9 +11,6 @@ use super::{Record, deployment, deployment_between, producer};
 
 #[test]
 fn keys_values_headers_and_timestamps_are_preserved() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment(&[("retention.ms", "-1")]);
     let plain = Record::new(0, "key", "value");
     let headers = [("a", Some("1")), ("a", Some("")), ("b", None), ("", Some("2"))];
@@ -34,9 +31,6 @@ fn keys_values_headers_and_timestamps_are_preserved() {
 
 #[test]
 fn aborted_records_are_left_out_and_an_open_transaction_is_awaited() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment(&[]);
     let running = fixture.start_slow_copy("");
     let producer = producer(fixture.source(), &[("transactional.id", &fixture.topic)]);
@@ -57,9 +51,6 @@ fn aborted_records_are_left_out_and_an_open_transaction_is_awaited() {
 
 #[test]
 fn records_at_the_size_limit_and_records_that_fit_only_compressed_are_copied() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment(&[("max.message.bytes", "20000")]);
     let mut random = fastrand::Rng::with_seed(1);
     let mut noise = |size: usize, highest: u8| (0..size).map(|_| random.u8(..=highest)).collect::<Vec<_>>();
@@ -77,9 +68,6 @@ fn records_at_the_size_limit_and_records_that_fit_only_compressed_are_copied() {
 
 #[test]
 fn a_drain_copies_more_topics_than_it_has_copiers_from_the_oldest_release() {
-    if !require_services() {
-        return;
-    }
     let (operator, source, target) = (Operator::new(), Shared::oldest(), Shared::get().b());
     for (name, cluster) in [("a", source), ("b", target)] {
         operator.done(&["cluster", "add", name, "--bootstrap", &cluster.bootstrap()]);

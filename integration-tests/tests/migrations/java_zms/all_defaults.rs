@@ -11,9 +11,7 @@ use zms_core::verify::stamp;
 use zms_integration_tests::{
     cli::{Operator, end_within},
     java::{Event, RunningService, ZmsConsole, ZmsService},
-    services::{
-        KafkaCluster, KafkaVersion, Shared, ZooKeeperServer, ZooKeeperVersion, require_services_and_jdk,
-    },
+    services::{KafkaCluster, KafkaVersion, Shared, ZooKeeperServer, ZooKeeperVersion},
     wait::{TIMEOUT, await_that},
 };
 use zms_sdk::{Delivery, Message, Outcome, Receipt, SendError, Subscription, Zms};
@@ -108,9 +106,6 @@ impl Services {
 
 #[test]
 fn java_and_rust_services_lose_nothing_in_a_migration_there_and_back() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let zookeeper = ZooKeeperServer::builder().version(ZooKeeperVersion::V3_4).start().unwrap();
     let b = KafkaCluster::builder().version(KafkaVersion::V2_2).start().unwrap();
     let operator = Operator { registry: zookeeper.connect_string() };

@@ -7,7 +7,7 @@ use tokio::runtime::Runtime;
 use zms_integration_tests::{
     cli::{Deployment, assert_found, end},
     java::ZmsConsole,
-    services::{KafkaCluster, Shared, require_services_and_jdk},
+    services::{KafkaCluster, Shared},
     wait::await_that,
 };
 use zms_sdk::{Delivery, Message, Outcome, Subscription, Zms, registry::ZooKeeperOptions, spi::Registry};
@@ -118,9 +118,6 @@ fn follow_advice(fixture: &Deployment<'_>, report: &Value, words: &str) {
 
 #[test]
 fn clients_of_a_sasl_cluster_do_not_notice_a_rewrite() {
-    if !require_services_and_jdk() {
-        return;
-    }
     for format in ["properties", "json"] {
         let (fixture, bootstrap) = (Deployment::empty(), Shared::authorized().bootstrap());
         let properties = credentials(&fixture).join(" --property ");
@@ -154,9 +151,6 @@ fn clients_of_a_sasl_cluster_do_not_notice_a_rewrite() {
 
 #[test]
 fn a_cluster_without_a_backup_is_reported_and_not_downgraded() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let (fixture, bootstrap) = (Deployment::empty(), Shared::authorized().bootstrap());
     let console = ZmsConsole::new(&fixture.operator.registry);
     let lines = format!("\nproperties.{}", credentials(&fixture).join("\nproperties."));
@@ -182,9 +176,6 @@ fn a_cluster_without_a_backup_is_reported_and_not_downgraded() {
 
 #[test]
 fn a_migration_writes_erased_settings_back() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let fixture = Deployment::empty();
     let console = ZmsConsole::new(&fixture.operator.registry);
     for (name, cluster) in [("a", Shared::get().a()), ("b", Shared::get().b())] {
@@ -214,9 +205,6 @@ fn a_migration_writes_erased_settings_back() {
 
 #[test]
 fn the_cluster_id_still_rejects_other_brokers() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let fixture = Deployment::empty();
     fixture.done(&format!("cluster add a --format properties --bootstrap {}", Shared::get().a().bootstrap()));
     ZmsConsole::new(&fixture.operator.registry).save_cluster("a", &Shared::get().b().bootstrap());
@@ -228,9 +216,6 @@ fn the_cluster_id_still_rejects_other_brokers() {
 
 #[test]
 fn a_backup_has_the_acl_of_its_entry_and_an_edit_needs_no_right_on_it() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let (add, ops) = ("--bootstrap 127.0.0.1:1 --no-kafka-id", "--zk-auth ops:password");
     let fixture = Deployment::empty();
     fixture.done(&format!("cluster add open {add}"));
@@ -252,9 +237,6 @@ fn a_backup_has_the_acl_of_its_entry_and_an_edit_needs_no_right_on_it() {
 
 #[test]
 fn settings_are_not_copied_to_a_less_protected_backup() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let (fixture, ops) = (Deployment::empty(), "--zk-auth ops:password");
     let add = |name: &str, options: &str| {
         fixture
@@ -283,9 +265,6 @@ fn settings_are_not_copied_to_a_less_protected_backup() {
 
 #[test]
 fn a_secured_cluster_that_the_console_adds_again_gets_no_plaintext_connection() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let (fixture, broker) = (Deployment::empty(), TcpListener::bind("127.0.0.1:0").unwrap());
     broker.set_nonblocking(true).unwrap();
     let bootstrap = broker.local_addr().unwrap().to_string();
@@ -326,9 +305,6 @@ fn a_secured_cluster_that_the_console_adds_again_gets_no_plaintext_connection() 
 
 #[test]
 fn a_migration_does_not_activate_a_backup_that_is_newer_than_its_entry() {
-    if !require_services_and_jdk() {
-        return;
-    }
     for backup in
         [r#"{"schema":1,"producer":{"linger":"7ms"},"consumer":{"session.timeout.ms":"20000"}}"#, "{"]
     {
@@ -352,9 +328,6 @@ fn a_migration_does_not_activate_a_backup_that_is_newer_than_its_entry() {
 
 #[test]
 fn a_refused_entry_format_creates_no_kafka_topic() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let (fixture, cluster) = (Deployment::empty(), Shared::get().a());
     ZmsConsole::new(&fixture.operator.registry).save_cluster("java", &cluster.bootstrap());
     fixture.done(&format!("cluster add a --format json --bootstrap {}", cluster.bootstrap()));
@@ -367,9 +340,6 @@ fn a_refused_entry_format_creates_no_kafka_topic() {
 
 #[test]
 fn sync_needs_a_cluster_and_erased_plaintext_is_only_a_warning() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let (fixture, bootstrap) = (Deployment::empty(), Shared::get().a().bootstrap());
     fixture.run("settings sync").expect(3);
     fixture.done(&format!("cluster add a --bootstrap {bootstrap} --property security.protocol=PLAINTEXT"));

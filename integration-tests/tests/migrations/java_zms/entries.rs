@@ -4,7 +4,7 @@ use serde_json::Value;
 use zms_integration_tests::{
     cli::{Exited, Operator, assert_found},
     java::{RunningService, ZmsConsole, ZmsService},
-    services::{Shared, require_services_and_jdk},
+    services::Shared,
     wait::await_that,
 };
 use zms_sdk::spi::{Registry, Right};
@@ -48,9 +48,6 @@ fn doctor(operator: &Operator, code: i32) -> Value {
 
 #[test]
 fn java_uses_default_entries_and_is_never_routed_to_a_json_cluster() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let operator = Operator::new();
     operator.create_nodes(&[("/zms", "")]);
     let console = ZmsConsole::new(&operator.registry);
@@ -108,9 +105,6 @@ fn java_uses_default_entries_and_is_never_routed_to_a_json_cluster() {
 
 #[test]
 fn released_mixed_formats_without_java_only_cause_warnings() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let operator = Operator::new();
     operator.done(&["cluster", "add", "b", "--bootstrap", &Shared::get().b().bootstrap()]);
     operator.create_nodes(&[(
@@ -128,9 +122,6 @@ fn released_mixed_formats_without_java_only_cause_warnings() {
 
 #[test]
 fn null_values_are_read_and_invalid_values_can_be_replaced() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let operator = Operator::new();
     let bootstrap = Shared::get().a().bootstrap();
     operator.done(&["cluster", "add", "a", "--bootstrap", &bootstrap, "--format", "properties"]);
@@ -181,9 +172,6 @@ fn null_values_are_read_and_invalid_values_can_be_replaced() {
 
 #[test]
 fn java_follows_a_route_change_under_acls() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let (operator, name) = (Operator::new(), Shared::unique("guarded"));
     let ops = |line: &str| operator.paste(&format!("{AS_OPS} N={name}; {line}"));
     for (cluster, kafka) in [("a", Shared::get().a()), ("b", Shared::get().b())] {

@@ -7,7 +7,7 @@ use zms_core::metadata::{ChangeId, ClusterSpec, SecretsMark};
 use zms_integration_tests::{
     cli::{Background, Deployment, QUICK, REQUEST_TIMEOUT, block_on, check, client},
     java::{Event, RunningService, ZmsConsole, ZmsService},
-    services::{KafkaCluster, KafkaVersion, Shared, require_services_and_jdk},
+    services::{KafkaCluster, KafkaVersion, Shared},
     wait::await_that,
 };
 use zms_sdk::{kafka::KafkaEngine, spi::MigrationEngine};
@@ -74,9 +74,6 @@ fn has_handled_on_source(consumer: &RunningService, offset: i64) -> bool {
 
 #[test]
 fn a_java_group_switches_early_and_survives_console_rewrites() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let fixture = deployment(Shared::get().a(), "");
     let (consumer, producer) = (consumer(&fixture).start(), producer(&fixture));
     let plan = fixture.migrate("--legacy --plan -o json").expect(0).json();
@@ -97,9 +94,6 @@ fn a_java_group_switches_early_and_survives_console_rewrites() {
 
 #[test]
 fn a_java_group_returns_to_an_unfenced_source_for_late_records() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let fixture = deployment(Shared::oldest(), "");
     let (consumer, producer) = (consumer(&fixture).start(), producer(&fixture));
     let migration = start_with_long_lag(&fixture, "");
@@ -129,9 +123,6 @@ fn a_java_group_returns_to_an_unfenced_source_for_late_records() {
 
 /// Followers fetch only 100 kB at a time, so a smaller record stays above the high watermark.
 fn leaders_reveal_unreplicated_records(version: KafkaVersion) {
-    if !require_services_and_jdk() {
-        return;
-    }
     let source = KafkaCluster::builder()
         .version(version)
         .brokers(2)
@@ -198,9 +189,6 @@ fn assert_dead_consumer_is_named(fixture: &Deployment<'_>, name: &str) {
 
 #[test]
 fn a_dead_consumer_is_named_in_a_java_group() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let fixture = deployment(Shared::get().a(), "");
     let _healthy = consumer(&fixture).start();
     assert_dead_consumer_is_named(&fixture, "1 of DEFAULT_CONSUMER at ");
@@ -208,9 +196,6 @@ fn a_dead_consumer_is_named_in_a_java_group() {
 
 #[test]
 fn a_dead_consumer_is_named_in_a_mixed_group() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let fixture = deployment(Shared::get().a(), "");
     let mut sdk = fixture.operator.command(&["consume", &fixture.topic]);
     let _sdk = Background(Some(sdk.stdout(std::process::Stdio::null()).spawn().unwrap()));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use zms_integration_tests::{
     cli::{block_on, cluster_a},
     java::{ZmsConsole, ZmsService},
-    services::{KafkaVersion, Shared, require_services},
+    services::{KafkaVersion, Shared},
     wait::{TIMEOUT, await_that},
 };
 use zms_sdk::{
@@ -45,9 +45,6 @@ fn remedy(text: &str) -> &str {
 
 #[test]
 fn zms_and_sdk_members_join_in_either_order_and_stay_through_a_console_rewrite() {
-    if !require_services() {
-        return;
-    }
     let group = Group::new(Shared::oldest(), "properties");
     let (registry, name) = (&group.fixture.operator.registry, &group.fixture.topic);
     let first = group.sdk();
@@ -73,9 +70,6 @@ fn zms_and_sdk_members_join_in_either_order_and_stay_through_a_console_rewrite()
 
 #[test]
 fn plain_consumers_join_after_and_before_the_sdk() {
-    if !require_services() {
-        return;
-    }
     let group = Group::new(Shared::get().a(), "properties");
     let first = group.sdk();
     group.await_members(1, "range");
@@ -93,9 +87,6 @@ fn plain_consumers_join_after_and_before_the_sdk() {
 
 #[test]
 fn a_json_group_keeps_the_assignor_of_plain_consumers_while_they_restart() {
-    if !require_services() {
-        return;
-    }
     let group = Group::new(Shared::get().a(), "json");
     group.fixture.produce("one\n");
     let plain = group.rdkafka(None);
@@ -115,9 +106,6 @@ fn a_json_group_keeps_the_assignor_of_plain_consumers_while_they_restart() {
 
 #[test]
 fn a_member_that_is_rejected_during_a_rebalance_chooses_again() {
-    if !require_services() {
-        return;
-    }
     for (cluster, format, live) in
         [(Shared::oldest(), "json", "roundrobin"), (Shared::get().a(), "properties", COOPERATIVE)]
     {
@@ -133,9 +121,6 @@ fn a_member_that_is_rejected_during_a_rebalance_chooses_again() {
 
 #[test]
 fn members_switch_for_a_rollback_and_new_members_follow() {
-    if !require_services() {
-        return;
-    }
     let group = Group::new(Shared::oldest(), "properties");
     let members = [group.sdk(), group.sdk()];
     group.await_members(2, "range");
@@ -148,9 +133,6 @@ fn members_switch_for_a_rollback_and_new_members_follow() {
 
 #[test]
 fn the_assignor_of_the_source_is_used_on_the_target() {
-    if !require_services() {
-        return;
-    }
     let mut group = Group::new(Shared::get().a(), "json");
     let plain = group.rdkafka(None);
     group.await_members(1, "range");
@@ -166,9 +148,6 @@ fn the_assignor_of_the_source_is_used_on_the_target() {
 
 #[test]
 fn a_conflicting_setting_wins_and_is_reported_with_its_remedy() {
-    if !require_services() {
-        return;
-    }
     let group = Group::new(Shared::get().a(), "json");
     let _plain = group.rdkafka(None);
     group.await_members(1, "range");
@@ -189,9 +168,6 @@ fn a_conflicting_setting_wins_and_is_reported_with_its_remedy() {
 #[test]
 fn an_assignor_that_librdkafka_lacks_is_reported_with_its_remedy() {
     const STICKY: &str = "org.apache.kafka.clients.consumer.StickyAssignor";
-    if !require_services() {
-        return;
-    }
     let group = Group::new(Shared::oldest(), "json");
     let sticky = group.java(KafkaVersion::V2_2, Some(STICKY));
     group.await_members(1, "sticky");
@@ -208,9 +184,6 @@ fn an_assignor_that_librdkafka_lacks_is_reported_with_its_remedy() {
 
 #[test]
 fn doctor_reports_a_java_member_that_is_locked_out() {
-    if !require_services() {
-        return;
-    }
     let group = Group::new(Shared::oldest(), "properties");
     group.fixture.done("group set $T --consumer partition.assignment.strategy=cooperative-sticky");
     let _member = group.sdk();
@@ -224,9 +197,6 @@ fn doctor_reports_a_java_member_that_is_locked_out() {
 
 #[test]
 fn eager_rebalances_keep_order_and_suspension_and_repeat_nothing() {
-    if !require_services() {
-        return;
-    }
     let group = Group::new(Shared::oldest(), "properties");
     // Progress is then committed on revocation and shutdown.
     let start = || group.sdk_with(|subscriber| subscriber.commit_interval(Duration::from_secs(60)));

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use zms_integration_tests::{
     cli::{Background, Operator, QUICK, Repeating, add_statistics_topics, assert_found, client, row},
     java::ZmsService,
-    services::{KafkaCluster, Shared, require_services, require_services_and_jdk},
+    services::{KafkaCluster, Shared},
     wait::await_that,
 };
 
@@ -76,9 +76,6 @@ fn watch(operator: &Operator, rule: &str, arguments: &[&str]) -> Background {
 
 #[test]
 fn java_clients_have_their_whole_rate_and_no_invented_failure_rate() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let (operator, name) = deployment(Shared::oldest());
     add_statistics_topics(&operator);
     let consumer = ZmsService::consumer(&operator.registry, &name).start();
@@ -107,9 +104,6 @@ fn java_clients_have_their_whole_rate_and_no_invented_failure_rate() {
 
 #[test]
 fn plain_clients_are_measured_without_statistics_topics_and_across_a_gate() {
-    if !require_services() {
-        return;
-    }
     let (a, b) = (Shared::get().a(), Shared::get().b());
     let (operator, name) = deployment(a);
     b.create_topic(&name, 1).unwrap();
@@ -149,9 +143,6 @@ fn await_idle(lines: &mut Lines<BufReader<ChildStdout>>, cluster: &str, lag: i64
 
 #[test]
 fn offset_resets_and_copied_history_are_not_traffic() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("2");
     operator.feed(&["produce", &name], &"record\n".repeat(500)).expect(0);
@@ -169,9 +160,6 @@ fn offset_resets_and_copied_history_are_not_traffic() {
 
 #[test]
 fn unreadable_offsets_are_unknown_and_leave_other_topics_measured() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let (operator, cluster, user) = (Operator::new(), Shared::authorized(), Shared::unique_user());
     operator.add_cluster_as(&user, "a", cluster);
     let [busy, idle, denied] = ["busy", "idle", "denied"].map(Shared::unique);
@@ -204,9 +192,6 @@ fn unreadable_offsets_are_unknown_and_leave_other_topics_measured() {
 
 #[test]
 fn thousands_of_partitions_are_sampled_beside_a_cluster_that_is_down() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::new();
     let (large, down) = (MockCluster::new(3).unwrap(), MockCluster::new(1).unwrap());
     down.broker_down(1).unwrap();
@@ -246,9 +231,6 @@ fn thousands_of_partitions_are_sampled_beside_a_cluster_that_is_down() {
 
 #[test]
 fn settings_that_java_ignores_are_reported_while_it_is_registered() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let (operator, topic) = deployment(Shared::oldest());
     let group = Shared::unique("late");
     let stderr = |verb, arguments: &[&str]| {

@@ -6,7 +6,7 @@ use rdkafka::producer::{BaseRecord, DefaultProducerContext, ThreadedProducer};
 use zms_integration_tests::{
     cli::{Deployment, Operator, QUICK, Repeating, check, client},
     java::ZmsConsole,
-    services::{Shared, ZooKeeperServer, ZooKeeperVersion, require_services, require_services_and_jdk},
+    services::{Shared, ZooKeeperServer, ZooKeeperVersion},
     wait::await_that,
 };
 use zms_sdk::{
@@ -26,9 +26,6 @@ fn deployment_on(server: &ZooKeeperServer) -> Deployment<'static> {
 
 #[test]
 fn empty_nodes_left_by_a_crash_count_as_absent_and_are_reported() {
-    if !require_services() {
-        return;
-    }
     let server = ZooKeeperServer::builder().version(ZooKeeperVersion::V3_4).start().unwrap();
     let operator = Operator { registry: server.connect_string() };
     let topic = Shared::unique("placeholders");
@@ -77,9 +74,6 @@ fn empty_nodes_left_by_a_crash_count_as_absent_and_are_reported() {
 
 #[test]
 fn sasl_works_and_a_wrong_password_is_named_as_a_possible_cause() {
-    if !require_services() {
-        return;
-    }
     let server =
         ZooKeeperServer::builder().version(ZooKeeperVersion::V3_4).sasl("ops", "right").start().unwrap();
     let operator = Operator { registry: format!("{}/prod", server.connect_string()) };
@@ -95,9 +89,6 @@ fn sasl_works_and_a_wrong_password_is_named_as_a_possible_cause() {
 
 #[test]
 fn an_unregistered_producer_blocks_strict_mode_unless_java_may_have_restarted() {
-    if !require_services() {
-        return;
-    }
     let server = ZooKeeperServer::builder().version(ZooKeeperVersion::V3_4).start().unwrap();
     let fixture = deployment_on(&server);
     let producer: ThreadedProducer<DefaultProducerContext> = client(Shared::get().a()).create().unwrap();
@@ -126,9 +117,6 @@ fn an_unregistered_producer_blocks_strict_mode_unless_java_may_have_restarted() 
 
 #[test]
 fn a_migration_survives_a_settings_sync_and_rechecks_the_target_format() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let server = ZooKeeperServer::builder().version(ZooKeeperVersion::V3_4).start().unwrap();
     let fixture = deployment_on(&server);
     fixture.done("topic add $T --cluster a --producer linger=7ms");
@@ -158,9 +146,6 @@ fn a_migration_survives_a_settings_sync_and_rechecks_the_target_format() {
 
 #[test]
 fn closing_the_registry_reports_no_outage() {
-    if !require_services() {
-        return;
-    }
     let server = ZooKeeperServer::builder().version(ZooKeeperVersion::V3_4).start().unwrap();
     // On one thread, the receiver sees every state that lasts across an await.
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {

@@ -8,7 +8,7 @@ use zms_sdk::migration::CoordinatorConfig;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn drain_migrates_all_topics_without_affecting_clients() {
-    let Some(deployment) = Deployment::try_shared().await else { return };
+    let deployment = Deployment::shared().await;
     let second = Duration::from_secs(1);
     let settings = CoordinatorConfig { lag: second, linger: second, ..CoordinatorConfig::default() };
     let report = drain(&deployment, 16, 4, settings).await;

@@ -18,7 +18,7 @@ async fn fast_migration_does_not_affect_clients() {
 }
 
 async fn round_trip(mode: Mode) {
-    let Some(deployment) = Deployment::try_shared().await else { return };
+    let deployment = Deployment::shared().await;
     let mut traffic = Traffic::start(&deployment, Ordering::Key).await;
     for to in ["b", "a"] {
         let (migrator, topic) = (migrator(&deployment), traffic.workload.topic());

@@ -22,7 +22,7 @@ use zms_sdk::{
 
 #[tokio::test(flavor = "multi_thread")]
 async fn late_writes_to_the_source_are_handled_and_reported() {
-    let Some(deployment) = Deployment::try_shared().await else { return };
+    let deployment = Deployment::shared().await;
     let topic = deployment.topic("late", 2).await;
     let group = deployment.group(&topic).await;
     let zms = deployment.open("member").await;

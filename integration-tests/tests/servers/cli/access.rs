@@ -2,14 +2,11 @@
 
 use zms_integration_tests::{
     cli::{Operator, assert_found},
-    services::{KafkaCluster, Shared, require_services_and_jdk},
+    services::{KafkaCluster, Shared},
 };
 
 #[test]
 fn doctor_continues_after_a_topic_that_it_cannot_describe() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let (operator, guarded) = (Operator::new(), Shared::authorized());
     operator.done(&["cluster", "add", "direct", "--bootstrap", &guarded.direct_bootstrap()]);
     for topic in ["1-denied", "2-untold", "3-closed"] {
@@ -33,9 +30,6 @@ fn doctor_continues_after_a_topic_that_it_cannot_describe() {
 
 #[test]
 fn preflight_names_principals_that_lose_access_on_the_target() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let operator = Operator::new();
     // The wildcard ACL below would affect other tests on a shared cluster.
     let (old, new) = (KafkaCluster::builder().authorizer().start().unwrap(), Shared::authorized());

@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf};
 use zms_integration_tests::{
     cli::{Deployment, Exited, Operator, assert_contains, end},
     documents::{project, scripts},
-    services::{Shared, require_services},
+    services::Shared,
     wait::await_that,
 };
 
@@ -38,9 +38,6 @@ impl Deployment<'_> {
 
 #[test]
 fn a_backup_restores_a_migrated_topic_and_a_stale_one_is_refused() {
-    if !require_services() {
-        return;
-    }
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "--config max.message.bytes=50000");
     fixture.done("group add $T --topic $T");
     let stale = fixture.done("export");
@@ -87,9 +84,6 @@ fn a_backup_restores_a_migrated_topic_and_a_stale_one_is_refused() {
 
 #[test]
 fn a_request_creates_its_topic_once_and_reports_what_it_cannot_change() {
-    if !require_services() {
-        return;
-    }
     let manual = fs::read_to_string(project().join(MANUAL)).unwrap();
     let request = manual.split("```toml\n").nth(1).unwrap().split("```").next().unwrap();
     let request = request.replace("orders", "$T").replace("replication = 3\n", "");
@@ -134,9 +128,6 @@ fn a_request_creates_its_topic_once_and_reports_what_it_cannot_change() {
 
 #[test]
 fn topics_of_a_silent_cluster_are_restored_only_on_request() {
-    if !require_services() {
-        return;
-    }
     let (fixture, silent) = (Deployment::empty(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
     let file =
         format!("[clusters.a]\nbootstrap = '{}'\n[topics.t]\ncluster = 'a'", silent.local_addr().unwrap());

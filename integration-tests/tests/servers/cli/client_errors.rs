@@ -8,14 +8,11 @@ use rdkafka::{
 };
 use zms_integration_tests::{
     cli::{Operator, assert_found, end},
-    services::{Shared, require_services},
+    services::Shared,
 };
 
 #[test]
 fn a_wrong_password_is_a_failed_authentication_in_every_command() {
-    if !require_services() {
-        return;
-    }
     let (operator, cluster) = (Operator::new(), Shared::authorized());
     operator.add_cluster_as("ops", "a", cluster);
     // These timeouts and `--wait` exceed the time that a test gives a command.
@@ -46,9 +43,6 @@ fn a_wrong_password_is_a_failed_authentication_in_every_command() {
 
 #[test]
 fn invalid_librdkafka_settings_are_refused_and_reported() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     operator.done(&["topic", "add", "orders", "--cluster", "a"]);
     operator.done(&["group", "add", "billing", "--topic", "orders"]);
@@ -76,9 +70,6 @@ fn invalid_librdkafka_settings_are_refused_and_reported() {
 
 #[test]
 fn a_feature_missing_from_zmsctl_is_only_a_warning() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     operator.done(&["cluster", "set", "a", "--property", "sasl.oauthbearer.method=oidc"]);
     assert_found(&operator.json(&["doctor", "-o", "json"]), "warning", "cluster a", "cargo feature `oidc`");
@@ -92,9 +83,6 @@ fn a_feature_missing_from_zmsctl_is_only_a_warning() {
 
 #[test]
 fn consume_fails_at_a_batch_that_it_cannot_decode() {
-    if !require_services() {
-        return;
-    }
     // A real broker does not store a corrupt batch, so the mock fails every fetch as such a batch would.
     let (operator, mock) = (Operator::new(), MockCluster::new(1).unwrap());
     mock.create_topic("orders", 1, 1).unwrap();

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use zms_integration_tests::{
     cli::{Exited, Operator, end, interrupt},
     json_keys,
-    services::{Shared, require_services},
+    services::Shared,
 };
 
 #[test]
@@ -35,9 +35,6 @@ fn migration_commands_keep_their_exit_codes_and_json_keys() {
 }
 
 fn replay(transcript: &str) {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::new();
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let transcript = fs::read_to_string(format!("tests/fixtures/0.1.0/{transcript}.jsonl"))

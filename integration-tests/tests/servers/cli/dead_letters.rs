@@ -13,7 +13,7 @@ use zms_integration_tests::{
         write_records,
     },
     documents::scripts,
-    services::{Shared, require_services, require_services_and_jdk},
+    services::Shared,
     wait::await_that,
 };
 use zms_sdk::{Delivery, Outcome, Zms};
@@ -51,9 +51,6 @@ fn listed_payloads(fixture: &Deployment<'_>, options: &str) -> Value {
 
 #[test]
 fn the_documented_commands_replay_a_services_letters_exactly_and_once() {
-    if !require_services() {
-        return;
-    }
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     let (a, topic, records) = (fixture.source(), &fixture.topic, PlainRecord::awkward());
     fixture.done("group add $T --topic $T");
@@ -114,9 +111,6 @@ fn the_documented_commands_replay_a_services_letters_exactly_and_once() {
 
 #[test]
 fn a_selection_or_a_failed_send_leaves_the_other_letters_for_the_next_replay() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment("--config max.message.bytes=1000");
     let (a, topic) = (fixture.source(), &fixture.topic);
     fixture.done("topic create $T-shared --cluster a --partitions 1 --register");
@@ -159,9 +153,6 @@ fn a_selection_or_a_failed_send_leaves_the_other_letters_for_the_next_replay() {
 
 #[test]
 fn letters_are_replayed_once_and_in_order_across_migrations() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment("");
     let (a, b, topic, dlq) = (fixture.source(), fixture.target(), &fixture.topic, fixture.expand("dlq.$T"));
     fixture.done("group remove $T");
@@ -205,9 +196,6 @@ fn letters_are_replayed_once_and_in_order_across_migrations() {
 
 #[test]
 fn an_interrupted_replay_continues_after_a_history_copy() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment("");
     let (a, topic) = (fixture.source(), &fixture.topic);
     let numbers: Vec<String> = (0..3000).map(|number| number.to_string()).collect();
@@ -226,9 +214,6 @@ fn an_interrupted_replay_continues_after_a_history_copy() {
 
 #[test]
 fn a_replay_needs_no_group_acl_but_then_cannot_rule_out_other_groups() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let (fixture, guarded) = (Deployment::empty(), Shared::authorized());
     let topic = &fixture.topic;
     fixture.done(&format!("cluster add direct --bootstrap {}", guarded.direct_bootstrap()));

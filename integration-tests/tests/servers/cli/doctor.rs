@@ -2,14 +2,11 @@
 
 use zms_integration_tests::{
     cli::{Operator, assert_found},
-    services::{Shared, require_services},
+    services::Shared,
 };
 
 #[test]
 fn misspelled_keys_and_encodings_are_named() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::new();
     let misspelled = r#"{"schema":1,"topic":"t","cluster":"a","suspended":true,"consume_from":"latest"}"#;
     operator.create_nodes(&[
@@ -26,9 +23,6 @@ fn misspelled_keys_and_encodings_are_named() {
 
 #[test]
 fn a_healthy_deployment_has_no_errors_or_warnings() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("2");
     operator.done(&["cluster", "set", "a", "--kafka-id", Shared::get().a().id()]);
@@ -42,9 +36,6 @@ fn a_healthy_deployment_has_no_errors_or_warnings() {
 
 #[test]
 fn invalid_client_settings_are_errors() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     operator.create_nodes(&[
         (
@@ -75,9 +66,6 @@ fn invalid_client_settings_are_errors() {
 
 #[test]
 fn broker_limits_are_compared_with_producer_settings() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let topic = Shared::unique("large");
     let create = ["topic", "create", &topic, "--cluster", "a", "--partitions", "1", "--register"];
@@ -100,9 +88,6 @@ fn broker_limits_are_compared_with_producer_settings() {
 
 #[test]
 fn a_cluster_id_mismatch_suppresses_topic_findings() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::new();
     let bootstrap = Shared::get().a().bootstrap();
     operator.done(&["cluster", "add", "other", "--bootstrap", &bootstrap, "--kafka-id", "other"]);
@@ -124,9 +109,6 @@ fn a_cluster_id_mismatch_suppresses_topic_findings() {
 
 #[test]
 fn all_problems_are_reported_in_one_run() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let create = |name: &str, more: &[&str]| {
         let topic = Shared::unique(name);
@@ -196,9 +178,6 @@ fn all_problems_are_reported_in_one_run() {
 
 #[test]
 fn an_empty_or_unreachable_registry_is_a_finding() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::new();
     let empty = operator.json(&["doctor", "-o", "json"]);
     assert_found(&empty, "warning", "registry", "holds no cluster, no topic and no group");

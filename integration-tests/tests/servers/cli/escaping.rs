@@ -2,7 +2,7 @@
 
 use zms_integration_tests::{
     cli::{Operator, end},
-    services::{Shared, require_services},
+    services::Shared,
 };
 
 /// Sets the terminal's title and clears its screen, in the notation of JSON and TOML.
@@ -10,9 +10,6 @@ const CONTROLS: &str = r"marker\u001b]0;title\u0007\u009b2J";
 
 #[test]
 fn results_errors_and_logs_have_no_control_characters() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::new();
     let bootstrap = Shared::get().a().bootstrap();
     let cluster = format!(

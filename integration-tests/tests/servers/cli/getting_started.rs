@@ -2,14 +2,11 @@
 
 use zms_integration_tests::{
     cli::{Operator, Shell},
-    services::{Shared, require_services},
+    services::Shared,
 };
 
 #[test]
 fn the_guide_commands_work() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::new();
     Shell { operator: &operator, clusters: [Shared::get().a(), Shared::get().b()], prelude: "" }
         .follow_guide();

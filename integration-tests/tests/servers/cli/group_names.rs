@@ -3,14 +3,11 @@
 use zms_core::metadata::name::MAX_GROUP_LENGTH;
 use zms_integration_tests::{
     cli::{Operator, end},
-    services::{Shared, require_services},
+    services::Shared,
 };
 
 #[test]
 fn groups_with_spaces_or_long_names_consume_and_migrate() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let topic = Shared::unique("orders");
     operator.done(&["topic", "create", &topic, "--cluster", "a", "--partitions", "1", "--register"]);
@@ -37,9 +34,6 @@ fn groups_with_spaces_or_long_names_consume_and_migrate() {
 
 #[test]
 fn suggested_commands_quote_the_name() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let topic = operator.topic_and_group("1");
     let add = ["group", "add", "order service", "--topic", &topic, "--suspend"];

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 use zms_integration_tests::{
     cli::{Deployment, Operator, Repeating, admin, assert_contains, assert_found, block_on, check, client},
-    services::{Shared, require_services, require_services_and_jdk},
+    services::Shared,
     wait::await_that,
 };
 use zms_sdk::{
@@ -184,9 +184,6 @@ impl Group {
 
 #[test]
 fn a_lagging_group_keeps_the_order_of_every_key() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment();
     fixture.done("group set $T --consume-from latest");
     fixture.done("group add $T-stopped --topic $T --consume-from earliest");
@@ -221,9 +218,6 @@ fn a_lagging_group_keeps_the_order_of_every_key() {
 
 #[test]
 fn a_plain_increase_reorders_keys() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment();
     let group = Group::lagging(&fixture, |it| it.property("topic.metadata.refresh.interval.ms", "1000"));
     let load = Load::start(&fixture, 0);
@@ -246,9 +240,6 @@ fn a_plain_increase_reorders_keys() {
 
 #[test]
 fn a_killed_increase_is_resumed_and_the_topic_then_migrates() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment();
     let group = Group::lagging(&fixture, |subscriber| subscriber);
     let load = Load::start(&fixture, 0);
@@ -297,9 +288,6 @@ fn a_killed_increase_is_resumed_and_the_topic_then_migrates() {
 /// The group has one member for each topic, so its leader does not subscribe to one of the two.
 #[test]
 fn each_topic_of_a_group_grows_alone() {
-    if !require_services() {
-        return;
-    }
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     fixture.done("topic create $T-other --cluster a --partitions 2 --register");
     let strategies =
@@ -331,9 +319,6 @@ fn each_topic_of_a_group_grows_alone() {
 
 #[test]
 fn a_plan_names_what_cannot_keep_order() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment();
     let plan = |code, flags: &str| fixture.run(&format!("{GROW} --plan -o json {flags}")).expect(code).json();
     check(&plan(0, ""), "pass", "from 2 to 5 partitions");
@@ -366,9 +351,6 @@ fn a_plan_names_what_cannot_keep_order() {
 
 #[test]
 fn an_abort_and_a_refused_request_leave_the_topic_as_it_was() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let (cluster, fixture) = (Shared::authorized(), Deployment::on(Operator::new()));
     fixture.operator.add_cluster_as(fixture.user(), "a", cluster);
     cluster.create_topic(&fixture.topic, 2).unwrap();

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use zms_integration_tests::{
     cli::{Deployment, Operator, REQUEST_TIMEOUT, admin, assert_contains, block_on, client},
     documents::scripts,
-    services::{KafkaCluster, Shared, require_services, require_services_and_jdk},
+    services::{KafkaCluster, Shared},
     wait::await_that,
 };
 
@@ -154,23 +154,16 @@ fn imports_topics_and_groups(cluster: &KafkaCluster) {
 
 #[test]
 fn topics_and_groups_are_imported_or_listed_with_a_reason() {
-    if require_services() {
-        imports_topics_and_groups(Shared::get().a());
-    }
+    imports_topics_and_groups(Shared::get().a());
 }
 
 #[test]
 fn the_import_works_on_kafka_2_2() {
-    if require_services() {
-        imports_topics_and_groups(Shared::oldest());
-    }
+    imports_topics_and_groups(Shared::oldest());
 }
 
 #[test]
 fn entries_get_the_format_of_their_cluster() {
-    if !require_services() {
-        return;
-    }
     let (fixture, cluster) = (Deployment::empty(), Shared::get().a());
     fixture.done(&format!("cluster add a --format properties --bootstrap {}", cluster.bootstrap()));
     cluster.create_topic(&fixture.topic, 1).unwrap();
@@ -183,9 +176,6 @@ fn entries_get_the_format_of_their_cluster() {
 
 #[test]
 fn a_denied_topic_fails_the_import_and_an_acl_fence_is_recognised() {
-    if !require_services_and_jdk() {
-        return;
-    }
     let (fixture, cluster) = (Deployment::empty(), Shared::authorized());
     fixture.operator.add_cluster_as(fixture.user(), "a", cluster);
     for topic in ["$T.open", "$T.denied", "$T.fenced"] {
@@ -213,9 +203,6 @@ fn a_denied_topic_fails_the_import_and_an_acl_fence_is_recognised() {
 #[test]
 #[ignore = "slow: ./dev test long"]
 fn a_thousand_topics_are_imported_and_restored() {
-    if !require_services() {
-        return;
-    }
     let (cluster, operator) = (KafkaCluster::start(1).unwrap(), Operator::new());
     let topics: Vec<_> = (0..1000).map(|number| format!("orders.{number:04}")).collect();
     let (client, options) = (admin(&cluster), AdminOptions::new().request_timeout(Some(4 * REQUEST_TIMEOUT)));

@@ -8,7 +8,7 @@ use std::{
 use serde_json::{Value, json};
 use zms_integration_tests::{
     cli::{Deployment, assert_contains},
-    services::{Shared, require_services},
+    services::Shared,
 };
 
 fn deployment(options: &str) -> Deployment<'static> {
@@ -17,9 +17,6 @@ fn deployment(options: &str) -> Deployment<'static> {
 
 #[test]
 fn topic_show_has_the_state_at_the_brokers_or_the_reason_why_not() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment("--config retention.ms=86400000");
     fixture.done("group add billing --topic $T");
     let shown = fixture.run("topic show $T -o json").expect(0).json();
@@ -50,9 +47,6 @@ fn topic_show_has_the_state_at_the_brokers_or_the_reason_why_not() {
 
 #[test]
 fn wildcards_cover_each_matching_group() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment("");
     for group in ["$T-eu", "$T-us", "$T-all --broadcast", "$T-e?", "other-$T"] {
         fixture.done(&format!("group add {group} --topic $T"));
@@ -83,9 +77,6 @@ fn wildcards_cover_each_matching_group() {
 
 #[test]
 fn offsets_are_reset_to_a_relative_time_or_shifted() {
-    if !require_services() {
-        return;
-    }
     let fixture = deployment("");
     fixture.done("group add $T --topic $T");
     fixture.done("produce $T --partition 0 --count 5 x");

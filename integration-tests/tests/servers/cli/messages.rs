@@ -7,15 +7,11 @@ use std::{
 
 use zms_integration_tests::{
     cli::{Operator, end, interrupt, messages_of},
-    services::require_services,
     wait::await_that,
 };
 
 #[test]
 fn consume_prints_the_messages_that_produce_sent() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     let receipt = operator.done(&["produce", &name, "--key", "k", "--header", "trace=7f", "hello"]);
@@ -53,9 +49,6 @@ fn consume_prints_the_messages_that_produce_sent() {
 
 #[test]
 fn byte_order_marks_and_blank_lines_are_sent_only_on_request() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     let fed = operator
@@ -75,9 +68,6 @@ fn byte_order_marks_and_blank_lines_are_sent_only_on_request() {
 
 #[test]
 fn consume_commits_only_printed_messages() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     operator.feed(&["produce", &name], "1\n2\n3\n4\n5\n").expect(0);
@@ -95,9 +85,6 @@ fn consume_commits_only_printed_messages() {
 
 #[test]
 fn a_closed_or_full_stdout_causes_no_panic() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     let mut child = operator.command(&["consume", &name]).spawn().unwrap();
@@ -119,9 +106,6 @@ fn a_closed_or_full_stdout_causes_no_panic() {
 
 #[test]
 fn produce_stops_at_the_first_failure() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     let nowhere = operator.run(&["produce", &name, "--partition", "7", "x", "-o", "json"]).expect(9);
@@ -135,9 +119,6 @@ fn produce_stops_at_the_first_failure() {
 
 #[test]
 fn produce_counts_the_messages_stored_before_and_after_a_failure() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     let too_large = "x".repeat(2_000_000);
@@ -154,9 +135,6 @@ fn produce_counts_the_messages_stored_before_and_after_a_failure() {
 
 #[test]
 fn an_interrupted_produce_reports_unsent_input() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     let mut child = operator.command(&["produce", &name]).stdin(Stdio::piped()).spawn().unwrap();
@@ -171,9 +149,6 @@ fn an_interrupted_produce_reports_unsent_input() {
 
 #[test]
 fn invalid_arguments_send_nothing() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     for (arguments, code) in [
@@ -201,9 +176,6 @@ fn invalid_arguments_send_nothing() {
 
 #[test]
 fn consume_distinguishes_an_unreachable_cluster_from_an_idle_topic() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     operator.done(&["cluster", "add", "dead", "--bootstrap", "127.0.0.1:9"]);
     operator.done(&["topic", "add", "t", "--cluster", "dead"]);

@@ -9,7 +9,7 @@ use std::{
 use serde_json::Value;
 use zms_integration_tests::{
     cli::{Operator, QUICK_ARGS, assert_found, block_on, end, interrupt},
-    services::{Shared, require_services},
+    services::Shared,
     wait::await_that,
 };
 use zms_sdk::spi::Registry;
@@ -40,9 +40,6 @@ impl Operator {
 
 #[test]
 fn a_plan_lists_blockers_and_remedies() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("3");
     let plan = |code, more: &[&str]| {
@@ -75,9 +72,6 @@ fn a_plan_lists_blockers_and_remedies() {
 
 #[test]
 fn a_group_continues_on_the_target_after_a_migration() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("2");
     operator.feed(&["produce", &name], "one\ntwo\n").expect(0);
@@ -109,9 +103,6 @@ fn outline(history: &Value) -> Vec<String> {
 
 #[test]
 fn another_command_completes_an_interrupted_migration() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     operator.feed(&["produce", &name], "nobody handles this\n").expect(0);
@@ -139,9 +130,6 @@ fn another_command_completes_an_interrupted_migration() {
 
 #[test]
 fn the_same_command_resumes_an_interrupted_migration() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     operator.done(&["produce", &name, "unread", "--count", "10"]);
@@ -191,9 +179,6 @@ fn an_interrupt_before_the_start_reports_that_nothing_changed() {
 
 #[test]
 fn a_drain_interrupted_while_listing_topics_fails() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let topic = r#"{"schema":1,"cluster":"a"}"#;
     // The invalid name sorts first, so its warning shows that the listing has started.
@@ -215,9 +200,6 @@ fn a_drain_interrupted_while_listing_topics_fails() {
 
 #[test]
 fn status_names_a_blocking_client_and_the_migration_can_be_aborted() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     let silent = operator.connect();
@@ -240,9 +222,6 @@ fn status_names_a_blocking_client_and_the_migration_can_be_aborted() {
 
 #[test]
 fn a_drain_migrates_the_topics_that_are_not_blocked() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let (free, stuck) = (Shared::unique("free"), Shared::unique("stuck"));
     for name in [&free, &stuck] {

@@ -1,15 +1,9 @@
 //! A registry that requires authentication.
 
-use zms_integration_tests::{
-    cli::Operator,
-    services::{ZooKeeperServer, require_services},
-};
+use zms_integration_tests::{cli::Operator, services::ZooKeeperServer};
 
 #[test]
 fn sasl_credentials_are_sent_and_errors_name_the_cause() {
-    if !require_services() {
-        return;
-    }
     let server = ZooKeeperServer::builder().sasl("ops", "hunter2").start().unwrap();
     let operator = Operator { registry: server.connect_string() };
     let right = ["--zk-sasl", "ops:hunter2"];

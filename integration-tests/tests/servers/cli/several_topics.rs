@@ -17,7 +17,7 @@ use zms_integration_tests::{
         Deployment, QUICK, REQUEST_TIMEOUT, Repeating, admin, assert_contains, assert_found, block_on, check,
         client,
     },
-    services::{Shared, require_services},
+    services::Shared,
     wait::await_that,
 };
 use zms_sdk::{
@@ -167,18 +167,12 @@ fn roll_out(ledger: &Ledger, assignor: &str, options: impl FnOnce(Subscriber) ->
 
 #[test]
 fn a_static_member_takes_over_from_a_plain_consumer_with_the_cooperative_assignor() {
-    if !require_services() {
-        return;
-    }
     let ledger = Ledger::new();
     stop(&roll_out(&ledger, "cooperative-sticky", |subscriber| subscriber.instance_id("pod-0")));
 }
 
 #[test]
 fn the_commands_cover_a_group_taken_over_from_a_plain_consumer_with_the_range_assignor() {
-    if !require_services() {
-        return;
-    }
     let ledger = Ledger::new();
     let (deployment, payments) = (&ledger.deployment, ledger.topics[1].as_str());
     let subscription = roll_out(&ledger, "range", |subscriber| subscriber);
@@ -203,9 +197,6 @@ fn the_commands_cover_a_group_taken_over_from_a_plain_consumer_with_the_range_as
 
 #[test]
 fn linked_topics_start_together_or_not_at_all() {
-    if !require_services() {
-        return;
-    }
     let ledger = Ledger::new();
     let deployment = &ledger.deployment;
     deployment.done("topic create $T-refund --cluster a --partitions 1 --register");
@@ -232,9 +223,6 @@ fn linked_topics_start_together_or_not_at_all() {
 
 #[test]
 fn the_same_command_completes_an_interrupted_migration_under_load() {
-    if !require_services() {
-        return;
-    }
     let ledger = Ledger::new();
     let deployment = &ledger.deployment;
     let (instances, load) = ledger.under_load();
@@ -258,9 +246,6 @@ fn the_same_command_completes_an_interrupted_migration_under_load() {
 #[test]
 #[ignore = "slow: ./dev test long"]
 fn a_group_keeps_consuming_after_one_of_its_migrations_is_aborted() {
-    if !require_services() {
-        return;
-    }
     let ledger = Ledger::new();
     let deployment = &ledger.deployment;
     let ([one, two], load) = ledger.under_load();
@@ -299,9 +284,6 @@ fn a_group_keeps_consuming_after_one_of_its_migrations_is_aborted() {
 
 #[test]
 fn a_static_member_gets_the_partitions_that_another_tool_adds() {
-    if !require_services() {
-        return;
-    }
     let ledger = Ledger::new();
     let instance = ledger.subscribe("one", |subscriber| {
         subscriber.instance_id("one").property("topic.metadata.refresh.interval.ms", "1000")
@@ -324,9 +306,6 @@ fn a_static_member_gets_the_partitions_that_another_tool_adds() {
 
 #[test]
 fn one_topic_of_a_group_grows_alone() {
-    if !require_services() {
-        return;
-    }
     let ledger = Ledger::new();
     let (instances, load) = ledger.under_load();
     ledger.deployment.done("topic grow $T-pay --partitions 3");

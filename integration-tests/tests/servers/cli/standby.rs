@@ -1,11 +1,7 @@
 //! `topic set --standby`, and what other commands do with a standby.
 
 use serde_json::Value;
-use zms_integration_tests::{
-    cli::Deployment,
-    services::{Shared, require_services},
-    wait::await_that,
-};
+use zms_integration_tests::{cli::Deployment, services::Shared, wait::await_that};
 
 /// Returns `doctor`'s errors and warnings as `severity: found`.
 fn problems(deployment: &Deployment<'_>) -> String {
@@ -19,9 +15,6 @@ fn problems(deployment: &Deployment<'_>) -> String {
 
 #[test]
 fn a_standby_is_created_checked_exported_and_removed() {
-    if !require_services() {
-        return;
-    }
     let shared = Shared::get();
     let deployment = Deployment::new(shared.a(), shared.b(), "--config retention.ms=86400000");
     let standby = || deployment.run("topic show $T -o json").expect(0).json()["standby"].clone();

@@ -4,14 +4,11 @@ use std::io::{BufRead, BufReader};
 
 use zms_integration_tests::{
     cli::{Deployment, PlainRecord, assert_contains, read_records, write_records},
-    services::{Shared, require_services},
+    services::Shared,
 };
 
 #[test]
 fn printed_json_is_produced_byte_for_byte() {
-    if !require_services() {
-        return;
-    }
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     let (records, copy) = (PlainRecord::awkward(), fixture.expand("$T-copy"));
     write_records(fixture.source(), &fixture.topic, 1, &records);
@@ -40,9 +37,6 @@ fn printed_json_is_produced_byte_for_byte() {
 
 #[test]
 fn tail_follows_a_migration_and_leaves_no_group() {
-    if !require_services() {
-        return;
-    }
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     fixture.done("produce $T --partition 0 old");
     assert_eq!(fixture.done("topic tail $T --from earliest --max 1"), "a/0@0\t(null)\told\n");

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use serde_json::Value;
 use zms_integration_tests::{
     cli::{Operator, add_statistics_topics, end, interrupt, row},
-    services::{Shared, require_services},
+    services::Shared,
     wait::await_that,
 };
 
@@ -28,9 +28,6 @@ fn observed(name: &str) -> Operator {
 
 #[test]
 fn top_and_watch_use_client_statistics_and_lag() {
-    if !require_services() {
-        return;
-    }
     let name = Shared::unique("orders");
     let operator = observed(&name);
     operator.done(&["topic", "create", &name, "--cluster", "a", "--partitions", "2", "--register"]);
@@ -73,9 +70,6 @@ fn top_and_watch_use_client_statistics_and_lag() {
 
 #[test]
 fn top_without_statistics_counts_instances_and_takes_rates_from_offsets() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     let consumer = operator.spawn(&["consume", &name]);
@@ -92,9 +86,6 @@ fn top_without_statistics_counts_instances_and_takes_rates_from_offsets() {
 
 #[test]
 fn unreadable_statistics_leave_a_rule_undecided() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::new();
     operator.done(&["cluster", "add", "dead", "--bootstrap", "127.0.0.1:9"]);
     operator.done(&["topic", "add", "statistic_topic_consumerinfo", "--cluster", "dead"]);
@@ -108,9 +99,6 @@ fn unreadable_statistics_leave_a_rule_undecided() {
 
 #[test]
 fn top_shows_no_lag_during_a_registry_outage() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     operator.feed(&["produce", &name], "one\n").expect(0);
@@ -136,9 +124,6 @@ fn top_shows_no_lag_during_a_registry_outage() {
 
 #[test]
 fn watch_runs_the_command_when_a_rule_fires_and_resolves() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     operator.feed(&["produce", &name], "one\n").expect(0);

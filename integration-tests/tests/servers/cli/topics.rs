@@ -2,7 +2,7 @@
 
 use zms_integration_tests::{
     cli::{Operator, cluster_a, end, interrupt},
-    services::{Shared, require_services},
+    services::Shared,
     wait::await_that,
 };
 
@@ -10,9 +10,6 @@ use zms_sdk::TopicName;
 
 #[test]
 fn a_topic_is_created_on_the_cluster_and_registered_once() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = Shared::unique("created");
     let create = ["topic", "create", &name, "--cluster", "a", "--partitions", "3"];
@@ -37,9 +34,6 @@ fn a_topic_is_created_on_the_cluster_and_registered_once() {
 
 #[test]
 fn a_topic_that_cannot_be_created_is_refused_with_the_reason() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = Shared::unique("refused");
     let create =
@@ -56,9 +50,6 @@ fn a_topic_that_cannot_be_created_is_refused_with_the_reason() {
 
 #[test]
 fn cluster_add_records_the_cluster_id() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::new();
     let (bootstrap, id) = (Shared::get().a().bootstrap(), Shared::get().a().id().to_owned());
     let add = |name: &str, more: &[&str]| {
@@ -82,9 +73,6 @@ fn cluster_add_records_the_cluster_id() {
 
 #[test]
 fn a_manual_switch_prints_the_next_steps() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     operator.run_line("topic add orders --cluster a").expect(0);
     operator.run_line("group add billing --topic orders").expect(0);
@@ -107,9 +95,6 @@ fn a_manual_switch_prints_the_next_steps() {
 
 #[test]
 fn many_topics_are_changed_by_one_command() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     operator.run_line("topic add orders --cluster a").expect(0);
     operator.run_line("topic add refunds --cluster a").expect(0);
@@ -125,9 +110,6 @@ fn many_topics_are_changed_by_one_command() {
 
 #[test]
 fn a_credential_is_used_and_never_shown() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     operator.done(&["cluster", "list", "--zk-auth", "svc:hunter2"]);
     for arguments in [&["cluster", "list", "--zk-auth", "hunter2"][..], &["produce", "--zk-auth", "hunter2"]]
@@ -142,9 +124,6 @@ fn a_credential_is_used_and_never_shown() {
 
 #[test]
 fn group_lag_is_shown_by_partition() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("2");
     operator.feed(&["produce", &name], "one\ntwo\nthree\n").expect(0);
@@ -172,9 +151,6 @@ fn group_lag_is_shown_by_partition() {
 
 #[test]
 fn offsets_are_reset_only_while_the_group_is_empty() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     operator.feed(&["produce", &name], "one\ntwo\nthree\n").expect(0);
@@ -217,9 +193,6 @@ fn offsets_are_reset_only_while_the_group_is_empty() {
 
 #[test]
 fn znodes_are_writable_only_by_their_creator_by_default() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::new();
     let known = |arguments: &[&str]| {
         end(operator.command(arguments).env("ZMS_ZK_AUTH", "ops:s3cret").spawn().unwrap())
@@ -250,9 +223,6 @@ fn znodes_are_writable_only_by_their_creator_by_default() {
 
 #[test]
 fn removing_a_misspelt_setting_warns() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     operator.done(&["topic", "add", "t", "--cluster", "a", "--producer", "linger=20ms"]);
     let unset = |name| operator.run(&["topic", "set", "t", "--unset-producer", name]).expect(0).stderr;
@@ -262,9 +232,6 @@ fn removing_a_misspelt_setting_warns() {
 
 #[test]
 fn commands_that_only_read_create_no_topic() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let (absent, present) = (Shared::unique("absent"), operator.topic_and_group("1"));
     operator.done(&["topic", "add", &absent, "--cluster", "a"]);

@@ -5,10 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_integration_tests::{
-    cli::{Exited, Operator, assert_contains, end, interrupt},
-    services::require_services,
-};
+use zms_integration_tests::cli::{Exited, Operator, assert_contains, end, interrupt};
 
 #[track_caller]
 fn run(operator: &Operator, line: &str) -> Exited {
@@ -50,9 +47,6 @@ fn assert_nothing_unread(operator: &Operator) {
 
 #[test]
 fn printed_commands_make_a_running_group_handle_the_records_of_a_reverted_switch() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = topic_on_both(&operator);
     let consumer = operator.spawn(&["consume", &name, "--timeout", "100s", "-o", "json"]);
@@ -84,9 +78,6 @@ fn printed_commands_make_a_running_group_handle_the_records_of_a_reverted_switch
 
 #[test]
 fn stopped_group_that_starts_at_latest_recovers_its_records() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = topic_on_both(&operator);
     run(&operator, &format!("topic set {name} --cluster b --force"));
@@ -109,9 +100,6 @@ fn stopped_group_that_starts_at_latest_recovers_its_records() {
 
 #[test]
 fn records_of_a_removed_gray_release_are_reported_until_skipped() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = topic_on_both(&operator);
     run(&operator, &format!("topic set {name} --gate-addresses 127.0.0.1 --gate-cluster b"));
@@ -124,9 +112,6 @@ fn records_of_a_removed_gray_release_are_reported_until_skipped() {
 
 #[test]
 fn unreachable_cluster_is_reported_as_unknown() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -139,9 +124,6 @@ fn unreachable_cluster_is_reported_as_unknown() {
 
 #[test]
 fn history_of_a_completed_migration_is_not_reported() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = topic_on_both(&operator);
     run(&operator, &format!("produce {name} old --count 3"));
@@ -156,9 +138,6 @@ fn history_of_a_completed_migration_is_not_reported() {
 
 #[test]
 fn source_of_a_running_migration_is_not_reported() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = topic_on_both(&operator);
     run(&operator, &format!("produce {name} late"));

@@ -7,7 +7,7 @@ use rdkafka::{
 };
 use zms_integration_tests::{
     cli::{Operator, block_on, end, interrupt, messages_of},
-    services::{Shared, require_services},
+    services::Shared,
     wait::await_that,
 };
 
@@ -23,9 +23,6 @@ fn delete_messages(topic: &str) {
 
 #[test]
 fn a_foreign_backlog_is_skipped_only_with_force() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("3");
     operator.done(&["produce", &name, "an order", "--count", "7"]);
@@ -57,9 +54,6 @@ fn a_foreign_backlog_is_skipped_only_with_force() {
 
 #[test]
 fn a_foreign_message_during_the_run_stays_unread() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     let mut verify = operator.command(&["verify", "--topic", &name, "--group", &name, "--rate", "5"]);
@@ -78,9 +72,6 @@ fn a_foreign_message_during_the_run_stays_unread() {
 
 #[test]
 fn runs_that_skip_nothing_need_no_force_and_name_the_other_groups() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     let verify = |group: &str| {
@@ -105,9 +96,6 @@ fn runs_that_skip_nothing_need_no_force_and_name_the_other_groups() {
 
 #[test]
 fn messages_that_are_deleted_before_they_are_handled_are_lost() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     operator.done(&["group", "set", &name, "--suspend"]);
@@ -131,9 +119,6 @@ fn messages_that_are_deleted_before_they_are_handled_are_lost() {
 
 #[test]
 fn late_messages_are_unfinished_and_not_lost() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     operator.done(&["group", "set", &name, "--suspend"]);
@@ -153,9 +138,6 @@ fn late_messages_are_unfinished_and_not_lost() {
 
 #[test]
 fn an_interrupted_run_is_unfinished() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     let verify = ["verify", "--topic", &name, "--group", &name, "--rate", "1", "-o", "json"];
@@ -174,9 +156,6 @@ fn an_interrupted_run_is_unfinished() {
 
 #[test]
 fn unsuitable_groups_and_arguments_are_refused() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let (name, other) = (operator.topic_and_group("1"), operator.topic_and_group("1"));
     let verify = |more: &[&str]| operator.run(&[&["verify", "--topic", &name], more].concat());

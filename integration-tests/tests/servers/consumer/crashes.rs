@@ -5,13 +5,13 @@ use std::time::Instant;
 
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, RemoteMember, Workload};
 use zms_integration_tests::guarantees::Check;
-use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
+use zms_integration_tests::services::{KafkaCluster, Shared};
 use zms_integration_tests::wait::{eventually, eventually_drained};
 use zms_sdk::producer::ProducerOptions;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_member_causes_redelivery_of_uncommitted_messages_only() {
-    let Some(deployment) = Deployment::try_shared().await else { return };
+    let deployment = Deployment::shared().await;
     let guarantees = [Check::NoLoss, Check::AtLeastOnce, Check::NoCopies, Check::NoCommittedRedelivery];
     let workload = Workload::start_unwatched(&deployment, 8, &guarantees).await;
     let program = Path::new(env!("CARGO_BIN_EXE_member"));
@@ -55,9 +55,6 @@ async fn killed_member_causes_redelivery_of_uncommitted_messages_only() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: ./dev test long"]
 async fn broker_restart_causes_no_loss_or_reordering() {
-    if !require_services() {
-        return;
-    }
     let (shared, cluster) =
         tokio::task::spawn_blocking(|| (Shared::get(), KafkaCluster::start(1).unwrap())).await.unwrap();
     let deployment = Deployment::on(shared.zookeeper(), &[("a", &cluster)]).await;

@@ -24,7 +24,7 @@ fn only(name: &str, value: &str) -> impl FnMut(&mut GroupMeta) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn consumer_rolls_back_settings_that_the_broker_rejects() {
-    let Some(deployment) = Deployment::try_shared().await else { return };
+    let deployment = Deployment::shared().await;
     let topic = deployment.topic("rollback", 1).await;
     let (group, zms) = (deployment.group(&topic).await, deployment.open("rollback").await);
     let handled = Arc::new(AtomicUsize::new(0));
@@ -51,7 +51,7 @@ async fn consumer_rolls_back_settings_that_the_broker_rejects() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_are_listed_with_their_partitions_in_both_group_protocols() {
-    let Some(deployment) = Deployment::try_shared().await else { return };
+    let deployment = Deployment::shared().await;
     let (topic, zms) = (deployment.topic("members", 2).await, deployment.open("members").await);
     let name = deployment.admin().topic(&topic).await.unwrap().cluster;
     let cluster =

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
-use zms_integration_tests::services::require_services;
 use zms_integration_tests::wait::{TIMEOUT, eventually};
 use zms_sdk::{Delivery, GroupName, Message, Outcome, Subscriber, Subscription, TopicName, Zms};
 use zms_sdk::{admin::Safety, consumer::ConsumeFrom};
@@ -64,9 +63,6 @@ async fn setup(partitions: i32) -> (Deployment, TopicName, GroupName, Zms) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_group_starts_at_a_timestamp_and_seeks_by_timestamp() {
-    if !require_services() {
-        return;
-    }
     let (deployment, topic, group, zms) = setup(2).await;
     send(&zms, &topic, 0, 0..20).await;
     send(&zms, &topic, 1, 0..5).await;
@@ -90,9 +86,6 @@ async fn new_group_starts_at_a_timestamp_and_seeks_by_timestamp() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicate_instance_id_fences_the_first_member_for_good() {
-    if !require_services() {
-        return;
-    }
     let (deployment, topic, group, zms) = setup(2).await;
     let other = deployment.open("other").await;
     let member = |zms: &Zms| zms.subscribe(group.as_str()).instance_id("pod-1");
@@ -115,9 +108,6 @@ async fn duplicate_instance_id_fences_the_first_member_for_good() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restarted_static_member_keeps_its_partitions_without_a_rebalance() {
-    if !require_services() {
-        return;
-    }
     let (deployment, topic, group, zms) = setup(2).await;
     let other = deployment.open("other").await;
     let member = |zms: &Zms, id: &str| {
@@ -152,9 +142,6 @@ async fn restarted_static_member_keeps_its_partitions_without_a_rebalance() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn broadcast_instances_receive_every_message_and_named_ones_resume() {
-    if !require_services() {
-        return;
-    }
     let (deployment, topic, group, zms) = setup(2).await;
     let change = |meta: &mut zms_sdk::admin::GroupMeta| meta.broadcast = true;
     deployment.admin().set_group(&group, Safety::Forced, change).await.unwrap();
@@ -181,9 +168,6 @@ async fn broadcast_instances_receive_every_message_and_named_ones_resume() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn standalone_consumer_follows_its_topic() {
-    if !require_services() {
-        return;
-    }
     let (deployment, topic, _, zms) = setup(2).await;
     send(&zms, &topic, 1, 0..10).await;
     let seen = Seen::default();
@@ -205,9 +189,6 @@ async fn standalone_consumer_follows_its_topic() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn eager_and_cooperative_rebalances_cause_no_duplicates() {
-    if !require_services() {
-        return;
-    }
     for strategy in [AssignmentStrategy::RoundRobin, AssignmentStrategy::CooperativeSticky] {
         share(strategy).await;
     }
@@ -250,9 +231,6 @@ async fn share(strategy: AssignmentStrategy) {
 /// timeout.
 #[tokio::test(flavor = "multi_thread")]
 async fn closed_member_without_partitions_does_not_stall_the_group() {
-    if !require_services() {
-        return;
-    }
     for strategy in [AssignmentStrategy::RoundRobin, AssignmentStrategy::CooperativeSticky] {
         let (deployment, topic, group, zms) = setup(1).await;
         let seen = Seen::default();
@@ -279,9 +257,6 @@ async fn closed_member_without_partitions_does_not_stall_the_group() {
 /// A member that closes in the middle of the join protocol must still leave the group.
 #[tokio::test(flavor = "multi_thread")]
 async fn member_closed_while_joining_does_not_stall_the_group() {
-    if !require_services() {
-        return;
-    }
     let (deployment, _, group, zms) = setup(4).await;
     let seen = Seen::default();
     let join = async |zms: &Zms| {

@@ -11,7 +11,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use tokio::task::block_in_place;
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
-use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
+use zms_integration_tests::services::{KafkaCluster, Shared};
 use zms_integration_tests::wait::eventually;
 use zms_sdk::{Delivery, GroupName, Subscription, TopicName, Zms};
 use zms_sdk::{Subscriber, consumer::ConsumeFrom};
@@ -29,8 +29,8 @@ struct Fixture {
 }
 
 impl Fixture {
-    async fn shared(partitions: i32) -> Option<Self> {
-        if require_services() { Some(Self::on(Deployment::shared().await, partitions).await) } else { None }
+    async fn shared(partitions: i32) -> Self {
+        Self::on(Deployment::shared().await, partitions).await
     }
 
     async fn on(deployment: Deployment, partitions: i32) -> Self {
@@ -134,7 +134,7 @@ fn config(kafka: &KafkaCluster) -> ClientConfig {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_added_while_the_group_is_stopped_starts_at_its_beginning() {
-    let Some(test) = Fixture::shared(1).await else { return };
+    let test = Fixture::shared(1).await;
     test.produce(0, 100..103);
     let sub = test.start(test.subscriber(ConsumeFrom::Latest)).await;
     assert_eq!(sub.inspect().counts.passed_over_at_start, 3);
@@ -156,9 +156,6 @@ async fn a_partition_added_while_the_group_is_stopped_starts_at_its_beginning() 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: ./dev test long"]
 async fn the_offsets_of_an_idle_broadcast_instance_do_not_expire() {
-    if !require_services() {
-        return;
-    }
     let kafka = KafkaCluster::builder()
         .property("offsets.retention.minutes", "1")
         .property("offsets.retention.check.interval.ms", "1000");
@@ -181,7 +178,7 @@ async fn the_offsets_of_an_idle_broadcast_instance_do_not_expire() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_committed_offset_beyond_the_log_end_is_reset_to_the_log_start() {
-    let Some(test) = Fixture::shared(1).await else { return };
+    let test = Fixture::shared(1).await;
     test.produce(0, 0..10);
     test.commit(test.group.as_str(), &test.partition_zero(1000)).await;
     let sub = test.start(test.subscriber(ConsumeFrom::Earliest)).await;
@@ -193,7 +190,7 @@ async fn a_committed_offset_beyond_the_log_end_is_reset_to_the_log_start() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_recreated_under_a_running_consumer_is_read_from_its_beginning() {
-    let Some(test) = Fixture::shared(1).await else { return };
+    let test = Fixture::shared(1).await;
     let sub = test.start(test.subscriber(ConsumeFrom::Latest)).await;
     test.produce(0, 100..105);
     test.expect(100..105).await;
@@ -206,7 +203,7 @@ async fn a_topic_recreated_under_a_running_consumer_is_read_from_its_beginning()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_recreated_under_a_paused_broadcast_instance_is_read_from_its_beginning() {
-    let Some(test) = Fixture::shared(1).await else { return };
+    let test = Fixture::shared(1).await;
     let sub = test.start(test.subscriber(ConsumeFrom::Latest).broadcast()).await;
     test.produce(0, 100..105);
     test.expect(100..105).await;
@@ -226,7 +223,7 @@ async fn a_topic_recreated_under_a_paused_broadcast_instance_is_read_from_its_be
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_recreated_while_the_group_is_stopped_is_read_from_its_beginning() {
-    let Some(test) = Fixture::shared(1).await else { return };
+    let test = Fixture::shared(1).await;
     let group = test.group.as_str();
     test.produce(0, 100..105);
     let sub = test.start(test.subscriber(ConsumeFrom::Earliest)).await;
@@ -250,7 +247,7 @@ async fn a_topic_recreated_while_the_group_is_stopped_is_read_from_its_beginning
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_deleted_above_the_committed_offset_are_counted() {
-    let Some(test) = Fixture::shared(1).await else { return };
+    let test = Fixture::shared(1).await;
     test.produce(0, 0..10);
     test.commit(test.group.as_str(), &test.partition_zero(2)).await;
     test.delete_records(6).await;
@@ -262,7 +259,7 @@ async fn records_deleted_above_the_committed_offset_are_counted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lag_reaches_zero_behind_transaction_markers_and_aborted_records() {
-    let Some(test) = Fixture::shared(1).await else { return };
+    let test = Fixture::shared(1).await;
     let sub = test.start(test.subscriber(ConsumeFrom::Earliest)).await;
     let producer: BaseProducer =
         config(&test.kafka).set("transactional.id", test.topic.as_str()).create().unwrap();
@@ -290,7 +287,7 @@ async fn lag_reaches_zero_behind_transaction_markers_and_aborted_records() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reverted_manual_switch_drains_the_other_cluster() {
-    let Some(test) = Fixture::shared(1).await else { return };
+    let test = Fixture::shared(1).await;
     let sub = test.start(test.subscriber(ConsumeFrom::Latest)).await;
     test.produce_with(&config(&test.deployment.clusters()[1].1).create().unwrap(), 0, 0..5);
     test.deployment.set_group_cluster(&test.group, "b").await;

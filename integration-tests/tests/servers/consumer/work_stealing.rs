@@ -13,7 +13,7 @@ const MESSAGES: i64 = 200;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_workers_run_with_stealing_and_only_the_mapped_ones_without() {
-    let Some(deployment) = Deployment::try_shared().await else { return };
+    let deployment = Deployment::shared().await;
     tokio::join!(check_concurrency(&deployment, false), check_concurrency(&deployment, true));
 }
 

@@ -6,15 +6,12 @@ use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::message::Message;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
-use zms_integration_tests::services::{KafkaCluster, Shared, require_services};
+use zms_integration_tests::services::{KafkaCluster, Shared};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn broker_keeps_its_data_through_a_kill_and_hangs_while_paused() {
-    if !require_services() {
-        return;
-    }
     let cluster = KafkaCluster::start(1).unwrap();
     let (bootstrap, broker) = (cluster.bootstrap(), cluster.broker(0));
     cluster.create_topic("kept", 2).unwrap();
@@ -42,9 +39,6 @@ fn broker_keeps_its_data_through_a_kill_and_hangs_while_paused() {
 
 #[test]
 fn a_cut_proxy_hides_a_broker_from_clients_but_not_from_the_direct_listener() {
-    if !require_services() {
-        return;
-    }
     let cluster = KafkaCluster::builder().proxied().start().unwrap();
     cluster.create_topic("hidden", 1).unwrap();
     send(&cluster.bootstrap(), "hidden", 10).unwrap();
@@ -59,9 +53,6 @@ fn a_cut_proxy_hides_a_broker_from_clients_but_not_from_the_direct_listener() {
 
 #[test]
 fn three_brokers_survive_the_loss_of_one() {
-    if !require_services() {
-        return;
-    }
     let cluster = KafkaCluster::start(3).unwrap();
     assert_eq!(cluster.pids().len(), 3);
     cluster.create_topic("spread", 6).unwrap();
@@ -77,9 +68,6 @@ fn three_brokers_survive_the_loss_of_one() {
 
 #[test]
 fn shared_clusters_are_distinct_and_names_are_unique() {
-    if !require_services() {
-        return;
-    }
     let shared = Shared::get();
     assert_ne!(shared.a().id(), shared.b().id());
     assert_ne!(Shared::unique("topic"), Shared::unique("topic"));

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use zms_integration_tests::proxy::Proxy;
-use zms_integration_tests::services::{ZooKeeperServer, process_exists, require_services};
+use zms_integration_tests::services::{ZooKeeperServer, process_exists};
 use zms_integration_tests::wait::{TIMEOUT, await_that};
 
 /// Set in the child process that a test kills.
@@ -17,9 +17,6 @@ const SILENCE: Duration = Duration::from_millis(300);
 
 #[test]
 fn zookeeper_survives_kill_stop_and_pause_on_the_same_port() {
-    if !require_services() {
-        return;
-    }
     let server = ZooKeeperServer::start().unwrap();
     let (port, first) = (server.port(), server.pid().unwrap());
     assert!(ask(port).unwrap().contains("Mode: standalone"));
@@ -58,9 +55,6 @@ fn zookeeper_survives_kill_stop_and_pause_on_the_same_port() {
 
 #[test]
 fn servers_die_with_a_killed_test_process() {
-    if !require_services() {
-        return;
-    }
     if std::env::var_os(HOST).is_some() {
         return host_a_server();
     }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
-use zms_integration_tests::services::{Shared, require_services};
+use zms_integration_tests::services::Shared;
 use zms_sdk::admin::Format;
 use zms_sdk::producer::{ProducerOptions, SendOutcome};
 use zms_sdk::{Message, Producer, TopicName, Zms};
@@ -26,9 +26,6 @@ async fn strict_topic() -> (Zms, Producer) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn valid_records_in_a_rejected_batch_are_retryable() {
-    if !require_services() {
-        return;
-    }
     let (zms, producer) = strict_topic().await;
     let valid = Message::new("valid").key("k");
     let mut next_offset = 0;
@@ -61,9 +58,6 @@ async fn valid_records_in_a_rejected_batch_are_retryable() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn flush_and_close_return_after_the_callbacks_of_failed_sends() {
-    if !require_services() {
-        return;
-    }
     let (zms, producer) = strict_topic().await;
     let finished = Arc::new(AtomicUsize::new(0));
     let send_five = async |message: &Message| {

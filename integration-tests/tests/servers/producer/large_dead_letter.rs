@@ -7,7 +7,7 @@ use zms_sdk::{Delivery, Message, Outcome, RetryPolicy, SendError};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_letter_of_a_maximum_size_message_fits_with_its_headers() {
-    let Some(deployment) = Deployment::try_shared().await else { return };
+    let deployment = Deployment::shared().await;
     let (topic, dead_letters) = (deployment.topic("large", 1).await, deployment.topic("dlq", 1).await);
     let group = deployment.group(&topic).await;
     let zms = deployment.open("service").await;

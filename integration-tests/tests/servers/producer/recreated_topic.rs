@@ -36,7 +36,7 @@ fn recreate(lease: &ClusterLease, topic: &TopicName, replicas: &[&[i32]]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sends_reach_the_same_leader_another_leader_and_fewer_partitions() {
-    let Some(lease) = ClusterLease::acquire().await else { return };
+    let lease = ClusterLease::acquire().await;
     let topic = lease.topic(&[&[1], &[2], &[3]], &[]).await;
     let zms = lease.open(ProducerOptions::new()).await;
     assert_delivers(&lease, &zms, &topic).await;
@@ -52,7 +52,7 @@ async fn sends_reach_the_same_leader_another_leader_and_fewer_partitions() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: ./dev test long"]
 async fn sends_reach_a_new_leader_with_a_lower_leader_epoch() {
-    let Some(lease) = ClusterLease::acquire().await else { return };
+    let lease = ClusterLease::acquire().await;
     let topic = lease.topic(&[&[3], &[1]], &[]).await;
     // The restart raises the leader epoch of partition 0.
     lease

@@ -16,7 +16,7 @@ fn entry(bootstrap: &str, properties: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bad_cluster_entry_is_reported_and_sends_continue() {
-    let Some(deployment) = Deployment::try_shared().await else { return };
+    let deployment = Deployment::shared().await;
     let [(home, a), (_, b)] = deployment.clusters() else { panic!("two clusters are shared") };
     let topic = TopicName::new(Shared::unique("edited")).unwrap();
     tokio::task::block_in_place(|| a.create_topic(topic.as_str(), 1)).unwrap();

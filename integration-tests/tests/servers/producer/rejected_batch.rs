@@ -10,7 +10,7 @@ use zms_sdk::{Message, SendError};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_message_of_a_rejected_batch_fails_and_the_next_send_succeeds() {
-    let Some(lease) = ClusterLease::acquire().await else { return };
+    let lease = ClusterLease::acquire().await;
     let narrow = lease.topic(&[&[1]], &[("max.message.bytes", "5000")]).await;
     let zms = lease.open(ClusterLease::long_timeouts().property("linger.ms", "1000")).await;
     zms.producer(narrow.as_str()).await.unwrap();

@@ -6,7 +6,7 @@ use std::sync::{
 };
 
 use futures_util::{FutureExt, future::join_all};
-use zms_integration_tests::services::{ZooKeeperServer, ZooKeeperVersion, require_services};
+use zms_integration_tests::services::{ZooKeeperServer, ZooKeeperVersion};
 use zms_sdk::{
     registry::{ZooKeeper, ZooKeeperOptions},
     spi::{Op, RegistryError, SessionState, SharedRegistry},
@@ -63,9 +63,7 @@ macro_rules! on_both {
         mod $module {
             static SERVER: super::OnceLock<super::ZooKeeperServer> = super::OnceLock::new();
             $(#[tokio::test] async fn $scenario() {
-                if super::require_services() {
-                    super::$scenario(super::on_zookeeper(&SERVER, super::ZooKeeperVersion::$version).await).await;
-                }
+                                    super::$scenario(super::on_zookeeper(&SERVER, super::ZooKeeperVersion::$version).await).await;
             })*
         }
     };

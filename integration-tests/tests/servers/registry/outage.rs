@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, Workload};
 use zms_integration_tests::guarantees::Check;
 use zms_integration_tests::proxy::Proxy;
-use zms_integration_tests::services::{Shared, ZooKeeperServer, require_services};
+use zms_integration_tests::services::{Shared, ZooKeeperServer};
 use zms_integration_tests::wait::eventually;
 use zms_sdk::spi::SessionState;
 use zms_sdk::{Zms, ZmsBuilder};
@@ -52,9 +52,6 @@ impl ProxiedDeployment {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: ./dev test long"]
 async fn one_minute_outage_does_not_affect_traffic_and_changes_are_applied_afterwards() {
-    if !require_services() {
-        return;
-    }
     let proxied = ProxiedDeployment::start().await;
     let workload = Workload::start(&proxied.deployment, 8, Check::CLEAN).await;
     let handles =
@@ -110,9 +107,6 @@ async fn one_minute_outage_does_not_affect_traffic_and_changes_are_applied_after
 
 #[tokio::test(flavor = "multi_thread")]
 async fn start_during_an_outage_uses_the_snapshot_and_catches_up() {
-    if !require_services() {
-        return;
-    }
     let proxied = ProxiedDeployment::start().await;
     let directory = tempfile::tempdir().unwrap();
     let builder = |instance: &str| proxied.builder(instance).snapshot_directory(directory.path());

@@ -90,7 +90,7 @@ const FRAGMENTS: &[&[u8]] = &[
 
 #[test]
 fn java_reads_what_the_sdk_writes() {
-    let Some(java) = Java::find() else { return };
+    let java = Java;
     let written: Vec<Entries> = TRICKY
         .iter()
         .map(|key| TRICKY.iter().map(|value| (format!("{value}{key}"), (*value).to_owned())).collect())
@@ -103,7 +103,7 @@ fn java_reads_what_the_sdk_writes() {
 
 #[test]
 fn the_sdk_reads_what_java_writes() {
-    let Some(java) = Java::find() else { return };
+    let java = Java;
     let entries: Entries = TRICKY.iter().map(|value| ((*value).to_owned(), (*value).to_owned())).collect();
     let words: Vec<String> = entries
         .iter()
@@ -116,7 +116,7 @@ fn the_sdk_reads_what_java_writes() {
 
 #[test]
 fn java_and_the_sdk_parse_random_text_alike() {
-    let Some(java) = Java::find() else { return };
+    let java = Java;
     let texts: Vec<Vec<u8>> = texts(3000).collect();
     let requests: Vec<String> = texts.iter().map(|text| load(text)).collect();
     let mut refused = 0;
@@ -130,7 +130,7 @@ fn java_and_the_sdk_parse_random_text_alike() {
 
 #[test]
 fn rewrite_preserves_the_other_entries_for_java() {
-    let Some(java) = Java::find() else { return };
+    let java = Java;
     let mut requests = Vec::new();
     for text in texts(1500) {
         let Ok(Some(mut meta)) = ClusterMeta::parse(PATH, &text) else { continue };
@@ -151,25 +151,6 @@ fn rewrite_preserves_the_other_entries_for_java() {
 struct Java;
 
 impl Java {
-    /// Returns `None`, and prints the reason, if there is no JDK.
-    ///
-    /// # Panics
-    /// Instead, if `ZMS_REQUIRE_SERVICES` is `1`.
-    fn find() -> Option<Self> {
-        let modules = Command::new("java").arg("--list-modules").output();
-        let reason = match modules {
-            Ok(output) if String::from_utf8_lossy(&output.stdout).contains("jdk.compiler") => {
-                return Some(Self);
-            }
-            Ok(_) => "`java` is too old, or a runtime without the module jdk.compiler",
-            Err(_) => "`java` is not on the PATH",
-        };
-        let required = std::env::var("ZMS_REQUIRE_SERVICES").is_ok_and(|value| value == "1");
-        assert!(!required, "ZMS_REQUIRE_SERVICES=1, but {reason}");
-        eprintln!("skipped: needs a JDK, and {reason}");
-        None
-    }
-
     /// Sends the requests to one JVM, and returns its responses.
     fn ask(&self, requests: &[String]) -> Vec<String> {
         let Self = self;

@@ -14,7 +14,7 @@ use zms_sdk::spi::SessionState;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_is_listed_while_it_runs_and_again_after_session_expiry() {
-    let Some(deployment) = Deployment::try_shared().await else { return };
+    let deployment = Deployment::shared().await;
     let workload = Workload::start(&deployment, 4, Check::CLEAN).await;
     let proxy = Proxy::start(Shared::get().zookeeper().port()).unwrap();
     let options = ZooKeeperOptions::new(deployment.connect_string_via(&proxy));

@@ -7,10 +7,7 @@ use zms_core::{
     metadata::name::{GroupName, TopicName},
     routing::route::{Source, TopicRoute},
 };
-use zms_integration_tests::{
-    proxy::Proxy,
-    services::{ZooKeeperServer, require_services},
-};
+use zms_integration_tests::{proxy::Proxy, services::ZooKeeperServer};
 use zms_sdk::{
     ResolveError,
     registry::{ZooKeeper, ZooKeeperOptions},
@@ -125,9 +122,6 @@ async fn until_routed_to(topic: &mut ProbedTopic, cluster: &str) -> Arc<TopicRou
 
 #[tokio::test]
 async fn route_follows_deletion_and_recreation_of_the_topic() {
-    if !require_services() {
-        return;
-    }
     let zookeeper = ProxiedZooKeeper::start().await;
     zookeeper.put("/zms/topic", "").await;
     let probe = zookeeper.probe();
@@ -149,9 +143,6 @@ async fn route_follows_deletion_and_recreation_of_the_topic() {
 
 #[tokio::test]
 async fn change_during_a_disconnect_is_applied_and_the_registration_survives() {
-    if !require_services() {
-        return;
-    }
     let zookeeper = ProxiedZooKeeper::start().await;
     zookeeper.topic_on("a").await;
     let probe = zookeeper.probe();
@@ -170,9 +161,6 @@ async fn change_during_a_disconnect_is_applied_and_the_registration_survives() {
 
 #[tokio::test]
 async fn client_registers_again_after_session_expiry() {
-    if !require_services() {
-        return;
-    }
     let zookeeper = ProxiedZooKeeper::start().await;
     zookeeper.topic_on("a").await;
     let probe = zookeeper.probe();
@@ -192,9 +180,6 @@ async fn client_registers_again_after_session_expiry() {
 
 #[tokio::test]
 async fn a_start_without_zookeeper_uses_the_snapshot_and_catches_up() {
-    if !require_services() {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let snapshot = dir.path().join("snapshot.json");
     let zookeeper = ProxiedZooKeeper::start().await;
@@ -238,9 +223,6 @@ async fn a_start_without_zookeeper_uses_the_snapshot_and_catches_up() {
 
 #[tokio::test]
 async fn routes_are_kept_while_the_registry_hangs() {
-    if !require_services() {
-        return;
-    }
     let zookeeper = ProxiedZooKeeper::start().await;
     zookeeper.topic_on("a").await;
     let probe = zookeeper.probe();

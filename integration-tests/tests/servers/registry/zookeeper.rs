@@ -8,7 +8,7 @@ use std::{
 use futures_util::future::join_all;
 use zms_integration_tests::{
     proxy::Proxy,
-    services::{ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion, require_services},
+    services::{ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion},
 };
 use zms_sdk::{
     registry::{NodeAcl, ZooKeeper, ZooKeeperOptions},
@@ -25,15 +25,12 @@ struct Setup {
     operator: SharedRegistry,
 }
 
-/// Returns `None` if real servers cannot run. Bind every field of the result, since an unbound one is dropped at once.
-async fn setup(session_timeout: Duration) -> Option<Setup> {
+/// Bind every field of the result, since an unbound one is dropped at once.
+async fn setup(session_timeout: Duration) -> Setup {
     setup_on(ZooKeeperVersion::default(), session_timeout).await
 }
 
-async fn setup_on(version: ZooKeeperVersion, session_timeout: Duration) -> Option<Setup> {
-    if !blocking(require_services).await {
-        return None;
-    }
+async fn setup_on(version: ZooKeeperVersion, session_timeout: Duration) -> Setup {
     let (server, proxy) = blocking(move || {
         let server = ZooKeeperServer::builder().version(version).start().unwrap();
         let proxy = Proxy::start(server.port()).unwrap();
@@ -47,7 +44,7 @@ async fn setup_on(version: ZooKeeperVersion, session_timeout: Duration) -> Optio
     };
     let client = connect(options(proxy.address())).await;
     let operator = connect(options(server.connect_string()).session_timeout(Duration::from_secs(20))).await;
-    Some(Setup { server, proxy, client, operator })
+    Setup { server, proxy, client, operator }
 }
 
 const LONG: Duration = Duration::from_secs(20);
@@ -76,9 +73,7 @@ on_oldest_and_newest!(
 );
 
 async fn a_change_missed_during_a_reconnect_is_seen_by_reading_again(version: ZooKeeperVersion) {
-    let Some(Setup { proxy, client, operator, server: _server }) = setup_on(version, LONG).await else {
-        return;
-    };
+    let Setup { proxy, client, operator, server: _server } = setup_on(version, LONG).await;
     let recorder = Recorder::listening_to(&*client);
     operator.create("/topic", "a".into()).await.unwrap();
     client.watch("/topic").await.unwrap();
@@ -100,9 +95,7 @@ async fn a_change_missed_during_a_reconnect_is_seen_by_reading_again(version: Zo
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_reconnect_is_counted_even_if_unobserved() {
-    let Some(Setup { proxy, client, server: _server, operator: _operator }) = setup(LONG).await else {
-        return;
-    };
+    let Setup { proxy, client, server: _server, operator: _operator } = setup(LONG).await;
     for connection in 2..6 {
         proxy.drop_connections();
         let now = session(&client, |session| session.connection >= connection).await;
@@ -112,9 +105,7 @@ async fn every_reconnect_is_counted_even_if_unobserved() {
 }
 
 async fn a_registration_survives_a_reconnect_without_a_flap(version: ZooKeeperVersion) {
-    let Some(Setup { proxy, client, operator, server: _server }) = setup_on(version, LONG).await else {
-        return;
-    };
+    let Setup { proxy, client, operator, server: _server } = setup_on(version, LONG).await;
     let recorder = Recorder::listening_to(&*operator);
     operator.create("/topic", "".into()).await.unwrap();
     client.register("/topic/me", "a".into()).await.unwrap();
@@ -132,9 +123,7 @@ async fn a_registration_survives_a_reconnect_without_a_flap(version: ZooKeeperVe
 }
 
 async fn a_new_session_registers_again_after_expiry(version: ZooKeeperVersion) {
-    let Some(Setup { proxy, client, operator, server: _server }) = setup_on(version, SHORT).await else {
-        return;
-    };
+    let Setup { proxy, client, operator, server: _server } = setup_on(version, SHORT).await;
     let recorder = Recorder::listening_to(&*operator);
     operator.create("/topic", "".into()).await.unwrap();
     client.register("/topic/me", "a".into()).await.unwrap();
@@ -151,7 +140,7 @@ async fn a_new_session_registers_again_after_expiry(version: ZooKeeperVersion) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_ephemeral_node_of_an_expiring_session_is_replaced() {
-    let Some(Setup { server, proxy, client: earlier, operator }) = setup(SHORT).await else { return };
+    let Setup { server, proxy, client: earlier, operator } = setup(SHORT).await;
     operator.create("/topic", "".into()).await.unwrap();
     earlier.register("/topic/me", "a".into()).await.unwrap();
     proxy.cut();
@@ -165,9 +154,7 @@ async fn an_ephemeral_node_of_an_expiring_session_is_replaced() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_to_a_paused_server_time_out() {
-    let Some(Setup { server, client, proxy: _proxy, operator: _operator }) = setup(LONG).await else {
-        return;
-    };
+    let Setup { server, client, proxy: _proxy, operator: _operator } = setup(LONG).await;
     client.create("/n", "a".into()).await.unwrap();
     on(&server, |server| server.pause().unwrap()).await;
     let since = Instant::now();
@@ -181,7 +168,7 @@ async fn calls_to_a_paused_server_time_out() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_with_a_lost_response_can_be_read_back() {
-    let Some(Setup { proxy, client, operator, server: _server }) = setup(LONG).await else { return };
+    let Setup { proxy, client, operator, server: _server } = setup(LONG).await;
     client.create("/n", "a".into()).await.unwrap();
     proxy.lose_replies().unwrap();
     assert_unavailable(client.set("/n", "b".into(), 0).await);
@@ -192,9 +179,7 @@ async fn a_write_with_a_lost_response_can_be_read_back() {
 }
 
 async fn the_session_survives_a_server_restart(version: ZooKeeperVersion) {
-    let Some(Setup { server, client, operator, proxy: _proxy }) = setup_on(version, LONG).await else {
-        return;
-    };
+    let Setup { server, client, operator, proxy: _proxy } = setup_on(version, LONG).await;
     operator.create("/topic", "".into()).await.unwrap();
     client.register("/topic/me", "a".into()).await.unwrap();
     on(&server, ZooKeeperServer::kill).await;
@@ -213,7 +198,7 @@ async fn a_panicking_listener_costs_a_connection_but_no_event() {
             assert_ne!(path, "/poison", "on purpose");
         }
     }
-    let Some(Setup { server: _server, proxy: _proxy, client, operator }) = setup(LONG).await else { return };
+    let Setup { server: _server, proxy: _proxy, client, operator } = setup(LONG).await;
     let panicking = Arc::new(Panicking);
     client.listen(Arc::downgrade(&panicking) as _);
     let recorder = Recorder::listening_to(&*client);
@@ -228,9 +213,7 @@ async fn a_panicking_listener_costs_a_connection_but_no_event() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_network_partition_is_detected_and_recovered_from() {
-    let Some(Setup { server: _server, proxy, client, operator: _operator }) = setup(SHORT).await else {
-        return;
-    };
+    let Setup { server: _server, proxy, client, operator: _operator } = setup(SHORT).await;
     proxy.hang().unwrap();
     session(&client, |session| session.state == SessionState::Disconnected).await;
     assert_unavailable(client.read("/").await);
@@ -241,7 +224,7 @@ async fn a_network_partition_is_detected_and_recovered_from() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_paths_are_watched_at_once() {
-    let Some(Setup { client, operator, server: _server, proxy: _proxy }) = setup(LONG).await else { return };
+    let Setup { client, operator, server: _server, proxy: _proxy } = setup(LONG).await;
     let recorder = Recorder::listening_to(&*client);
     let paths: Vec<String> = (0..1000).map(|n| format!("/topic-{n:04}")).collect();
     let armed = paths.iter().map(|path| client.watch(path));
@@ -258,9 +241,7 @@ async fn many_paths_are_watched_at_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_reachable_server_in_the_connect_string_is_enough() {
-    let Some(Setup { server, proxy, client: _client, operator: _operator }) = setup(LONG).await else {
-        return;
-    };
+    let Setup { server, proxy, client: _client, operator: _operator } = setup(LONG).await;
     proxy.cut();
     let servers = format!("no-such-host.invalid:2181,{},{}", proxy.address(), server.connect_string());
     for _ in 0..5 {
@@ -286,10 +267,7 @@ async fn connecting_to_no_server_times_out_with_the_reason() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_started_during_an_outage_connects_later() {
-    let Some(Setup { server, proxy: _proxy, client: _client, operator: _operator }) = setup(LONG).await
-    else {
-        return;
-    };
+    let Setup { server, proxy: _proxy, client: _client, operator: _operator } = setup(LONG).await;
     on(&server, ZooKeeperServer::kill).await;
     let options = ZooKeeperOptions::new(server.connect_string());
     let client: SharedRegistry = Arc::new(ZooKeeper::start(options).unwrap());
@@ -313,9 +291,7 @@ async fn a_client_that_never_connected_closes_at_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn closing_during_a_network_partition_times_out() {
-    let Some(Setup { proxy, client, server: _server, operator: _operator }) = setup(LONG).await else {
-        return;
-    };
+    let Setup { proxy, client, server: _server, operator: _operator } = setup(LONG).await;
     proxy.hang().unwrap();
     tokio::time::timeout(TIMEOUT, client.close()).await.unwrap();
     assert_eq!(client.session().borrow().state, SessionState::Closed);
@@ -323,7 +299,7 @@ async fn closing_during_a_network_partition_times_out() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_chroot_prefixes_every_path() {
-    let Some(Setup { server, operator, proxy: _proxy, client: _client }) = setup(LONG).await else { return };
+    let Setup { server, operator, proxy: _proxy, client: _client } = setup(LONG).await;
     let inside = connect(ZooKeeperOptions::new(format!("{}/prod/eu", server.connect_string()))).await;
     let recorder = Recorder::listening_to(&*inside);
     assert_eq!(inside.read("/n").await.unwrap(), None);
@@ -340,9 +316,7 @@ async fn the_chroot_prefixes_every_path() {
 }
 
 async fn protected_nodes_require_the_right_password(version: ZooKeeperVersion) {
-    let Some(Setup { server, operator, proxy, client: _client }) = setup_on(version, LONG).await else {
-        return;
-    };
+    let Setup { server, operator, proxy, client: _client } = setup_on(version, LONG).await;
     operator.create("/open", "".into()).await.unwrap();
     create_protected(&server.connect_string(), "/secret", "billing", "s3cr3t").await;
     assert!(
@@ -361,7 +335,7 @@ async fn protected_nodes_require_the_right_password(version: ZooKeeperVersion) {
 }
 
 async fn a_denied_multi_creates_nothing(version: ZooKeeperVersion) {
-    let Some(setup) = setup_on(version, LONG).await else { return };
+    let setup = setup_on(version, LONG).await;
     let options = ZooKeeperOptions::new(setup.server.connect_string());
     let owner = connect(options.digest("ops", "s3cr3t").acl(NodeAcl::guarded())).await;
     owner.create("/record", "a".into()).await.unwrap();
@@ -380,7 +354,7 @@ async fn a_denied_multi_creates_nothing(version: ZooKeeperVersion) {
 }
 
 async fn the_server_holds_one_watch_for_a_path_until_the_client_closes(version: ZooKeeperVersion) {
-    let Some(setup) = setup_on(version, LONG).await else { return };
+    let setup = setup_on(version, LONG).await;
     for found in join_all((0..300).map(|_| setup.client.watch("/n"))).await {
         assert_eq!(found.unwrap(), None);
     }
@@ -406,9 +380,6 @@ async fn commit_on_mixed_ensemble(
     versions: [ZooKeeperVersion; 3],
     address: fn(&ZooKeeperEnsemble) -> String,
 ) {
-    if !blocking(require_services).await {
-        return;
-    }
     let ensemble = blocking(move || ZooKeeperEnsemble::start(versions).unwrap()).await;
     let options = ensemble.servers().iter().map(|server| ZooKeeperOptions::new(server.connect_string()));
     let readers = join_all(options.map(connect)).await;
@@ -428,9 +399,6 @@ async fn commit_on_mixed_ensemble(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_without_its_leader_answers_a_read_but_not_a_check() {
-    if !blocking(require_services).await {
-        return;
-    }
     let ensemble = blocking(|| ZooKeeperEnsemble::start([ZooKeeperVersion::V3_4; 3]).unwrap()).await;
     let client =
         connect(ZooKeeperOptions::new(ensemble.servers()[0].connect_string()).session_timeout(LONG)).await;

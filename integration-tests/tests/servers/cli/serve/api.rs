@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use zms_integration_tests::{
     cli::{Operator, Repeating, add_statistics_topics, assert_contains, assert_found},
-    services::{KafkaCluster, Shared, require_services},
+    services::{KafkaCluster, Shared},
     wait::await_that,
 };
 
@@ -14,9 +14,6 @@ use super::server::Server;
 
 #[test]
 fn a_signal_ends_the_command_and_a_bad_address_is_an_error() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     for signal in [Signal::INT, Signal::TERM] {
         let mut server = Server::start(&operator);
@@ -33,9 +30,6 @@ fn a_signal_ends_the_command_and_a_bad_address_is_an_error() {
 
 #[test]
 fn json_and_metrics_follow_the_traffic() {
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     let server = Server::start(&operator);
     server.await_current();
@@ -87,9 +81,6 @@ fn json_and_metrics_follow_the_traffic() {
 
 #[test]
 fn an_outage_leaves_values_unknown_or_stale_until_it_ends() {
-    if !require_services() {
-        return;
-    }
     let failing = KafkaCluster::builder().proxied().start().unwrap();
     let operator = Operator::with_clusters();
     operator.done(&["cluster", "add", "c", "--bootstrap", &failing.bootstrap()]);
@@ -136,9 +127,6 @@ fn an_outage_leaves_values_unknown_or_stale_until_it_ends() {
 fn collection_leaks_neither_threads_nor_descriptors() {
     use std::fs::{read_dir, read_to_string};
 
-    if !require_services() {
-        return;
-    }
     let operator = Operator::with_clusters();
     operator.topic_and_group("1");
     let arguments = ["serve", "-o", "json", "--listen", "127.0.0.1:0", "--every", "50ms"];

@@ -10,7 +10,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use zms_integration_tests::{cli::Background, services::require_services, wait::TIMEOUT};
+use zms_integration_tests::{cli::Background, wait::TIMEOUT};
 
 use super::http::send;
 
@@ -24,7 +24,7 @@ pub(super) struct Browser {
 }
 
 impl Browser {
-    /// Returns `None` if the test has to be skipped, as [`require_services`] does.
+    /// Returns `None` if the browser is not installed, unless `ZMS_REQUIRE_SERVICES=1` makes that an error.
     pub(super) fn start() -> Option<Self> {
         let (Some(chromium), Some(driver)) =
             (find(&["chromium", "chromium-browser"]), find(&["chromedriver"]))
@@ -40,9 +40,6 @@ impl Browser {
                 writeln!(io::stderr(), "skipped {}: {reason}", thread::current().name().unwrap_or("a test"));
             return None;
         };
-        if !require_services() {
-            return None;
-        }
         let mut driver = Command::new(driver);
         let mut driver = driver.arg("--port=0").stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
         let mut lines = BufReader::new(driver.stdout.take().unwrap()).lines().map_while(Result::ok);

@@ -5,7 +5,7 @@ use std::{io::Read, net::TcpStream};
 use serde_json::json;
 use zms_integration_tests::{
     cli::{Deployment, Operator, assert_contains},
-    services::{Shared, require_services},
+    services::Shared,
     wait::TIMEOUT,
 };
 
@@ -13,9 +13,6 @@ use super::server::{Server, TABLES};
 
 #[test]
 fn only_reads_with_a_local_host_name_are_answered() {
-    if !require_services() {
-        return;
-    }
     let server = Server::start(&Operator::new());
     for path in ["/", "/app.js", "/metrics", "/api/status", "/api/topics"] {
         for (method, host, status) in [
@@ -44,9 +41,6 @@ fn only_reads_with_a_local_host_name_are_answered() {
 
 #[test]
 fn another_address_than_loopback_causes_a_warning() {
-    if !require_services() {
-        return;
-    }
     let server =
         Server::spawn(&mut Operator::new().command(&["serve", "-o", "json", "--listen", "0.0.0.0:0"]));
     assert_eq!(server.request("GET /api/status", "monitoring.invalid").status, 200);
@@ -59,9 +53,6 @@ fn another_address_than_loopback_causes_a_warning() {
 #[test]
 fn no_secret_is_served() {
     const SECRET: &str = "hunter2";
-    if !require_services() {
-        return;
-    }
     let (fixture, bootstrap) = (Deployment::empty(), Shared::get().a().bootstrap());
     let entry =
         |properties| json!({ "schema": 1, "bootstrap": bootstrap, "properties": properties }).to_string();

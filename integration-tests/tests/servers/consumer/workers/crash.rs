@@ -12,7 +12,7 @@ const ENOUGH: usize = 100;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offsets_listed_as_done_are_not_redelivered_after_a_kill() {
-    let Some(deployment) = Deployment::try_shared().await else { return };
+    let deployment = Deployment::shared().await;
     let guarantees =
         [Check::NoLoss, Check::AtLeastOnce, Check::KeyOrder, Check::NoCopies, Check::NoCommittedRedelivery];
     let workload = Workload::start_unwatched(&deployment, 8, &guarantees).await;

@@ -10,7 +10,6 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use tokio::sync::watch;
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
-use zms_integration_tests::services::require_services;
 use zms_integration_tests::wait::eventually;
 use zms_sdk::{Delivery, GroupName, Message, Subscription, TopicName, Zms};
 use zms_sdk::{consumer::Ordering, status::State};
@@ -81,9 +80,6 @@ async fn send(zms: &Zms, topic: &TopicName, prefix: &str, count: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commit_passes_transaction_gaps_but_not_unfinished_messages() {
-    if !require_services() {
-        return;
-    }
     let (deployment, topic, group, zms) = setup().await;
     let bootstrap = deployment.clusters()[0].1.bootstrap();
     let (to, commits) = (topic.clone(), [true, false, true, false, false, true]);
@@ -158,9 +154,6 @@ fn transactions(bootstrap: &str, topic: &str, commits: &[bool]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn recreated_topic_is_consumed_from_its_start() {
-    if !require_services() {
-        return;
-    }
     let (deployment, topic, group, zms) = setup().await;
     let seen = Seen::default();
     let sub = seen.subscribe(&zms, &group, &watch::Sender::new(None)).await;
@@ -187,9 +180,6 @@ async fn recreated_topic_is_consumed_from_its_start() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn consumer_overtaken_by_retention_continues_at_the_log_start() {
-    if !require_services() {
-        return;
-    }
     let (deployment, topic, group, zms) = setup().await;
     // Far more than the client prefetches, so that the end of the log is not in memory when its start is deleted.
     let padding = "x".repeat(256 << 10);

@@ -17,7 +17,7 @@ fn uneven(record: &Record) -> Duration {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn resize_and_suspend_cause_no_loss_duplicates_or_reordering() {
-    let Some(deployment) = Deployment::try_shared().await else { return };
+    let deployment = Deployment::shared().await;
     let workload = Workload::start(&deployment, 4, Check::CLEAN_BY_KEY).await.with_handler_time(uneven);
     let (one, two) = (deployment.open("member-1").await, deployment.open("member-2").await);
     let mut members = Vec::new();
