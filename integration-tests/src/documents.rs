@@ -58,6 +58,7 @@ pub fn project() -> PathBuf {
 /// Returns the paths of the manual's pages, relative to the root of the repository.
 fn document_names() -> Vec<String> {
     let pages = fs::read_dir(project().join("docs")).expect("the manual is readable").flatten();
+    let pages = pages.filter(|page| page.path().is_file());
     let pages = pages.map(|page| format!("docs/{}", page.file_name().display()));
     ["README.md", "CHANGELOG.md", "CONTRIBUTING.md"].map(str::to_owned).into_iter().chain(pages).collect()
 }

@@ -1,17 +1,17 @@
 //! Parses the input as a rule of `zmsctl watch`, and evaluates it.
 #![no_main]
 
-#[path = "../../zmsctl/src/commands/watch/alert.rs"]
+#[path = "../../../zmsctl/src/commands/watch/alert.rs"]
 mod alert;
-#[path = "../../zmsctl/src/pattern.rs"]
+#[path = "../../../zmsctl/src/pattern.rs"]
 mod pattern;
-#[path = "../../zmsctl/src/commands/watch/rule.rs"]
+#[path = "../../../zmsctl/src/commands/watch/rule.rs"]
 mod rule;
 #[expect(dead_code, reason = "rules need only `sanitize`")]
-#[path = "../../zmsctl/src/output/text.rs"]
+#[path = "../../../zmsctl/src/output/text.rs"]
 pub(crate) mod text;
 #[expect(dead_code, reason = "rules need only the parser of durations")]
-#[path = "../../zmsctl/src/time.rs"]
+#[path = "../../../zmsctl/src/time.rs"]
 mod time;
 
 // These two stand in for the modules of zmsctl that `rule` imports.

@@ -1,4 +1,4 @@
-//! Peers that are Java programs: `benchmarks/java`, run against the same cluster.
+//! Peers that are Java programs: `java/`, run against the same cluster.
 
 use std::{
     env,

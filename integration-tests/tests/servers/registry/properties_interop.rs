@@ -90,37 +90,34 @@ const FRAGMENTS: &[&[u8]] = &[
 
 #[test]
 fn java_reads_what_the_sdk_writes() {
-    let java = Java;
     let written: Vec<Entries> = TRICKY
         .iter()
         .map(|key| TRICKY.iter().map(|value| (format!("{value}{key}"), (*value).to_owned())).collect())
         .collect();
     let requests: Vec<String> = written.iter().map(|entries| load(&encode(entries))).collect();
-    for (entries, response) in written.iter().zip(java.ask(&requests)) {
+    for (entries, response) in written.iter().zip(ask_java(&requests)) {
         assert_eq!(java_entries(&response).as_ref(), Some(entries));
     }
 }
 
 #[test]
 fn the_sdk_reads_what_java_writes() {
-    let java = Java;
     let entries: Entries = TRICKY.iter().map(|value| ((*value).to_owned(), (*value).to_owned())).collect();
     let words: Vec<String> = entries
         .iter()
         .map(|(key, value)| format!("{}={}", hex(format!("{PREFIX}{key}")), hex(value)))
         .collect();
-    for response in java.ask(&[format!("store {}", words.join(" ")), format!("escape {}", words.join(" "))]) {
+    for response in ask_java(&[format!("store {}", words.join(" ")), format!("escape {}", words.join(" "))]) {
         assert_eq!(sdk_entries(&unhex(&response)).as_ref(), Some(&entries));
     }
 }
 
 #[test]
 fn java_and_the_sdk_parse_random_text_alike() {
-    let java = Java;
     let texts: Vec<Vec<u8>> = texts(3000).collect();
     let requests: Vec<String> = texts.iter().map(|text| load(text)).collect();
     let mut refused = 0;
-    for (text, response) in texts.iter().zip(java.ask(&requests)) {
+    for (text, response) in texts.iter().zip(ask_java(&requests)) {
         let read = java_entries(&response);
         refused += usize::from(read.is_none());
         assert_eq!(sdk_entries(text), read, "{:?}", String::from_utf8_lossy(text));
@@ -130,7 +127,6 @@ fn java_and_the_sdk_parse_random_text_alike() {
 
 #[test]
 fn rewrite_preserves_the_other_entries_for_java() {
-    let java = Java;
     let mut requests = Vec::new();
     for text in texts(1500) {
         let Ok(Some(mut meta)) = ClusterMeta::parse(PATH, &text) else { continue };
@@ -138,7 +134,7 @@ fn rewrite_preserves_the_other_entries_for_java() {
         requests.push(load(&text));
         requests.push(load(&meta.encode()));
     }
-    let responses = java.ask(&requests);
+    let responses = ask_java(&requests);
     assert!(responses.len() > 1000, "only {} texts could be read", responses.len() / 2);
     for pair in responses.chunks(2) {
         let mut expected = java_entries(&pair[0]).expect("the SDK read it");
@@ -147,33 +143,27 @@ fn rewrite_preserves_the_other_entries_for_java() {
     }
 }
 
-/// A JDK.
-struct Java;
-
-impl Java {
-    /// Sends the requests to one JVM, and returns its responses.
-    fn ask(&self, requests: &[String]) -> Vec<String> {
-        let Self = self;
-        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/PropertiesInterop.java");
-        let mut child = Command::new("java")
-            .args(["-Xmx128m", "-XX:+UseSerialGC"])
-            .arg(source)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("java starts");
-        let mut stdin = child.stdin.take().expect("piped");
-        let lines = requests.join("\n");
-        // Write on another thread, so that neither side blocks on a full pipe.
-        let writer = std::thread::spawn(move || stdin.write_all(lines.as_bytes()));
-        let output = child.wait_with_output().expect("java ends");
-        writer.join().expect("no panic").expect("java reads all questions");
-        assert!(output.status.success(), "java failed: {}", output.status);
-        let responses: Vec<String> =
-            String::from_utf8(output.stdout).expect("ASCII").lines().map(str::to_owned).collect();
-        assert_eq!(responses.len(), requests.len());
-        responses
-    }
+/// Sends the requests to one JVM, and returns its responses.
+fn ask_java(requests: &[String]) -> Vec<String> {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/PropertiesInterop.java");
+    let mut child = Command::new("java")
+        .args(["-Xmx128m", "-XX:+UseSerialGC"])
+        .arg(source)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("java starts");
+    let mut stdin = child.stdin.take().expect("piped");
+    let lines = requests.join("\n");
+    // Write on another thread, so that neither side blocks on a full pipe.
+    let writer = std::thread::spawn(move || stdin.write_all(lines.as_bytes()));
+    let output = child.wait_with_output().expect("java ends");
+    writer.join().expect("no panic").expect("java reads all questions");
+    assert!(output.status.success(), "java failed: {}", output.status);
+    let responses: Vec<String> =
+        String::from_utf8(output.stdout).expect("ASCII").lines().map(str::to_owned).collect();
+    assert_eq!(responses.len(), requests.len());
+    responses
 }
 
 /// Returns a fixed sequence of random texts made of the fragments.
