@@ -2,10 +2,12 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use tempfile::TempDir;
 use zms_integration_tests::documents::project;
+
+use crate::service::run;
 
 const CRATES: [&str; 3] = ["zms-core", "zms-sdk", "zmsctl"];
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -83,15 +85,6 @@ impl Installation {
         let root = self.directory.path();
         run(cargo(root).args(["install", "--debug", "--root"]).arg(root).args(source));
     }
-}
-
-/// Runs a command that must succeed, and returns its standard output.
-#[track_caller]
-pub(crate) fn run(command: &mut Command) -> String {
-    let output = command.stderr(Stdio::inherit()).output().unwrap();
-    let stdout = String::from_utf8(output.stdout).unwrap();
-    assert!(output.status.success(), "{command:?}: {}\n{stdout}", output.status);
-    stdout
 }
 
 /// Cargo with settings that only shorten the build: no optimisation, no debug information, one target directory.

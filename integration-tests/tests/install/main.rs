@@ -3,65 +3,27 @@
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod installation;
-
-use std::io::{BufRead, BufReader};
-use std::process::Stdio;
-use std::sync::mpsc::sync_channel;
+mod service;
 
 use serde_json::Value;
+use zms_integration_tests::services::KafkaCluster;
 use zms_integration_tests::services::certificates::Authority;
-use zms_integration_tests::services::{KafkaCluster, Shared};
-use zms_integration_tests::wait::TIMEOUT;
 
-use installation::{Installation, run};
-
-/// The codec number of zstd in the attributes of a record batch.
-const ZSTD: u8 = 4;
+use installation::Installation;
+use service::{new_registry, run, service_follows_a_migration};
 
 #[test]
 fn installed_from_git() {
     let installation = Installation::from_git();
-    service_follows_a_migration(&installation);
+    service_follows_a_migration(|name| installation.program(name));
     zmsctl_speaks_tls_and_scram(&installation);
     tls_to_zookeeper_names_the_feature_that_it_needs(&installation);
 }
 
 #[test]
 fn installed_from_packages() {
-    service_follows_a_migration(&Installation::from_packages());
-}
-
-fn service_follows_a_migration(installation: &Installation) {
-    let (servers, registry, topic) = (Shared::get(), new_registry(), Shared::unique("orders"));
-    let zmsctl =
-        |line: &str| run(installation.program("zmsctl").env("ZMS_ZK", &registry).args(line.split(' ')));
-    zmsctl(&format!("cluster add a --bootstrap {}", servers.a().bootstrap()));
-    zmsctl(&format!("cluster add b --bootstrap {}", servers.b().bootstrap()));
-    zmsctl(&format!("topic create {topic} --cluster a --partitions 4 --register"));
-    zmsctl(&format!("group add {topic} --topic {topic}"));
-
-    let mut command = installation.program("order_service");
-    command.args([&registry, &topic, &topic]).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut service = command.spawn().unwrap();
-    let stdout = BufReader::new(service.stdout.take().unwrap());
-    let (sender, lines) = sync_channel(1);
-    std::thread::spawn(move || stdout.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-    let next_line = || lines.recv_timeout(2 * TIMEOUT).unwrap();
-
-    assert_eq!(next_line(), "a", "the service handles events from the source");
-    zmsctl(&format!("topic migrate {topic} --to b --replica-lag 3s --linger 3s"));
-    assert_eq!(next_line(), "b", "the service handles events from the target");
-    drop(service.stdin.take());
-    let report: Value = serde_json::from_str(&next_line()).unwrap();
-    assert!(service.wait().unwrap().success());
-
-    println!("{report}");
-    for count in ["lost", "duplicated", "reordered", "errors"] {
-        assert_eq!(report[count], 0, "{count}: {report}");
-    }
-    for cluster in [servers.a(), servers.b()] {
-        assert_eq!(first_batch_codec(cluster, &topic), ZSTD);
-    }
+    let installation = Installation::from_packages();
+    service_follows_a_migration(|name| installation.program(name));
 }
 
 fn zmsctl_speaks_tls_and_scram(installation: &Installation) {
@@ -94,15 +56,4 @@ fn tls_to_zookeeper_names_the_feature_that_it_needs(installation: &Installation)
         assert_eq!(refused.status.code(), Some(2), "{refused:?}");
         assert!(String::from_utf8_lossy(&refused.stderr).contains(expected), "{refused:?}");
     }
-}
-
-fn new_registry() -> String {
-    format!("{}/{}", Shared::get().zookeeper().connect_string(), Shared::unique("install"))
-}
-
-/// Reads the codec from the broker's log segment, since clients decompress without reporting it.
-fn first_batch_codec(cluster: &KafkaCluster, topic: &str) -> u8 {
-    const ATTRIBUTES_LOW_BYTE: usize = 22;
-    let segment = cluster.broker(0).log_directory().join(format!("{topic}-0/{:020}.log", 0));
-    std::fs::read(segment).unwrap()[ATTRIBUTES_LOW_BYTE] & 0b111
 }

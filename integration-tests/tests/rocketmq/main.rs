@@ -9,4 +9,5 @@ mod conformance;
 mod faults;
 mod java;
 mod migration;
+mod round_trip;
 mod site;

@@ -1,41 +1,14 @@
 //! Migrations between `RocketMQ` clusters, and between the engines.
 
-use std::{sync::Arc, time::Duration};
-
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Background, Operator, assert_contains, block_on, check},
+    cli::{Background, assert_contains, check},
     services::{RocketMqCluster, RocketMqVersion, Shared},
     wait::{TIMEOUT, await_that, eventually},
 };
-use zms_sdk::{
-    TopicName,
-    migration::{CoordinatorConfig, MigrationOptions, MigrationOutcome, Migrator, Mode, Risk},
-};
+use zms_sdk::migration::Mode;
 
-use crate::site::{Handled, Site, admin_of, numbered, prepare, shared};
-
-/// Migrates without the cooldown that `zmsctl` keeps between two migrations.
-fn migrate(operator: &Operator, topic: &TopicName, to: &str) {
-    migrate_in(Mode::Ordered, operator, topic, to);
-}
-
-fn migrate_in(mode: Mode, operator: &Operator, topic: &TopicName, to: &str) {
-    let (lag, zero) = (Duration::from_secs(1), Duration::ZERO);
-    let settings = CoordinatorConfig { lag, linger: zero, rest: zero, ..CoordinatorConfig::default() };
-    let options = MigrationOptions::to(to.parse().unwrap()).mode(mode).accept(Risk::SmallerMessageLimit);
-    let migrator = Migrator::with(Arc::new(operator.connect()), settings);
-    let report =
-        block_on(async { tokio::time::timeout(TIMEOUT * 2, migrator.start(topic, options).end()).await });
-    assert_eq!(
-        report.expect("the migration ends").unwrap().ending,
-        MigrationOutcome::Moved(to.parse().unwrap())
-    );
-}
-
-fn add_rocketmq(operator: &Operator, name: &str, cluster: &RocketMqCluster) {
-    operator.done(&["cluster", "add", name, "--broker", "rocketmq", "--bootstrap", &cluster.bootstrap()]);
-}
+use crate::site::{Handled, Site, add_rocketmq, migrate, migrate_in, numbered, prepare, shared};
 
 /// Sends to the first queue as a client does that ignores both the registry and the topic's permission.
 fn send_directly(cluster: &RocketMqCluster, topic: &str, number: usize) -> Value {
@@ -48,42 +21,6 @@ fn send_with_properties(cluster: &RocketMqCluster, topic: &str, number: usize, p
         "a": "stray", "b": topic, "c": topic, "d": "1", "e": "0", "f": "0", "g": "1", "h": "0", "i": properties,
     });
     cluster.brokers()[0].request(SEND, &fields, number.to_string().as_bytes()).unwrap().0
-}
-
-#[test]
-fn a_topic_goes_from_kafka_to_rocketmq_and_back_under_load() {
-    prepare();
-    for version in RocketMqVersion::tested() {
-        let operator = Operator::with_clusters();
-        add_rocketmq(&operator, "r", shared(version));
-        let name = operator.topic_and_group("6");
-        let topic = TopicName::new(&name).unwrap();
-        let line = format!("verify --topic {name} --group {name} --rate 2000 --count 100000000 -o json");
-        let verify = Background(Some(operator.spawn(&line.split(' ').collect::<Vec<_>>())));
-        let await_traffic = |cluster: &str| {
-            let admin = admin_of(&operator, cluster);
-            let handled = || {
-                admin
-                    .committed(&name.parse().unwrap(), &topic, TIMEOUT)
-                    .unwrap()
-                    .iter()
-                    .map(|it| it.offset)
-                    .sum::<i64>()
-            };
-            let before = handled();
-            await_that("messages are handled", || handled() > before + 2000);
-        };
-        await_traffic("a");
-        for cluster in ["r", "a"] {
-            migrate(&operator, &topic, cluster);
-            await_traffic(cluster);
-        }
-        let report = verify.stop().json();
-        for field in ["lost", "handledAgain", "storedTwice", "reordered", "notSent", "unknown"] {
-            assert_eq!(report[field], 0, "{version}: {report}");
-        }
-        assert_eq!(report["clusters"], json!(["a", "r"]), "{report}");
-    }
 }
 
 #[test]
@@ -125,7 +62,8 @@ fn stray_and_delayed_messages_are_consumed_before_the_source_is_sealed() {
 
 #[test]
 fn timer_messages_are_awaited_until_the_operator_leaves_them_behind() {
-    if !prepare() || !RocketMqVersion::tested().contains(&RocketMqVersion::V5_3) {
+    prepare();
+    if !RocketMqVersion::tested().contains(&RocketMqVersion::V5_3) {
         return;
     }
     let source =

@@ -16,6 +16,7 @@ use zms_integration_tests::{
 use zms_sdk::{
     ClusterName, Delivery, GroupName, Message, Receipt, Subscriber, Subscription, TopicName, Zms,
     admin::Admin,
+    migration::{CoordinatorConfig, MigrationOptions, MigrationOutcome, Migrator, Mode, Risk},
     spi::{ClusterAdmin, ClusterSpec, Engine, Engines},
 };
 
@@ -123,6 +124,28 @@ impl Site {
         let members = self.admin.members(&self.group(), &self.topic(), TIMEOUT).unwrap();
         members.iter().map(|member| member.partitions.len()).collect()
     }
+}
+
+/// Migrates without the cooldown that `zmsctl` keeps between two migrations.
+pub(crate) fn migrate(operator: &Operator, topic: &TopicName, to: &str) {
+    migrate_in(Mode::Ordered, operator, topic, to);
+}
+
+pub(crate) fn migrate_in(mode: Mode, operator: &Operator, topic: &TopicName, to: &str) {
+    let (lag, zero) = (Duration::from_secs(1), Duration::ZERO);
+    let settings = CoordinatorConfig { lag, linger: zero, rest: zero, ..CoordinatorConfig::default() };
+    let options = MigrationOptions::to(to.parse().unwrap()).mode(mode).accept(Risk::SmallerMessageLimit);
+    let migrator = Migrator::with(Arc::new(operator.connect()), settings);
+    let report =
+        block_on(async { tokio::time::timeout(TIMEOUT * 2, migrator.start(topic, options).end()).await });
+    assert_eq!(
+        report.expect("the migration ends").unwrap().ending,
+        MigrationOutcome::Moved(to.parse().unwrap())
+    );
+}
+
+pub(crate) fn add_rocketmq(operator: &Operator, name: &str, cluster: &RocketMqCluster) {
+    operator.done(&["cluster", "add", name, "--broker", "rocketmq", "--bootstrap", &cluster.bootstrap()]);
 }
 
 pub(crate) fn admin_of(operator: &Operator, cluster: &str) -> Arc<dyn ClusterAdmin> {

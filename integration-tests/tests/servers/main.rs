@@ -13,4 +13,5 @@ mod java_kafka_interop;
 mod manual_switch;
 mod producer;
 mod registry;
+mod samples;
 mod timestamps;

@@ -416,11 +416,13 @@ fn check(scenario: Scenario) -> Option<String> {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn harmless_faults_cause_no_failover() {
     assert_eq!(check(HARMLESS), None);
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_dead_standby_causes_no_failover() {
     assert_eq!(check(SITE_FAILURE), None);
     let faults = &[Fault::Cluster(A), Fault::Registry, Fault::SlowProbe];
@@ -428,6 +430,7 @@ fn a_dead_standby_causes_no_failover() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_topic_leaves_a_dead_cluster_in_spite_of_other_faults() {
     let faults = &[Fault::Cluster(A), Fault::Cluster(B), Fault::Registry, Fault::ControllerCutOff];
     assert_eq!(check(Scenario { faults, toggles: 2, ..BASE }), None);
@@ -435,18 +438,21 @@ fn a_topic_leaves_a_dead_cluster_in_spite_of_other_faults() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn two_leaders_start_one_migration() {
     let faults = &[Fault::Cluster(A), Fault::ControllerSuspended];
     assert_eq!(check(Scenario { faults, toggles: 2, seconds: 5, controllers: 2, ..BASE }), None);
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_topic_fails_back_or_over_again_after_the_cool_down() {
     assert_eq!(check(AFTER_FAILOVER), None);
     assert_eq!(check(Scenario { fails_back: true, ..AFTER_FAILOVER }), None);
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_migration_whose_source_dies_becomes_forced() {
     for (to, is_by_controller) in [(B, false), (A, true)] {
         let migration = Some(Migration { phase: Stage::Prepare, to, is_forced: false, is_by_controller });
@@ -455,6 +461,7 @@ fn a_migration_whose_source_dies_becomes_forced() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn each_safeguard_is_necessary() {
     for (safeguard, scenario, expected) in [
         (Safeguard::ProducersAgree, HARMLESS, "a harmless fault causes a failover"),

@@ -73,6 +73,7 @@ fn with(fence: FenceKind) -> Scenario {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn an_unfenced_migration_consumes_late_records() {
     let scenario = Scenario { offline_producers: 1, ..with(FenceKind::Unfenced) };
     holds("unfenced", scenario.clone());
@@ -81,6 +82,7 @@ fn an_unfenced_migration_consumes_late_records() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn the_config_fence_waits_for_java_producers() {
     let scenario = Scenario { java_producers: 1, ..with(FenceKind::Config) };
     holds("Java producer", scenario.clone());
@@ -88,6 +90,7 @@ fn the_config_fence_waits_for_java_producers() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_forced_migration_chooses_its_fence_when_the_source_is_back() {
     for fence in [FenceKind::Config, FenceKind::Unfenced] {
         holds("forced", Scenario { mode: Mode::Forced, down: true, ..with(fence) });
@@ -95,6 +98,7 @@ fn a_forced_migration_chooses_its_fence_when_the_source_is_back() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn an_aborted_way_back_fences_the_target_again() {
     for mode in [Mode::Ordered, Mode::Strict] {
         let budgets = Budgets { migrations: 2, aborts: 1, ..Budgets::default() };
@@ -103,6 +107,7 @@ fn an_aborted_way_back_fences_the_target_again() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn two_coordinators_agree_on_the_fence() {
     holds(
         "two coordinators",

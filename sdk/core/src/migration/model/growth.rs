@@ -109,6 +109,7 @@ fn growing(budgets: Budgets) -> Scenario {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_lagging_group_keeps_the_order() {
     let scenario = Scenario { commits_later: true, ..growing(once()) };
     holds("lagging", scenario.clone());
@@ -120,6 +121,7 @@ fn a_lagging_group_keeps_the_order() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_key_moves_between_old_partitions() {
     let scenario = Scenario { partitions: [2, 2], first_key: 3, ..growing(once()) };
     holds("old partitions", scenario.clone());
@@ -127,11 +129,13 @@ fn a_key_moves_between_old_partitions() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn two_members_rebalance() {
     holds("two members", Scenario { members: 2, rebalances: true, ..growing(once()) });
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn two_producers_learn_of_the_partitions_at_different_times() {
     let scenario = Scenario { producers: 2, messages: 1, ..growing(once()) };
     holds("two producers", scenario.clone());
@@ -139,6 +143,7 @@ fn two_producers_learn_of_the_partitions_at_different_times() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn clients_start_at_any_time() {
     holds("late producer", Scenario { producers: 2, messages: 1, late_producers: 2, ..growing(once()) });
     holds("late member", Scenario { late_members: 1, members_read_in_halves: true, ..growing(once()) });
@@ -146,11 +151,13 @@ fn clients_start_at_any_time() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_gap_and_a_latest_group_lose_nothing() {
     holds("gap", Scenario { gap: true, latest: true, ..growing(once()) });
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn the_barrier_covers_records_that_await_replication() {
     let scenario = Scenario { acks_one: true, ..growing(once()) };
     holds("acks=1", scenario.clone());
@@ -158,11 +165,13 @@ fn the_barrier_covers_records_that_await_replication() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_coordinator_dies_anywhere() {
     holds("crash", growing(Budgets { crashes: 1, ..once() }));
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_producer_or_a_member_ends_a_round() {
     let scenario = growing(Budgets { limits: 1, ..once() });
     holds("hold limit", scenario.clone());
@@ -170,6 +179,7 @@ fn a_producer_or_a_member_ends_a_round() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn an_abort_in_any_phase_keeps_the_order() {
     let scenario = growing(Budgets { aborts: 1, ..once() });
     holds("abort", scenario.clone());
@@ -177,6 +187,7 @@ fn an_abort_in_any_phase_keeps_the_order() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_refusal_races_with_another_coordinators_request() {
     let scenario = Scenario { coordinators: 2, refuses_partitions: true, producers: 0, ..growing(once()) };
     holds("refusal", scenario.clone());
@@ -184,17 +195,20 @@ fn a_refusal_races_with_another_coordinators_request() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_refusal_releases_the_producers() {
     let scenario = Scenario { refuses_partitions: true, ..growing(once()) };
     assert_eq!(super::tests::find_stuck_state("refusal", scenario, false), None);
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_topic_grows_twice() {
     holds("twice", Scenario { first_key: 5, ..growing(Budgets { grows: 2, ..once() }) });
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_migration_follows_or_precedes_the_increase() {
     let scenario = growing(Budgets { migrations: 1, ..once() });
     holds("grow, then migrate", Scenario { partitions: [1, 2], messages: 1, ..scenario.clone() });

@@ -100,6 +100,7 @@ fn ends_only_with(name: &str, safeguard: Safeguard, scenario: Scenario) {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_group_switches_once_no_record_awaits_replication() {
     for (fence, mode) in [
         (FenceKind::Config, Mode::Ordered),
@@ -114,17 +115,20 @@ fn a_group_switches_once_no_record_awaits_replication() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_group_stays_on_an_unfenced_source_while_producers_flush() {
     fails("flush", (Safeguard::JavaFlush, LEFT_EARLY), java_only(FenceKind::Unfenced));
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_group_returns_for_a_late_record() {
     let scenario = Scenario { java_producers: 0, offline_producers: 1, ..java_only(FenceKind::Unfenced) };
     ends_only_with("late record", Safeguard::JavaGroupReturns, scenario);
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_group_returns_for_its_backlog_after_a_forced_migration() {
     for fence in [FenceKind::Config, FenceKind::Unfenced] {
         holds("forced", forced(fence, one_migration()));
@@ -132,6 +136,7 @@ fn a_group_returns_for_its_backlog_after_a_forced_migration() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_rewrite_in_any_phase_does_not_abort_the_migration() {
     let budgets = Budgets { migrations: 1, rewrites: 1, ..Budgets::default() };
     let scenario = Scenario { budgets, ..java_only(FenceKind::Config) };
@@ -140,6 +145,7 @@ fn a_rewrite_in_any_phase_does_not_abort_the_migration() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_group_returns_after_losing_its_registration() {
     let losing = |member_losses| forced(FenceKind::Config, Budgets { member_losses, ..one_migration() });
     ends_only_with("one expiry", Safeguard::UnregisteredGroupReturns, losing(1));
@@ -149,6 +155,7 @@ fn a_group_returns_after_losing_its_registration() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_returned_group_leaves_a_source_that_fails_permanently() {
     let scenario = forced(FenceKind::Config, Budgets { deaths: 1, ..one_migration() });
     // The model has no timeout for a Java producer that sends to a dead cluster.
@@ -157,6 +164,7 @@ fn a_returned_group_leaves_a_source_that_fails_permanently() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_group_stays_on_the_source_while_the_console_points_its_topic_there() {
     let budgets = Budgets { foreign: 1, ..one_migration() };
     let returned = forced(FenceKind::Unfenced, budgets.clone());

@@ -45,6 +45,7 @@ fn holds(name: &str, scenario: Scenario) {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_switch_keeps_the_order() {
     holds("one member", switching(1));
     holds("two members", Scenario { members: 2, rebalances: true, commits_later: true, ..switching(1) });
@@ -52,11 +53,13 @@ fn a_switch_keeps_the_order() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_group_that_starts_at_the_latest_offset_skips_nothing() {
     holds("latest", Scenario { latest: true, ..switching(1) });
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_reverted_switch_loses_nothing() {
     holds("reverted", switching(2));
     holds("two members", Scenario { members: 2, messages: 1, ..switching(2) });
@@ -68,17 +71,20 @@ fn a_reverted_switch_loses_nothing() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_dead_cluster_is_left_after_the_timeout() {
     holds("dead", Scenario { producers: 0, down: true, for_good: true, ..switching(1) });
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_log_that_ends_in_a_gap_is_left_after_the_timeout() {
     holds("gap", Scenario { gap: true, messages: 1, ..switching(1) });
 }
 
 /// The migration can find a member still draining its target, so the order is not kept.
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_migration_back_right_after_a_switch_loses_nothing() {
     let budgets = Budgets { switches: 1, migrations: 1, ..Budgets::default() };
     holds("switch, then migration", Scenario { budgets, messages: 1, checks_order: false, ..switching(1) });

@@ -32,23 +32,27 @@ fn scenario(budgets: Budgets) -> Scenario {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_coordinator_crashes_between_the_steps() {
     holds("a crash", scenario(Budgets { migrations: 1, crashes: 1, ..Budgets::default() }));
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn two_coordinators_compete_for_the_placeholders() {
     let scenario = scenario(Budgets { migrations: 2, ..Budgets::default() });
     holds("two coordinators", Scenario { coordinators: 2, producers: 0, members: 0, ..scenario });
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_migration_reuses_the_placeholders_of_an_aborted_one() {
     let scenario = scenario(Budgets { migrations: 2, aborts: 1, ..Budgets::default() });
     holds("an abort", Scenario { producers: 0, smallest_batches: true, ..scenario });
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn the_console_makes_the_transaction_fail() {
     let scenario = scenario(Budgets { migrations: 1, foreign: 1, ..Budgets::default() });
     holds("a failed transaction", Scenario { producers: 0, ..scenario });

@@ -89,6 +89,7 @@ fn stray() -> Scenario {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_topic_migrates_in_order_there_and_back() {
     for mode in [Mode::Ordered, Mode::Fast] {
         holds("there and back", Scenario { mode, budgets: budgets(2), ..sealing() });
@@ -96,6 +97,7 @@ fn a_topic_migrates_in_order_there_and_back() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_read_only_topic_is_sealed_before_the_end() {
     holds("stray record", stray());
     holds("stray record, Java group", Scenario { java_members: 1, ..stray() });
@@ -103,12 +105,14 @@ fn a_read_only_topic_is_sealed_before_the_end() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn the_seal_is_lifted_for_a_late_record() {
     let scenario = Scenario { without: Some(Safeguard::LiftSeal), ..stray() };
     assert!(find_stuck_state("a seal that stays", scenario, false).is_some());
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn an_append_that_overlaps_the_seal_is_consumed() {
     let scenario = Scenario { acks_one: true, begins_in: Phase::Closing, looks_apart: true, ..stray() };
     holds("slow append", scenario.clone());
@@ -116,6 +120,7 @@ fn an_append_that_overlaps_the_seal_is_consumed() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_delayed_message_is_awaited() {
     let scenario = Scenario { budgets: Budgets { delays: 1, ..budgets(1) }, looks_apart: true, ..stray() };
     holds("delay", scenario.clone());
@@ -123,6 +128,7 @@ fn a_delayed_message_is_awaited() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn coordinators_overlap_and_crash_around_the_seal() {
     let closing = Scenario { begins_in: Phase::Closing, ..stray() };
     holds(
@@ -133,11 +139,13 @@ fn coordinators_overlap_and_crash_around_the_seal() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn an_abort_needs_no_commit_metadata() {
     holds("abort", Scenario { budgets: Budgets { aborts: 1, ..budgets(2) }, ..stray() });
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_dead_source_is_sealed_when_it_returns() {
     holds("forced", Scenario { mode: Mode::Forced, down: true, ..stray() });
 }

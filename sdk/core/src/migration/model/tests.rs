@@ -76,6 +76,7 @@ fn dying(mode: Mode) -> Scenario {
 macro_rules! scenarios {
     ($($(#[$attribute:meta])* $name:ident = $scenario:expr;)*) => {$(
         #[test]
+        #[cfg_attr(not(models), ignore = "slow: ./dev test models")]
         $(#[$attribute])*
         fn $name() {
             holds(stringify!($name), $scenario);
@@ -86,6 +87,7 @@ macro_rules! scenarios {
 macro_rules! mutations {
     ($($(#[$attribute:meta])* $name:ident = $safeguard:ident, $expected:expr, $scenario:expr;)*) => {$(
         #[test]
+        #[cfg_attr(not(models), ignore = "slow: ./dev test models")]
         $(#[$attribute])*
         fn $name() {
             fails(stringify!($name), (Safeguard::$safeguard, $expected), $scenario);
@@ -93,8 +95,13 @@ macro_rules! mutations {
     )*};
 }
 
+/// The one scenario that runs without `--cfg models`, and so without optimisation.
+#[test]
+fn a_topic_migrates() {
+    holds("a_topic_migrates", one());
+}
+
 scenarios! {
-    a_topic_migrates = one();
     a_topic_migrates_there_and_back = Scenario { budgets: budgets(2), ..one() };
     the_second_cutover_attempt_succeeds = Scenario { budgets: Budgets { limits: 1, ..budgets(1) }, ..one() };
     a_coordinator_dies_anywhere = Scenario { budgets: Budgets { crashes: 1, ..budgets(1) }, ..one() };
@@ -142,13 +149,13 @@ scenarios! {
     refusals_in_fast_mode = Scenario { producers: 0, ..refusing(Mode::Fast) };
     refusals_in_forced_mode = Scenario { producers: 0, ..refusing(Mode::Forced) };
     refusals_with_traffic = Scenario { failing: vec![CLOSE, CLOSE | OPEN | CONFIGS], ..refusing(Mode::Strict) };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     refusals_with_traffic_in_ordered_mode = refusing(Mode::Ordered);
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     refusals_with_traffic_in_strict_mode = refusing(Mode::Strict);
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     refusals_with_traffic_in_fast_mode = refusing(Mode::Fast);
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     refusals_with_traffic_in_forced_mode = Scenario { checks_order: false, ..refusing(Mode::Forced) };
     refusals_with_a_java_group = Scenario { java_members: 1, gap: true, producers: 0, ..refusing(Mode::Ordered) };
     refusals_on_an_ordered_return = refusing_on_return(Mode::Ordered);
@@ -185,12 +192,14 @@ mutations! {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn refusals_are_a_dead_end_unless_the_coordinator_stops() {
     let scenario = Scenario { without: Some(Safeguard::StopOnRefusal), ..strict_refusing(CLOSE) };
     assert!(find_stuck_state("a refused close", scenario, false).is_some());
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn timeouts_are_a_dead_end_unless_cut_has_a_limit() {
     let scenario = Scenario { times_out: true, without: Some(Safeguard::CutTimeout), ..strict_refusing(ALL) };
     assert!(find_stuck_state("a silent source", scenario, false).is_some());
@@ -198,68 +207,68 @@ fn timeouts_are_a_dead_end_unless_cut_has_a_limit() {
 
 // Larger scenarios, run by `./dev model`.
 scenarios! {
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     two_producers = Scenario { budgets: Budgets { limits: 1, crashes: 1, ..budgets(1) }, ..two() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     three_migrations_with_traffic = Scenario { budgets: budgets(3), ..one() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     two_coordinators_abort_and_begin_again =
         Scenario { coordinators: 2, budgets: Budgets { aborts: 1, limits: 1, ..budgets(2) }, ..one() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     a_producer_loses_its_session =
         Scenario { checks_order: false, budgets: Budgets { losses: 1, ..budgets(1) }, ..two() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     a_producer_loses_its_session_there_and_back =
         Scenario { checks_order: false, budgets: Budgets { losses: 1, aborts: 1, ..budgets(2) }, ..one() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     a_producer_starts_from_its_snapshot = Scenario { offline_producers: 2, checks_order: false, ..two() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     a_java_producer_takes_no_part = Scenario { java_producers: 2, checks_order: false, ..two() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     a_producer_starts_late = Scenario { late_producers: 2, reads_in_halves: true, ..two() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     members_start_late_and_share = Scenario { members: 2, late_members: 2, rebalances: true, old: [0, 2], ..one() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     two_members_there_and_back = Scenario { members: 2, rebalances: true, budgets: budgets(2), ..one() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     a_member_loses_its_session =
         Scenario { members: 2, checks_order: false, budgets: Budgets { member_losses: 1, ..budgets(1) }, ..one() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     a_member_crashes = Scenario {
         commits_later: true,
         budgets: Budgets { member_crashes: 1, ..budgets(1) },
         messages: 2,
         ..one()
     };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     clients_read_in_halves =
         Scenario { reads_in_halves: true, members_read_in_halves: true, budgets: budgets(2), ..one() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     a_send_times_out = Scenario { messages: 2, budgets: Budgets { timeouts: 1, ..budgets(1) }, ..one() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     a_follower_lags_and_a_session_is_lost =
         Scenario { acks_one: true, checks_order: false, budgets: Budgets { losses: 1, ..budgets(1) }, ..one() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     the_target_has_more_partitions =
         Scenario { partitions: [1, 2], keys: 2, messages: 2, members: 2, rebalances: true, ..one() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     a_java_member_stops_and_starts = Scenario {
         java_members: 1,
         coordinators: 2,
         budgets: Budgets { stops: 1, ..budgets(1) },
         ..one()
     };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     strict_mode_keeps_order_without_sessions =
         Scenario { mode: Mode::Strict, budgets: Budgets { losses: 1, ..budgets(1) }, ..two() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     strict_mode_keeps_order_there_and_back =
         Scenario { mode: Mode::Strict, budgets: Budgets { losses: 1, ..budgets(2) }, ..one() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     strict_mode_keeps_order_with_java_producers = Scenario { mode: Mode::Strict, java_producers: 2, ..two() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     fast_mode_keeps_each_producers_order = Scenario { mode: Mode::Fast, messages: 2, in_flight: 2, ..two() };
-    #[ignore = "minutes"]
+    #[cfg_attr(models, ignore = "minutes")]
     a_dead_source_and_a_lost_session = Scenario {
         mode: Mode::Forced,
         down: true,
@@ -319,6 +328,7 @@ mutations! {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_java_group_is_stuck_unless_the_coordinator_switches_it() {
     let scenario = Scenario { java_members: 1, without: Some(Safeguard::CoordinatorMoves), ..one() };
     assert!(find_stuck_state("a group of Java members", scenario, false).is_some());
@@ -327,6 +337,7 @@ fn a_java_group_is_stuck_unless_the_coordinator_switches_it() {
 /// The group's entry and its group record have their own versions, which change with every switch. The
 /// additional check of the migration record costs nothing, but the model finds no violation without it.
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_group_switch_is_safe_without_the_record_check() {
     let scenario =
         Scenario { budgets: budgets(2), without: Some(Safeguard::CheckedGroupMove), ..no_producer() };
@@ -336,6 +347,7 @@ fn a_group_switch_is_safe_without_the_record_check() {
 /// The coordinator does not wait for a producer that has deregistered. Listing the producers again before the
 /// cutover cannot restore order: one that lost its session and keeps sending is in neither list.
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn listing_again_does_not_restore_the_order_of_a_lost_session() {
     let scenario = Scenario { messages: 1, budgets: Budgets { losses: 1, ..budgets(1) }, ..two() };
     let checker = scenario.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
@@ -360,6 +372,7 @@ mod history_copy {
     }
 
     #[test]
+    #[cfg_attr(not(models), ignore = "slow: ./dev test models")]
     fn timeouts_are_a_dead_end_unless_the_final_copy_has_a_limit() {
         let scenario = Scenario { without: Some(Safeguard::FinalCopyTimeout), ..silent_source() };
         assert!(find_stuck_state("a silent source during a copy", scenario, false).is_some());
@@ -401,7 +414,7 @@ mod history_copy {
         is_skipped_by_an_old_consumer =
             Scenario { copy: CopyScenario::OldConsumers, late_members: 1, begins_in: Phase::Prepare, ..copying(one()) };
         is_skipped_after_an_abort = Scenario { budgets: Budgets { aborts: 1, ..budgets(2) }, ..copying(no_producer()) };
-        #[ignore = "minutes"]
+        #[cfg_attr(models, ignore = "minutes")]
         commits_nothing_after_an_abort = aborted();
         releases_producers_when_refused = Scenario { copy: CopyScenario::Refused, ..copying(one()) };
         releases_producers_when_refused_in_strict_mode = Scenario { copy: CopyScenario::Refused, ..strict() };

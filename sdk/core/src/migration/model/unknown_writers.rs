@@ -101,6 +101,7 @@ fn is_safe(name: &str, scenario: Scenario) {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn registered_producers_are_not_paused_for_the_quiet_period() {
     let scenario = timed(QuietPeriod::BeforeTheFence);
     holds("one producer", scenario.clone());
@@ -120,22 +121,26 @@ fn larger_scenarios_hold() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn an_unregistered_producer_is_detected() {
     is_safe("unregistered producer", with_unregistered_producer());
 }
 
 /// It is not enough that each log ends in an acknowledged record.
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn an_unregistered_write_hides_below_an_acknowledged_one() {
     fails("last offset only", (Safeguard::EveryOffsetAccounted, RECENT_WRITE), with_unregistered_producer());
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_late_baseline_includes_an_unregistered_write() {
     fails("late baseline", (Safeguard::EarlyBaseline, RECENT_WRITE), with_unregistered_producer());
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn records_that_nobody_reports_only_delay_the_cutover() {
     let scenario = timed(QuietPeriod::InAnyPhase);
     holds("0.1.0 or acks=0", Scenario { producers_without_ranges: 1, ..scenario.clone() });
@@ -145,17 +150,20 @@ fn records_that_nobody_reports_only_delay_the_cutover() {
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_resumed_coordinator_waits_for_its_own_quiet_period() {
     let scenario = Scenario { producers: 1, offline_producers: 1, ..with_unregistered_producer() };
     is_safe("resumed", Scenario { budgets: Budgets { crashes: 1, ..once() }, ..scenario });
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn strict_mode_waits_after_closing_the_source() {
     holds("strict", Scenario { mode: Mode::Strict, ..timed(QuietPeriod::BeforeTheFence) });
 }
 
 #[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_partition_increase_does_not_pause_for_the_quiet_period() {
     let budgets = Budgets { grows: 1, ..Budgets::default() };
     let scenario = Scenario { budgets, first_key: 1, messages: 2, ..timed(QuietPeriod::BeforeTheFence) };
