@@ -2,7 +2,6 @@
 
 use std::{
     io::{BufRead, BufReader},
-    path::Path,
     process::Child,
 };
 
@@ -66,7 +65,24 @@ fn with_authorized_target() -> Deployment<'static> {
     deployment(Operator::new(), Some(Shared::get().a()), None)
 }
 
-impl Deployment<'_> {
+/// Steps that interrupt a migration and recover from that.
+trait RecoverySteps {
+    fn parsed_record(&self) -> Option<Record>;
+    fn await_phase(&self, phase: &Phase);
+    /// Registers a producer that acknowledges nothing more, so that the migration waits for it.
+    fn block(&self, ack: Option<Ack>);
+    /// The ACL that takes a right such as `Read group` away.
+    fn denial(&self, right: &str) -> String;
+    /// Starts a migration, revokes a right once the preflight checks have passed, and waits for the command's end.
+    fn revoking(&self, right: &str, start: impl FnOnce() -> Background) -> Exited;
+    /// Starts `zmsctl verify`, which exits with 0 only if every send is acknowledged and consumed once, in order.
+    fn load(&self) -> Child;
+    /// Runs the command that ends the line starting with `start`, through a shell.
+    fn run_offered(&self, stopped: &Exited, start: &str) -> Exited;
+    fn assert_idle_and_writable_on(&self, cluster: &str);
+}
+
+impl RecoverySteps for Deployment<'_> {
     fn parsed_record(&self) -> Option<Record> {
         let path = "/zms/migration/$T";
         Record::parse(path, self.node(path)?.as_bytes()).unwrap()
@@ -78,18 +94,15 @@ impl Deployment<'_> {
         });
     }
 
-    /// Registers a producer that acknowledges nothing more, so that the migration waits for it.
     fn block(&self, ack: Option<Ack>) {
         let data = RegistrationData { proto: PROTO, ack, ..RegistrationData::new(Role::Producer) }.to_json();
         self.register(BLOCKER, &data);
     }
 
-    /// The ACL that takes a right such as `Read group` away.
     fn denial(&self, right: &str) -> String {
         self.expand(&format!("deny $U {right} $T"))
     }
 
-    /// Starts a migration, revokes a right once the preflight checks have passed, and waits for the command's end.
     fn revoking(&self, right: &str, start: impl FnOnce() -> Background) -> Exited {
         self.block(None);
         let command = start();
@@ -99,7 +112,6 @@ impl Deployment<'_> {
         command.wait()
     }
 
-    /// Starts `zmsctl verify`, which exits with 0 only if every send is acknowledged and consumed once, in order.
     fn load(&self) -> Child {
         let load = self.spawn("verify --topic $T --group $T --count 1000 --rate 40");
         let producers = || block_on(self.registry().children(&self.expand("/zms/topic/$T")));
@@ -107,7 +119,6 @@ impl Deployment<'_> {
         load
     }
 
-    /// Runs the command that ends the line starting with `start`, through a shell.
     #[track_caller]
     fn run_offered(&self, stopped: &Exited, start: &str) -> Exited {
         let line = stopped.stderr.lines().rfind(|line| line.trim_start().starts_with(start));

@@ -24,8 +24,16 @@ pub(super) fn permitted(source: &KafkaCluster) -> Deployment<'_> {
     fixture
 }
 
-impl Deployment<'_> {
-    pub(super) fn add_acl(&self, acl: &str) {
+/// Steps that change and observe the ACLs of the source.
+pub(super) trait AclSteps {
+    fn add_acl(&self, acl: &str);
+    fn remove_acl(&self, acl: &str);
+    fn acls(&self) -> Vec<String>;
+    fn write_as_user(&self) -> Result<(), RDKafkaErrorCode>;
+}
+
+impl AclSteps for Deployment<'_> {
+    fn add_acl(&self, acl: &str) {
         self.source().acls().add(&self.expand(acl));
     }
 

@@ -7,6 +7,7 @@ use zms_integration_tests::{
     services::KafkaVersion,
 };
 
+use super::FenceSteps as _;
 use super::{acl::permitted, *};
 
 #[test]

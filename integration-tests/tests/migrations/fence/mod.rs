@@ -48,12 +48,33 @@ fn without_source<'a>(source: &'a KafkaCluster, settings: &[(&str, &str)]) -> De
     fixture
 }
 
-impl Deployment<'_> {
+/// Steps that the tests of the write fence share.
+trait FenceSteps {
+    fn start_migration(&self, flags: &str) -> Child;
+    /// Returns the fence that the report names, and waives the pause before the next migration.
+    fn migrate_fenced(&self, flags: &str) -> Value;
+    fn waive_pause(&self);
+    /// Returns the results of one preflight check, a line each.
+    fn check_results(&self, name: &str, flags: &str) -> String;
+    /// Waits until the migration's status contains `text`, and returns the status.
+    fn await_status_text(&self, text: &str) -> String;
+    /// Runs the `zmsctl` command in `output` that starts with `start`.
+    fn run_remedy(&self, output: &str, start: &str) -> Exited;
+    fn record(&self) -> String;
+    fn set_record(&self, record: &Value);
+    /// Whether the guard node has a schema that version 0.1.0 refuses.
+    fn is_guarded(&self) -> bool;
+    fn client(&self) -> ClientConfig;
+    fn write_directly(&self) -> Result<(), RDKafkaErrorCode>;
+    /// The topic's own settings on the source, as `name=value` in order.
+    fn settings(&self) -> Vec<String>;
+}
+
+impl FenceSteps for Deployment<'_> {
     fn start_migration(&self, flags: &str) -> Child {
         self.spawn(&format!("topic migrate $T {QUICK} -o json {flags}"))
     }
 
-    /// Returns the fence that the report names, and waives the pause before the next migration.
     #[track_caller]
     fn migrate_fenced(&self, flags: &str) -> Value {
         let report = end(self.start_migration(flags)).expect(0).json();
@@ -69,7 +90,6 @@ impl Deployment<'_> {
         self.set_record(&record);
     }
 
-    /// Returns the results of one preflight check, a line each.
     #[track_caller]
     fn check_results(&self, name: &str, flags: &str) -> String {
         let plan = self.run(&format!("topic migrate $T --plan -o json {flags}")).json();
@@ -80,7 +100,6 @@ impl Deployment<'_> {
         checks.map(line).collect::<Vec<_>>().join("\n")
     }
 
-    /// Waits until the migration's status contains `text`, and returns the status.
     #[track_caller]
     fn await_status_text(&self, text: &str) -> String {
         let mut status = String::new();
@@ -91,7 +110,6 @@ impl Deployment<'_> {
         status
     }
 
-    /// Runs the `zmsctl` command in `output` that starts with `start`.
     #[track_caller]
     fn run_remedy(&self, output: &str, start: &str) -> Exited {
         assert_contains(output, &format!("zmsctl {start}"));
@@ -111,7 +129,6 @@ impl Deployment<'_> {
         }
     }
 
-    /// Whether the guard node has a schema that version 0.1.0 refuses.
     fn is_guarded(&self) -> bool {
         let guard = self.node("/zms/migration/$T/g-upgrade-zmsctl-to-migrate-this-topic");
         guard.is_some_and(|data| data.contains(r#""schema":2"#))
@@ -125,7 +142,6 @@ impl Deployment<'_> {
         send(&self.client().create().unwrap(), &self.topic, Some("direct"))
     }
 
-    /// The topic's own settings on the source, as `name=value` in order.
     fn settings(&self) -> Vec<String> {
         self.overrides(self.source())
     }

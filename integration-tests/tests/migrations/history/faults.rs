@@ -17,11 +17,17 @@ use zms_sdk::{
     registry::{ZooKeeper, ZooKeeperOptions},
 };
 
+use super::HistorySteps as _;
 use super::{COMPACT, FAST, Record, assert_fails_with, deployment, live::Service, producer};
 
-impl Deployment<'_> {
+/// A migration without the waits of `zmsctl`.
+pub(super) trait MigrateAtOnce {
     /// Migrates through the SDK, which can skip the pause after the previous migration.
-    pub(super) fn migrate_at_once(&self, options: MigrationOptions) {
+    fn migrate_at_once(&self, options: MigrationOptions);
+}
+
+impl MigrateAtOnce for Deployment<'_> {
+    fn migrate_at_once(&self, options: MigrationOptions) {
         block_on(async {
             let registry = ZooKeeper::connect(ZooKeeperOptions::new(&self.operator.registry)).await.unwrap();
             let second = Duration::from_secs(1);
@@ -109,8 +115,13 @@ fn a_refusal_while_producers_are_paused_releases_them_and_the_copy_resumes() {
     }
 }
 
-impl Deployment<'_> {
+/// A copy that lets the test act while producers are paused.
+trait PausedCopy {
     /// Runs `in_fence` while the cutover waits for a producer.
+    fn copy_with_paused_producer(&self, mode: &str, in_fence: impl FnOnce()) -> Background;
+}
+
+impl PausedCopy for Deployment<'_> {
     fn copy_with_paused_producer(&self, mode: &str, in_fence: impl FnOnce()) -> Background {
         drop(self.start_slow_copy(&format!("--mode {mode} --hold-limit 60s")));
 

@@ -16,6 +16,8 @@ use zms_integration_tests::{
 };
 use zms_sdk::{Delivery, Message, Outcome, Subscriber, Subscription, Zms};
 
+use super::HistorySteps as _;
+use super::faults::MigrateAtOnce as _;
 use super::{COMPACT, FAST, Record, deployment, faults::to, producer};
 
 /// Live messages overwrite this many of the topic's keys. Must be even, so that a key keeps its partition.

@@ -63,7 +63,21 @@ fn deployment_between<'a>(
     fixture
 }
 
-impl Deployment<'_> {
+/// Steps that the tests of the history copy share.
+trait HistorySteps {
+    fn add_group(&self, options: &str) -> String;
+    fn copy(&self, options: &str) -> Background;
+    /// Fills the source, starts a slow copy, and waits for its first checkpoint.
+    fn start_slow_copy(&self, options: &str) -> Background;
+    fn await_copied(&self, offsets: u64);
+    fn fill(&self);
+    fn send(&self, producer: &BaseProducer, records: impl IntoIterator<Item = Record>);
+    /// Returns the committed records, ordered by partition and offset.
+    fn read(&self, cluster: &KafkaCluster) -> Vec<Record>;
+    fn assert_copied(&self, count: usize);
+}
+
+impl HistorySteps for Deployment<'_> {
     fn add_group(&self, options: &str) -> String {
         let group = Shared::unique("history-group");
         self.done(&format!("group add {group} --topic $T {options}"));
@@ -74,7 +88,6 @@ impl Deployment<'_> {
         self.start(&format!("--copy-history {options}"))
     }
 
-    /// Fills the source, starts a slow copy, and waits for its first checkpoint.
     fn start_slow_copy(&self, options: &str) -> Background {
         self.fill();
         let running = self.copy(&format!("{SLOW} {options}"));
@@ -110,7 +123,6 @@ impl Deployment<'_> {
         producer.flush(TIMEOUT).unwrap();
     }
 
-    /// Returns the committed records, ordered by partition and offset.
     fn read(&self, cluster: &KafkaCluster) -> Vec<Record> {
         let properties = [
             ("group.id", "history-check"),

@@ -5,6 +5,7 @@ use zms_integration_tests::{
     services::Shared,
 };
 
+use super::HistorySteps as _;
 use super::{COMPACT, assert_fails_with, deployment, deployment_between};
 
 #[test]

@@ -7,6 +7,7 @@ use zms_integration_tests::{
     wait::{TIMEOUT, await_that},
 };
 
+use super::HistorySteps as _;
 use super::{Record, deployment, deployment_between, producer};
 
 #[test]

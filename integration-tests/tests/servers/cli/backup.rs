@@ -11,12 +11,21 @@ use zms_integration_tests::{
 
 const MANUAL: &str = "docs/import-and-backup.md";
 
-impl Deployment<'_> {
+/// Steps that export and apply files.
+trait BackupSteps {
+    fn apply(&self, file: &str, flags: &[&str]) -> Exited;
+    /// The same topic and clusters with an empty registry.
+    fn after_losing_the_registry(&self) -> Self;
+    fn directory(&self) -> PathBuf;
+    /// Runs the manual's script that contains `words`.
+    fn follow_manual(&self, words: &str) -> Exited;
+}
+
+impl BackupSteps for Deployment<'_> {
     fn apply(&self, file: &str, flags: &[&str]) -> Exited {
         self.operator.feed(&[&["apply", "-"], flags].concat(), &self.expand(file))
     }
 
-    /// The same topic and clusters with an empty registry.
     fn after_losing_the_registry(&self) -> Self {
         let mut fixture = Self::between(Operator::new(), self.source(), self.target());
         fixture.topic.clone_from(&self.topic);
@@ -29,7 +38,6 @@ impl Deployment<'_> {
         directory
     }
 
-    /// Runs the manual's script that contains `words`.
     fn follow_manual(&self, words: &str) -> Exited {
         let script = scripts(MANUAL).into_iter().find(|script| script.contains(words)).expect(words);
         end(self.operator.shell(&script).current_dir(self.directory()).spawn().unwrap())

@@ -14,7 +14,16 @@ use zms_integration_tests::{
 };
 use zms_sdk::spi::Registry;
 
-impl Operator {
+/// Steps that start and observe a migration.
+trait MigrationSteps {
+    fn migrate(&self, topic: &str, more: &[&str]) -> Child;
+    fn status(&self, topic: &str) -> Value;
+    /// Waits until the topic's migration is blocked in `phase`.
+    fn await_phase(&self, topic: &str, phase: &str) -> Value;
+    fn cluster_of(&self, what: &str, name: &str) -> Value;
+}
+
+impl MigrationSteps for Operator {
     fn migrate(&self, topic: &str, more: &[&str]) -> Child {
         self.spawn(&[&["topic", "migrate", topic, "--to", "b"], &QUICK_ARGS[..], more].concat())
     }
@@ -23,7 +32,6 @@ impl Operator {
         self.json(&["migrate", "status", topic, "-o", "json"])
     }
 
-    /// Waits until the topic's migration is blocked in `phase`.
     fn await_phase(&self, topic: &str, phase: &str) -> Value {
         let mut status = Value::Null;
         await_that(phase, || {
