@@ -2,7 +2,7 @@
 
 use zms_integration_tests::services::KafkaVersion;
 
-use super::*;
+use super::{acl::AclSteps as _, *};
 
 #[test]
 fn kafka_2_2_refuses_strict_mode_and_ends_unfenced() {
