@@ -4,14 +4,18 @@ use std::collections::HashMap;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
+use std::sync::mpsc::sync_channel;
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::resources::local_ports;
 use crate::services::ServiceError;
 use crate::services::port::{PortLease, loopback};
+
+/// The number of reads that a delayed connection holds in each direction, as a TCP window would limit it.
+const WINDOW: usize = 256;
 
 /// A proxy between clients and a server on loopback. It starts by forwarding everything.
 ///
@@ -35,6 +39,7 @@ enum Mode {
 #[derive(Debug)]
 struct Shared {
     target: SocketAddr,
+    round_trip: Duration,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -68,9 +73,22 @@ impl Proxy {
     /// # Errors
     /// When no port is free.
     pub fn start(target: u16) -> Result<Self, ServiceError> {
+        Self::with_round_trip(target, Duration::ZERO)
+    }
+
+    /// Like [`start`](Self::start), for a distant server. Connecting takes one round trip, and bytes take half of
+    /// one in each direction, however many are on their way.
+    ///
+    /// # Errors
+    /// When no port is free.
+    pub fn with_round_trip(target: u16, round_trip: Duration) -> Result<Self, ServiceError> {
         let state = State { mode: Mode::Cut, next_id: 0, connections: HashMap::new(), refused: Vec::new() };
-        let shared =
-            Arc::new(Shared { target: loopback(target), state: Mutex::new(state), changed: Condvar::new() });
+        let shared = Arc::new(Shared {
+            target: loopback(target),
+            round_trip,
+            state: Mutex::new(state),
+            changed: Condvar::new(),
+        });
         let proxy = Self { shared, port: PortLease::any()?, listener: Mutex::new(None) };
         proxy.restore()?;
         Ok(proxy)
@@ -242,6 +260,7 @@ impl Shared {
         if !self.await_open(id) {
             return Ok(());
         }
+        thread::sleep(self.round_trip);
         let server = TcpStream::connect_timeout(&self.target, Duration::from_secs(5))?;
         server.set_nodelay(true)?;
         match self.lock().connections.get_mut(&id) {
@@ -257,7 +276,33 @@ impl Shared {
         self.pump(id, Direction::ToServer, client, server)
     }
 
-    fn pump(&self, id: u64, direction: Direction, mut from: TcpStream, mut to: TcpStream) -> io::Result<()> {
+    fn pump(&self, id: u64, direction: Direction, from: TcpStream, mut to: TcpStream) -> io::Result<()> {
+        if self.round_trip.is_zero() {
+            return self.read_all(id, direction, from, |bytes| to.write_all(bytes));
+        }
+        let (sender, in_transit) = sync_channel::<(Instant, Vec<u8>)>(WINDOW);
+        let writer = thread::spawn(move || {
+            in_transit.into_iter().try_for_each(|(due, bytes)| {
+                thread::sleep(due.saturating_duration_since(Instant::now()));
+                to.write_all(&bytes)
+            })
+        });
+        let delay = self.round_trip / 2;
+        let read = self.read_all(id, direction, from, move |bytes| {
+            sender.send((Instant::now() + delay, bytes.to_vec())).map_err(io::Error::other)
+        });
+        // The caller closes the connection, so the bytes in transit must arrive first.
+        let _ = writer.join();
+        read
+    }
+
+    fn read_all(
+        &self,
+        id: u64,
+        direction: Direction,
+        mut from: TcpStream,
+        mut forward: impl FnMut(&[u8]) -> io::Result<()>,
+    ) -> io::Result<()> {
         let mut buffer = vec![0; 64 * 1024];
         loop {
             let length = from.read(&mut buffer)?;
@@ -265,7 +310,7 @@ impl Shared {
                 return Ok(());
             }
             if !self.discards(id, direction) {
-                to.write_all(&buffer[..length])?;
+                forward(&buffer[..length])?;
             }
         }
     }

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::thread;
+use std::time::Duration;
 
 use super::super::certificates::{self, Authority};
 use super::super::error::{IoContext, ServiceError};
@@ -21,7 +22,8 @@ pub struct KafkaBuilder {
     brokers: usize,
     version: KafkaVersion,
     has_authorizer: bool,
-    proxied: bool,
+    /// The round trip through each broker's proxy, if the brokers have proxies.
+    proxied: Option<Duration>,
     has_own_sessions: bool,
     properties: Vec<(String, String)>,
     users: Vec<String>,
@@ -41,7 +43,7 @@ impl Default for KafkaBuilder {
             brokers: 1,
             version: KafkaVersion::default(),
             has_authorizer: false,
-            proxied: false,
+            proxied: None,
             has_own_sessions: false,
             properties: Vec::new(),
             users: Vec::new(),
@@ -89,8 +91,14 @@ impl KafkaBuilder {
 
     /// Puts a [`Proxy`] in front of each broker and advertises the proxy's port.
     #[must_use]
-    pub fn proxied(mut self) -> Self {
-        self.proxied = true;
+    pub fn proxied(self) -> Self {
+        self.round_trip(Duration::ZERO)
+    }
+
+    /// Like [`proxied`](Self::proxied), for a distant cluster. The direct listener and replication are not delayed.
+    #[must_use]
+    pub fn round_trip(mut self, round_trip: Duration) -> Self {
+        self.proxied = Some(round_trip);
         self
     }
 
@@ -168,7 +176,7 @@ impl KafkaBuilder {
             Some(location) => PortLease::preferring(location.first_port.saturating_add(offset))?,
             None => PortLease::any()?,
         };
-        let proxy = self.proxied.then(|| Proxy::start(client.port())).transpose()?;
+        let proxy = self.proxied.map(|time| Proxy::with_round_trip(client.port(), time)).transpose()?;
         Ok(Ports { client, direct: PortLease::any()?, controller: PortLease::any()?, proxy })
     }
 

@@ -4,6 +4,7 @@ mod acls;
 mod admin;
 mod broker;
 mod builder;
+mod quota;
 mod version;
 
 use std::sync::{Arc, OnceLock};
@@ -17,6 +18,7 @@ use super::zookeeper::ZooKeeperServer;
 pub use acls::Acls;
 pub use broker::Broker;
 pub use builder::KafkaBuilder;
+pub use quota::Quota;
 pub use version::KafkaVersion;
 
 /// A Kafka cluster on loopback ports. Clones share it; the last one to be dropped kills its brokers.
@@ -202,6 +204,16 @@ impl KafkaCluster {
     /// When the cluster rejects the request, or does not respond within a minute.
     pub fn add_partitions(&self, name: &str, total: usize) -> Result<(), ServiceError> {
         admin::add_partitions(&self.direct_bootstrap(), name, total)
+    }
+
+    /// Limits the clients that have this `client.id`, and waits until every running broker reports the limit. It
+    /// applies to each broker separately, and needs Kafka 2.6 or later.
+    ///
+    /// # Errors
+    /// When the cluster rejects the request or does not respond.
+    pub fn set_quota(&self, client_id: &str, quota: Quota) -> Result<(), ServiceError> {
+        let running = self.brokers().iter().filter(|broker| broker.pid().is_some());
+        quota::set(&running.map(Broker::direct_address).collect::<Vec<_>>(), client_id, quota)
     }
 
     fn addresses(&self, address: impl Fn(&Broker) -> String) -> String {

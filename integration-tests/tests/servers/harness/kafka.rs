@@ -1,14 +1,13 @@
 //! Tests of the harness's Kafka clusters.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::message::Message;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use zms_integration_tests::services::{KafkaCluster, Shared};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
+use zms_integration_tests::wait::{TIMEOUT, await_that};
 
 #[test]
 fn broker_keeps_its_data_through_a_kill_and_hangs_while_paused() {
@@ -100,13 +99,12 @@ fn count(bootstrap: &str, topic: &str, wanted: usize) -> usize {
         assignment.add_partition_offset(topic, partition.id(), rdkafka::Offset::Beginning).unwrap();
     }
     consumer.assign(&assignment).unwrap();
-    let (mut found, deadline) = (0, Instant::now() + TIMEOUT);
-    while found < wanted && Instant::now() < deadline {
-        match consumer.poll(Duration::from_millis(100)) {
-            Some(Ok(message)) if message.payload().is_some() => found += 1,
-            _ => {}
-        }
-    }
+    let mut found = 0;
+    await_that("the messages are read", || {
+        let polled = std::iter::from_fn(|| consumer.poll(Duration::ZERO));
+        found += polled.flatten().filter(|message| message.payload().is_some()).count();
+        found >= wanted
+    });
     found
 }
 
