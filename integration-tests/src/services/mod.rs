@@ -14,9 +14,11 @@ mod zookeeper;
 pub use error::ServiceError;
 pub(crate) use install::run_directory;
 pub use install::{Availability, availability, jar_directory, jars, java_class_path};
-pub use kafka::{Acls, Broker, KafkaBuilder, KafkaCluster, KafkaVersion};
+pub use kafka::{Acls, Broker, KafkaBuilder, KafkaCluster, KafkaVersion, Quota};
 pub use process::process_exists;
 pub(crate) use process::{in_own_session, watch};
-pub use rocketmq::{RocketMqBuilder, RocketMqCluster, RocketMqServer, RocketMqVersion, confine_to_loopback};
+pub use rocketmq::{
+    Replication, RocketMqBuilder, RocketMqCluster, RocketMqServer, RocketMqVersion, confine_to_loopback,
+};
 pub use shared::Shared;
 pub use zookeeper::{ZooKeeperBuilder, ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion};

@@ -11,3 +11,4 @@ mod java;
 mod migration;
 mod round_trip;
 mod site;
+mod slaves;

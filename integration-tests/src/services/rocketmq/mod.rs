@@ -13,7 +13,9 @@ use super::{
     port::PortLease,
 };
 
-/// A name server and its master brokers. Dropping the cluster kills them.
+const SLAVE: &str = "SLAVE";
+
+/// A name server, its master brokers and their slaves. Dropping the cluster kills them.
 ///
 /// As in ZMS's installation, the brokers create neither topics nor groups on demand. Their size limit and retention are
 /// Kafka's defaults, so that a topic can migrate between the two without accepting a risk.
@@ -21,7 +23,17 @@ use super::{
 pub struct RocketMqCluster {
     version: RocketMqVersion,
     brokers: Vec<RocketMqServer>,
+    slaves: Vec<RocketMqServer>,
     name_server: RocketMqServer,
+}
+
+/// How a master replicates to its slave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Replication {
+    /// The master has the role `ASYNC_MASTER`.
+    Async,
+    /// The master has the role `SYNC_MASTER`. Version 5 waits for the slave only if `inSyncReplicas` is also set.
+    Sync,
 }
 
 /// Builder for a [`RocketMqCluster`].
@@ -29,6 +41,7 @@ pub struct RocketMqCluster {
 pub struct RocketMqBuilder {
     version: RocketMqVersion,
     brokers: u8,
+    replication: Option<Replication>,
     settings: Vec<(&'static str, String)>,
     access_key: Option<(String, String)>,
     /// The directory, and the preferred ports of the name server and the first broker.
@@ -40,6 +53,13 @@ impl RocketMqBuilder {
     #[must_use]
     pub fn brokers(mut self, count: u8) -> Self {
         self.brokers = count;
+        self
+    }
+
+    /// Gives each master one slave.
+    #[must_use]
+    pub fn slaves(mut self, replication: Replication) -> Self {
+        self.replication = Some(replication);
         self
     }
 
@@ -74,17 +94,33 @@ impl RocketMqBuilder {
             RocketMqServer::configure(self.directory("namesrv")?, version, vec![port], None, &[])?;
         name_server.restart()?;
         let mut brokers = Vec::new();
+        let mut slaves = Vec::new();
         for letter in ('a'..='z').take(self.brokers.into()) {
             let name = format!("broker-{letter}");
-            let directory = self.directory(&name)?;
-            let mut settings = self.broker_settings(name);
-            settings.extend(self.access_control(&directory)?);
-            let ports = broker_ports(preferred.map(|[_, port]| port))?;
-            let broker = RocketMqServer::configure(directory, version, ports, Some(number), &settings)?;
-            broker.restart()?;
-            brokers.push(broker);
+            let role =
+                if self.replication == Some(Replication::Sync) { "SYNC_MASTER" } else { "ASYNC_MASTER" };
+            brokers.push(self.start_broker(&name, role, number)?);
+            if self.replication.is_some() {
+                slaves.push(self.start_broker(&name, SLAVE, number)?);
+            }
         }
-        Ok(RocketMqCluster { version, brokers, name_server })
+        Ok(RocketMqCluster { version, brokers, slaves, name_server })
+    }
+
+    fn start_broker(&self, name: &str, role: &str, name_server: u16) -> Result<RocketMqServer, ServiceError> {
+        let is_slave = role == SLAVE;
+        let directory = self.directory(&format!("{name}{}", if is_slave { "-slave" } else { "" }))?;
+        let ports = broker_ports(self.place.as_ref().map(|(_, [_, port])| *port))?;
+        let mut settings = vec![
+            ("brokerRole", role.to_owned()),
+            ("brokerId", u8::from(is_slave).to_string()),
+            ("haListenPort", (ports[0].port() + 1).to_string()),
+        ];
+        settings.extend(self.broker_settings(name.to_owned()));
+        settings.extend(self.access_control(&directory)?);
+        let broker = RocketMqServer::configure(directory, self.version, ports, Some(name_server), &settings)?;
+        broker.restart()?;
+        Ok(broker)
     }
 
     fn directory(&self, server: &str) -> Result<PathBuf, ServiceError> {
@@ -142,7 +178,14 @@ impl RocketMqBuilder {
 impl RocketMqCluster {
     /// Returns a builder for a cluster of this release.
     pub fn builder(version: RocketMqVersion) -> RocketMqBuilder {
-        RocketMqBuilder { version, brokers: 1, settings: Vec::new(), access_key: None, place: None }
+        RocketMqBuilder {
+            version,
+            brokers: 1,
+            replication: None,
+            settings: Vec::new(),
+            access_key: None,
+            place: None,
+        }
     }
 
     /// Returns the release.
@@ -160,9 +203,14 @@ impl RocketMqCluster {
         &self.name_server
     }
 
-    /// Returns the brokers, in the order of their names.
+    /// Returns the masters, in the order of their names.
     pub fn brokers(&self) -> &[RocketMqServer] {
         &self.brokers
+    }
+
+    /// Returns the slaves, in the order of their masters.
+    pub fn slaves(&self) -> &[RocketMqServer] {
+        &self.slaves
     }
 }
 
