@@ -1,0 +1,17 @@
+name: Prepare
+description: Selects the versions of Rust and Java that the tests use, and allows network namespaces.
+
+runs:
+  using: composite
+  steps:
+    - uses: actions/setup-java@v4
+      with:
+        distribution: temurin
+        java-version: 17
+        cache: maven
+    # A newer clippy can have new lints, so the version is fixed.
+    - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
+      shell: bash
+    # RocketMQ's tests and the browser's sandbox need user namespaces, which Ubuntu restricts.
+    - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      shell: bash

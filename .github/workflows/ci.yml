@@ -1,0 +1,39 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  standard:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/prepare
+      - run: .ci/run
+
+  slow:
+    name: ${{ matrix.target }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [models, migrations, rocketmq, long, install, releases, features, campaign]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The target `releases` builds earlier commits.
+          fetch-depth: 0
+      - uses: ./.github/actions/prepare
+      - run: .ci/run ${{ matrix.target }}
