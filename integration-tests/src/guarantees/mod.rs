@@ -19,6 +19,7 @@ mod at_least_once;
 mod counts;
 mod no_redelivery;
 mod order;
+mod receipts;
 mod record;
 mod violations;
 
@@ -33,6 +34,7 @@ use at_least_once::AtLeastOnce;
 use counts::MustBeZero;
 use no_redelivery::NoCommittedRedelivery;
 use order::LaneOrder;
+use receipts::{FixedPartition, StoredInOrder};
 
 pub use record::Record;
 pub use violations::Violations;
@@ -83,6 +85,13 @@ pub enum Check {
     /// No message below a committed offset, or listed as done in its metadata, is redelivered. Report a commit only
     /// after all calls that preceded it.
     NoCommittedRedelivery,
+    /// According to the receipts, each key's messages are stored in send order. This needs no consumer.
+    StoredInOrder {
+        /// How often every key changes its cluster.
+        switches: usize,
+    },
+    /// According to the receipts, each key stays in one partition of a cluster.
+    FixedPartition,
 }
 
 impl Check {
@@ -105,6 +114,8 @@ impl Check {
             Self::NoDuplicates => Box::new(MustBeZero::duplicates()),
             Self::NoCopies => Box::new(MustBeZero::copies()),
             Self::NoCommittedRedelivery => Box::new(NoCommittedRedelivery::default()),
+            Self::StoredInOrder { switches } => Box::new(StoredInOrder::new(switches)),
+            Self::FixedPartition => Box::new(FixedPartition::default()),
         }
     }
 }

@@ -172,3 +172,31 @@ fn offsets_listed_as_done_must_not_be_redelivered() {
     guarantees.handling(&record(7)).done();
     assert!(violations(&guarantees).contains("listed as done"), "{}", violations(&guarantees));
 }
+
+#[test]
+fn receipts_are_checked_in_send_order_with_their_switches() {
+    let verdict = |switches, receipts: &[(u64, &str, i64)]| {
+        let guarantees = Guarantees::of_group("g", &[Check::StoredInOrder { switches }]);
+        for &(number, cluster, offset) in receipts {
+            let mut record = at(number, 0, offset);
+            record.at.cluster = cluster.into();
+            guarantees.acknowledged(&record);
+        }
+        guarantees.verdict()
+    };
+    let there_and_back = [(2, "a", 8), (0, "a", 7), (1, "b", 0)];
+    assert_eq!(verdict(2, &there_and_back), Ok(()));
+    assert!(verdict(1, &there_and_back).unwrap_err().contains("changed its cluster 2 times"));
+    assert!(verdict(0, &[(0, "a", 8), (1, "a", 7)]).unwrap_err().contains("a@7, after 8"));
+    assert!(verdict(0, &[(0, "a", -1)]).is_err());
+}
+
+#[test]
+fn key_in_a_second_partition_is_a_violation() {
+    let guarantees = Guarantees::of_group("g", &[Check::FixedPartition]);
+    guarantees.acknowledged(&at(0, 3, 0));
+    guarantees.acknowledged(&at(1, 3, 1));
+    guarantees.assert_holds();
+    guarantees.acknowledged(&at(2, 4, 0));
+    assert!(violations(&guarantees).contains("not in its key's partition 3"));
+}
