@@ -1,7 +1,6 @@
 //! Steady traffic on one topic, for tests that change the topic's cluster.
 
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "a failure in a helper fails the test")]
-#![allow(missing_docs)]
 
 use std::time::Duration;
 
@@ -17,8 +16,11 @@ const WARM_UP_MESSAGES: u64 = 300;
 
 /// Four producers on two handles, and a group of two members on two more.
 pub struct Traffic {
+    /// The topic, the group and their checkers.
     pub workload: Workload,
+    /// The handles of the two members, followed by those of the producers.
     pub handles: Vec<Zms>,
+    /// The members, in the order of their handles.
     pub members: Vec<Subscription>,
     producers: Vec<LoadProducer>,
     acknowledged: u64,
@@ -29,7 +31,9 @@ impl Traffic {
     pub async fn start(deployment: &Deployment, ordering: Ordering) -> Self {
         let checks = if ordering == Ordering::Key { Check::CLEAN_BY_KEY } else { Check::CLEAN };
         let workload = Workload::start(deployment, 8, checks).await;
-        let (mut handles, mut members, mut producers) = (Vec::new(), Vec::new(), Vec::new());
+        let mut handles = Vec::new();
+        let mut members = Vec::new();
+        let mut producers = Vec::new();
         for number in 1..=2 {
             let zms = deployment.open(&format!("member-{number}")).await;
             members.push(workload.member_with(&zms, |s| s.workers(4).ordering(ordering)).await);
@@ -47,6 +51,7 @@ impl Traffic {
         traffic
     }
 
+    /// Waits until the group has handled several hundred more messages on `cluster`.
     pub async fn until_handled_on(&self, cluster: &str) {
         let before = self.workload.handled().on(cluster);
         let handled = || self.workload.handled().on(cluster) > before + WARM_UP_MESSAGES;
