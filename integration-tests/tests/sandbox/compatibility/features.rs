@@ -5,8 +5,12 @@ use std::process::Command;
 use serde_json::Value;
 
 const RELEASED: &[(&str, &[&str])] = &[
+    // Version 0.1.0.
     ("zms-sdk", &["testing", "opentelemetry", "ssl", "zstd", "zookeeper-tls", "zookeeper-sasl"]),
     ("zmsctl", &["zookeeper-tls"]),
+    // Version 0.1.1.
+    ("zms-sdk", &["default", "signal", "tower", "rocketmq", "ssl-vendored", "gssapi", "oidc"]),
+    ("zmsctl", &["default", "ssl", "ssl-vendored", "gssapi", "oidc", "zstd"]),
 ];
 
 #[test]

@@ -1,6 +1,8 @@
-//! Every public path of version 0.1.0. This file stops compiling when one is removed.
+//! Every public path of each release. This file stops compiling when one is removed.
 
 #![allow(unused_imports, deprecated, reason = "resolving the imports is the test")]
+
+// Version 0.1.0.
 
 mod root {
     use zms_sdk::{
@@ -89,4 +91,70 @@ mod testing {
         Api, BrokerError, FAST_CONSUMER_PROTOCOL_PROPERTIES, FAST_GROUP_PROPERTIES, MockCluster,
         MockClusterError, Sandbox, SandboxError,
     };
+}
+
+// Added in version 0.1.1.
+
+mod added_root {
+    use zms_sdk::{MessageRef, RunError, ShutdownSignal};
+}
+
+mod added_admin {
+    use zms_sdk::admin::{BackupState, EntryName, GrayRelease, UnsyncedEntry};
+}
+
+mod added_consumer {
+    use zms_sdk::consumer::{
+        AssignmentChange, AssignmentKind, DeadLetter, DeadLetterCallback, DeadLetterError, DeadLetterSink,
+        DeliveryStream, JsonHandler, PendingDelivery, PermanentError,
+    };
+}
+
+mod added_migration {
+    use zms_sdk::migration::{
+        AckStatus, AclGrant, AclOperation, Blocker, Check, CheckStatus, ClientProgress, ClientRole,
+        ClusterDrain, ClusterState, ClusterStatus, Controller, ControllerEvent, ControllerOptions,
+        ControllerStatus, CoordinatorConfig, CopyProgress, DrainOptions, DrainProgress, FailoverPolicy,
+        FailoverState, FenceKind, GroupCutover, GroupProgress, GrowOptions, Inventory, MigrationError,
+        MigrationHandle, MigrationOptions, MigrationOutcome, MigrationPlan, MigrationProgress,
+        MigrationReport, Migrator, Mode, PastMigration, PastOutcome, Phase, Preflight, ReopenOutcome, Risk,
+        SafetyOverrides, StoppedMigration, TopicDrain, TopicPlan, TopicState, TopicStatus, Warning,
+    };
+}
+
+mod added_producer {
+    use zms_sdk::producer::FailureKind;
+}
+
+mod added_rocketmq {
+    use zms_sdk::rocketmq::RocketMqEngine;
+}
+
+mod added_spi {
+    use zms_sdk::spi::{
+        Acl, AclFence, AclGrant, AclOperation, AnonymousRights, AssignmentListener, Batch, BoxFuture,
+        BrokerAction, BrokerKind, BrokerQuery, BrokerResponse, BrokerSettings, BrokerVersion, COPIED,
+        Capabilities, ChangeId, ChangeListener, ClusterAdmin, ClusterFault, ClusterSpec, Commit,
+        CommittedOffset, Completion, ConfigFence, ConsumerClient, ConsumerControl, ConsumerSpec, CopyError,
+        CopyOffsets, DeferredWork, Engine, EngineError, Engines, FenceQuery, FenceSupport, GroupDescription,
+        GroupMember, GroupMembers, HistoryCopier, Load, LogRange, Membership, MigrationClient,
+        MigrationEngine, NewTopic, Node, Op, OpenError, Outcome, PartitionEnds, Partitioner,
+        PendingDeliveries, ProducerClient, ProducerSpec, Record, Records, RecordsBuilder, Refused, Registry,
+        RegistryError, Right, SealFence, SecretsMark, Session, SessionState, SharedRegistry, Start, StartTag,
+        Ticket, TopicAccess, TopicConfig, TopicFacts, TopicId, TopicInfo, TopicMetadata, WriteFence,
+        WriteState,
+    };
+}
+
+mod added_status {
+    use zms_sdk::status::{
+        Cause, ClientStats, ClusterUse, Counts, DrainLag, FailingRecord, Failure, Failures, Fault, Health,
+        HeldTopic, Inspection, MigrationView, MigrationWait, OldestView, PartitionView, PauseReason,
+        PersistentFailureKind, PoolStats, ProducerStats, RoutingCounters, SecondaryView, SendWaits,
+        StaleTopic, State, Status, SubscriptionHealth, UnusableTopic, WaitTimes, ZmsHealth,
+    };
+}
+
+mod added_testing {
+    use zms_sdk::testing::{Fault, MemoryRegistry};
 }

@@ -1,6 +1,8 @@
-//! Every public path of version 0.1.0. This file stops compiling when one is removed.
+//! Every public path of each release. This file stops compiling when one is removed.
 
 #![allow(unused_imports, deprecated, reason = "resolving the imports is the test")]
+
+// Version 0.1.0.
 
 mod backoff {
     use zms_core::backoff::Backoff;
@@ -116,4 +118,103 @@ mod statistics {
 
 mod tracker {
     use zms_core::tracker::{Completed, Delivered, Epoch, Mark, Oldest, Tracker};
+}
+
+// Added in version 0.1.1.
+
+mod added_consumer {
+    use zms_core::consumer::assignor::{
+        ASSIGNOR_PROPERTY, Assignor, GroupDescription, GroupFacts, MIGRATION_CLIENT_ID, Negotiation, Peer,
+    };
+    use zms_core::consumer::backpressure::{Backpressure, Load, Watermarks};
+    use zms_core::consumer::commit_metadata::{
+        CommitContext, CommitMetadata, DoneSet, GroupStart, InvalidStartTag, StartTag, TopicId,
+    };
+    use zms_core::consumer::gradient::{Gradient, PROBE_EVERY, Sample};
+    use zms_core::consumer::rate::{Bucket, Rate};
+    use zms_core::consumer::run_queue::{Homed, Next, RunQueue, WorkerHandle};
+    use zms_core::consumer::start_offset::{
+        GroupHistory, ObservedCommit, StartNotice, StartOffset, StartQuery, StartRule,
+    };
+    use zms_core::consumer::tracker::{Completed, Delivered, Epoch, OffsetCommit, Oldest, Tracker};
+}
+
+mod added_metadata {
+    use zms_core::metadata::input::{count, duration, flag, keyword, property_value, registry_value, size};
+    use zms_core::metadata::name::{
+        MAX_GROUP_LENGTH, MAX_NAME_LENGTH, MAX_TOPIC_LENGTH, NameError, shell_quoted,
+    };
+    use zms_core::metadata::path::{
+        CLUSTERS, CONTROLLERS, GROUPS, MIGRATIONS, SETTINGS, TOPICS, cluster, group, migration,
+        migration_group, migration_history, migration_offsets, topic,
+    };
+    use zms_core::metadata::property::combination::{FETCH_OVERHEAD, check_cluster, check_fetch_size};
+    use zms_core::metadata::property::value::refused;
+    use zms_core::metadata::property::{
+        CONSUMER_TUNING, Dropped, PRODUCER_TUNING, Scope, check, drop_refused, is_reference, is_secret,
+        is_security, nearest, parse_duration, parse_size, screen,
+    };
+    use zms_core::metadata::settings::{EntrySettings, backup_path};
+    use zms_core::metadata::{
+        BrokerKind, ChangeId, ClusterMeta, ClusterSpec, ConsumeFrom, Format, GrayRelease, GroupMeta,
+        JavaFault, MAX_SIZE, MetaError, MetaWarning, NotAStart, SecretsMark, StatisticsLogger, TopicMeta,
+    };
+}
+
+mod added_migration {
+    use zms_core::migration::failover::{
+        ClusterHealth, ClusterState, Decision, FailoverPolicy, Obstacle, Probe, ProbeOutcome, ProducerReport,
+        TopicSituation, Votes, decide, mark_as_controller, standby_of,
+    };
+    use zms_core::migration::registration::{
+        RegistrationData, RegistrationName, Role, StartedAt, classify_consumer, parse_acked_ranges,
+    };
+    use zms_core::migration::{
+        AckedRanges, AclFence, AclGrant, AclOperation, ActiveMigration, Barrier, Blocker, BrokerQuery,
+        BrokerResponse, COPY_PROTO, Check, CheckStatus, ClosedCluster, ClusterPlacement, ConfigFence,
+        ConsumerBarriers, ConsumerParticipant, CoordinatorConfig, CopyError, CopyOffsets, CopyOrder,
+        CopyOutcome, CutoverOffsets, FenceKind, FenceQuery, FenceResponse, FenceSupport, FinishedMigration,
+        GROW_PROTO, GroupMembers, GroupRecord, GrowRequest, Growth, HistoryCopy, MigrationPlan,
+        MigrationRequest, NodeState, ObservedConsumers, ObservedState, PartitionRequest, PartitionResponse,
+        PastCutoverOffsets, PendingDeliveries, Placement, ProducerParticipant, Refusal, ReplicationQuery,
+        Risk, SafetyOverrides, SealFence, StoppedMigration, TaskOutcome, TopicAccess, WriteFence, WriteState,
+        is_fence_config,
+    };
+}
+
+mod added_producer {
+    use zms_core::producer::gate::TopicGate;
+    use zms_core::producer::hold::{Held, HoldQueue};
+    use zms_core::producer::pool::{
+        AcquireError, Acquisition, Bound, BufferPool, Cause, Charge, ClusterUse, Grant, Level,
+        PendingAcquire, Percent, PoolAccounting, Rebalanced, Rejection, Shares, TopicKey, TryAcquireError,
+        Usage, WaiterId,
+    };
+}
+
+mod added_routing {
+    use zms_core::routing::cutover::{
+        AbandonCause, ClientProgress, ClientTarget, ConsumerCutover, CutoverEffect, CutoverStatus,
+        DrainCondition, DrainOutcome, DrainTimeouts, GroupOffsets, OffsetsQuery, PartitionOffsets,
+        is_migrating, same_cluster,
+    };
+    use zms_core::routing::resolve::{
+        BROKER_KIND_PROPERTY, ClusterDescription, ClusterFault, Target, cluster_spec, group_target,
+        resolve_cluster, topic_target,
+    };
+    use zms_core::routing::route::{GroupRoute, Source, TopicRoute, Traffic};
+}
+
+mod added_stats {
+    use zms_core::stats::histogram::{Histogram, HistogramRecorder, HistogramSnapshot};
+    use zms_core::stats::statistics::{
+        CLIENT_HEADER, CONSUMERS, Distribution, Meter, PRODUCERS, ProducerTotals, ReportBuilder,
+        ReportHeader, Reporter, Scale, Totals, is_internal,
+    };
+}
+
+mod added_verify {
+    use zms_core::verify::{
+        Checker, Example, Findings, NumberSet, Order, Position, Report, Stream, Violation, read_stamp, stamp,
+    };
 }
