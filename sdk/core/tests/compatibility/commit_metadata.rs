@@ -1,6 +1,6 @@
 //! The `zms1` metadata of committed offsets, as read back from a broker.
 
-use zms_core::consumer::commit_metadata::{CommitMetadata, DoneSet, StartTag};
+use zms_core::consumer::commit_metadata::{CommitContext, CommitMetadata, DoneSet, StartTag};
 
 #[test]
 fn released_metadata_is_read_whole_and_written_unchanged() {
@@ -14,5 +14,17 @@ fn released_metadata_is_read_whole_and_written_unchanged() {
         let progress = CommitMetadata { start, done };
         assert_eq!(progress.encode(offset, 4_000), text);
         assert_eq!(CommitMetadata::decode(offset, text), Some(progress));
+    }
+}
+
+#[test]
+fn released_metadata_with_a_context_is_read_whole_and_written_unchanged() {
+    let commits = crate::fixture("0.1.1", "commit-metadata.jsonl");
+    assert_eq!(commits.len(), 4);
+    for commit in commits {
+        let offset = commit["offset"].as_i64().unwrap();
+        let text = commit["metadata"].as_str().unwrap();
+        let progress = CommitMetadata::decode(offset, text).unwrap().encode(offset, 4_000);
+        assert_eq!(CommitContext::decode(offset, text).append_to(offset, &progress), text);
     }
 }

@@ -1,21 +1,36 @@
-//! The interface and the stored data of version 0.1.0. That version wrote the fixtures; never regenerate them.
+//! The interface and the stored data of each release. A release wrote its own fixtures; never regenerate them.
 
 #![allow(clippy::unwrap_used, reason = "a failure in a helper function fails the test")]
 
+mod added_fields;
 mod commit_metadata;
 mod entries;
 mod migration;
 mod paths;
+mod registrations;
+mod settings;
 
-/// Returns the path and data of every recorded znode write.
-fn znodes() -> impl Iterator<Item = (String, String)> {
-    pairs(include_str!("../fixtures/0.1.0/znodes.jsonl"), "path", "data")
+use serde_json::Value;
+
+const RELEASES: [&str; 2] = ["0.1.0", "0.1.1"];
+
+/// Returns the path and data of every recorded znode write, oldest first.
+fn znodes(release: &str) -> Vec<(String, String)> {
+    pairs(release, "znodes.jsonl", "path", "data")
 }
 
-/// Reads two string fields from each line of JSON.
-fn pairs(lines: &str, first: &str, second: &str) -> impl Iterator<Item = (String, String)> {
-    lines.lines().map(move |line| {
-        let line: serde_json::Value = line.parse().unwrap();
-        (line[first].as_str().unwrap().to_owned(), line[second].as_str().unwrap().to_owned())
-    })
+/// Returns the data of the last recorded write to a znode.
+fn znode(release: &str, path: &str) -> String {
+    znodes(release).into_iter().rfind(|(written, _)| written == path).unwrap().1
+}
+
+/// Reads two string fields from each line of a fixture.
+fn pairs(release: &str, name: &str, first: &str, second: &str) -> Vec<(String, String)> {
+    let text = |value: &Value| value.as_str().unwrap().to_owned();
+    fixture(release, name).iter().map(|line| (text(&line[first]), text(&line[second]))).collect()
+}
+
+fn fixture(release: &str, name: &str) -> Vec<Value> {
+    let lines = std::fs::read_to_string(format!("tests/fixtures/{release}/{name}")).unwrap();
+    lines.lines().map(|line| line.parse().unwrap()).collect()
 }

@@ -1,22 +1,23 @@
-//! Migration nodes and client registrations. They are encoded from their parsed fields, so equal bytes show that
-//! every field was read.
+//! Migration nodes. The fields of version 0.1.0 are encoded from their parsed values, so equal bytes show that
+//! each was read. `added_fields` checks the later ones.
 
 use std::collections::HashSet;
 
 use zms_core::{
     metadata::{name::TopicName, path},
-    migration::{
-        CutoverOffsets, GroupRecord, History, Mode, Phase, Record,
-        registration::{RegistrationData, RegistrationName},
-    },
+    migration::{CutoverOffsets, GroupRecord, GroupState, History, Mode, OtherFields, Phase, Record},
 };
 
+use crate::RELEASES;
+
 /// Returns the recorded writes to one kind of node, whose path for a topic is given by `locate`.
-fn released(locate: impl Fn(&TopicName) -> String) -> Vec<(String, String)> {
-    let paths = ["compat-orders", "compat-idle", "compat-moved", "compat-other"]
-        .map(|topic| locate(&topic.parse().unwrap()));
-    let nodes: Vec<_> = crate::znodes().filter(|(path, _)| paths.contains(path)).collect();
-    assert!(!nodes.is_empty(), "nothing was stored at {paths:?}");
+pub(crate) fn released(release: &str, locate: impl Fn(&TopicName) -> String) -> Vec<(String, String)> {
+    let is_wanted = |path: &str| {
+        let topic = path.split('/').nth(3).and_then(|name| name.parse().ok());
+        topic.is_some_and(|topic| locate(&topic) == path)
+    };
+    let nodes: Vec<_> = crate::znodes(release).into_iter().filter(|(path, _)| is_wanted(path)).collect();
+    assert!(!nodes.is_empty(), "version {release} stored no such node");
     nodes
 }
 
@@ -24,57 +25,63 @@ fn released(locate: impl Fn(&TopicName) -> String) -> Vec<(String, String)> {
 fn records_of_every_phase_and_mode_round_trip() {
     use Phase::{Closing, Cut, Drain, Fence, Idle, Init, Prepare, Settle};
 
-    let (mut phases, mut modes) = (HashSet::new(), HashSet::new());
-    for (path, data) in released(path::migration) {
-        let record = Record::parse(&path, data.as_bytes()).unwrap().unwrap();
-        // The placeholder that is created with a topic is not written by `encode`.
-        if data != r#"{"schema":1,"phase":"idle"}"# {
-            assert_eq!(record.encode(), data);
+    let mut phases = HashSet::new();
+    let mut modes = HashSet::new();
+    for release in RELEASES {
+        for (path, data) in released(release, path::migration) {
+            let record = Record::parse(&path, data.as_bytes()).unwrap().unwrap();
+            // The placeholder that is created with a topic is not written by `encode`.
+            if data != r#"{"schema":1,"phase":"idle"}"# {
+                assert_eq!(record.encode(), data);
+            }
+            if release == "0.1.0" {
+                assert_eq!(record.others.is_empty(), !data.contains("zone"), "{data}");
+            }
+            phases.insert(record.phase);
+            modes.insert(record.mode);
         }
-        assert_eq!(record.others.is_empty(), !data.contains("zone"), "{data}");
-        phases.insert(record.phase);
-        modes.insert(record.mode);
     }
     assert_eq!(phases, [Idle, Init, Prepare, Fence, Cut, Settle, Drain, Closing].into());
-    assert_eq!(modes, [Mode::Ordered, Mode::Strict, Mode::Fast, Mode::Forced].into());
+    assert_eq!(modes, [Mode::Ordered, Mode::Strict, Mode::Fast, Mode::Forced, Mode::grow()].into());
 }
 
 #[test]
 fn offsets_and_history_round_trip() {
-    for (path, data) in released(path::migration_offsets) {
-        let offsets = CutoverOffsets::parse(&path, data.as_bytes()).unwrap().unwrap();
-        assert!(offsets.others.is_empty(), "{data}");
-        assert_eq!(offsets.encode(), data);
-    }
-    for (path, data) in released(path::migration_history) {
-        assert_eq!(History::parse(&path, data.as_bytes()).unwrap().unwrap().encode(), data);
+    for release in RELEASES {
+        for (path, data) in released(release, path::migration_offsets) {
+            let offsets = CutoverOffsets::parse(&path, data.as_bytes()).unwrap().unwrap();
+            assert!(offsets.others.is_empty(), "{data}");
+            assert_eq!(offsets.encode(), data);
+        }
+        for (path, data) in released(release, path::migration_history) {
+            assert_eq!(History::parse(&path, data.as_bytes()).unwrap().unwrap().encode(), data);
+        }
     }
 }
 
 #[test]
 fn group_records_round_trip() {
-    for group in ["compat-idle", "compat-cache", "compat-other"] {
-        for (path, data) in released(|topic| path::migration_group(topic, &group.parse().unwrap())) {
-            let record = GroupRecord::parse(&path, data.as_bytes()).unwrap().unwrap();
-            assert!(record.others.is_empty(), "{data}");
-            assert_eq!(record.encode(), data);
+    for (release, groups) in [
+        ("0.1.0", ["compat-idle", "compat-cache", "compat-other"]),
+        ("0.1.1", ["compat-strict", "compat-copied", "compat-rocket"]),
+    ] {
+        for group in groups.map(|group| group.parse().unwrap()) {
+            for (path, data) in released(release, |topic| path::migration_group(topic, &group)) {
+                let read = GroupRecord::parse(&path, data.as_bytes()).unwrap().unwrap();
+                let mut rebuilt = GroupRecord { others: OtherFields::default(), ..read.clone() };
+                if let Some(consumers) = read.consumers() {
+                    rebuilt.set_consumers(consumers);
+                }
+                assert_eq!(rebuilt.encode(), data);
+            }
         }
     }
 }
 
 #[test]
-fn registrations_with_every_acknowledgement_round_trip() {
-    let mut acknowledged = HashSet::new();
-    for (path, data) in crate::znodes().filter(|(path, _)| path.contains("||")) {
-        let node = path.rsplit('/').next().unwrap();
-        let name = RegistrationName::parse(node);
-        assert_eq!((name.instance.as_str(), name.version.as_str()), ("zmsctl", "0.1.0"));
-        assert_eq!(name.to_string(), node);
-
-        let registration = RegistrationData::parse(data.as_bytes()).unwrap();
-        assert!(registration.takes_part());
-        assert_eq!(registration.to_json(), data);
-        acknowledged.extend(registration.ack.map(|ack| ack.phase));
+fn the_guard_against_version_0_1_0_is_readable() {
+    let guard = "upgrade-zmsctl-to-migrate-this-topic".parse().unwrap();
+    for (path, data) in released("0.1.1", |topic| path::migration_group(topic, &guard)) {
+        assert_eq!(GroupRecord::parse(&path, data.as_bytes()).unwrap().unwrap().state, GroupState::Moved);
     }
-    assert_eq!(acknowledged.len(), 5);
 }
