@@ -3,7 +3,12 @@
 //! The async functions use tokio's clock, so they also work while it is paused. `what` describes the
 //! condition and appears in the failure message.
 
+use std::future::ready;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
+
+use tokio::runtime::Runtime;
+use tokio::sync::Mutex;
 
 /// The timeout of every wait. It is generous because test machines are busy.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
@@ -13,15 +18,16 @@ const POLL: Duration = Duration::from_millis(5);
 ///
 /// # Panics
 /// After [`TIMEOUT`].
-pub async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    // This does not call `eventually_some`, because the compiler cannot prove that a future is `Send` if it
-    // calls an `AsyncFnMut` that borrows.
-    let polling = async move {
-        while !condition() {
-            tokio::time::sleep(POLL).await;
-        }
-    };
-    within(what, polling).await;
+pub async fn eventually(what: &str, condition: impl FnMut() -> bool) {
+    eventually_within(TIMEOUT, what, condition).await;
+}
+
+/// Like [`eventually`], for something that takes longer than [`TIMEOUT`].
+///
+/// # Panics
+/// After `limit`.
+pub async fn eventually_within(limit: Duration, what: &str, mut condition: impl FnMut() -> bool) {
+    eventually_some_within(limit, what, move || ready(condition().then_some(()))).await;
 }
 
 /// Waits until an async `condition` returns `true`.
@@ -36,7 +42,22 @@ pub async fn eventually_async(what: &str, mut condition: impl AsyncFnMut() -> bo
 ///
 /// # Panics
 /// After [`TIMEOUT`], even if a call of `probe` is still running.
-pub async fn eventually_some<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
+pub async fn eventually_some<T>(what: &str, probe: impl AsyncFnMut() -> Option<T>) -> T {
+    // The lock lets the future of each call borrow `probe`.
+    let probe = &Mutex::new(probe);
+    eventually_some_within(TIMEOUT, what, move || async move { (probe.lock().await)().await }).await
+}
+
+/// Like [`eventually_some`], with another limit. Use it also in a future that must be `Send`, which the
+/// compiler cannot prove for the call of an async closure.
+///
+/// # Panics
+/// After `limit`.
+pub async fn eventually_some_within<T, F: Future<Output = Option<T>>>(
+    limit: Duration,
+    what: &str,
+    mut probe: impl FnMut() -> F,
+) -> T {
     let polling = async move {
         loop {
             if let Some(found) = probe().await {
@@ -45,7 +66,7 @@ pub async fn eventually_some<T>(what: &str, mut probe: impl AsyncFnMut() -> Opti
             tokio::time::sleep(POLL).await;
         }
     };
-    within(what, polling).await
+    within_limit(limit, what, polling).await
 }
 
 /// Waits until `remaining` is zero. The timeout restarts whenever it reaches a new minimum, because the time
@@ -71,8 +92,16 @@ pub async fn eventually_drained(what: &str, mut remaining: impl FnMut() -> u64) 
 /// # Panics
 /// After [`TIMEOUT`].
 pub async fn within<T>(what: &str, future: impl IntoFuture<Output = T>) -> T {
-    let outcome = tokio::time::timeout(TIMEOUT, future).await;
-    outcome.unwrap_or_else(|_| panic!("not within {TIMEOUT:?}: {what}"))
+    within_limit(TIMEOUT, what, future).await
+}
+
+/// Like [`within`], for something that takes longer than [`TIMEOUT`].
+///
+/// # Panics
+/// After `limit`.
+pub async fn within_limit<T>(limit: Duration, what: &str, future: impl IntoFuture<Output = T>) -> T {
+    let outcome = tokio::time::timeout(limit, future).await;
+    outcome.unwrap_or_else(|_| panic!("not within {limit:?}: {what}"))
 }
 
 /// Blocks until `condition` returns `true`.
@@ -89,22 +118,38 @@ pub fn await_that(what: &str, mut condition: impl FnMut() -> bool) {
 /// # Panics
 /// After [`TIMEOUT`].
 #[track_caller]
-pub fn await_some<T>(what: &str, probe: impl FnMut() -> Option<T>) -> T {
-    let Some(found) = poll_for(TIMEOUT, probe) else {
+pub fn await_some<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
+    let Ok(found) = retry(TIMEOUT, POLL, || probe().ok_or(())) else {
         panic!("not within {TIMEOUT:?}: {what}");
     };
     found
 }
 
-/// Blocks until `probe` finds a value, or returns `None` after `limit`. It is for callers that report a
-/// timeout themselves, or whose limit is part of what they check.
-pub fn poll_for<T>(limit: Duration, mut probe: impl FnMut() -> Option<T>) -> Option<T> {
+/// Blocks until `attempt` succeeds, and pauses for `interval` after each failure. It is for attempts that are
+/// expensive, or whose last failure belongs in the failure message.
+///
+/// # Errors
+/// Returns the last error after `limit`.
+pub fn retry<T, E>(
+    limit: Duration,
+    interval: Duration,
+    mut attempt: impl FnMut() -> Result<T, E>,
+) -> Result<T, E> {
     let deadline = Instant::now() + limit;
     loop {
-        let found = probe();
-        if found.is_some() || Instant::now() >= deadline {
-            return found;
+        let outcome = attempt();
+        if outcome.is_ok() || Instant::now() >= deadline {
+            return outcome;
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(interval);
     }
+}
+
+/// Runs `future` for a synchronous test, on a runtime that lasts as long as the process.
+///
+/// # Panics
+/// If it is called from async code.
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
+    static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| Runtime::new().expect("a runtime starts"));
+    RUNTIME.block_on(future)
 }

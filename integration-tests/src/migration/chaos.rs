@@ -16,9 +16,10 @@ use crate::guarantees::Check;
 use crate::multiprocess::{MigrationTask, Process, ProcessWorkload, Role, WorkloadReport};
 use crate::proxy::Proxy;
 use crate::services::{Shared, ZooKeeperServer};
+use crate::wait::eventually_within;
 
 /// Clients return within seconds and a session lasts ten, so a migration that takes longer than this is stuck.
-const TIMEOUT: Duration = Duration::from_secs(300);
+const MIGRATION_LIMIT: Duration = Duration::from_secs(300);
 const WARM_UP_MESSAGES: u64 = 300;
 const RATE: u64 = 200;
 const HANDLER_TIME: Duration = Duration::from_millis(1);
@@ -178,15 +179,19 @@ impl ChaosRun {
 
     /// Starts new coordinators until the migration has ended.
     async fn run_to_end(&self) -> Option<PastOutcome> {
-        let deadline = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + MIGRATION_LIMIT;
+        let what = format!("the migration ends: {}", self.plan);
         for number in 0.. {
-            let mut process = self.coordinator.process.lock().await;
-            while !process.has_exited() {
-                assert!(Instant::now() < deadline, "the migration did not end: {}", self.plan);
-                drop(process);
-                sleep(Duration::from_millis(20)).await;
-                process = self.coordinator.process.lock().await;
-            }
+            let left = deadline.saturating_duration_since(Instant::now());
+            let mut exited = None;
+            eventually_within(left, &what, || {
+                // A fault holds the lock while it replaces the process.
+                let process = self.coordinator.process.try_lock().ok();
+                exited = process.and_then(|mut process| process.has_exited().then_some(process));
+                exited.is_some()
+            })
+            .await;
+            let mut process = exited.expect("the wait has ended");
             let record = self.workload.record().await;
             if record.is_none_or(|record| record.phase == Phase::Idle) {
                 break;

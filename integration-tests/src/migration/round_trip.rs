@@ -9,6 +9,7 @@ use super::finish;
 use crate::deployment::Deployment;
 use crate::guarantees::Check;
 use crate::multiprocess::{MigrationTask, Process, ProcessWorkload, Role, WorkloadReport};
+use crate::wait::{TIMEOUT, eventually_within};
 
 /// The traffic during a migration.
 #[derive(Clone, Copy, Debug)]
@@ -121,15 +122,6 @@ async fn start_clients(
 /// # Panics
 /// If it does not exit in time, or fails.
 pub async fn wait_for_exit(mut run: Process) {
-    for _ in 0..5 {
-        let waited = tokio::time::timeout(crate::wait::TIMEOUT, async {
-            while !run.has_exited() {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        });
-        if waited.await.is_ok() {
-            return;
-        }
-    }
-    panic!("{} did not exit", run.name());
+    let what = format!("{} exits", run.name());
+    eventually_within(5 * TIMEOUT, &what, || run.has_exited()).await;
 }

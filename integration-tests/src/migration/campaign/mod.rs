@@ -18,7 +18,9 @@ mod usage;
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use crate::wait::retry;
 
 pub use all::all;
 pub use controller::controller;
@@ -40,15 +42,8 @@ fn until<T>(limit: Duration, attempt: impl FnMut() -> Result<T, String>) -> T {
 }
 
 /// Like [`until`], but returns the error.
-fn try_until<T>(limit: Duration, mut attempt: impl FnMut() -> Result<T, String>) -> Result<T, String> {
-    let deadline = Instant::now() + limit;
-    loop {
-        match attempt() {
-            Ok(value) => return Ok(value),
-            Err(reason) if Instant::now() > deadline => return Err(format!("after {limit:?}, {reason}")),
-            Err(_) => thread::sleep(POLL),
-        }
-    }
+fn try_until<T>(limit: Duration, attempt: impl FnMut() -> Result<T, String>) -> Result<T, String> {
+    retry(limit, POLL, attempt).map_err(|reason| format!("after {limit:?}, {reason}"))
 }
 
 /// Returns `Ok` if `holds`, else the reason.
