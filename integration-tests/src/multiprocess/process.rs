@@ -1,16 +1,15 @@
 //! A child process of a workload.
 
 use std::fs::File;
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::Write as _;
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::thread;
+use std::process::{Command, ExitStatus, Stdio};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
+use crate::child::Background;
 use crate::services::watch;
-use crate::wait::{TIMEOUT, await_that, eventually};
+use crate::wait::{await_that, eventually};
 
 /// The line that a child process prints when it is ready.
 pub(crate) const READY: &str = "ready";
@@ -27,9 +26,9 @@ pub(super) fn print_line(line: &str) {
 #[derive(Debug)]
 pub struct Process {
     name: String,
-    child: Child,
-    stdin: Option<ChildStdin>,
-    watchdog: Option<Child>,
+    /// The id of a reaped process may be reused, so the watchdog is dropped before the child.
+    watchdog: Option<Background>,
+    child: Background,
 }
 
 impl Process {
@@ -38,16 +37,11 @@ impl Process {
     /// # Panics
     /// If it does not become ready in time.
     pub(crate) fn start(name: &str, program: &mut Command) -> Self {
-        let mut child =
-            program.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the program starts");
-        let stdin = child.stdin.take();
-        let lines = BufReader::new(child.stdout.take().expect("the stream is piped"));
-        let (ready, is_ready) = sync_channel(1);
-        let prefix = name.to_owned();
-        thread::spawn(move || forward_output(&prefix, lines, &ready));
-        let process = Self { name: name.to_owned(), child, stdin, watchdog: None };
-        process.wait_for(&is_ready);
-        process
+        let mut child = Background::start(program.stdin(Stdio::piped()).stdout(Stdio::piped()));
+        let mut lines = child.stdout_lines();
+        lines.await_line(&format!("{name} is ready"), |line| line == READY);
+        lines.forward(name);
+        Self { name: name.to_owned(), watchdog: None, child }
     }
 
     /// Starts any program without waiting for it, and appends its output to `log`. A watchdog kills it if this process
@@ -55,46 +49,33 @@ impl Process {
     pub(crate) fn start_logged(name: &str, program: &mut Command, log: &Path) -> Self {
         let open = || File::options().create(true).append(true).open(log).expect("a log can be written");
         program.stdin(Stdio::piped()).stdout(open()).stderr(open()).env("NO_COLOR", "1");
-        let mut child = program.spawn().unwrap_or_else(|error| panic!("{name} does not start: {error}"));
-        let watchdog = Some(watch(child.id()).expect("a watchdog starts"));
-        Self { name: name.to_owned(), stdin: child.stdin.take(), child, watchdog }
+        let child = Background::start(program);
+        let watchdog = Background(Some(watch(child.pid()).expect("a watchdog starts")));
+        Self { name: name.to_owned(), watchdog: Some(watchdog), child }
     }
 
     /// Returns the process id.
     pub fn pid(&self) -> u32 {
-        self.child.id()
+        self.child.pid()
     }
 
     /// Sends a signal, unless the process has exited.
     pub(crate) fn signal(&mut self, signal: Signal) {
         if self.exit_status().is_none() {
-            kill_process(Pid::from_child(&self.child), signal).expect("the child process can be controlled");
+            self.child.signal(signal);
         }
     }
 
     /// Asks the process to exit, without waiting for it.
     pub(crate) fn close_input(&mut self) {
-        drop(self.stdin.take());
+        self.child.close_input();
     }
 
     /// Returns the exit status, or `None` while the process runs.
     pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
-        let status = self.child.try_wait().expect("the child process can be controlled")?;
-        self.stop_watchdog();
+        let status = self.child.exit_status()?;
+        self.watchdog = None;
         Some(status)
-    }
-
-    /// The id of a reaped process may be reused, so the watchdog must not outlive it.
-    fn stop_watchdog(&mut self) {
-        if let Some(mut watchdog) = self.watchdog.take() {
-            let _ = watchdog.kill();
-            let _ = watchdog.wait();
-        }
-    }
-
-    fn wait_for(&self, ready: &Receiver<()>) {
-        let outcome = ready.recv_timeout(TIMEOUT);
-        assert!(outcome.is_ok(), "{} did not become ready", self.name);
     }
 
     /// Returns the process's name.
@@ -107,9 +88,8 @@ impl Process {
     /// # Panics
     /// When the signal cannot be sent.
     pub fn kill(&mut self) {
-        self.stop_watchdog();
-        self.child.kill().expect("the child process can be controlled");
-        self.child.wait().expect("the child process can be controlled");
+        self.watchdog = None;
+        self.child.kill();
     }
 
     /// Closes the process's standard input and waits for it to exit.
@@ -135,24 +115,5 @@ impl Process {
         let Some(status) = self.exit_status() else { return false };
         assert!(status.success(), "{}: {status}", self.name);
         true
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.stop_watchdog();
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-/// Forwards the process's output.
-fn forward_output(name: &str, lines: BufReader<ChildStdout>, ready: &SyncSender<()>) {
-    for line in lines.lines().map_while(Result::ok) {
-        if line == READY {
-            let _ = ready.try_send(());
-        } else {
-            println!("{name}: {line}");
-        }
     }
 }
