@@ -1,38 +1,38 @@
 //! A three-broker cluster that the producer tests use one at a time.
 
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "a failure in a helper fails the test")]
-#![allow(missing_docs)]
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use rdkafka::ClientConfig;
-use rdkafka::consumer::{BaseConsumer, Consumer as _};
-use rdkafka::message::Message as _;
-use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use tokio::sync::{Mutex, MutexGuard};
 use zms_sdk::admin::Format;
 use zms_sdk::producer::ProducerOptions;
 use zms_sdk::{ClusterName, Message, TopicName, Zms};
 
 use crate::deployment::Deployment;
+use crate::kafka::{PlainRecord, leaders, read_topic};
 use crate::services::{KafkaCluster, Shared, ZooKeeperServer};
-use crate::wait::{TIMEOUT, await_that, eventually};
+use crate::wait::eventually;
 
 /// A buffer small enough to fill as soon as something stalls.
 pub const BUFFER: usize = 1 << 20;
 
 /// Exclusive use of the cluster, with a new deployment on it.
 pub struct ClusterLease {
+    /// A registry in which the cluster is `a`.
     pub deployment: Deployment,
+    /// The cluster.
     pub cluster: KafkaCluster,
     _guard: MutexGuard<'static, ()>,
 }
 
 /// A record read back from a log.
 pub struct Stored {
+    /// The key, which is empty if the record has none.
     pub key: String,
+    /// The payload, which is empty for a tombstone.
     pub payload: Vec<u8>,
 }
 
@@ -64,6 +64,7 @@ impl ClusterLease {
             .property("reconnect.backoff.max.ms", "500")
     }
 
+    /// Connects a handle with these producer options.
     pub async fn open(&self, options: ProducerOptions) -> Zms {
         self.deployment.builder("producer").producer(options).connect().await.unwrap()
     }
@@ -75,6 +76,7 @@ impl ClusterLease {
         self.register(&name, &ClusterName::new("a").unwrap()).await
     }
 
+    /// Registers a topic on `cluster` without creating it.
     pub async fn register(&self, name: &str, cluster: &ClusterName) -> TopicName {
         let name = TopicName::new(name).unwrap();
         self.deployment.admin().add_topic(&name, Format::Json, cluster, |_| ()).await.unwrap();
@@ -89,23 +91,22 @@ impl ClusterLease {
 
     /// Returns a partition's leader, or -1 if it has none.
     pub async fn leader(&self, topic: &TopicName, partition: i32) -> i32 {
-        let (cluster, topic) = (self.cluster.clone(), topic.to_string());
-        let ask = move || {
-            let client: BaseConsumer = config(&cluster).create().unwrap();
-            let metadata = client.fetch_metadata(Some(&topic), TIMEOUT).unwrap();
-            let partitions = metadata.topics()[0].partitions();
-            partitions
-                .iter()
-                .find(|it| it.id() == partition)
-                .map_or(-1, rdkafka::metadata::MetadataPartition::leader)
-        };
-        tokio::task::spawn_blocking(ask).await.unwrap()
+        let cluster = self.cluster.clone();
+        let topic = topic.to_string();
+        let leaders = tokio::task::spawn_blocking(move || leaders(&cluster, &topic)).await.unwrap();
+        leaders.get(&partition).copied().unwrap_or(-1)
     }
 
     /// Returns all records of a topic, by partition and in offset order.
     pub async fn stored(&self, topic: &TopicName) -> BTreeMap<i32, Vec<Stored>> {
-        let (cluster, topic) = (self.cluster.clone(), topic.to_string());
-        tokio::task::spawn_blocking(move || read_all(&cluster, &topic)).await.unwrap()
+        let cluster = self.cluster.clone();
+        let topic = topic.to_string();
+        let partitions = tokio::task::spawn_blocking(move || read_topic(&cluster, &topic)).await.unwrap();
+        let stored = |record: PlainRecord| Stored {
+            key: String::from_utf8(record.key.unwrap_or_default()).unwrap(),
+            payload: record.payload.unwrap_or_default(),
+        };
+        partitions.into_iter().map(|(id, records)| (id, records.into_iter().map(stored).collect())).collect()
     }
 }
 
@@ -127,42 +128,4 @@ pub fn numbered(key: &str, number: u64, size: usize) -> Message {
 pub fn number_of(payload: &[u8]) -> u64 {
     let digits = payload.split(|byte| *byte == b' ').next().unwrap();
     std::str::from_utf8(digits).unwrap().parse().unwrap()
-}
-
-fn config(cluster: &KafkaCluster) -> ClientConfig {
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", cluster.direct_bootstrap()).set("log_level", "0");
-    config
-}
-
-fn read_all(cluster: &KafkaCluster, topic: &str) -> BTreeMap<i32, Vec<Stored>> {
-    let mut config = config(cluster);
-    config.set("group.id", "nobody").set("enable.auto.commit", "false");
-    let client: BaseConsumer = config.create().unwrap();
-    let metadata = client.fetch_metadata(Some(topic), TIMEOUT).unwrap();
-    let partitions: Vec<_> =
-        metadata.topics()[0].partitions().iter().map(rdkafka::metadata::MetadataPartition::id).collect();
-    let mut from = TopicPartitionList::new();
-    let mut expected = 0;
-    for partition in &partitions {
-        from.add_partition_offset(topic, *partition, Offset::Beginning).unwrap();
-        // A broker lists a new partition before it has opened the log.
-        await_that("the leader reports its offsets", || {
-            let range = client.fetch_watermarks(topic, *partition, TIMEOUT);
-            range.map(|(low, high)| expected += high - low).is_ok()
-        });
-    }
-    client.assign(&from).unwrap();
-    let mut stored: BTreeMap<_, Vec<_>> = partitions.iter().map(|id| (*id, Vec::new())).collect();
-    let deadline = Instant::now() + 2 * TIMEOUT;
-    let mut read = 0;
-    while read < expected {
-        assert!(Instant::now() < deadline, "read {read} of {expected} records");
-        let Some(Ok(record)) = client.poll(Duration::from_millis(100)) else { continue };
-        let key = String::from_utf8(record.key().unwrap_or_default().to_vec()).unwrap();
-        let payload = record.payload().unwrap_or_default().to_vec();
-        stored.get_mut(&record.partition()).unwrap().push(Stored { key, payload });
-        read += 1;
-    }
-    stored
 }

@@ -1,0 +1,54 @@
+//! Plain `rdkafka` clients, which reach a cluster without the SDK, the registry or a proxy. All calls block.
+
+#![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "a failure in a helper fails the test")]
+
+mod records;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use rdkafka::ClientConfig;
+use rdkafka::admin::AdminClient;
+use rdkafka::client::DefaultClientContext;
+use rdkafka::consumer::{BaseConsumer, Consumer as _};
+
+use crate::services::KafkaCluster;
+use crate::wait::TIMEOUT;
+
+pub use records::{PlainRecord, read_payloads, read_records, read_topic, write_records};
+
+/// The timeout for one request of a plain client.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Returns the config of a direct client, which is a super user on a cluster with an authorizer.
+pub fn client(cluster: &KafkaCluster) -> ClientConfig {
+    client_with(cluster, &[])
+}
+
+/// Like [`client`], with further properties.
+pub fn client_with(cluster: &KafkaCluster, properties: &[(&str, &str)]) -> ClientConfig {
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", cluster.direct_bootstrap()).set("log_level", "0");
+    for (name, value) in properties {
+        config.set(*name, *value);
+    }
+    config
+}
+
+/// Creates an admin client.
+pub fn admin(cluster: &KafkaCluster) -> AdminClient<DefaultClientContext> {
+    client(cluster).create().unwrap()
+}
+
+/// Creates a consumer that has not joined `group`, and that commits only when it is told to.
+pub fn consumer(cluster: &KafkaCluster, group: &str) -> BaseConsumer {
+    client_with(cluster, &[("group.id", group), ("enable.auto.commit", "false")]).create().unwrap()
+}
+
+/// Returns the leader of each partition of `topic`, which is -1 if it has none.
+pub fn leaders(cluster: &KafkaCluster, topic: &str) -> BTreeMap<i32, i32> {
+    let client: BaseConsumer = client(cluster).create().unwrap();
+    let metadata = client.fetch_metadata(Some(topic), TIMEOUT).unwrap();
+    let partitions = metadata.topics()[0].partitions();
+    partitions.iter().map(|partition| (partition.id(), partition.leader())).collect()
+}
