@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+/// Asserts that `text` contains `part`, and shows all of `text` if it does not.
 #[track_caller]
 pub fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "no {part:?} in:\n{text}");

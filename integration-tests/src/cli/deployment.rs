@@ -6,25 +6,26 @@ use rdkafka::admin::{AdminOptions, AlterConfig, ConfigSource, ResourceSpecifier}
 use serde_json::Value;
 use zms_sdk::{registry::ZooKeeper, spi::Registry};
 
-use super::{
-    kafka::{REQUEST_TIMEOUT, admin, block_on},
-    operator::Operator,
-    process::{Background, Exited, end},
-};
+use super::Operator;
 use crate::{
+    child::{Background, Exited},
+    kafka::{REQUEST_TIMEOUT, admin},
     services::{KafkaCluster, Shared},
-    wait::await_that,
+    wait::{await_that, block_on},
 };
 
 /// Shortens a migration's waits, which is safe without lagging followers or late writers.
 pub const QUICK: &str = "--replica-lag 1s --linger 1s";
+/// [`QUICK`] as separate arguments.
 pub const QUICK_ARGS: [&str; 4] = ["--replica-lag", "1s", "--linger", "1s"];
 
 /// A registry of its own, and a topic to migrate from cluster `a` to cluster `b`.
 ///
 /// In command lines, znode paths and ACLs, `$T` stands for the topic and `$U` for the user.
 pub struct Deployment<'a> {
+    /// The operator who runs the commands.
     pub operator: Operator,
+    /// The topic's unique name.
     pub topic: String,
     clusters: Option<[&'a KafkaCluster; 2]>,
     /// Taken on first use, because the number of test users is limited.
@@ -47,19 +48,28 @@ impl<'a> Deployment<'a> {
         Self { clusters: Some([source, target]), ..Self::on(operator) }
     }
 
+    /// Uses an empty registry, and no clusters.
     pub fn empty() -> Self {
         Self::on(Operator::new())
     }
 
+    /// Uses the operator's registry, and no clusters.
     pub fn on(operator: Operator) -> Self {
-        let (user, session) = Default::default();
-        Self { operator, topic: Shared::unique("orders"), clusters: None, user, session }
+        Self {
+            operator,
+            topic: Shared::unique("orders"),
+            clusters: None,
+            user: OnceLock::new(),
+            session: OnceLock::new(),
+        }
     }
 
+    /// Returns the cluster that the topic starts on.
     pub fn source(&self) -> &'a KafkaCluster {
         self.clusters.unwrap()[0]
     }
 
+    /// Returns the cluster that the topic migrates to.
     pub fn target(&self) -> &'a KafkaCluster {
         self.clusters.unwrap()[1]
     }
@@ -69,6 +79,7 @@ impl<'a> Deployment<'a> {
         self.user.get_or_init(Shared::unique_user)
     }
 
+    /// Replaces `$T` and `$U` in `text`.
     pub fn expand(&self, text: &str) -> String {
         let text = text.replace("$T", &self.topic);
         if text.contains("$U") { text.replace("$U", self.user()) } else { text }
@@ -90,6 +101,7 @@ impl<'a> Deployment<'a> {
         block_on(self.registry().register(&self.expand(path), data.to_owned().into())).unwrap();
     }
 
+    /// Removes a registration that [`register`](Self::register) has made.
     pub fn unregister(&self, path: &str) {
         block_on(self.registry().unregister(&self.expand(path))).unwrap();
     }
@@ -100,18 +112,22 @@ impl<'a> Deployment<'a> {
         await_that("the topic exists", || self.replicas(cluster).len() == 2);
     }
 
+    /// Starts a command that the caller must end. Prefer [`background`](Self::background).
     pub fn spawn(&self, line: &str) -> Child {
         self.operator.spawn(&self.expand(line).split_whitespace().collect::<Vec<_>>())
     }
 
+    /// Starts a command, which is killed if the test fails.
     pub fn background(&self, line: &str) -> Background {
         Background(Some(self.spawn(line)))
     }
 
+    /// Runs a command to its end.
     pub fn run(&self, line: &str) -> Exited {
-        end(self.spawn(line))
+        self.background(line).wait()
     }
 
+    /// Runs a command that must succeed, and returns its stdout.
     #[track_caller]
     pub fn done(&self, line: &str) -> String {
         self.run(line).expect(0).stdout
@@ -127,19 +143,23 @@ impl<'a> Deployment<'a> {
         self.background(&format!("topic migrate $T --to b {QUICK} {options}"))
     }
 
+    /// Runs the migration to `b` until its command exits.
     pub fn migrate(&self, options: &str) -> Exited {
         self.start(options).wait()
     }
 
+    /// Starts a coordinator that resumes the migration.
     pub fn resume(&self, options: &str) -> Background {
         self.background(&format!("migrate resume $T {QUICK} {options}"))
     }
 
+    /// Returns the migration's status.
     #[track_caller]
     pub fn status(&self) -> Value {
         self.run("migrate status $T -o json").expect(0).json()
     }
 
+    /// Sends each line as a message.
     #[track_caller]
     pub fn produce(&self, lines: &str) {
         self.operator.feed(&["produce", &self.topic], lines).expect(0);

@@ -2,17 +2,26 @@
 //! with its clusters.
 
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "a failure in a helper fails the test")]
-#![allow(missing_docs, clippy::return_self_not_must_use)]
 
 mod assertions;
 mod deployment;
-mod kafka;
 mod operator;
-mod process;
-mod records;
+mod repeating;
+mod shared_cluster;
 mod shell;
 mod statistics;
 
 pub use self::{
-    assertions::*, deployment::*, kafka::*, operator::*, process::*, records::*, shell::*, statistics::*,
+    assertions::{assert_contains, assert_found, check},
+    deployment::{Deployment, QUICK, QUICK_ARGS},
+    operator::Operator,
+    repeating::Repeating,
+    shared_cluster::{cluster_a, messages_of},
+    shell::Shell,
+    statistics::{add_statistics_topics, row},
+};
+pub use crate::{
+    child::{Background, Exited, end, interrupt},
+    kafka::{REQUEST_TIMEOUT, admin, client},
+    wait::block_on,
 };

@@ -2,7 +2,6 @@
 
 use std::{
     ffi::OsStr,
-    io::{ErrorKind, Write},
     process::{Child, Command, Stdio},
 };
 
@@ -12,16 +11,15 @@ use zms_sdk::{
     spi::Registry,
 };
 
-use super::{
-    kafka::block_on,
-    process::{Exited, end},
-};
 use crate::{
+    child::{Background, Exited, feed},
     programs::zmsctl,
     proxy::Proxy,
     services::{KafkaCluster, Shared},
+    wait::block_on,
 };
 
+/// Runs `zmsctl` on one registry.
 pub struct Operator {
     /// The connection string, with a chroot of its own on the shared server.
     pub registry: String,
@@ -29,6 +27,7 @@ pub struct Operator {
 
 impl Operator {
     /// Uses an empty registry.
+    #[allow(clippy::new_without_default, reason = "it may start the shared servers")]
     pub fn new() -> Self {
         let chroot = Shared::unique("zmsctl");
         Self { registry: format!("{}/{chroot}", Shared::get().zookeeper().connect_string()) }
@@ -91,6 +90,7 @@ impl Operator {
         });
     }
 
+    /// Returns a `zmsctl` command without input, whose output is piped.
     pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = self.program(zmsctl());
         command.args(arguments);
@@ -118,16 +118,24 @@ impl Operator {
         shell
     }
 
+    /// Runs `script` in a [shell](Self::shell).
     pub fn paste(&self, script: &str) -> Exited {
-        end(self.shell(script).spawn().unwrap())
+        Background::start(&mut self.shell(script)).wait()
     }
 
+    /// Starts a command that the caller must end. Prefer [`background`](Self::background).
     pub fn spawn(&self, arguments: &[&str]) -> Child {
         self.command(arguments).spawn().unwrap()
     }
 
+    /// Starts a command, which is killed if the test fails.
+    pub fn background(&self, arguments: &[&str]) -> Background {
+        Background::start(&mut self.command(arguments))
+    }
+
+    /// Runs a command to its end.
     pub fn run(&self, arguments: &[&str]) -> Exited {
-        end(self.spawn(arguments))
+        self.background(arguments).wait()
     }
 
     /// Runs a command whose arguments are separated by whitespace.
@@ -138,13 +146,7 @@ impl Operator {
 
     /// Runs a command that reads `input`.
     pub fn feed(&self, arguments: &[&str], input: &str) -> Exited {
-        let mut child = self.command(arguments).stdin(Stdio::piped()).spawn().unwrap();
-        let written = child.stdin.take().unwrap().write_all(input.as_bytes());
-        // A command that fails may exit before it has read everything.
-        if let Err(error) = written {
-            assert_eq!(error.kind(), ErrorKind::BrokenPipe, "{error}");
-        }
-        end(child)
+        feed(&mut self.command(arguments), input)
     }
 
     /// Runs a command that must succeed, and returns its stdout.

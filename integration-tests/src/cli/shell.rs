@@ -1,13 +1,17 @@
 //! Runs the scripts of the manual as an operator pastes them.
 
-use std::process::Stdio;
-
-use super::{Exited, Operator, end};
-use crate::{documents::scripts, services::KafkaCluster};
+use super::Operator;
+use crate::{
+    child::{Background, Exited},
+    documents::scripts,
+    services::KafkaCluster,
+};
 
 /// An operator's shell, with the variables that `./dev services up` sets.
 pub struct Shell<'a> {
+    /// The operator whose registry the scripts use.
     pub operator: &'a Operator,
+    /// The clusters in `ZMS_KAFKA_A` and `ZMS_KAFKA_B`.
     pub clusters: [&'a KafkaCluster; 2],
     /// Runs before each script.
     pub prelude: &'a str,
@@ -46,7 +50,7 @@ impl Shell<'_> {
         for (name, cluster) in ["ZMS_KAFKA_A", "ZMS_KAFKA_B"].into_iter().zip(self.clusters) {
             shell.env(name, cluster.bootstrap());
         }
-        end(shell.stdin(Stdio::null()).spawn().unwrap())
+        Background::start(&mut shell).wait()
     }
 }
 

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::Operator;
 
+/// Creates and registers the topics to which ZMS's clients send their statistics.
 pub fn add_statistics_topics(operator: &Operator) {
     for topic in ["statistic_topic_producerinfo", "statistic_topic_consumerinfo"] {
         // The clusters are shared with other tests, and with them the topics. The getting-started guide creates them on a.
@@ -12,6 +13,7 @@ pub fn add_statistics_topics(operator: &Operator) {
     }
 }
 
+/// Returns the row of a JSON table whose `column` is `name`.
 pub fn row<'a>(rows: &'a Value, column: &str, name: &str) -> &'a Value {
     let rows = rows.as_array().unwrap();
     rows.iter().find(|row| row[column] == *name).unwrap_or_else(|| panic!("no {name}: {rows:?}"))

@@ -1,7 +1,6 @@
 //! Runs a coordinator inside the test's process.
 
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "a failure in a helper fails the test")]
-#![allow(missing_docs)]
 
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use zms_sdk::migration::{CoordinatorConfig, MigrationHandle, MigrationReport, Mi
 
 use crate::deployment::Deployment;
 
+/// Parses a cluster's name.
 pub fn cluster(name: &str) -> ClusterName {
     ClusterName::new(name).unwrap()
 }
