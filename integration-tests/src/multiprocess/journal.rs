@@ -84,6 +84,8 @@ pub enum Entry {
         partition: i32,
         /// The committed offset.
         offset: i64,
+        /// The higher offsets that the commit metadata lists as done.
+        done: Vec<i64>,
     },
     /// A migration phase was observed.
     Entered {
@@ -113,6 +115,7 @@ impl Entry {
                 cluster: fields.word()?.to_owned(),
                 partition: fields.number()?,
                 offset: fields.number()?,
+                done: fields.numbers()?,
             },
             "entered" => Self::Entered {
                 at: fields.time()?,
@@ -132,8 +135,9 @@ impl fmt::Display for Entry {
                 write!(f, "failed {span} {outcome} {}", error.replace('\n', " "))
             }
             Self::Handled { span, record } => write!(f, "handled {span} {}", RecordFields(record)),
-            Self::Committed { at, cluster, partition, offset } => {
-                write!(f, "committed {} {cluster} {partition} {offset}", at.as_nanos())
+            Self::Committed { at, cluster, partition, offset, done } => {
+                write!(f, "committed {} {cluster} {partition} {offset}", at.as_nanos())?;
+                done.iter().try_for_each(|offset| write!(f, " {offset}"))
             }
             Self::Entered { at, phase, round } => write!(f, "entered {} {phase} {round}", at.as_nanos()),
         }
@@ -176,6 +180,10 @@ impl<'a> Fields<'a> {
         let number = self.number()?;
         let stream = Stream { producer: self.word()?.to_owned(), key: self.word()?.to_owned() };
         Some(Record { stream, number, at })
+    }
+
+    fn numbers(self) -> Option<Vec<i64>> {
+        self.0.map(|word| word.parse().ok()).collect()
     }
 
     fn rest(self) -> String {
@@ -249,7 +257,8 @@ mod tests {
             Entry::Acknowledged { span, record: record() },
             Entry::Failed { span, outcome: "unknown".into(), error: "it did not answer".into() },
             Entry::Handled { span, record: record() },
-            Entry::Committed { at, cluster: "a".into(), partition: 3, offset: 12 },
+            Entry::Committed { at, cluster: "a".into(), partition: 3, offset: 12, done: Vec::new() },
+            Entry::Committed { at, cluster: "a".into(), partition: 3, offset: 12, done: vec![14, 15] },
             Entry::Entered { at, phase: "fence".into(), round: 2 },
         ] {
             assert_eq!(Entry::read(&entry.to_string()), Some(entry));

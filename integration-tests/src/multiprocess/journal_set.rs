@@ -31,6 +31,14 @@ pub(super) struct JournalSet {
 struct GroupCounts {
     checker: Checker,
     handled: BTreeMap<String, u64>,
+    /// The last commit that was seen for each cluster and partition.
+    commits: BTreeMap<(String, i32), SeenCommit>,
+}
+
+#[derive(Debug)]
+struct SeenCommit {
+    at: Duration,
+    listed_done: usize,
 }
 
 impl JournalSet {
@@ -59,6 +67,12 @@ impl JournalSet {
                         counts.checker.handled(&record.stream, record.number, &record.at);
                         *counts.handled.entry(record.at.cluster).or_default() += 1;
                     }
+                    (Entry::Committed { at, cluster, partition, done, .. }, JournalScope::Group(group)) => {
+                        let counts = self.groups.get_mut(group).expect("the group belongs to the workload");
+                        counts
+                            .commits
+                            .insert((cluster, partition), SeenCommit { at, listed_done: done.len() });
+                    }
                     _ => {}
                 }
             }
@@ -74,6 +88,20 @@ impl JournalSet {
     /// Returns the number of acknowledged messages not yet handled, summed over the groups.
     pub(super) fn outstanding(&self) -> u64 {
         self.groups.values().map(|counts| counts.checker.outstanding()).sum()
+    }
+
+    /// Returns the number of offsets that the last commits list as done, summed over the groups.
+    pub(super) fn listed_done(&self) -> usize {
+        self.commits().map(|commit| commit.listed_done).sum()
+    }
+
+    /// Returns the time since which every known commit has been seen again, or `None` before the first one.
+    pub(super) fn commits_seen_since(&self) -> Option<Duration> {
+        self.commits().map(|commit| commit.at).min()
+    }
+
+    fn commits(&self) -> impl Iterator<Item = &SeenCommit> {
+        self.groups.values().flat_map(|counts| counts.commits.values())
     }
 
     /// Replays all journals in timestamp order through the checkers.
@@ -171,8 +199,11 @@ fn replay(
         (Entry::Handled { record, .. }, Some(checkers)) => {
             running.insert(event.line.as_ptr(), checkers.guarantees.handling(&record));
         }
-        (Entry::Committed { cluster, partition, offset, .. }, Some(checkers)) => {
+        (Entry::Committed { cluster, partition, offset, done, .. }, Some(checkers)) => {
             checkers.guarantees.committed(&cluster, partition, offset);
+            for listed in done {
+                checkers.guarantees.listed_done(&cluster, partition, listed);
+            }
         }
         _ => {}
     }
@@ -199,7 +230,7 @@ mod tests {
                 &path,
             );
         }
-        journals.check(Check::CLEAN)
+        journals.check(&[Check::CLEAN, &[Check::NoCommittedRedelivery]].concat())
     }
 
     fn acknowledged(number: u64) -> String {
@@ -228,6 +259,8 @@ mod tests {
             ([vec![handled(20, 0)], vec![handled(40, 1)]], "30 a 0 2", "G2 at least once"),
             ([vec![handled(40, 0)], vec![handled(20, 1)]], "50 a 0 2", "G3 order of keys"),
             ([vec![handled(20, 0)], vec![handled(22, 1)]], "50 a 0 2", "1 started while 0 was running"),
+            ([vec![handled(20, 0)], vec![handled(40, 0)]], "30 a 0 1", "after offset 1 was committed"),
+            ([vec![handled(20, 1)], vec![handled(40, 1)]], "30 a 0 0 1", "after it was listed as done"),
         ] {
             let violation =
                 check_journals((0..2).map(acknowledged).collect(), members, offsets).verdict().unwrap_err();

@@ -14,13 +14,13 @@ mod service;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use zms_core::metadata::path;
 use zms_core::migration::{Phase, Record};
 use zms_sdk::spi::SharedRegistry;
-use zms_sdk::{GroupName, TopicName};
+use zms_sdk::{GroupName, Subscriber, Subscription, TopicName, Zms};
 
 use journal::{Entry, Journal, now};
 use journal_set::{JournalScope, JournalSet};
@@ -28,8 +28,8 @@ use monitor::MigrationMonitor;
 
 use crate::deployment::Deployment;
 use crate::guarantees::Check;
-use crate::services::run_directory;
-use crate::wait::{TIMEOUT, eventually, eventually_drained};
+use crate::services::{Shared, run_directory};
+use crate::wait::{TIMEOUT, eventually, eventually_drained, eventually_some_within};
 
 pub use coordinator::MigrationTask;
 pub use process::Process;
@@ -144,6 +144,23 @@ impl ProcessWorkload {
         started.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
     }
 
+    /// Joins `group` inside this process, where the test can inspect the member. It writes a journal as a
+    /// child does, and takes 1 ms for each message.
+    ///
+    /// # Panics
+    /// If it cannot join.
+    pub async fn member(
+        &self,
+        zms: &Zms,
+        group: &GroupName,
+        options: impl FnOnce(Subscriber) -> Subscriber,
+    ) -> Subscription {
+        let path = self.journal(&Shared::unique("member"), JournalScope::Group(group.to_string()));
+        let journal = Arc::new(Journal::open(&path).expect("the journal exists"));
+        let subscriber = options(zms.subscribe(group.as_str()));
+        role::join(subscriber, |_| Duration::from_millis(1), journal).await.expect("the group can be joined")
+    }
+
     fn journal(&self, name: &str, scope: JournalScope) -> PathBuf {
         let path = self.directory.join(name);
         Journal::open(&path).expect("a journal can be created");
@@ -151,15 +168,41 @@ impl ProcessWorkload {
         path
     }
 
+    /// Returns the journals, read up to their current ends.
+    fn current(&self) -> MutexGuard<'_, JournalSet> {
+        let mut journals = self.journals.lock();
+        journals.poll();
+        journals
+    }
+
+    /// Returns the smallest number of messages that any group has handled on a cluster.
+    pub fn handled_on(&self, cluster: &str) -> u64 {
+        self.current().handled_on(cluster)
+    }
+
+    /// Returns the number of offsets that the groups' last journaled commits list as done.
+    pub fn listed_done(&self) -> usize {
+        self.current().listed_done()
+    }
+
+    /// Waits until the journals have the commits that the brokers hold now.
+    ///
+    /// # Panics
+    /// If nothing is committed, or a cluster with commits does not respond in time.
+    pub async fn until_commits_are_journaled(&self) {
+        // The first response may belong to a request that was sent before this call.
+        for _ in 0..2 {
+            let asked = Some(now());
+            eventually("the commits are journaled", || self.current().commits_seen_since() > asked).await;
+        }
+    }
+
     /// Waits until every group has handled `more` additional messages on a cluster.
     ///
     /// # Panics
     /// If that does not happen in time.
     pub async fn until_handled(&self, more: u64, cluster: &str) {
-        let handled = || {
-            self.journals.lock().poll();
-            self.journals.lock().handled_on(cluster)
-        };
+        let handled = || self.handled_on(cluster);
         let before = handled();
         eventually(&format!("messages are handled on {cluster}"), || handled() >= before + more).await;
     }
@@ -176,10 +219,7 @@ impl ProcessWorkload {
 
     /// Waits until every group has handled everything acknowledged so far, or nothing more for `patience`.
     pub async fn until_nothing_is_handled(&self, patience: Duration) {
-        let outstanding = || {
-            self.journals.lock().poll();
-            self.journals.lock().outstanding()
-        };
+        let outstanding = || self.current().outstanding();
         let mut before = u64::MAX;
         while (1..before).contains(&outstanding()) {
             before = outstanding();
@@ -193,14 +233,9 @@ impl ProcessWorkload {
     /// If the registry does not respond in time, or the record is invalid.
     pub async fn record(&self) -> Option<Record> {
         let path = path::migration(&self.topic);
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            match self.registry.read(&path).await {
-                Ok(node) => return Record::parse(&path, &node?.data).expect("the record can be read"),
-                Err(error) => assert!(Instant::now() < deadline, "{error}"),
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        let read = || async { self.registry.read(&path).await.ok() };
+        let node = eventually_some_within(TIMEOUT, "the registry responds", read).await;
+        Record::parse(&path, &node?.data).expect("the record can be read")
     }
 
     /// Returns `true` if the last migration has reached or passed `phase`.
@@ -221,10 +256,7 @@ impl ProcessWorkload {
     /// # Panics
     /// If that does not happen in time.
     pub async fn until_all_handled(&self) {
-        let outstanding = || {
-            self.journals.lock().poll();
-            self.journals.lock().outstanding()
-        };
+        let outstanding = || self.current().outstanding();
         eventually_drained("everything acknowledged is handled", outstanding).await;
     }
 

@@ -32,12 +32,12 @@ impl MigrationMonitor {
     ) -> Self {
         let watchers = groups.into_iter().map(|(queries, journal)| {
             OffsetWatcher::start(queries, move |cluster, found| {
-                let (partition, offset) = (found.partition, found.offset);
                 journal.append(&Entry::Committed {
                     at: now(),
                     cluster: cluster.to_owned(),
-                    partition,
-                    offset,
+                    partition: found.partition,
+                    offset: found.offset,
+                    done: found.done.clone(),
                 });
             })
         });

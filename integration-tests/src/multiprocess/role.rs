@@ -10,9 +10,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use zms_core::verify::{Position, Stream, stamp};
+use zms_sdk::consumer::Ordering;
 use zms_sdk::producer::{ProducerOptions, SendOutcome};
 use zms_sdk::registry::ZooKeeperOptions;
-use zms_sdk::{Delivery, Message, Outcome, Producer, Receipt, SendError, Zms};
+use zms_sdk::{Delivery, Message, Outcome, Producer, Receipt, SendError, Subscriber, Subscription, Zms};
 
 use super::coordinator::MigrationTask;
 use super::journal::{Entry, Journal, Span, now};
@@ -59,6 +60,12 @@ pub enum Role {
         /// The handler time per message.
         handler_time: Duration,
     },
+    /// Consumes with 16 workers in key order. Every 40th message takes seconds, so that later messages with
+    /// other keys complete before it.
+    ConsumeUnevenly {
+        /// The group.
+        group: String,
+    },
     /// Produces to several topics, or consumes in several groups.
     Service(Service),
     /// Coordinates a migration, and exits when it ends.
@@ -79,7 +86,9 @@ impl Role {
     /// Returns the group of a consumer.
     pub(super) fn group(&self) -> Option<&str> {
         match self {
-            Self::Consume { group, .. } | Self::PlainConsume { group } => Some(group),
+            Self::Consume { group, .. } | Self::ConsumeUnevenly { group } | Self::PlainConsume { group } => {
+                Some(group)
+            }
             Self::Produce { .. } | Self::PlainProduce { .. } | Self::Coordinate(_) | Self::Service(_) => None,
         }
     }
@@ -117,10 +126,13 @@ impl ProcessSpec {
                 SendLoop::new(&self.name, producer, journal).run(rate, KEYS, 1, stop).await;
             }
             Role::Consume { group, handler_time } => {
-                let handler = move |delivery| handle(delivery, handler_time, Arc::clone(&journal));
-                let subscriber = zms.subscribe(&group).workers(4).property("session.timeout.ms", "10000");
-                let subscription = subscriber.handle(handler).await?;
-                subscription.ready().await?;
+                let _member = join(zms.subscribe(&group).workers(4), move |_| handler_time, journal).await?;
+                print_line(READY);
+                let _ = stop.await;
+            }
+            Role::ConsumeUnevenly { group } => {
+                let subscriber = zms.subscribe(&group).workers(16).ordering(Ordering::Key);
+                let _member = join(subscriber, uneven_handler_time, journal).await?;
                 print_line(READY);
                 let _ = stop.await;
             }
@@ -199,6 +211,25 @@ fn entry(result: Result<Receipt, SendError>, called: Duration, stream: Stream, n
             Entry::Failed { span, outcome: outcome.to_owned(), error: error.to_string() }
         }
     }
+}
+
+/// Joins a group with a short session, and waits for an assignment. `handler_time` receives each offset.
+pub(super) async fn join(
+    subscriber: Subscriber,
+    handler_time: impl Fn(i64) -> Duration + Send + Sync + 'static,
+    journal: Arc<Journal>,
+) -> Result<Subscription, Box<dyn Error>> {
+    let handler = move |delivery: Delivery| {
+        let handler_time = handler_time(delivery.offset());
+        handle(delivery, handler_time, Arc::clone(&journal))
+    };
+    let subscription = subscriber.property("session.timeout.ms", "10000").handle(handler).await?;
+    subscription.ready().await?;
+    Ok(subscription)
+}
+
+fn uneven_handler_time(offset: i64) -> Duration {
+    if offset % 40 == 7 { Duration::from_secs(3) } else { Duration::from_millis(5) }
 }
 
 pub(super) async fn handle(delivery: Delivery, handler_time: Duration, journal: Arc<Journal>) -> Outcome {

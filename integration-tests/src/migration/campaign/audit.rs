@@ -102,7 +102,13 @@ impl Audit {
                 let highest = highest.entry((cluster.clone(), partition)).or_insert(-1);
                 if offset > *highest {
                     *highest = offset;
-                    journal.append(&Entry::Committed { at: now(), cluster, partition, offset });
+                    journal.append(&Entry::Committed {
+                        at: now(),
+                        cluster,
+                        partition,
+                        offset,
+                        done: Vec::new(),
+                    });
                 }
             })
         };

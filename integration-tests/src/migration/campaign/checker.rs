@@ -250,7 +250,10 @@ mod tests {
             checker.check(&Entry::Handled { span, record: record(cluster, offset, number) }, timeline);
             if commit == Some(second) {
                 let (at, cluster) = (span.ended, cluster.to_owned());
-                checker.check(&Entry::Committed { at, cluster, partition: 0, offset: offset + 1 }, timeline);
+                checker.check(
+                    &Entry::Committed { at, cluster, partition: 0, offset: offset + 1, done: Vec::new() },
+                    timeline,
+                );
             }
         }
         checker.violations().join("\n")
