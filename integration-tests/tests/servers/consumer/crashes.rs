@@ -1,10 +1,11 @@
 //! Members and brokers crash under load.
 
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, RemoteMember, Workload};
+use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, Workload};
 use zms_integration_tests::guarantees::Check;
+use zms_integration_tests::multiprocess::{ProcessWorkload, Role};
 use zms_integration_tests::services::{KafkaCluster, Shared};
 use zms_integration_tests::wait::{eventually, eventually_drained};
 use zms_sdk::producer::ProducerOptions;
@@ -12,44 +13,36 @@ use zms_sdk::producer::ProducerOptions;
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_member_causes_redelivery_of_uncommitted_messages_only() {
     let deployment = Deployment::shared().await;
-    let guarantees = [Check::NoLoss, Check::AtLeastOnce, Check::NoCopies, Check::NoCommittedRedelivery];
-    let workload = Workload::start_unwatched(&deployment, 8, &guarantees).await;
-    let program = Path::new(env!("CARGO_BIN_EXE_member"));
-    let mut victim = tokio::task::block_in_place(|| RemoteMember::start(program, &deployment, &workload));
+    let program = Path::new(env!("CARGO_BIN_EXE_migrations"));
+    let workload = ProcessWorkload::new(program, &deployment, 8, 1).await;
+    let group = &workload.groups()[0];
+    let consume = Role::Consume { group: group.to_string(), handler_time: Duration::from_millis(5) };
+    let mut victim = workload.start("victim", consume).await;
+    let producer = workload.start("steady", Role::Produce { rate: 100 }).await;
     let zms = deployment.open("survivor").await;
-    let producer = workload.producer("steady", &zms).await;
-    let short_session =
-        |subscriber: zms_sdk::Subscriber| subscriber.workers(4).property("session.timeout.ms", "10000");
-    let survivor = workload.member_with(&zms, short_session).await;
+    let survivor = workload.member(&zms, group, |subscriber| subscriber.workers(4)).await;
     eventually("both members handle messages", || {
         let own = survivor.inspect().counts.handled;
-        own > 200 && workload.handled().count() > own + 200
+        own > 200 && workload.handled_on("a") > own + 200
     })
     .await;
 
-    tokio::task::block_in_place(|| victim.kill());
+    victim.kill();
     let killed = Instant::now();
-    for (partition, offset) in workload.committed("a").await {
-        workload.guarantees().committed("a", partition, offset);
-    }
+    workload.until_commits_are_journaled().await;
     eventually("the survivor holds all partitions", || survivor.inspect().partitions.len() == 8).await;
-    let taken = killed.elapsed();
-    let target = producer.sent().acknowledged();
-    eventually("the survivor catches up", || workload.handled().count() > target).await;
+    println!("partitions taken over {:?} after the kill", killed.elapsed());
+    workload.until_handled(200, "a").await;
 
-    let sent = producer.finish().await;
+    producer.finish().await;
     workload.until_all_handled().await;
-    assert_eq!(sent.failed, Vec::<String>::new());
     zms.close(CLOSE_TIMEOUT).await.unwrap();
-    let duplicates = workload.handled().count() - sent.acknowledged();
-    println!(
-        "partitions taken over {taken:?} after the kill; {duplicates} of {} handled again",
-        sent.acknowledged()
-    );
-    for (partition, offset) in workload.committed("a").await {
-        workload.guarantees().committed("a", partition, offset);
-    }
-    workload.assert_holds();
+    workload.until_commits_are_journaled().await;
+    let report =
+        workload.check(&[Check::NoLoss, Check::AtLeastOnce, Check::NoCopies, Check::NoCommittedRedelivery]);
+    println!("{report}");
+    assert_eq!(report.verdict(), Ok(()));
+    assert_eq!(report.failed.count + report.unknown.count, 0, "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
