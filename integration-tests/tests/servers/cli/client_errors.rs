@@ -1,13 +1,12 @@
 //! Errors of Kafka clients name their cause.
 
-use std::{io::Write, process::Stdio};
-
 use rdkafka::{
     mocking::MockCluster,
     types::{RDKafkaApiKey, RDKafkaRespErr},
 };
 use zms_integration_tests::{
-    cli::{Operator, assert_found, end},
+    child::feed,
+    cli::{Operator, assert_found},
     services::Shared,
 };
 
@@ -26,15 +25,8 @@ fn a_wrong_password_is_a_failed_authentication_in_every_command() {
         ("consume billing", 5, " hunter2"),
     ] {
         let mut command = operator.command(&line.split(' ').chain(["--wait", "10m"]).collect::<Vec<_>>());
-        let mut child = command
-            .env("ZMSCTL_TEST_PASSWORD", password)
-            .env("RUST_LOG", "off")
-            .stdin(Stdio::piped())
-            .spawn()
-            .unwrap();
-        // Only `produce` reads its input, and the other commands may already have exited.
-        let _ = child.stdin.take().unwrap().write_all(b"message\n");
-        let ended = end(child).expect(code);
+        command.env("ZMSCTL_TEST_PASSWORD", password).env("RUST_LOG", "off");
+        let ended = feed(&mut command, "message\n").expect(code);
         let output = ended.stdout + &ended.stderr;
         assert!(output.contains("authentication failed") && !output.contains("hunter2"), "{line}: {output}");
         assert_eq!(output.contains("whitespace"), password.contains(' '), "{line}: {output}");

@@ -8,11 +8,9 @@ use rdkafka::{
 };
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{
-        Deployment, PlainRecord, QUICK, REQUEST_TIMEOUT, assert_contains, block_on, client, read_records,
-        write_records,
-    },
+    cli::{Deployment, QUICK, assert_contains, block_on},
     documents::scripts,
+    kafka::{PlainRecord, REQUEST_TIMEOUT, client, read_records, write_records},
     services::Shared,
     wait::await_that,
 };

@@ -9,20 +9,17 @@ use std::{
 use rdkafka::{
     Offset, TopicPartitionList,
     admin::{AdminOptions, NewTopic, TopicReplication},
-    consumer::{BaseConsumer, CommitMode, Consumer as _},
+    consumer::{CommitMode, Consumer as _},
     producer::{FutureProducer, FutureRecord},
 };
 use serde_json::{Value, json};
 use zms_integration_tests::{
     cli::{Deployment, Operator, REQUEST_TIMEOUT, admin, assert_contains, block_on, client},
     documents::scripts,
+    kafka::consumer,
     services::{KafkaCluster, Shared},
     wait::await_that,
 };
-
-fn consumer(cluster: &KafkaCluster, group: &str) -> BaseConsumer {
-    client(cluster).set("group.id", group).set("enable.auto.commit", "false").create().unwrap()
-}
 
 /// Commits offset 1 of partition 0, without joining the group.
 fn commit(cluster: &KafkaCluster, group: &str, topics: &[&str]) {

@@ -1,9 +1,6 @@
 //! `topic show`, wildcards, and relative offset resets.
 
-use std::{
-    io::{BufRead, BufReader},
-    net::TcpListener,
-};
+use std::net::TcpListener;
 
 use serde_json::{Value, json};
 use zms_integration_tests::{
@@ -67,8 +64,8 @@ fn wildcards_cover_each_matching_group() {
     fixture.run("watch --once --rule send_rate(none-*)>0").expect(3);
 
     let mut watch = fixture.background("watch --every 200ms --rule lag(other-*)>0 -o json");
-    let mut alerts = BufReader::new(watch.child().stdout.take().unwrap()).lines();
-    let mut next = || alerts.next().unwrap().unwrap().parse::<Value>().unwrap()["name"].clone();
+    let mut alerts = watch.stdout_lines();
+    let mut next = || alerts.await_next().parse::<Value>().unwrap()["name"].clone();
     assert_eq!(next(), fixture.expand("other-$T"));
     fixture.done("group add other-later-$T --topic $T");
     assert_eq!(next(), fixture.expand("other-later-$T"));

@@ -6,7 +6,7 @@ use std::{
 };
 
 use zms_integration_tests::{
-    cli::{Operator, end, interrupt, messages_of},
+    cli::{Background, Operator, end, messages_of},
     wait::await_that,
 };
 
@@ -74,11 +74,10 @@ fn consume_commits_only_printed_messages() {
     assert_eq!(operator.done(&["consume", &name, "--max", "2"]), "a/0@0\t(null)\t1\na/0@1\t(null)\t2\n");
 
     // Interrupted after it has printed the rest.
-    let mut child = operator.spawn(&["consume", &name]);
+    let mut child = operator.background(&["consume", &name]);
     let mut rest = [0; "a/0@2\t(null)\t3\n".len() * 3];
-    child.stdout.as_mut().unwrap().read_exact(&mut rest).unwrap();
-    interrupt(&child);
-    let ended = end(child).expect(0);
+    child.child().stdout.as_mut().unwrap().read_exact(&mut rest).unwrap();
+    let ended = child.stop().expect(0);
     assert_eq!((ended.stdout.as_str(), ended.stderr.as_str()), ("", "3 messages printed\n"));
     assert_eq!(operator.done(&["consume", &name, "--timeout", "1s", "--wait", "60s"]), "");
 }
@@ -87,15 +86,15 @@ fn consume_commits_only_printed_messages() {
 fn a_closed_or_full_stdout_causes_no_panic() {
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
-    let mut child = operator.command(&["consume", &name]).spawn().unwrap();
-    drop(child.stdout.take());
+    let mut child = operator.background(&["consume", &name]);
+    drop(child.child().stdout.take());
     operator.feed(&["produce", &name], "1\n2\n").expect(0);
-    end(child).expect(0);
+    child.wait().expect(0);
     assert_eq!(operator.done(&["consume", &name, "--max", "2"]).lines().count(), 2, "nothing was committed");
 
-    let mut child = operator.command(&["produce", &name, "--count", "500", "x"]).spawn().unwrap();
-    drop(child.stdout.take());
-    end(child).expect(0);
+    let mut child = operator.background(&["produce", &name, "--count", "500", "x"]);
+    drop(child.child().stdout.take());
+    child.wait().expect(0);
     assert_eq!(messages_of(&name), 502, "messages are sent whether or not the receipts are read");
 
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
@@ -137,12 +136,11 @@ fn produce_counts_the_messages_stored_before_and_after_a_failure() {
 fn an_interrupted_produce_reports_unsent_input() {
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
-    let mut child = operator.command(&["produce", &name]).stdin(Stdio::piped()).spawn().unwrap();
-    let mut input = child.stdin.take().unwrap();
+    let mut child = Background::start(operator.command(&["produce", &name]).stdin(Stdio::piped()));
+    let mut input = child.input();
     input.write_all(b"1\n2\n").unwrap();
     await_that("both are stored", || messages_of(&name) == 2);
-    interrupt(&child);
-    let ended = end(child).expect(9);
+    let ended = child.stop().expect(9);
     drop(input);
     assert_eq!(ended.stderr, "error: interrupted; 2 messages acknowledged, the rest was not sent\n");
 }
@@ -182,11 +180,10 @@ fn consume_distinguishes_an_unreachable_cluster_from_an_idle_topic() {
     operator.done(&["group", "add", "g", "--topic", "t"]);
     operator.run(&["consume", "g", "--timeout", "3s", "--wait", "5s"]).expect(8);
     // A consumer is listed as a client while it runs.
-    let child = operator.spawn(&["consume", "g"]);
+    let child = operator.background(&["consume", "g"]);
     await_that("the member is registered", || {
         operator.json(&["clients", "--group", "g", "-o", "json"])[0]["instance"] == "zmsctl"
     });
-    interrupt(&child);
-    end(child).expect(0);
+    child.stop().expect(0);
     assert_eq!(operator.json(&["clients", "--group", "g", "-o", "json"]), serde_json::json!([]));
 }

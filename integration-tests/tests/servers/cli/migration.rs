@@ -1,14 +1,11 @@
 //! `topic migrate`, `migrate`, `cluster drain`.
 
-use std::{
-    io::{BufRead, BufReader},
-    net::TcpListener,
-    process::Child,
-};
+use std::net::TcpListener;
 
+use rustix::process::Signal;
 use serde_json::Value;
 use zms_integration_tests::{
-    cli::{Operator, QUICK_ARGS, assert_found, block_on, end, interrupt},
+    cli::{Background, Operator, QUICK_ARGS, assert_found, block_on},
     services::Shared,
     wait::await_that,
 };
@@ -16,7 +13,7 @@ use zms_sdk::spi::Registry;
 
 /// Steps that start and observe a migration.
 trait MigrationSteps {
-    fn migrate(&self, topic: &str, more: &[&str]) -> Child;
+    fn migrate(&self, topic: &str, more: &[&str]) -> Background;
     fn status(&self, topic: &str) -> Value;
     /// Waits until the topic's migration is blocked in `phase`.
     fn await_phase(&self, topic: &str, phase: &str) -> Value;
@@ -24,8 +21,8 @@ trait MigrationSteps {
 }
 
 impl MigrationSteps for Operator {
-    fn migrate(&self, topic: &str, more: &[&str]) -> Child {
-        self.spawn(&[&["topic", "migrate", topic, "--to", "b"], &QUICK_ARGS[..], more].concat())
+    fn migrate(&self, topic: &str, more: &[&str]) -> Background {
+        self.background(&[&["topic", "migrate", topic, "--to", "b"], &QUICK_ARGS[..], more].concat())
     }
 
     fn status(&self, topic: &str) -> Value {
@@ -69,7 +66,7 @@ fn a_plan_lists_blockers_and_remedies() {
     assert_eq!(refused["canBegin"], false);
     assert_eq!(refused["refusals"][0]["remedy"], format!("zmsctl topic set {name} --no-gate"));
     assert!(refused["refusals"][1]["reason"].as_str().unwrap().contains("2 partitions on b and 3 on a"));
-    let same = end(operator.migrate(&name, &[])).expect(5);
+    let same = operator.migrate(&name, &[]).wait().expect(5);
     assert!(
         same.stderr.contains("has an active gray release") && same.stderr.contains("--no-gate"),
         "{same:?}"
@@ -84,7 +81,7 @@ fn a_group_continues_on_the_target_after_a_migration() {
     let name = operator.topic_and_group("2");
     operator.feed(&["produce", &name], "one\ntwo\n").expect(0);
     operator.done(&["consume", &name, "--max", "2"]);
-    let moved = end(operator.migrate(&name, &["-o", "json"])).expect(0);
+    let moved = operator.migrate(&name, &["-o", "json"]).wait().expect(0);
     let report = moved.json();
     assert_eq!((&report["ending"]["moved"], &report["stragglers"]), (&"b".into(), &0.into()));
     assert_eq!(report["followed"][0]["group"], name);
@@ -117,8 +114,7 @@ fn another_command_completes_an_interrupted_migration() {
     let coordinator = operator.migrate(&name, &[]);
     let status = operator.await_phase(&name, "drain");
     assert_eq!(status["groups"][0]["behind"], 1, "{status}");
-    interrupt(&coordinator);
-    let stopped = end(coordinator).expect(30);
+    let stopped = coordinator.stop().expect(30);
     assert!(stopped.stderr.contains(&format!("zmsctl migrate resume {name}")), "{stopped:?}");
 
     let plans = operator.json(&["cluster", "drain", "a", "--to", "b", "--plan", "-o", "json"]);
@@ -144,8 +140,7 @@ fn the_same_command_resumes_an_interrupted_migration() {
     let first = operator.migrate(&name, &[]);
     let advice = "up to 10 unread messages (no committed offset) in partition 0 on a, and no registered consumer; do: start one";
     await_that("it waits for the group", || operator.done(&["migrate", "status", &name]).contains(advice));
-    interrupt(&first);
-    end(first).expect(30);
+    first.stop().expect(30);
 
     let report = operator.json(&["doctor", "-o", "json"]);
     assert_found(
@@ -154,19 +149,19 @@ fn the_same_command_resumes_an_interrupted_migration() {
         &format!("topic {name}"),
         "unfinished migration in phase drain, started ",
     );
-    let plan = end(operator.migrate(&name, &["--plan", "-o", "json"])).expect(0).json();
+    let plan = operator.migrate(&name, &["--plan", "-o", "json"]).wait().expect(0).json();
     assert_eq!((&plan["from"], &plan["resumes"]), (&"a".into(), &"drain".into()), "{plan}");
     for different in [
         operator.migrate(&name, &["--mode", "forced"]),
-        operator.spawn(&["topic", "migrate", &name, "--to", "a"]),
+        operator.background(&["topic", "migrate", &name, "--to", "a"]),
     ] {
-        let refused = end(different).expect(5).stderr;
+        let refused = different.wait().expect(5).stderr;
         assert!(refused.contains("zmsctl migrate resume") && !refused.contains("abort"), "{refused}");
     }
 
     let second = operator.migrate(&name, &[]);
     assert_eq!(operator.done(&["consume", &name, "--max", "10"]).lines().count(), 10);
-    let resumed = end(second).expect(0);
+    let resumed = second.wait().expect(0);
     assert!(resumed.stdout.contains("a pause was not measured"), "{resumed:?}");
     assert_eq!(outline(&operator.json(&["migrate", "history", &name, "-o", "json"])), ["a to b: moved"]);
 }
@@ -176,10 +171,9 @@ fn an_interrupt_before_the_start_reports_that_nothing_changed() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let operator = Operator { registry: silent.local_addr().unwrap().to_string() };
     for command in [&["topic", "migrate", "orders", "--to", "b"][..], &["migrate", "resume", "orders"]] {
-        let coordinator = operator.spawn(command);
+        let coordinator = operator.background(command);
         let _registry = silent.accept().unwrap();
-        interrupt(&coordinator);
-        let stopped = end(coordinator).expect(30);
+        let stopped = coordinator.stop().expect(30);
         assert!(stopped.stderr.contains("nothing has changed"), "{stopped:?}");
         assert!(stopped.stderr.contains("zmsctl migrate status orders"), "{stopped:?}");
     }
@@ -196,14 +190,13 @@ fn a_drain_interrupted_while_listing_topics_fails() {
     let (distant, proxy) = operator.via_proxy();
 
     let mut command = distant.command(&["cluster", "drain", "a", "--to", "b", "--wait", "5s"]);
-    let mut drain = command.env("RUST_LOG", "warn").spawn().unwrap();
-    let mut logged = BufReader::new(drain.stderr.take().unwrap()).lines().map(Result::unwrap);
-    assert!(logged.any(|line| line.contains("skipping a topic whose name")));
+    let mut drain = Background::start(command.env("RUST_LOG", "warn"));
+    let mut logged = drain.stderr_lines();
+    logged.await_containing("skipping a topic whose name");
     proxy.hang().unwrap();
-    interrupt(&drain);
-    assert!(logged.any(|line| line.contains("starting no more migrations")));
-    interrupt(&drain);
-    end(drain).expect(32);
+    drain.signal(Signal::INT);
+    logged.await_containing("starting no more migrations");
+    drain.stop().expect(32);
 }
 
 #[test]
@@ -221,7 +214,7 @@ fn status_names_a_blocking_client_and_the_migration_can_be_aborted() {
 
     let aborted = operator.run(&[&["migrate", "abort", &name], &QUICK_ARGS[..]].concat()).expect(0);
     assert!(aborted.stdout.contains("was not migrated"), "{aborted:?}");
-    end(coordinator).expect(31);
+    coordinator.wait().expect(31);
     let history = operator.json(&["migrate", "history", &name, "-o", "json"]);
     assert_eq!(outline(&history), ["a to b: aborted"]);
     assert_eq!(operator.cluster_of("topic", &name), "a");

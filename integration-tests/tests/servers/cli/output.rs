@@ -3,23 +3,25 @@
 
 use std::{
     fs::File,
-    process::{Command, Output, Stdio},
+    process::{Command, Stdio},
 };
 
-use zms_integration_tests::programs::zmsctl;
+use zms_integration_tests::{
+    child::{Background, Exited},
+    programs::zmsctl,
+};
 
-fn completions(stdout: Stdio) -> Output {
+fn completions(stdout: Stdio) -> Exited {
     let mut command = Command::new(zmsctl());
     command.args(["completions", "bash"]).stdout(stdout).stderr(Stdio::piped());
-    command.spawn().expect("starts").wait_with_output().expect("ends")
+    Background::start(&mut command).wait()
 }
 
 #[test]
 fn a_full_disk_is_a_failure() {
     let full = File::options().write(true).open("/dev/full").expect("the device is there");
-    let ended = completions(full.into());
-    assert_eq!(ended.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&ended.stderr).contains("cannot write"), "{ended:?}");
+    let ended = completions(full.into()).expect(1);
+    assert!(ended.stderr.contains("cannot write"), "{ended:?}");
 }
 
 #[test]
@@ -27,5 +29,5 @@ fn a_closed_pipe_is_not_a_failure() {
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
     let ended = completions(writer.into());
-    assert!(ended.status.success(), "{ended:?}");
+    assert_eq!(ended.code, 0, "{ended:?}");
 }

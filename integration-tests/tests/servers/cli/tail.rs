@@ -1,9 +1,8 @@
 //! `topic tail`, and `produce --input json`.
 
-use std::io::{BufRead, BufReader};
-
 use zms_integration_tests::{
-    cli::{Deployment, PlainRecord, assert_contains, read_records, write_records},
+    cli::{Deployment, assert_contains},
+    kafka::{PlainRecord, read_records, write_records},
     services::Shared,
 };
 
@@ -42,8 +41,7 @@ fn tail_follows_a_migration_and_leaves_no_group() {
     assert_eq!(fixture.done("topic tail $T --from earliest --max 1"), "a/0@0\t(null)\told\n");
 
     let mut tail = fixture.background("topic tail $T --max 2");
-    let mut notes = BufReader::new(tail.child().stderr.take().unwrap()).lines();
-    assert_contains(&notes.next().unwrap().unwrap(), "on cluster a");
+    assert_contains(&tail.stderr_lines().await_next(), "on cluster a");
     fixture.done("produce $T --partition 0 before");
     let plan = fixture.done("topic migrate $T --to b --plan");
     assert!(!plan.contains(&fixture.expand("group $T")), "{plan}");

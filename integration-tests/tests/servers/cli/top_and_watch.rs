@@ -1,10 +1,8 @@
 //! `top` and `watch`, with statistics as ZMS's clients send them.
 
-use std::io::{BufRead, BufReader};
-
 use serde_json::Value;
 use zms_integration_tests::{
-    cli::{Operator, add_statistics_topics, end, interrupt, row},
+    cli::{Operator, add_statistics_topics, row},
     services::Shared,
     wait::await_that,
 };
@@ -72,7 +70,7 @@ fn top_and_watch_use_client_statistics_and_lag() {
 fn top_without_statistics_counts_instances_and_takes_rates_from_offsets() {
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
-    let consumer = operator.spawn(&["consume", &name]);
+    let consumer = operator.background(&["consume", &name]);
     let top = || operator.json(&["top", "--once", "--window", "100ms", "-o", "json"]);
     await_that("the consumer is counted", || top()["groups"][0]["instances"] == 1);
     let seen = top();
@@ -80,8 +78,7 @@ fn top_without_statistics_counts_instances_and_takes_rates_from_offsets() {
         assert_eq!((&row["rate"], &row["source"]), (&0.0.into(), &"offsets".into()), "{row}");
         assert_eq!([row.get("failures"), row.get("p99Ms")], [Some(&Value::Null); 2], "{row}");
     }
-    interrupt(&consumer);
-    end(consumer).expect(0);
+    consumer.stop().expect(0);
 }
 
 #[test]
@@ -103,19 +100,20 @@ fn top_shows_no_lag_during_a_registry_outage() {
     let name = operator.topic_and_group("1");
     operator.feed(&["produce", &name], "one\n").expect(0);
     let (behind, proxy) = operator.via_proxy();
-    let mut top = behind.spawn(&["top", "-o", "json", "--every", "100ms", "--wait", "5s", &name]);
-    let mut lines = BufReader::new(top.stdout.take().unwrap()).lines();
+    let mut top = behind.background(&["top", "-o", "json", "--every", "100ms", "--wait", "5s", &name]);
+    let mut lines = top.stdout_lines();
     let mut wait_for = |lag: &Value| {
-        let shown = |line: std::io::Result<String>| serde_json::from_str::<Value>(&line.unwrap()).unwrap();
-        assert!(lines.any(|line| row(&shown(line)["groups"], "group", &name)["lag"] == *lag), "{lag}");
+        let shown = |line: &str| serde_json::from_str::<Value>(line).unwrap();
+        lines.await_line(&format!("the lag is {lag}"), |line| {
+            row(&shown(line)["groups"], "group", &name)["lag"] == *lag
+        });
     };
     wait_for(&1.into());
     proxy.cut();
     wait_for(&Value::Null);
     proxy.restore().unwrap();
     wait_for(&1.into());
-    interrupt(&top);
-    let ended = end(top).expect(0);
+    let ended = top.stop().expect(0);
     assert!(
         ended.stderr.contains("lag is unavailable: ") && ended.stderr.contains("available again"),
         "{ended:?}"
@@ -133,15 +131,14 @@ fn watch_runs_the_command_when_a_rule_fires_and_resolves() {
         logged.display()
     );
     let rule = format!("lag({name}) > 0");
-    let watch =
-        operator.spawn(&["watch", "--rule", &rule, "--exec", &command, "--every", "100ms", "-o", "json"]);
+    let watch = operator
+        .background(&["watch", "--rule", &rule, "--exec", &command, "--every", "100ms", "-o", "json"]);
     let read = || std::fs::read_to_string(&logged).unwrap_or_default();
     await_that("the command has run", || read().lines().count() == 1);
     operator.done(&["consume", &name, "--max", "1"]);
     await_that("the command has run again", || read().lines().count() == 2);
     assert_eq!(read(), format!("firing {name} 1\nresolved {name} 0\n"));
-    interrupt(&watch);
-    let ended = end(watch).expect(0);
+    let ended = watch.stop().expect(0);
     std::fs::remove_file(&logged).unwrap();
     let states: Vec<_> = ended.json_lines().iter().map(|line| line["state"].clone()).collect();
     assert_eq!(states, ["firing", "resolved"]);

@@ -1,7 +1,7 @@
 //! `topic create`, and the global options.
 
 use zms_integration_tests::{
-    cli::{Operator, cluster_a, end, interrupt},
+    cli::{Operator, cluster_a, end},
     services::Shared,
     wait::await_that,
 };
@@ -138,15 +138,14 @@ fn group_lag_is_shown_by_partition() {
     let done = lag();
     assert_eq!((sum(&done, "lag"), sum(&done, "committed")), (0, 3), "{done}");
 
-    let member = operator.spawn(&["consume", &name]);
+    let member = operator.background(&["consume", &name]);
     let mut held = serde_json::Value::Null;
     await_that("the consumer has all partitions", || {
         held = lag();
         held.as_array().unwrap().iter().all(|row| row["clientId"] == "zmsctl")
     });
     assert!(held[1]["member"].as_str().is_some_and(|id| id.starts_with("zmsctl")), "{held}");
-    interrupt(&member);
-    end(member).expect(0);
+    member.stop().expect(0);
 }
 
 #[test]
@@ -181,14 +180,13 @@ fn offsets_are_reset_only_while_the_group_is_empty() {
     let behind = operator.done(&["consume", &name, "--max", "2"]);
     assert!(behind.contains("two") && behind.contains("three") && !behind.contains("one"), "{behind}");
 
-    let member = operator.spawn(&["consume", &name]);
+    let member = operator.background(&["consume", &name]);
     await_that("the consumer has joined", || {
         !operator.json(&["group", "lag", &name, "-o", "json"])[0]["member"].is_null()
     });
     let refused = operator.run(&["group", "reset-offsets", &name, "--to", "earliest"]).expect(5);
     assert!(refused.stderr.contains("has members on cluster a: zmsctl (127.0.0.1)"), "{refused:?}");
-    interrupt(&member);
-    end(member).expect(0);
+    member.stop().expect(0);
 }
 
 #[test]

@@ -1,11 +1,11 @@
 //! Records that a manual switch leaves on a cluster.
 
-use std::{
-    net::TcpListener,
-    time::{Duration, Instant},
-};
+use std::{net::TcpListener, time::Duration};
 
-use zms_integration_tests::cli::{Exited, Operator, assert_contains, end, interrupt};
+use zms_integration_tests::{
+    cli::{Exited, Operator, assert_contains, end},
+    wait::retry,
+};
 
 #[track_caller]
 fn run(operator: &Operator, line: &str) -> Exited {
@@ -24,11 +24,11 @@ fn topic_on_both(operator: &Operator) -> String {
 }
 
 fn wait_for_no_lag(operator: &Operator, command: &str) {
-    let deadline = Instant::now() + Duration::from_secs(90);
-    while !run(operator, command).stderr.contains(": total lag 0") {
-        assert!(Instant::now() < deadline, "{command} does not reach 0");
-        std::thread::sleep(Duration::from_millis(200));
-    }
+    let outcome = retry(Duration::from_secs(90), Duration::from_millis(200), || {
+        let shown = run(operator, command);
+        if shown.stderr.contains(": total lag 0") { Ok(()) } else { Err(shown) }
+    });
+    outcome.expect("the lag reaches 0");
 }
 
 /// The printed commands that recover the records, and the one that skips them.
@@ -49,7 +49,7 @@ fn assert_nothing_unread(operator: &Operator) {
 fn printed_commands_make_a_running_group_handle_the_records_of_a_reverted_switch() {
     let operator = Operator::with_clusters();
     let name = topic_on_both(&operator);
-    let consumer = operator.spawn(&["consume", &name, "--timeout", "100s", "-o", "json"]);
+    let consumer = operator.background(&["consume", &name, "--timeout", "100s", "-o", "json"]);
     run(&operator, &format!("produce {name} before"));
     wait_for_no_lag(&operator, &format!("group lag {name}"));
     run(&operator, &format!("topic set {name} --cluster b --force"));
@@ -70,8 +70,7 @@ fn printed_commands_make_a_running_group_handle_the_records_of_a_reverted_switch
     }
     run(&operator, &format!("produce {name} after"));
     wait_for_no_lag(&operator, &format!("group lag {name}"));
-    interrupt(&consumer);
-    let payloads: Vec<_> = end(consumer).json_lines().iter().map(|line| line["payload"].clone()).collect();
+    let payloads: Vec<_> = consumer.stop().json_lines().iter().map(|line| line["payload"].clone()).collect();
     assert_eq!(payloads, ["before", "during", "during", "during", "after"]);
     assert_nothing_unread(&operator);
 }

@@ -6,7 +6,7 @@ use rdkafka::{
     client::DefaultClientContext,
 };
 use zms_integration_tests::{
-    cli::{Operator, block_on, end, interrupt, messages_of},
+    cli::{Background, Operator, block_on, messages_of},
     services::Shared,
     wait::await_that,
 };
@@ -59,10 +59,10 @@ fn a_foreign_message_during_the_run_stays_unread() {
     let mut verify = operator.command(&["verify", "--topic", &name, "--group", &name, "--rate", "5"]);
     // As in the container of a service that skips failing messages.
     let child =
-        verify.envs([("ZMS_CONSUMER_ATTEMPTS", "1"), ("ZMS_CONSUMER_EXHAUSTED", "skip")]).spawn().unwrap();
+        Background::start(verify.envs([("ZMS_CONSUMER_ATTEMPTS", "1"), ("ZMS_CONSUMER_EXHAUSTED", "skip")]));
     await_that("probes are being sent", || messages_of(&name) > 1);
     let location = operator.done(&["produce", &name, "an order"]);
-    let stopped = end(child).expect(5);
+    let stopped = child.wait().expect(5);
     assert!(stopped.stderr.contains(location.trim()), "{stopped:?}");
     assert_eq!(
         operator.done(&["consume", &name, "--max", "1"]),
@@ -104,11 +104,11 @@ fn messages_that_are_deleted_before_they_are_handled_are_lost() {
     let text = count.to_string();
     let verify =
         ["verify", "--topic", &name, "--group", &name, "--count", &text, "--timeout", "60s", "-o", "json"];
-    let child = operator.spawn(&verify);
+    let child = operator.background(&verify);
     await_that("all messages are stored", || messages_of(&name) == count);
     delete_messages(&name);
     operator.done(&["group", "set", &name, "--suspend", "false"]);
-    let ended = end(child).expect(10);
+    let ended = child.wait().expect(10);
     let report = ended.json();
     let number = |field: &str| report[field].as_i64().unwrap();
     assert_eq!(report["verdict"], "loss", "{report}");
@@ -130,10 +130,9 @@ fn late_messages_are_unfinished_and_not_lost() {
         (&"unfinished".into(), &5.into(), &0.into())
     );
 
-    let child = operator.spawn(&verify);
+    let child = operator.background(&verify);
     await_that("its messages are stored", || messages_of(&name) == 10);
-    interrupt(&child);
-    end(child).expect(14);
+    child.stop().expect(14);
 }
 
 #[test]
@@ -141,11 +140,10 @@ fn an_interrupted_run_is_unfinished() {
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     let verify = ["verify", "--topic", &name, "--group", &name, "--rate", "1", "-o", "json"];
-    let child = operator.spawn(&verify);
+    let child = operator.background(&verify);
     // Each is handled long before the next one is sent.
     await_that("some are sent", || messages_of(&name) >= 2);
-    interrupt(&child);
-    let ended = end(child).expect(14);
+    let ended = child.stop().expect(14);
     let report = ended.json();
     assert_eq!((&report["verdict"], &report["lost"]), (&"unfinished".into(), &0.into()), "{report}");
     assert!(
@@ -166,13 +164,12 @@ fn unsuitable_groups_and_arguments_are_refused() {
     verify(&["--group", &name, "--keys", "0"]).expect(2);
     verify(&[]).expect(2);
 
-    let member = operator.spawn(&["consume", &name]);
+    let member = operator.background(&["consume", &name]);
     await_that("another member is there", || {
         operator.json(&["clients", "--group", &name, "-o", "json"]) != serde_json::json!([])
     });
     assert!(verify(&["--group", &name]).expect(5).stderr.contains("other members"));
-    interrupt(&member);
-    end(member).expect(0);
+    member.stop().expect(0);
 
     operator.done(&["cluster", "add", "dead", "--bootstrap", "127.0.0.1:9"]);
     operator.done(&["topic", "add", "t", "--cluster", "dead"]);

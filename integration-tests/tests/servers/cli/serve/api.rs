@@ -130,8 +130,8 @@ fn collection_leaks_neither_threads_nor_descriptors() {
     let operator = Operator::with_clusters();
     operator.topic_and_group("1");
     let arguments = ["serve", "-o", "json", "--listen", "127.0.0.1:0", "--every", "50ms"];
-    let mut server = Server::spawn(&mut operator.command(&arguments));
-    let pid = server.process.child().id();
+    let server = Server::spawn(&mut operator.command(&arguments));
+    let pid = server.process.pid();
     let list = |kind| read_dir(format!("/proc/{pid}/{kind}")).unwrap().map_while(Result::ok);
     // The size of tokio's blocking pool depends on timing, so only librdkafka's threads are counted.
     let is_kafka = |task: &std::fs::DirEntry| {

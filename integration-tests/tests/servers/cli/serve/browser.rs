@@ -2,17 +2,19 @@
 
 use std::{
     env,
-    io::{self, BufRead, BufReader, Write},
+    io::{self, Write},
     path::PathBuf,
     process::{Command, Stdio},
     thread,
-    time::{Duration, Instant},
 };
 
 use serde_json::{Value, json};
-use zms_integration_tests::{cli::Background, wait::TIMEOUT};
+use zms_integration_tests::{
+    cli::Background,
+    wait::{TIMEOUT, retry},
+};
 
-use super::http::send;
+use super::{http::send, server::POLL};
 
 pub(super) const TAB: &str = "\u{E004}";
 pub(super) const ENTER: &str = "\u{E007}";
@@ -41,13 +43,10 @@ impl Browser {
             return None;
         };
         let mut driver = Command::new(driver);
-        let mut driver = driver.arg("--port=0").stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-        let mut lines = BufReader::new(driver.stdout.take().unwrap()).lines().map_while(Result::ok);
-        let driver = Background(Some(driver));
-        let port = lines
-            .find_map(|line| line.split_once("successfully on port ")?.1.trim_end_matches('.').parse().ok());
-        let port = port.expect("chromedriver starts");
-        thread::spawn(move || lines.count());
+        let mut driver =
+            Background::start(driver.arg("--port=0").stdout(Stdio::piped()).stderr(Stdio::null()));
+        let started = driver.stdout_lines().await_containing("successfully on port ");
+        let port = started.trim_end_matches('.').rsplit(' ').next().unwrap().parse().unwrap();
 
         let mut args = vec![
             "--headless",
@@ -101,15 +100,8 @@ impl Browser {
 
     #[track_caller]
     pub(super) fn await_true(&self, expression: &str) {
-        let deadline = Instant::now() + TIMEOUT;
-        while self.evaluate(expression) != true {
-            assert!(
-                Instant::now() < deadline,
-                "{expression} is still false: {}",
-                self.evaluate("document.body.innerText")
-            );
-            thread::sleep(Duration::from_millis(50));
-        }
+        let outcome = retry(TIMEOUT, POLL, || (self.evaluate(expression) == true).then_some(()).ok_or(()));
+        assert!(outcome.is_ok(), "{expression} is still false: {}", self.evaluate("document.body.innerText"));
     }
 
     /// Presses and releases each key.

@@ -90,9 +90,8 @@ fn the_page_follows_a_failover() {
     browser.await_text("small", "(this process)");
 
     // Without a producer, a broker that stalls while the page loads causes no failover.
-    let mut producer = fixture.operator.command(&["produce", topic]).stdin(Stdio::piped()).spawn().unwrap();
-    let mut input = producer.stdin.take().unwrap();
-    let _producer = Background(Some(producer));
+    let mut producer = Background::start(fixture.operator.command(&["produce", topic]).stdin(Stdio::piped()));
+    let mut input = producer.input();
     let _traffic = Repeating::every(Duration::from_millis(100), move || drop(input.write_all(b"x\n")));
     server.await_json("/api/topics", |page| page["rows"][0]["rate"].as_f64() > Some(0.0));
 

@@ -1,19 +1,17 @@
 //! A running `zmsctl serve`.
 
-use std::{
-    io::{BufRead, BufReader},
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::{process::Command, time::Duration};
 
 use serde_json::Value;
 use zms_integration_tests::{
     cli::{Background, Operator},
-    wait::TIMEOUT,
+    wait::{TIMEOUT, retry},
 };
 
 use super::http::{Response, send};
 
+/// The pause between requests, which leaves the server time for its refreshes.
+pub(super) const POLL: Duration = Duration::from_millis(50);
 pub(super) const TABLES: [&str; 5] = ["topics", "groups", "clients", "migrations", "findings"];
 
 pub(super) struct Server {
@@ -44,16 +42,15 @@ impl Server {
 
     /// Waits for the URL, which `command` must print as JSON.
     pub(super) fn spawn(command: &mut Command) -> Self {
-        let (deadline, mut line) = (Instant::now() + TIMEOUT, String::new());
-        let process = loop {
-            let mut process = Background(Some(command.spawn().unwrap()));
-            if BufReader::new(process.child().stdout.as_mut().unwrap()).read_line(&mut line).unwrap() > 0 {
-                break process;
+        let started = retry(TIMEOUT, POLL, || {
+            let mut process = Background::start(command);
+            match process.stdout_lines().read() {
+                Some(line) => Ok((process, line)),
+                // On a busy machine, connecting to the registry can take longer than a short `--wait`.
+                None => Err(process.wait().expect(6)),
             }
-            // On a busy machine, connecting to the registry can take longer than a short `--wait`.
-            let exited = process.wait().expect(6);
-            assert!(Instant::now() < deadline, "{exited:?}");
-        };
+        });
+        let (process, line) = started.expect("the server starts");
         let url = serde_json::from_str::<Value>(&line).unwrap()["url"].as_str().unwrap().to_owned();
         let port = url.trim_end_matches('/').rsplit_once(':').unwrap().1.parse().unwrap();
         Self { process, url, port }
@@ -83,14 +80,13 @@ impl Server {
         timeout: Duration,
         holds: impl Fn(&Value) -> bool,
     ) -> Value {
-        let deadline = Instant::now() + timeout;
-        loop {
+        let response = retry(timeout, POLL, || {
             let value = self.get(path).json();
-            if holds(&value) {
-                return value;
-            }
-            assert!(Instant::now() < deadline, "{path} is still {value:#}");
-            std::thread::sleep(Duration::from_millis(50));
+            if holds(&value) { Ok(value) } else { Err(value) }
+        });
+        match response {
+            Ok(value) => value,
+            Err(last) => panic!("{path} is still {last:#}"),
         }
     }
 
