@@ -1,12 +1,10 @@
 //! A small service follows a migration that `zmsctl` runs.
 
-use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
-use std::sync::mpsc::sync_channel;
 
 use serde_json::Value;
+use zms_integration_tests::child::Background;
 use zms_integration_tests::services::{KafkaCluster, Shared};
-use zms_integration_tests::wait::TIMEOUT;
 
 /// The codec number of zstd in the attributes of a record batch.
 const ZSTD: u8 = 4;
@@ -24,18 +22,15 @@ pub(crate) fn service_follows_a_migration(program: impl Fn(&str) -> Command) {
 
     let mut command = program("order_service");
     command.args([&registry, &topic, &topic]).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut service = command.spawn().unwrap();
-    let stdout = BufReader::new(service.stdout.take().unwrap());
-    let (sender, lines) = sync_channel(1);
-    std::thread::spawn(move || stdout.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-    let next_line = || lines.recv_timeout(2 * TIMEOUT).unwrap();
+    let mut service = Background::start(&mut command);
+    let mut lines = service.stdout_lines();
 
-    assert_eq!(next_line(), "a", "the service handles events from the source");
+    assert_eq!(lines.await_next(), "a", "the service handles events from the source");
     zmsctl(&format!("topic migrate {topic} --to b --replica-lag 3s --linger 3s"));
-    assert_eq!(next_line(), "b", "the service handles events from the target");
-    drop(service.stdin.take());
-    let report: Value = serde_json::from_str(&next_line()).unwrap();
-    assert!(service.wait().unwrap().success());
+    assert_eq!(lines.await_next(), "b", "the service handles events from the target");
+    service.close_input();
+    let report: Value = serde_json::from_str(&lines.await_next()).unwrap();
+    service.wait().expect(0);
 
     println!("{report}");
     for count in ["lost", "duplicated", "reordered", "errors"] {

@@ -1,12 +1,10 @@
 //! A group survives the loss of a partition leader and of its group coordinator.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use rdkafka::ClientConfig;
-use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, LoadProducer, Workload};
 use zms_integration_tests::guarantees::Check;
+use zms_integration_tests::kafka::leaders;
 use zms_integration_tests::services::{Broker, KafkaCluster, ZooKeeperServer};
 use zms_integration_tests::wait::eventually;
 use zms_sdk::consumer::Ordering;
@@ -125,15 +123,6 @@ fn led_by(cluster: &KafkaCluster, topic: &str, broker: i32) -> BTreeSet<i32> {
     leaders(cluster, topic).into_iter().filter(|(_, leader)| *leader == broker).map(|(p, _)| p).collect()
 }
 
-fn leaders(cluster: &KafkaCluster, topic: &str) -> Vec<(i32, i32)> {
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", cluster.direct_bootstrap()).set("log_level", "0");
-    let client: BaseConsumer = config.create().unwrap();
-    let metadata = client.fetch_metadata(Some(topic), Duration::from_secs(30)).unwrap();
-    let partitions = metadata.topics()[0].partitions();
-    partitions.iter().map(|partition| (partition.id(), partition.leader())).collect()
-}
-
 /// Returns the group's coordinator: the leader of its `__consumer_offsets` partition.
 fn coordinator(cluster: &KafkaCluster, group: &str) -> i32 {
     let leaders = leaders(cluster, OFFSETS);
@@ -141,5 +130,5 @@ fn coordinator(cluster: &KafkaCluster, group: &str) -> i32 {
     let hash = group.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
     let count = i32::try_from(leaders.len()).unwrap();
     let partition = hash.checked_abs().unwrap_or(0) % count;
-    leaders.into_iter().find(|(id, _)| *id == partition).unwrap().1
+    leaders[&partition]
 }

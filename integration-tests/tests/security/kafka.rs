@@ -12,7 +12,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use tempfile::TempDir;
 use zms_integration_tests::{
     services::{KafkaCluster, ZooKeeperServer},
-    wait::eventually,
+    wait::{TIMEOUT, eventually, within},
 };
 use zms_sdk::{
     ClusterName, Delivery, GroupName, Message, Outcome, TopicName, Zms,
@@ -24,7 +24,7 @@ use zms_sdk::{
     status::{Cause, Health},
 };
 
-use crate::{SECRET, TIMEOUT, certificates::Authority, logs};
+use crate::{SECRET, certificates::Authority, logs};
 
 /// Passwords that the broker accepts.
 const PLAIN: &str = "plain-hunter2";
@@ -158,7 +158,7 @@ async fn credentials_rotate_at_runtime_and_are_never_shown() {
             subscription.ready().await.unwrap();
             deliveries.recv().await.unwrap()
         };
-        let payload = tokio::time::timeout(TIMEOUT, accepted).await.expect("the new password is used");
+        let payload = within("the new password is used", accepted).await;
         assert_eq!(payload.as_deref(), Some(&b"accepted"[..]), "{mechanism}");
         if name == "plain" {
             fs::write(&file, WRONG).unwrap();

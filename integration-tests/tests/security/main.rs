@@ -9,7 +9,6 @@ mod logs;
 mod registry_support;
 mod zookeeper;
 
-use registry_support::TIMEOUT;
 use zms_integration_tests::services::certificates;
 
 /// Part of every password.

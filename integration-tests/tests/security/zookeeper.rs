@@ -3,7 +3,10 @@
 use std::fmt::Write as _;
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
-use zms_integration_tests::services::ZooKeeperServer;
+use zms_integration_tests::{
+    services::ZooKeeperServer,
+    wait::{TIMEOUT, eventually_some_within, within_limit},
+};
 use zms_sdk::{
     Zms, ZmsBuilder,
     registry::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls},
@@ -11,7 +14,7 @@ use zms_sdk::{
 };
 
 use crate::{
-    SECRET, TIMEOUT,
+    SECRET,
     certificates::{Authority, PASSWORD},
     logs,
     registry_support::{Recorder, session},
@@ -56,15 +59,11 @@ impl SecuredZooKeeper {
 
 /// Connects until the server responds. On a busy machine, a JVM's TLS handshake can take longer than a client waits.
 async fn connect(options: ZooKeeperOptions) -> Result<ZooKeeper, RegistryError> {
-    let answered = async {
-        loop {
-            match ZooKeeper::connect(options.clone()).await {
-                Err(error) if is_unanswered(&error) => {}
-                result => break result,
-            }
-        }
-    };
-    tokio::time::timeout(SLOW_SERVER, answered).await.expect("the server responds")
+    eventually_some_within(SLOW_SERVER, "the server responds", async || {
+        Some(ZooKeeper::connect(options.clone()).await)
+            .filter(|result| !result.as_ref().is_err_and(is_unanswered))
+    })
+    .await
 }
 
 /// Every TLS failure comes with a diagnosis, so a timeout without one means that the server was slow.
@@ -115,7 +114,7 @@ async fn config_file_supplies_certificates_and_password() {
     );
     fs::write(&config, text).unwrap();
     let builder = ZmsBuilder::from_config(&config).unwrap().without_snapshot();
-    let zms: Zms = tokio::time::timeout(SLOW_SERVER, builder.connect()).await.unwrap().unwrap();
+    let zms: Zms = within_limit(SLOW_SERVER, "the handle connects", builder.connect()).await.unwrap();
     assert_eq!(zms.status().registry.state, SessionState::Connected);
     zms.close(TIMEOUT).await.unwrap();
 }

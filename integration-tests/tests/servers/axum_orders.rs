@@ -3,21 +3,23 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::process::{Child, Command, ExitStatus};
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::consumer::Consumer;
 use rdkafka::message::{Headers, Message as _};
-use rdkafka::{ClientConfig, Offset, TopicPartitionList};
-use rustix::process::{Pid, Signal, kill_process};
+use rdkafka::{Offset, TopicPartitionList};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::task::block_in_place;
 use zms_integration_tests::{
+    child::Background,
     deployment::{CLOSE_TIMEOUT, Deployment},
+    kafka::consumer,
     migration::in_process::{cluster, migrator, run_to_end},
     services::KafkaCluster,
-    wait::{TIMEOUT, await_that},
+    wait::{TIMEOUT, await_some, await_that},
 };
 use zms_sdk::admin::Format;
 use zms_sdk::migration::MigrationOptions;
@@ -28,7 +30,7 @@ const CUSTOMERS: u64 = 5;
 
 /// The running example. It is killed when dropped.
 struct Service {
-    process: Child,
+    process: Background,
     directory: TempDir,
 }
 
@@ -36,17 +38,16 @@ impl Service {
     fn start(deployment: &Deployment) -> Self {
         let directory = TempDir::new().unwrap();
         let file = |name| fs::File::create(directory.path().join(name)).unwrap();
-        let process = Command::new(env!("CARGO_BIN_EXE_example_axum_orders"))
+        let mut command = Command::new(env!("CARGO_BIN_EXE_example_axum_orders"));
+        command
             .env("ZMS_ZK", deployment.connect_string())
             .env("ZMS_HTTP", "127.0.0.1:0")
             .env("ZMS_STATE_DIR", directory.path())
             // Only the migration and the shutdown commit.
             .env("ZMS_CONSUMER_COMMIT_INTERVAL", "1h")
             .stdout(file("stdout"))
-            .stderr(file("stderr"))
-            .spawn()
-            .unwrap();
-        let service = Self { process, directory };
+            .stderr(file("stderr"));
+        let service = Self { process: Background::start(&mut command), directory };
         await_that("the service listens", || service.output("stdout").contains('\n'));
         service
     }
@@ -93,15 +94,12 @@ impl Service {
     }
 
     fn wait(&mut self) -> ExitStatus {
-        await_that("the service exits", || self.process.try_wait().unwrap().is_some());
-        self.process.wait().unwrap()
+        await_some("the service exits", || self.process.exit_status())
     }
 }
 
 impl Drop for Service {
     fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
         println!("{}", self.output("stderr"));
     }
 }
@@ -119,14 +117,6 @@ fn finish(mut stream: TcpStream, body: &str) -> (u16, Value) {
     (head.split(' ').nth(1).unwrap().parse().unwrap(), serde_json::from_str(body).unwrap_or_default())
 }
 
-fn plain_consumer(cluster: &KafkaCluster, group: &str) -> BaseConsumer {
-    ClientConfig::new()
-        .set("bootstrap.servers", cluster.direct_bootstrap())
-        .set("group.id", group)
-        .create()
-        .unwrap()
-}
-
 fn partitions_of(topic: &str) -> TopicPartitionList {
     let mut partitions = TopicPartitionList::new();
     partitions.add_partition_range(topic, 0, PARTITIONS - 1);
@@ -136,7 +126,7 @@ fn partitions_of(topic: &str) -> TopicPartitionList {
 
 /// Returns the payload, the attempts and the error of the first `count` dead letters, sorted.
 fn dead_letters(cluster: &KafkaCluster, count: usize) -> Vec<[String; 3]> {
-    let consumer = plain_consumer(cluster, "dead-letter-reader");
+    let consumer = consumer(cluster, "dead-letter-reader");
     consumer.assign(&partitions_of("dlq.billing")).unwrap();
     let text = |bytes: Option<&[u8]>| String::from_utf8(bytes.unwrap().to_vec()).unwrap();
     let mut letters = Vec::new();
@@ -154,7 +144,7 @@ fn dead_letters(cluster: &KafkaCluster, count: usize) -> Vec<[String; 3]> {
 
 /// Returns the sum of the group's committed offsets, and that of the log end offsets.
 fn committed_and_stored(cluster: &KafkaCluster) -> (i64, i64) {
-    let consumer = plain_consumer(cluster, "billing");
+    let consumer = consumer(cluster, "billing");
     let committed = consumer.committed_offsets(partitions_of("orders"), TIMEOUT).unwrap();
     let end = |partition| consumer.fetch_watermarks("orders", partition, TIMEOUT).unwrap().1;
     (
@@ -224,7 +214,7 @@ async fn the_example_bills_every_order_through_a_migration_and_a_shutdown() {
         let request = service.begin("POST /orders", body.len(), "Expect: 100-continue\r\n");
         let interim: Vec<_> = BufReader::new(&request).lines().take(2).map(Result::unwrap).collect();
         assert_eq!(interim, ["HTTP/1.1 100 Continue", ""]);
-        kill_process(Pid::from_child(&service.process), Signal::TERM).unwrap();
+        service.process.signal(Signal::TERM);
         await_that("the service has the signal", || service.output("stderr").contains("SIGTERM"));
         assert_eq!(finish(request, &body).0, 202);
         assert_eq!(service.wait().code(), Some(0));

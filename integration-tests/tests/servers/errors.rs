@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use tokio::time::timeout;
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
-use zms_integration_tests::wait::eventually;
+use zms_integration_tests::wait::{TIMEOUT, eventually, eventually_some, within};
 use zms_sdk::admin::Format;
 use zms_sdk::producer::FailureKind;
 use zms_sdk::producer::{ProducerOptions, SendOutcome};
@@ -18,8 +17,6 @@ use zms_sdk::{consumer::IntoOutcome, status::State};
 
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 const DELIVERY_TIMEOUT: &str = "9000";
-/// Every failure must arrive within this time.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Fixture {
     deployment: Deployment,
@@ -47,8 +44,7 @@ impl Fixture {
     }
 
     async fn send_error(&self, topic: &str) -> SendError {
-        let sent = timeout(TIMEOUT, self.zms.send(topic, Message::new("refused"))).await;
-        sent.expect("the call returns in time").unwrap_err()
+        within("the call returns", self.zms.send(topic, Message::new("refused"))).await.unwrap_err()
     }
 
     async fn resolve_error(&self, topic: &str) -> ResolveError {
@@ -60,8 +56,7 @@ impl Fixture {
     }
 
     async fn subscribe_error(&self, group: &str) -> SubscribeError {
-        let begun = timeout(TIMEOUT, self.zms.subscribe(group).handle(done)).await;
-        begun.expect("the call returns in time").unwrap_err()
+        within("the call returns", self.zms.subscribe(group).handle(done)).await.unwrap_err()
     }
 }
 
@@ -125,7 +120,7 @@ async fn undeliverable_messages_fail_with_the_reason() {
 
     let topic = fixture.deployment.topic("narrow", 1).await;
     let large = Message::new(vec![7; 2_000_000]);
-    let error = timeout(TIMEOUT, fixture.zms.send(topic.as_str(), large.clone())).await.unwrap().unwrap_err();
+    let error = within("the send fails", fixture.zms.send(topic.as_str(), large.clone())).await.unwrap_err();
     assert!(matches!(error, SendError::TooLarge { .. }), "{error:?}");
     assert_mentions(&error, &[topic.as_str(), "2000000", "limit"]);
     assert_eq!(error.into_message(), Some(large));
@@ -138,18 +133,12 @@ async fn undeliverable_messages_fail_with_the_reason() {
     assert_mentions(&error, &["topic absent", "cluster a"]);
     let (_, cluster) = fixture.deployment.clusters()[0].clone();
     tokio::task::spawn_blocking(move || cluster.create_topic("absent", 1).unwrap()).await.unwrap();
-    let receipt = timeout(TIMEOUT, send_until_accepted(&fixture.zms, "absent")).await.expect("it is found");
+    let receipt = eventually_some("the topic is found", async || {
+        fixture.zms.send("absent", Message::new("found")).await.ok()
+    })
+    .await;
     assert_eq!(receipt.offset, Some(0));
     fixture.zms.close(CLOSE_TIMEOUT).await.unwrap();
-}
-
-async fn send_until_accepted(zms: &Zms, topic: &str) -> zms_sdk::Receipt {
-    loop {
-        if let Ok(receipt) = zms.send(topic, Message::new("found")).await {
-            return receipt;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -169,10 +158,9 @@ async fn topic_and_group_registered_during_the_wait_are_found() {
     let (admin, group) = (fixture.deployment.admin(), GroupName::new("latecomer").unwrap());
     admin.add_topic(&topic, Format::Properties, &ClusterName::new("b").unwrap(), |_| ()).await.unwrap();
     admin.add_group(&group, Format::Properties, &topic, |_| ()).await.unwrap();
-    let receipt = timeout(TIMEOUT, sending).await.expect("the topic is found").unwrap().unwrap();
+    let receipt = within("the topic is found", sending).await.unwrap().unwrap();
     assert_eq!(receipt.cluster.as_str(), "b");
-    let subscription: Subscription =
-        timeout(TIMEOUT, joining).await.expect("the group is found").unwrap().unwrap();
+    let subscription: Subscription = within("the group is found", joining).await.unwrap().unwrap();
     eventually("its message is handled", || subscription.inspect().counts.handled == 1).await;
     long_timeout.close(CLOSE_TIMEOUT).await.unwrap();
     assert_eq!(subscription.inspect().state, State::Closed);
@@ -194,7 +182,7 @@ async fn second_subscription_and_closed_handle_are_rejected() {
 
     fixture.zms.close(CLOSE_TIMEOUT).await.unwrap();
     let message = Message::new("late").key("k");
-    let error = timeout(TIMEOUT, producer.send(message.clone())).await.unwrap().unwrap_err();
+    let error = within("the send fails", producer.send(message.clone())).await.unwrap_err();
     assert!(matches!(error, SendError::Closed { .. }), "{error:?}");
     assert_mentions(&error, &[topic.as_str(), "closed"]);
     assert_eq!(error.into_message(), Some(message));
@@ -202,5 +190,5 @@ async fn second_subscription_and_closed_handle_are_rejected() {
     assert_eq!(error.outcome(), SendOutcome::NotSent);
     assert_mentions(&error, &["closed"]);
     assert_mentions(&fixture.subscribe_error(group.as_str()).await, &["closed"]);
-    timeout(TIMEOUT, fixture.zms.close(CLOSE_TIMEOUT)).await.expect("a second close returns").unwrap();
+    within("a second close returns", fixture.zms.close(CLOSE_TIMEOUT)).await.unwrap();
 }

@@ -1,10 +1,10 @@
 //! Java and Rust clients share topics: a key maps to the same partition, and records arrive unchanged.
 
-use std::io::Write as _;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::{Arc, Mutex};
 
+use zms_integration_tests::child::feed;
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
 use zms_integration_tests::services::{Shared, java_class_path};
 use zms_integration_tests::wait::eventually;
@@ -202,20 +202,12 @@ fn java_consume(bootstrap: &str, topic: &str, count: usize) -> Vec<(i32, Message
 
 fn java(arguments: &[&str], input: &str) -> String {
     let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/KafkaInterop.java");
-    let mut java = Command::new("java")
-        .args(["-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp"])
+    let mut java = Command::new("java");
+    java.args(["-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp"])
         .arg(java_class_path().unwrap())
         .arg(program)
-        .args(arguments)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    // The program reads all its input before it writes, so this cannot block on a full pipe.
-    java.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
-    let output = java.wait_with_output().unwrap();
-    assert!(output.status.success(), "{arguments:?}: {}", output.status);
-    String::from_utf8(output.stdout).unwrap()
+        .args(arguments);
+    feed(&mut java, input).expect(0).stdout
 }
 
 /// The text form that `KafkaInterop.java` describes.

@@ -9,7 +9,7 @@ use zms_integration_tests::{
         CLOSE_TIMEOUT,
         cluster_lease::{ClusterLease, number_of, numbered, until_buffer_is_free},
     },
-    wait::{TIMEOUT, eventually},
+    wait::{eventually, eventually_async, within},
 };
 use zms_sdk::producer::FullCause;
 use zms_sdk::{Message, SendError, TopicName, Zms};
@@ -42,9 +42,7 @@ async fn leaderless_and_under_replicated_partitions_delay_only_their_own_topics(
     for number in ORDERED / 2..ORDERED {
         send_ordered(&ordered_handle, &replicated, number, &ordered).await;
     }
-    while lease.leader(&unreplicated, 2).await >= 0 {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    eventually_async("the partition has no leader", async || lease.leader(&unreplicated, 2).await < 0).await;
     let stuck = fill_quota(&zms, &unreplicated).await;
     // A healthy partition shares its topic's quota, and the error says so.
     let refused = zms.try_send(unreplicated.as_str(), Message::new(vec![0; LARGE]).partition(0)).unwrap_err();
@@ -54,7 +52,7 @@ async fn leaderless_and_under_replicated_partitions_delay_only_their_own_topics(
     for number in 0..300 {
         let sending =
             zms.try_send(other.as_str(), numbered("k", number, 1_000)).expect("the buffer has space");
-        tokio::time::timeout(TIMEOUT, sending).await.expect("it is acknowledged").unwrap();
+        within("it is acknowledged", sending).await.unwrap();
     }
     let stats = zms.status().sends;
     assert!(stats.waits.topic_share.now > 0, "the others still waited: {stats:?}");
@@ -67,7 +65,7 @@ async fn leaderless_and_under_replicated_partitions_delay_only_their_own_topics(
     assert!(ordered.load(Ordering::SeqCst) < usize::try_from(ORDERED).unwrap());
     lease.control(|cluster| cluster.broker(2).restart().unwrap()).await;
     for result in stuck {
-        tokio::time::timeout(TIMEOUT, result).await.expect("the partition has a leader again").unwrap();
+        within("the partition has a leader again", result).await.unwrap();
     }
     eventually("all ordered messages are acknowledged", || {
         ordered.load(Ordering::SeqCst) == usize::try_from(ORDERED).unwrap()

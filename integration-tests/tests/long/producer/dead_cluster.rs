@@ -7,7 +7,7 @@ use zms_integration_tests::{
         CLOSE_TIMEOUT,
         cluster_lease::{BUFFER, ClusterLease, numbered},
     },
-    wait::{TIMEOUT, eventually},
+    wait::{TIMEOUT, eventually, within, within_limit},
 };
 use zms_sdk::admin::Format;
 use zms_sdk::producer::ProducerOptions;
@@ -66,15 +66,15 @@ async fn dead_cluster_does_not_delay_a_healthy_one_and_its_topics_switch_concurr
         lease.deployment.set_topic_cluster(topic, "a").await;
     }
     for topic in &leaving {
-        let arrives = tokio::time::timeout(TIMEOUT, zms.send(topic.as_str(), Message::new("after"))).await;
-        assert_eq!(arrives.expect("it arrives").unwrap().cluster.as_str(), "a");
+        let arrives = within("it arrives", zms.send(topic.as_str(), Message::new("after"))).await;
+        assert_eq!(arrives.unwrap().cluster.as_str(), "a");
     }
     println!("{DEAD_TOPICS} topics have left the dead cluster after {:?}", moved.elapsed());
     // Every send to the dead cluster has a result by the end of the close.
     let _given_up = zms.close(Duration::from_secs(5)).await;
     let mut on_a = 0;
     for task in flood {
-        match tokio::time::timeout(TIMEOUT, task).await.expect("it has a result").unwrap() {
+        match within("it has a result", task).await.unwrap() {
             Ok(receipt) => {
                 assert_eq!(receipt.cluster.as_str(), "a", "a waiting send follows its topic");
                 on_a += 1;
@@ -110,7 +110,7 @@ async fn send_all(zms: &Zms, topic: &TopicName) -> Duration {
     let began = Instant::now();
     let tasks: Vec<_> = (0..TASKS).map(|task| tokio::spawn(send_some(producer.clone(), task))).collect();
     for task in tasks {
-        tokio::time::timeout(2 * TIMEOUT, task).await.expect("it ends").unwrap();
+        within_limit(2 * TIMEOUT, "it ends", task).await.unwrap();
     }
     began.elapsed()
 }

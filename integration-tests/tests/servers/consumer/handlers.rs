@@ -1,10 +1,9 @@
 //! Streams and JSON handlers on real brokers.
 
-use std::time::Duration;
-
 use futures_util::StreamExt;
 use serde::Deserialize;
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
+use zms_integration_tests::wait::{TIMEOUT, within_limit};
 use zms_sdk::{
     Message, RetryPolicy,
     consumer::{DeliveryStream, Exhausted, PendingDelivery},
@@ -16,7 +15,7 @@ struct Order {
 }
 
 async fn take(stream: &mut DeliveryStream, count: usize) -> Vec<PendingDelivery> {
-    tokio::time::timeout(Duration::from_secs(120), stream.take(count).collect()).await.unwrap()
+    within_limit(2 * TIMEOUT, "the stream yields the messages", stream.take(count).collect()).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

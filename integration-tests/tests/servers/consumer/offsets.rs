@@ -8,15 +8,14 @@ use rdkafka::admin::{AdminClient, AdminOptions, NewPartitions};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
-use rdkafka::{ClientConfig, Offset, TopicPartitionList};
+use rdkafka::{Offset, TopicPartitionList};
 use tokio::task::block_in_place;
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
+use zms_integration_tests::kafka::client;
 use zms_integration_tests::services::{KafkaCluster, Shared};
-use zms_integration_tests::wait::eventually;
+use zms_integration_tests::wait::{TIMEOUT, eventually};
 use zms_sdk::{Delivery, GroupName, Subscription, TopicName, Zms};
 use zms_sdk::{Subscriber, consumer::ConsumeFrom};
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A topic with one group. Records are numbers, produced by plain librdkafka clients.
 struct Fixture {
@@ -68,7 +67,7 @@ impl Fixture {
     }
 
     fn produce(&self, partition: i32, numbers: Range<u32>) {
-        self.produce_with(&config(&self.kafka).create().unwrap(), partition, numbers);
+        self.produce_with(&client(&self.kafka).create().unwrap(), partition, numbers);
     }
 
     fn produce_with(&self, producer: &BaseProducer, partition: i32, numbers: Range<u32>) {
@@ -92,11 +91,11 @@ impl Fixture {
     }
 
     fn admin(&self) -> AdminClient<DefaultClientContext> {
-        config(&self.kafka).create().unwrap()
+        client(&self.kafka).create().unwrap()
     }
 
     fn client(&self, group: &str) -> BaseConsumer {
-        config(&self.kafka).set("group.id", group).create().unwrap()
+        client(&self.kafka).set("group.id", group).create().unwrap()
     }
 
     fn partition_zero(&self, offset: i64) -> TopicPartitionList {
@@ -124,12 +123,6 @@ impl Fixture {
     async fn close(self) {
         self.zms.close(CLOSE_TIMEOUT).await.unwrap();
     }
-}
-
-fn config(kafka: &KafkaCluster) -> ClientConfig {
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", kafka.bootstrap()).set("log_level", "0");
-    config
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -262,7 +255,7 @@ async fn lag_reaches_zero_behind_transaction_markers_and_aborted_records() {
     let test = Fixture::shared(1).await;
     let sub = test.start(test.subscriber(ConsumeFrom::Earliest)).await;
     let producer: BaseProducer =
-        config(&test.kafka).set("transactional.id", test.topic.as_str()).create().unwrap();
+        client(&test.kafka).set("transactional.id", test.topic.as_str()).create().unwrap();
     block_in_place(|| {
         producer.init_transactions(TIMEOUT).unwrap();
         producer.begin_transaction().unwrap();
@@ -289,7 +282,7 @@ async fn lag_reaches_zero_behind_transaction_markers_and_aborted_records() {
 async fn a_reverted_manual_switch_drains_the_other_cluster() {
     let test = Fixture::shared(1).await;
     let sub = test.start(test.subscriber(ConsumeFrom::Latest)).await;
-    test.produce_with(&config(&test.deployment.clusters()[1].1).create().unwrap(), 0, 0..5);
+    test.produce_with(&client(&test.deployment.clusters()[1].1).create().unwrap(), 0, 0..5);
     test.deployment.set_group_cluster(&test.group, "b").await;
     eventually("the member has the route", || sub.inspect().route.as_str() == "b").await;
     test.deployment.set_group_cluster(&test.group, "a").await;

@@ -2,14 +2,9 @@
 //!
 //! Each test sends all its requests to one JVM. Running the source file needs a JDK.
 
-use std::{
-    collections::BTreeMap,
-    fmt::Write as _,
-    io::Write as _,
-    path::Path,
-    process::{Command, Stdio},
-};
+use std::{collections::BTreeMap, fmt::Write as _, path::Path, process::Command};
 
+use zms_integration_tests::child::feed;
 use zms_sdk::admin::{ClusterMeta, Format};
 
 type Entries = BTreeMap<String, String>;
@@ -146,22 +141,10 @@ fn rewrite_preserves_the_other_entries_for_java() {
 /// Sends the requests to one JVM, and returns its responses.
 fn ask_java(requests: &[String]) -> Vec<String> {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("java/PropertiesInterop.java");
-    let mut child = Command::new("java")
-        .args(["-Xmx128m", "-XX:+UseSerialGC"])
-        .arg(source)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("java starts");
-    let mut stdin = child.stdin.take().expect("piped");
-    let lines = requests.join("\n");
-    // Write on another thread, so that neither side blocks on a full pipe.
-    let writer = std::thread::spawn(move || stdin.write_all(lines.as_bytes()));
-    let output = child.wait_with_output().expect("java ends");
-    writer.join().expect("no panic").expect("java reads all questions");
-    assert!(output.status.success(), "java failed: {}", output.status);
-    let responses: Vec<String> =
-        String::from_utf8(output.stdout).expect("ASCII").lines().map(str::to_owned).collect();
+    let mut java = Command::new("java");
+    java.args(["-Xmx128m", "-XX:+UseSerialGC"]).arg(source);
+    let output = feed(&mut java, &requests.join("\n")).expect(0).stdout;
+    let responses: Vec<String> = output.lines().map(str::to_owned).collect();
     assert_eq!(responses.len(), requests.len());
     responses
 }

@@ -7,7 +7,7 @@ use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, Workload};
 use zms_integration_tests::guarantees::Check;
 use zms_integration_tests::proxy::Proxy;
 use zms_integration_tests::services::Shared;
-use zms_integration_tests::wait::TIMEOUT;
+use zms_integration_tests::wait::eventually_some;
 use zms_sdk::admin::LiveClient;
 use zms_sdk::registry::ZooKeeperOptions;
 use zms_sdk::spi::SessionState;
@@ -71,14 +71,9 @@ async fn until_listed(
     workload: &Workload,
     wanted: (usize, usize),
 ) -> Vec<LiveClient> {
-    let found = tokio::time::timeout(TIMEOUT, async {
-        loop {
-            let (producers, members) = listing(deployment, workload).await;
-            if (producers.len(), members.len()) == wanted {
-                return [producers, members].concat();
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    });
-    found.await.unwrap_or_else(|_| panic!("{wanted:?} producers and members are not listed"))
+    eventually_some(&format!("{wanted:?} producers and members are listed"), async || {
+        let (producers, members) = listing(deployment, workload).await;
+        ((producers.len(), members.len()) == wanted).then(|| [producers, members].concat())
+    })
+    .await
 }

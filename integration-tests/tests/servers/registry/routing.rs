@@ -2,12 +2,16 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use zms_core::{
     metadata::name::{GroupName, TopicName},
     routing::route::{Source, TopicRoute},
 };
-use zms_integration_tests::{proxy::Proxy, services::ZooKeeperServer};
+use zms_integration_tests::{
+    proxy::Proxy,
+    services::ZooKeeperServer,
+    wait::{TIMEOUT, eventually_async, eventually_some, within},
+};
 use zms_sdk::{
     ResolveError,
     registry::{ZooKeeper, ZooKeeperOptions},
@@ -15,7 +19,6 @@ use zms_sdk::{
     spi::{Registry, RegistryError, SharedRegistry},
 };
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// Long enough for a busy machine, and short enough for tests that let a session expire.
 const SESSION: Duration = Duration::from_secs(8);
 
@@ -82,29 +85,17 @@ impl ProxiedZooKeeper {
 
     /// Waits until the only registration is newer than `earlier`, and returns its change id.
     async fn registered_since(&self, earlier: i64) -> i64 {
-        let wait = async {
-            loop {
-                if let [name] = &self.registrations().await[..]
-                    && let Some(node) =
-                        self.operator.read(&format!("/zms/topic/orders/{name}")).await.unwrap()
-                    && node.changed.0 > earlier
-                {
-                    return node.changed.0;
-                }
-                sleep(Duration::from_millis(50)).await;
-            }
-        };
-        timeout(TIMEOUT, wait).await.expect("a registration")
+        eventually_some("the client has registered", async || {
+            let [name] = &self.registrations().await[..] else { return None };
+            let node = self.operator.read(&format!("/zms/topic/orders/{name}")).await.unwrap()?;
+            (node.changed.0 > earlier).then_some(node.changed.0)
+        })
+        .await
     }
 
     /// Waits until the server has ended the client's session.
     async fn until_unregistered(&self) {
-        let wait = async {
-            while !self.registrations().await.is_empty() {
-                sleep(Duration::from_millis(50)).await;
-            }
-        };
-        timeout(TIMEOUT, wait).await.expect("the old session ended");
+        eventually_async("the old session has ended", async || self.registrations().await.is_empty()).await;
     }
 }
 
@@ -116,8 +107,8 @@ async fn until_routed_to(topic: &mut ProbedTopic, cluster: &str) -> Arc<TopicRou
     let on = |route: &Option<Arc<TopicRoute>>| {
         route.as_ref().is_some_and(|route| route.cluster.name.as_str() == cluster)
     };
-    let found = timeout(TIMEOUT, topic.routes.wait_for(on)).await;
-    found.unwrap_or_else(|_| panic!("the route never led to {cluster}")).unwrap().clone().expect("just seen")
+    let found = within(&format!("the route leads to {cluster}"), topic.routes.wait_for(on)).await;
+    found.unwrap().clone().expect("just seen")
 }
 
 #[tokio::test]
@@ -202,22 +193,16 @@ async fn a_start_without_zookeeper_uses_the_snapshot_and_catches_up() {
 
     let server = zookeeper.server.clone();
     tokio::task::spawn_blocking(move || server.restart().unwrap()).await.unwrap();
-    timeout(TIMEOUT, async {
-        let write = async || -> Result<(), RegistryError> {
-            let node = zookeeper.operator.read("/zms/topic/orders").await?.expect("survived");
-            let data = "clusterName=b\ntype=topic".into();
-            zookeeper.operator.set("/zms/topic/orders", data, node.version).await.map(drop)
-        };
-        while write().await.is_err() {
-            sleep(Duration::from_millis(100)).await;
-        }
-    })
-    .await
-    .expect("the operator is connected again");
+    let write = async || -> Result<(), RegistryError> {
+        let node = zookeeper.operator.read("/zms/topic/orders").await?.expect("survived");
+        let data = "clusterName=b\ntype=topic".into();
+        zookeeper.operator.set("/zms/topic/orders", data, node.version).await.map(drop)
+    };
+    eventually_async("the operator is connected again", async || write().await.is_ok()).await;
     let route = until_routed_to(&mut topic, "b").await;
     assert_eq!(route.source, Source::Registry);
     let registry = |route: &Arc<zms_core::routing::route::GroupRoute>| route.source == Source::Registry;
-    timeout(TIMEOUT, member.routes.wait_for(registry)).await.expect("the group catches up").unwrap();
+    within("the group catches up", member.routes.wait_for(registry)).await.unwrap();
     zookeeper.registered_since(0).await;
 }
 

@@ -6,16 +6,13 @@ use std::{
     future::poll_fn,
     pin::pin,
     sync::{Arc, Mutex},
-    time::Duration,
 };
 
 use spawns_core::{Spawn, Task};
 use tokio::{sync::watch, time::timeout};
+use zms_integration_tests::wait::TIMEOUT;
 use zms_sdk::spi::{ChangeListener, Registry, Session, SharedRegistry};
 use zookeeper_client::{Acls, Client, CreateMode};
-
-/// Only a failing test reaches this timeout.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Records the paths that changed, in order.
 pub(crate) struct Recorder {

@@ -9,13 +9,14 @@ use futures_util::future::join_all;
 use zms_integration_tests::{
     proxy::Proxy,
     services::{ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion},
+    wait::{TIMEOUT, eventually, eventually_some, within},
 };
 use zms_sdk::{
     registry::{NodeAcl, ZooKeeper, ZooKeeperOptions},
     spi::{ChangeListener, Op, Registry, RegistryError, Session, SessionState, SharedRegistry},
 };
 
-use super::support::{Recorder, TIMEOUT, create_protected, session};
+use super::support::{Recorder, create_protected, session};
 
 /// A client behind a proxy, and an operator that reaches the server directly.
 struct Setup {
@@ -163,7 +164,8 @@ async fn calls_to_a_paused_server_time_out() {
     assert_unavailable(client.set("/n", "b".into(), 0).await);
     assert!(since.elapsed() < TIMEOUT);
     on(&server, |server| server.resume().unwrap()).await;
-    assert!(eventually(async || client.read("/n").await.ok().flatten()).await.version <= 1);
+    let node = eventually_some("the node can be read", async || client.read("/n").await.ok().flatten()).await;
+    assert!(node.version <= 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -284,7 +286,7 @@ async fn a_client_that_never_connected_closes_at_once() {
     let proxy = blocking(|| Proxy::start(1).unwrap()).await;
     proxy.hang().unwrap();
     let client = ZooKeeper::start(ZooKeeperOptions::new(proxy.address())).unwrap();
-    tokio::time::timeout(TIMEOUT, client.close()).await.unwrap();
+    within("the client closes", client.close()).await;
     assert_eq!(client.session().borrow().state, SessionState::Closed);
     assert!(matches!(client.read("/").await, Err(RegistryError::Closed)));
 }
@@ -293,7 +295,7 @@ async fn a_client_that_never_connected_closes_at_once() {
 async fn closing_during_a_network_partition_times_out() {
     let Setup { proxy, client, server: _server, operator: _operator } = setup(LONG).await;
     proxy.hang().unwrap();
-    tokio::time::timeout(TIMEOUT, client.close()).await.unwrap();
+    within("the client closes", client.close()).await;
     assert_eq!(client.session().borrow().state, SessionState::Closed);
 }
 
@@ -360,7 +362,7 @@ async fn the_server_holds_one_watch_for_a_path_until_the_client_closes(version: 
     }
     assert_eq!(setup.server.watches().unwrap(), 1);
     setup.client.close().await;
-    eventually(async || (setup.server.watches().unwrap() == 0).then_some(())).await;
+    eventually("the watch is gone", || setup.server.watches().unwrap() == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -390,7 +392,10 @@ async fn commit_on_mixed_ensemble(
         writer.commit(ops.into()).await.unwrap();
         writer.register("/me", path.into()).await.unwrap();
         for reader in &readers {
-            eventually(async || reader.read("/me").await.unwrap().filter(|node| node.data == path)).await;
+            eventually_some("the node has this data", async || {
+                reader.read("/me").await.unwrap().filter(|node| node.data == path)
+            })
+            .await;
             assert_eq!(reader.read(&child).await.unwrap().unwrap().data, child);
         }
         assert_eq!(writer.session().borrow().connection, 1);
@@ -433,18 +438,6 @@ async fn assert_exists_for(registry: &dyn Registry, path: &str, period: Duration
         assert!(registry.read(path).await.unwrap().is_some(), "{path} is gone");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-}
-
-async fn eventually<T>(mut ask: impl AsyncFnMut() -> Option<T>) -> T {
-    let asked = async {
-        loop {
-            match ask().await {
-                Some(answer) => return answer,
-                None => tokio::time::sleep(Duration::from_millis(20)).await,
-            }
-        }
-    };
-    tokio::time::timeout(TIMEOUT, asked).await.expect("the condition holds in time")
 }
 
 #[track_caller]
