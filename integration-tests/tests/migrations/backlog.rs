@@ -1,10 +1,6 @@
 //! Which records a group must consume on the source before it follows.
 
-use std::{
-    io::{BufRead, BufReader},
-    thread,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use rdkafka::{
     Offset, TopicPartitionList,
@@ -122,10 +118,10 @@ fn a_running_group_is_awaited_without_read_on_the_source() {
     let registration = format!("/zms/consumergroup/{group}/10.0.0.1||java||1||t||2");
     fixture.operator.create_nodes(&[(&registration, "")]);
     let mut migration = fixture.start("--legacy --accept-stranded-producers");
-    let mut progress = BufReader::new(migration.child().stderr.take().unwrap()).lines().map(Result::unwrap);
-    let cause =
-        progress.find(|line| line.contains("cannot check the backlog") || line.contains("--source-is-dead"));
-    assert!(cause.as_ref().is_some_and(|line| line.contains("skip-group")), "{cause:?}");
+    let cause = migration.stderr_lines().await_line("the cause is shown", |line| {
+        line.contains("cannot check the backlog") || line.contains("--source-is-dead")
+    });
+    assert!(cause.contains("skip-group"), "{cause}");
     commit(&fixture, Shared::authorized(), "lagging", 0, 1);
     await_that("the group has switched", || {
         fixture.run("group show $T-lagging -o json").json()["cluster"] == "b"
@@ -147,15 +143,12 @@ fn a_gap_that_cannot_be_checked_is_shown_with_its_cause() {
     fixture.done("group add $T-stopped --topic $T");
     fixture.done("group add $T-running --topic $T");
     let mut running = fixture.consume("$T-running");
-    let log = BufReader::new(running.child().stderr.take().unwrap());
-    let warning = thread::spawn(|| {
-        log.lines().map(Result::unwrap).find(|line| line.contains("cannot check for unread"))
-    });
+    let mut log = running.stderr_lines();
     let producer = open_transaction(&fixture, Shared::get().a());
     let _migration = fixture.start("--accept-stranded-producers");
     fixture.await_status(|status| status["waitsFor"].to_string().contains("hides the later records"));
-    await_that("the consumer logs the cause", || warning.is_finished());
-    assert!(warning.join().unwrap().unwrap().contains("an open transaction"));
+    let warning = log.await_containing("cannot check for unread");
+    assert!(warning.contains("an open transaction"), "{warning}");
     producer.abort_transaction(REQUEST_TIMEOUT).unwrap();
 }
 

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use rdkafka::{
-    ClientConfig, Offset, TopicPartitionList,
+    Offset, TopicPartitionList,
     consumer::{BaseConsumer, CommitMode, Consumer},
     producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer},
 };
 use serde_json::Value;
 use zms_integration_tests::{
-    cli::{Background, Operator, QUICK_ARGS, Repeating, assert_found},
+    cli::{Operator, QUICK_ARGS, Repeating, assert_found},
+    kafka::client_with,
     services::{KafkaCluster, Shared},
     wait::{TIMEOUT, await_that},
 };
@@ -49,15 +50,8 @@ impl Plan {
     }
 }
 
-fn config(cluster: &KafkaCluster, properties: &[(&str, &str)]) -> ClientConfig {
-    let mut config: ClientConfig =
-        properties.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
-    config.set("bootstrap.servers", cluster.bootstrap());
-    config
-}
-
 fn plain_member(cluster: &KafkaCluster, topic: &str, properties: &[(&str, &str)]) -> Repeating {
-    let consumer: BaseConsumer = config(cluster, properties).create().unwrap();
+    let consumer: BaseConsumer = client_with(cluster, properties).create().unwrap();
     consumer.subscribe(&[topic]).unwrap();
     await_that("the consumer has partitions", || {
         consumer.poll(Duration::from_millis(50));
@@ -112,7 +106,7 @@ fn plain_members_and_manually_assigned_consumers_block() {
         operator.feed(&["produce", topic], "one\n").expect(0);
         let _member = plain_member(source, topic, &[("group.id", topic)]);
         let group = Shared::unique("manual");
-        let manual: BaseConsumer = config(source, &[("group.id", &group)]).create().unwrap();
+        let manual: BaseConsumer = client_with(source, &[("group.id", &group)]).create().unwrap();
         let mut partitions = TopicPartitionList::new();
         partitions.add_partition_offset(topic, 0, Offset::Beginning).unwrap();
         manual.assign(&partitions).unwrap();
@@ -141,7 +135,7 @@ fn a_consumer_protocol_group_blocks_until_it_stops_and_target_contents_warn() {
         &[("group.id", &group), protocol, ("auto.offset.reset", "earliest")],
     );
     shared.b().create_topic(&topic, 1).unwrap();
-    send(&config(shared.b(), &[]).create().unwrap(), &topic);
+    send(&client_with(shared.b(), &[]).create().unwrap(), &topic);
     let _on_target = plain_member(shared.b(), &topic, &[("group.id", &topic), protocol]);
     Plan::of(&operator, &topic, &[]).expect("consumers", "block", &group);
 
@@ -159,7 +153,7 @@ fn sdk_clients_never_block() {
         let (broadcast, standalone) = (format!("{topic}-all"), format!("{topic}-alone"));
         operator.done(&["group", "add", &broadcast, "--topic", topic, "--broadcast"]);
         operator.feed(&["produce", topic], "one\n").expect(0);
-        let member = Background(Some(operator.spawn(&["consume", topic])));
+        let member = operator.background(&["consume", topic]);
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let (zms, _subscriptions) = runtime.block_on(async {
             let zms =
@@ -198,7 +192,7 @@ fn sdk_clients_never_block() {
 fn a_producer_that_sends_every_three_seconds_blocks() {
     on_each_source(|operator, source, topic| {
         Plan::of(operator, topic, &[]).expect("producers", "pass", "");
-        let (producer, name) = (config(source, &[]).create().unwrap(), topic.to_owned());
+        let (producer, name) = (client_with(source, &[]).create().unwrap(), topic.to_owned());
         let _producer = Repeating::every(Duration::from_secs(3), move || send(&producer, &name));
         let effect =
             if source.id() == Shared::oldest().id() { "never consumed" } else { "Message size too large" };
@@ -218,7 +212,7 @@ fn an_accepted_producer_does_not_prevent_the_cutover() {
     let topic = operator.topic_and_group("1");
     operator.done(&["group", "remove", &topic]);
     let (producer, name): (ThreadedProducer<DefaultProducerContext>, _) =
-        (config(Shared::get().a(), &[]).create().unwrap(), topic.clone());
+        (client_with(Shared::get().a(), &[]).create().unwrap(), topic.clone());
     let _producer = Repeating::every(Duration::from_millis(10), move || {
         producer.send(BaseRecord::<(), _>::to(&name).payload("value")).unwrap();
     });
@@ -240,7 +234,8 @@ fn a_java_consumer_that_lost_its_registration_only_warns() {
 #[test]
 fn an_open_transaction_blocks_and_a_committed_one_warns() {
     on_each_source(|operator, source, topic| {
-        let producer: ThreadedProducer<_> = config(source, &[("transactional.id", topic)]).create().unwrap();
+        let producer: ThreadedProducer<_> =
+            client_with(source, &[("transactional.id", topic)]).create().unwrap();
         producer.init_transactions(TIMEOUT).unwrap();
         producer.begin_transaction().unwrap();
         send(&producer, topic);

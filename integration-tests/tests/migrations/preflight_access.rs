@@ -3,7 +3,7 @@
 use std::{io::Write, process::Stdio};
 
 use zms_integration_tests::{
-    cli::{Background, Operator, QUICK_ARGS, assert_found, end, messages_of},
+    cli::{Background, Operator, QUICK_ARGS, assert_found, messages_of},
     services::{KafkaCluster, KafkaVersion, Shared},
     wait::await_that,
 };
@@ -81,32 +81,22 @@ fn a_producer_without_write_on_the_target_stays_on_the_source() {
     allow("Describe");
     allow("DescribeConfigs");
     let mut produce = operator.command(&["produce", &topic]);
-    let mut producer =
-        Background(Some(produce.stdin(Stdio::piped()).env("RUST_LOG", "warn").spawn().unwrap()));
-    let mut input = producer.child().stdin.take().unwrap();
+    let mut producer = Background::start(produce.stdin(Stdio::piped()).env("RUST_LOG", "warn"));
+    let mut input = producer.input();
     writeln!(input, "before").unwrap();
     await_that("the producer is running", || messages_of(&topic) == 1);
     let plan = Plan::of(&operator, &topic, &[]);
     let flag = plan.expect("client-access", "block", "need Write")["overrideFlag"].as_str().unwrap();
 
     let migration =
-        operator.spawn(&[&["topic", "migrate", &topic, "--to", "b", flag], &QUICK_ARGS[..]].concat());
-    let log = std::io::BufRead::lines(std::io::BufReader::new(producer.child().stderr.take().unwrap()));
-    let (found, warned) = std::sync::mpsc::sync_channel(1);
-    std::thread::spawn(move || {
-        for line in
-            log.map_while(Result::ok).filter(|line| line.contains("cannot prepare the migration's target"))
-        {
-            let _ = found.try_send(line);
-        }
-    });
-    await_that("the producer reports the missing right", || warned.try_recv().is_ok());
+        operator.background(&[&["topic", "migrate", &topic, "--to", "b", flag], &QUICK_ARGS[..]].concat());
+    producer.stderr_lines().await_containing("cannot prepare the migration's target");
     writeln!(input, "during").unwrap();
     await_that("the producer still writes to the source", || messages_of(&topic) == 2);
 
     allow("Write");
-    end(migration).expect(0);
+    migration.wait().expect(0);
     writeln!(input, "after").unwrap();
     drop(input);
-    assert!(producer.child().wait().unwrap().success());
+    producer.wait().expect(0);
 }

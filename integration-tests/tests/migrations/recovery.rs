@@ -1,10 +1,5 @@
 //! Migrations that meet a refusal, a registry limit or an outage after they have started.
 
-use std::{
-    io::{BufRead, BufReader},
-    process::Child,
-};
-
 use rdkafka::{
     ClientConfig,
     admin::{AdminClient, AdminOptions, NewPartitions},
@@ -15,9 +10,7 @@ use zms_core::migration::{
     registration::{RegistrationData, Role},
 };
 use zms_integration_tests::{
-    cli::{
-        Background, Deployment, Exited, Operator, QUICK, block_on, end, end_within, interrupt, messages_of,
-    },
+    cli::{Background, Deployment, Exited, Operator, QUICK, block_on, end, messages_of},
     services::{KafkaCluster, Shared, ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion},
     wait::{TIMEOUT, await_that},
 };
@@ -76,7 +69,7 @@ trait RecoverySteps {
     /// Starts a migration, revokes a right once the preflight checks have passed, and waits for the command's end.
     fn revoking(&self, right: &str, start: impl FnOnce() -> Background) -> Exited;
     /// Starts `zmsctl verify`, which exits with 0 only if every send is acknowledged and consumed once, in order.
-    fn load(&self) -> Child;
+    fn load(&self) -> Background;
     /// Runs the command that ends the line starting with `start`, through a shell.
     fn run_offered(&self, stopped: &Exited, start: &str) -> Exited;
     fn assert_idle_and_writable_on(&self, cluster: &str);
@@ -112,8 +105,8 @@ impl RecoverySteps for Deployment<'_> {
         command.wait()
     }
 
-    fn load(&self) -> Child {
-        let load = self.spawn("verify --topic $T --group $T --count 1000 --rate 40");
+    fn load(&self) -> Background {
+        let load = self.background("verify --topic $T --group $T --count 1000 --rate 40");
         let producers = || block_on(self.registry().children(&self.expand("/zms/topic/$T")));
         await_that("the producer is registered", || !producers().unwrap().unwrap().is_empty());
         load
@@ -158,7 +151,7 @@ fn a_refused_close_releases_producers_onto_the_source() {
     assert!(!stopped.stderr.contains("--accept-stragglers"), "{stopped:?}");
     assert_eq!(fixture.parsed_record().unwrap().round, 1);
     fixture.run_offered(&stopped, WITHOUT_FIX).expect(0);
-    end(load).expect(0);
+    load.wait().expect(0);
     fixture.assert_idle_and_writable_on("a");
 }
 
@@ -172,7 +165,7 @@ fn a_half_applied_fence_is_removed() {
     assert_says(&stopped, &["needs AlterConfigs on topic", "producers write to a"]);
     acls.remove(&fixture.denial("AlterConfigs topic"));
     assert_eq!(acls.of_topic(&fixture.topic), [format!("allow User:{} all", fixture.user())]);
-    end(load).expect(0);
+    load.wait().expect(0);
     // The group had members, so verification expects one on the target.
     let _consumer = fixture.background("consume $T");
     fixture.run_offered(&stopped, AFTER_FIX).expect(0);
@@ -187,7 +180,7 @@ fn the_source_is_reopened_when_the_target_refuses_to_open() {
     let stopped = fixture.revoking("AlterConfigs topic", || fixture.start("--mode strict")).expect(5);
     assert_says(&stopped, &["cluster b refused opening", "producers write to a"]);
     fixture.run_offered(&stopped, WITHOUT_FIX).expect(0);
-    end(load).expect(0);
+    load.wait().expect(0);
     fixture.assert_idle_and_writable_on("a");
 }
 
@@ -255,7 +248,7 @@ fn many_groups_migrate_under_a_small_zookeeper_request_limit() {
             operator.done(&["group", "add", &format!("{name}-{number}"), "--topic", name, "--broadcast"]);
         }
         // The groups switch one after another, so the time grows with their number.
-        end_within(fixture.start(flag).0.take().unwrap(), 5 * TIMEOUT).expect(0);
+        fixture.start(flag).wait_within(5 * TIMEOUT).expect(0);
         let groups = operator.json(&["group", "list", "-o", "json"]);
         assert_eq!(groups.as_array().unwrap().iter().filter(|group| group["cluster"] == "b").count(), 31);
         fixture.assert_idle_and_writable_on("b");
@@ -280,12 +273,12 @@ fn a_pause_during_a_registry_outage_is_reported_as_not_measured() {
         let (Operator { registry }, proxy) = fixture.operator.via_proxy();
         fixture.block(None);
         let mut command = fixture.start(&format!("--zk {registry} --hold-limit 60s -o {output}"));
-        let mut progress = BufReader::new(command.child().stderr.take().unwrap()).lines().map(Result::unwrap);
+        let mut progress = command.stderr_lines();
         fixture.await_phase(&Phase::Prepare);
         fixture.block(Some(Ack::of(&fixture.parsed_record().unwrap(), AckPhase::Prepare)));
         fixture.await_phase(&Phase::Fence);
         proxy.cut();
-        assert!(progress.any(|line| line.contains("registry unavailable")));
+        progress.await_containing("registry unavailable");
         fixture.unregister(BLOCKER);
         proxy.restore().unwrap();
         let ended = command.wait().expect(0);
@@ -313,7 +306,7 @@ fn consumers_find_partitions_added_before_and_during_a_migration() {
     let fixture = plain(Operator::new());
     let (operator, name) = (&fixture.operator, &fixture.topic);
     Shared::get().b().create_topic(name, 4).unwrap();
-    let consumer = operator.spawn(&["consume", name]);
+    let consumer = operator.background(&["consume", name]);
     let has_no_lag = || {
         let partitions = operator.json(&["group", "lag", name, "-o", "json"]);
         partitions.as_array().unwrap().iter().all(|partition| partition["lag"] == 0)
@@ -327,8 +320,7 @@ fn consumers_find_partitions_added_before_and_during_a_migration() {
     add_partitions(&fixture, 4);
     fixture.unregister(BLOCKER);
     command.wait().expect(0);
-    interrupt(&consumer);
-    assert_eq!(end(consumer).expect(0).stdout.matches("new partition").count(), 2);
+    assert_eq!(consumer.stop().expect(0).stdout.matches("new partition").count(), 2);
 }
 
 /// Kills the leader in `prepare`, and the next leader while producers are paused for the cutover.
@@ -347,7 +339,7 @@ fn migrate_across_zookeeper_elections(version: ZooKeeperVersion) {
     };
     let (operator, name) = (&fixture.operator, &fixture.topic);
     let verify = ["verify", "--topic", name, "--group", name, "--count=1000000", "--rate=200", "-ojson"];
-    let load = Background(Some(operator.spawn(&verify)));
+    let load = operator.background(&verify);
     await_that("records arrive", || messages_of(name) > 0);
     fixture.block(None);
     let command = fixture.start("--hold-limit 60s");

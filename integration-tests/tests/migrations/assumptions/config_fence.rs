@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rdkafka::admin::{AdminClient, AdminOptions, ConfigSource, ResourceSpecifier};
-use rdkafka::client::DefaultClientContext;
+use rdkafka::admin::{AdminOptions, ConfigSource, ResourceSpecifier};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::error::RDKafkaErrorCode;
 use zms_core::migration::{BrokerAction, WriteState};
+use zms_integration_tests::kafka::{admin, client, read_payloads};
 use zms_integration_tests::services::KafkaCluster;
-use zms_integration_tests::wait::await_that;
+use zms_integration_tests::wait::{TIMEOUT, await_that, block_on};
 
-use super::support::{TIMEOUT, client, cluster, ends, open, read, send, topic, writes};
+use super::support::{cluster, ends, open, send, topic, writes};
 
 const NAME: &str = "orders";
 /// The topic's own settings, including one that the fence changes.
@@ -49,7 +49,7 @@ fn fence_rejects_writes_allows_reads_and_replication_and_is_reversible() {
         }
     }
     assert_eq!(ends(&*broker, NAME)[0].high, 10, "no record was appended");
-    assert_eq!(read(&kafka, NAME, 10), ["before"; 10]);
+    assert_eq!(read_payloads(&kafka, NAME, 10), ["before"; 10]);
     a_follower_catches_up(&kafka);
 
     let closed = own_settings(&kafka);
@@ -93,11 +93,10 @@ fn in_sync(kafka: &KafkaCluster) -> (i32, usize) {
 
 /// Returns the topic-level configuration overrides.
 fn own_settings(kafka: &KafkaCluster) -> BTreeMap<String, String> {
-    let admin: AdminClient<DefaultClientContext> = client(kafka).create().unwrap();
+    let admin = admin(kafka);
     let options = AdminOptions::new().request_timeout(Some(Duration::from_secs(30)));
     let query = [ResourceSpecifier::Topic(NAME)];
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let described = runtime.block_on(admin.describe_configs(&query, &options)).unwrap().remove(0).unwrap();
+    let described = block_on(admin.describe_configs(&query, &options)).unwrap().remove(0).unwrap();
     let own = described.entries.into_iter().filter(|entry| entry.source == ConfigSource::DynamicTopic);
     own.map(|entry| (entry.name, entry.value.unwrap())).collect()
 }

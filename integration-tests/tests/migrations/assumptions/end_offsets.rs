@@ -2,10 +2,11 @@
 
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
+use zms_integration_tests::kafka::client;
 use zms_integration_tests::services::{KafkaCluster, Shared};
-use zms_integration_tests::wait::await_that;
+use zms_integration_tests::wait::{TIMEOUT, await_that};
 
-use super::support::{TIMEOUT, client, ends, open, send, topic};
+use super::support::{ends, open, send, topic};
 
 #[test]
 fn end_offset_includes_an_open_transaction_and_stable_offset_does_not() {

@@ -6,12 +6,13 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _};
 use rdkafka::{Offset, TopicPartitionList};
 use zms_core::consumer::commit_metadata::StartTag;
 use zms_core::migration::{BrokerAction, BrokerQuery, BrokerResponse, Commit, GroupMembers};
+use zms_integration_tests::kafka::client;
 use zms_integration_tests::services::{KafkaCluster, Shared};
-use zms_integration_tests::wait::await_that;
+use zms_integration_tests::wait::{TIMEOUT, await_some, await_that};
 use zms_sdk::GroupName;
 use zms_sdk::spi::MigrationClient;
 
-use super::support::{TIMEOUT, client, cluster, ends, open, send, topic};
+use super::support::{cluster, ends, open, send, topic};
 
 const COMMITS_TOPIC: &str = "assumptions-commits";
 const GAPS_TOPIC: &str = "assumptions-gaps";
@@ -116,12 +117,9 @@ fn committed(broker: &dyn MigrationClient) -> Vec<Option<Commit>> {
 
 /// Retries, because a new cluster briefly has no group coordinator.
 fn answer(broker: &dyn MigrationClient, query: &BrokerQuery) -> BrokerResponse {
-    let mut answer = None;
-    await_that("the group's coordinator answers", || {
-        answer = broker.answer(&topic(COMMITS_TOPIC), query, TIMEOUT).ok();
-        answer.is_some()
-    });
-    answer.unwrap()
+    await_some("the group's coordinator answers", || {
+        broker.answer(&topic(COMMITS_TOPIC), query, TIMEOUT).ok()
+    })
 }
 
 /// Commits from a client that never joined the group.

@@ -1,23 +1,20 @@
-//! Plain librdkafka clients, and the coordinator's broker client.
+//! The coordinator's broker client, and a producer that reports each result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
-use rdkafka::ClientConfig;
-use rdkafka::consumer::{BaseConsumer, Consumer as _};
+use rdkafka::ClientContext;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::message::{DeliveryResult, Message as _};
+use rdkafka::message::DeliveryResult;
 use rdkafka::producer::{BaseRecord, Producer as _, ProducerContext, ThreadedProducer};
-use rdkafka::{ClientContext, Offset, TopicPartitionList};
 use zms_core::metadata::{ChangeId, ClusterSpec};
 use zms_core::migration::{BrokerQuery, BrokerResponse, PartitionEnds, WriteState};
+use zms_integration_tests::kafka::client_with;
 use zms_integration_tests::services::KafkaCluster;
+use zms_integration_tests::wait::TIMEOUT;
 use zms_sdk::kafka::KafkaEngine;
 use zms_sdk::spi::{MigrationClient, MigrationEngine as _};
 use zms_sdk::{ClusterName, TopicName};
-
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) fn cluster() -> ClusterName {
     ClusterName::new("a").unwrap()
@@ -38,12 +35,6 @@ pub(crate) fn open(kafka: &KafkaCluster) -> Arc<dyn MigrationClient> {
         changed: ChangeId::default(),
     };
     KafkaEngine::new().open_for_moves(&spec).unwrap()
-}
-
-pub(crate) fn client(kafka: &KafkaCluster) -> ClientConfig {
-    let mut config = ClientConfig::new();
-    config.set("bootstrap.servers", kafka.bootstrap()).set("log_level", "0");
-    config
 }
 
 pub(crate) fn ends(client: &dyn MigrationClient, name: &str) -> Vec<PartitionEnds> {
@@ -82,10 +73,7 @@ pub(crate) fn send(
     settings: &[(&str, &str)],
     payloads: &[Option<&str>],
 ) -> Vec<Result<(), RDKafkaErrorCode>> {
-    let mut config = client(kafka);
-    for (setting, value) in settings {
-        config.set(*setting, *value);
-    }
+    let config = client_with(kafka, settings);
     let producer: ThreadedProducer<Reports> = config.create_with_context(Reports::default()).unwrap();
     for payload in payloads {
         let record = BaseRecord::<str, str>::to(name).key("key").partition(0);
@@ -96,19 +84,4 @@ pub(crate) fn send(
     let reports = producer.context().0.lock().unwrap().clone();
     assert_eq!(reports.len(), payloads.len());
     reports
-}
-
-/// Reads `wanted` messages from the start of partition 0.
-pub(crate) fn read(kafka: &KafkaCluster, name: &str, wanted: usize) -> Vec<String> {
-    let reader: BaseConsumer = client(kafka).set("group.id", "reader").create().unwrap();
-    let mut assignment = TopicPartitionList::new();
-    assignment.add_partition_offset(name, 0, Offset::Beginning).unwrap();
-    reader.assign(&assignment).unwrap();
-    let (mut found, deadline) = (Vec::new(), Instant::now() + TIMEOUT);
-    while found.len() < wanted && Instant::now() < deadline {
-        if let Some(Ok(message)) = reader.poll(Duration::from_millis(100)) {
-            found.push(String::from_utf8(message.payload().unwrap_or_default().to_vec()).unwrap());
-        }
-    }
-    found
 }

@@ -1,15 +1,8 @@
 //! The ACL fence.
 
-use std::{
-    io::{BufRead, BufReader, Write},
-    process::Stdio,
-};
+use std::{io::Write, process::Stdio};
 
-use rdkafka::{
-    Message as _, Offset, TopicPartitionList,
-    consumer::{BaseConsumer, Consumer as _},
-};
-use zms_integration_tests::services::KafkaVersion;
+use zms_integration_tests::{kafka::read_payloads, services::KafkaVersion};
 
 use super::*;
 
@@ -178,11 +171,11 @@ fn a_producer_that_missed_the_cutover_reroutes_denied_sends_in_order() {
     let (remote, proxy) = fixture.operator.via_proxy();
     let mut command = remote.command(&["produce", &fixture.topic]);
     command.env("RUST_LOG", "zms_sdk::producer=warn").stdin(Stdio::piped()).stdout(Stdio::null());
-    let mut producer = command.spawn().unwrap();
-    let (mut input, mut log) =
-        (producer.stdin.take().unwrap(), BufReader::new(producer.stderr.take().unwrap()).lines());
+    let mut producer = Background::start(&mut command);
+    let mut input = producer.input();
+    let mut log = producer.stderr_lines();
     writeln!(input, "before").unwrap();
-    assert_eq!(read(&fixture.client(), &fixture.topic, 1), ["before"]);
+    assert_eq!(read_payloads(fixture.source(), &fixture.topic, 1), ["before"]);
 
     // This is the registry's state once the producer's session has expired.
     proxy.cut();
@@ -196,11 +189,10 @@ fn a_producer_that_missed_the_cutover_reroutes_denied_sends_in_order() {
     let sent: Vec<_> = (0..COUNT).map(|number| number.to_string()).collect();
     writeln!(input, "{}", sent.join("\n")).unwrap();
     drop(input);
-    assert!(log.any(|line| line.unwrap().contains("checking whether the topic has migrated")));
+    log.await_containing("checking whether the topic has migrated");
     proxy.restore().unwrap();
-    end(producer).expect(0);
-    let target = ClientConfig::new().set("bootstrap.servers", Shared::get().b().bootstrap()).clone();
-    assert!(read(&target, &fixture.topic, COUNT) == sent);
+    producer.wait().expect(0);
+    assert!(read_payloads(Shared::get().b(), &fixture.topic, COUNT) == sent);
 }
 
 #[test]
@@ -212,15 +204,4 @@ fn a_missing_write_right_fails_sends_and_granting_it_ends_that() {
     assert_contains(&failed.expect(9).stderr, "TopicAuthorizationFailed");
     fixture.remove_acl("deny $U Write topic $T");
     fixture.operator.feed(&["produce", &fixture.topic], "allowed\n").expect(0);
-}
-
-fn read(client: &ClientConfig, topic: &str, count: usize) -> Vec<String> {
-    let consumer: BaseConsumer =
-        client.clone().set("group.id", "reader").set("enable.auto.commit", "false").create().unwrap();
-    let mut partitions = TopicPartitionList::new();
-    partitions.add_partition_offset(topic, 0, Offset::Beginning).unwrap();
-    consumer.assign(&partitions).unwrap();
-    let next =
-        |_| consumer.poll(TIMEOUT).unwrap().unwrap().payload_view::<str>().unwrap().unwrap().to_owned();
-    (0..count).map(next).collect()
 }

@@ -1,9 +1,10 @@
 //! The config fence, and `zmsctl topic reopen`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use rdkafka::producer::Producer as _;
-use zms_integration_tests::services::KafkaVersion;
+use zms_integration_tests::{services::KafkaVersion, wait::retry};
 
 use super::*;
 
@@ -73,15 +74,17 @@ fn an_open_transaction_is_consumed_and_later_markers_do_not_delay_the_end() {
     fixture.run("topic reopen $T --cluster a").expect(5);
     producer.commit_transaction(TIMEOUT).unwrap();
 
-    let (has_ended, deadline) = (AtomicBool::new(false), std::time::Instant::now() + TIMEOUT);
+    let has_ended = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            while !has_ended.load(Ordering::Relaxed) {
-                assert!(std::time::Instant::now() < deadline, "the migration does not end");
+            // Each transaction follows the last without a pause.
+            let ended = retry(TIMEOUT, Duration::ZERO, || {
                 producer.begin_transaction().unwrap();
                 assert_eq!(send(&producer, &fixture.topic, Some("retry")), TOO_LARGE);
                 producer.abort_transaction(TIMEOUT).unwrap();
-            }
+                has_ended.load(Ordering::Relaxed).then_some(()).ok_or(())
+            });
+            ended.expect("the migration ends");
         });
         fixture.await_status_text("unread message");
         assert_contains(&fixture.run("consume $T --max 1").stdout, "committed-late");

@@ -11,14 +11,15 @@ use std::{
 };
 
 use rdkafka::{
-    ClientConfig, Message, Offset, TopicPartitionList,
+    Message, Offset, TopicPartitionList,
     consumer::{BaseConsumer, Consumer},
     error::KafkaError,
     message::{Header, Headers, OwnedHeaders},
     producer::{BaseProducer, BaseRecord, Producer},
 };
 use zms_integration_tests::{
-    cli::{Background, Deployment, Exited, Operator, client},
+    cli::{Background, Deployment, Exited, Operator},
+    kafka::client_with,
     services::{KafkaCluster, Shared},
     wait::{TIMEOUT, await_that},
 };
@@ -131,7 +132,7 @@ impl HistorySteps for Deployment<'_> {
             ("fetch.queue.backoff.ms", "10"),
             ("fetch.wait.max.ms", "20"),
         ];
-        let consumer: BaseConsumer = config(cluster, &properties).create().unwrap();
+        let consumer: BaseConsumer = client_with(cluster, &properties).create().unwrap();
         let metadata = consumer.fetch_metadata(Some(&self.topic), TIMEOUT).unwrap();
         let mut open: BTreeSet<i32> = (0..).take(metadata.topics()[0].partitions().len()).collect();
         let mut partitions = TopicPartitionList::new();
@@ -168,16 +169,8 @@ impl HistorySteps for Deployment<'_> {
     }
 }
 
-fn config(cluster: &KafkaCluster, properties: &[(&str, &str)]) -> ClientConfig {
-    let mut config = client(cluster);
-    for (name, value) in properties {
-        config.set(*name, *value);
-    }
-    config
-}
-
 fn producer(cluster: &KafkaCluster, properties: &[(&str, &str)]) -> BaseProducer {
-    config(cluster, properties).set("enable.idempotence", "true").create().unwrap()
+    client_with(cluster, properties).set("enable.idempotence", "true").create().unwrap()
 }
 
 #[track_caller]

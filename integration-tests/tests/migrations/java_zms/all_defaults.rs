@@ -9,10 +9,10 @@ use std::{
 use tokio::{runtime::Runtime, task::JoinHandle};
 use zms_core::verify::stamp;
 use zms_integration_tests::{
-    cli::{Operator, end_within},
+    cli::Operator,
     java::{Event, RunningService, ZmsConsole, ZmsService},
     services::{KafkaCluster, KafkaVersion, Shared, ZooKeeperServer, ZooKeeperVersion},
-    wait::{TIMEOUT, await_that},
+    wait::{TIMEOUT, await_that, within},
 };
 use zms_sdk::{Delivery, Message, Outcome, Receipt, SendError, Subscription, Zms};
 
@@ -52,7 +52,7 @@ impl RustService {
             async { Outcome::Done }
         };
         let subscription = zms.subscribe(name).handle(handler).await.unwrap();
-        tokio::time::timeout(TIMEOUT, subscription.ready()).await.unwrap().unwrap();
+        within("the member has joined", subscription.ready()).await.unwrap();
 
         let shared = Arc::clone(&results);
         let record = move |result: Result<Receipt, SendError>| match result {
@@ -124,8 +124,8 @@ fn java_and_rust_services_lose_nothing_in_a_migration_there_and_back() {
     };
     services.await_traffic_on("a");
     for (target, cluster) in [("b", &b), ("a", Shared::oldest())] {
-        let migration = operator.spawn(&["topic", "migrate", name, "--to", target, "--legacy"]);
-        end_within(migration, 5 * TIMEOUT).expect(0);
+        let migration = operator.background(&["topic", "migrate", name, "--to", target, "--legacy"]);
+        migration.wait_within(5 * TIMEOUT).expect(0);
         services.await_traffic_on(target);
 
         console.save_cluster(target, &cluster.bootstrap());

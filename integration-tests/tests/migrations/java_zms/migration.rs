@@ -198,6 +198,6 @@ fn a_dead_consumer_is_named_in_a_java_group() {
 fn a_dead_consumer_is_named_in_a_mixed_group() {
     let fixture = deployment(Shared::get().a(), "");
     let mut sdk = fixture.operator.command(&["consume", &fixture.topic]);
-    let _sdk = Background(Some(sdk.stdout(std::process::Stdio::null()).spawn().unwrap()));
+    let _sdk = Background::start(sdk.stdout(std::process::Stdio::null()));
     assert_dead_consumer_is_named(&fixture, "DEFAULT_CONSUMER at ");
 }

@@ -8,7 +8,7 @@ use zms_integration_tests::{
     cli::{block_on, cluster_a},
     java::{ZmsConsole, ZmsService},
     services::{KafkaVersion, Shared},
-    wait::{TIMEOUT, await_that},
+    wait::{TIMEOUT, await_that, within},
 };
 use zms_sdk::{
     GroupName, Subscription, TopicName,
@@ -26,8 +26,8 @@ fn await_partitions(member: &Subscription, count: usize) {
 
 /// Returns the reason that both `ready` and `health` give.
 fn rejection(member: &Subscription) -> String {
-    let ready = block_on(async { tokio::time::timeout(TIMEOUT, member.ready()).await });
-    let error = ready.unwrap().unwrap_err().to_string();
+    let ready = block_on(within("the member is rejected", member.ready()));
+    let error = ready.unwrap_err().to_string();
     let health = member.health();
     assert!(matches!(&health, Health::Failed { failure } if error.contains(&failure.reason)), "{health:?}");
     error

@@ -1,8 +1,6 @@
 //! Rates of clients that report none, and warnings about settings that Java ignores.
 
 use std::{
-    io::{BufRead, BufReader, Lines},
-    process::ChildStdout,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -17,6 +15,7 @@ use rdkafka::{
 };
 use serde_json::{Value, json};
 use zms_integration_tests::{
+    child::Lines,
     cli::{Background, Operator, QUICK, Repeating, add_statistics_topics, assert_found, client, row},
     java::ZmsService,
     services::{KafkaCluster, Shared},
@@ -69,9 +68,7 @@ fn await_rates(operator: &Operator, arguments: &[&str], counts: impl Fn() -> [us
 }
 
 fn watch(operator: &Operator, rule: &str, arguments: &[&str]) -> Background {
-    Background(Some(
-        operator.spawn(&[&["watch", "--once", "--every", "500ms", "--rule", rule], arguments].concat()),
-    ))
+    operator.background(&[&["watch", "--once", "--every", "500ms", "--rule", rule], arguments].concat())
 }
 
 #[test]
@@ -132,9 +129,9 @@ fn plain_clients_are_measured_without_statistics_topics_and_across_a_gate() {
 
 /// Reads the stream of `top` until the group has this cluster and lag and both rates are known. No rate may be positive.
 #[track_caller]
-fn await_idle(lines: &mut Lines<BufReader<ChildStdout>>, cluster: &str, lag: i64) {
+fn await_idle(lines: &mut Lines, cluster: &str, lag: i64) {
     await_that("top shows the change", || {
-        let top: Value = serde_json::from_str(&lines.next().unwrap().unwrap()).unwrap();
+        let top: Value = serde_json::from_str(&lines.await_next()).unwrap();
         let rows = [&top["topics"][0], &top["groups"][0]];
         assert!(rows.iter().all(|row| row["rate"].is_null() || row["rate"] == 0.0), "{top}");
         rows.iter().all(|row| row["rate"] == 0.0 && row["cluster"] == cluster) && rows[1]["lag"] == lag
@@ -146,9 +143,8 @@ fn offset_resets_and_copied_history_are_not_traffic() {
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("2");
     operator.feed(&["produce", &name], &"record\n".repeat(500)).expect(0);
-    let mut top =
-        Background(Some(operator.spawn(&["top", "-o", "json", "--every", "300ms", "--window", "1s"])));
-    let mut lines = BufReader::new(top.child().stdout.take().unwrap()).lines();
+    let mut top = operator.background(&["top", "-o", "json", "--every", "300ms", "--window", "1s"]);
+    let mut lines = top.stdout_lines();
     await_idle(&mut lines, "a", 500);
     for (to, lag) in [("latest", 0), ("earliest", 500), ("latest", 0)] {
         operator.done(&["group", "reset-offsets", &name, "--to", to]);

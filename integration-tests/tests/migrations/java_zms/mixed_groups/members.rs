@@ -87,7 +87,7 @@ impl Group {
         let mut java = java::command(version, "PlainConsumer");
         java.args([&self.cluster.direct_bootstrap(), &self.fixture.topic, &self.fixture.topic])
             .args(assignors);
-        Background(Some(java.stdin(Stdio::piped()).spawn().unwrap()))
+        Background::start(java.stdin(Stdio::piped()))
     }
 
     /// Starts a consumer with the registration and the assignor of SDK 0.1.0.
