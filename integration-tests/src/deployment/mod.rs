@@ -4,11 +4,13 @@
 
 pub mod cluster_lease;
 mod handler_stats;
+mod load;
 mod load_producer;
 mod offsets;
-mod remote_member;
+mod stamp;
 mod traffic;
 mod workload;
+mod workload_handler;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,12 +26,14 @@ use crate::services::{KafkaCluster, Shared, ZooKeeperServer};
 use crate::wait::eventually;
 
 pub use handler_stats::HandlerStats;
-pub use load_producer::{LoadProducer, SendStats};
+pub use load::{Load, SendStats};
+pub use load_producer::{LoadProducer, Pace};
 pub use offsets::PartitionCommit;
 pub(crate) use offsets::{OffsetQuery, OffsetWatcher};
-pub use remote_member::RemoteMember;
+pub use stamp::Content;
 pub use traffic::Traffic;
 pub use workload::Workload;
+pub use workload_handler::WorkloadHandler;
 
 /// The timeout for closing a handle.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
