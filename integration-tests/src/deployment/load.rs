@@ -187,7 +187,8 @@ impl Load {
         let offset = receipt.offset.unwrap_or(-1);
         let at = Position { cluster: cluster.clone(), partition: receipt.partition, offset };
         let record = Record { stream: self.kind.stream(&self.name, lane.index), number, at };
-        // Update the checkers before the statistics: a test waits on the statistics and then reads the checkers.
+        // Update the checkers before the statistics: a test waits on the statistics and then reads the
+        // checkers.
         for group in &*self.groups {
             group.acknowledge(self.topics[lane.topic].as_str(), record.clone());
         }

@@ -12,10 +12,13 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 use zms_core::consumer::commit_metadata::CommitMetadata;
 
+use crate::wait::await_some;
+
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Identifies one group's committed offsets on one cluster.
+#[derive(Clone)]
 pub(crate) struct OffsetQuery {
     pub(super) cluster: String,
     pub(super) bootstrap: String,
@@ -67,13 +70,8 @@ impl OffsetQuery {
     /// Returns the committed offsets, retrying until the cluster responds.
     pub(super) fn committed(&self) -> Vec<PartitionCommit> {
         let client = self.client();
-        let deadline = std::time::Instant::now() + crate::wait::TIMEOUT;
-        loop {
-            match self.read(&client) {
-                Ok(found) => return found,
-                Err(error) => assert!(std::time::Instant::now() < deadline, "{}: {error}", self.cluster),
-            }
-        }
+        let what = format!("cluster {} returns the committed offsets", self.cluster);
+        await_some(&what, || self.read(&client).inspect_err(|error| println!("{what}: {error}")).ok())
     }
 }
 

@@ -82,7 +82,8 @@ impl WorkloadHandler {
         Some(self.within_topic(delivery.topic().as_str(), record))
     }
 
-    /// The checkers know nothing of topics, so the keys and partitions of different topics get different names.
+    /// The checkers know nothing of topics, so the keys and partitions of different topics get different
+    /// names.
     fn within_topic(&self, topic: &str, mut record: Record) -> Record {
         if self.has_several_topics {
             record.stream.key = format!("{topic}/{}", record.stream.key);
