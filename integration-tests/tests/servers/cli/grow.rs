@@ -1,34 +1,29 @@
 //! `topic grow`, under load and beside a plain partition increase.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
-    },
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
 use rdkafka::{
     admin::{AdminOptions, NewPartitions},
     consumer::{BaseConsumer, Consumer},
 };
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tokio::task::JoinHandle;
+use zms_core::verify::read_stamp;
 use zms_integration_tests::{
     cli::{Deployment, Operator, Repeating, admin, assert_contains, assert_found, block_on, check, client},
+    deployment::{CLOSE_TIMEOUT, Load, LoadProducer, Pace, Workload},
+    guarantees::Check,
     services::Shared,
     wait::await_that,
 };
 use zms_sdk::{
-    Delivery, Message, Subscriber, Subscription, Zms,
+    Delivery, Subscriber, Subscription, Zms,
     consumer::AssignmentStrategy,
     status::{PartitionView, PauseReason},
 };
 
-const KEYS: u64 = 24;
+/// The number of further messages of each key that shows that sends continue.
+const PROGRESS: u64 = 20;
 const GROW: &str = "topic grow $T --partitions 5";
 const RECORD: &str = "/zms/migration/$T";
 const GUARD: &str = "/zms/migration/$T/g-upgrade-zmsctl-to-migrate-this-topic";
@@ -60,82 +55,59 @@ fn acknowledge(fixture: &Deployment<'_>, phase: &str) {
     fixture.register(SCRIPTED, &json!({ "proto": 3, "role": "producer", "ack": ack }).to_string());
 }
 
-/// Two producers that take turns with every key. A round sends its number once for each key, after the last round's
-/// acknowledgements.
-struct Load {
-    rounds: Arc<AtomicU64>,
-    stop: Arc<AtomicBool>,
-    task: JoinHandle<()>,
+/// Two producers that take turns with every key. Each sends after the other's message is acknowledged.
+struct Producers {
+    running: LoadProducer,
+    handles: [Zms; 2],
 }
 
-impl Load {
-    fn start(fixture: &Deployment<'_>, first_round: u64) -> Self {
-        let (producers, topic) = ([connect(fixture), connect(fixture)], fixture.topic.clone());
-        let (rounds, stop) = (Arc::new(AtomicU64::new(first_round)), Arc::new(AtomicBool::new(false)));
-        let (done, is_stopped) = (Arc::clone(&rounds), Arc::clone(&stop));
-        let run = async move {
-            while !is_stopped.load(SeqCst) {
-                let round = done.load(SeqCst);
-                let sends = (0..KEYS).map(|key| {
-                    let message = Message::new(round.to_string()).key(format!("key-{key}"));
-                    producers[usize::from((key + round) % 2 == 1)].send(&topic, message)
-                });
-                for result in join_all(sends).await {
-                    result.expect("no send fails");
-                }
-                done.fetch_add(1, SeqCst);
-            }
-            for producer in producers {
-                producer.close(Duration::from_secs(30)).await.unwrap();
-            }
-        };
-        let task = block_on(async { tokio::runtime::Handle::current() }).spawn(run);
-        Self { rounds, stop, task }
+impl Producers {
+    fn start(fixture: &Deployment<'_>, load: &Load) -> Self {
+        let handles = [connect(fixture), connect(fixture)];
+        Self { running: block_on(load.start(&handles.each_ref())), handles }
     }
 
     fn await_more_rounds(&self) {
-        let target = self.rounds.load(SeqCst) + 20;
-        await_that("more rounds are sent", || self.rounds.load(SeqCst) >= target || self.task.is_finished());
+        block_on(self.running.until_progress(PROGRESS));
     }
 
-    /// Returns the number of rounds.
-    fn stop(self) -> u64 {
-        self.stop.store(true, SeqCst);
-        block_on(self.task).unwrap();
-        self.rounds.load(SeqCst)
+    fn stop(self) {
+        block_on(self.running.finish_without_failures());
+        for zms in self.handles {
+            block_on(zms.close(CLOSE_TIMEOUT)).unwrap();
+        }
     }
 }
 
-/// The subscriptions of one group, and the rounds that they have handled for each key.
-#[derive(Default)]
+/// The subscriptions of one group.
 struct Group {
     members: Vec<(Subscription, Zms)>,
-    handled: Arc<Mutex<BTreeMap<Vec<u8>, Vec<u64>>>>,
-}
-
-#[derive(Debug, Default, PartialEq)]
-struct Faults {
-    lost: usize,
-    duplicated: usize,
-    reordered: usize,
+    workload: Workload,
 }
 
 impl Group {
-    fn join(&mut self, fixture: &Deployment<'_>, subscriber: impl Fn(&Zms) -> Subscriber) {
-        let (zms, handled) = (connect(fixture), Arc::clone(&self.handled));
-        let subscription = block_on(subscriber(&zms).handle_blocking(move |delivery: Delivery| {
-            let round = std::str::from_utf8(delivery.payload().unwrap()).unwrap().parse().unwrap();
-            handled.lock().unwrap().entry(delivery.key().unwrap().to_vec()).or_default().push(round);
-            zms_sdk::Outcome::Done
-        }));
-        self.members.push((subscription.unwrap(), zms));
+    fn new(fixture: &Deployment<'_>, name: &str) -> Self {
+        Self {
+            members: Vec::new(),
+            workload: Workload::named(&[&fixture.topic], &fixture.expand(name), Check::CLEAN),
+        }
+    }
+
+    fn load(&self) -> Load {
+        self.workload.load("alternating").keys(24).pace(Pace::Sequential { pause: Duration::ZERO })
+    }
+
+    fn join(&mut self, fixture: &Deployment<'_>, tune: impl Fn(Subscriber) -> Subscriber) {
+        let zms = connect(fixture);
+        let subscriber = tune(zms.subscribe(self.workload.group().as_str()));
+        self.members.push((block_on(self.workload.attach(subscriber)), zms));
     }
 
     /// Two members that own one partition each, and do not consume partition 0.
     fn lagging(fixture: &Deployment<'_>, tune: impl Fn(Subscriber) -> Subscriber) -> Self {
-        let mut group = Self::default();
+        let mut group = Self::new(fixture, "$T");
         for _ in 0..2 {
-            group.join(fixture, |zms| tune(zms.subscribe(&fixture.topic)));
+            group.join(fixture, &tune);
         }
         group.members.iter().for_each(|(member, _)| member.pause_partitions(&[0]));
         await_that("each member has a partition", || {
@@ -163,22 +135,17 @@ impl Group {
         self.members.iter().for_each(|(member, _)| member.resume_partitions(&[0]));
     }
 
-    /// Waits until the group has handled `rounds` rounds, and stops it.
-    fn faults(self, rounds: u64) -> Faults {
-        let expected = usize::try_from(rounds * KEYS).unwrap();
-        let distinct = || -> usize {
-            self.handled.lock().unwrap().values().map(|it| it.iter().collect::<BTreeSet<_>>().len()).sum()
-        };
-        await_that("every message is handled", || distinct() >= expected);
+    /// Waits until the group has handled every message, and stops it.
+    fn stop(&self) {
+        block_on(self.workload.until_all_handled());
         for (_, zms) in &self.members {
-            block_on(zms.close(Duration::from_secs(30))).unwrap();
+            block_on(zms.close(CLOSE_TIMEOUT)).unwrap();
         }
-        let (distinct, handled) = (distinct(), self.handled.lock().unwrap());
-        Faults {
-            lost: expected - distinct,
-            duplicated: handled.values().map(Vec::len).sum::<usize>() - distinct,
-            reordered: handled.values().flat_map(|it| it.windows(2)).filter(|it| it[0] > it[1]).count(),
-        }
+    }
+
+    fn assert_handled_once_in_order(&self) {
+        self.stop();
+        block_on(self.workload.assert_handled_once());
     }
 }
 
@@ -189,11 +156,13 @@ fn a_lagging_group_keeps_the_order_of_every_key() {
     fixture.done("group add $T-stopped --topic $T --consume-from earliest");
     fixture.done("group add $T-all --topic $T --consume-from earliest --broadcast true");
     let group = Group::lagging(&fixture, |subscriber| subscriber);
-    let mut broadcast = Group::default();
-    broadcast.join(&fixture, |zms| zms.subscribe(&fixture.expand("$T-all")));
+    let mut stopped = Group::new(&fixture, "$T-stopped");
+    let mut broadcast = Group::new(&fixture, "$T-all");
+    broadcast.join(&fixture, |subscriber| subscriber);
     broadcast.members[0].0.pause_partitions(&[0]);
     broadcast.await_paused(1, |view| view.paused == Some(PauseReason::Requested));
-    let load = Load::start(&fixture, 0);
+    let load =
+        Producers::start(&fixture, &group.load().also_for(&broadcast.workload).also_for(&stopped.workload));
     load.await_more_rounds();
 
     let report = fixture.run(&format!("{GROW} -o json")).expect(0).json();
@@ -203,14 +172,13 @@ fn a_lagging_group_keeps_the_order_of_every_key() {
     broadcast.await_barrier();
     group.catch_up();
     load.await_more_rounds();
-    let rounds = load.stop();
-    assert_eq!(group.faults(rounds), Faults::default());
+    load.stop();
+    group.assert_handled_once_in_order();
     broadcast.catch_up();
-    assert_eq!(broadcast.faults(rounds), Faults::default());
+    broadcast.assert_handled_once_in_order();
 
-    let mut stopped = Group::default();
-    stopped.join(&fixture, |zms| zms.subscribe(&fixture.expand("$T-stopped")));
-    assert_eq!(stopped.faults(rounds), Faults::default());
+    stopped.join(&fixture, |subscriber| subscriber);
+    stopped.assert_handled_once_in_order();
     assert_eq!(fixture.replicas(fixture.source()).len(), 5);
     assert_eq!(fixture.overrides(fixture.source()), [""; 0]);
     assert_eq!(fixture.run(&format!("{GROW} -o json")).expect(0).json()["outcome"], "unchanged");
@@ -220,29 +188,36 @@ fn a_lagging_group_keeps_the_order_of_every_key() {
 fn a_plain_increase_reorders_keys() {
     let fixture = deployment();
     let group = Group::lagging(&fixture, |it| it.property("topic.metadata.refresh.interval.ms", "1000"));
-    let load = Load::start(&fixture, 0);
+    let messages = group.load();
+    let load = Producers::start(&fixture, &messages);
     load.await_more_rounds();
     let (admin, partitions) = (admin(fixture.source()), NewPartitions::new(&fixture.topic, 5));
     block_on(admin.create_partitions([&partitions], &AdminOptions::new())).unwrap().remove(0).unwrap();
     await_that("the partitions exist", || fixture.replicas(fixture.source()).len() == 5);
 
     // A new producer uses the partitions at once, and a running one at its next periodic refresh.
-    let load = Load::start(&fixture, load.stop());
+    load.stop();
+    let load = Producers::start(&fixture, &messages);
     load.await_more_rounds();
-    let rounds = load.stop();
+    load.stop();
     await_that("a message overtakes those in partition 0", || {
-        group.handled.lock().unwrap().values().any(|rounds| !rounds.contains(&0))
+        let handled = group.workload.recorder().deliveries();
+        let is_first = |it: &&Delivery| matches!(read_stamp(it.payload().unwrap()), Some((_, 0)));
+        let begun: BTreeSet<_> = handled.iter().filter(is_first).map(Delivery::key).collect();
+        handled.iter().any(|it| !begun.contains(&it.key()))
     });
     group.catch_up();
-    let faults = group.faults(rounds);
-    assert!(faults.lost == 0 && faults.reordered > 0, "{faults:?}");
+    group.stop();
+    let violations = group.workload.guarantees().verdict().unwrap_err();
+    assert!(violations.contains("order of keys") && !violations.contains("no loss"), "{violations}");
+    assert_contains(&violations, "first started after");
 }
 
 #[test]
 fn a_killed_increase_is_resumed_and_the_topic_then_migrates() {
     let fixture = deployment();
     let group = Group::lagging(&fixture, |subscriber| subscriber);
-    let load = Load::start(&fixture, 0);
+    let load = Producers::start(&fixture, &group.load());
     load.await_more_rounds();
 
     fixture.register(SCRIPTED, r#"{"proto":3,"role":"producer"}"#);
@@ -277,7 +252,8 @@ fn a_killed_increase_is_resumed_and_the_topic_then_migrates() {
     let (before, history) = (record(&fixture), fixture.done("migrate history $T"));
     fixture.done("topic grow $T --partitions 7");
     load.await_more_rounds();
-    assert_eq!(group.faults(load.stop()), Faults::default());
+    load.stop();
+    group.assert_handled_once_in_order();
     let after = record(&fixture);
     for field in ["id", "phase", "mode", "from", "to", "closed", "fences"] {
         assert_eq!(after[field], before[field], "{field}");
@@ -294,26 +270,26 @@ fn each_topic_of_a_group_grows_alone() {
         [("$T-range", AssignmentStrategy::Range), ("$T-sticky", AssignmentStrategy::CooperativeSticky)];
     let groups = strategies.map(|(name, strategy)| {
         fixture.done(&format!("group add {name} --topic $T,$T-other"));
-        let mut group = Group::default();
-        group.join(&fixture, |zms| zms.subscribe(&fixture.expand(name)).assignment(strategy));
+        let mut group = Group::new(&fixture, name);
+        group.join(&fixture, |subscriber| subscriber.assignment(strategy));
         group.members[0].0.pause_partitions(&[0]);
         group
     });
     for group in &groups {
         group.await_paused(2, |view| view.paused == Some(PauseReason::Requested));
     }
-    let load = Load::start(&fixture, 0);
+    let load = Producers::start(&fixture, &groups[0].load().also_for(&groups[1].workload));
     load.await_more_rounds();
     fixture.done(GROW);
     load.await_more_rounds();
-    let rounds = load.stop();
+    load.stop();
     groups[1].await_barrier();
     groups[0].await_barrier();
     fixture.done("topic grow $T-other --partitions 3");
     for group in groups {
         group.await_paused(8, |_| true);
         group.catch_up();
-        assert_eq!(group.faults(rounds), Faults::default());
+        group.assert_handled_once_in_order();
     }
 }
 
