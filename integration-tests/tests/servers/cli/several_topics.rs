@@ -1,59 +1,35 @@
 //! A group on several topics: beside a plain Kafka consumer, in the commands, and through migrations.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use parking_lot::Mutex;
 use rdkafka::{
-    Message as _,
     admin::{AdminOptions, NewPartitions},
     consumer::{BaseConsumer, CommitMode, Consumer},
 };
 use zms_integration_tests::{
     cli::{
-        Deployment, QUICK, REQUEST_TIMEOUT, Repeating, admin, assert_contains, assert_found, block_on, check,
-        client,
+        Deployment, QUICK, REQUEST_TIMEOUT, admin, assert_contains, assert_found, block_on, check, client,
     },
+    deployment::{Load, LoadProducer, Pace, Workload},
+    guarantees::Check,
     services::Shared,
     wait::await_that,
 };
 use zms_sdk::{
-    Message, Subscriber, Subscription, Zms,
+    Delivery, Subscriber, Subscription, Zms,
     migration::{CoordinatorConfig, DrainOptions, MigrationOptions, Migrator, TopicState},
 };
 
-/// Each key has a partition of its own.
-const KEYS: i32 = 2;
 /// A producer that never acknowledges a migration, which therefore stays in `prepare`.
 const SILENT_PRODUCER: &str = "/zms/topic/$T-pay/10.0.0.1||silent||1||now||1";
-
-/// The numbers of the messages of each topic and partition, in the order in which they were sent or handled.
-#[derive(Clone, Default)]
-struct Journal(Arc<Mutex<Numbers>>);
-
-type Numbers = BTreeMap<(String, i32), Vec<usize>>;
-
-impl Journal {
-    fn add(&self, topic: &str, partition: i32, payload: &[u8]) {
-        let number = str::from_utf8(payload).unwrap().parse().unwrap();
-        self.0.lock().entry((topic.to_owned(), partition)).or_default().push(number);
-    }
-
-    fn len(&self) -> usize {
-        self.0.lock().values().map(Vec::len).sum()
-    }
-}
 
 /// The group `$T` on the topics `$T` and `$T-pay`.
 struct Ledger {
     deployment: Deployment<'static>,
     topics: [String; 2],
     producer: Zms,
-    sent: Journal,
-    handled: Journal,
+    workload: Workload,
+    load: Load,
 }
 
 impl Ledger {
@@ -63,51 +39,42 @@ impl Ledger {
         deployment.done("group add $T --topic $T,$T-pay --consumer heartbeat.interval.ms=300");
         let topics = ["$T", "$T-pay"].map(|topic| deployment.expand(topic));
         let producer = connect(&deployment, "producer");
-        Self { deployment, topics, producer, sent: Journal::default(), handled: Journal::default() }
+        let workload = Workload::named(&[&topics[0], &topics[1]], &topics[0], Check::CLEAN);
+        let load =
+            workload.load("ledger").partitions(2).pace(Pace::Sequential { pause: Duration::from_millis(10) });
+        Self { deployment, topics, producer, workload, load }
     }
 
-    /// Returns a function that sends the next message to every partition.
-    fn sender(&self) -> impl Fn() + Send + use<> {
-        let (zms, topics, sent) = (self.producer.clone(), self.topics.clone(), self.sent.clone());
-        move || {
-            for (topic, partition) in topics.iter().flat_map(|topic| (0..KEYS).map(move |key| (topic, key))) {
-                let number = sent.0.lock().get(&(topic.clone(), partition)).map_or(0, Vec::len).to_string();
-                block_on(zms.send(topic, Message::new(number.clone()).partition(partition))).unwrap();
-                sent.add(topic, partition, number.as_bytes());
-            }
-        }
+    /// Sends the next message to every partition.
+    fn send(&self) {
+        block_on(self.load.send_round(&self.producer));
     }
 
     fn subscribe(&self, instance: &str, options: impl FnOnce(Subscriber) -> Subscriber) -> Subscription {
-        let handled = self.handled.clone();
         let subscriber = options(connect(&self.deployment, instance).subscribe(&self.topics[0]));
-        let subscription = subscriber.handle_blocking(move |delivery| {
-            handled.add(delivery.topic().as_str(), delivery.partition(), delivery.payload().unwrap());
-        });
-        block_on(subscription).unwrap()
+        block_on(self.workload.attach(subscriber))
     }
 
-    /// Starts two instances, and sends until the result is dropped.
-    fn under_load(&self) -> ([Subscription; 2], Repeating) {
+    /// Starts two instances, and a producer.
+    fn under_load(&self) -> ([Subscription; 2], LoadProducer) {
         let instances = ["one", "two"].map(|instance| self.subscribe(instance, |subscriber| subscriber));
         await_that("both are ready", || instances.iter().all(|instance| instance.health().is_ready()));
-        let load = Repeating::every(Duration::from_millis(10), self.sender());
+        let load = block_on(self.load.start(&[&self.producer]));
         self.await_traffic();
         (instances, load)
     }
 
     /// Waits until every partition has been handled beyond what was sent so far.
     fn await_traffic(&self) {
-        let sent = self.sent.len() / 4 + 1;
-        await_that("new messages are handled", || {
-            self.handled.0.lock().values().filter(|numbers| numbers.len() > sent).count() == 4
-        });
+        let sent = usize::try_from(self.load.sent().started).unwrap() / 4 + 1;
+        for (topic, partition) in self.topics.iter().flat_map(|topic| [(topic, 0), (topic, 1)]) {
+            let is_there = |it: &Delivery| it.topic().as_str() == topic && it.partition() == partition;
+            await_that("new messages are handled", || self.workload.recorder().count_where(is_there) > sent);
+        }
     }
 
-    #[track_caller]
     fn assert_handled_once_in_order(&self) {
-        await_that("every message is handled", || self.handled.len() >= self.sent.len());
-        assert_eq!(*self.handled.0.lock(), *self.sent.0.lock());
+        block_on(self.workload.assert_handled_once());
     }
 
     fn clusters(&self) -> String {
@@ -126,7 +93,7 @@ fn stop(subscription: &Subscription) {
 
 /// A plain consumer of both topics hands its group over to the SDK, which continues at the committed offsets.
 fn roll_out(ledger: &Ledger, assignor: &str, options: impl FnOnce(Subscriber) -> Subscriber) -> Subscription {
-    let (send, [orders, payments]) = (ledger.sender(), &ledger.topics);
+    let [orders, payments] = &ledger.topics;
     let plain: BaseConsumer = client(Shared::get().a())
         .set("group.id", orders)
         .set("partition.assignment.strategy", assignor)
@@ -135,11 +102,11 @@ fn roll_out(ledger: &Ledger, assignor: &str, options: impl FnOnce(Subscriber) ->
         .set("heartbeat.interval.ms", "300")
         .create()
         .unwrap();
-    send();
+    ledger.send();
     plain.subscribe(&[orders, payments]).unwrap();
     let poll = || {
         let Some(Ok(message)) = plain.poll(Duration::from_millis(20)) else { return };
-        ledger.handled.add(message.topic(), message.partition(), message.payload().unwrap());
+        ledger.workload.handler().record_plain("a", &message);
         plain.commit_message(&message, CommitMode::Sync).unwrap();
     };
     let poll_until = |what: &str, condition: &dyn Fn() -> bool| {
@@ -148,7 +115,7 @@ fn roll_out(ledger: &Ledger, assignor: &str, options: impl FnOnce(Subscriber) ->
             condition()
         });
     };
-    poll_until("the plain consumer has read both topics", &|| ledger.handled.len() == 4);
+    poll_until("the plain consumer has read both topics", &|| ledger.workload.handled().count() == 4);
 
     let subscription = ledger.subscribe("new", options);
     poll_until("both share the partitions", &|| {
@@ -157,10 +124,10 @@ fn roll_out(ledger: &Ledger, assignor: &str, options: impl FnOnce(Subscriber) ->
             && others > 0
             && own.len() + others == 4
     });
-    send();
-    poll_until("both have read their partitions", &|| ledger.handled.len() >= 8);
+    ledger.send();
+    poll_until("both have read their partitions", &|| ledger.workload.handled().count() >= 8);
     drop(plain);
-    send();
+    ledger.send();
     ledger.assert_handled_once_in_order();
     subscription
 }
@@ -238,7 +205,7 @@ fn the_same_command_completes_an_interrupted_migration_under_load() {
     assert!(!deployment.node("/zms/consumergroup/$T").unwrap().contains("topicClusters"));
     assert_eq!(ledger.clusters(), "b");
     ledger.await_traffic();
-    drop(load);
+    block_on(load.finish_without_failures());
     ledger.assert_handled_once_in_order();
     instances.iter().for_each(stop);
 }
@@ -277,7 +244,7 @@ fn a_group_keeps_consuming_after_one_of_its_migrations_is_aborted() {
     );
     assert_eq!(ledger.clusters(), "b");
     ledger.await_traffic();
-    drop(load);
+    block_on(load.finish_without_failures());
     ledger.assert_handled_once_in_order();
     [one, two].iter().for_each(stop);
 }
@@ -288,7 +255,7 @@ fn a_static_member_gets_the_partitions_that_another_tool_adds() {
     let instance = ledger.subscribe("one", |subscriber| {
         subscriber.instance_id("one").property("topic.metadata.refresh.interval.ms", "1000")
     });
-    ledger.sender()();
+    ledger.send();
     ledger.assert_handled_once_in_order();
     // The leader subscribes to only one of the topics.
     for topic in &ledger.topics {
@@ -299,7 +266,7 @@ fn a_static_member_gets_the_partitions_that_another_tool_adds() {
             views.iter().any(|view| view.topic.as_str() == topic && view.partition == 2)
         });
     }
-    ledger.sender()();
+    ledger.send();
     ledger.assert_handled_once_in_order();
     stop(&instance);
 }
@@ -309,9 +276,8 @@ fn one_topic_of_a_group_grows_alone() {
     let ledger = Ledger::new();
     let (instances, load) = ledger.under_load();
     ledger.deployment.done("topic grow $T-pay --partitions 3");
-    drop(load);
-    block_on(ledger.producer.send(&ledger.topics[1], Message::new("0").partition(2))).unwrap();
-    ledger.sent.add(&ledger.topics[1], 2, b"0");
+    block_on(load.finish_without_failures());
+    block_on(ledger.load.send_one(&ledger.producer, &ledger.topics[1], 2));
     ledger.assert_handled_once_in_order();
     instances.iter().for_each(stop);
 }
