@@ -1,13 +1,14 @@
 //! Timestamp starts, static members, broadcast, standalone consumers and assignment strategies on real brokers.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::time::timeout;
-use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
-use zms_integration_tests::wait::{TIMEOUT, eventually};
-use zms_sdk::{Delivery, GroupName, Message, Outcome, Subscriber, Subscription, TopicName, Zms};
+use zms_integration_tests::{
+    deployment::{CLOSE_TIMEOUT, Deployment},
+    recorder::Recorder,
+    wait::{TIMEOUT, eventually},
+};
+use zms_sdk::{GroupName, Message, Subscriber, Subscription, TopicName, Zms};
 use zms_sdk::{admin::Safety, consumer::ConsumeFrom};
 use zms_sdk::{
     consumer::{AssignmentStrategy, SeekTo},
@@ -16,28 +17,8 @@ use zms_sdk::{
 
 use crate::timestamps::YESTERDAY_MS;
 
-/// Payloads handled, by partition, in order.
-#[derive(Clone, Default)]
-struct Seen(Arc<Mutex<BTreeMap<i32, Vec<String>>>>);
-
-impl Seen {
-    async fn subscribe(&self, subscriber: Subscriber) -> Subscription {
-        let seen = self.clone();
-        let handler = move |delivery: Delivery| {
-            let payload = String::from_utf8(delivery.payload().unwrap().to_vec()).unwrap();
-            seen.0.lock().unwrap().entry(delivery.partition()).or_default().push(payload);
-            std::future::ready(Outcome::Done)
-        };
-        subscriber.workers(4).handle(handler).await.unwrap()
-    }
-
-    fn count(&self) -> usize {
-        self.0.lock().unwrap().values().map(Vec::len).sum()
-    }
-
-    fn of(&self, partition: i32) -> Vec<String> {
-        self.0.lock().unwrap().get(&partition).cloned().unwrap_or_default()
-    }
+async fn subscribe(seen: &Recorder, subscriber: Subscriber) -> Subscription {
+    seen.attach(subscriber.workers(4)).await
 }
 
 async fn send(zms: &Zms, topic: &TopicName, partition: i32, numbers: std::ops::Range<i64>) {
@@ -49,8 +30,8 @@ async fn send(zms: &Zms, topic: &TopicName, partition: i32, numbers: std::ops::R
     }
 }
 
-fn numbers(range: std::ops::Range<i64>) -> Vec<String> {
-    range.map(|number| number.to_string()).collect()
+fn numbers(range: std::ops::Range<usize>) -> Vec<usize> {
+    range.collect()
 }
 
 async fn setup(partitions: i32) -> (Deployment, TopicName, GroupName, Zms) {
@@ -69,18 +50,18 @@ async fn new_group_starts_at_a_timestamp_and_seeks_by_timestamp() {
     let from = ConsumeFrom::Timestamp(*YESTERDAY_MS + 9_500);
     let change = |meta: &mut zms_sdk::admin::GroupMeta| meta.consume_from = from;
     deployment.admin().set_group(&group, Safety::Forced, change).await.unwrap();
-    let seen = Seen::default();
-    let sub = seen.subscribe(zms.subscribe(group.as_str())).await;
-    eventually("later messages are handled", || seen.of(0).len() == 10).await;
+    let seen = Recorder::new();
+    let sub = subscribe(&seen, zms.subscribe(group.as_str())).await;
+    eventually("later messages are handled", || seen.numbers_in(0).len() == 10).await;
     send(&zms, &topic, 1, 5..7).await;
     eventually("new messages are handled on the partition that had no later ones", || seen.count() == 12)
         .await;
-    assert_eq!((seen.of(0), seen.of(1)), (numbers(10..20), numbers(5..7)));
+    assert_eq!((seen.numbers_in(0), seen.numbers_in(1)), (numbers(10..20), numbers(5..7)));
 
     let back = SeekTo::Timestamp(*YESTERDAY_MS + 18_000);
     assert_eq!(sub.seek(0, back).await, Ok(18));
-    eventually("messages are redelivered from that offset", || seen.of(0).len() == 12).await;
-    assert_eq!(seen.of(0), [numbers(10..20), numbers(18..20)].concat());
+    eventually("messages are redelivered from that offset", || seen.numbers_in(0).len() == 12).await;
+    assert_eq!(seen.numbers_in(0), [numbers(10..20), numbers(18..20)].concat());
     zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
 
@@ -89,10 +70,10 @@ async fn duplicate_instance_id_fences_the_first_member_for_good() {
     let (deployment, topic, group, zms) = setup(2).await;
     let other = deployment.open("other").await;
     let member = |zms: &Zms| zms.subscribe(group.as_str()).instance_id("pod-1");
-    let seen = Seen::default();
-    let first = seen.subscribe(member(&zms)).await;
+    let seen = Recorder::new();
+    let first = subscribe(&seen, member(&zms)).await;
     first.ready().await.unwrap();
-    let second = seen.subscribe(member(&other)).await;
+    let second = subscribe(&seen, member(&other)).await;
     let ended = timeout(Duration::from_secs(60), first.ended()).await.unwrap();
     assert!(matches!(&ended, Err(Fault::Fenced { instance, .. }) if instance == "pod-1"), "{ended:?}");
     eventually("the second member has all partitions", || second.inspect().partitions.len() == 2).await;
@@ -114,9 +95,9 @@ async fn restarted_static_member_keeps_its_partitions_without_a_rebalance() {
         let subscriber = zms.subscribe(group.as_str()).instance_id(id);
         subscriber.property("session.timeout.ms", "120000").property("max.poll.interval.ms", "120000")
     };
-    let seen = Seen::default();
-    let steady = seen.subscribe(member(&other, "pod-0")).await;
-    let first = seen.subscribe(member(&zms, "pod-1")).await;
+    let seen = Recorder::new();
+    let steady = subscribe(&seen, member(&other, "pod-0")).await;
+    let first = subscribe(&seen, member(&zms, "pod-1")).await;
     eventually("each member has one partition", || {
         [&steady, &first].iter().all(|sub| sub.inspect().partitions.len() == 1)
     })
@@ -128,7 +109,7 @@ async fn restarted_static_member_keeps_its_partitions_without_a_rebalance() {
     let before = steady.inspect().counts;
     first.shutdown(CLOSE_TIMEOUT).await.unwrap();
     send(&zms, &topic, partition_before, 0..10).await;
-    let again = seen.subscribe(member(&zms, "pod-1")).await;
+    let again = subscribe(&seen, member(&zms, "pod-1")).await;
     eventually("the member has its partition again", || {
         again.inspect().partitions.first().is_some_and(|view| view.partition == partition_before)
     })
@@ -146,9 +127,9 @@ async fn broadcast_instances_receive_every_message_and_named_ones_resume() {
     let change = |meta: &mut zms_sdk::admin::GroupMeta| meta.broadcast = true;
     deployment.admin().set_group(&group, Safety::Forced, change).await.unwrap();
     let other = deployment.open("other").await;
-    let seen = [Seen::default(), Seen::default()];
-    let named = seen[0].subscribe(zms.subscribe(group.as_str()).instance_id("pod-1")).await;
-    let unnamed = seen[1].subscribe(other.subscribe(group.as_str())).await;
+    let seen = [Recorder::new(), Recorder::new()];
+    let named = subscribe(&seen[0], zms.subscribe(group.as_str()).instance_id("pod-1")).await;
+    let unnamed = subscribe(&seen[1], other.subscribe(group.as_str())).await;
     for partition in 0..2 {
         send(&zms, &topic, partition, 0..10).await;
     }
@@ -158,10 +139,10 @@ async fn broadcast_instances_receive_every_message_and_named_ones_resume() {
     named.shutdown(CLOSE_TIMEOUT).await.unwrap();
     unnamed.shutdown(CLOSE_TIMEOUT).await.unwrap();
     send(&zms, &topic, 0, 10..12).await;
-    let _named = seen[0].subscribe(zms.subscribe(group.as_str()).instance_id("pod-1")).await;
-    let _unnamed = seen[1].subscribe(other.subscribe(group.as_str())).await;
+    let _named = subscribe(&seen[0], zms.subscribe(group.as_str()).instance_id("pod-1")).await;
+    let _unnamed = subscribe(&seen[1], other.subscribe(group.as_str())).await;
     eventually("both instances have caught up", || (seen[0].count(), seen[1].count()) == (22, 42)).await;
-    assert_eq!(seen[0].of(0), numbers(0..12));
+    assert_eq!(seen[0].numbers_in(0), numbers(0..12));
     zms.close(CLOSE_TIMEOUT).await.unwrap();
     other.close(CLOSE_TIMEOUT).await.unwrap();
 }
@@ -170,11 +151,11 @@ async fn broadcast_instances_receive_every_message_and_named_ones_resume() {
 async fn standalone_consumer_follows_its_topic() {
     let (deployment, topic, _, zms) = setup(2).await;
     send(&zms, &topic, 1, 0..10).await;
-    let seen = Seen::default();
+    let seen = Recorder::new();
     let reader = zms.standalone(topic.as_str()).partitions([1]).start_at("a", [(1, 5)]);
-    let sub = seen.subscribe(reader.switch_limit(Duration::from_secs(3600))).await;
-    let all = Seen::default();
-    let second = all.subscribe(zms.standalone(topic.as_str())).await;
+    let sub = subscribe(&seen, reader.switch_limit(Duration::from_secs(3600))).await;
+    let all = Recorder::new();
+    let second = subscribe(&all, zms.standalone(topic.as_str())).await;
     eventually("both consumers have caught up", || seen.count() == 5 && all.count() == 10).await;
     deployment.set_topic_cluster(&topic, "b").await;
     eventually("the consumer has the new route", || sub.inspect().route.as_str() == "b").await;
@@ -182,7 +163,7 @@ async fn standalone_consumer_follows_its_topic() {
     eventually("the producer has it too", || producer.cluster().is_some_and(|it| it.as_str() == "b")).await;
     send(&zms, &topic, 1, 10..13).await;
     eventually("both consumers read the new cluster", || seen.count() == 8 && all.count() == 13).await;
-    assert_eq!(seen.of(1), numbers(5..13));
+    assert_eq!(seen.numbers_in(1), numbers(5..13));
     assert_eq!((sub.inspect().cluster.as_str(), second.inspect().counts.forced_switches), ("b", 0));
     zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
@@ -202,14 +183,14 @@ async fn share(strategy: AssignmentStrategy) {
         // Only the commits during a rebalance count.
         subscriber.commit_interval(Duration::from_secs(3600))
     };
-    let seen = Seen::default();
-    let first = seen.subscribe(member(&zms)).await;
+    let seen = Recorder::new();
+    let first = subscribe(&seen, member(&zms)).await;
     first.ready().await.unwrap();
     for partition in 0..4 {
         send(&zms, &topic, partition, 0..10).await;
     }
     eventually("all is handled", || seen.count() == 40).await;
-    let second = seen.subscribe(member(&other)).await;
+    let second = subscribe(&seen, member(&other)).await;
     let held = |sub: &Subscription| sub.inspect().partitions.len();
     eventually("the partitions are shared", || held(&first) == 2 && held(&second) == 2).await;
     for partition in 0..4 {
@@ -222,7 +203,7 @@ async fn share(strategy: AssignmentStrategy) {
         send(&zms, &topic, partition, 20..30).await;
     }
     eventually("all is handled", || seen.count() == 120).await;
-    (0..4).for_each(|partition| assert_eq!(seen.of(partition), numbers(0..30), "{strategy:?}"));
+    (0..4).for_each(|partition| assert_eq!(seen.numbers_in(partition), numbers(0..30), "{strategy:?}"));
     assert_eq!(first.inspect().counts.losses, 0);
     zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
@@ -233,10 +214,10 @@ async fn share(strategy: AssignmentStrategy) {
 async fn closed_member_without_partitions_does_not_stall_the_group() {
     for strategy in [AssignmentStrategy::RoundRobin, AssignmentStrategy::CooperativeSticky] {
         let (deployment, topic, group, zms) = setup(1).await;
-        let seen = Seen::default();
+        let seen = Recorder::new();
         let join = async |zms: &Zms| {
             let subscriber = zms.subscribe(group.as_str()).assignment(strategy);
-            let joined = seen.subscribe(subscriber.property("session.timeout.ms", "200000")).await;
+            let joined = subscribe(&seen, subscriber.property("session.timeout.ms", "200000")).await;
             timeout(TIMEOUT, joined.ready()).await.expect("the rebalance completes").unwrap();
             joined
         };
@@ -258,12 +239,12 @@ async fn closed_member_without_partitions_does_not_stall_the_group() {
 #[tokio::test(flavor = "multi_thread")]
 async fn member_closed_while_joining_does_not_stall_the_group() {
     let (deployment, _, group, zms) = setup(4).await;
-    let seen = Seen::default();
+    let seen = Recorder::new();
     let join = async |zms: &Zms| {
         // A rebalance takes one heartbeat interval. A member that fails to leave would stall the group beyond the
         // test's timeout.
         let subscriber = zms.subscribe(group.as_str()).property("heartbeat.interval.ms", "200");
-        seen.subscribe(subscriber.property("session.timeout.ms", "200000")).await
+        subscribe(&seen, subscriber.property("session.timeout.ms", "200000")).await
     };
     let holder = join(&zms).await;
     timeout(TIMEOUT, holder.ready()).await.unwrap().unwrap();

@@ -1,62 +1,34 @@
 //! Logs with offset gaps from transactions, recreated topics and retention.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rdkafka::admin::{AdminClient, AdminOptions};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
-use tokio::sync::watch;
-use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
-use zms_integration_tests::wait::eventually;
+use zms_integration_tests::{
+    deployment::{CLOSE_TIMEOUT, Deployment},
+    recorder::Recorder,
+    wait::eventually,
+};
 use zms_sdk::{Delivery, GroupName, Message, Subscription, TopicName, Zms};
 use zms_sdk::{consumer::Ordering, status::State};
 
 const TRANSACTION_SIZE: i64 = 10;
 
-/// The offset and payload of each handler call, in order.
-#[derive(Clone, Default)]
-struct Seen(Arc<Mutex<Vec<(i64, String)>>>);
+async fn subscribe(seen: &Recorder, zms: &Zms, group: &GroupName) -> Subscription {
+    let subscriber = zms.subscribe(group.as_str()).workers(8).ordering(Ordering::Key);
+    seen.join(subscriber.commit_interval(Duration::from_millis(100))).await
+}
 
-impl Seen {
-    /// Subscribes with a handler that blocks at the offset in `held` until that changes.
-    async fn subscribe(
-        &self,
-        zms: &Zms,
-        group: &GroupName,
-        held: &watch::Sender<Option<i64>>,
-    ) -> Subscription {
-        let (seen, held) = (self.clone(), held.subscribe());
-        let subscriber = zms.subscribe(group.as_str()).workers(8).ordering(Ordering::Key);
-        let subscriber = subscriber.commit_interval(Duration::from_millis(100));
-        let handler = move |delivery: Delivery| {
-            let (seen, mut held) = (seen.clone(), held.clone());
-            async move {
-                let offset = delivery.offset();
-                let payload = String::from_utf8(delivery.payload().unwrap().to_vec()).unwrap();
-                held.wait_for(|held| *held != Some(offset)).await.unwrap();
-                seen.0.lock().unwrap().push((offset, payload));
-            }
-        };
-        let sub = subscriber.handle(handler).await.unwrap();
-        sub.ready().await.unwrap();
-        sub
+/// Returns how often a call for each payload has returned.
+fn times(seen: &Recorder) -> BTreeMap<String, usize> {
+    let mut times = BTreeMap::new();
+    for delivery in seen.finished() {
+        *times.entry(String::from_utf8(delivery.payload().unwrap().to_vec()).unwrap()).or_default() += 1;
     }
-
-    fn count(&self) -> usize {
-        self.0.lock().unwrap().len()
-    }
-
-    /// Returns how often each payload was handled.
-    fn times(&self) -> BTreeMap<String, usize> {
-        let mut times = BTreeMap::new();
-        for (_, payload) in self.0.lock().unwrap().iter() {
-            *times.entry(payload.clone()).or_default() += 1;
-        }
-        times
-    }
+    times
 }
 
 fn committed(sub: &Subscription) -> Option<i64> {
@@ -85,17 +57,17 @@ async fn commit_passes_transaction_gaps_but_not_unfinished_messages() {
     let (to, commits) = (topic.clone(), [true, false, true, false, false, true]);
     tokio::task::spawn_blocking(move || transactions(&bootstrap, to.as_str(), &commits)).await.unwrap();
 
-    let seen = Seen::default();
+    let seen = Recorder::new();
     // The second message of the second committed transaction. Each transaction's marker takes one offset.
     let stuck = 2 * (TRANSACTION_SIZE + 1) + 1;
-    let held = watch::Sender::new(Some(stuck));
-    let sub = seen.subscribe(&zms, &group, &held).await;
+    seen.hold(0, stuck);
+    let sub = subscribe(&seen, &zms, &group).await;
     // Later messages with the same key wait too.
     let waiting = (0..3 * TRANSACTION_SIZE)
         .filter(|n| *n > TRANSACTION_SIZE && n % 4 == (TRANSACTION_SIZE + 1) % 4)
         .count();
     let valid = usize::try_from(3 * TRANSACTION_SIZE).unwrap();
-    eventually("all but one key is handled", || seen.count() == valid - waiting).await;
+    eventually("all but one key is handled", || seen.finished().len() == valid - waiting).await;
     let behind = stuck - 1;
     eventually("the commit passes gaps and stops at the stuck message", || {
         committed(&sub).is_some_and(|offset| offset > behind)
@@ -105,16 +77,16 @@ async fn commit_passes_transaction_gaps_but_not_unfinished_messages() {
     // The shutdown may complete after its deadline, and until then the stuck handler could still finish.
     eventually("the subscription is closed", || sub.inspect().state == State::Closed).await;
 
-    held.send_replace(None);
-    let sub = seen.subscribe(&zms, &group, &held).await;
-    eventually("the rest is handled", || seen.times().len() == valid).await;
+    seen.release_all();
+    let sub = subscribe(&seen, &zms, &group).await;
+    eventually("the rest is handled", || times(&seen).len() == valid).await;
     let last = 5 * (TRANSACTION_SIZE + 1) + TRANSACTION_SIZE - 1;
     eventually("the commit passes the last message", || committed(&sub) >= Some(last + 1)).await;
     send(&zms, &topic, "plain", 5).await;
-    eventually("messages after a gap are handled", || seen.times().len() == valid + 5).await;
+    eventually("messages after a gap are handled", || times(&seen).len() == valid + 5).await;
     let offset = last + 2 + 5;
     eventually("the messages are committed", || committed(&sub) == Some(offset)).await;
-    let twice: Vec<_> = seen.times().into_iter().filter(|(_, times)| *times > 1).collect();
+    let twice: Vec<_> = times(&seen).into_iter().filter(|(_, times)| *times > 1).collect();
     assert!(twice.is_empty(), "no message completed twice: {twice:?}");
     assert_eq!(sub.inspect().counts.rewinds, 0);
     zms.close(CLOSE_TIMEOUT).await.unwrap();
@@ -155,8 +127,8 @@ fn transactions(bootstrap: &str, topic: &str, commits: &[bool]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn recreated_topic_is_consumed_from_its_start() {
     let (deployment, topic, group, zms) = setup().await;
-    let seen = Seen::default();
-    let sub = seen.subscribe(&zms, &group, &watch::Sender::new(None)).await;
+    let seen = Recorder::new();
+    let sub = subscribe(&seen, &zms, &group).await;
     // Each new log ends below the previous committed offset.
     for (round, count) in [100, 50, 10].into_iter().enumerate() {
         if round > 0 {
@@ -168,9 +140,9 @@ async fn recreated_topic_is_consumed_from_its_start() {
             .await
             .unwrap();
         }
-        let before = seen.times().len();
+        let before = times(&seen).len();
         send(&zms, &topic, &format!("round-{round}"), count).await;
-        eventually("all of the log is handled", || seen.times().len() == before + count).await;
+        eventually("all of the log is handled", || times(&seen).len() == before + count).await;
         let end = i64::try_from(count).unwrap();
         eventually("the messages are committed", || committed(&sub) == Some(end)).await;
     }
@@ -187,17 +159,17 @@ async fn consumer_overtaken_by_retention_continues_at_the_log_start() {
         let message = Message::new(format!("large-{number}-{padding}")).key("key");
         zms.send(topic.as_str(), message).await.unwrap();
     }
-    let seen = Seen::default();
-    let held = watch::Sender::new(Some(0));
-    let sub = seen.subscribe(&zms, &group, &held).await;
+    let seen = Recorder::new();
+    seen.hold(0, 0);
+    let sub = subscribe(&seen, &zms, &group).await;
     eventually("the first message is being handled", || queued(&sub) > 0).await;
     let (bootstrap, name) = (deployment.clusters()[0].1.bootstrap(), topic.to_string());
     tokio::task::spawn_blocking(move || truncate(&bootstrap, &name, LOG_START)).await.unwrap();
 
-    held.send_replace(None);
-    let last = || seen.0.lock().unwrap().last().map(|(offset, _)| *offset);
+    seen.release_all();
+    let last = || seen.finished().last().map(Delivery::offset);
     eventually("the end is handled", || last() == Some(MESSAGES - 1)).await;
-    let offsets: Vec<i64> = seen.0.lock().unwrap().iter().map(|(offset, _)| *offset).collect();
+    let offsets: Vec<i64> = seen.finished().iter().map(Delivery::offset).collect();
     println!("{} of {MESSAGES} were in memory", offsets.iter().filter(|offset| **offset < LOG_START).count());
     let left: Vec<i64> = offsets.into_iter().filter(|offset| *offset >= LOG_START).collect();
     assert_eq!(left, (LOG_START..MESSAGES).collect::<Vec<_>>());
