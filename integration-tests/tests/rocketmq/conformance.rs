@@ -2,7 +2,10 @@
 
 use std::time::{Duration, SystemTime};
 
-use zms_integration_tests::wait::{TIMEOUT, eventually};
+use zms_integration_tests::{
+    recorder::{Recorder, number_of},
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{
     Delivery, Message, Outcome, RetryPolicy, SendError, Zms,
     consumer::{ConsumeFrom, Exhausted, Ordering, SeekTo},
@@ -10,7 +13,7 @@ use zms_sdk::{
     spi::{CommittedOffset, NewTopic},
 };
 
-use crate::site::{Handled, number_of, numbered, on_each_engine};
+use crate::site::{join, numbered, on_each_engine};
 
 fn now_ms() -> i64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap()
@@ -36,8 +39,8 @@ fn every_part_of_a_message_arrives_where_its_receipt_says() {
             }
             let batch = messages.iter().cycle().take(3 * messages.len()).cloned().collect();
             receipts.extend(zms.send_batch(&site.name, batch).await.into_iter().map(Result::unwrap));
-            let handled = Handled::default();
-            let _subscription = handled.by(zms.subscribe(&site.name)).await;
+            let handled = Recorder::new();
+            let _subscription = join(&handled, zms.subscribe(&site.name)).await;
             let all = handled.at_least(receipts.len()).await;
             for (receipt, message) in receipts.iter().zip(messages.iter().cycle()) {
                 let found = all
@@ -61,9 +64,10 @@ fn each_ordering_handles_every_message_once() {
         site.serve(async |zms| {
             site.send(zms, 0..COUNT).await;
             for ordering in [Ordering::Partition, Ordering::Key, Ordering::Unordered] {
-                let (group, handled) = (format!("{}-{ordering:?}", site.name), Handled::default());
+                let group = format!("{}-{ordering:?}", site.name);
+                let handled = Recorder::new();
                 site.operator.done(&["group", "add", &group, "--topic", &site.name]);
-                let subscription = handled.by(zms.subscribe(&group).ordering(ordering).workers(4)).await;
+                let subscription = join(&handled, zms.subscribe(&group).ordering(ordering).workers(4)).await;
                 handled.at_least(COUNT).await;
                 subscription.shutdown(TIMEOUT).await.unwrap();
                 handled.assert_once(0..COUNT);
@@ -79,9 +83,11 @@ fn each_ordering_handles_every_message_once() {
 fn members_hand_partitions_over_without_loss_or_repetition() {
     on_each_engine(|site| {
         site.serve(async |zms| {
-            let (handled, peer) = (Handled::default(), site.connect().await);
-            let first = handled.by(zms.subscribe(&site.name)).await;
-            let (_, second) = tokio::join!(site.send(zms, 0..2000), handled.by(peer.subscribe(&site.name)));
+            let handled = Recorder::new();
+            let peer = site.connect().await;
+            let first = join(&handled, zms.subscribe(&site.name)).await;
+            let (_, second) =
+                tokio::join!(site.send(zms, 0..2000), join(&handled, peer.subscribe(&site.name)));
             let has_half = || [&first, &second].iter().all(|member| member.inspect().partitions.len() == 3);
             eventually("each member has three partitions", has_half).await;
             let (_, left) = tokio::join!(site.send(zms, 2000..4000), first.shutdown(TIMEOUT));
@@ -89,7 +95,7 @@ fn members_hand_partitions_over_without_loss_or_repetition() {
             handled.at_least(4000).await;
             second.shutdown(TIMEOUT).await.unwrap();
             site.send(zms, 4000..4100).await;
-            let _third = handled.by(zms.subscribe(&site.name)).await;
+            let _third = join(&handled, zms.subscribe(&site.name)).await;
             handled.at_least(4100).await;
             handled.assert_once(0..4100);
             handled.assert_ordered();
@@ -109,8 +115,9 @@ fn a_new_group_starts_at_the_end_and_seeks_by_time() {
             assert_eq!(site.admin.log_ranges(&site.topic(), TIMEOUT).unwrap()[2].high, 5);
             let between = now_ms() + 1;
             eventually("the clock advances", || now_ms() > between).await;
-            let handled = Handled::default();
-            let subscription = handled.by(zms.subscribe(&site.name).consume_from(ConsumeFrom::Latest)).await;
+            let handled = Recorder::new();
+            let subscription =
+                join(&handled, zms.subscribe(&site.name).consume_from(ConsumeFrom::Latest)).await;
             send(5).await;
             handled.at_least(1).await;
             assert_eq!(subscription.seek(2, SeekTo::Timestamp(between)).await.unwrap(), 5);
@@ -158,11 +165,14 @@ fn failed_messages_are_retried_and_then_dead_lettered() {
 fn every_broadcast_instance_gets_every_message_and_a_named_one_resumes() {
     on_each_engine(|site| {
         site.serve(async |zms| {
-            let (unnamed, named, peer) = (Handled::default(), Handled::default(), site.connect().await);
-            let _unnamed = unnamed.by(peer.subscribe(&site.name).broadcast()).await;
+            let unnamed = Recorder::new();
+            let named = Recorder::new();
+            let peer = site.connect().await;
+            let _unnamed = join(&unnamed, peer.subscribe(&site.name).broadcast()).await;
             for numbers in [0..100, 100..200] {
                 site.send(zms, numbers.clone()).await;
-                let subscription = named.by(zms.subscribe(&site.name).broadcast().instance_id("pod-1")).await;
+                let subscription =
+                    join(&named, zms.subscribe(&site.name).broadcast().instance_id("pod-1")).await;
                 named.at_least(numbers.end).await;
                 subscription.shutdown(TIMEOUT).await.unwrap();
             }
@@ -180,9 +190,10 @@ fn a_group_consumes_several_topics() {
         site.create(&other, 3);
         site.operator.done(&["group", "add", &group, "--topic", &site.name, "--topic", &other]);
         site.serve(async |zms| {
-            let (handled, peer) = (Handled::default(), site.connect().await);
+            let handled = Recorder::new();
+            let peer = site.connect().await;
             let _members =
-                [handled.by(zms.subscribe(&group)).await, handled.by(peer.subscribe(&group)).await];
+                [join(&handled, zms.subscribe(&group)).await, join(&handled, peer.subscribe(&group)).await];
             site.send(zms, 0..100).await;
             assert!(
                 zms.send_batch(&other, (100..200).map(numbered).collect()).await.iter().all(Result::is_ok)
@@ -211,8 +222,8 @@ fn a_delay_is_applied_or_refused_as_the_capabilities_say() {
                 matches!(too_late, Err(SendError::NotSent { kind: FailureKind::Rejected, .. })),
                 "{too_late:?}"
             );
-            let handled = Handled::default();
-            let _subscription = handled.by(zms.subscribe(&site.name)).await;
+            let handled = Recorder::new();
+            let _subscription = join(&handled, zms.subscribe(&site.name)).await;
             let delivery = handled.at_least(1).await.remove(0);
             assert_eq!((delivery.partition(), None), (receipt.partition, receipt.offset));
             assert_eq!(Message::from(&delivery), numbered(16));
@@ -274,8 +285,8 @@ fn the_admin_client_sets_offsets_only_for_an_empty_group() {
             });
             admin.set_positions(&group, &topic, &offsets, TIMEOUT).unwrap();
             assert_eq!(admin.committed(&group, &topic, TIMEOUT).unwrap(), offsets);
-            let handled = Handled::default();
-            let _subscription = handled.by(zms.subscribe(&site.name)).await;
+            let handled = Recorder::new();
+            let _subscription = join(&handled, zms.subscribe(&site.name)).await;
             handled.at_least(1).await;
             handled.assert_once([2]);
             assert_eq!(site.shares(), [6]);
@@ -293,9 +304,10 @@ fn the_second_member_of_a_new_group_skips_the_backlog_too() {
         site.serve(async |zms| {
             site.send(zms, 0..100).await;
             site.admin.log_ranges(&site.topic(), TIMEOUT).unwrap();
-            let (handled, peer) = (Handled::default(), site.connect().await);
+            let handled = Recorder::new();
+            let peer = site.connect().await;
             let subscribe =
-                |zms| handled.by(Zms::subscribe(zms, &site.name).consume_from(ConsumeFrom::Latest));
+                |zms| join(&handled, Zms::subscribe(zms, &site.name).consume_from(ConsumeFrom::Latest));
             let _members = tokio::join!(subscribe(zms), subscribe(&peer));
             let committed = || site.admin.committed(&site.group(), &site.topic(), TIMEOUT).unwrap();
             eventually("every partition has started", || committed().len() == 6).await;

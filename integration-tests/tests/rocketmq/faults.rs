@@ -1,14 +1,14 @@
 //! Brokers, name servers and members that are killed.
 
-use std::{
-    collections::BTreeSet,
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::join_all;
 use rustix::process::Signal;
 use zms_integration_tests::{
     cli::Background,
+    deployment::{Pace, Workload},
+    guarantees::Check,
+    recorder::Recorder,
     services::{KafkaCluster, RocketMqCluster, RocketMqVersion, Shared},
     wait::{TIMEOUT, await_that, eventually},
 };
@@ -18,69 +18,57 @@ use zms_sdk::{
     spi::MigrationEngine,
 };
 
-use crate::site::{Handled, Site, numbered, on_each_version, prepare, shared, spec_of};
+use crate::site::{Site, join, numbered, on_each_version, prepare, shared, spec_of};
 
 #[test]
 fn nothing_acknowledged_is_lost_when_a_broker_or_the_name_server_is_killed() {
     on_each_version(|version| {
         let cluster = RocketMqCluster::builder(version).brokers(2).start().unwrap();
-        let (site, handled, is_over) = (Site::on(&cluster), Handled::default(), AtomicBool::new(false));
+        let site = Site::on(&cluster);
+        // A key waits for its broker. Redeliveries are allowed.
+        let workload = Workload::named(&[&site.name], &site.name, &[Check::NoLoss, Check::FixedPartition]);
         site.serve(async |zms| {
-            let _subscription = handled.by(zms.subscribe(&site.name)).await;
-            let key_partitions: Vec<_> = site.send(zms, 0..16).await.iter().map(|it| it.partition).collect();
-            let traffic = async {
-                let (mut acknowledged, mut next) = (BTreeSet::new(), 16);
-                while !is_over.load(Relaxed) {
-                    let numbers = next..next + 64;
-                    next = numbers.end;
-                    let sent = zms.send_batch(&site.name, numbers.clone().map(numbered).collect()).await;
-                    for (number, result) in numbers.zip(sent) {
-                        if let Ok(receipt) = result {
-                            assert_eq!(
-                                receipt.partition,
-                                key_partitions[number % 16],
-                                "a key waits for its broker"
-                            );
-                            acknowledged.insert(number);
-                        }
-                    }
-                }
-                acknowledged
+            let _subscription =
+                workload.member_with(zms, |it| it.commit_interval(Duration::from_millis(100))).await;
+            let pace = Pace::Pipelined { in_flight: 4, pause: Duration::from_millis(20) };
+            let producer = workload.load("steady").pace(pace).start(&[zms]).await;
+            let progress = async || {
+                let before = workload.recorder().count();
+                producer.until_progress(13).await;
+                workload.recorder().at_least(before + 200).await;
             };
-            let progress = async || handled.at_least(handled.all().len() + 200).await;
-            let faults = async {
-                progress().await;
-                cluster.brokers()[0].kill();
-                let info = || site.admin.topic(&site.topic(), TIMEOUT).unwrap().unwrap();
-                eventually("the name server drops the broker", || info().leaderless == [0, 1, 2]).await;
-                assert_eq!(info().partitions, 6);
-                let keyless = join_all((0..50).map(|_| zms.send(&site.name, Message::new("0")))).await;
-                for result in keyless {
-                    assert!(
-                        result
-                            .as_ref()
-                            .map_or_else(|it| it.outcome() != SendOutcome::NotSent, |it| it.partition >= 3),
-                        "{result:?}"
-                    );
-                }
-                tokio::task::block_in_place(|| cluster.brokers()[0].restart().unwrap());
-                progress().await;
-                cluster.name_server().kill();
-                progress().await;
-                tokio::task::block_in_place(|| cluster.name_server().restart().unwrap());
-                progress().await;
-                is_over.store(true, Relaxed);
-            };
-            let (acknowledged, ()) = tokio::join!(traffic, faults);
-            let is_complete = || acknowledged.is_subset(&handled.numbers().into_iter().collect());
-            eventually("every acknowledged message is handled", is_complete).await;
+            progress().await;
+            cluster.brokers()[0].kill();
+            let info = || site.admin.topic(&site.topic(), TIMEOUT).unwrap().unwrap();
+            eventually("the name server drops the broker", || info().leaderless == [0, 1, 2]).await;
+            assert_eq!(info().partitions, 6);
+            let keyless = join_all((0..50).map(|_| zms.send(&site.name, Message::new("0")))).await;
+            for result in keyless {
+                assert!(
+                    result
+                        .as_ref()
+                        .map_or_else(|it| it.outcome() != SendOutcome::NotSent, |it| it.partition >= 3),
+                    "{result:?}"
+                );
+            }
+            tokio::task::block_in_place(|| cluster.brokers()[0].restart().unwrap());
+            progress().await;
+            cluster.name_server().kill();
+            progress().await;
+            tokio::task::block_in_place(|| cluster.name_server().restart().unwrap());
+            progress().await;
+            producer.finish().await;
+            workload.until_all_handled().await;
+            workload.guarantees().assert_holds();
         });
     });
 }
 
 /// Kills the topic's cluster while it has a backlog, expects sends to reach the standby, and restarts the cluster.
 fn assert_fails_over(site: &Site, (broker, standby): (&str, &str), kill: impl Fn(), restart: impl Fn()) {
-    let (operator, name, handled) = (&site.operator, &site.name, Handled::default());
+    let operator = &site.operator;
+    let name = &site.name;
+    let handled = Recorder::new();
     operator.done(&["cluster", "add", "s", "--broker", broker, "--bootstrap", standby]);
     operator.done(&["topic", "set", name, "--producer", "deliveryTimeout=120s"]);
     operator.done(&["topic", "set", name, "--standby", "s", "--wait", "60s"]);
@@ -94,7 +82,7 @@ fn assert_fails_over(site: &Site, (broker, standby): (&str, &str), kill: impl Fn
             assert_eq!(error.outcome(), SendOutcome::Unknown, "{error}");
         }
         assert!(site.send(zms, 100..200).await.iter().all(|receipt| receipt.cluster.as_str() == "s"));
-        let _subscription = handled.by(zms.subscribe(name)).await;
+        let _subscription = join(&handled, zms.subscribe(name)).await;
         handled.at_least(100).await;
         tokio::task::block_in_place(restart);
         let is_complete =
@@ -144,7 +132,8 @@ fn a_cluster_is_up_while_a_master_responds() {
 #[test]
 fn a_killed_members_queues_are_taken_over_when_its_locks_expire() {
     on_each_version(|version| {
-        let (site, handled) = (Site::on(shared(version)), Handled::default());
+        let site = Site::on(shared(version));
+        let handled = Recorder::new();
         let mut member = Background(Some(site.operator.spawn(&["consume", &site.name])));
         await_that("the member starts", || {
             site.admin.committed(&site.group(), &site.topic(), TIMEOUT).unwrap().len() == 6
@@ -154,7 +143,7 @@ fn a_killed_members_queues_are_taken_over_when_its_locks_expire() {
         site.serve(async |zms| {
             site.send(zms, 0..500).await;
             member.signal(Signal::KILL);
-            let _subscription = handled.by(zms.subscribe(&site.name)).await;
+            let _subscription = join(&handled, zms.subscribe(&site.name)).await;
             handled.at_least(500).await;
         });
         handled.assert_once(0..500);

@@ -13,12 +13,13 @@ use serde_json::json;
 use zms_integration_tests::{
     cli::{Background, end},
     java::rocketmq_command,
+    recorder::Recorder,
     services::RocketMqCluster,
     wait::{TIMEOUT, await_that, eventually},
 };
 use zms_sdk::Message;
 
-use crate::site::{Handled, Site, on_each_version, shared};
+use crate::site::{Site, join, on_each_version, shared};
 
 const PEER: &str = "rocketmq.Peer";
 
@@ -62,7 +63,8 @@ impl JavaConsumer {
 #[test]
 fn java_messages_are_read_and_keys_get_the_same_queue() {
     on_each_version(|version| {
-        let (cluster, handled) = (shared(version), Handled::default());
+        let cluster = shared(version);
+        let handled = Recorder::new();
         let site = Site::on(cluster);
         let mut producer = rocketmq_command(version, PEER);
         producer
@@ -71,7 +73,7 @@ fn java_messages_are_read_and_keys_get_the_same_queue() {
             .stderr(Stdio::piped());
         end(producer.spawn().unwrap()).expect(0);
         site.serve(async |zms| {
-            let _subscription = handled.by(zms.subscribe(&site.name).tags(["paid"])).await;
+            let _subscription = join(&handled, zms.subscribe(&site.name).tags(["paid"])).await;
             let mut sizes = BTreeMap::new();
             for delivery in handled.at_least(60).await {
                 let headers: Vec<_> =
@@ -93,9 +95,10 @@ fn java_messages_are_read_and_keys_get_the_same_queue() {
 fn an_orderly_java_member_shares_the_group_and_reads_our_messages() {
     on_each_version(|version| {
         let site = Site::on(shared(version));
-        let (java, handled) = (JavaConsumer::start(shared(version), &site, "orderly"), Handled::default());
+        let java = JavaConsumer::start(shared(version), &site, "orderly");
+        let handled = Recorder::new();
         site.serve(async |zms| {
-            let subscription = handled.by(zms.subscribe(&site.name)).await;
+            let subscription = join(&handled, zms.subscribe(&site.name)).await;
             eventually("the SDK member has half", || subscription.inspect().partitions.len() == 3).await;
             site.send(zms, 0..1000).await;
             eventually("all is handled", || java.numbers().len() + handled.numbers().len() >= 1000).await;
@@ -119,10 +122,11 @@ fn an_orderly_java_member_shares_the_group_and_reads_our_messages() {
 fn the_retries_of_a_java_member_are_shared_too() {
     on_each_version(|version| {
         let site = Site::on(shared(version));
-        let (java, handled) = (JavaConsumer::start(shared(version), &site, "failing"), Handled::default());
+        let java = JavaConsumer::start(shared(version), &site, "failing");
+        let handled = Recorder::new();
         site.serve(async |zms| {
             // This id sorts before the Java client's, so the first retry queue is ours.
-            let subscription = handled.by(zms.subscribe(&site.name).client_id("0")).await;
+            let subscription = join(&handled, zms.subscribe(&site.name).client_id("0")).await;
             eventually("the SDK member has half", || subscription.inspect().partitions.len() == 3).await;
             // On every partition, since a broker keeps the retries of its own queues.
             let messages =
@@ -148,7 +152,7 @@ fn the_retries_of_a_java_member_are_shared_too() {
             };
             eventually("nothing is lost", || all().len() == 300).await;
             let retries: Vec<_> =
-                handled.all().into_iter().filter(|it| it.partition() >= 1_000_000).collect();
+                handled.deliveries().into_iter().filter(|it| it.partition() >= 1_000_000).collect();
             assert!(!retries.is_empty() || shared(version).brokers().len() > 1);
             for retry in retries {
                 assert_eq!(retry.header("RETRY_TOPIC"), Some(site.name.as_bytes()));
@@ -162,9 +166,10 @@ fn the_retries_of_a_java_member_are_shared_too() {
 fn a_running_member_follows_a_reset_by_the_console() {
     const RESET_OFFSETS: i32 = 222;
     on_each_version(|version| {
-        let (site, handled) = (Site::on(shared(version)), Handled::default());
+        let site = Site::on(shared(version));
+        let handled = Recorder::new();
         site.serve(async |zms| {
-            let _subscription = handled.by(zms.subscribe(&site.name)).await;
+            let _subscription = join(&handled, zms.subscribe(&site.name)).await;
             site.send(zms, 0..50).await;
             handled.at_least(50).await;
             // Version 4 refuses a reset unless every queue has a committed offset.

@@ -3,12 +3,13 @@
 use serde_json::{Value, json};
 use zms_integration_tests::{
     cli::{Background, assert_contains, check},
+    recorder::Recorder,
     services::{RocketMqCluster, RocketMqVersion, Shared},
     wait::{TIMEOUT, await_that, eventually},
 };
 use zms_sdk::migration::Mode;
 
-use crate::site::{Handled, Site, add_rocketmq, migrate, migrate_in, numbered, prepare, shared};
+use crate::site::{Site, add_rocketmq, join, migrate, migrate_in, numbered, prepare, shared};
 
 /// Sends to the first queue as a client does that ignores both the registry and the topic's permission.
 fn send_directly(cluster: &RocketMqCluster, topic: &str, number: usize) -> Value {
@@ -29,10 +30,11 @@ fn stray_and_delayed_messages_are_consumed_before_the_source_is_sealed() {
     let versions = RocketMqVersion::tested();
     for (index, version) in versions.iter().enumerate().filter(|_| versions.len() > 1) {
         let (source, target) = (shared(*version), shared(versions[(index + 1) % versions.len()]));
-        let (site, handled) = (Site::on(source), Handled::default());
+        let site = Site::on(source);
+        let handled = Recorder::new();
         add_rocketmq(&site.operator, "s", target);
         site.serve(async |zms| {
-            let _subscription = handled.by(zms.subscribe(&site.name)).await;
+            let _subscription = join(&handled, zms.subscribe(&site.name)).await;
             site.send(zms, 0..100).await;
             zms.send(&site.name, numbered(100).delay_level(3)).await.unwrap();
             let line = format!(
@@ -68,11 +70,12 @@ fn timer_messages_are_awaited_until_the_operator_leaves_them_behind() {
     }
     let source =
         RocketMqCluster::builder(RocketMqVersion::V5_3).setting("timerWheelEnable", "true").start().unwrap();
-    let (site, handled) = (Site::on(&source), Handled::default());
+    let site = Site::on(&source);
+    let handled = Recorder::new();
     let (operator, name) = (&site.operator, &site.name);
     operator.done(&["cluster", "add", "a", "--bootstrap", &Shared::get().a().bootstrap()]);
     site.serve(async |zms| {
-        let _subscription = handled.by(zms.subscribe(name)).await;
+        let _subscription = join(&handled, zms.subscribe(name)).await;
         for (number, seconds) in [(0, 15), (1, 3600)] {
             let timer = format!("TIMER_DELAY_SEC\u{1}{seconds}\u{2}");
             assert_eq!(send_with_properties(&source, name, number, &timer)["code"], 0);
@@ -128,11 +131,12 @@ fn doctor_finds_the_records_of_a_broker_that_returns_after_its_removal() {
 #[test]
 fn a_seal_is_lifted_by_a_strict_return_and_by_reopen() {
     prepare();
-    let (site, handled) = (Site::on(shared(RocketMqVersion::tested()[0])), Handled::default());
+    let site = Site::on(shared(RocketMqVersion::tested()[0]));
+    let handled = Recorder::new();
     let (operator, name) = (&site.operator, &site.name);
     operator.done(&["cluster", "add", "a", "--bootstrap", &Shared::get().a().bootstrap()]);
     site.serve(async |zms| {
-        let _subscription = handled.by(zms.subscribe(name)).await;
+        let _subscription = join(&handled, zms.subscribe(name)).await;
         site.send(zms, 0..100).await;
         for (mode, to, first) in
             [(Mode::Ordered, "a", 100), (Mode::Strict, "r", 200), (Mode::Ordered, "a", 300)]

@@ -1,20 +1,19 @@
 //! A registry with one cluster, and a service's view of it.
 
 use std::{
-    collections::BTreeMap,
     sync::{Arc, OnceLock},
     thread,
     time::Duration,
 };
 
-use parking_lot::Mutex;
 use zms_integration_tests::{
     cli::{Operator, block_on},
+    recorder::Recorder,
     services::{RocketMqCluster, RocketMqVersion, Shared, confine_to_loopback},
-    wait::{TIMEOUT, eventually},
+    wait::TIMEOUT,
 };
 use zms_sdk::{
-    ClusterName, Delivery, GroupName, Message, Receipt, Subscriber, Subscription, TopicName, Zms,
+    ClusterName, GroupName, Message, Receipt, Subscriber, Subscription, TopicName, Zms,
     admin::Admin,
     migration::{CoordinatorConfig, MigrationOptions, MigrationOutcome, Migrator, Mode, Risk},
     spi::{ClusterAdmin, ClusterSpec, Engine, Engines},
@@ -164,53 +163,10 @@ pub(crate) fn numbered(number: usize) -> Message {
     Message::new(number.to_string()).key(format!("key-{}", number % 16)).tag("paid").header("trace", "7f")
 }
 
-pub(crate) fn number_of(delivery: &Delivery) -> usize {
-    str::from_utf8(delivery.payload().unwrap()).unwrap().parse().unwrap()
-}
-
-/// The messages that handlers have received, in that order.
-#[derive(Clone, Default)]
-pub(crate) struct Handled(Arc<Mutex<Vec<Delivery>>>);
-
-impl Handled {
-    pub(crate) async fn by(&self, subscriber: Subscriber) -> Subscription {
-        let handled = self.clone();
-        let subscriber = subscriber.commit_interval(Duration::from_millis(100));
-        let subscription = subscriber
-            .handle_blocking(move |delivery: Delivery| handled.0.lock().push(delivery))
-            .await
-            .unwrap();
-        tokio::time::timeout(TIMEOUT * 2, subscription.ready()).await.expect("the group is joined").unwrap();
-        subscription
-    }
-
-    pub(crate) fn all(&self) -> Vec<Delivery> {
-        self.0.lock().clone()
-    }
-
-    pub(crate) async fn at_least(&self, count: usize) -> Vec<Delivery> {
-        eventually(&format!("{count} messages are handled"), || self.0.lock().len() >= count).await;
-        self.all()
-    }
-
-    pub(crate) fn numbers(&self) -> Vec<usize> {
-        self.0.lock().iter().map(number_of).collect()
-    }
-
-    /// Asserts that exactly these numbers were handled, each once.
-    #[track_caller]
-    pub(crate) fn assert_once(&self, expected: impl IntoIterator<Item = usize>) {
-        let mut numbers = self.numbers();
-        numbers.sort_unstable();
-        assert_eq!(numbers, Vec::from_iter(expected));
-    }
-
-    #[track_caller]
-    pub(crate) fn assert_ordered(&self) {
-        let mut last = BTreeMap::new();
-        for number in self.numbers() {
-            let previous = last.insert(number % 16, number);
-            assert!(previous < Some(number), "{number} follows {previous:?}");
-        }
-    }
+/// Starts a member that commits often, and waits for its assignment. A member may first have to wait for the
+/// locks of a killed one to expire, which takes as long as the usual timeout.
+pub(crate) async fn join(handled: &Recorder, subscriber: Subscriber) -> Subscription {
+    let subscription = handled.attach_blocking(subscriber.commit_interval(Duration::from_millis(100))).await;
+    tokio::time::timeout(TIMEOUT * 2, subscription.ready()).await.expect("the group is joined").unwrap();
+    subscription
 }
