@@ -8,6 +8,10 @@ use std::{
     time::Duration,
 };
 
+use zms_integration_tests::{
+    recorder::Recorder,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{
     Delivery, Subscriber, Subscription,
     consumer::{
@@ -21,7 +25,7 @@ use zms_sdk::{
 
 use crate::{
     fake::{Event, FakeCluster, failure},
-    fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, now, until},
+    fixture::{Fixture, counts, now},
     migration::cutover,
 };
 
@@ -29,7 +33,7 @@ use crate::{
 #[derive(Default)]
 struct Journal {
     events: Mutex<Vec<String>>,
-    handler: Arc<ScriptedHandler>,
+    handler: Recorder,
     held: Mutex<Option<AssignmentKind>>,
     panics: AtomicBool,
 }
@@ -45,7 +49,7 @@ impl Journal {
         let AssignmentChange { kind, cluster, partitions, .. } = change;
         self.events.lock().unwrap().push(format!("{kind:?} {cluster} {partitions:?}"));
         assert!(!self.panics.load(SeqCst), "no database");
-        until("the callback is released", || *self.held.lock().unwrap() != Some(kind)).await;
+        eventually("the callback is released", || *self.held.lock().unwrap() != Some(kind)).await;
     }
 
     async fn record_message(self: Arc<Self>, delivery: Delivery) {
@@ -60,7 +64,7 @@ impl Journal {
 
     /// Waits for the next events, and checks that there are no others.
     async fn expect(&self, expected: &[&str]) {
-        until(&format!("{expected:?}"), || self.events.lock().unwrap().len() >= expected.len()).await;
+        eventually(&format!("{expected:?}"), || self.events.lock().unwrap().len() >= expected.len()).await;
         assert_eq!(std::mem::take(&mut *self.events.lock().unwrap()), expected);
     }
 }
@@ -73,7 +77,7 @@ async fn assign(
     partitions: &[i32],
 ) -> Subscription {
     let sub = journal.subscribe(subscriber.commit_interval(Duration::from_secs(3600)));
-    until("the member has joined", || !cluster.state().members.is_empty()).await;
+    eventually("the member has joined", || !cluster.state().members.is_empty()).await;
     cluster.push_event(0, Event::Assign(partitions.to_vec()));
     sub
 }
@@ -104,8 +108,10 @@ async fn a_slow_assigned_callback_delays_only_its_partitions() {
 
     journal.hold(Some(Assigned));
     cluster.push_event(0, Event::Assign(vec![1]));
-    until("it is reported", || problem(&sub).is_some_and(|it| it.starts_with("[1]: it has not returned")))
-        .await;
+    eventually("it is reported", || {
+        problem(&sub).is_some_and(|it| it.starts_with("[1]: it has not returned"))
+    })
+    .await;
     cluster.fill(0, 1);
     journal.expect(&["Assigned a [1]", "a 0@1"]).await;
     journal.hold(None);
@@ -136,14 +142,14 @@ async fn a_revocation_waits_for_handlers_and_then_for_the_callback() {
     journal.handler.hold(0, 0);
     journal.hold(Some(Revoked));
     let sub = assign(&journal, fixture.subscriber(), &cluster, &[0]).await;
-    until("a handler runs", || journal.handler.calls() == 1).await;
+    eventually("a handler runs", || journal.handler.count() == 1).await;
     cluster.push_event(0, Event::Revoke(vec![0]));
-    until("the revocation has begun", || counts(&sub).revocations == 1).await;
+    eventually("the revocation has begun", || counts(&sub).revocations == 1).await;
     journal.handler.release(0, 0);
     journal.expect(&["Assigned a [0]", "a 0@0", "Revoked a [0]"]).await;
     assert_eq!((cluster.committed(0), cluster.state().members[0].held.len()), (Some(0), 1));
     journal.hold(None);
-    until("the partition is released", || cluster.state().members[0].held.is_empty()).await;
+    eventually("the partition is released", || cluster.state().members[0].held.is_empty()).await;
     assert_eq!(cluster.committed(0), Some(1));
     sub.shutdown(TIMEOUT).await.unwrap();
     journal.expect(&[]).await;
@@ -155,13 +161,13 @@ async fn a_panicking_assigned_callback_is_reported_and_retried() {
     cluster.fill(0, 1);
     journal.panics.store(true, SeqCst);
     let sub = assign(&journal, fixture.subscriber(), &cluster, &[0]).await;
-    until("it has failed twice", || counts(&sub).callback_failures >= 2).await;
+    eventually("it has failed twice", || counts(&sub).callback_failures >= 2).await;
     assert_eq!(
-        (problem(&sub).as_deref(), journal.handler.calls()),
+        (problem(&sub).as_deref(), journal.handler.count()),
         (Some("[0]: it panicked: no database"), 0)
     );
     journal.panics.store(false, SeqCst);
-    until("the message is handled", || counts(&sub).handled == 1).await;
+    eventually("the message is handled", || counts(&sub).handled == 1).await;
     assert_eq!(sub.health(), Health::Healthy);
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -179,7 +185,7 @@ async fn messages_are_redelivered_if_the_revoked_callback_panics_or_hangs() {
         journal.panics.store(panics, SeqCst);
         cluster.push_event(0, Event::Revoke(vec![0]));
         journal.expect(&["Revoked a [0]"]).await;
-        until("it has failed", || counts(&sub).callback_failures == failures).await;
+        eventually("it has failed", || counts(&sub).callback_failures == failures).await;
         journal.panics.store(false, SeqCst);
         cluster.push_event(0, Event::Assign(vec![0]));
     }
@@ -198,7 +204,7 @@ async fn partitions_are_lost_by_eviction_by_a_failed_client_and_before_they_are_
     cluster.push_event(0, Event::Revoke(vec![0]));
     journal.expect(&["Lost a [0]", "Assigned a [1, 2]"]).await;
     journal.hold(None);
-    until("both are handled", || counts(&sub).handled == 2).await;
+    eventually("both are handled", || counts(&sub).handled == 2).await;
     journal.events.lock().unwrap().clear();
 
     cluster.push_event(0, Event::Lose(vec![1]));
@@ -217,10 +223,10 @@ async fn a_late_record_on_the_source_of_a_migration_is_announced() {
     let sub = assign(&journal, fixture.subscriber(), &source, &[0, 1]).await;
     journal.expect(&["Assigned a [0, 1]", "a 0@0"]).await;
     fixture.set_migration("prepare", &cutover(&[], &[0, 0]));
-    until("the target is joined", || !target.state().members.is_empty()).await;
+    eventually("the target is joined", || !target.state().members.is_empty()).await;
     target.push_event(0, Event::Assign(vec![0, 1]));
-    until("its start is committed", || target.committed(1) == Some(0)).await;
-    until("the source is drained", || counts(&sub).handled == 1).await;
+    eventually("its start is committed", || target.committed(1) == Some(0)).await;
+    eventually("the source is drained", || counts(&sub).handled == 1).await;
     target.fill(0, 1);
 
     journal.hold(Some(Revoked));
@@ -228,7 +234,7 @@ async fn a_late_record_on_the_source_of_a_migration_is_announced() {
     fixture.set_migration("drain", &cutover(&[1, 0], &[0, 0]));
     journal.expect(&["Revoked a [0, 1]"]).await;
     let polls = target.state().members[0].polls;
-    until("the target is still polled", || target.state().members[0].polls > polls + 3).await;
+    eventually("the target is still polled", || target.state().members[0].polls > polls + 3).await;
     journal.expect(&[]).await;
     journal.hold(None);
     journal.expect(&["Assigned b [0, 1]", "b 0@0"]).await;
@@ -263,9 +269,9 @@ async fn a_shutdown_reports_a_handler_that_has_outlasted_its_revocation() {
     journal.handler.hold(0, 0);
     let sub =
         assign(&journal, fixture.subscriber().drain_limit(Duration::from_millis(50)), &cluster, &[0]).await;
-    until("a handler runs", || journal.handler.calls() == 1).await;
+    eventually("a handler runs", || journal.handler.count() == 1).await;
     cluster.push_event(0, Event::Revoke(vec![0]));
-    until("the partition is released", || cluster.state().members[0].held.is_empty()).await;
+    eventually("the partition is released", || cluster.state().members[0].held.is_empty()).await;
     // The handler has used up the limit. That leaves `Revoked` one second, in which a stalled runtime may not start it.
     let is_cancelled = counts(&sub).callback_failures == 1 && journal.events.lock().unwrap().len() == 1;
     journal
