@@ -3,11 +3,15 @@
 use std::{sync::Arc, time::Duration};
 
 use zms_core::metadata::ConsumeFrom;
+use zms_integration_tests::{
+    recorder::Recorder,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::status::State;
 
 use crate::{
     fake::Event,
-    fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, until},
+    fixture::{Fixture, counts},
 };
 
 const NEVER: Duration = Duration::from_secs(3600);
@@ -20,25 +24,25 @@ async fn old_cluster_is_drained_before_the_new_one_starts() {
     old.state().committed.extend([(0, 0), (1, 0), (2, 0)]);
     (0..3).for_each(|p| old.fill(p, 20));
     (0..3).for_each(|p| new.fill(p, 10));
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     script.hold(1, 12);
     let sub = script.subscribe(fixture.subscriber().switch_limit(NEVER));
-    until("one message is stuck", || script.started(1).len() == 13).await;
+    eventually("one message is stuck", || script.started(1).len() == 13).await;
     fixture.switch_to("b");
-    until("it is switching", || sub.inspect().state == State::Switching).await;
-    until("the others are done", || [0, 2].iter().all(|p| old.committed(*p) == Some(20))).await;
+    eventually("it is switching", || sub.inspect().state == State::Switching).await;
+    eventually("the others are done", || [0, 2].iter().all(|p| old.committed(*p) == Some(20))).await;
     old.fill(0, 5);
-    until("what still comes is handled", || old.committed(0) == Some(25)).await;
+    eventually("what still comes is handled", || old.committed(0) == Some(25)).await;
     assert!(new.state().members.is_empty());
 
     script.release(1, 12);
-    until("the new cluster is handled", || (0..3).all(|p| new.committed(p) == Some(10))).await;
+    eventually("the new cluster is handled", || (0..3).all(|p| new.committed(p) == Some(10))).await;
     let history = script.history();
     let boundary = history.iter().position(|call| call.0 == "b").unwrap();
     assert_eq!(boundary, 65, "everything on the old cluster comes first");
     assert_eq!(history.len(), 65 + 30, "each once, and the new cluster from its beginning");
     assert_eq!((counts(&sub).switches, counts(&sub).forced_switches), (1, 0));
-    until("the old client is closed", || old.state().members[0].left).await;
+    eventually("the old client is closed", || old.state().members[0].left).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
@@ -48,23 +52,24 @@ async fn a_member_waits_for_the_partitions_of_others() {
     let new = fixture.engine.cluster("b", 2);
     (0..2).for_each(|p| old.fill(p, 5));
     (0..2).for_each(|p| new.fill(p, 5));
-    let (one, two) = (ScriptedHandler::new(), ScriptedHandler::new());
+    let one = Recorder::new();
+    let two = Recorder::new();
     (0..2).for_each(|p| two.hold(p, 7));
     let first = one.subscribe(fixture.subscriber().switch_limit(NEVER).workers(1));
-    until("the first messages are done", || (0..2).all(|p| old.committed(p) == Some(5))).await;
+    eventually("the first messages are done", || (0..2).all(|p| old.committed(p) == Some(5))).await;
     let second = two.subscribe(fixture.subscriber().switch_limit(NEVER).workers(1));
-    until("partitions are shared", || {
+    eventually("partitions are shared", || {
         first.inspect().partitions.len() == 1 && second.inspect().partitions.len() == 1
     })
     .await;
     (0..2).for_each(|p| old.fill(p, 5));
-    until("one member is stuck and the other has nothing left", || {
+    eventually("one member is stuck and the other has nothing left", || {
         let stuck = second.inspect().partitions.iter().all(|p| p.oldest.is_some_and(|o| o.offset == 7));
         stuck && (0..2).any(|p| old.committed(p) == Some(10))
     })
     .await;
     fixture.switch_to("b");
-    until("both are switching", || {
+    eventually("both are switching", || {
         [&first, &second].iter().all(|sub| sub.inspect().state == State::Switching)
     })
     .await;
@@ -72,7 +77,7 @@ async fn a_member_waits_for_the_partitions_of_others() {
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert!(new.state().members.is_empty(), "no member has joined the new cluster");
     (0..2).for_each(|p| two.release(p, 7));
-    until("the new cluster is handled", || (0..2).all(|p| new.committed(p) == Some(5))).await;
+    eventually("the new cluster is handled", || (0..2).all(|p| new.committed(p) == Some(5))).await;
     first.shutdown(TIMEOUT).await.unwrap();
     second.shutdown(TIMEOUT).await.unwrap();
 }
@@ -83,18 +88,18 @@ async fn stalled_drain_is_forced_at_the_timeout_and_counted() {
     let new = fixture.engine.cluster("b", 1);
     old.fill(0, 5);
     new.fill(0, 5);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     script.hold(0, 2);
     // The backlog is known only if it is read within the switch limit.
     let subscriber = fixture.subscriber().switch_limit(Duration::from_secs(3));
     let sub = script.subscribe(subscriber.drain_limit(Duration::from_millis(500)));
-    until("one message is stuck", || script.started(0).len() == 3).await;
-    until("the earlier offsets are committed", || old.committed(0) == Some(2)).await;
+    eventually("one message is stuck", || script.started(0).len() == 3).await;
+    eventually("the earlier offsets are committed", || old.committed(0) == Some(2)).await;
     fixture.switch_to("b");
-    until("the new cluster is joined", || !new.state().members.is_empty()).await;
+    eventually("the new cluster is joined", || !new.state().members.is_empty()).await;
     assert_eq!(old.committed(0), Some(2));
     script.release(0, 2);
-    until("the new cluster is handled", || new.committed(0) == Some(5)).await;
+    eventually("the new cluster is handled", || new.committed(0) == Some(5)).await;
     let counts = counts(&sub);
     assert_eq!((counts.switches, counts.forced_switches, counts.late_completions), (1, 1, 1));
     assert_eq!(counts.passed_over_abandoned, 3);
@@ -108,14 +113,14 @@ async fn unreachable_old_cluster_is_abandoned_after_its_own_timeout() {
     let new = fixture.engine.cluster("b", 1);
     old.fill(0, 5);
     new.fill(0, 5);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let subscriber = fixture.subscriber().switch_limit(NEVER).unreachable_limit(Duration::from_millis(500));
     let sub = script.subscribe(subscriber);
-    until("the old cluster is handled", || old.committed(0) == Some(5)).await;
+    eventually("the old cluster is handled", || old.committed(0) == Some(5)).await;
     old.state().down = true;
     old.state().slow = Duration::from_millis(200);
     fixture.switch_to("b");
-    until("the new cluster is handled", || new.committed(0) == Some(5)).await;
+    eventually("the new cluster is handled", || new.committed(0) == Some(5)).await;
     assert_eq!(counts(&sub).forced_switches, 1);
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -125,17 +130,17 @@ async fn reverted_route_keeps_the_member_on_its_cluster() {
     let (fixture, old) = Fixture::new(1);
     let new = fixture.engine.cluster("b", 1);
     old.fill(0, 5);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     script.hold(0, 2);
     let sub = script.subscribe(fixture.subscriber().switch_limit(NEVER));
-    until("one message is stuck", || script.started(0).len() == 3).await;
+    eventually("one message is stuck", || script.started(0).len() == 3).await;
     fixture.switch_to("b");
-    until("it is switching", || sub.inspect().state == State::Switching).await;
+    eventually("it is switching", || sub.inspect().state == State::Switching).await;
     fixture.switch_to("a");
-    until("it is back", || sub.inspect().state == State::Running).await;
+    eventually("it is back", || sub.inspect().state == State::Running).await;
     script.release(0, 2);
     old.fill(0, 5);
-    until("handling continues", || old.committed(0) == Some(10)).await;
+    eventually("handling continues", || old.committed(0) == Some(10)).await;
     assert!(new.state().members.is_empty());
     assert_eq!((old.state().members.len(), counts(&sub).switches), (1, 0));
     sub.shutdown(TIMEOUT).await.unwrap();
@@ -148,16 +153,16 @@ async fn every_intermediate_cluster_is_drained() {
     for cluster in [&a, &b, &c] {
         cluster.fill(0, 5);
     }
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     script.hold(0, 2);
     let sub = script.subscribe(fixture.subscriber().switch_limit(NEVER));
-    until("one message is stuck", || script.started(0).len() == 3).await;
+    eventually("one message is stuck", || script.started(0).len() == 3).await;
     for cluster in ["b", "c"] {
         fixture.switch_to(cluster);
-        until("the member has the new route", || sub.inspect().route.as_str() == cluster).await;
+        eventually("the member has the new route", || sub.inspect().route.as_str() == cluster).await;
     }
     script.release(0, 2);
-    until("the last cluster is handled", || c.committed(0) == Some(5)).await;
+    eventually("the last cluster is handled", || c.committed(0) == Some(5)).await;
     let clusters: Vec<String> = script.history().into_iter().map(|call| call.0).collect();
     assert_eq!(clusters, [["a"; 5], ["b"; 5], ["c"; 5]].concat());
     sub.shutdown(TIMEOUT).await.unwrap();
@@ -167,14 +172,14 @@ async fn every_intermediate_cluster_is_drained() {
 async fn changed_cluster_settings_rebuild_the_client_at_the_same_offsets() {
     let (fixture, cluster) = Fixture::new(2);
     (0..2).for_each(|p| cluster.fill(p, 100));
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let sub = script.subscribe(fixture.subscriber().commit_interval(NEVER));
-    until("all is handled", || counts(&sub).handled == 200).await;
+    eventually("all is handled", || counts(&sub).handled == 200).await;
     fixture.change(|route| Arc::make_mut(&mut route.cluster).bootstrap = "elsewhere:9092".to_owned());
-    until("the client is replaced", || cluster.state().members.len() == 2).await;
+    eventually("the client is replaced", || cluster.state().members.len() == 2).await;
     assert_eq!(cluster.state().members[1].bootstrap, "elsewhere:9092");
     (0..2).for_each(|p| cluster.fill(p, 10));
-    until("handling continues", || counts(&sub).handled == 220).await;
+    eventually("handling continues", || counts(&sub).handled == 220).await;
     for p in 0..2 {
         assert_eq!(script.started(p), (0..110).collect::<Vec<_>>(), "each once");
     }
@@ -189,7 +194,7 @@ async fn suspended_group_does_not_abandon_its_old_cluster() {
     fixture.change(|route| route.suspended = true);
     old.fill(0, 5);
     new.fill(0, 5);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     // After the suspension, the drain must fit in this limit. It takes up to a second without a stall.
     let limit = Duration::from_secs(4);
     let sub = script.subscribe(fixture.subscriber().switch_limit(limit));
@@ -198,7 +203,7 @@ async fn suspended_group_does_not_abandon_its_old_cluster() {
     tokio::time::sleep(limit + Duration::from_secs(1)).await;
     assert!(new.state().members.is_empty());
     fixture.change(|route| route.suspended = false);
-    until("both are handled", || old.committed(0) == Some(5) && new.committed(0) == Some(5)).await;
+    eventually("both are handled", || old.committed(0) == Some(5) && new.committed(0) == Some(5)).await;
     assert_eq!(counts(&sub).forced_switches, 0);
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -209,17 +214,17 @@ async fn client_that_fails_during_a_switch_is_rebuilt_on_the_old_cluster() {
     let new = fixture.engine.cluster("b", 1);
     old.fill(0, 5);
     new.fill(0, 5);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     script.hold(0, 2);
     let sub = script.subscribe(fixture.subscriber().switch_limit(NEVER));
-    until("one message is stuck", || script.started(0).len() == 3).await;
+    eventually("one message is stuck", || script.started(0).len() == 3).await;
     fixture.switch_to("b");
-    until("it is switching", || sub.inspect().state == State::Switching).await;
+    eventually("it is switching", || sub.inspect().state == State::Switching).await;
     let fatal = zms_sdk::producer::FailureKind::Fatal;
     old.push_event(0, Event::Fail(crate::fake::failure(fatal)));
-    until("the client is replaced", || old.state().members.len() == 2).await;
+    eventually("the client is replaced", || old.state().members.len() == 2).await;
     script.release(0, 2);
-    until("both are handled", || old.committed(0) == Some(5) && new.committed(0) == Some(5)).await;
+    eventually("both are handled", || old.committed(0) == Some(5) && new.committed(0) == Some(5)).await;
     assert_eq!(counts(&sub).forced_switches, 0);
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -228,7 +233,7 @@ async fn client_that_fails_during_a_switch_is_rebuilt_on_the_old_cluster() {
 async fn a_switch_reverted_between_two_polls_is_drained_while_producers_keep_sending() {
     let (fixture, a) = Fixture::new(1);
     let b = fixture.engine.cluster("b", 1);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let sub = script.subscribe(fixture.subscriber().switch_limit(NEVER));
     sub.ready().await.unwrap();
     fixture.switch_to("b");
@@ -236,13 +241,13 @@ async fn a_switch_reverted_between_two_polls_is_drained_while_producers_keep_sen
     tokio::task::yield_now().await;
     fixture.switch_to("a");
     let mut sent = 0;
-    until("the member has drained b and returned", || {
+    eventually("the member has drained b and returned", || {
         a.fill(0, 1);
         sent += 1;
         counts(&sub).switches == 2
     })
     .await;
-    until("a is handled", || a.committed(0) == Some(sent)).await;
+    eventually("a is handled", || a.committed(0) == Some(sent)).await;
     let on =
         |name| script.history().iter().filter(|call| call.0 == name).map(|call| call.1).collect::<Vec<_>>();
     assert_eq!((on("a"), on("b")), ((0..sent).collect(), (0..5).collect()));
@@ -254,13 +259,13 @@ async fn a_switch_reverted_between_two_polls_is_drained_while_producers_keep_sen
 async fn a_reverted_switch_ends_although_producers_stay_on_the_other_cluster() {
     let (fixture, _a) = Fixture::new(1);
     let b = fixture.engine.cluster("b", 1);
-    let sub = ScriptedHandler::new().subscribe(fixture.subscriber().switch_limit(NEVER));
+    let sub = Recorder::new().subscribe(fixture.subscriber().switch_limit(NEVER));
     sub.ready().await.unwrap();
     fixture.switch_to("b");
     b.fill(0, 5);
     tokio::task::yield_now().await;
     fixture.switch_to("a");
-    until("the member has returned", || {
+    eventually("the member has returned", || {
         b.fill(0, 1);
         counts(&sub).switches == 2
     })
@@ -273,15 +278,14 @@ async fn a_reverted_switch_ends_although_producers_stay_on_the_other_cluster() {
 async fn a_reverted_switch_to_an_unreachable_cluster_is_reported_and_the_member_stays() {
     let (fixture, a) = Fixture::new(1);
     fixture.engine.cluster("b", 1).state().down = true;
-    let sub =
-        ScriptedHandler::new().subscribe(fixture.subscriber().unreachable_limit(Duration::from_millis(500)));
+    let sub = Recorder::new().subscribe(fixture.subscriber().unreachable_limit(Duration::from_millis(500)));
     sub.ready().await.unwrap();
     fixture.switch_to("b");
     tokio::task::yield_now().await;
     fixture.switch_to("a");
-    until("b is abandoned", || counts(&sub).forced_switches == 1).await;
+    eventually("b is abandoned", || counts(&sub).forced_switches == 1).await;
     a.fill(0, 5);
-    until("a is handled", || a.committed(0) == Some(5)).await;
+    eventually("a is handled", || a.committed(0) == Some(5)).await;
     sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!((a.state().members.len(), counts(&sub).forced_switches), (1, 1));
 }
@@ -293,10 +297,10 @@ async fn a_shutdown_during_a_drain_counts_the_backlog() {
         fixture.engine.cluster("b", 1);
         fixture.change(|route| route.suspended = true);
         a.fill(0, 5);
-        let sub = ScriptedHandler::new().subscribe(fixture.subscriber());
+        let sub = Recorder::new().subscribe(fixture.subscriber());
         sub.ready().await.unwrap();
         fixture.switch_to("b");
-        until("it is switching", || sub.inspect().state == State::Switching).await;
+        eventually("it is switching", || sub.inspect().state == State::Switching).await;
         sub.shutdown(TIMEOUT).await.unwrap();
         let backlog = counts(&sub).passed_over_abandoned;
         // A shutdown waits only briefly for the first reading. If that stalls, nothing is counted and the run is repeated.

@@ -1,7 +1,11 @@
 //! Start offsets, static members, broadcast, standalone consumers and tag filters.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
+use zms_integration_tests::{
+    recorder::Recorder,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{
     NotReady, Subscription,
     consumer::{AssignmentStrategy, ConsumeFrom},
@@ -11,14 +15,14 @@ use zms_sdk::{
 
 use crate::{
     fake::{Event, FakeCluster, failure},
-    fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, partition, until},
+    fixture::{Fixture, counts, partition},
 };
 
 const NEVER: Duration = Duration::from_secs(3600);
 
 /// Waits until this subscription has handled every partition up to `end`.
 async fn until_handled(sub: &Subscription, partitions: usize, end: i64) {
-    until("all is handled", || {
+    eventually("all is handled", || {
         let held = sub.inspect().partitions;
         held.len() == partitions && held.iter().all(|p| p.position == Some(end))
     })
@@ -35,11 +39,12 @@ async fn new_group_starts_at_the_configured_timestamp() {
         let (fixture, cluster) = Fixture::new(1);
         fixture.change(|route| route.consume_from = ConsumeFrom::Timestamp(from));
         cluster.fill(0, 10);
-        let script = ScriptedHandler::new();
+        let script = Recorder::new();
         let sub = script.subscribe(fixture.subscriber());
-        until("its start is committed", || cluster.committed(0).is_some_and(|start| start >= first)).await;
+        eventually("its start is committed", || cluster.committed(0).is_some_and(|start| start >= first))
+            .await;
         cluster.fill(0, 1);
-        until("all is handled", || cluster.committed(0) == Some(11)).await;
+        eventually("all is handled", || cluster.committed(0) == Some(11)).await;
         assert_eq!(script.started(0), (first..11).collect::<Vec<_>>());
         sub.shutdown(TIMEOUT).await.unwrap();
     }
@@ -50,9 +55,9 @@ async fn failed_timestamp_lookup_is_retried() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 10);
     cluster.state().time_errors.push_back(failure(FailureKind::Unreachable));
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let sub = script.subscribe(fixture.subscriber().consume_from(ConsumeFrom::Timestamp(7000)));
-    until("all is handled", || cluster.committed(0) == Some(10)).await;
+    eventually("all is handled", || cluster.committed(0) == Some(10)).await;
     assert_eq!(script.started(0), [7, 8, 9]);
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -62,9 +67,9 @@ async fn consume_from_in_code_overrides_the_registry() {
     let (fixture, cluster) = Fixture::new(1);
     fixture.change(|route| route.consume_from = ConsumeFrom::Latest);
     cluster.fill(0, 3);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let sub = script.subscribe(fixture.subscriber().consume_from(ConsumeFrom::Earliest));
-    until("all is handled", || cluster.committed(0) == Some(3)).await;
+    eventually("all is handled", || cluster.committed(0) == Some(3)).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
@@ -72,10 +77,10 @@ async fn consume_from_in_code_overrides_the_registry() {
 async fn static_member_sets_its_instance_id_and_ends_when_fenced() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 3);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let subscriber = fixture.subscriber().instance_id("pod-1").assignment(AssignmentStrategy::Range);
     let sub = script.subscribe(subscriber);
-    until("all is handled", || cluster.committed(0) == Some(3)).await;
+    eventually("all is handled", || cluster.committed(0) == Some(3)).await;
     assert_eq!(property(&cluster, 0, "group.instance.id").as_deref(), Some("pod-1"));
     assert_eq!(property(&cluster, 0, "partition.assignment.strategy").as_deref(), Some("range"));
 
@@ -95,7 +100,7 @@ async fn all_instances_of_a_broadcast_group_handle_every_message() {
     let (fixture, cluster) = Fixture::new(2);
     fixture.change(|route| route.broadcast = true);
     (0..2).for_each(|p| cluster.fill(p, 5));
-    let scripts = [ScriptedHandler::new(), ScriptedHandler::new()];
+    let scripts = [Recorder::new(), Recorder::new()];
     let subs = scripts.each_ref().map(|script| script.subscribe(fixture.subscriber()));
     for sub in &subs {
         sub.ready().await.unwrap();
@@ -118,16 +123,16 @@ async fn all_instances_of_a_broadcast_group_handle_every_message() {
 async fn named_broadcast_instance_resumes_at_its_offsets() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 5);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let subscriber = || fixture.subscriber().broadcast().instance_id("pod-1");
     let first = script.subscribe(subscriber());
-    until("all is handled", || cluster.committed(0) == Some(5)).await;
+    eventually("all is handled", || cluster.committed(0) == Some(5)).await;
     assert_eq!(cluster.state().members[0].group, "billing.pod-1");
     assert_eq!(property(&cluster, 0, "group.instance.id"), None);
     first.shutdown(TIMEOUT).await.unwrap();
     cluster.fill(0, 5);
     let second = script.subscribe(subscriber());
-    until("the rest is handled", || cluster.committed(0) == Some(10)).await;
+    eventually("the rest is handled", || cluster.committed(0) == Some(10)).await;
     assert_eq!(script.started(0), (0..10).collect::<Vec<_>>());
     second.shutdown(TIMEOUT).await.unwrap();
 }
@@ -137,26 +142,26 @@ async fn broadcast_group_keeps_its_offsets_across_a_rebuild_and_a_switch() {
     let (fixture, old) = Fixture::new(2);
     let new = fixture.engine.cluster("b", 2);
     fixture.change(|route| (route.broadcast, route.consume_from) = (true, ConsumeFrom::Latest));
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let sub = script.subscribe(fixture.subscriber().switch_limit(NEVER));
     until_handled(&sub, 2, 0).await;
     old.fill(0, 5);
-    until("all is handled and kept", || partition(&sub, 0).committed == Some(5)).await;
+    eventually("all is handled and kept", || partition(&sub, 0).committed == Some(5)).await;
     old.push_event(0, Event::Fail(failure(FailureKind::Fatal)));
-    until("the client is replaced", || old.state().members.len() == 2).await;
+    eventually("the client is replaced", || old.state().members.len() == 2).await;
     (0..2).for_each(|p| old.fill(p, 5));
-    until("the new client resumes at the same offsets", || counts(&sub).handled == 15).await;
+    eventually("the new client resumes at the same offsets", || counts(&sub).handled == 15).await;
     assert_eq!(script.started(0), (0..10).collect::<Vec<_>>());
 
     script.hold(1, 7);
     old.fill(1, 5);
     (0..2).for_each(|p| new.fill(p, 3));
-    until("one message is stuck", || script.started(1).contains(&7)).await;
+    eventually("one message is stuck", || script.started(1).contains(&7)).await;
     fixture.switch_to("b");
-    until("it is switching", || sub.inspect().state == State::Switching).await;
+    eventually("it is switching", || sub.inspect().state == State::Switching).await;
     assert!(new.state().members.is_empty());
     script.release(1, 7);
-    until("the new cluster is handled from its beginning", || counts(&sub).handled == 15 + 5 + 6).await;
+    eventually("the new cluster is handled from its beginning", || counts(&sub).handled == 15 + 5 + 6).await;
     let history = script.history();
     assert!(history[..20].iter().all(|call| call.0 == "a"), "the old cluster comes first: {history:?}");
     assert_eq!((counts(&sub).switches, counts(&sub).forced_switches), (1, 0));
@@ -168,16 +173,16 @@ async fn running_group_becomes_broadcast_and_keeps_its_offsets() {
     for from in [ConsumeFrom::Earliest, ConsumeFrom::Latest] {
         let (fixture, cluster) = Fixture::new(2);
         fixture.change(|route| route.consume_from = from);
-        let script = ScriptedHandler::new();
+        let script = Recorder::new();
         let sub = script.subscribe(fixture.subscriber());
-        until("the subscription has started", || (0..2).all(|p| cluster.committed(p) == Some(0))).await;
+        eventually("the subscription has started", || (0..2).all(|p| cluster.committed(p) == Some(0))).await;
         cluster.fill(0, 3);
-        until("all is handled", || cluster.committed(0) == Some(3)).await;
+        eventually("all is handled", || cluster.committed(0) == Some(3)).await;
         fixture.change(|route| route.suspended = true);
-        until("nothing is fetched", || partition(&sub, 0).paused.is_some()).await;
+        eventually("nothing is fetched", || partition(&sub, 0).paused.is_some()).await;
         (0..2).for_each(|p| cluster.fill(p, 2));
         fixture.change(|route| (route.broadcast, route.suspended) = (true, false));
-        until("the rest is handled", || counts(&sub).handled == 7).await;
+        eventually("the rest is handled", || counts(&sub).handled == 7).await;
         assert_eq!((script.started(0), script.started(1)), ((0..5).collect(), (0..2).collect()));
         let members = |cluster: &FakeCluster| {
             cluster.state().members.iter().map(|member| (member.alone, member.left)).collect::<Vec<_>>()
@@ -191,13 +196,13 @@ async fn running_group_becomes_broadcast_and_keeps_its_offsets() {
 async fn standalone_consumer_starts_at_the_given_offsets_and_commits_nothing() {
     let (fixture, cluster) = Fixture::new(3);
     (0..3).for_each(|p| cluster.fill(p, 5));
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let subscriber = fixture.subscriber().standalone().partitions([0, 2]);
     let subscriber = subscriber.consume_from(ConsumeFrom::Latest).start_at("a", [(0, 3)]);
     let sub = script.subscribe(subscriber);
     until_handled(&sub, 2, 5).await;
     cluster.fill(2, 1);
-    until("what is sent is handled", || counts(&sub).handled == 3).await;
+    eventually("what is sent is handled", || counts(&sub).handled == 3).await;
     assert_eq!([script.started(0), script.started(1), script.started(2)], [vec![3, 4], vec![], vec![5]]);
     sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(cluster.state().commits, []);
@@ -207,9 +212,9 @@ async fn standalone_consumer_starts_at_the_given_offsets_and_commits_nothing() {
 async fn standalone_consumer_can_commit_under_a_name() {
     let (fixture, cluster) = Fixture::new(2);
     (0..2).for_each(|p| cluster.fill(p, 5));
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let sub = script.subscribe(fixture.subscriber().standalone().positions_as("replay"));
-    until("all is handled", || (0..2).all(|p| cluster.committed(p) == Some(5))).await;
+    eventually("all is handled", || (0..2).all(|p| cluster.committed(p) == Some(5))).await;
     assert_eq!(cluster.state().members[0].group, "replay");
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -218,7 +223,7 @@ async fn standalone_consumer_can_commit_under_a_name() {
 async fn start_offsets_of_another_cluster_are_ignored() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 5);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let subscriber = fixture.subscriber().standalone().consume_from(ConsumeFrom::Latest);
     let sub = script.subscribe(subscriber.start_at("elsewhere", [(0, 4)]));
     until_handled(&sub, 1, 5).await;
@@ -230,10 +235,10 @@ async fn start_offsets_of_another_cluster_are_ignored() {
 async fn missing_partition_is_reported_and_the_others_are_read() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 5);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let sub = script.subscribe(fixture.subscriber().standalone().partitions([0, 4]));
     until_handled(&sub, 1, 5).await;
-    until("the other one is named", || {
+    eventually("the other one is named", || {
         sub.inspect().failure.is_some_and(|failure| failure.contains("no partition 4"))
     })
     .await;
@@ -244,14 +249,14 @@ async fn missing_partition_is_reported_and_the_others_are_read() {
 async fn messages_with_other_tags_are_filtered_and_count_as_done() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.tagged(0, &[Some("paid"), Some("lost"), None, Some("sent"), Some("lost"), Some("lost")]);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     script.hold(0, 0);
     let sub = script.subscribe(fixture.subscriber().tags(["paid", "sent"]));
-    until("the first one runs", || script.started(0).len() == 1).await;
-    until("the others are passed over", || counts(&sub).filtered == 4).await;
+    eventually("the first one runs", || script.started(0).len() == 1).await;
+    eventually("the others are passed over", || counts(&sub).filtered == 4).await;
     assert_eq!(cluster.committed(0), Some(0), "the commit does not pass a running message");
     script.release(0, 0);
-    until("all of it is done", || cluster.committed(0) == Some(6)).await;
+    eventually("all of it is done", || cluster.committed(0) == Some(6)).await;
     assert_eq!(script.started(0), [0, 3]);
     let counts = counts(&sub);
     assert_eq!((counts.handled, counts.filtered, counts.dropped), (2, 4, 0));
@@ -264,12 +269,12 @@ async fn switch_drains_a_log_of_only_filtered_messages() {
     let new = fixture.engine.cluster("b", 1);
     old.tagged(0, &[Some("lost"); 700]);
     new.tagged(0, &[Some("paid")]);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let sub = script.subscribe(fixture.subscriber().tags(["paid"]).switch_limit(NEVER));
     sub.ready().await.unwrap();
     fixture.switch_to("b");
-    until("the new cluster is handled", || new.committed(0) == Some(1)).await;
+    eventually("the new cluster is handled", || new.committed(0) == Some(1)).await;
     assert_eq!((old.committed(0), counts(&sub).filtered), (Some(700), 700));
-    assert_eq!(Arc::strong_count(&script), 2, "no call is left");
+    assert_eq!(script.clones(), 2, "no call is left");
     sub.shutdown(TIMEOUT).await.unwrap();
 }
