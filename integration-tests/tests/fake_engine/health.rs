@@ -3,6 +3,10 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use zms_integration_tests::{
+    recorder::Recorder,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{
     Delivery, RetryPolicy, Subscription,
     producer::FailureKind,
@@ -12,7 +16,7 @@ use zms_sdk::{
 
 use crate::{
     fake::{Event, failure},
-    fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, now, until},
+    fixture::{Fixture, counts, now},
 };
 
 fn causes(sub: &Subscription) -> Vec<Cause> {
@@ -50,27 +54,29 @@ fn try_next(failures: &mut Failures) -> Option<Failure> {
 #[tokio::test]
 async fn transient_error_degrades_health_without_a_report() {
     let (fixture, cluster) = Fixture::new(1);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let sub = script.subscribe(fixture.subscriber());
     let mut failures = sub.failures();
     sub.ready().await.unwrap();
-    until("health is good", || sub.health() == Health::Healthy).await;
+    eventually("health is good", || sub.health() == Health::Healthy).await;
     cluster.state().down = true;
     for _ in 0..3 {
         cluster.push_event(0, Event::Fail(failure(FailureKind::Unreachable)));
     }
-    until("the error is seen", || broker_reason(&sub).is_some_and(|reason| reason.contains("Unreachable")))
-        .await;
+    eventually("the error is seen", || {
+        broker_reason(&sub).is_some_and(|reason| reason.contains("Unreachable"))
+    })
+    .await;
     assert!(sub.health().is_ready() && sub.health().is_alive());
     let Some(Cause::Broker { since, .. }) = causes(&sub).pop() else { panic!("{:?}", sub.health()) };
-    until("all are counted", || counts(&sub).poll_errors == 3).await;
+    eventually("all are counted", || counts(&sub).poll_errors == 3).await;
     assert!(
         causes(&sub).iter().all(|cause| matches!(cause, Cause::Broker { since: then, .. } if *then == since))
     );
     cluster.state().down = false;
     cluster.fill(0, 1);
-    until("handling continues", || cluster.committed(0) == Some(1)).await;
-    until("health recovers", || sub.health() == Health::Healthy).await;
+    eventually("handling continues", || cluster.committed(0) == Some(1)).await;
+    eventually("health recovers", || sub.health() == Health::Healthy).await;
     assert_eq!(try_next(&mut failures), None);
     sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(failures.next().await, None, "it has ended");
@@ -79,23 +85,23 @@ async fn transient_error_degrades_health_without_a_report() {
 #[tokio::test]
 async fn error_persists_until_the_cluster_responds() {
     let (fixture, cluster) = Fixture::new(1);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let sub = script.subscribe(fixture.subscriber());
     sub.ready().await.unwrap();
     cluster.state().down = true;
     cluster.push_event(0, Event::Fail(failure(FailureKind::Unreachable)));
-    until("the error is seen", || broker_reason(&sub).is_some()).await;
-    until("the member probes the cluster", || cluster.state().partition_requests > 1).await;
+    eventually("the error is seen", || broker_reason(&sub).is_some()).await;
+    eventually("the member probes the cluster", || cluster.state().partition_requests > 1).await;
     assert!(broker_reason(&sub).is_some(), "{:?}", sub.health());
     cluster.state().down = false;
-    until("health recovers", || sub.health() == Health::Healthy).await;
+    eventually("health recovers", || sub.health() == Health::Healthy).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn denial_is_reported_once_while_polling_continues() {
     let (fixture, cluster) = Fixture::new(1);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let sub = script.subscribe(fixture.subscriber());
     let mut failures = sub.failures();
     sub.ready().await.unwrap();
@@ -105,32 +111,32 @@ async fn denial_is_reported_once_while_polling_continues() {
     }
     let first = next(&mut failures).await;
     assert_eq!((first.number, first.kind, first.cluster.as_str()), (1, PersistentFailureKind::Denied, "a"));
-    until("all are counted", || counts(&sub).poll_errors == 3).await;
+    eventually("all are counted", || counts(&sub).poll_errors == 3).await;
     assert_eq!(current_failure(&sub).as_ref(), Some(&first), "later errors do not hide it");
     assert!(!sub.health().is_ready() && sub.health().is_alive());
     let polls = cluster.state().members[0].polls;
-    until("polling continues", || cluster.state().members[0].polls > polls + 3).await;
+    eventually("polling continues", || cluster.state().members[0].polls > polls + 3).await;
     assert_eq!((try_next(&mut failures), counts(&sub).rebuilds), (None, 0));
     cluster.push_event(0, Event::Fail(EngineError { kind: FailureKind::Denied, reason: "group".to_owned() }));
     assert_eq!(next(&mut failures).await.reason, "group", "a different denial is reported too");
     cluster.state().down = false;
-    until("health recovers", || sub.health() == Health::Healthy).await;
+    eventually("health recovers", || sub.health() == Health::Healthy).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
 async fn denied_commits_are_reported_although_polling_works() {
     let (fixture, cluster) = Fixture::new(1);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let sub = script.subscribe(fixture.subscriber());
     let mut failures = sub.failures();
-    until("health is good", || sub.health() == Health::Healthy).await;
+    eventually("health is good", || sub.health() == Health::Healthy).await;
     let open_failures = (0..4).map(|_| failure(FailureKind::Denied));
     cluster.state().commit_errors.extend(open_failures);
     cluster.fill(0, 1);
     assert_eq!(next(&mut failures).await.kind, PersistentFailureKind::Denied);
-    until("it is committed in the end", || cluster.committed(0) == Some(1)).await;
-    until("health recovers", || sub.health() == Health::Healthy).await;
+    eventually("it is committed in the end", || cluster.committed(0) == Some(1)).await;
+    eventually("health recovers", || sub.health() == Health::Healthy).await;
     assert_eq!(try_next(&mut failures), None);
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -138,21 +144,21 @@ async fn denied_commits_are_reported_although_polling_works() {
 #[tokio::test]
 async fn repeated_fatal_errors_rebuild_the_client_and_are_reported_once() {
     let (fixture, cluster) = Fixture::new(1);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let sub = script.subscribe(fixture.subscriber());
     let mut failures = sub.failures();
     for round in 0..3 {
-        until("a client is open", || cluster.state().members.len() == round + 1).await;
-        until("health is good", || sub.health() == Health::Healthy).await;
+        eventually("a client is open", || cluster.state().members.len() == round + 1).await;
+        eventually("health is good", || sub.health() == Health::Healthy).await;
         cluster.push_event(round, Event::Fail(failure(FailureKind::Fatal)));
-        until("it is replaced", || counts(&sub).rebuilds == round as u64 + 1).await;
+        eventually("it is replaced", || counts(&sub).rebuilds == round as u64 + 1).await;
     }
-    until("the last one works", || sub.health() == Health::Healthy).await;
+    eventually("the last one works", || sub.health() == Health::Healthy).await;
     let first = next(&mut failures).await;
     assert_eq!((first.number, first.kind), (1, PersistentFailureKind::Fatal));
     assert_eq!(try_next(&mut failures), None, "repeats are not reported");
     cluster.fill(0, 1);
-    until("it works", || cluster.committed(0) == Some(1)).await;
+    eventually("it works", || cluster.committed(0) == Some(1)).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
@@ -160,14 +166,14 @@ async fn repeated_fatal_errors_rebuild_the_client_and_are_reported_once() {
 async fn open_failure_is_reported_once_and_recovers() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.state().open_failures = 3;
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let sub = script.subscribe(fixture.subscriber());
     let mut failures = sub.failures();
     assert!(matches!(sub.health(), Health::Starting { .. } | Health::Failed { .. }));
     let refused = next(&mut failures).await;
     assert_eq!(refused.kind, PersistentFailureKind::Refused);
     assert!(refused.reason.contains("no such property"));
-    until("it is opened", || sub.health() == Health::Healthy).await;
+    eventually("it is opened", || sub.health() == Health::Healthy).await;
     assert_eq!((counts(&sub).open_failures, try_next(&mut failures)), (3, None));
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -175,7 +181,7 @@ async fn open_failure_is_reported_once_and_recovers() {
 #[tokio::test]
 async fn fenced_member_is_reported_and_not_alive() {
     let (fixture, cluster) = Fixture::new(1);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let sub = script.subscribe(fixture.subscriber().instance_id("pod-0"));
     let mut failures = sub.failures();
     sub.ready().await.unwrap();
@@ -190,7 +196,7 @@ async fn fenced_member_is_reported_and_not_alive() {
 #[tokio::test]
 async fn client_panic_ends_the_subscription_and_is_reported() {
     let (fixture, cluster) = Fixture::new(1);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let sub = script.subscribe(fixture.subscriber());
     let mut failures = sub.failures();
     sub.ready().await.unwrap();
@@ -214,12 +220,12 @@ async fn blocked_partitions_are_listed() {
     let retry = RetryPolicy::new().attempts(2).backoff(quick, quick);
     let sub = now(fixture.subscriber().workers(3).retry(retry).handle_blocking(handler)).unwrap();
     let blocked = Cause::Blocked { partitions: vec![0, 2] };
-    until("both are named", || causes(&sub).contains(&blocked)).await;
+    eventually("both are named", || causes(&sub).contains(&blocked)).await;
     assert!(sub.health().is_ready());
     let views = sub.inspect().partitions;
     assert_eq!(views.iter().map(|view| view.blocked_messages).collect::<Vec<_>>(), [1, 0, 1]);
     broken.store(false, std::sync::atomic::Ordering::SeqCst);
-    until("health recovers", || sub.health() == Health::Healthy).await;
+    eventually("health recovers", || sub.health() == Health::Healthy).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
@@ -227,15 +233,15 @@ async fn blocked_partitions_are_listed() {
 async fn health_is_starting_before_the_first_assignment_and_stopped_after_shutdown() {
     let (fixture, cluster) = Fixture::new(1);
     let cluster = cluster.manual_assignment();
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let sub = script.subscribe(fixture.subscriber());
-    until("a client is open", || cluster.state().members.len() == 1).await;
+    eventually("a client is open", || cluster.state().members.len() == 1).await;
     assert_eq!(sub.health(), Health::Starting { causes: Vec::new() });
     cluster.push_event(0, Event::Fail(failure(FailureKind::Unreachable)));
-    until("health names the cause", || broker_reason(&sub).is_some()).await;
+    eventually("health names the cause", || broker_reason(&sub).is_some()).await;
     assert!(!sub.health().is_ready() && sub.health().is_alive());
     cluster.push_event(0, Event::Assign(vec![0]));
-    until("the subscription has started", || sub.health().is_ready()).await;
+    eventually("the subscription has started", || sub.health().is_ready()).await;
     sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(sub.health(), Health::Stopped { fault: None });
     assert!(sub.health().is_alive() && !sub.health().is_ready());

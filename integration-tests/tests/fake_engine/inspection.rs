@@ -1,13 +1,17 @@
 //! The JSON form of an inspection.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
+use zms_integration_tests::{
+    recorder::Recorder,
+    wait::{TIMEOUT, eventually, eventually_some},
+};
 use zms_sdk::status::{Counts, Health};
 
 use crate::{
     fake::Event,
-    fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, until},
+    fixture::{Fixture, counts},
 };
 
 /// Keys that programs rely on. New ones may be added.
@@ -30,28 +34,21 @@ async fn a_thousand_partitions_can_be_inspected_under_load() {
     let (fixture, cluster) = Fixture::new(1000);
     let cluster = cluster.manual_assignment();
     (0..1000).for_each(|p| cluster.fill(p, 3));
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     script.hold(7, 1);
     let sub = script.subscribe(fixture.subscriber().workers(8).commit_interval(Duration::from_secs(1)));
-    until("a client is open", || cluster.state().members.len() == 1).await;
+    eventually("a client is open", || cluster.state().members.len() == 1).await;
     cluster.push_event(0, Event::Assign((0..1000).collect()));
-    let look = || serde_json::to_value(sub.inspect()).unwrap();
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        let shown = look();
-        // All messages except those of worker 7, which is blocked.
-        if shown["counts"]["handled"].as_u64() >= Some(3 * 875)
-            && shown["partitions"][7]["oldest"]["worker"] == 7
-        {
-            assert_eq!(shown["partitions"].as_array().map(Vec::len), Some(1000));
-            assert_eq!(shown["partitions"][7]["oldest"]["offset"], 1);
-            break;
-        }
-        assert!(Instant::now() < deadline, "{}", shown["counts"]);
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let shown = eventually_some("all is handled except the messages of the blocked worker 7", async || {
+        let shown = serde_json::to_value(sub.inspect()).unwrap();
+        let is_blocked = shown["partitions"][7]["oldest"]["worker"] == 7;
+        (is_blocked && shown["counts"]["handled"].as_u64() >= Some(3 * 875)).then_some(shown)
+    })
+    .await;
+    assert_eq!(shown["partitions"].as_array().map(Vec::len), Some(1000));
+    assert_eq!(shown["partitions"][7]["oldest"]["offset"], 1);
     script.release(7, 1);
-    until("all is handled", || counts(&sub).handled == 3000).await;
+    eventually("all is handled", || counts(&sub).handled == 3000).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
@@ -59,12 +56,12 @@ async fn a_thousand_partitions_can_be_inspected_under_load() {
 async fn json_keys_are_as_documented() {
     let (fixture, cluster) = Fixture::new(2);
     cluster.fill(0, 2);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     script.hold(0, 1);
     let sub = script.subscribe(fixture.subscriber());
-    until("one runs, the other is committed", || cluster.committed(0) == Some(1) && script.calls() == 2)
+    eventually("one runs, the other is committed", || cluster.committed(0) == Some(1) && script.count() == 2)
         .await;
-    until("it is shown", || {
+    eventually("it is shown", || {
         sub.inspect().partitions.len() == 2 && sub.inspect().partitions[0].committed == Some(1)
     })
     .await;

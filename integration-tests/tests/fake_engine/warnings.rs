@@ -4,6 +4,11 @@ use std::{error::Error, sync::Arc, time::Duration};
 
 use tokio::sync::mpsc;
 use tracing::Level;
+use zms_integration_tests::{
+    captured_log::Log,
+    recorder::Recorder,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{
     ClusterName, GroupName, RetryPolicy, SubscribeError, TopicName, Zms,
     admin::{Admin, Format},
@@ -13,9 +18,8 @@ use zms_sdk::{
 };
 
 use crate::{
-    common::Log,
     fake::{Event, FakeCluster},
-    fixture::{Fixture, ScriptedHandler, TIMEOUT, until},
+    fixture::Fixture,
 };
 
 /// Connects a handle with one registered group. All tests share the log, so each needs its own group name.
@@ -35,17 +39,18 @@ async fn connect(group: &str, partitions: i32) -> (Zms, Arc<FakeCluster>) {
 async fn idle_workers_and_a_stuck_handler_are_each_logged_once() {
     let log = Log::at(Level::WARN);
     let (zms, cluster) = connect("strided", 16).await;
-    let (cluster, script) = (cluster.manual_assignment(), ScriptedHandler::new());
+    let cluster = cluster.manual_assignment();
+    let script = Recorder::new();
     script.hold(4, 0);
     cluster.fill(4, 1);
-    let calls = Arc::clone(&script);
+    let calls = script.clone();
     let subscriber = zms.subscribe("strided").workers(4).stuck_after(Duration::from_millis(300));
     let sub = subscriber.handle_blocking(move |message| calls.call_blocking(&message)).await.unwrap();
-    until("the consumer is open", || !cluster.state().members.is_empty()).await;
+    eventually("the consumer is open", || !cluster.state().members.is_empty()).await;
     cluster.push_event(0, Event::Assign(vec![0, 4, 8, 12]));
 
     let stuck = "group=strided partition=4 offset=0";
-    until("the stuck handler is logged", || log.lines(stuck) > 0).await;
+    eventually("the stuck handler is logged", || log.lines(stuck) > 0).await;
     script.release(4, 0);
     sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(log.lines(stuck), 1);
@@ -61,7 +66,7 @@ async fn a_subscription_that_is_not_stored_warns_and_fails_readiness() -> Result
     let _never_assigns = cluster.manual_assignment();
     zms.subscribe("unstored").handle(async |_| ()).await?;
     assert_eq!(log.lines("`shutdown` group=unstored"), 1);
-    until("it has ended", || !zms.health().dropped.is_empty()).await;
+    eventually("it has ended", || !zms.health().dropped.is_empty()).await;
     let health = zms.health();
     assert_eq!(health.subscriptions[0].health, Health::Stopped { fault: None });
     assert!(!health.is_ready() && health.is_alive());
@@ -78,7 +83,7 @@ async fn a_subscription_that_is_not_stored_warns_and_fails_readiness() -> Result
 async fn a_subscription_dropped_after_use_is_listed_and_the_handle_stays_ready() {
     let (zms, _cluster) = connect("used", 1).await;
     zms.subscribe("used").handle(async |_| ()).await.unwrap().ready().await.unwrap();
-    until("it has ended", || zms.health().subscriptions.is_empty()).await;
+    eventually("it has ended", || zms.health().subscriptions.is_empty()).await;
     assert!(zms.health().is_ready());
     assert_eq!(serde_json::to_value(zms.health()).unwrap()["dropped"], serde_json::json!(["used"]));
 }
@@ -119,7 +124,7 @@ async fn the_cause_of_a_handler_error_reaches_the_log_the_inspection_and_the_dea
     let policy = RetryPolicy::new().attempts(1);
     let sub = zms.subscribe("decoding").retry(policy.clone()).handle(async |_| decode()).await.unwrap();
     let trouble = || sub.inspect().partitions.pop()?.trouble;
-    until("the handler fails", || trouble().is_some()).await;
+    eventually("the handler fails", || trouble().is_some()).await;
     assert_eq!(trouble().unwrap().reason, CHAIN);
     assert_eq!(log.lines(CHAIN), 1);
     sub.shutdown(TIMEOUT).await.unwrap();
