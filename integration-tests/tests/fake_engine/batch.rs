@@ -3,12 +3,13 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use zms_integration_tests::wait::{TIMEOUT, eventually};
 use zms_sdk::{
     Delivery, Outcome, RetryPolicy, SubscribeError,
     consumer::{Batch, DeadLetter, DeadLetterCallback, DeadLetterSink, Exhausted, Ordering},
 };
 
-use crate::fixture::{Fixture, TIMEOUT, counts, now, partition, until};
+use crate::fixture::{Fixture, counts, now, partition};
 
 const QUICK: RetryPolicy =
     RetryPolicy::new().attempts(9).backoff(Duration::from_millis(1), Duration::from_millis(3));
@@ -39,7 +40,7 @@ async fn batches_are_bounded_ordered_and_from_one_partition() {
             };
             now(fixture.subscriber().handle_batch(100, handler)).unwrap()
         };
-        until("all is done", || (0..2).all(|p| cluster.committed(p) == Some(500))).await;
+        eventually("all is done", || (0..2).all(|p| cluster.committed(p) == Some(500))).await;
         let calls = calls.lock().unwrap().clone();
         for p in 0..2 {
             let matching = calls.iter().filter(|(of, _)| *of == p);
@@ -50,7 +51,7 @@ async fn batches_are_bounded_ordered_and_from_one_partition() {
         }
         assert!(calls.iter().all(|(_, offsets)| offsets.len() <= 100));
         assert!(calls.iter().any(|(_, offsets)| offsets.len() > 1));
-        until("all are counted", || counts(&sub).handled >= 1000).await;
+        eventually("all are counted", || counts(&sub).handled >= 1000).await;
         assert_eq!(counts(&sub).handled, 1000);
         sub.shutdown(TIMEOUT).await.unwrap();
     }
@@ -67,7 +68,7 @@ async fn key_ordering_gives_batches_of_one_key() {
         record_call(&seen, &batch);
     };
     let sub = now(fixture.subscriber().ordering(Ordering::Key).handle_batch_blocking(10, handler)).unwrap();
-    until("all is done", || cluster.committed(0) == Some(400)).await;
+    eventually("all is done", || cluster.committed(0) == Some(400)).await;
     assert_eq!(counts(&sub).failures, 0);
     let calls = calls.lock().unwrap().clone();
     for key in 0..4 {
@@ -95,7 +96,7 @@ async fn only_failed_messages_are_retried_and_they_are_not_overtaken() {
         batch.iter().map(outcome).collect::<Vec<_>>()
     };
     let sub = now(fixture.subscriber().retry(QUICK).handle_batch_blocking(10, handler)).unwrap();
-    until("all is done", || cluster.committed(0) == Some(30)).await;
+    eventually("all is done", || cluster.committed(0) == Some(30)).await;
     let expected: Vec<(i32, Vec<i64>)> = (0..3)
         .flat_map(|tens| {
             let all: Vec<i64> = (tens * 10..tens * 10 + 10).collect();
@@ -104,7 +105,7 @@ async fn only_failed_messages_are_retried_and_they_are_not_overtaken() {
         })
         .collect();
     assert_eq!(*calls.lock().unwrap(), expected);
-    until("all are counted", || counts(&sub).handled >= 30).await;
+    eventually("all are counted", || counts(&sub).handled >= 30).await;
     assert_eq!((counts(&sub).failures, counts(&sub).retries, counts(&sub).handled), (15, 15, 30));
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -121,7 +122,7 @@ async fn messages_without_an_outcome_are_retried() {
         async move { Ok::<_, String>(vec![Outcome::Done; answers]) }
     };
     let sub = now(fixture.subscriber().retry(QUICK).handle_batch(10, handler)).unwrap();
-    until("all is done", || cluster.committed(0) == Some(10)).await;
+    eventually("all is done", || cluster.committed(0) == Some(10)).await;
     assert_eq!(*calls.lock().unwrap(), [(0, (0..10).collect::<Vec<_>>()), (0, (4..10).collect())]);
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -136,8 +137,8 @@ async fn completed_prefix_of_a_batch_is_committed() {
         batch.iter().map(outcome).collect::<Vec<_>>()
     };
     let sub = now(fixture.subscriber().handle_batch_blocking(10, handler)).unwrap();
-    until("the earlier offsets are committed", || cluster.committed(0) == Some(4)).await;
-    until("the rest is done", || counts(&sub).handled == 9).await;
+    eventually("the earlier offsets are committed", || cluster.committed(0) == Some(4)).await;
+    eventually("the rest is done", || counts(&sub).handled == 9).await;
     assert_eq!(partition(&sub, 0).trouble.map(|trouble| trouble.offset), Some(4));
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -148,7 +149,7 @@ async fn a_panic_fails_the_whole_batch() {
     cluster.fill(0, 10);
     let handler = |batch: Batch| assert!(batch.as_slice()[0].attempt() > 1, "boom");
     let sub = now(fixture.subscriber().retry(QUICK).handle_batch_blocking(5, handler)).unwrap();
-    until("all is done", || cluster.committed(0) == Some(10)).await;
+    eventually("all is done", || cluster.committed(0) == Some(10)).await;
     assert_eq!((counts(&sub).panics, counts(&sub).failures), (2, 10));
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -172,9 +173,9 @@ async fn unordered_batches_run_concurrently() {
     };
     let subscriber = fixture.subscriber().workers(2).ordering(Ordering::Unordered);
     let sub = now(subscriber.handle_batch(20, handler)).unwrap();
-    until("all but one batch are done", || counts(&sub).handled == 480).await;
+    eventually("all but one batch are done", || counts(&sub).handled == 480).await;
     blocked.notify_one();
-    until("all is done", || cluster.committed(0) == Some(500)).await;
+    eventually("all is done", || cluster.committed(0) == Some(500)).await;
     let mut offsets: Vec<i64> = calls.lock().unwrap().iter().flat_map(|(_, o)| o.clone()).collect();
     offsets.sort_unstable();
     assert_eq!(offsets, (0..500).collect::<Vec<_>>());
@@ -207,8 +208,8 @@ async fn messages_of_a_batch_are_dead_lettered_individually() {
         let subscriber =
             fixture.subscriber().ordering(ordering).retry(policy).dead_letters(Arc::new(AcceptAll));
         let sub = now(subscriber.handle_batch_blocking(10, handler)).unwrap();
-        until("all is done", || cluster.committed(0) == Some(10)).await;
-        until("all are counted", || counts(&sub).handled >= 10).await;
+        eventually("all is done", || cluster.committed(0) == Some(10)).await;
+        eventually("all are counted", || counts(&sub).handled >= 10).await;
         let counts = counts(&sub);
         assert_eq!((counts.dead_lettered, counts.retries, counts.handled), (2, 2, 10));
         sub.shutdown(TIMEOUT).await.unwrap();

@@ -10,6 +10,10 @@ use std::{
 };
 
 use zms_core::metadata::name::TopicName;
+use zms_integration_tests::{
+    recorder::Recorder,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{
     Delivery, Message, Outcome, RetryPolicy, Subscriber, Subscription,
     consumer::{DeadLetter, DeadLetterCallback, DeadLetterError, DeadLetterSink, Exhausted},
@@ -18,7 +22,7 @@ use zms_sdk::{
 
 use crate::{
     fake::{Event, FakeCluster},
-    fixture::{Fixture, TIMEOUT, counts, now, partition, until},
+    fixture::{Fixture, counts, now, partition},
 };
 
 const QUICK: RetryPolicy = RetryPolicy::new()
@@ -92,15 +96,15 @@ fn full() -> Result<(), DeadLetterError> {
 /// An async or blocking handler that records its calls and fails at offset 1 of partition 0.
 #[derive(Default)]
 struct PoisonedHandler {
-    calls: Arc<Mutex<Vec<(i32, i64)>>>,
+    calls: Recorder,
 }
 
 impl PoisonedHandler {
     fn subscribe(&self, subscriber: Subscriber, blocking: bool) -> Subscription {
-        let calls = Arc::clone(&self.calls);
+        let calls = self.calls.clone();
         let handle = move |delivery: Delivery| {
             let at = (delivery.partition(), delivery.offset());
-            calls.lock().unwrap().push(at);
+            calls.record(&delivery);
             if at == (0, 1) { Err("no such customer") } else { Ok(()) }
         };
         let begun = if blocking {
@@ -112,7 +116,7 @@ impl PoisonedHandler {
     }
 
     fn calls(&self, partition: i32) -> Vec<i64> {
-        self.calls.lock().unwrap().iter().filter(|at| at.0 == partition).map(|at| at.1).collect()
+        self.calls.started(partition)
     }
 }
 
@@ -132,15 +136,15 @@ async fn offset_advances_only_after_the_dead_letter_is_acknowledged() {
         (0..2).for_each(|p| cluster.fill(p, 3));
         let (sink, handler) = (ScriptedSink::new(), PoisonedHandler::default());
         let sub = handler.subscribe(with_sink(&fixture, &sink), blocking);
-        until("a dead letter is in flight", || sink.in_flight() == 1).await;
-        until("the other partition is done", || cluster.committed(1) == Some(3)).await;
-        until("the earlier offsets are committed", || cluster.committed(0) == Some(1)).await;
+        eventually("a dead letter is in flight", || sink.in_flight() == 1).await;
+        eventually("the other partition is done", || cluster.committed(1) == Some(3)).await;
+        eventually("the earlier offsets are committed", || cluster.committed(0) == Some(1)).await;
         assert_eq!(handler.calls(0), [0, 1, 1, 1], "nothing overtakes it");
 
         sink.complete(Ok(()));
-        until("the partition continues", || cluster.committed(0) == Some(3)).await;
+        eventually("the partition continues", || cluster.committed(0) == Some(3)).await;
         assert_eq!(handler.calls(0), [0, 1, 1, 1, 2]);
-        until("all are counted", || counts(&sub).handled >= 6).await;
+        eventually("all are counted", || counts(&sub).handled >= 6).await;
         let counts = counts(&sub);
         assert_eq!((counts.dead_lettered, counts.dead_letter_failures, counts.handled), (1, 0, 6));
         assert_eq!((counts.failures, counts.skipped, counts.blocked), (3, 0, 0));
@@ -175,17 +179,17 @@ async fn failed_dead_letter_is_resent_without_calling_the_handler() {
             Response::Result(full()),
         ]);
         let sub = handler.subscribe(with_sink(&fixture, &sink), blocking);
-        until("it is sent for the fifth time", || sink.in_flight() == 1).await;
+        eventually("it is sent for the fifth time", || sink.in_flight() == 1).await;
         assert_eq!(counts(&sub).dead_letter_failures, 4);
         let trouble = partition(&sub, 0).trouble.unwrap();
         assert_eq!((trouble.offset, trouble.attempts), (1, 3));
         assert!(trouble.reason.contains("the dead letter topic is full"), "{trouble:?}");
         assert!(trouble.reason.contains("no such customer"), "{trouble:?}");
         assert_eq!(handler.calls(0), [0, 1, 1, 1]);
-        until("the earlier offsets are committed", || cluster.committed(0) == Some(1)).await;
+        eventually("the earlier offsets are committed", || cluster.committed(0) == Some(1)).await;
 
         sink.complete(Ok(()));
-        until("the partition continues", || cluster.committed(0) == Some(3)).await;
+        eventually("the partition continues", || cluster.committed(0) == Some(3)).await;
         assert_eq!(handler.calls(0), [0, 1, 1, 1, 2]);
         assert_eq!(partition(&sub, 0).trouble, None);
         let letters = sink.letters();
@@ -210,7 +214,7 @@ async fn handler_can_dead_letter_regardless_of_the_policy() {
     };
     let sub =
         now(fixture.subscriber().retry(policy).dead_letters(Arc::clone(&sink) as _).handle(handler)).unwrap();
-    until("the partition continues", || cluster.committed(0) == Some(3)).await;
+    eventually("the partition continues", || cluster.committed(0) == Some(3)).await;
     let (topic, letter) = sink.letters().remove(0);
     assert_eq!(topic.as_str(), "lost");
     let headers = headers(&letter);
@@ -228,7 +232,7 @@ async fn panics_use_up_attempts_and_their_message_is_kept() {
     sink.respond_with([Response::Result(Ok(()))]);
     let handler = |_: Delivery| -> Outcome { panic!("index out of bounds") };
     let sub = now(with_sink(&fixture, &sink).handle_blocking(handler)).unwrap();
-    until("the message is dead-lettered", || cluster.committed(0) == Some(1)).await;
+    eventually("the message is dead-lettered", || cluster.committed(0) == Some(1)).await;
     assert_eq!((counts(&sub).panics, counts(&sub).dead_lettered), (3, 1));
     let (_, letter) = sink.letters().remove(0);
     assert!(headers(&letter).contains(&("__zms.dlq.error", "the handler panicked: index out of bounds")));
@@ -243,9 +247,9 @@ async fn waiting(blocking: bool) -> (Fixture, Arc<FakeCluster>, Arc<ScriptedSink
     let sink = ScriptedSink::new();
     let subscriber = with_sink(&fixture, &sink).drain_limit(Duration::from_secs(100));
     let sub = PoisonedHandler::default().subscribe(subscriber, blocking);
-    until("the member has joined", || !cluster.state().members.is_empty()).await;
+    eventually("the member has joined", || !cluster.state().members.is_empty()).await;
     cluster.push_event(0, Event::Assign(vec![0]));
-    until("a dead letter is in flight", || sink.in_flight() == 1).await;
+    eventually("a dead letter is in flight", || sink.in_flight() == 1).await;
     (fixture, cluster, sink, sub)
 }
 
@@ -254,9 +258,9 @@ async fn revocation_waits_for_a_dead_letter_in_flight() {
     for blocking in [false, true] {
         let (_fixture, cluster, sink, sub) = waiting(blocking).await;
         cluster.push_event(0, Event::Revoke(vec![0]));
-        until("the partition is being revoked", || counts(&sub).revocations == 1).await;
+        eventually("the partition is being revoked", || counts(&sub).revocations == 1).await;
         sink.complete(Ok(()));
-        until("the letter's message is committed", || cluster.committed(0) == Some(2)).await;
+        eventually("the letter's message is committed", || cluster.committed(0) == Some(2)).await;
         assert_eq!((counts(&sub).dead_lettered, counts(&sub).late_completions), (1, 0));
         sub.shutdown(TIMEOUT).await.unwrap();
     }
@@ -268,9 +272,10 @@ async fn dead_letter_acknowledged_after_shutdown_is_not_committed() {
         let (_fixture, cluster, sink, sub) = waiting(blocking).await;
         let ended = sub.shutdown(Duration::from_secs(2)).await;
         assert!(ended.is_err(), "the shutdown waits for the dead letter");
-        until("the subscription is closed anyway", || sub.inspect().state == SubscriptionState::Closed).await;
+        eventually("the subscription is closed anyway", || sub.inspect().state == SubscriptionState::Closed)
+            .await;
         sink.complete(Ok(()));
-        until("the letter is counted", || counts(&sub).dead_lettered == 1).await;
+        eventually("the letter is counted", || counts(&sub).dead_lettered == 1).await;
         assert_eq!(cluster.committed(0), Some(1));
     }
 }
@@ -289,12 +294,12 @@ async fn dead_letter_backoff_delays_neither_revocation_nor_shutdown() {
             .then(Exhausted::DeadLetter);
         let subscriber = with_sink(&fixture, &sink).retry(slow).drain_limit(Duration::from_secs(100));
         let sub = PoisonedHandler::default().subscribe(subscriber, blocking);
-        until("the member has joined", || !cluster.state().members.is_empty()).await;
+        eventually("the member has joined", || !cluster.state().members.is_empty()).await;
         cluster.push_event(0, Event::Assign(vec![0]));
-        until("it waits", || counts(&sub).dead_letter_failures == 1).await;
+        eventually("it waits", || counts(&sub).dead_letter_failures == 1).await;
         cluster.push_event(0, Event::Revoke(vec![0]));
         cluster.push_event(0, Event::Assign(vec![0]));
-        until("it waits again", || counts(&sub).dead_letter_failures == 2).await;
+        eventually("it waits again", || counts(&sub).dead_letter_failures == 2).await;
         sub.shutdown(TIMEOUT).await.unwrap();
         assert_eq!(cluster.committed(0), Some(1));
     }
@@ -314,7 +319,7 @@ async fn without_a_sink_the_policy_is_rejected_and_a_dead_letter_blocks() {
         Outcome::dead_letter("hopeless")
     };
     let sub = now(fixture.subscriber().retry(QUICK.then(Exhausted::Skip)).handle_blocking(handler)).unwrap();
-    until("it has been tried", || counts(&sub).dead_letter_failures > 2).await;
+    eventually("it has been tried", || counts(&sub).dead_letter_failures > 2).await;
     let trouble = partition(&sub, 0).trouble.unwrap();
     assert!(trouble.reason.contains("Subscriber::dead_letters"), "{trouble:?}");
     assert_eq!((calls.load(SeqCst), counts(&sub).handled), (1, 0));

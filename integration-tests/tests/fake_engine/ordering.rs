@@ -6,11 +6,15 @@ use std::{
     time::Duration,
 };
 
+use zms_integration_tests::{
+    recorder::Recorder,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{Delivery, Outcome, RetryPolicy, Subscription, consumer::Ordering};
 
 use crate::{
     fake::Event,
-    fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, now, partition, until},
+    fixture::{Fixture, counts, now, partition},
 };
 
 const NEVER: Duration = Duration::from_secs(3600);
@@ -22,18 +26,12 @@ fn keys(keys: i64, count: i64) -> impl Iterator<Item = String> {
     (0..count).map(move |n| format!("k{}", n % keys))
 }
 
-fn subscribe(
-    script: &Arc<ScriptedHandler>,
-    fixture: &Fixture,
-    workers: usize,
-    blocking: bool,
-) -> Subscription {
+fn subscribe(script: &Recorder, fixture: &Fixture, workers: usize, blocking: bool) -> Subscription {
     let subscriber = fixture.subscriber().workers(workers).ordering(Ordering::Key);
     if !blocking {
         return script.subscribe(subscriber);
     }
-    let script = Arc::clone(script);
-    now(subscriber.handle_blocking(move |delivery: Delivery| script.call_blocking(&delivery))).unwrap()
+    now(script.attach_blocking(subscriber))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -41,17 +39,17 @@ async fn stuck_keys_do_not_block_others_while_a_worker_is_free() {
     for blocking in [false, true] {
         let (fixture, cluster) = Fixture::new(1);
         cluster.fill_keys(0, keys(40, 2000));
-        let script = ScriptedHandler::new();
+        let script = Recorder::new();
         (0..3).for_each(|offset| script.hold(0, offset));
         let sub = subscribe(&script, &fixture, 4, blocking);
         // Three of forty keys are stuck, each with fifty messages.
-        until("all others are done", || counts(&sub).handled == 37 * 50).await;
+        eventually("all others are done", || counts(&sub).handled == 37 * 50).await;
         let has_started = |key| !script.started_for_key(key).is_empty();
-        until("the stuck calls have started", || has_started("k0") && has_started("k2")).await;
+        eventually("the stuck calls have started", || has_started("k0") && has_started("k2")).await;
         assert_eq!((script.started_for_key("k0"), script.started_for_key("k2")), (vec![0], vec![2]));
         assert_eq!(partition(&sub, 0).position, Some(0));
         (0..3).for_each(|offset| script.release(0, offset));
-        until("all is done", || cluster.committed(0) == Some(2000)).await;
+        eventually("all is done", || cluster.committed(0) == Some(2000)).await;
         for key in 0..40 {
             let offsets: Vec<i64> = (0..50).map(|n| n * 40 + key).collect();
             assert_eq!(script.started_for_key(&format!("k{key}")), offsets);
@@ -98,7 +96,7 @@ async fn order_holds_across_retries() {
         let called = Arc::clone(&flaky);
         let subscriber = fixture.subscriber().workers(4).ordering(ordering).retry(QUICK);
         let sub = now(subscriber.handle_blocking(move |delivery: Delivery| called.call(&delivery))).unwrap();
-        until("all is done", || cluster.committed(0) == Some(300)).await;
+        eventually("all is done", || cluster.committed(0) == Some(300)).await;
         flaky.check(300, |offset| offset % keys_kept);
         sub.shutdown(TIMEOUT).await.unwrap();
     }
@@ -118,7 +116,7 @@ async fn partition_in_backoff_does_not_block_its_workers_other_partitions() {
     let (fixture, cluster) = Fixture::new(3);
     (0..3).for_each(|p| cluster.fill(p, 300));
     let sub = with_failures(&fixture, Ordering::Partition, 1).await;
-    until("the others are done", || (1..3).all(|p| cluster.committed(p) == Some(300))).await;
+    eventually("the others are done", || (1..3).all(|p| cluster.committed(p) == Some(300))).await;
     let view = partition(&sub, 0);
     assert_eq!((view.position, view.queued_messages), (Some(0), 300));
     let oldest = view.oldest.unwrap();
@@ -134,7 +132,7 @@ async fn messages_that_wait_for_a_retry_hold_no_worker() {
         let sub = with_failures(&fixture, ordering, 400).await;
         // With key ordering, later messages of the same keys wait too.
         let waiting = if ordering == Ordering::Key { 1600 } else { 400 };
-        until("all others are done", || counts(&sub).handled == 2000 - waiting).await;
+        eventually("all others are done", || counts(&sub).handled == 2000 - waiting).await;
         assert_eq!((counts(&sub).failures, partition(&sub, 0).position), (400, Some(0)));
         sub.shutdown(TIMEOUT).await.unwrap();
     }
@@ -147,13 +145,13 @@ async fn pending_retries_are_dropped_on_revocation() {
         let cluster = cluster.manual_assignment();
         cluster.fill_keys(0, keys(100, 200));
         let sub = with_failures(&fixture, ordering, 200).await;
-        until("the member has joined", || !cluster.state().members.is_empty()).await;
+        eventually("the member has joined", || !cluster.state().members.is_empty()).await;
         for round in 1..=3 {
             cluster.push_event(0, Event::Assign(vec![0]));
             let each = if ordering == Ordering::Partition { 1 } else { 100 };
-            until("it waits", || counts(&sub).failures >= round * each).await;
+            eventually("it waits", || counts(&sub).failures >= round * each).await;
             cluster.push_event(0, Event::Revoke(vec![0]));
-            until("nothing of it is kept", || {
+            eventually("nothing of it is kept", || {
                 counts(&sub).revocations == round && sub.inspect().buffered_messages == 0
             })
             .await;
@@ -167,20 +165,20 @@ async fn reassigned_key_waits_only_for_its_own_earlier_call() {
     let (fixture, cluster) = Fixture::new(1);
     let cluster = cluster.manual_assignment();
     cluster.fill_keys(0, keys(10, 100));
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     script.hold(0, 3);
     let subscriber = fixture.subscriber().workers(2).ordering(Ordering::Key);
     // Nothing is committed, so every message is redelivered.
     let sub = script.subscribe(subscriber.commit_interval(NEVER));
-    until("the member has joined", || !cluster.state().members.is_empty()).await;
+    eventually("the member has joined", || !cluster.state().members.is_empty()).await;
     cluster.push_event(0, Event::Assign(vec![0]));
-    until("one key is stuck, all others are done", || counts(&sub).handled == 90).await;
+    eventually("one key is stuck, all others are done", || counts(&sub).handled == 90).await;
     cluster.push_event(0, Event::Lose(vec![0]));
     cluster.push_event(0, Event::Assign(vec![0]));
-    until("all others are done again", || counts(&sub).handled == 180).await;
+    eventually("all others are done again", || counts(&sub).handled == 180).await;
     assert_eq!(script.started_for_key("k3"), [3], "the second delivery waits for the first run");
     script.release(0, 3);
-    until("all is done", || counts(&sub).handled == 190).await;
+    eventually("all is done", || counts(&sub).handled == 190).await;
     let again: Vec<i64> = (0..10).map(|n| n * 10 + 3).collect();
     assert_eq!(script.started_for_key("k3"), [vec![3], again].concat());
     assert_eq!((script.key_overlaps(), counts(&sub).late_completions), (0, 1));
@@ -193,14 +191,14 @@ async fn unordered_messages_pass_a_stuck_one() {
         let (fixture, cluster) = Fixture::new(1);
         // Without keys.
         cluster.fill(0, 1000);
-        let script = ScriptedHandler::new();
+        let script = Recorder::new();
         script.hold(0, 0);
         let sub = script.subscribe(fixture.subscriber().workers(2).ordering(ordering));
-        until("all others are done", || counts(&sub).handled == 999).await;
+        eventually("all others are done", || counts(&sub).handled == 999).await;
         assert_eq!(cluster.committed(0), Some(0));
         script.release(0, 0);
-        until("all is done", || cluster.committed(0) == Some(1000)).await;
-        assert_eq!(script.calls(), 1000);
+        eventually("all is done", || cluster.committed(0) == Some(1000)).await;
+        assert_eq!(script.count(), 1000);
         sub.shutdown(TIMEOUT).await.unwrap();
     }
 }
@@ -209,17 +207,17 @@ async fn unordered_messages_pass_a_stuck_one() {
 async fn inspection_shows_the_worker_of_the_oldest_message() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill_keys(0, keys(2, 4));
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     script.hold(0, 0);
     let sub = script.subscribe(fixture.subscriber().workers(1).ordering(Ordering::Key));
-    until("it runs", || script.calls() == 1).await;
+    eventually("it runs", || script.count() == 1).await;
     let running = || partition(&sub, 0).oldest.filter(|oldest| oldest.worker.is_some());
-    until("it is seen", || running().is_some()).await;
+    eventually("it is seen", || running().is_some()).await;
     let oldest = running().unwrap();
     assert_eq!((oldest.offset, oldest.attempt, oldest.worker), (0, Some(1), Some(0)));
     assert!(oldest.key_hash.is_some());
     script.release(0, 0);
-    until("all is done", || cluster.committed(0) == Some(4)).await;
+    eventually("all is done", || cluster.committed(0) == Some(4)).await;
     assert_eq!(partition(&sub, 0).oldest, None);
     sub.shutdown(TIMEOUT).await.unwrap();
 }

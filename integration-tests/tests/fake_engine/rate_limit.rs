@@ -8,12 +8,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use zms_integration_tests::wait::{TIMEOUT, eventually};
 use zms_sdk::{
     Delivery, SubscribeError,
     consumer::{Batch, Ordering, ResizeError},
 };
 
-use crate::fixture::{Fixture, TIMEOUT, counts, now, until};
+use crate::fixture::{Fixture, counts, now};
 
 #[tokio::test]
 async fn handling_does_not_exceed_the_rate_limit() {
@@ -23,10 +24,10 @@ async fn handling_does_not_exceed_the_rate_limit() {
         let subscriber = fixture.subscriber().workers(3).ordering(ordering).rate_limit(30, 10);
         let began = Instant::now();
         let sub = now(subscriber.handle_blocking(|_: Delivery| ())).unwrap();
-        until("all is done", || (0..2).all(|p| cluster.committed(p) == Some(20))).await;
+        eventually("all is done", || (0..2).all(|p| cluster.committed(p) == Some(20))).await;
         // Ten at once, and thirty more in a second.
         assert!(began.elapsed() >= Duration::from_millis(990), "{:?}", began.elapsed());
-        until("all are counted", || counts(&sub).handled >= 40).await;
+        eventually("all are counted", || counts(&sub).handled >= 40).await;
         assert_eq!(counts(&sub).handled, 40);
         sub.shutdown(TIMEOUT).await.unwrap();
     }
@@ -41,7 +42,7 @@ async fn each_message_of_a_batch_counts() {
         let began = Instant::now();
         let handler = |batch: Batch| async move { assert!(batch.len() <= 10) };
         let sub = now(subscriber.handle_batch(25, handler)).unwrap();
-        until("all is done", || cluster.committed(0) == Some(40)).await;
+        eventually("all is done", || cluster.committed(0) == Some(40)).await;
         assert!(began.elapsed() >= Duration::from_millis(990), "{:?}", began.elapsed());
         assert_eq!((counts(&sub).handled, counts(&sub).failures), (40, 0));
         sub.shutdown(TIMEOUT).await.unwrap();
@@ -59,7 +60,7 @@ async fn rate_limited_workers_do_not_delay_shutdown() {
         } else {
             now(subscriber.handle(|_: Delivery| std::future::ready(()))).unwrap()
         };
-        until("one is done", || counts(&sub).handled > 0).await;
+        eventually("one is done", || counts(&sub).handled > 0).await;
         sub.shutdown(TIMEOUT).await.unwrap();
         assert!(counts(&sub).handled < 1000);
     }
@@ -81,7 +82,7 @@ async fn adaptive_concurrency_grows_while_latency_is_flat() {
     let subscriber = fixture.subscriber().ordering(Ordering::Unordered).adaptive(1..=3);
     let sub = now(subscriber.handle(handler)).unwrap();
     let mut filled = 0;
-    until("it has grown", || {
+    eventually("it has grown", || {
         if counts(&sub).handled + 500 > filled {
             cluster.fill(0, 1000);
             filled += 1000;
@@ -120,7 +121,7 @@ async fn adaptive_concurrency_carries_over_to_the_next_cluster() {
     let subscriber = fixture.subscriber().ordering(Ordering::Unordered).adaptive(1..=16);
     let sub = now(subscriber.handle(handler)).unwrap();
     let mut filled = 0;
-    until("eight run at a time", || {
+    eventually("eight run at a time", || {
         if counts(&sub).handled + 500 > filled {
             cluster.fill(0, 1000);
             filled += 1000;
@@ -129,14 +130,14 @@ async fn adaptive_concurrency_carries_over_to_the_next_cluster() {
     })
     .await;
     // Handle single messages, so that the latest samples say nothing about the possible concurrency.
-    until("all is done", || cluster.committed(0) == Some(filled.try_into().unwrap())).await;
+    eventually("all is done", || cluster.committed(0) == Some(filled.try_into().unwrap())).await;
     for one in counts(&sub).handled + 1..=filled + 100 {
         cluster.fill(0, 1);
-        until("one more is done", || counts(&sub).handled == one).await;
+        eventually("one more is done", || counts(&sub).handled == one).await;
     }
     next.fill(0, 20_000);
     fixture.switch_to("b");
-    until("four run at a time there", || seen.2.load(SeqCst) >= 1_000_000).await;
+    eventually("four run at a time there", || seen.2.load(SeqCst) >= 1_000_000).await;
     let alone = seen.2.load(SeqCst) - 1_000_000;
     assert!(alone < 50, "{alone} messages were handled by fewer");
     sub.shutdown(TIMEOUT).await.unwrap();

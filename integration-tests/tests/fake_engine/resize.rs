@@ -5,26 +5,24 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering::SeqCst},
 };
 
+use zms_integration_tests::{
+    recorder::Recorder,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{
     Delivery, Subscription,
     consumer::{Ordering, ResizeError},
 };
 
-use crate::fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, now, until};
+use crate::fixture::{Fixture, counts, now};
 
 /// Subscribes with either kind of handler.
-fn subscribe(
-    script: &Arc<ScriptedHandler>,
-    fixture: &Fixture,
-    ordering: Ordering,
-    blocking: bool,
-) -> Subscription {
+fn subscribe(script: &Recorder, fixture: &Fixture, ordering: Ordering, blocking: bool) -> Subscription {
     let subscriber = fixture.subscriber().ordering(ordering);
     if !blocking {
         return script.subscribe(subscriber);
     }
-    let script = Arc::clone(script);
-    now(subscriber.handle_blocking(move |delivery: Delivery| script.call_blocking(&delivery))).unwrap()
+    now(script.attach_blocking(subscriber))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -37,10 +35,10 @@ async fn order_holds_while_the_number_of_workers_changes() {
         for p in 0..3 {
             cluster.fill_keys(p, (0..COUNT).map(|n| format!("p{p}k{}", n % 20)));
         }
-        let script = ScriptedHandler::new();
+        let script = Recorder::new();
         let sub = subscribe(&script, &fixture, ordering, blocking);
         let mut sizes = [1, 5, 2, 8, 3].into_iter().cycle();
-        until("all is done", || {
+        eventually("all is done", || {
             sub.resize(sizes.next().unwrap()).unwrap();
             (0..3).all(|p| cluster.committed(p) == Some(COUNT))
         })
@@ -64,16 +62,16 @@ async fn added_workers_unblock_a_stuck_pool() {
         for ordering in [Ordering::Partition, Ordering::Key, Ordering::Unordered] {
             let (fixture, cluster) = Fixture::new(2);
             (0..2).for_each(|p| cluster.fill_keys(p, (0..300).map(|n| format!("{n}"))));
-            let script = ScriptedHandler::new();
+            let script = Recorder::new();
             script.hold(0, 0);
             let sub = subscribe(&script, &fixture, ordering, blocking);
             sub.resize(1).unwrap();
-            until("one is stuck", || script.started(0).contains(&0)).await;
+            eventually("one is stuck", || script.started(0).contains(&0)).await;
             sub.resize(2).unwrap();
-            until("the other partition is done", || cluster.committed(1) == Some(300)).await;
+            eventually("the other partition is done", || cluster.committed(1) == Some(300)).await;
             script.release(0, 0);
-            until("all is done", || cluster.committed(0) == Some(300)).await;
-            assert_eq!(script.calls(), 600);
+            eventually("all is done", || cluster.committed(0) == Some(300)).await;
+            assert_eq!(script.count(), 600);
             sub.shutdown(TIMEOUT).await.unwrap();
         }
     }
@@ -83,17 +81,17 @@ async fn added_workers_unblock_a_stuck_pool() {
 async fn partition_changes_worker_after_its_running_message() {
     let (fixture, cluster) = Fixture::new(4);
     (0..4).for_each(|p| cluster.fill(p, 300));
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     script.hold(3, 10);
     let sub = script.subscribe(fixture.subscriber().workers(4));
-    until("the others are done", || (0..3).all(|p| cluster.committed(p) == Some(300))).await;
-    until("one is being handled", || script.started(3).len() == 11).await;
+    eventually("the others are done", || (0..3).all(|p| cluster.committed(p) == Some(300))).await;
+    eventually("one is being handled", || script.started(3).len() == 11).await;
     sub.resize(1).unwrap();
     (0..3).for_each(|p| cluster.fill(p, 300));
-    until("the others continue", || (0..3).all(|p| cluster.committed(p) == Some(600))).await;
+    eventually("the others continue", || (0..3).all(|p| cluster.committed(p) == Some(600))).await;
     assert_eq!(script.started(3).len(), 11);
     script.release(3, 10);
-    until("the partition continues on its new worker", || cluster.committed(3) == Some(300)).await;
+    eventually("the partition continues on its new worker", || cluster.committed(3) == Some(300)).await;
     assert_eq!(script.overlaps(), 0);
     assert_eq!(script.started(3), (0..300).collect::<Vec<_>>());
     sub.shutdown(TIMEOUT).await.unwrap();
@@ -116,16 +114,16 @@ async fn surplus_workers_exit_after_their_current_message() {
     };
     let subscriber = fixture.subscriber().workers(8).ordering(Ordering::Unordered);
     let sub = now(subscriber.handle(handler)).unwrap();
-    until("all workers are busy", || running.load(SeqCst) == 8).await;
+    eventually("all workers are busy", || running.load(SeqCst) == 8).await;
     cluster.fill(0, 100);
     sub.resize(2).unwrap();
-    until("more is there than is handled", || sub.inspect().buffered_messages > 50).await;
+    eventually("more is there than is handled", || sub.inspect().buffered_messages > 50).await;
     go.add_permits(8);
-    until("the first are done", || counts(&sub).handled == 8).await;
-    until("two workers continue", || running.load(SeqCst) == 2).await;
+    eventually("the first are done", || counts(&sub).handled == 8).await;
+    eventually("two workers continue", || running.load(SeqCst) == 2).await;
     most.store(0, SeqCst);
     go.add_permits(100);
-    until("all is done", || cluster.committed(0) == Some(108)).await;
+    eventually("all is done", || cluster.committed(0) == Some(108)).await;
     assert!(most.load(SeqCst) <= 2, "{} at a time", most.load(SeqCst));
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -134,10 +132,10 @@ async fn surplus_workers_exit_after_their_current_message() {
 async fn invalid_resize_is_rejected_and_changes_nothing() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 3);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     let sub = script.subscribe(fixture.subscriber());
     assert!(matches!(sub.resize(0), Err(ResizeError::None { .. })));
-    until("it works on", || cluster.committed(0) == Some(3)).await;
+    eventually("it works on", || cluster.committed(0) == Some(3)).await;
     sub.shutdown(TIMEOUT).await.unwrap();
     assert!(matches!(sub.resize(2), Err(ResizeError::Closed { .. })));
 }

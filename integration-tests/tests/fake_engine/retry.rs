@@ -8,11 +8,12 @@ use std::{
     time::Duration,
 };
 
+use zms_integration_tests::wait::{TIMEOUT, eventually};
 use zms_sdk::{Delivery, Outcome, RetryPolicy, consumer::Exhausted};
 
 use crate::{
     fake::Event,
-    fixture::{Fixture, TIMEOUT, counts, now, partition, until},
+    fixture::{Fixture, counts, now, partition},
 };
 
 const QUICK: RetryPolicy =
@@ -30,16 +31,16 @@ async fn a_rejected_message_is_not_overtaken() {
         async move { if fails { Err("out of stock") } else { Ok(()) } }
     };
     let sub = now(fixture.subscriber().retry(QUICK).handle(handler)).unwrap();
-    until("attempts are used up", || counts(&sub).blocked == 1).await;
-    until("the other partition is done", || cluster.committed(1) == Some(3)).await;
-    until("the earlier offsets are committed", || cluster.committed(0) == Some(1)).await;
-    until("retries continue", || partition(&sub, 0).trouble.is_some_and(|t| t.attempts > 5)).await;
+    eventually("attempts are used up", || counts(&sub).blocked == 1).await;
+    eventually("the other partition is done", || cluster.committed(1) == Some(3)).await;
+    eventually("the earlier offsets are committed", || cluster.committed(0) == Some(1)).await;
+    eventually("retries continue", || partition(&sub, 0).trouble.is_some_and(|t| t.attempts > 5)).await;
     let trouble = partition(&sub, 0).trouble.unwrap();
     assert_eq!((trouble.offset, trouble.reason.as_str()), (1, "out of stock"));
     assert_eq!(cluster.committed(0), Some(1));
 
     switch.store(false, SeqCst);
-    until("all is done", || cluster.committed(0) == Some(3)).await;
+    eventually("all is done", || cluster.committed(0) == Some(3)).await;
     assert_eq!(partition(&sub, 0).trouble, None);
     assert_eq!((counts(&sub).blocked, counts(&sub).skipped, counts(&sub).handled), (1, 0, 6));
     sub.shutdown(TIMEOUT).await.unwrap();
@@ -60,7 +61,7 @@ async fn a_message_is_skipped_after_its_last_attempt_when_asked() {
     };
     let policy = QUICK.then(Exhausted::Skip);
     let sub = now(fixture.subscriber().retry(policy).handle_blocking(handler)).unwrap();
-    until("all is committed", || cluster.committed(0) == Some(3)).await;
+    eventually("all is committed", || cluster.committed(0) == Some(3)).await;
     assert_eq!(attempts.load(SeqCst), 3);
     let counts = counts(&sub);
     assert_eq!((counts.skipped, counts.retries, counts.failures), (1, 2, 3));
@@ -75,7 +76,7 @@ async fn panics_are_failures() {
         assert!(delivery.attempt() > 2, "boom");
     };
     let sub = now(fixture.subscriber().retry(QUICK).handle(handler)).unwrap();
-    until("all is committed", || cluster.committed(0) == Some(2)).await;
+    eventually("all is committed", || cluster.committed(0) == Some(2)).await;
     assert_eq!((counts(&sub).panics, counts(&sub).handled), (4, 2));
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -86,7 +87,7 @@ async fn panics_in_blocking_handlers_are_failures() {
     cluster.fill(0, 2);
     let handler = |delivery: Delivery| assert!(delivery.attempt() > 1, "boom");
     let sub = now(fixture.subscriber().retry(QUICK).handle_blocking(handler)).unwrap();
-    until("all is committed", || cluster.committed(0) == Some(2)).await;
+    eventually("all is committed", || cluster.committed(0) == Some(2)).await;
     assert_eq!(counts(&sub).panics, 2);
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -102,7 +103,7 @@ async fn retry_after_overrides_the_backoff() {
         }
     };
     let sub = now(fixture.subscriber().retry(SLOW).handle(handler)).unwrap();
-    until("it is done", || cluster.committed(0) == Some(1)).await;
+    eventually("it is done", || cluster.committed(0) == Some(1)).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
@@ -120,12 +121,12 @@ async fn backoff_delays_neither_revocation_nor_shutdown() {
             now(subscriber.handle(move |d| async move { fails(d) }))
         };
         let sub = begun.unwrap();
-        until("the member has joined", || !cluster.state().members.is_empty()).await;
+        eventually("the member has joined", || !cluster.state().members.is_empty()).await;
         cluster.push_event(0, Event::Assign(vec![0]));
-        until("it waits for a retry", || counts(&sub).failures == 1).await;
+        eventually("it waits for a retry", || counts(&sub).failures == 1).await;
         cluster.push_event(0, Event::Revoke(vec![0]));
         cluster.push_event(0, Event::Assign(vec![0]));
-        until("it waits for a retry again", || counts(&sub).failures == 2).await;
+        eventually("it waits for a retry again", || counts(&sub).failures == 2).await;
         sub.shutdown(TIMEOUT).await.unwrap();
         assert_eq!(cluster.committed(0), Some(0));
     }

@@ -5,9 +5,10 @@ use std::sync::{
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
+use zms_integration_tests::wait::{TIMEOUT, eventually};
 use zms_sdk::{Delivery, consumer::Ordering};
 
-use crate::fixture::{Fixture, TIMEOUT, counts, now, until};
+use crate::fixture::{Fixture, counts, now};
 
 const PARTITIONS: i32 = 4;
 const WORKERS: [usize; 4] = [1, 2, 5, 16];
@@ -38,13 +39,13 @@ async fn stress(ordering: Ordering, blocking: bool) {
             for p in 0..PARTITIONS {
                 cluster.fill_keys(p, (0..count).map(|n| (n % 97).to_string()));
             }
-            until("this part is done", || {
+            eventually("this part is done", || {
                 (0..PARTITIONS).all(|p| cluster.committed(p) == Some(part * count))
             })
             .await;
         }
         let all = u64::try_from(MESSAGES).unwrap() * 4;
-        until("all are counted", || counts(&sub).handled >= all).await;
+        eventually("all are counted", || counts(&sub).handled >= all).await;
         assert_eq!((calls.load(Relaxed), counts(&sub).handled), (all, all), "{workers} workers");
         sub.shutdown(TIMEOUT).await.unwrap();
     }

@@ -1,14 +1,18 @@
 //! Work stealing and stuck handlers, for every kind of handler.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
+use zms_integration_tests::{
+    recorder::Recorder,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{
     Delivery, Outcome, Subscriber, Subscription,
     consumer::Batch,
     status::{Cause, Health},
 };
 
-use crate::fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, now, partition, until};
+use crate::fixture::{Fixture, counts, now, partition};
 
 #[derive(Debug, Clone, Copy)]
 enum HandlerKind {
@@ -25,15 +29,10 @@ const KINDS: [HandlerKind; 4] =
 type Decide = fn(&Delivery) -> Outcome;
 
 /// Subscribes with a handler that passes the messages of successful calls to `script`.
-fn subscribe(
-    kind: HandlerKind,
-    subscriber: Subscriber,
-    script: &Arc<ScriptedHandler>,
-    decide: Decide,
-) -> Subscription {
-    let script = Arc::clone(script);
+fn subscribe(kind: HandlerKind, subscriber: Subscriber, script: &Recorder, decide: Decide) -> Subscription {
+    let script = script.clone();
     let call = move |messages: Vec<Delivery>| {
-        let script = Arc::clone(&script);
+        let script = script.clone();
         async move {
             let outcome = decide(&messages[0]);
             if outcome == Outcome::Done {
@@ -64,23 +63,23 @@ fn subscribe(
 async fn a_hung_handler_blocks_the_other_partitions_of_its_worker_only_without_stealing() {
     for (kind, stealing) in KINDS.into_iter().flat_map(|kind| [(kind, false), (kind, true)]) {
         let (fixture, cluster) = Fixture::new(3);
-        let script = ScriptedHandler::new();
+        let script = Recorder::new();
         script.hold(0, 0);
         cluster.fill(0, 100);
         let sub = subscribe(kind, fixture.subscriber().work_stealing(stealing), &script, |_| Outcome::Done);
-        until("the handler hangs", || script.started(0) == [0]).await;
+        eventually("the handler hangs", || script.started(0) == [0]).await;
         cluster.fill(2, 100);
         if stealing {
-            until("partition 2 is handled", || cluster.committed(2) == Some(100)).await;
+            eventually("partition 2 is handled", || cluster.committed(2) == Some(100)).await;
         } else {
-            until("partition 2 is queued", || partition(&sub, 2).queued_messages == 100).await;
+            eventually("partition 2 is queued", || partition(&sub, 2).queued_messages == 100).await;
             cluster.fill(1, 100);
-            until("partition 1 is handled", || cluster.committed(1) == Some(100)).await;
+            eventually("partition 1 is handled", || cluster.committed(1) == Some(100)).await;
             assert!(script.started(2).is_empty(), "{kind:?}");
         }
         assert_eq!(script.started(0), [0], "{kind:?}");
         script.release(0, 0);
-        until("all is handled", || [0, 2].iter().all(|p| cluster.committed(*p) == Some(100))).await;
+        eventually("all is handled", || [0, 2].iter().all(|p| cluster.committed(*p) == Some(100))).await;
         sub.shutdown(TIMEOUT).await.unwrap();
     }
 }
@@ -91,13 +90,13 @@ async fn stealing_keeps_order_across_retries_and_resizes() {
     for kind in KINDS {
         let (fixture, cluster) = Fixture::new(6);
         (0..6).for_each(|p| cluster.fill(p, COUNT));
-        let script = ScriptedHandler::new();
+        let script = Recorder::new();
         let sub = subscribe(kind, fixture.subscriber().work_stealing(true), &script, |first| {
             let fails = first.offset() % 10 == 0 && first.attempt() == 1;
             if fails { Outcome::RetryAfter(Duration::from_millis(1)) } else { Outcome::Done }
         });
         let mut sizes = [1, 5, 2, 8, 3].into_iter().cycle();
-        until("all is handled", || {
+        eventually("all is handled", || {
             sub.resize(sizes.next().unwrap()).unwrap();
             (0..6).all(|p| cluster.committed(p) == Some(COUNT))
         })
@@ -114,13 +113,13 @@ async fn a_stuck_handler_degrades_health_until_it_returns() {
     const THRESHOLD: Duration = Duration::from_millis(200);
     for kind in KINDS {
         let (fixture, cluster) = Fixture::new(4);
-        let script = ScriptedHandler::new();
+        let script = Recorder::new();
         // Partition 0 waits for a retry and partition 3 for its worker. Neither is in a handler call.
         let sub = subscribe(kind, fixture.subscriber().stuck_after(THRESHOLD), &script, |first| {
             if first.partition() == 0 { Outcome::RetryAfter(TIMEOUT * 10) } else { Outcome::Done }
         });
         cluster.fill(0, 1);
-        until("a retry is pending", || {
+        eventually("a retry is pending", || {
             counts(&sub).failures == 1
                 && partition(&sub, 0).oldest.is_some_and(|oldest| oldest.worker.is_none())
                 && sub.health() == Health::Healthy
@@ -128,9 +127,9 @@ async fn a_stuck_handler_degrades_health_until_it_returns() {
         .await;
         script.hold(1, 0);
         cluster.fill(1, 1);
-        until("the handler hangs", || script.started(1) == [0]).await;
+        eventually("the handler hangs", || script.started(1) == [0]).await;
         cluster.fill(3, 1);
-        until("health is degraded", || sub.health() != Health::Healthy).await;
+        eventually("health is degraded", || sub.health() != Health::Healthy).await;
 
         let health = sub.health();
         let Health::Degraded { causes } = &health else { panic!("{health:?}") };
@@ -139,7 +138,7 @@ async fn a_stuck_handler_degrades_health_until_it_returns() {
         assert!(health.is_ready() && health.is_alive());
         assert_eq!(serde_json::to_value(&health).unwrap()["causes"][0]["cause"], "stuckHandler");
         script.release(1, 0);
-        until("health recovers", || sub.health() == Health::Healthy).await;
+        eventually("health recovers", || sub.health() == Health::Healthy).await;
         sub.shutdown(TIMEOUT).await.unwrap();
     }
 }
