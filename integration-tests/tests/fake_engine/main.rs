@@ -5,8 +5,6 @@ mod assignment;
 mod backpressure;
 mod barrier;
 mod batch;
-#[path = "../common/mod.rs"]
-mod common;
 mod control;
 mod dead_letter;
 mod fake;

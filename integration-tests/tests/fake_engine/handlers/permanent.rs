@@ -1,6 +1,10 @@
 //! JSON handlers and permanent errors. The payload of a fake message is its offset.
 
 use anyhow::Context;
+use zms_integration_tests::{
+    captured_log::Log,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{
     Delivery,
     consumer::{Batch, Exhausted, Ordering, PermanentError},
@@ -8,11 +12,11 @@ use zms_sdk::{
 };
 
 use super::{NEVER, Seen, quick, with_dead_letters};
-use crate::fixture::{Fixture, TIMEOUT, counts, partition, until};
+use crate::fixture::{Fixture, counts, partition};
 
 #[tokio::test]
 async fn an_undecodable_message_is_dead_lettered_at_once_with_its_cause() {
-    let log = crate::common::Log::at(tracing::Level::WARN);
+    let log = Log::at(tracing::Level::WARN);
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 257);
     let ((subscriber, letters), (seen, calls)) = (with_dead_letters(&fixture, 5), Seen::pair());
@@ -21,7 +25,7 @@ async fn an_undecodable_message_is_dead_lettered_at_once_with_its_cause() {
         async {}
     });
     let sub = sub.await.unwrap();
-    until("all are done", || cluster.committed(0) == Some(257)).await;
+    eventually("all are done", || cluster.committed(0) == Some(257)).await;
     assert_eq!(seen.all(), (0..256).map(|offset| (offset, offset)).collect::<Vec<_>>());
     let cause =
         "cannot decode the payload as u8: invalid value: integer `256`, expected u8 at line 1 column 3";
@@ -37,7 +41,7 @@ async fn a_permanent_error_with_context_is_skipped_without_a_retry() {
     let subscriber = fixture.subscriber().retry(quick(5).then(Exhausted::Skip));
     let decode = |delivery: Delivery| delivery.json::<bool>().context("reading the flag").map(drop);
     let sub = subscriber.handle_blocking(decode).await.unwrap();
-    until("all are done", || cluster.committed(0) == Some(3)).await;
+    eventually("all are done", || cluster.committed(0) == Some(3)).await;
     assert_eq!((counts(&sub).skipped, counts(&sub).retries), (3, 0));
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -50,8 +54,8 @@ async fn a_permanent_error_blocks_at_once_and_is_counted_once() {
         let subscriber = fixture.subscriber().retry(quick(5).backoff(backoff, backoff));
         let sub = subscriber.handle_json::<bool>(|_, _| async {}).await.unwrap();
         let blocked = Health::Degraded { causes: vec![Cause::Blocked { partitions: vec![0] }] };
-        until("it blocks", || sub.health() == blocked && partition(&sub, 0).trouble.is_some()).await;
-        until("it is still retried", || backoff == NEVER || counts(&sub).retries > 6).await;
+        eventually("it blocks", || sub.health() == blocked && partition(&sub, 0).trouble.is_some()).await;
+        eventually("it is still retried", || backoff == NEVER || counts(&sub).retries > 6).await;
         assert!(partition(&sub, 0).trouble.unwrap().reason.contains("expected a boolean"));
         assert_eq!((counts(&sub).blocked, counts(&sub).handled), (1, 0));
         sub.shutdown(TIMEOUT).await.unwrap();
@@ -75,7 +79,7 @@ async fn a_permanent_error_of_a_batch_dead_letters_only_the_message_that_causes_
             Ok(())
         });
         let sub = sub.await.unwrap();
-        until("all are done", || cluster.committed(0) == Some(10)).await;
+        eventually("all are done", || cluster.committed(0) == Some(10)).await;
         assert_eq!(letters.all(), [(4, 1, "a bad row".to_owned())], "{ordering:?}");
         let mut stored = seen.all();
         if ordering == Ordering::Unordered {

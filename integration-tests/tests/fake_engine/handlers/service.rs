@@ -12,6 +12,7 @@ use std::{
 
 use tokio::sync::Semaphore;
 use tower::{BoxError, Service, ServiceBuilder};
+use zms_integration_tests::wait::{TIMEOUT, eventually};
 use zms_sdk::{
     Delivery,
     consumer::{Fault, Ordering, PermanentError},
@@ -19,7 +20,7 @@ use zms_sdk::{
 };
 
 use super::with_dead_letters;
-use crate::fixture::{Fixture, TIMEOUT, counts, until};
+use crate::fixture::{Fixture, counts};
 
 #[tokio::test]
 async fn errors_of_layers_and_of_the_service_follow_the_retry_policy() {
@@ -35,7 +36,7 @@ async fn errors_of_layers_and_of_the_service_follow_the_retry_policy() {
     });
     let (subscriber, letters) = with_dead_letters(&fixture, 2);
     let sub = subscriber.handle_service(service).await.unwrap();
-    until("all are done", || cluster.committed(0) == Some(4)).await;
+    eventually("all are done", || cluster.committed(0) == Some(4)).await;
     assert_eq!(
         letters.all(),
         [(1, 2, "request timed out".to_owned()), (2, 1, "no such customer".to_owned())]
@@ -57,12 +58,12 @@ async fn a_concurrency_limit_applies_to_all_workers() {
     let subscriber = fixture.subscriber().ordering(Ordering::Unordered).workers(8);
     let sub = subscriber.handle_service(service).await.unwrap();
     for done in 0..47 {
-        until("the next call starts", || started.load(SeqCst) >= done + 3).await;
+        eventually("the next call starts", || started.load(SeqCst) >= done + 3).await;
         assert_eq!(started.load(SeqCst), done + 3);
         gate.add_permits(1);
     }
     gate.add_permits(3);
-    until("all are done", || cluster.committed(0) == Some(50)).await;
+    eventually("all are done", || cluster.committed(0) == Some(50)).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
@@ -94,8 +95,8 @@ async fn waiting_for_readiness_uses_no_attempt_and_does_not_delay_a_shutdown() {
     let (subscriber, letters) = with_dead_letters(&fixture, 1);
     let subscriber = subscriber.timeout(Duration::from_millis(1)).stuck_after(Duration::from_millis(50));
     let sub = subscriber.handle_service(ReadyOnce { is_used: false, then: Poll::Pending }).await.unwrap();
-    until("the first is done", || cluster.committed(0) == Some(1)).await;
-    until("the wait is reported", || matches!(sub.health(), Health::Degraded { .. })).await;
+    eventually("the first is done", || cluster.committed(0) == Some(1)).await;
+    eventually("the wait is reported", || matches!(sub.health(), Health::Degraded { .. })).await;
     sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!((cluster.committed(0), counts(&sub).failures, letters.all()), (Some(1), 0, vec![]));
 }
@@ -107,7 +108,7 @@ async fn the_subscriptions_timeout_applies_to_a_call() {
     let (subscriber, letters) = with_dead_letters(&fixture, 1);
     let service = tower::service_fn(|_: Delivery| pending::<Result<(), BoxError>>());
     let sub = subscriber.timeout(Duration::from_millis(5)).handle_service(service).await.unwrap();
-    until("it is done", || cluster.committed(0) == Some(1)).await;
+    eventually("it is done", || cluster.committed(0) == Some(1)).await;
     assert_eq!(letters.all(), [(0, 1, "the handler timed out after 5ms".to_owned())]);
     sub.shutdown(TIMEOUT).await.unwrap();
 }

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::{FutureExt, Stream, StreamExt};
+use zms_integration_tests::wait::{TIMEOUT, eventually};
 use zms_sdk::{
     Outcome,
     consumer::{DeliveryStream, Ordering, PendingDelivery, PermanentError},
@@ -12,7 +13,7 @@ use zms_sdk::{
 use super::{NEVER, quick, with_dead_letters};
 use crate::{
     fake::Event,
-    fixture::{Fixture, TIMEOUT, counts, partition, until},
+    fixture::{Fixture, counts, partition},
 };
 
 const ORDERINGS: [Ordering; 3] = [Ordering::Partition, Ordering::Key, Ordering::Unordered];
@@ -49,7 +50,7 @@ async fn chunks_of_unacknowledged_deliveries_arrive_in_order() {
             seen.sort_unstable();
         }
         assert_eq!(seen, (0..1_000).collect::<Vec<_>>(), "{ordering:?}");
-        until("all are committed", || cluster.committed(0) == Some(1_000)).await;
+        eventually("all are committed", || cluster.committed(0) == Some(1_000)).await;
         sub.shutdown(TIMEOUT).await.unwrap();
         assert!(chunks.next().await.is_none());
     }
@@ -60,7 +61,7 @@ async fn a_chunk_that_cannot_fill_is_yielded_anyway() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill_keys(0, ["a", "b", "c", "d", "a"].map(str::to_owned));
     let (sub, stream) = fixture.subscriber().ordering(Ordering::Key).stream().await.unwrap();
-    until("all are fetched", || sub.inspect().buffered_messages == 5).await;
+    eventually("all are fetched", || sub.inspect().buffered_messages == 5).await;
     let mut chunks = stream.chunks(3);
     let (full, partial) = (next(&mut chunks).await, next(&mut chunks).await);
     assert_eq!((offsets(&full), offsets(&partial)), (vec![0, 1, 2], vec![3]));
@@ -80,14 +81,14 @@ async fn an_unacknowledged_delivery_holds_back_the_commit_and_is_reported() {
     next(&mut stream).await.ack();
     let held = next(&mut stream).await;
     next(&mut stream).await.ack();
-    until("the first is committed", || cluster.committed(0) == Some(1)).await;
-    until("the second is reported", || {
+    eventually("the first is committed", || cluster.committed(0) == Some(1)).await;
+    eventually("the second is reported", || {
         matches!(sub.health(), Health::Degraded { causes } if matches!(causes[..], [Cause::StuckHandler { .. }]))
     })
     .await;
     assert_eq!(partition(&sub, 0).position, Some(1));
     std::thread::spawn(|| held.ack()).join().unwrap();
-    until("all are committed", || cluster.committed(0) == Some(3)).await;
+    eventually("all are committed", || cluster.committed(0) == Some(3)).await;
     assert_eq!(sub.health(), Health::Healthy);
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -98,7 +99,7 @@ async fn held_deliveries_count_against_the_buffer() {
     cluster.fill(0, 1_000);
     let (sub, mut stream) = fixture.subscriber().max_buffered_messages(60).stream().await.unwrap();
     let mut held = vec![next(&mut stream).await];
-    until("fetching pauses", || {
+    eventually("fetching pauses", || {
         held.extend(available(&mut stream));
         let paused = partition(&sub, 0).paused;
         matches!(paused, Some(PauseReason::ShareFull | PauseReason::BufferFull))
@@ -111,7 +112,7 @@ async fn held_deliveries_count_against_the_buffer() {
     for _ in 0..left {
         next(&mut stream).await.ack();
     }
-    until("all are committed", || cluster.committed(0) == Some(1_000)).await;
+    eventually("all are committed", || cluster.committed(0) == Some(1_000)).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
@@ -132,7 +133,7 @@ async fn dropped_and_failed_deliveries_are_retried_in_order_and_then_dead_letter
                 _ => delivery.ack(),
             }
         }
-        until("all are committed", || cluster.committed(0) == Some(4)).await;
+        eventually("all are committed", || cluster.committed(0) == Some(4)).await;
         assert_eq!(letters.all(), [(1, 2, "no stock".to_owned()), (2, 1, "no such customer".to_owned())]);
         sub.shutdown(TIMEOUT).await.unwrap();
     }
@@ -164,7 +165,7 @@ async fn a_retry_delay_holds_back_only_the_messages_ordered_after_it() {
         let (fixture, cluster) = Fixture::new(1);
         cluster.fill_keys(0, ["a", "b", "a", "b"].map(str::to_owned));
         let (sub, mut stream) = fixture.subscriber().ordering(ordering).stream().await.unwrap();
-        until("all are fetched", || sub.inspect().buffered_messages == 4).await;
+        eventually("all are fetched", || sub.inspect().buffered_messages == 4).await;
         next(&mut stream).await.settle(Outcome::RetryAfter(NEVER));
         assert_eq!(offsets(&available(&mut stream)), expected, "{ordering:?}");
         sub.shutdown(TIMEOUT).await.unwrap();
@@ -183,7 +184,7 @@ async fn a_delivery_that_times_out_is_a_failed_attempt_and_its_late_acknowledgem
     assert_eq!((second.offset(), second.attempt()), (0, 2));
     first.ack();
     assert_eq!(counts(&sub).handled, 0);
-    until("it is dead-lettered without a poll", || cluster.committed(0) == Some(1)).await;
+    eventually("it is dead-lettered without a poll", || cluster.committed(0) == Some(1)).await;
     assert_eq!(letters.all(), [(0, 2, "the handler timed out after 20ms".to_owned())]);
     sub.shutdown(TIMEOUT).await.unwrap();
 }
@@ -193,7 +194,7 @@ async fn the_rate_limit_applies() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 100);
     let (sub, mut stream) = fixture.subscriber().rate_limit(5, 2).stream().await.unwrap();
-    until("all are fetched", || sub.inspect().buffered_messages == 100).await;
+    eventually("all are fetched", || sub.inspect().buffered_messages == 100).await;
     let mut held = vec![next(&mut stream).await];
     held.extend(available(&mut stream));
     assert!(held.len() < 100);
@@ -292,7 +293,8 @@ async fn concurrent_processing_with_failures_keeps_each_keys_order() {
         });
         async {}
     }));
-    until("all are committed", || (0..2).all(|partition| cluster.committed(partition) == Some(2_000))).await;
+    eventually("all are committed", || (0..2).all(|partition| cluster.committed(partition) == Some(2_000)))
+        .await;
     let mut by_key: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (partition, offset) in seen.all() {
         by_key.entry((partition, offset % 50)).or_default().push(offset);

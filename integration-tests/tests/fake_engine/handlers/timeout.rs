@@ -1,7 +1,11 @@
 //! The limit for one attempt.
 
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{future::pending, time::Duration};
 
+use zms_integration_tests::{
+    recorder::Recorder,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{
     Delivery,
     consumer::Batch,
@@ -9,7 +13,7 @@ use zms_sdk::{
 };
 
 use super::with_dead_letters;
-use crate::fixture::{Fixture, ScriptedHandler, TIMEOUT, counts, until};
+use crate::fixture::{Fixture, counts};
 
 const LIMIT: Duration = Duration::from_millis(20);
 
@@ -32,7 +36,7 @@ async fn an_async_call_that_times_out_is_a_failed_attempt() {
             subscriber.handle(|delivery: Delivery| hang_at_offset_1(delivery.offset())).await
         };
         let sub = sub.unwrap();
-        until("all are done", || cluster.committed(0) == Some(3)).await;
+        eventually("all are done", || cluster.committed(0) == Some(3)).await;
         assert_eq!(letters.all(), [(1, 2, "the handler timed out after 20ms".to_owned())]);
         assert_eq!((counts(&sub).timeouts, counts(&sub).failures), (2, 2));
         sub.shutdown(TIMEOUT).await.unwrap();
@@ -43,22 +47,23 @@ async fn an_async_call_that_times_out_is_a_failed_attempt() {
 async fn a_blocking_call_that_overruns_is_reported_and_not_overlapped() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 3);
-    let script = ScriptedHandler::new();
+    let script = Recorder::new();
     script.hold(0, 0);
-    let ((subscriber, letters), calls) = (with_dead_letters(&fixture, 1), Arc::clone(&script));
+    let (subscriber, letters) = with_dead_letters(&fixture, 1);
+    let calls = script.clone();
     let subscriber = subscriber.timeout(LIMIT).work_stealing(true);
     let sub = subscriber.handle_blocking(move |delivery| calls.call_blocking(&delivery)).await.unwrap();
-    until("it is reported", || {
+    eventually("it is reported", || {
         matches!(sub.health(), Health::Degraded { causes } if matches!(causes[..], [Cause::StuckHandler { .. }]))
     })
     .await;
-    until("the call has started", || script.calls() > 0).await;
+    eventually("the call has started", || script.count() > 0).await;
     // The report counts from when a worker took the message, which can be well before the call.
     let started = std::time::Instant::now();
-    until("the call has overrun", || started.elapsed() > LIMIT).await;
+    eventually("the call has overrun", || started.elapsed() > LIMIT).await;
     assert_eq!(script.started(0), [0]);
     script.release(0, 0);
-    until("all are done", || cluster.committed(0) == Some(3)).await;
+    eventually("all are done", || cluster.committed(0) == Some(3)).await;
     assert_eq!((script.started(0), script.overlaps()), (vec![0, 1, 2], 0));
     assert!(counts(&sub).timeouts >= 1);
     assert_eq!((counts(&sub).failures, letters.all()), (0, vec![]));
