@@ -5,10 +5,12 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::sync::watch;
 use zms_core::metadata::ConsumeFrom;
 
-use super::support::{
-    Kafka, LONG_SESSION, RecordingHandler, STEADY_SESSION, route, subscriber, until_committed,
+use zms_integration_tests::{
+    recorder::Recorder,
+    wait::{TIMEOUT, eventually},
 };
-use crate::support::{TIMEOUT, until};
+
+use super::support::{Kafka, LONG_SESSION, STEADY_SESSION, route, subscriber, until_committed};
 
 const NEVER: Duration = Duration::from_secs(3600);
 
@@ -21,19 +23,19 @@ async fn members_drain_the_old_cluster_and_start_the_new_one_at_its_beginning() 
         route
     };
     let sender = watch::Sender::new(latest(&a));
-    let handler = RecordingHandler::new();
+    let handler = Recorder::new();
     let [first, second] = [(); 2].map(|()| {
         let (name, value) = STEADY_SESSION;
         handler.subscribe(subscriber(&sender).property(name, value).switch_limit(NEVER))
     });
     let held = |n: usize| [&first, &second].iter().all(|sub| sub.inspect().partitions.len() == n);
-    until("both have partitions", || held(2)).await;
+    eventually("both have partitions", || held(2)).await;
     handler.hold(3, 60);
     (0..4).for_each(|p| a.fill(p, 100));
     (0..4).for_each(|p| b.fill(p, 40));
-    until("one message is stuck", || a.committed().get(&3) == Some(&60)).await;
+    eventually("one message is stuck", || a.committed().get(&3) == Some(&60)).await;
     sender.send_replace(latest(&b));
-    until("the rest of the old cluster is done", || (0..3).all(|p| a.committed().get(&p) == Some(&100)))
+    eventually("the rest of the old cluster is done", || (0..3).all(|p| a.committed().get(&p) == Some(&100)))
         .await;
     assert_eq!(b.committed().len(), 0, "no member has joined the new cluster");
     handler.release_all();
@@ -59,7 +61,7 @@ async fn dead_old_cluster_is_abandoned_after_the_timeout() {
     a.fill(0, 5);
     b.fill(0, 5);
     let sender = watch::Sender::new(route(&a.spec));
-    let handler = RecordingHandler::new();
+    let handler = Recorder::new();
     let sub =
         handler.subscribe(subscriber(&sender).switch_limit(NEVER).unreachable_limit(Duration::from_secs(1)));
     until_committed(&a, 1, 5).await;
@@ -74,7 +76,7 @@ async fn dead_old_cluster_is_abandoned_after_the_timeout() {
 async fn repeated_switches_handle_each_message_once() {
     let (a, b) = (Kafka::start("a", 2), Kafka::start("b", 2));
     let sender = watch::Sender::new(route(&a.spec));
-    let handler = RecordingHandler::new();
+    let handler = Recorder::new();
     let (name, value) = LONG_SESSION;
     let sub = handler.subscribe(subscriber(&sender).property(name, value).switch_limit(NEVER));
     for round in 1..=2 {

@@ -3,16 +3,19 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::sync::watch;
+use zms_integration_tests::{
+    recorder::Recorder,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{consumer::SeekTo, status::PauseReason};
 
-use super::support::{Kafka, RecordingHandler, now, route, subscriber, until_committed};
-use crate::support::{TIMEOUT, until};
+use super::support::{Kafka, now, route, subscriber, until_committed};
 
 const NEVER: Duration = Duration::from_secs(3600);
 
-async fn until_handled(handler: &RecordingHandler, cluster: &str, partitions: i32, end: i64) {
+async fn until_handled(handler: &Recorder, cluster: &str, partitions: i32, end: i64) {
     let whole: Vec<i64> = (0..end).collect();
-    until(&format!("each partition of {cluster} is handled up to {end}"), || {
+    eventually(&format!("each partition of {cluster} is handled up to {end}"), || {
         let seen = handler.offsets();
         (0..partitions).all(|p| seen.get(&(cluster.to_owned(), p)) == Some(&whole))
     })
@@ -28,7 +31,7 @@ async fn broadcast_instances_handle_everything_and_follow_a_switch() {
         route
     };
     let sender = watch::Sender::new(broadcast(&a));
-    let logs = [RecordingHandler::new(), RecordingHandler::new()];
+    let logs = [Recorder::new(), Recorder::new()];
     (0..3).for_each(|p| a.fill(p, 20));
     let subs = logs.each_ref().map(|handler| handler.subscribe(subscriber(&sender).switch_limit(NEVER)));
     for (sub, handler) in subs.iter().zip(&logs) {
@@ -54,15 +57,15 @@ async fn broadcast_instances_handle_everything_and_follow_a_switch() {
 async fn named_standalone_consumer_resumes_at_its_offsets() {
     let kafka = Kafka::start("a", 2);
     (0..2).for_each(|p| kafka.fill(p, 20));
-    let handler = RecordingHandler::new();
+    let handler = Recorder::new();
     // Commit under the group name that `Kafka::committed` reads.
     let reader = || kafka.subscriber().standalone().partitions([1]).positions_as("billing");
     let first = handler.subscribe(reader());
-    until("all is committed", || kafka.committed().get(&1) == Some(&20)).await;
+    eventually("all is committed", || kafka.committed().get(&1) == Some(&20)).await;
     first.shutdown(TIMEOUT).await.unwrap();
     (0..2).for_each(|p| kafka.fill(p, 20));
     let second = handler.subscribe(reader());
-    until("the rest is committed", || kafka.committed().get(&1) == Some(&40)).await;
+    eventually("the rest is committed", || kafka.committed().get(&1) == Some(&40)).await;
     assert_eq!(handler.offsets()[&("a".to_owned(), 1)], (0..40).collect::<Vec<_>>());
     assert_eq!(handler.offsets().len(), 1);
     second.shutdown(TIMEOUT).await.unwrap();
@@ -72,11 +75,11 @@ async fn named_standalone_consumer_resumes_at_its_offsets() {
 async fn standalone_consumer_starts_and_seeks_at_given_offsets() {
     let kafka = Kafka::start("a", 1);
     kafka.fill(0, 100);
-    let handler = RecordingHandler::new();
+    let handler = Recorder::new();
     let sub = handler.subscribe(kafka.subscriber().standalone().start_at("a", [(0, 90)]));
-    until("the end is handled", || handler.count() == 10).await;
+    eventually("the end is handled", || handler.count() == 10).await;
     assert_eq!(sub.seek(0, SeekTo::Offset(95)).await, Ok(95));
-    until("it is handled again from there", || handler.count() == 15).await;
+    eventually("it is handled again from there", || handler.count() == 15).await;
     let expected: Vec<i64> = (90..100).chain(95..100).collect();
     assert_eq!(handler.offsets()[&("a".to_owned(), 0)], expected);
     sub.shutdown(TIMEOUT).await.unwrap();
@@ -87,10 +90,10 @@ async fn standalone_consumer_starts_and_seeks_at_given_offsets() {
 async fn seek_under_load_delivers_everything_from_the_new_offset_in_order() {
     let kafka = Kafka::start("a", 1);
     kafka.fill(0, 3000);
-    let handler = RecordingHandler::new();
+    let handler = Recorder::new();
     handler.hold(0, 100);
     let sub = handler.subscribe(kafka.subscriber().max_buffered_messages(200));
-    until("much is fetched, and one is stuck", || handler.count() == 101).await;
+    eventually("much is fetched, and one is stuck", || handler.count() == 101).await;
     assert_eq!(sub.seek(0, SeekTo::Offset(50)).await, Ok(50));
     handler.release_all();
     until_committed(&kafka, 1, 3000).await;
@@ -107,7 +110,7 @@ async fn paused_member_is_not_evicted() {
     let sub = now(subscriber.handle_blocking(|_| ())).unwrap();
     sub.ready().await.unwrap();
     sub.pause();
-    until("both are paused", || {
+    eventually("both are paused", || {
         let held = sub.inspect().partitions;
         held.len() == 2 && held.iter().all(|p| p.paused == Some(PauseReason::Requested))
     })
@@ -118,7 +121,7 @@ async fn paused_member_is_not_evicted() {
     assert_eq!(sub.inspect().counts.handled, 0);
     sub.resume();
     until_committed(&kafka, 2, 5).await;
-    until("all are counted", || sub.inspect().counts.handled >= 10).await;
+    eventually("all are counted", || sub.inspect().counts.handled >= 10).await;
     let counts = sub.inspect().counts;
     assert_eq!((counts.handled, counts.losses, counts.poll_errors), (10, 0, 0));
     sub.shutdown(TIMEOUT).await.unwrap();

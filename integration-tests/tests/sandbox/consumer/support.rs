@@ -1,16 +1,16 @@
-//! A mock cluster with one topic, and a handler that records its calls.
+//! A mock cluster with one topic, for subscribers that are created with their route.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use futures_util::FutureExt;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use zms_core::{
     metadata::{
         ChangeId, ClusterSpec, ConsumeFrom,
@@ -18,14 +18,13 @@ use zms_core::{
     },
     routing::route::{GroupRoute, Source},
 };
+use zms_integration_tests::wait::{TIMEOUT, await_that, eventually};
 use zms_sdk::{
-    Delivery, Message, Subscriber, Subscription,
+    Message, Subscriber,
     kafka::KafkaEngine,
     spi::{ClusterAdmin, Completion, Engine, Outcome, ProducerClient, ProducerSpec, Ticket},
     testing::{FAST_GROUP_PROPERTIES, MockCluster},
 };
-
-use crate::support::{TIMEOUT, until};
 
 pub(crate) const TOPIC: &str = "orders";
 
@@ -74,18 +73,16 @@ impl Kafka {
         let delivered = Arc::new(AtomicUsize::new(0));
         let mut sent = 0;
         for message in messages {
-            let mut next = (message, Ticket::new(Box::new(Report(Arc::clone(&delivered)))));
-            while let Err(refused) = self.producer.produce(&topic(), next.0, next.1) {
-                std::thread::sleep(Duration::from_millis(1));
-                next = (refused.message, refused.ticket);
-            }
+            let mut next = Some((message, Ticket::new(Box::new(Report(Arc::clone(&delivered))))));
+            await_that("the producer accepts a message", || {
+                let (message, ticket) = next.take().unwrap();
+                next =
+                    self.producer.produce(&topic(), message, ticket).err().map(|it| (it.message, it.ticket));
+                next.is_none()
+            });
             sent += 1;
         }
-        let deadline = Instant::now() + TIMEOUT;
-        while delivered.load(SeqCst) < sent {
-            assert!(Instant::now() < deadline, "not all messages were delivered");
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        await_that("all messages are delivered", || delivered.load(SeqCst) >= sent);
     }
 
     /// Sends `count` messages to a partition.
@@ -152,79 +149,10 @@ pub(crate) fn with_properties(
     properties.iter().fold(subscriber, |subscriber, (name, value)| subscriber.property(*name, *value))
 }
 
-/// A handler that records its calls, and blocks on the messages that the test holds.
-#[derive(Debug, Default)]
-pub(crate) struct RecordingHandler {
-    calls: Mutex<Vec<Delivery>>,
-    held: Mutex<BTreeSet<(i32, i64)>>,
-    released: Notify,
-}
-
-impl RecordingHandler {
-    pub(crate) fn new() -> Arc<Self> {
-        Arc::default()
-    }
-
-    pub(crate) fn hold(&self, partition: i32, offset: i64) {
-        self.held.lock().unwrap().insert((partition, offset));
-    }
-
-    pub(crate) fn release_all(&self) {
-        self.held.lock().unwrap().clear();
-        self.released.notify_waiters();
-    }
-
-    async fn call(&self, delivery: Delivery) {
-        let at = (delivery.partition(), delivery.offset());
-        self.calls.lock().unwrap().push(delivery);
-        loop {
-            let released = self.released.notified();
-            tokio::pin!(released);
-            released.as_mut().enable();
-            if !self.held.lock().unwrap().contains(&at) {
-                return;
-            }
-            released.await;
-        }
-    }
-
-    pub(crate) fn subscribe(self: &Arc<Self>, subscriber: Subscriber) -> Subscription {
-        let this = Arc::clone(self);
-        let handler = move |delivery: Delivery| {
-            let this = Arc::clone(&this);
-            async move { this.call(delivery).await }
-        };
-        now(subscriber.handle(handler)).unwrap()
-    }
-
-    pub(crate) fn calls(&self) -> Vec<Delivery> {
-        self.calls.lock().unwrap().clone()
-    }
-
-    pub(crate) fn count(&self) -> usize {
-        self.calls.lock().unwrap().len()
-    }
-
-    /// Offsets handled, by cluster and partition, in the order of the calls.
-    pub(crate) fn offsets(&self) -> BTreeMap<(String, i32), Vec<i64>> {
-        let mut offsets: BTreeMap<_, Vec<i64>> = BTreeMap::new();
-        for call in self.calls.lock().unwrap().iter() {
-            offsets.entry((call.cluster().to_string(), call.partition())).or_default().push(call.offset());
-        }
-        offsets
-    }
-
-    /// Distinct messages handled.
-    pub(crate) fn distinct(&self) -> usize {
-        let calls = self.calls.lock().unwrap();
-        calls.iter().map(|c| (c.cluster().clone(), c.partition(), c.offset())).collect::<BTreeSet<_>>().len()
-    }
-}
-
 /// Waits until the whole group has committed `offset` on each of `partitions` partitions.
 pub(crate) async fn until_committed(kafka: &Kafka, partitions: i32, offset: i64) {
     let wanted: BTreeMap<i32, i64> = (0..partitions).map(|p| (p, offset)).collect();
-    until(&format!("everything is committed up to {offset}"), || kafka.committed() == wanted).await;
+    eventually(&format!("everything is committed up to {offset}"), || kafka.committed() == wanted).await;
 }
 
 /// Starts a subscription. Its route is already known, so the future is ready at once.

@@ -2,12 +2,12 @@
 
 use std::fs;
 
-use zms_sdk::{Delivery, Message};
-
-use crate::{
-    common::{TIMEOUT, sandbox, until},
-    support::is_isolated,
+use zms_integration_tests::{
+    isolation::is_isolated,
+    sandbox::sandbox,
+    wait::{TIMEOUT, eventually},
 };
+use zms_sdk::{Delivery, Message};
 
 const GROUPS: usize = 40;
 
@@ -37,9 +37,9 @@ async fn idle_groups_share_a_few_threads() {
     for sent in 1..=2 {
         zms.send("orders", Message::new("paid")).await.unwrap();
         let has_handled = || subscriptions.iter().all(|it| it.inspect().counts.handled == sent);
-        until("every group has handled the message", has_handled).await;
-        until("few threads remain", || (1..=8).contains(&threads("zms-"))).await;
+        eventually("every group has handled the message", has_handled).await;
+        eventually("few threads remain", || (1..=8).contains(&threads("zms-"))).await;
     }
     zms.close(TIMEOUT).await.unwrap();
-    until("the poll threads have ended", || threads("zms-poll") == 0).await;
+    eventually("the poll threads have ended", || threads("zms-poll") == 0).await;
 }

@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
+use zms_integration_tests::wait::{TIMEOUT, eventually};
 use zms_sdk::Message;
 
 use super::support::{Kafka, LONG_SESSION, now};
-use crate::support::{TIMEOUT, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_backlog_is_handled_whole() {
@@ -22,7 +22,7 @@ async fn a_large_backlog_is_handled_whole() {
             now(subscriber.handle(|_| async {}))
         };
         let sub = begun.unwrap();
-        until("all is handled", || sub.inspect().counts.handled == COUNT).await;
+        eventually("all is handled", || sub.inspect().counts.handled == COUNT).await;
         println!("{COUNT} messages, joining included: {:?}", before.elapsed());
         sub.shutdown(TIMEOUT).await.unwrap();
         assert_eq!(sub.inspect().counts.rewinds, 0);
