@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, Mutex};
 
+use zms_integration_tests::wait::{TIMEOUT, eventually};
 use zms_sdk::{Delivery, Message, consumer::AssignmentChange};
 
 use super::fixture::{Fixture, Migration};
-use crate::support::{TIMEOUT, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_source_is_revoked_before_the_target_is_assigned() {
@@ -27,7 +27,7 @@ async fn the_source_is_revoked_before_the_target_is_assigned() {
     send().await;
     fixture.until_groups_switch(migration).await;
     fixture.close(migration).await;
-    until("both are handled", || billing.inspect().counts.handled == 2).await;
+    eventually("both are handled", || billing.inspect().counts.handled == 2).await;
     zms.close(TIMEOUT).await.unwrap();
     assert_eq!(
         *events.lock().unwrap(),

@@ -1,33 +1,21 @@
 //! Migrations run by the sandbox's coordinator, as in a service's own tests.
 
-use std::sync::{Arc, Mutex};
-
+use zms_integration_tests::{
+    recorder::Recorder,
+    sandbox::orders_and_billing,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{
-    ClusterName, Delivery, GroupName, Message, Subscriber, Subscription, TopicName, Zms,
+    ClusterName, Delivery, GroupName, Message, TopicName, Zms,
     admin::{GroupMeta, Safety},
     migration::{MigrationOptions, MigrationOutcome, Mode},
     testing::Sandbox,
 };
 
-use crate::support::{TIMEOUT, orders_and_billing, until};
-
-/// The cluster and payload of each handled message, in order.
-type Handled = Arc<Mutex<Vec<(String, String)>>>;
-
-async fn subscribe(zms: &Zms, handled: &Handled) -> Subscription {
-    handle(zms.subscribe("billing"), handled).await
-}
-
-async fn handle(subscriber: Subscriber, handled: &Handled) -> Subscription {
-    let handled = Arc::clone(handled);
-    let handle = move |delivery: Delivery| {
-        let payload = String::from_utf8_lossy(delivery.payload().unwrap_or_default()).into_owned();
-        handled.lock().unwrap().push((delivery.cluster().to_string(), payload));
-        std::future::ready(())
-    };
-    let subscription = subscriber.handle(handle).await.unwrap();
-    subscription.ready().await.unwrap();
-    subscription
+/// Returns the cluster and payload of each handled message, once there are at least `count`.
+async fn arrivals(handled: &Recorder, count: usize) -> Vec<(String, String)> {
+    let text = |it: &Delivery| String::from_utf8_lossy(it.payload().unwrap_or_default()).into_owned();
+    handled.at_least(count).await.iter().map(|it| (it.cluster().to_string(), text(it))).collect()
 }
 
 async fn send(zms: &Zms, payload: &str) -> String {
@@ -35,16 +23,12 @@ async fn send(zms: &Zms, payload: &str) -> String {
     zms.send("orders", message).await.unwrap().cluster.to_string()
 }
 
-async fn until_handled(handled: &Handled, count: usize) {
-    until(&format!("{count} are handled"), || handled.lock().unwrap().len() >= count).await;
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn every_mode_delivers_each_message_once_and_in_order() {
     let sandbox = orders_and_billing(2).await;
     let zms = sandbox.connect().await.unwrap();
-    let handled = Handled::default();
-    let _subscription = subscribe(&zms, &handled).await;
+    let handled = Recorder::new();
+    let _subscription = handled.join(zms.subscribe("billing")).await;
     let mut sent = Vec::new();
     for (mode, to) in [(Mode::Ordered, "b"), (Mode::Strict, "a"), (Mode::Fast, "b"), (Mode::Ordered, "a")] {
         for _ in 0..5 {
@@ -60,8 +44,7 @@ async fn every_mode_delivers_each_message_once_and_in_order() {
         assert_eq!(cluster, to);
         sent.push((cluster, payload));
     }
-    until_handled(&handled, sent.len()).await;
-    assert_eq!(*handled.lock().unwrap(), sent);
+    assert_eq!(arrivals(&handled, sent.len()).await, sent);
     zms.close(TIMEOUT).await.unwrap();
 }
 
@@ -69,10 +52,10 @@ async fn every_mode_delivers_each_message_once_and_in_order() {
 async fn empty_group_migrates_and_resumes_at_its_offsets() {
     let sandbox = orders_and_billing(2).await;
     let service = sandbox.connect().await.unwrap();
-    let handled = Handled::default();
-    let subscription = subscribe(&service, &handled).await;
+    let handled = Recorder::new();
+    let subscription = handled.join(service.subscribe("billing")).await;
     send(&service, "before").await;
-    until_handled(&handled, 1).await;
+    handled.at_least(1).await;
     drop(subscription);
     service.close(TIMEOUT).await.unwrap();
 
@@ -80,9 +63,8 @@ async fn empty_group_migrates_and_resumes_at_its_offsets() {
     moved.expect("it ends").unwrap();
     let service = sandbox.connect().await.unwrap();
     send(&service, "meanwhile").await;
-    let _subscription = subscribe(&service, &handled).await;
-    until_handled(&handled, 2).await;
-    assert_eq!(handled.lock().unwrap()[1], ("b".to_owned(), "meanwhile".to_owned()));
+    let _subscription = handled.join(service.subscribe("billing")).await;
+    assert_eq!(arrivals(&handled, 2).await[1], ("b".to_owned(), "meanwhile".to_owned()));
     service.close(TIMEOUT).await.unwrap();
 }
 
@@ -94,10 +76,10 @@ async fn migrate(sandbox: &Sandbox, to: &str) {
 async fn group_that_is_broadcast_only_in_code_migrates() {
     let sandbox = orders_and_billing(2).await;
     let services = [sandbox.connect().await.unwrap(), sandbox.connect().await.unwrap()];
-    let handled = [Handled::default(), Handled::default()];
+    let handled = [Recorder::new(), Recorder::new()];
     let subscriber = |zms: &Zms| zms.subscribe("billing").broadcast();
-    let _one = handle(subscriber(&services[0]), &handled[0]).await;
-    let _two = handle(subscriber(&services[1]).instance_id("two"), &handled[1]).await;
+    let _one = handled[0].join(subscriber(&services[0])).await;
+    let _two = handled[1].join(subscriber(&services[1]).instance_id("two")).await;
     let mut sent = Vec::new();
     for to in ["b", "a", "b"] {
         let payload = sent.len().to_string();
@@ -105,8 +87,7 @@ async fn group_that_is_broadcast_only_in_code_migrates() {
         migrate(&sandbox, to).await;
     }
     for handled in handled {
-        until_handled(&handled, sent.len()).await;
-        assert_eq!(*handled.lock().unwrap(), sent);
+        assert_eq!(arrivals(&handled, sent.len()).await, sent);
     }
     for zms in services {
         zms.close(TIMEOUT).await.unwrap();
@@ -117,19 +98,19 @@ async fn group_that_is_broadcast_only_in_code_migrates() {
 async fn group_migrates_after_changing_to_broadcast_and_back() {
     let sandbox = orders_and_billing(2).await;
     let zms = sandbox.connect().await.unwrap();
-    let handled = Handled::default();
-    let subscription = subscribe(&zms, &handled).await;
+    let handled = Recorder::new();
+    let subscription = handled.join(zms.subscribe("billing")).await;
     send(&zms, "as a member").await;
-    until_handled(&handled, 1).await;
+    handled.at_least(1).await;
     let group = GroupName::new("billing").unwrap();
     for (number, broadcast, to) in [(1, true, "b"), (2, false, "a")] {
         let set = |meta: &mut GroupMeta| meta.broadcast = broadcast;
         sandbox.admin().set_group(&group, Safety::Checked, set).await.unwrap();
-        until("the client is rebuilt", || subscription.inspect().counts.rebuilds >= number).await;
+        eventually("the client is rebuilt", || subscription.inspect().counts.rebuilds >= number).await;
         migrate(&sandbox, to).await;
     }
     send(&zms, "at the end").await;
-    let last = || handled.lock().unwrap().last().cloned();
-    until("it is handled", || last() == Some(("a".to_owned(), "at the end".to_owned()))).await;
+    let is_last = |it: &Delivery| it.cluster().as_str() == "a" && it.payload() == Some(b"at the end");
+    eventually("it is handled", || handled.deliveries().last().is_some_and(is_last)).await;
     zms.close(TIMEOUT).await.unwrap();
 }

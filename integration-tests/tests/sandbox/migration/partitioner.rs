@@ -1,10 +1,10 @@
 //! A custom partitioner in a migration.
 
 use zms_core::migration::AckPhase;
+use zms_integration_tests::wait::TIMEOUT;
 use zms_sdk::{ClusterName, Message, TopicName, admin::Format};
 
 use super::fixture::{Fixture, Migration};
-use crate::support::TIMEOUT;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_held_message_is_partitioned_for_the_target() {

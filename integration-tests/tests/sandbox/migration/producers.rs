@@ -1,25 +1,28 @@
 //! Producers in a migration: the fence, the cutover and a closed source.
 
 use std::{
-    collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
 use tokio::task::JoinHandle;
 use zms_core::migration::{AckPhase, Record};
+use zms_integration_tests::{
+    deployment::{LoadProducer, Pace, Workload},
+    guarantees::Check,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{
-    ClusterName, Delivery, Message, Receipt, SendError, TopicName, Zms,
+    Delivery, Message, Receipt, SendError, TopicName, Zms,
     admin::Safety,
     spi::Registry,
     testing::{Api, BrokerError, MemoryRegistry},
 };
 
-use super::fixture::{Fixture, Migration, RECORD, TOPIC, until};
-use crate::support::TIMEOUT;
+use super::fixture::{Fixture, Migration, RECORD, TOPIC};
 
 async fn start() -> (Fixture, MemoryRegistry, Zms) {
     let fixture = Fixture::start([]).await;
@@ -48,12 +51,12 @@ async fn migrate_producers(fixture: &Fixture, migration: Migration) {
 /// Sends until the fence holds a send, and returns that send.
 async fn held_send(zms: &Zms) -> JoinHandle<Result<Receipt, SendError>> {
     let mut last = spawn_send(zms);
-    until("a send is held", || {
+    eventually("a send is held", || {
         let (finished, held) = (last.is_finished(), zms.status().sends.held);
         if held == 0 && finished {
             last = spawn_send(zms);
         }
-        async move { held > 0 }
+        held > 0
     })
     .await;
     last
@@ -68,97 +71,38 @@ async fn receipt(sending: JoinHandle<Result<Receipt, SendError>>) -> Receipt {
     tokio::time::timeout(TIMEOUT, sending).await.expect("a send hangs").unwrap().unwrap()
 }
 
-/// Receipts of each key, in the order of the sends.
-type Receipts = BTreeMap<usize, Vec<Receipt>>;
+/// More than a task has in flight, so that the wait includes a message of each key that is sent after it
+/// begins.
+const PROGRESS: u64 = 5;
 
-/// 64 tasks that each keep several sends in flight until they are stopped.
-struct Load {
-    stop: Arc<AtomicBool>,
-    acknowledged: Arc<[AtomicUsize; TASKS]>,
-    tasks: Vec<JoinHandle<Vec<Receipt>>>,
-}
-
-const TASKS: usize = 64;
-
-impl Load {
-    fn start(zms: &Zms) -> Self {
-        let stop = Arc::<AtomicBool>::default();
-        let acknowledged = Arc::new([const { AtomicUsize::new(0) }; TASKS]);
-        let tasks = (0..TASKS).map(|key| {
-            let (zms, stop, acknowledged) = (zms.clone(), stop.clone(), acknowledged.clone());
-            tokio::spawn(async move {
-                let producer = zms.producer("orders").await.unwrap();
-                let mut receipts = Vec::new();
-                while !stop.load(Ordering::SeqCst) {
-                    let sendings: Vec<_> = (0..4)
-                        .map(|_| producer.try_send(Message::new("x").key(key.to_string())).unwrap())
-                        .collect();
-                    for sending in sendings {
-                        receipts.push(sending.await.unwrap());
-                        acknowledged[key].fetch_add(1, Ordering::SeqCst);
-                    }
-                }
-                receipts
-            })
-        });
-        let tasks = tasks.collect();
-        Self { stop, acknowledged, tasks }
-    }
-
-    /// Waits until every task has a receipt for a message that it sent after this call.
-    async fn until_progress(&self) {
-        let before = self.acknowledged.each_ref().map(|count| count.load(Ordering::SeqCst));
-        for (count, before) in self.acknowledged.iter().zip(before) {
-            until("sends continue", || async { count.load(Ordering::SeqCst) > before + 4 }).await;
-        }
-    }
-
-    async fn end(self) -> Receipts {
-        self.stop.store(true, Ordering::SeqCst);
-        let mut receipts = Receipts::new();
-        for (key, task) in self.tasks.into_iter().enumerate() {
-            receipts.insert(key, task.await.unwrap());
-        }
-        receipts
-    }
-}
-
-/// Asserts that offsets increase on each cluster, and returns how often the cluster changed.
-fn changes_in_order(receipts: &[Receipt]) -> usize {
-    let mut last = BTreeMap::<ClusterName, i64>::new();
-    let mut changes = 0;
-    for (before, receipt) in std::iter::once(None).chain(receipts.iter().map(Some)).zip(receipts) {
-        let offset = receipt.offset.expect("acknowledged with an offset");
-        let earlier = last.insert(receipt.cluster.clone(), offset);
-        assert!(earlier < Some(offset), "{earlier:?} before {receipt:?}");
-        changes += usize::from(before.is_some_and(|before| before.cluster != receipt.cluster));
-    }
-    changes
+/// Starts 64 tasks that each keep several sends of their key in flight.
+async fn start_load(workload: &Workload, zms: &Zms) -> LoadProducer {
+    let pace = Pace::Pipelined { in_flight: 4, pause: Duration::ZERO };
+    workload.load("busy").keys(64).pace(pace).start(&[zms]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_migrations_under_load_lose_and_reorder_nothing() {
     const MOVES: u64 = 10;
     let (fixture, _session, zms) = start().await;
-    let load = Load::start(&zms);
-    load.until_progress().await;
+    let stored = Check::StoredInOrder { switches: usize::try_from(MOVES).unwrap() };
+    let workload = Workload::named(&["orders"], "none", &[stored]);
+    let load = start_load(&workload, &zms).await;
+    load.until_progress(PROGRESS).await;
     for number in 1..=MOVES {
         let (from, to) = if number % 2 == 1 { ("a", "b") } else { ("b", "a") };
         let migration = Migration::new(number, from, to);
         migrate_producers(&fixture, migration).await;
-        load.until_progress().await;
+        load.until_progress(PROGRESS).await;
         for phase in ["closing", "idle"] {
             fixture.phase(migration, phase, 1).await;
         }
-        load.until_progress().await;
+        load.until_progress(PROGRESS).await;
     }
-    let receipts = load.end().await;
-    for (key, receipts) in &receipts {
-        assert_eq!(changes_in_order(receipts), usize::try_from(MOVES).unwrap(), "key {key}");
-    }
+    let sent = load.finish_without_failures().await;
+    workload.assert_holds();
     let sends = zms.status().sends;
-    let all: usize = receipts.values().map(Vec::len).sum();
-    assert_eq!((sends.delivered, sends.not_sent, sends.unknown), (u64::try_from(all).unwrap(), 0, 0));
+    assert_eq!((sends.delivered, sends.not_sent, sends.unknown), (sent.acknowledged(), 0, 0));
     assert_eq!((sends.late_switches, sends.ended_rounds, sends.held), (0, 0, 0));
     assert!(sends.longest_stall > Duration::ZERO, "sends were held, if only briefly");
     zms.close(TIMEOUT).await.unwrap();
@@ -179,7 +123,7 @@ async fn fence_waits_for_a_slow_source_but_not_for_linger() {
     fixture.until_acknowledged(TOPIC, migration, AckPhase::Prepare, 0).await;
     fixture.sandbox.cluster("a").unwrap().round_trip_time(Duration::from_millis(300)).unwrap();
     let slow = spawn_send(&zms);
-    until("in flight", || async { zms.status().sends.waits.broker.now == 1 }).await;
+    eventually("in flight", || zms.status().sends.waits.broker.now == 1).await;
     fixture.phase(migration, "fence", 1).await;
     let held = held_send(&zms).await;
     let began = std::time::Instant::now();
@@ -199,7 +143,7 @@ async fn sends_rejected_by_a_closed_source_reach_the_target_after_a_reconnect() 
     switch_topic(&fixture, Migration::new(1, "a", "b"), "closing", 1).await;
     fixture.sandbox.cluster("a").unwrap().fail_requests(Api::Produce, &[BrokerError::MessageTooLarge; 100]);
     let strays: Vec<_> = (0..8).map(|_| spawn_send(&zms)).collect();
-    until("the sends are rejected and held", || async {
+    eventually("the sends are rejected and held", || {
         let sends = zms.status().sends;
         sends.returned > 0 && sends.held == strays.len()
     })
@@ -232,7 +176,7 @@ async fn forced_migration_from_a_dead_cluster_delivers_the_stuck_sends() {
     zms.producer("orders").await.unwrap();
     fixture.sandbox.cluster("a").unwrap().all_brokers_down().unwrap();
     let stuck: Vec<_> = (0..8).map(|_| spawn_send(&zms)).collect();
-    until("in flight", || async { zms.status().sends.waits.broker.now == stuck.len() }).await;
+    eventually("in flight", || zms.status().sends.waits.broker.now == stuck.len()).await;
     switch_topic(&fixture, Migration { mode: "forced", ..Migration::new(1, "a", "b") }, "closing", 0).await;
     for sending in stuck {
         assert_eq!(receipt(sending).await.cluster.as_str(), "b");
@@ -254,7 +198,7 @@ async fn process_that_produces_and_consumes_a_topic_migrates_both() {
         let (counted, zms) = (counted.clone(), answering.clone());
         async move {
             // The handler sometimes waits for a send to the migrating topic itself.
-            if delivery.payload() == Some(&b"x"[..]) && delivery.offset() % 50 == 0 {
+            if delivery.payload() != Some(&b"answer"[..]) && delivery.offset() % 50 == 0 {
                 zms.send("orders", Message::new("answer")).await.unwrap();
             }
             counted.fetch_add(1, Ordering::SeqCst);
@@ -263,20 +207,21 @@ async fn process_that_produces_and_consumes_a_topic_migrates_both() {
     });
     let subscription = subscription.await.unwrap();
     subscription.ready().await.unwrap();
-    let load = Load::start(&zms);
-    load.until_progress().await;
+    let workload = Workload::named(&["orders"], "billing", &[Check::StoredInOrder { switches: 1 }]);
+    let load = start_load(&workload, &zms).await;
+    load.until_progress(PROGRESS).await;
     let migration = Migration::new(1, "a", "b");
     migrate_producers(&fixture, migration).await;
-    load.until_progress().await;
+    load.until_progress(PROGRESS).await;
     let group = "/zms/consumergroup/billing";
     let node = fixture.sandbox.registry().read(group).await.unwrap().unwrap();
     let moved =
         String::from_utf8(node.data.to_vec()).unwrap().replace(r#""cluster":"a""#, r#""cluster":"b""#);
     fixture.sandbox.registry().set(group, moved.into(), node.version).await.unwrap();
-    load.until_progress().await;
-    let receipts = load.end().await;
-    assert!(receipts.values().all(|receipts| changes_in_order(receipts) == 1));
-    until("everything is handled", || async {
+    load.until_progress(PROGRESS).await;
+    load.finish_without_failures().await;
+    workload.assert_holds();
+    eventually("everything is handled", || {
         let delivered = zms.status().sends.delivered;
         u64::try_from(handled.load(Ordering::SeqCst)).unwrap() >= delivered
     })
