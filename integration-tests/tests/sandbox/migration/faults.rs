@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use zms_integration_tests::wait::{TIMEOUT, eventually, eventually_async};
 use zms_sdk::{
     GroupName,
     admin::Safety,
@@ -9,10 +10,9 @@ use zms_sdk::{
 };
 
 use super::{
-    fixture::{Fixture, Migration, until},
-    traffic::{Handled, Traffic},
+    fixture::{Fixture, Migration},
+    traffic::{PROGRESS, consume, group_workload, load},
 };
-use crate::support::TIMEOUT;
 
 const MIGRATION: Migration = Migration::new(1, "a", "b");
 
@@ -20,17 +20,18 @@ const MIGRATION: Migration = Migration::new(1, "a", "b");
 async fn aborted_migration_does_not_affect_the_next_one() {
     let fixture = Fixture::start(["billing"]).await;
     let zms = fixture.sandbox.connect().await.unwrap();
-    let handled = Handled::default();
-    let subscription = handled.subscribe(&zms, "billing").await;
-    let traffic = Traffic::start(&zms);
+    let workload = group_workload(&fixture, "billing");
+    let subscription = consume(&workload, zms.subscribe("billing")).await;
+    let traffic = load(&workload).start(&[&zms]).await;
     fixture.prepare(MIGRATION).await;
-    traffic.until_progress().await;
+    traffic.until_progress(PROGRESS).await;
     fixture.abort(MIGRATION).await;
-    until("the target is left", || async { subscription.inspect().moving.is_none() }).await;
-    traffic.until_progress().await;
+    eventually("the target is left", || subscription.inspect().moving.is_none()).await;
+    traffic.until_progress(PROGRESS).await;
     fixture.migrate(Migration { number: 2, aborted: Some(1), ..MIGRATION }).await;
-    traffic.until_progress().await;
-    handled.assert_all_once(&traffic.end().await).await;
+    traffic.until_progress(PROGRESS).await;
+    traffic.finish_without_failures().await;
+    workload.assert_handled_once().await;
     zms.close(TIMEOUT).await.unwrap();
 }
 
@@ -39,25 +40,26 @@ async fn session_expiry_causes_no_loss_or_reordering() {
     let fixture = Fixture::start(["billing"]).await;
     let (sender, (session, zms)) =
         (fixture.sandbox.connect().await.unwrap(), fixture.connect_with_session(TIMEOUT).await);
-    let handled = Handled::default();
-    let _subscription = handled.subscribe(&zms, "billing").await;
-    let traffic = Traffic::start(&sender);
+    let workload = group_workload(&fixture, "billing");
+    let _subscription = consume(&workload, zms.subscribe("billing")).await;
+    let traffic = load(&workload).start(&[&sender]).await;
     fixture.prepare(MIGRATION).await;
     session.expire_session();
     // Acknowledgements from the expired session are gone, so the member must write them again.
     fixture.until_prepared(MIGRATION).await;
-    handled.hold(true);
+    workload.recorder().hold_all();
     fixture.fence_and_cut_over(MIGRATION).await;
     session.expire_session();
     session.disconnect();
-    handled.hold(false);
-    traffic.until_progress().await;
+    workload.recorder().release_all();
+    traffic.until_progress(PROGRESS).await;
     session.reconnect();
     fixture.until_groups_switch(MIGRATION).await;
     session.expire_session();
     fixture.close(MIGRATION).await;
-    traffic.until_progress().await;
-    handled.assert_all_once(&traffic.end().await).await;
+    traffic.until_progress(PROGRESS).await;
+    traffic.finish_without_failures().await;
+    workload.assert_handled_once().await;
     sender.close(TIMEOUT).await.unwrap();
     zms.close(TIMEOUT).await.unwrap();
 }
@@ -66,15 +68,15 @@ async fn session_expiry_causes_no_loss_or_reordering() {
 async fn stuck_message_is_shown_and_the_group_switches_once_it_is_done() {
     let fixture = Fixture::start(["billing"]).await;
     let zms = fixture.sandbox.connect().await.unwrap();
-    let handled = Handled::default();
-    let subscription = handled.subscribe(&zms, "billing").await;
-    let traffic = Traffic::start(&zms);
-    traffic.until_progress().await;
+    let workload = group_workload(&fixture, "billing");
+    let subscription = consume(&workload, zms.subscribe("billing")).await;
+    let traffic = load(&workload).start(&[&zms]).await;
+    traffic.until_progress(PROGRESS).await;
     fixture.prepare(MIGRATION).await;
-    handled.hold(true);
-    traffic.until_progress().await;
+    workload.recorder().hold_all();
+    traffic.until_progress(PROGRESS).await;
     fixture.fence_and_cut_over(MIGRATION).await;
-    until("the inspection shows what the member waits for", || async {
+    eventually("the inspection shows what the member waits for", || {
         let waits_for = subscription.inspect().moving.map(|moving| moving.waits_for);
         matches!(waits_for, Some(MigrationWait::Messages { partitions }) if partitions[0].position < partitions[0].mark)
     })
@@ -85,10 +87,11 @@ async fn stuck_message_is_shown_and_the_group_switches_once_it_is_done() {
     assert_eq!((moving.id.as_str(), moving.phase.as_str(), moving.to.as_str()), ("m1", "drain", "b"));
     assert_eq!(moving.beside.unwrap().partitions.len(), 4, "the target is joined");
     assert_eq!(fixture.cluster_of("billing").await, "a");
-    handled.hold(false);
+    workload.recorder().release_all();
     fixture.until_groups_switch(MIGRATION).await;
     fixture.close(MIGRATION).await;
-    handled.assert_all_once(&traffic.end().await).await;
+    traffic.finish_without_failures().await;
+    workload.assert_handled_once().await;
     zms.close(TIMEOUT).await.unwrap();
 }
 
@@ -96,26 +99,28 @@ async fn stuck_message_is_shown_and_the_group_switches_once_it_is_done() {
 async fn suspended_group_delays_the_migration_but_not_other_groups() {
     let fixture = Fixture::start(["billing", "audit"]).await;
     let zms = fixture.sandbox.connect().await.unwrap();
-    let (billing, audit) = (Handled::default(), Handled::default());
-    let _subscriptions = [billing.subscribe(&zms, "billing").await, audit.subscribe(&zms, "audit").await];
+    let billing = group_workload(&fixture, "billing");
+    let audit = group_workload(&fixture, "audit");
+    let _subscriptions =
+        [consume(&billing, zms.subscribe("billing")).await, consume(&audit, zms.subscribe("audit")).await];
     let suspend = |suspend| {
         let (admin, group) = (fixture.sandbox.admin(), GroupName::new("audit").unwrap());
         async move { admin.set_group(&group, Safety::Checked, |meta| meta.suspend = suspend).await.unwrap() }
     };
-    let traffic = Traffic::start(&zms);
-    traffic.until_progress().await;
+    let traffic = load(&billing).also_for(&audit).start(&[&zms]).await;
+    traffic.until_progress(PROGRESS).await;
     suspend(true).await;
     fixture.prepare(MIGRATION).await;
-    traffic.until_progress().await;
+    traffic.until_progress(PROGRESS).await;
     fixture.fence_and_cut_over(MIGRATION).await;
-    until("the other group switches", || async { fixture.cluster_of("billing").await == "b" }).await;
+    eventually_async("the other group switches", async || fixture.cluster_of("billing").await == "b").await;
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert_eq!(fixture.cluster_of("audit").await, "a");
     suspend(false).await;
     fixture.until_groups_switch(MIGRATION).await;
     fixture.close(MIGRATION).await;
-    let sent = traffic.end().await;
-    billing.assert_all_once(&sent).await;
-    audit.assert_all_once(&sent).await;
+    traffic.finish_without_failures().await;
+    billing.assert_handled_once().await;
+    audit.assert_handled_once().await;
     zms.close(TIMEOUT).await.unwrap();
 }

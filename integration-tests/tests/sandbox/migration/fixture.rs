@@ -2,9 +2,8 @@
 
 use std::{
     collections::BTreeMap,
-    future::Future,
     sync::{Arc, Mutex},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -12,6 +11,7 @@ use zms_core::{
     metadata::GroupMeta,
     migration::{Ack, AckPhase, Round, registration::RegistrationData},
 };
+use zms_integration_tests::wait::{TIMEOUT, eventually, eventually_async};
 use zms_sdk::{
     ClusterName, GroupName, TopicName, Zms,
     admin::Safety,
@@ -19,8 +19,6 @@ use zms_sdk::{
     spi::{ClusterAdmin, Engine, Op, Registry},
     testing::{MemoryRegistry, Sandbox},
 };
-
-use crate::support::TIMEOUT;
 
 pub(crate) const PARTITIONS: i32 = 4;
 pub(crate) const RECORD: &str = "/zms/migration/orders";
@@ -211,7 +209,7 @@ impl Fixture {
                 );
                 self.write([(group_path(group), node)]).await;
             }
-            until(&format!("group {group} switches"), || async {
+            eventually_async(&format!("group {group} switches"), async || {
                 self.cluster_of(group).await == migration.to
             })
             .await;
@@ -234,7 +232,7 @@ impl Fixture {
                 self.until_acknowledged(&group_path(group), migration, AckPhase::Closing, 1).await;
                 continue;
             }
-            until(&format!("group {group} has drained the source"), || async {
+            eventually(&format!("group {group} has drained the source"), || {
                 let committed = self.committed(migration.from, group);
                 committed.iter().zip(&final_to).all(|(done, end)| *end == 0 || *done >= Some(*end))
             })
@@ -288,7 +286,7 @@ impl Fixture {
         round: u64,
     ) {
         let ack = Some(Ack { round: Round { id: migration.id(), round }, phase });
-        until(&format!("{phase:?} of {} at {path}", migration.id()), || async {
+        eventually_async(&format!("{phase:?} of {} at {path}", migration.id()), async || {
             let registrations = self.registrations(path).await;
             !registrations.is_empty() && registrations.iter().all(|registrations| registrations.ack == ack)
         })
@@ -316,12 +314,4 @@ fn cutover_offsets(migration: Migration, drain_to: &[i64], final_to: &[i64], bas
         r#"{{"schema":1,"id":"{}","drainTo":{drain_to:?},"finalTo":{final_to:?},"baseStart":{base_start:?}}}"#,
         migration.id()
     )
-}
-
-pub(crate) async fn until<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut() -> F) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !holds().await {
-        assert!(Instant::now() < deadline, "never: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }

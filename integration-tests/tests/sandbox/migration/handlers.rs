@@ -7,16 +7,20 @@ use std::{
 };
 
 use futures_util::StreamExt;
+use zms_integration_tests::{
+    deployment::WorkloadHandler,
+    recorder::number_of,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{
-    Delivery, RetryPolicy, Subscriber, Subscription,
+    Delivery, Message, RetryPolicy, Subscriber, Subscription,
     consumer::{Batch, Exhausted, PermanentError},
 };
 
 use super::{
     fixture::{Fixture, Migration},
-    traffic::{Handled, Traffic},
+    traffic::{PROGRESS, load, reader_workload},
 };
-use crate::support::TIMEOUT;
 
 const RETRY: RetryPolicy = RetryPolicy::new().backoff(Duration::from_millis(1), Duration::from_millis(2));
 
@@ -26,7 +30,7 @@ fn fails(delivery: &Delivery) -> bool {
 }
 
 /// Starts the kind of handler that `group` names.
-async fn subscribe(group: &str, subscriber: Subscriber, handled: Handled) -> Subscription {
+async fn subscribe(group: &str, subscriber: Subscriber, handled: WorkloadHandler) -> Subscription {
     let subscriber = subscriber.retry(RETRY).commit_interval(Duration::from_millis(50));
     match group {
         "json" => {
@@ -39,7 +43,7 @@ async fn subscribe(group: &str, subscriber: Subscriber, handled: Handled) -> Sub
             subscriber.handle_json(call).await
         }
         "timeout" => {
-            let call = async |handled: Handled, delivery: Delivery| {
+            let call = async |handled: WorkloadHandler, delivery: Delivery| {
                 if fails(&delivery) {
                     pending::<()>().await;
                 }
@@ -96,22 +100,26 @@ async fn every_kind_of_handler_follows_its_topic_without_duplicates_or_reorderin
     let zms = fixture.sandbox.connect().await.unwrap();
     let mut members = Vec::new();
     for group in groups {
-        let handled = Handled::default();
-        members.push((subscribe(group, zms.subscribe(group), handled.clone()).await, handled));
+        let workload = reader_workload(group);
+        members.push((subscribe(group, zms.subscribe(group), workload.handler()).await, workload));
     }
     for (subscription, _) in &members {
         subscription.ready().await.unwrap();
     }
-    let traffic = Traffic::start(&zms);
-    traffic.until_progress().await;
+    let numbers = load(&members[0].1).content(|_, number| Message::new(number.to_string()));
+    let numbers = members[1..].iter().fold(numbers, |load, (_, workload)| load.also_for(workload));
+    let traffic = numbers.start(&[&zms]).await;
+    traffic.until_progress(PROGRESS).await;
     fixture.migrate(Migration::new(1, "a", "b")).await;
-    traffic.until_progress().await;
-    let sent = traffic.end().await;
-    let rejected: u64 = sent.iter().map(|count| count.div_ceil(50)).sum();
+    traffic.until_progress(PROGRESS).await;
+    traffic.finish_without_failures().await;
+    let json = &members[0].1;
+    json.until_all_handled().await;
+    let rejected = json.recorder().count_where(|it| number_of(it).is_multiple_of(50)) as u64;
     let dead_letters = || members[0].0.inspect().counts.dead_lettered;
-    crate::support::until("the dead letters are published", || dead_letters() >= rejected).await;
-    for (subscription, handled) in &members {
-        handled.assert_all_once(&sent).await;
+    eventually("the dead letters are published", || dead_letters() >= rejected).await;
+    for (subscription, workload) in &members {
+        workload.assert_handled_once().await;
         subscription.shutdown(TIMEOUT).await.unwrap();
         let counts = subscription.inspect().counts;
         assert_eq!((counts.switches, counts.forced_switches), (1, 0), "{subscription:?}");
@@ -134,8 +142,8 @@ async fn a_migration_waits_for_a_running_handler_and_cancels_only_when_it_leaves
     });
     let subscription = subscription.await.unwrap();
     subscription.ready().await.unwrap();
-    zms.send("orders", zms_sdk::Message::new("1")).await.unwrap();
-    crate::support::until("the handler runs", || first.get().is_some()).await;
+    zms.send("orders", Message::new("1")).await.unwrap();
+    eventually("the handler runs", || first.get().is_some()).await;
     let (migration, first) = (Migration::new(1, "a", "b"), first.get().unwrap());
     fixture.prepare(migration).await;
     fixture.fence_and_cut_over(migration).await;
@@ -144,6 +152,6 @@ async fn a_migration_waits_for_a_running_handler_and_cancels_only_when_it_leaves
     fixture.until_groups_switch(migration).await;
     fixture.close(migration).await;
     tokio::time::timeout(TIMEOUT, first.cancelled()).await.unwrap();
-    crate::support::until("it is counted", || subscription.inspect().counts.handled == 1).await;
+    eventually("it is counted", || subscription.inspect().counts.handled == 1).await;
     zms.close(TIMEOUT).await.unwrap();
 }

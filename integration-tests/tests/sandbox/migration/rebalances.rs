@@ -2,18 +2,21 @@
 
 use std::collections::VecDeque;
 
+use zms_integration_tests::{
+    deployment::Workload,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{GroupName, Subscription, Zms, admin::Safety, testing::FAST_CONSUMER_PROTOCOL_PROPERTIES};
 
 use super::{
-    fixture::{Fixture, Migration, until},
-    traffic::{Handled, Traffic},
+    fixture::{Fixture, Migration},
+    traffic::{PROGRESS, consume, group_workload, load},
 };
-use crate::support::TIMEOUT;
 
 /// A group's members, oldest first, each with its own handle.
 struct Group<'a> {
     fixture: &'a Fixture,
-    handled: &'a Handled,
+    workload: &'a Workload,
     members: VecDeque<(Zms, Subscription)>,
 }
 
@@ -23,14 +26,14 @@ impl Group<'_> {
         let subscriber = FAST_CONSUMER_PROTOCOL_PROPERTIES
             .iter()
             .fold(zms.subscribe("billing"), |subscriber, (name, value)| subscriber.property(*name, *value));
-        let subscription = self.handled.handle(subscriber).await;
+        let subscription = consume(self.workload, subscriber).await;
         self.members.push_back((zms, subscription));
     }
 
     /// Waits until every member has partitions on `clusters` clusters. librdkafka sends no `LeaveGroup` before its
     /// first response from the group, and would then count as a member until its session expires.
     async fn until_assigned(&self, clusters: usize) {
-        until(&format!("all members are on {clusters} clusters"), || async {
+        eventually(&format!("all members are on {clusters} clusters"), || {
             self.members.iter().all(|(_, member)| {
                 let seen = member.inspect();
                 let beside = seen.moving.and_then(|moving| moving.beside);
@@ -60,27 +63,28 @@ async fn rebalances_in_every_phase_cause_no_loss_duplicates_or_reordering() {
     // Under the consumer protocol, rebalances are immediate and sessions last 30 seconds.
     let name = GroupName::new("billing").unwrap();
     fixture.sandbox.admin().set_group(&name, Safety::Checked, |meta| meta.consumer.clear()).await.unwrap();
-    let (sender, handled) = (fixture.sandbox.connect().await.unwrap(), Handled::default());
-    let mut group = Group { fixture: &fixture, handled: &handled, members: VecDeque::new() };
+    let sender = fixture.sandbox.connect().await.unwrap();
+    let workload = group_workload(&fixture, "billing");
+    let mut group = Group { fixture: &fixture, workload: &workload, members: VecDeque::new() };
     group.add_member().await;
     group.add_member().await;
-    let traffic = Traffic::start(&sender);
+    let traffic = load(&workload).start(&[&sender]).await;
     for migration in [Migration::new(1, "a", "b"), Migration::new(2, "b", "a")] {
         group.replace_oldest(1).await;
-        traffic.until_progress().await;
+        traffic.until_progress(PROGRESS).await;
         fixture.init(migration).await;
         group.replace_oldest(1).await;
         fixture.phase(migration, "prepare", 0).await;
         group.replace_oldest(2).await;
         fixture.until_prepared(migration).await;
-        traffic.until_progress().await;
+        traffic.until_progress(PROGRESS).await;
         fixture.phase(migration, "fence", 1).await;
         group.replace_oldest(2).await;
         // Hold the handlers, so that the group cannot switch before a member has joined.
-        handled.hold(true);
+        workload.recorder().hold_all();
         fixture.cut_over(migration).await;
         group.add_member().await;
-        handled.hold(false);
+        workload.recorder().release_all();
         group.until_assigned(2).await;
         group.remove_oldest().await;
         fixture.until_groups_switch(migration).await;
@@ -89,8 +93,9 @@ async fn rebalances_in_every_phase_cause_no_loss_duplicates_or_reordering() {
         group.replace_oldest(2).await;
         fixture.end(migration).await;
     }
-    traffic.until_progress().await;
-    handled.assert_all_once(&traffic.end().await).await;
+    traffic.until_progress(PROGRESS).await;
+    traffic.finish_without_failures().await;
+    workload.assert_handled_once().await;
     for (zms, _) in group.members {
         zms.close(TIMEOUT).await.unwrap();
     }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use zms_integration_tests::wait::TIMEOUT;
 use zms_sdk::{GroupName, admin::Safety};
 
 use super::{
-    fixture::{Fixture, Migration, until},
-    traffic::{Handled, Traffic},
+    fixture::{Fixture, Migration},
+    traffic::{PROGRESS, consume, load, reader_workload},
 };
-use crate::support::TIMEOUT;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn broadcast_instances_migrate_with_their_own_offsets() {
@@ -16,17 +16,18 @@ async fn broadcast_instances_migrate_with_their_own_offsets() {
     let group = GroupName::new("billing").unwrap();
     fixture.sandbox.admin().set_group(&group, Safety::Checked, |meta| meta.broadcast = true).await.unwrap();
     let handles = [fixture.sandbox.connect().await.unwrap(), fixture.sandbox.connect().await.unwrap()];
-    let (one, two) = (Handled::default(), Handled::default());
+    let one = reader_workload("one");
+    let two = reader_workload("two");
     let named = handles[0].subscribe("billing").instance_id("one");
-    let _subscriptions = [one.handle(named).await, two.subscribe(&handles[1], "billing").await];
-    let traffic = Traffic::start(&handles[0]);
+    let _subscriptions = [consume(&one, named).await, consume(&two, handles[1].subscribe("billing")).await];
+    let traffic = load(&one).also_for(&two).start(&[&handles[0]]).await;
     for (number, from, to) in [(1, "a", "b"), (2, "b", "a")] {
-        traffic.until_progress().await;
+        traffic.until_progress(PROGRESS).await;
         fixture.migrate(Migration::new(number, from, to)).await;
     }
-    let sent = traffic.end().await;
-    one.assert_all_once(&sent).await;
-    two.assert_all_once(&sent).await;
+    traffic.finish_without_failures().await;
+    one.assert_handled_once().await;
+    two.assert_handled_once().await;
     for zms in handles {
         zms.close(TIMEOUT).await.unwrap();
     }
@@ -36,22 +37,23 @@ async fn broadcast_instances_migrate_with_their_own_offsets() {
 async fn consumer_restarted_after_a_migration_drains_the_source_first() {
     let fixture = Fixture::start([]).await;
     let zms = fixture.sandbox.connect().await.unwrap();
-    let (here, before, later) = (Handled::default(), Handled::default(), Handled::default());
-    let _reader = here.handle(zms.standalone("orders")).await;
-    let first = before.handle(zms.standalone("orders")).await;
-    let traffic = Traffic::start(&zms);
-    until("some messages are read", || async { before.calls().len() > 100 }).await;
+    let steady = reader_workload("steady");
+    let restarted = reader_workload("restarted");
+    let _reader = consume(&steady, zms.standalone("orders")).await;
+    let first = consume(&restarted, zms.standalone("orders")).await;
+    let traffic = load(&steady).also_for(&restarted).start(&[&zms]).await;
+    restarted.recorder().at_least(101).await;
     first.shutdown(TIMEOUT).await.unwrap();
-    traffic.until_progress().await;
+    traffic.until_progress(PROGRESS).await;
     fixture.migrate(Migration::new(1, "a", "b")).await;
-    traffic.until_progress().await;
-    let sent = traffic.end().await;
-    here.assert_all_once(&sent).await;
+    traffic.until_progress(PROGRESS).await;
+    traffic.finish_without_failures().await;
+    steady.assert_handled_once().await;
     let mut offsets = BTreeMap::new();
-    for call in before.calls() {
-        offsets.insert(call.partition, call.offset + 1);
+    for call in restarted.recorder().finished() {
+        offsets.insert(call.partition(), call.offset() + 1);
     }
-    let _second = later.handle(zms.standalone("orders").start_at("a", offsets)).await;
-    before.and(&later).assert_all_once(&sent).await;
+    let _second = consume(&restarted, zms.standalone("orders").start_at("a", offsets)).await;
+    restarted.assert_handled_once().await;
     zms.close(TIMEOUT).await.unwrap();
 }
