@@ -9,9 +9,11 @@ use std::{
 };
 
 use tokio::task::JoinHandle;
+use zms_integration_tests::{
+    sandbox::sandbox,
+    wait::{TIMEOUT, eventually, within},
+};
 use zms_sdk::{Message, Receipt, SendError, Zms, producer::ProducerOptions};
-
-use crate::common::{TIMEOUT, sandbox, until, within};
 
 type Outcome = Result<Receipt, SendError>;
 
@@ -33,7 +35,7 @@ fn send(zms: &Zms, topic: &str, size: usize) -> JoinHandle<Outcome> {
 }
 
 async fn assert_buffer_is_free(zms: &Zms) {
-    until("the buffer is free", || zms.status().sends.free_bytes == BUFFER).await;
+    eventually("the buffer is free", || zms.status().sends.free_bytes == BUFFER).await;
     let pool = zms.status().sends.pool;
     assert_eq!((pool.free, pool.waiting), (BUFFER, 0));
     assert!(pool.clusters.iter().all(|cluster| cluster.used == 0), "{pool:?}");
@@ -71,7 +73,7 @@ async fn send_delivered_and_rejected(zms: &Zms, counts: &Arc<CallbackCounts>) {
     for send in sends {
         within("a receipt", send).await.unwrap().unwrap();
     }
-    until("every callback", || counts.delivered.load(SeqCst) == 1_000).await;
+    eventually("every callback", || counts.delivered.load(SeqCst) == 1_000).await;
     assert_buffer_is_free(zms).await;
 }
 
@@ -88,7 +90,7 @@ async fn send_timing_out(zms: &Zms, counts: &Arc<CallbackCounts>) {
         let error = within("a timeout", send).await.unwrap().unwrap_err();
         assert!(matches!(error, SendError::NotSent { .. } | SendError::Unknown { .. }), "{error}");
     }
-    until("every callback", || counts.failed.load(SeqCst) == 1_000).await;
+    eventually("every callback", || counts.failed.load(SeqCst) == 1_000).await;
     assert_buffer_is_free(zms).await;
 }
 
@@ -149,7 +151,7 @@ async fn close_fails_sends_that_wait_for_memory() {
     let accepted = |_| tokio::spawn(producer.try_send(Message::new(vec![7; 90_000])).unwrap());
     let mut sends: Vec<_> = (0..at_its_cap).map(accepted).collect();
     sends.extend((at_its_cap..20).map(|_| send(&zms, "orders", 90_000)));
-    until("the topic is at its cap", || zms.status().sends.waiting == 20 - at_its_cap).await;
+    eventually("the topic is at its cap", || zms.status().sends.waiting == 20 - at_its_cap).await;
     let (first, second) = tokio::join!(zms.close(Duration::from_secs(1)), zms.close(Duration::from_secs(1)));
     assert!(first.is_err() && second.is_err(), "messages were abandoned");
     let mut closed = 0;
@@ -175,7 +177,7 @@ async fn a_dead_cluster_starves_no_other() {
     }
     sandbox.cluster("a").unwrap().all_brokers_down().unwrap();
     let stuck: Vec<_> = (0..60).map(|n| send(&zms, ["dead-1", "dead-2", "dead-3"][n % 3], 90_000)).collect();
-    until("its sends wait", || zms.status().sends.waiting > 40).await;
+    eventually("its sends wait", || zms.status().sends.waiting > 40).await;
     for _ in 0..300 {
         let receipt = within("a receipt", zms.send("lively", Message::new(vec![7; 1_000]))).await.unwrap();
         assert_eq!(receipt.cluster.as_str(), "b");
@@ -226,7 +228,7 @@ async fn sixty_four_tasks_share_a_mebibyte_and_every_result_is_accounted_for() {
     for task in tasks {
         within("a sending task", task).await.unwrap();
     }
-    until("every result", || results.load(SeqCst) == 64 * EACH).await;
+    eventually("every result", || results.load(SeqCst) == 64 * EACH).await;
     resizing.abort();
     let _ended = resizing.await;
     zms.resize_buffer(BUFFER).unwrap();

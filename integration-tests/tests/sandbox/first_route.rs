@@ -1,14 +1,14 @@
 //! Sends to a topic whose route is not known yet.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::time::Duration;
 
 use futures_util::{FutureExt as _, future::join_all};
-use zms_sdk::{Delivery, Message, ResolveError, SendError, Zms, producer::ProducerOptions, testing::Sandbox};
-
-use crate::common::{TIMEOUT, sandbox, until, within};
+use zms_integration_tests::{
+    recorder::Recorder,
+    sandbox::sandbox,
+    wait::{TIMEOUT, eventually, within},
+};
+use zms_sdk::{Message, ResolveError, SendError, Zms, producer::ProducerOptions, testing::Sandbox};
 
 fn numbered(number: usize) -> Message {
     Message::new(number.to_string()).key("k")
@@ -21,15 +21,10 @@ async fn connect(sandbox: &Sandbox) -> Zms {
 /// Checks that `orders` starts with the messages `0..count`, in order.
 async fn assert_stored_in_order(sandbox: &Sandbox, count: usize) {
     let zms = connect(sandbox).await;
-    let stored = Arc::new(Mutex::new(Vec::new()));
-    let sink = Arc::clone(&stored);
-    let record = move |delivery: Delivery| {
-        let number: usize = serde_json::from_slice(&delivery.payload_bytes().unwrap()).unwrap();
-        sink.lock().unwrap().push(number);
-    };
-    let _reader = zms.standalone("orders").handle_blocking(record).await.unwrap();
-    until("all are read", || stored.lock().unwrap().len() >= count).await;
-    assert_eq!(*stored.lock().unwrap(), (0..count).collect::<Vec<_>>());
+    let stored = Recorder::new();
+    let _reader = stored.attach(zms.standalone("orders")).await;
+    stored.at_least(count).await;
+    assert_eq!(stored.numbers(), (0..count).collect::<Vec<_>>());
     zms.close(TIMEOUT).await.unwrap();
 }
 
@@ -77,11 +72,11 @@ async fn a_send_cancelled_before_the_first_route_sends_nothing() {
     zms.send_oneway("orders", numbered(0));
     assert!(zms.send("orders", numbered(99)).now_or_never().is_none());
     assert!(zms.send("unknown", numbered(99)).now_or_never().is_none());
-    until("the unknown name is forgotten", || zms.status().topics == 1).await;
+    eventually("the unknown name is forgotten", || zms.status().topics == 1).await;
     sandbox.topic("orders", 1, "a").await.unwrap();
     zms.send("orders", numbered(1)).await.unwrap();
     assert_stored_in_order(&sandbox, 2).await;
-    until("nothing is held", || zms.status().sends.held == 0).await;
+    eventually("nothing is held", || zms.status().sends.held == 0).await;
     let sends = zms.status().sends;
     assert_eq!((sends.held, sends.waits.route.now, sends.free_bytes), (0, 0, sends.pool.total));
 }
@@ -140,7 +135,7 @@ async fn first_messages_count_against_their_cluster_once_it_is_known() {
     sandbox.cluster("a").unwrap().all_brokers_down().unwrap();
     (0..100).for_each(|number| zms.send_oneway("orders", numbered(number)));
     sandbox.topic("orders", 1, "a").await.unwrap();
-    until("all are in flight", || zms.status().sends.held == 0).await;
+    eventually("all are in flight", || zms.status().sends.held == 0).await;
     let clusters = zms.status().sends.pool.clusters;
     assert!(matches!(&clusters[..], [only] if only.cluster.is_some() && only.used > 0), "{clusters:?}");
 }

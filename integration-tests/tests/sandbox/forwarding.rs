@@ -1,10 +1,11 @@
 //! Forwarding a delivery to another topic.
 
-use std::sync::{Arc, Mutex};
-
+use zms_integration_tests::{
+    recorder::Recorder,
+    sandbox::orders_and_billing,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{Delivery, Message};
-
-use crate::support::{TIMEOUT, orders_and_billing, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forwarded_messages_keep_key_payload_and_headers_through_a_migration() {
@@ -17,10 +18,8 @@ async fn forwarded_messages_keep_key_payload_and_headers_through_a_migration() {
         async move { audit.send(order.into()).await.map(drop) }
     };
     let _billing = zms.subscribe("billing").handle(forward).await.unwrap();
-    let copies = Arc::<Mutex<Vec<Delivery>>>::default();
-    let keep = Arc::clone(&copies);
-    let _audit =
-        zms.standalone("audit").handle_blocking(move |copy| keep.lock().unwrap().push(copy)).await.unwrap();
+    let copies = Recorder::new();
+    let _audit = copies.attach(zms.standalone("audit")).await;
 
     let key = String::from("borrowed");
     let originals = [
@@ -40,9 +39,9 @@ async fn forwarded_messages_keep_key_payload_and_headers_through_a_migration() {
         }
         zms.send("orders", original.clone().partition(3).timestamp_ms(1_000)).await.unwrap();
     }
-    until("all are forwarded", || copies.lock().unwrap().len() == originals.len()).await;
+    eventually("all are forwarded", || copies.count() == originals.len()).await;
     zms.close(TIMEOUT).await.unwrap();
-    let copies = copies.lock().unwrap();
+    let copies = copies.deliveries();
     assert_eq!(copies.iter().map(Message::from).collect::<Vec<_>>(), originals);
     assert!(copies.iter().all(|copy| copy.timestamp_ms() > Some(1_000)));
 }

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
+use zms_integration_tests::wait::{eventually, eventually_some, within};
 use zms_sdk::{
     ClusterName, Message, Producer, ResolveError, SendError, TopicName, Zms,
     admin::{Format, Safety},
     producer::{ProducerOptions, Profile},
     testing::Sandbox,
 };
-
-use crate::common::{until, within};
 
 const WATCHED: usize = 100;
 
@@ -22,16 +21,12 @@ async fn lazy(sandbox: &Sandbox, zms: &Zms, more: usize) -> Vec<Producer> {
     let mut producers = Vec::new();
     for number in 0..WATCHED + more {
         sandbox.topic(&name(number), 1, "a").await.unwrap();
-        let resolved = async {
-            loop {
-                match zms.producer(&name(number)).await {
-                    // A stalled thread can outlast a test's short resolve timeout.
-                    Err(ResolveError::RegistryUnavailable { .. }) => {}
-                    result => break result.unwrap(),
-                }
-            }
+        let resolved = async || match zms.producer(&name(number)).await {
+            // A stalled thread can outlast a test's short resolve timeout.
+            Err(ResolveError::RegistryUnavailable { .. }) => None,
+            result => Some(result.unwrap()),
         };
-        producers.push(within("a producer", resolved).await);
+        producers.push(eventually_some("a producer", resolved).await);
     }
     assert!(producers[..WATCHED].iter().all(|producer| producer.cluster().is_some()));
     producers.split_off(WATCHED)
@@ -94,7 +89,7 @@ async fn first_message_is_sent_during_a_registry_outage() {
     let receipt = within("a first message", lazy[0].send(Message::new("one"))).await.unwrap();
     assert_eq!(receipt.cluster.as_str(), "a");
     sandbox.registry_up();
-    until("the topic is watched", || zms.status().routes_from_snapshot == 0).await;
+    eventually("the topic is watched", || zms.status().routes_from_snapshot == 0).await;
     assert_eq!(registered(&sandbox, &lazy[0]).await, 1);
 }
 
@@ -116,12 +111,8 @@ async fn sends_to_a_removed_lazy_topic_fail_until_it_returns() {
 
     let cluster = ClusterName::new("a").unwrap();
     sandbox.admin().add_topic(topic, Format::Json, &cluster, |_| ()).await.unwrap();
-    let receipt = loop {
-        // The lookup is retried with backoff.
-        if let Ok(receipt) = within("an answer", lazy[0].send(Message::new("two"))).await {
-            break receipt;
-        }
-    };
+    // The lookup is retried with backoff.
+    let receipt = eventually_some("a receipt", async || lazy[0].send(Message::new("two")).await.ok()).await;
     assert_eq!(receipt.offset, Some(0));
 }
 

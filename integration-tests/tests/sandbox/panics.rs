@@ -6,12 +6,10 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
-    time::Duration,
 };
 
+use zms_integration_tests::wait::{TIMEOUT, eventually};
 use zms_sdk::{Delivery, Message, testing::Sandbox};
-
-use crate::support::TIMEOUT;
 
 /// Panics when it is dropped, unless the thread is already panicking.
 struct PanicsOnDrop;
@@ -51,7 +49,7 @@ async fn handler_with_a_panicking_payload_is_retried() {
             }
         };
         let subscriber = zms.subscribe(group).workers(1);
-        let subscription = if blocking {
+        let _subscription = if blocking {
             subscriber.handle_blocking(move |_: Delivery| handle()).await.unwrap()
         } else {
             let handle = Arc::new(handle);
@@ -62,13 +60,7 @@ async fn handler_with_a_panicking_payload_is_retried() {
             subscriber.handle(handler).await.unwrap()
         };
         zms.send("orders", Message::new("first")).await.unwrap();
-        let handled = async {
-            while runs.load(SeqCst) < 2 {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        let again = tokio::time::timeout(TIMEOUT, handled).await;
-        assert!(again.is_ok(), "{group}: the lane is dead; {:?}", subscription.inspect());
+        eventually(&format!("{group}: the lane continues"), || runs.load(SeqCst) >= 2).await;
     }
     zms.close(TIMEOUT).await.unwrap();
 }

@@ -1,11 +1,11 @@
 //! Custom partitioners.
 
-use std::time::Instant;
-
 use futures_util::future::join_all;
+use zms_integration_tests::{
+    sandbox::sandbox,
+    wait::{TIMEOUT, eventually_async},
+};
 use zms_sdk::{ConnectError, Message, Receipt, SendError, Zms, producer::ProducerOptions, testing::Sandbox};
-
-use crate::support::TIMEOUT;
 
 /// Counts partitions from the last one, so that a result shows the partition count. Fails for some keys.
 fn from_the_end(key: &[u8], partitions: i32) -> i32 {
@@ -35,7 +35,7 @@ fn assert_rejected(result: Result<Receipt, SendError>, reason: &str) -> SendErro
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keyed_messages_keep_their_partition_in_a_block_with_keyless_ones() {
-    let sandbox = crate::common::sandbox(8, &[("orders", "a")]).await;
+    let sandbox = sandbox(8, &[("orders", "a")]).await;
     let mut partitions_of_keys = Vec::new();
     // The second options select librdkafka's own partitioner.
     for options in
@@ -57,7 +57,7 @@ async fn keyed_messages_keep_their_partition_in_a_block_with_keyless_ones() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_partitioner_decides_for_the_keyed_messages_of_its_topic() {
-    let sandbox = crate::common::sandbox(8, &[("orders", "a"), ("other", "a")]).await;
+    let sandbox = sandbox(8, &[("orders", "a"), ("other", "a")]).await;
     for sticky in ["10", "0"] {
         let zms =
             connect(&sandbox, ProducerOptions::new().property("sticky.partitioning.linger.ms", sticky)).await;
@@ -71,10 +71,10 @@ async fn the_partitioner_decides_for_the_keyed_messages_of_its_topic() {
             zms.producer("orders").await.unwrap().send_batch((0..8).map(keyed).collect::<Vec<_>>()).await;
         assert!(batch.into_iter().map(|sent| sent.unwrap().partition).eq((0..8).rev()));
         // The partitioner would choose 7 for every message without a key, and panic for this key.
-        let deadline = Instant::now() + TIMEOUT;
-        while partition("orders", Message::new("x")).await == 7 {
-            assert!(Instant::now() < deadline);
-        }
+        eventually_async("a message without a key gets another partition", async || {
+            partition("orders", Message::new("x")).await != 7
+        })
+        .await;
         zms.send("other", Message::new("x").key("panic")).await.unwrap();
         zms.close(TIMEOUT).await.unwrap();
     }
@@ -82,7 +82,7 @@ async fn the_partitioner_decides_for_the_keyed_messages_of_its_topic() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failing_partitioner_fails_only_its_message() {
-    let sandbox = crate::common::sandbox(4, &[("orders", "a")]).await;
+    let sandbox = sandbox(4, &[("orders", "a")]).await;
     let zms = connect(&sandbox, ProducerOptions::new()).await;
     for (key, reason) in [
         ("high", "the partitioner chose partition 4, but the topic has 4 partitions"),
@@ -98,17 +98,18 @@ async fn a_failing_partitioner_fails_only_its_message() {
     }
 
     // Under load records are staged. The buffer keeps their blocks for reuse.
-    let (orders, deadline) = (zms.producer("orders").await.unwrap(), Instant::now() + TIMEOUT);
+    let orders = zms.producer("orders").await.unwrap();
     let idle_blocks = || zms.status().sends.pool.idle_blocks;
     let before = idle_blocks();
-    while idle_blocks() <= before {
+    eventually_async("a record is staged", async || {
         let message =
             |number| Message::new(vec![0; 100]).key(if number == 900 { &b"high"[..] } else { &[2] });
         let mut sent = join_all((0..1_000).map(|number| orders.send(message(number)))).await;
         assert_eq!(assert_rejected(sent.remove(900), "chose partition 4").into_message(), Some(message(900)));
         assert!(sent.into_iter().all(|sent| sent.unwrap().partition == 1));
-        assert!(Instant::now() < deadline, "no record was staged");
-    }
+        idle_blocks() > before
+    })
+    .await;
     assert_eq!(orders.send(keyed(2)).await.unwrap().partition, 1);
     zms.close(TIMEOUT).await.unwrap();
 }

@@ -5,11 +5,15 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
-    thread,
     time::Duration,
 };
 
 use zms_core::metadata::ClusterSpec;
+use zms_integration_tests::{
+    sandbox::sandbox,
+    stall_detector::StallDetector,
+    wait::{TIMEOUT, await_that, eventually, eventually_async, within},
+};
 use zms_sdk::{
     Message, SendError, TopicName, Zms,
     kafka::KafkaEngine,
@@ -20,8 +24,6 @@ use zms_sdk::{
     },
     testing::{Api, BrokerError},
 };
-
-use crate::common::{StallDetector, TIMEOUT, sandbox, until, within};
 
 const BUFFER: usize = 1 << 20;
 
@@ -41,8 +43,8 @@ fn plain() -> ProducerOptions {
 }
 
 async fn until_buffer_is_free(zms: &Zms) {
-    until("the buffer is free", || zms.status().sends.free_bytes == BUFFER).await;
-    until("nothing is held", || zms.status().sends.held == 0).await;
+    eventually("the buffer is free", || zms.status().sends.free_bytes == BUFFER).await;
+    eventually("nothing is held", || zms.status().sends.held == 0).await;
     let stats = zms.status().sends;
     assert_eq!((stats.waiting, stats.held), (0, 0), "{stats:?}");
 }
@@ -77,12 +79,7 @@ async fn each_message_of_a_failed_batch_has_a_result_and_the_next_send_succeeds(
 }
 
 async fn until_delivered(zms: &Zms, topic: &str) {
-    within("a send arrives", async {
-        while zms.send(topic, Message::new("next")).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
+    eventually_async("a send arrives", async || zms.send(topic, Message::new("next")).await.is_ok()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -111,7 +108,7 @@ async fn storage_errors_keep_messages_in_order_and_do_not_affect_other_clusters(
     assert!(order.lock().unwrap().is_empty(), "the disk is full");
     assert_eq!(producer.in_flight(), 50);
     cluster.heal_requests(Api::Produce);
-    until("all are stored", || order.lock().unwrap().len() == 50).await;
+    eventually("all are stored", || order.lock().unwrap().len() == 50).await;
     let order = order.lock().unwrap().clone();
     assert_eq!(order, (0..50).map(|n| (n, i64::try_from(n).unwrap())).collect::<Vec<_>>());
     until_buffer_is_free(&zms).await;
@@ -156,12 +153,12 @@ async fn flooding_topic_does_not_take_memory_from_other_topics() {
             })
         })
         .collect();
-    until("the flood fills its quota", || zms.status().sends.waits.topic_share.now > 0).await;
+    eventually("the flood fills its quota", || zms.status().sends.waits.topic_share.now > 0).await;
     for _ in 0..50 {
         let sending = zms.try_send("brook", Message::new(vec![7; 1_000])).expect("the buffer has space");
         within("a receipt", sending).await.unwrap();
     }
-    until("the flood still waits for its quota", || {
+    eventually("the flood still waits for its quota", || {
         let share = zms.status().sends.waits.topic_share;
         share.now > 0 && share.ended > 0
     })
@@ -238,7 +235,7 @@ fn producer_calls_never_block_a_current_thread_runtime() {
             // Drop one handle with messages in flight, and let the close of the other time out.
             let other = sandbox.builder().producer(plain()).connect().await.unwrap();
             other.send_oneway(topic, Message::new("x"));
-            until("it is handed over", || !other.status().sends.open_clients.is_empty()).await;
+            eventually("it is handed over", || !other.status().sends.open_clients.is_empty()).await;
             drop(other);
             let _result = within("the close", zms.close(Duration::from_secs(1))).await;
             drop((producer, zms));
@@ -259,9 +256,7 @@ struct GatedEngine {
 impl Engine for GatedEngine {
     fn open_producer(&self, spec: &ProducerSpec) -> Result<Arc<dyn ProducerClient>, OpenError> {
         self.is_opening.store(true, SeqCst);
-        while !self.may_open.load(SeqCst) {
-            thread::sleep(Duration::from_millis(1));
-        }
+        await_that("the test lets the client open", || self.may_open.load(SeqCst));
         self.engine.open_producer(spec)
     }
 
@@ -289,13 +284,13 @@ async fn first_send_cancelled_while_the_client_opens_leaves_the_topic_watched() 
     let zms = sandbox.builder().engine(Arc::clone(&engine) as _).connect().await.unwrap();
     tokio::select! {
         sent = zms.send("orders", Message::new("one")) => panic!("{sent:?}"),
-        () = until("the client is being opened", || engine.is_opening.load(SeqCst)) => {}
+        () = eventually("the client is being opened", || engine.is_opening.load(SeqCst)) => {}
     }
     engine.may_open.store(true, SeqCst);
-    until("the client is there", || zms.status().sends.clients == 1).await;
+    eventually("the client is there", || zms.status().sends.clients == 1).await;
     sandbox.switch_topic("orders", "b").await.unwrap();
-    within("it follows the topic", async {
-        while zms.send("orders", Message::new("two")).await.unwrap().cluster.as_str() != "b" {}
+    eventually_async("it follows the topic", async || {
+        zms.send("orders", Message::new("two")).await.unwrap().cluster.as_str() == "b"
     })
     .await;
     let orders = TopicName::new("orders").unwrap();

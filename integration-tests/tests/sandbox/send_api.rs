@@ -7,15 +7,18 @@ use std::{
     time::{Duration, Instant},
 };
 
+use zms_integration_tests::{
+    recorder::Recorder,
+    sandbox::orders_and_billing,
+    stall_detector::StallDetector,
+    wait::{TIMEOUT, eventually, eventually_some},
+};
 use zms_sdk::{
     ConnectError, Delivery, Message, ResolveError, SendError, TopicName, Zms,
     admin::Safety,
     producer::{ProducerConfigError, ProducerOptions},
     testing::Sandbox,
 };
-
-use crate::common::StallDetector;
-use crate::support::{TIMEOUT, orders_and_billing, until};
 
 async fn orders_on_a() -> (Sandbox, Zms) {
     let sandbox = orders_and_billing(2).await;
@@ -31,19 +34,19 @@ fn rich(text: &str) -> Message {
 async fn try_send_returns_the_message_until_the_route_is_resolved() {
     let (_sandbox, zms) = orders_on_a().await;
     let mut refused = 0;
-    let sending = loop {
-        match zms.try_send("orders", rich("first")) {
-            Ok(sending) => break sending,
-            Err(error) => {
-                refused += 1;
-                assert!(error.is_retryable(), "{error}");
-                let SendError::Unresolved { source, message, .. } = error else { panic!("{error}") };
-                assert!(matches!(source, ResolveError::NotYet { .. }), "{source}");
-                assert_eq!(message.into_inner(), Some(rich("first")));
-            }
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    };
+    let sending = eventually_some("the route is resolved", async || {
+        let error = match zms.try_send("orders", rich("first")) {
+            Ok(sending) => return Some(sending),
+            Err(error) => error,
+        };
+        refused += 1;
+        assert!(error.is_retryable(), "{error}");
+        let SendError::Unresolved { source, message, .. } = error else { panic!("{error}") };
+        assert!(matches!(source, ResolveError::NotYet { .. }), "{source}");
+        assert_eq!(message.into_inner(), Some(rich("first")));
+        None
+    })
+    .await;
     assert!(refused > 0);
     assert_eq!(tokio::time::timeout(TIMEOUT, sending).await.unwrap().unwrap().topic.as_str(), "orders");
     let error = zms.try_send("a b", rich("nowhere")).unwrap_err();
@@ -86,7 +89,7 @@ async fn every_send_method_delivers() {
     zms.send_json("orders", Message::default(), &BTreeMap::from([("id", 7)])).await.unwrap();
     zms.send_written("orders", Message::default(), |payload| write!(payload, "written")).await.unwrap();
     zms.try_send("orders", Message::new("echo")).unwrap().await.unwrap();
-    until("all are handled", || seen.lock().unwrap().len() == 7).await;
+    eventually("all are handled", || seen.lock().unwrap().len() == 7).await;
     let mut seen = seen.lock().unwrap().clone();
     seen.sort();
     assert_eq!(seen, ["blocking", "echo", "echoed", "one", "two", "written", "{\"id\":7}"]);
@@ -127,17 +130,8 @@ fn blocking_send_fails_after_its_runtime_has_ended() {
 async fn settings_changed_in_the_registry_take_effect_under_load_without_loss_or_disorder() {
     const EACH: usize = 400;
     let (sandbox, zms) = orders_on_a().await;
-    let seen = Arc::<Mutex<Vec<(Vec<u8>, usize)>>>::default();
-    let reader = Arc::clone(&seen);
-    let subscription = zms
-        .subscribe("billing")
-        .handle_blocking(move |delivery: Delivery| {
-            let number = std::str::from_utf8(delivery.payload().unwrap()).unwrap().parse().unwrap();
-            reader.lock().unwrap().push((delivery.key_bytes().unwrap().to_vec(), number));
-        })
-        .await
-        .unwrap();
-    subscription.ready().await.unwrap();
+    let seen = Recorder::new();
+    let _subscription = seen.join(zms.subscribe("billing")).await;
     let time = tokio::sync::watch::Sender::new(false);
     let senders: Vec<_> = (0..4)
         .map(|key: usize| {
@@ -158,7 +152,7 @@ async fn settings_changed_in_the_registry_take_effect_under_load_without_loss_or
         })
         .collect();
     let orders = TopicName::new("orders").unwrap();
-    until("sends are under way", || zms.status().sends.delivered > 0).await;
+    eventually("sends are under way", || zms.status().sends.delivered > 0).await;
     for (switches, (name, value)) in
         [("linger", "20ms"), ("profile", "throughput"), ("profile", "latency")].into_iter().enumerate()
     {
@@ -167,20 +161,15 @@ async fn settings_changed_in_the_registry_take_effect_under_load_without_loss_or
             topic.producer.insert(name.to_owned(), value.to_owned());
         });
         change.await.unwrap();
-        until("the change has come", || zms.status().sends.switches > switches as u64).await;
+        eventually("the change has come", || zms.status().sends.switches > switches as u64).await;
     }
     time.send_replace(true);
     for sender in senders {
         tokio::time::timeout(TIMEOUT, sender).await.expect("sends end").unwrap();
     }
-    until("all are handled", || seen.lock().unwrap().len() >= 4 * EACH).await;
-    let mut next = BTreeMap::<Vec<u8>, usize>::new();
-    for (key, number) in seen.lock().unwrap().iter() {
-        let next = next.entry(key.clone()).or_default();
-        assert_eq!(number, next, "order of a key");
-        *next += 1;
-    }
-    assert_eq!(next.into_values().collect::<Vec<_>>(), [EACH; 4]);
+    seen.at_least(4 * EACH).await;
+    let by_key: Vec<_> = seen.numbers_by_key().into_values().collect();
+    assert_eq!(by_key, vec![(0..EACH).collect::<Vec<_>>(); 4]);
     assert_eq!(zms.status().sends.late_switches, 0);
     zms.close(TIMEOUT).await.unwrap();
 }
@@ -211,8 +200,8 @@ async fn one_way_messages_without_a_route_are_bounded_by_the_buffer() {
     let most = sends.pool.topic_cap / SIZE;
     assert!(sends.free_bytes >= sends.pool.total - sends.pool.topic_cap, "{sends:?}");
     assert!(sends.dropped_oneway >= 200 - u64::try_from(most).unwrap(), "{sends:?}");
-    until("all are dropped", || zms.status().sends.dropped_oneway == 200).await;
-    until("their memory is freed", || zms.status().sends.free_bytes == 4_000_000).await;
+    eventually("all are dropped", || zms.status().sends.dropped_oneway == 200).await;
+    eventually("their memory is freed", || zms.status().sends.free_bytes == 4_000_000).await;
     sandbox.registry_up();
     zms.close(TIMEOUT).await.unwrap();
 }
@@ -240,8 +229,8 @@ async fn sends_to_an_unknown_topic_time_out_concurrently() {
         let send = zms.send(&topic, rich("x"));
         assert!(tokio::time::timeout(Duration::from_millis(1), send).await.is_err());
     }
-    until("nothing is left of them", || zms.status().topics == 0).await;
-    until("every wait has ended", || zms.status().sends.waits.route.ended >= 140).await;
+    eventually("nothing is left of them", || zms.status().topics == 0).await;
+    eventually("every wait has ended", || zms.status().sends.waits.route.ended >= 140).await;
     zms.close(TIMEOUT).await.unwrap();
 }
 
@@ -256,9 +245,9 @@ async fn later_send_finds_a_topic_registered_after_an_earlier_one_timed_out() {
         tokio::spawn(async move { zms.send("later", rich("x")).await })
     };
     let first = send();
-    until("the first waits", || zms.status().sends.waits.route.now == 1).await;
+    eventually("the first waits", || zms.status().sends.waits.route.now == 1).await;
     let second = send();
-    until("the second waits too", || zms.status().sends.waits.route.now == 2).await;
+    eventually("the second waits too", || zms.status().sends.waits.route.now == 2).await;
     assert!(first.await.unwrap().is_err());
     sandbox.topic("later", 1, "a").await.unwrap();
     second.await.unwrap().expect("its own timeout had not expired");

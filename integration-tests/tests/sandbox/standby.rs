@@ -1,7 +1,6 @@
 //! The reports with which producers confirm an outage to a failover controller.
 
-use std::time::Duration;
-
+use zms_integration_tests::wait::eventually_async;
 use zms_sdk::{
     ClusterName, Message, TopicName,
     admin::{Safety, TopicMeta},
@@ -12,19 +11,12 @@ async fn await_report(sandbox: &Sandbox, topic: &str, expected: Option<(&str, bo
     let expected = expected
         .map(|(cluster, reachable)| serde_json::json!({ "cluster": cluster, "reachable": reachable }));
     let topic = TopicName::new(topic).unwrap();
-    let reported = async {
-        loop {
-            let producers = sandbox.admin().producers(&topic).await.unwrap_or_default();
-            let data = producers.first().and_then(|producer| producer.data.as_ref());
-            if data.is_some_and(|data| data.get("probe") == expected.as_ref()) {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), reported)
-        .await
-        .unwrap_or_else(|_| panic!("no {expected:?}"));
+    eventually_async(&format!("the report is {expected:?}"), async || {
+        let producers = sandbox.admin().producers(&topic).await.unwrap_or_default();
+        let data = producers.first().and_then(|producer| producer.data.as_ref());
+        data.is_some_and(|data| data.get("probe") == expected.as_ref())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,12 +10,11 @@ use std::{
 };
 
 use bytes::Bytes;
+use zms_integration_tests::wait::{TIMEOUT, eventually_some};
 use zms_sdk::{
     ClusterName, Message, SendError, TopicName, Zms, admin::Safety, producer::ProducerOptions, spi::Registry,
     testing::Sandbox,
 };
-
-use crate::support::TIMEOUT;
 
 /// A xorshift generator, so that a seed always gives the same run.
 struct Xorshift(u64);
@@ -212,15 +211,12 @@ async fn stress(buffer: usize, run: Duration, seed: u64, close_in_the_middle: bo
             tokio::time::timeout(TIMEOUT, producer.flush()).await.expect("flush hangs");
         }
     }
-    let deadline = Instant::now() + TIMEOUT;
-    let status = loop {
+    let status = eventually_some("the buffer is free, and no send waits or is held", async || {
         let status = zms.status();
-        let quiet = status.sends.free_bytes == buffer && status.sends.waiting == 0 && status.sends.held == 0;
-        if quiet || Instant::now() > deadline {
-            break status;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    };
+        (status.sends.free_bytes == buffer && status.sends.waiting == 0 && status.sends.held == 0)
+            .then_some(status)
+    })
+    .await;
     let closed = tokio::time::timeout(TIMEOUT, zms.close(TIMEOUT / 2)).await.expect("close hangs");
     // A fault can outlast the first close, and every later one repeats its result.
     assert!(closed.is_ok() || has_timed_out, "{closed:?}");
