@@ -1,21 +1,17 @@
 //! Dead letters, published through the handle.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
+use zms_integration_tests::{
+    recorder::Recorder,
+    sandbox::orders_and_billing,
+    wait::{TIMEOUT, eventually, eventually_some},
+};
 use zms_sdk::{
     ClusterName, Delivery, Message, RetryPolicy, SubscribeError, Subscription, Zms,
     consumer::Exhausted,
     status::{Cause, Counts, Health},
     testing::Sandbox,
-};
-
-use crate::{
-    common::{TIMEOUT, until},
-    support::orders_and_billing,
 };
 
 const QUICK: RetryPolicy = RetryPolicy::new()
@@ -62,16 +58,11 @@ fn arrived(delivery: &Delivery) -> Arrived {
 }
 
 /// Consumes a topic with a new group.
-async fn read(sandbox: &Sandbox, zms: &Zms, topic: &str) -> (Subscription, Arc<Mutex<Vec<Arrived>>>) {
+async fn read(sandbox: &Sandbox, zms: &Zms, topic: &str) -> (Subscription, Recorder) {
     let group = format!("reader-of-{topic}");
     sandbox.group(&group, topic).await.unwrap();
-    let all = Arc::new(Mutex::new(Vec::new()));
-    let seen = Arc::clone(&all);
-    let handler = move |delivery: Delivery| {
-        seen.lock().unwrap().push(arrived(&delivery));
-        async {}
-    };
-    (zms.subscribe(&group).handle(handler).await.unwrap(), all)
+    let letters = Recorder::new();
+    (letters.attach(zms.subscribe(&group)).await, letters)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -93,9 +84,8 @@ async fn poisoned_message_is_dead_lettered_and_the_partition_continues() {
     zms.send("orders", Message::tombstone("o-8").header("poison", "")).await.unwrap();
     zms.send("orders", Message::new("fine too")).await.unwrap();
 
-    until("the partition continues", || counts(&billing).handled >= 4).await;
-    until("both letters are there", || letters.lock().unwrap().len() >= 2).await;
-    let letters = letters.lock().unwrap().clone();
+    eventually("the partition continues", || counts(&billing).handled >= 4).await;
+    let letters: Vec<_> = letters.at_least(2).await.iter().map(arrived).collect();
     let (_, payload, headers) = letters.iter().find(|letter| letter.0.as_deref() == Some("o-7")).unwrap();
     assert_eq!(payload.as_deref(), Some("bad"));
     let original = [("poison", "arsenic"), ("trace", "1"), ("note", "null"), ("trace", "2")];
@@ -127,13 +117,14 @@ async fn unregistered_dead_letter_topic_blocks_visibly_until_it_is_registered() 
     // A short resolve timeout keeps the test fast. On a slow machine it can expire for the group too, so retry.
     let short_timeout =
         sandbox.builder().resolve_timeout(Duration::from_millis(500)).connect().await.unwrap();
-    let billing = loop {
+    let billing = eventually_some("the group is resolved", async || {
         match short_timeout.subscribe("billing").retry(QUICK).handle(fail_if_poisoned).await {
-            Err(SubscribeError::Unresolved(_)) => {}
-            begun => break begun.unwrap(),
+            Err(SubscribeError::Unresolved(_)) => None,
+            begun => Some(begun.unwrap()),
         }
-    };
-    until("the missing topic is reported before any message needs it", || {
+    })
+    .await;
+    eventually("the missing topic is reported before any message needs it", || {
         let Health::Degraded { causes } = billing.health() else { return false };
         causes.iter().any(
             |it| matches!(it, Cause::DeadLetterTopic { reason } if reason.contains("create dlq.billing")),
@@ -142,7 +133,7 @@ async fn unregistered_dead_letter_topic_blocks_visibly_until_it_is_registered() 
     .await;
     zms.send("orders", poison("bad")).await.unwrap();
     let words = ["dlq.billing", "zmsctl topic create", "--register", "cannot be digested"];
-    until("the inspection says what to do", || {
+    eventually("the inspection says what to do", || {
         trouble(&billing).is_some_and(|reason| words.iter().all(|words| reason.contains(words)))
     })
     .await;
@@ -150,10 +141,10 @@ async fn unregistered_dead_letter_topic_blocks_visibly_until_it_is_registered() 
     assert_eq!(counts(&billing).handled, 0);
 
     sandbox.topic("dlq.billing", 1, "b").await.unwrap();
-    until("the dead letter is published", || counts(&billing).dead_lettered == 1).await;
-    until("its message is completed", || counts(&billing).handled == 1).await;
-    until("nothing is wrong any more", || trouble(&billing).is_none()).await;
-    until("the subscription is healthy", || billing.health() == Health::Healthy).await;
+    eventually("the dead letter is published", || counts(&billing).dead_lettered == 1).await;
+    eventually("its message is completed", || counts(&billing).handled == 1).await;
+    eventually("nothing is wrong any more", || trouble(&billing).is_none()).await;
+    eventually("the subscription is healthy", || billing.health() == Health::Healthy).await;
     short_timeout.close(TIMEOUT).await.unwrap();
     zms.close(TIMEOUT).await.unwrap();
 }
@@ -167,7 +158,7 @@ async fn dead_letters_are_published_until_close_has_stopped_the_subscriptions() 
     for _ in 0..200 {
         zms.send("orders", poison("bad")).await.unwrap();
     }
-    until("some are dead-lettered", || counts(&billing).dead_lettered > 3).await;
+    eventually("some are dead-lettered", || counts(&billing).dead_lettered > 3).await;
     zms.close(TIMEOUT).await.unwrap();
     let counts = counts(&billing);
     assert_eq!((counts.dead_letter_failures, counts.late_completions), (0, 0));
@@ -185,7 +176,7 @@ async fn subscription_that_outlives_its_handle_can_still_dead_letter() {
     drop(zms);
     let other = connect(&sandbox).await;
     other.send("orders", poison("bad")).await.unwrap();
-    until("the dead letter is published", || counts(&billing).dead_lettered == 1).await;
+    eventually("the dead letter is published", || counts(&billing).dead_lettered == 1).await;
     billing.shutdown(TIMEOUT).await.unwrap();
     other.close(TIMEOUT).await.unwrap();
 }
@@ -201,8 +192,8 @@ async fn undeliverable_dead_letter_blocks_its_partition_visibly() {
     let billing = subscribe(&zms, QUICK).await;
     let long: &'static str = "x".repeat(3000).leak();
     zms.send("orders", poison(long)).await.unwrap();
-    until("the sending fails again and again", || counts(&billing).dead_letter_failures > 2).await;
-    until("the inspection says why", || {
+    eventually("the sending fails again and again", || counts(&billing).dead_letter_failures > 2).await;
+    eventually("the inspection says why", || {
         trouble(&billing).is_some_and(|reason| reason.contains("message.max.bytes"))
     })
     .await;
@@ -223,6 +214,9 @@ async fn a_group_name_that_is_not_valid_in_a_topic_name_needs_an_explicit_dead_l
     let _subscription = zms.subscribe("order service").retry(policy).handle(fail_if_poisoned).await.unwrap();
     zms.send("orders", poison("paid")).await.unwrap();
     let (_reader, letters) = read(&sandbox, &zms, "rejected").await;
-    until("the dead letter arrives", || !letters.lock().unwrap().is_empty()).await;
-    assert!(letters.lock().unwrap()[0].2.contains(&("__zms.dlq.group".into(), "order service".into())));
+    assert!(
+        arrived(&letters.at_least(1).await[0])
+            .2
+            .contains(&("__zms.dlq.group".into(), "order service".into()))
+    );
 }

@@ -3,12 +3,15 @@
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex},
-    time::Duration,
 };
 
-use tokio::{sync::mpsc, time::timeout};
+use tokio::time::timeout;
+use zms_integration_tests::{
+    recorder::Recorder,
+    wait::{TIMEOUT, eventually_async},
+};
 use zms_sdk::{
-    Delivery, Message, ResolveError,
+    Message, ResolveError,
     consumer::ConsumeFrom,
     kafka::KafkaEngine,
     migration::{CoordinatorConfig, MigrationOptions, Migrator},
@@ -18,8 +21,6 @@ use zms_sdk::{
     },
     testing::Sandbox,
 };
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Records which clients it opens, and delegates to Kafka.
 #[derive(Debug, Default)]
@@ -91,14 +92,9 @@ async fn one_handle_produces_and_consumes_through_two_engines() {
     let zms = sandbox.builder().engines(engines).engine(Arc::clone(&kafka) as _).connect().await.unwrap();
     for name in ["a", "b"] {
         assert_eq!(zms.send(name, Message::new(name)).await.unwrap().cluster.as_str(), name);
-        let (payloads, mut received) = mpsc::channel(8);
-        let handler = move |delivery: Delivery| {
-            let payloads = payloads.clone();
-            async move { drop(payloads.send(delivery.payload().unwrap().to_vec()).await) }
-        };
-        let subscription =
-            zms.subscribe(name).consume_from(ConsumeFrom::Earliest).handle(handler).await.unwrap();
-        assert_eq!(timeout(TIMEOUT, received.recv()).await.unwrap().unwrap(), name.as_bytes());
+        let received = Recorder::new();
+        let subscription = received.attach(zms.subscribe(name).consume_from(ConsumeFrom::Earliest)).await;
+        assert_eq!(received.at_least(1).await[0].payload(), Some(name.as_bytes()));
         subscription.shutdown(TIMEOUT).await.unwrap();
     }
     assert_eq!(kafka.opened(), ["consumer on a", "producer on a"]);
@@ -106,12 +102,11 @@ async fn one_handle_produces_and_consumes_through_two_engines() {
 
     // A change of the kind alone replaces the client.
     set_kind(&sandbox, "a", other_kind()).await;
-    let replaced = async {
-        while !other.opened().contains(&"producer on a".to_owned()) {
-            zms.send("a", Message::new("again")).await.unwrap();
-        }
-    };
-    timeout(TIMEOUT, replaced).await.unwrap();
+    eventually_async("the other engine opens a producer", async || {
+        zms.send("a", Message::new("again")).await.unwrap();
+        other.opened().contains(&"producer on a".to_owned())
+    })
+    .await;
     zms.close(TIMEOUT).await.unwrap();
 }
 

@@ -8,13 +8,15 @@ use std::{
     time::Duration,
 };
 
+use zms_integration_tests::{
+    sandbox::orders_and_billing,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{
     Delivery, Message, Outcome, ResolveError, SendError, SubscribeError, Zms,
     status::{Cause, Health},
     testing::Sandbox,
 };
-
-use crate::support::{TIMEOUT, orders_and_billing, until};
 
 async fn orders_on_a() -> (Sandbox, Zms) {
     let sandbox = orders_and_billing(2).await;
@@ -28,9 +30,10 @@ async fn one_way_messages_reach_a_topic_that_was_never_used_before() {
     for _ in 0..50 {
         zms.send_oneway("orders", Message::new("seen"));
     }
-    until("all are delivered", || zms.status().sends.delivered == 50).await;
+    eventually("all are delivered", || zms.status().sends.delivered == 50).await;
     zms.send_oneway("no-such-topic", Message::new("nowhere"));
-    until("the message to the unknown topic is counted", || zms.status().sends.dropped_oneway == 1).await;
+    eventually("the message to the unknown topic is counted", || zms.status().sends.dropped_oneway == 1)
+        .await;
     zms.close(TIMEOUT).await.unwrap();
 }
 
@@ -46,7 +49,8 @@ async fn callbacks_receive_every_result() {
         };
         zms.send_with(topic, Message::new("m"), count).await;
     }
-    until("each has called back", || ok.load(Ordering::Relaxed) + failed.load(Ordering::Relaxed) == 3).await;
+    eventually("each has called back", || ok.load(Ordering::Relaxed) + failed.load(Ordering::Relaxed) == 3)
+        .await;
     assert_eq!(ok.load(Ordering::Relaxed), 1);
     zms.close(TIMEOUT).await.unwrap();
 }
@@ -86,7 +90,7 @@ async fn a_group_can_be_subscribed_to_again_once_its_subscription_has_ended() {
     let again = zms.subscribe("billing").handle(|_| async {}).await;
     assert!(matches!(again, Err(SubscribeError::AlreadySubscribed { .. })));
     first.shutdown(TIMEOUT).await.unwrap();
-    until("the group is released", || zms.status().groups == 0).await;
+    eventually("the group is released", || zms.status().groups == 0).await;
     let second = zms.subscribe("billing").handle(|_| async {}).await.unwrap();
     second.ready().await.unwrap();
     zms.close(TIMEOUT).await.unwrap();
@@ -109,7 +113,7 @@ async fn handlers_can_send_until_close_has_stopped_them() {
     for _ in 0..100 {
         zms.send("orders", Message::new("order")).await.unwrap();
     }
-    until("some are handled", || subscription.inspect().counts.handled > 10).await;
+    eventually("some are handled", || subscription.inspect().counts.handled > 10).await;
     zms.close(TIMEOUT).await.unwrap();
     assert_eq!(subscription.inspect().counts.failures, 0);
     assert_eq!(zms.status().sends.delivered, 100 + subscription.inspect().counts.handled);
@@ -152,12 +156,12 @@ async fn health_covers_subscriptions_and_the_registry() {
     assert_eq!(idle, nothing);
     let sub = zms.subscribe("billing").handle_blocking(|_| ()).await.unwrap();
     sub.ready().await.unwrap();
-    until("it is ready", || zms.health().is_ready()).await;
-    until("it is healthy", || sub.health() == Health::Healthy).await;
+    eventually("it is ready", || zms.health().is_ready()).await;
+    eventually("it is healthy", || sub.health() == Health::Healthy).await;
     assert_eq!(zms.health().subscriptions[0].group.as_str(), "billing");
 
     sandbox.registry_down();
-    until("the registry outage is reported", || zms.health().registry_away.is_some()).await;
+    eventually("the registry outage is reported", || zms.health().registry_away.is_some()).await;
     let away = |cause: &Cause| matches!(cause, Cause::RegistryAway { .. });
     let Health::Degraded { causes } = sub.health() else { panic!("{:?}", sub.health()) };
     assert!(causes.iter().all(away), "{causes:?}");
@@ -167,6 +171,6 @@ async fn health_covers_subscriptions_and_the_registry() {
     assert_eq!(status["registry"]["state"], "disconnected");
     assert!(status["sends"]["pool"]["longestWaitMs"].is_u64());
     drop(sub);
-    until("it is over", || zms.health().subscriptions.is_empty()).await;
+    eventually("it is over", || zms.health().subscriptions.is_empty()).await;
     zms.close(TIMEOUT).await.unwrap();
 }

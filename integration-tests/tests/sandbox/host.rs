@@ -83,12 +83,12 @@ mod process {
         fs, panic, ptr,
     };
 
-    use zms_sdk::Message;
-
-    use crate::{
-        common::{TIMEOUT, sandbox, until},
-        support::is_isolated,
+    use zms_integration_tests::{
+        isolation::is_isolated,
+        sandbox::sandbox,
+        wait::{TIMEOUT, eventually},
     };
+    use zms_sdk::Message;
 
     #[expect(unsafe_code, reason = "these two functions of the C library have no preconditions")]
     unsafe extern "C" {
@@ -140,7 +140,7 @@ mod process {
         let zms = sandbox.connect().await.unwrap();
         zms.send("orders", Message::new("paid")).await.unwrap();
         let billing = zms.subscribe("billing").handle_blocking(|_| ()).await.unwrap();
-        until("the message is handled", || billing.inspect().counts.handled == 1).await;
+        eventually("the message is handled", || billing.inspect().counts.handled == 1).await;
         zms.close(TIMEOUT).await.unwrap();
     }
 

@@ -4,6 +4,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tokio::task::JoinHandle;
+use zms_integration_tests::{
+    sandbox::orders_and_billing,
+    wait::{TIMEOUT, eventually, eventually_async},
+};
 use zms_sdk::{
     ClusterName, Delivery, Message, Outcome, Receipt, SendError, Subscription, TopicName, Zms,
     admin::Safety,
@@ -11,8 +15,6 @@ use zms_sdk::{
     status::{Cause, Health},
     testing::{Fault, MemoryRegistry, Sandbox},
 };
-
-use crate::support::{TIMEOUT, orders_and_billing, until};
 
 type Sending = JoinHandle<Result<Receipt, SendError>>;
 
@@ -48,15 +50,7 @@ async fn sent(zms: &Zms) -> String {
 }
 
 async fn sent_to(zms: &Zms, cluster: &str) {
-    let until = Instant::now() + TIMEOUT;
-    loop {
-        let now = sent(zms).await;
-        if now == cluster {
-            return;
-        }
-        assert!(Instant::now() < until, "still sent to {now} instead of {cluster}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually_async(&format!("sends go to {cluster}"), async || sent(zms).await == cluster).await;
 }
 
 fn sending(zms: &Zms) -> Sending {
@@ -76,9 +70,9 @@ async fn until_applied(registry: &MemoryRegistry, zms: &Zms) {
     let path = "/zms/topic/orders";
     let good = registry.read(path).await.unwrap().unwrap().data;
     write(registry, path, "{").await;
-    until("the error is reported", || !zms.status().troubles.is_empty()).await;
+    eventually("the error is reported", || !zms.status().troubles.is_empty()).await;
     write(registry, path, good).await;
-    until("the error is cleared", || zms.status().troubles.is_empty()).await;
+    eventually("the error is cleared", || zms.status().troubles.is_empty()).await;
 }
 
 fn garbage() -> Vec<Bytes> {
@@ -153,10 +147,10 @@ async fn garbage_in_an_entry_stops_nothing_and_valid_data_is_applied_again() {
         }
         write(registry, path, good).await;
     }
-    until("the error is cleared", || zms.status().troubles.is_empty()).await;
+    eventually("the error is cleared", || zms.status().troubles.is_empty()).await;
     sandbox.switch_topic("orders", "b").await.unwrap();
     sent_to(&zms, "b").await;
-    until("the group switches too", || subscription.inspect().cluster.as_str() == "b").await;
+    eventually("the group switches too", || subscription.inspect().cluster.as_str() == "b").await;
     zms.close(TIMEOUT).await.unwrap();
 }
 
@@ -208,7 +202,7 @@ async fn producer_follows_a_migration_phase_by_phase() {
         until_applied(sandbox.registry(), &zms).await;
         let Some(cluster) = target else {
             held.push(sending(&zms));
-            until(phase, || {
+            eventually(phase, || {
                 zms.status().sends.held == held.len() || held.iter().any(JoinHandle::is_finished)
             })
             .await;
@@ -229,7 +223,7 @@ async fn first_send_held_by_a_fence_is_released_by_the_next_phase() {
     write(sandbox.registry(), "/zms/migration/orders", record("fence")).await;
     let zms = sandbox.connect().await.unwrap();
     let sending = sending(&zms);
-    until("held", || zms.status().sends.held == 1 || sending.is_finished()).await;
+    eventually("held", || zms.status().sends.held == 1 || sending.is_finished()).await;
     assert!(!sending.is_finished());
     write(sandbox.registry(), "/zms/migration/orders", record("settle")).await;
     assert_eq!(receipt(sending).await.cluster.as_str(), "b");
@@ -280,15 +274,8 @@ async fn exactly_one_registration_survives_session_faults() {
             session.reconnect();
         }
         sent_to(&zms, to).await;
-        let until = Instant::now() + TIMEOUT;
-        loop {
-            let counts = registrations(&sandbox).await;
-            if counts == (1, 1) {
-                break;
-            }
-            assert!(Instant::now() < until, "round {round}: {counts:?} {:?}", zms.status());
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let what = format!("round {round}: one producer and one member are registered");
+        eventually_async(&what, async || registrations(&sandbox).await == (1, 1)).await;
     }
     zms.close(TIMEOUT).await.unwrap();
     assert_eq!(registrations(&sandbox).await, (0, 0));
@@ -349,9 +336,10 @@ async fn health_reports_an_invalid_entry_until_it_is_fixed() {
     ] {
         let valid = registry.read(path).await.unwrap().unwrap().data;
         write(&registry, path, "{").await;
-        until(path, || (is_stale(), zms.health().stale.len()) == expected).await;
+        eventually(path, || (is_stale(), zms.health().stale.len()) == expected).await;
         assert!(zms.health().is_ready());
         write(&registry, path, valid).await;
-        until("healthy", || subscription.health() == Health::Healthy && zms.health().stale.is_empty()).await;
+        eventually("healthy", || subscription.health() == Health::Healthy && zms.health().stale.is_empty())
+            .await;
     }
 }

@@ -3,14 +3,16 @@
 use std::{future::pending, io, time::Duration};
 
 use futures_util::StreamExt;
+use zms_integration_tests::{
+    sandbox::orders_and_billing,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{
     Delivery, Message, RunError, SendError, Zms,
     consumer::{AssignmentChange, AssignmentKind, AssignmentStrategy},
     status::Fault,
     testing::{Api, BrokerError},
 };
-
-use crate::support::{TIMEOUT, orders_and_billing, until};
 
 async fn assert_closed(zms: &Zms) {
     let refused = zms.send("orders", Message::new("late")).await;
@@ -68,7 +70,7 @@ async fn unfinished_work_is_an_error() {
     zms.send("orders", Message::new("x")).await.unwrap();
     let flush = async |change: AssignmentChange| assert_eq!(change.kind, AssignmentKind::Assigned);
     let billing = zms.subscribe("billing").on_assignment(flush).handle(async |_: Delivery| ()).await.unwrap();
-    until("the message is handled", || billing.inspect().counts.handled == 1).await;
+    eventually("the message is handled", || billing.inspect().counts.handled == 1).await;
     let unflushed = stop(&zms, TIMEOUT).await;
     assert!(matches!(unflushed, Err(RunError::Uncommitted { .. })), "{unflushed:?}");
 
@@ -80,7 +82,7 @@ async fn unfinished_work_is_an_error() {
         .handle(async |_: Delivery| ())
         .await
         .unwrap();
-    until("the message is handled", || mail.inspect().counts.handled == 1).await;
+    eventually("the message is handled", || mail.inspect().counts.handled == 1).await;
     sandbox.cluster("a").unwrap().fail_requests(Api::OffsetCommit, &[BrokerError::GroupDenied; 10]);
     let uncommitted = stop(&zms, TIMEOUT).await;
     assert!(matches!(uncommitted, Err(RunError::Uncommitted { .. })), "{uncommitted:?}");
@@ -90,7 +92,7 @@ async fn unfinished_work_is_an_error() {
     let is_running = || {
         reader.inspect().partitions.iter().any(|it| it.oldest.as_ref().is_some_and(|it| it.worker.is_some()))
     };
-    until("the handler runs", is_running).await;
+    eventually("the handler runs", is_running).await;
     let stuck = stop(&zms, Duration::from_secs(1)).await;
     assert!(matches!(stuck, Err(RunError::Close(_))), "{stuck:?}");
 }
@@ -119,7 +121,7 @@ async fn a_revocation_that_does_not_commit_during_the_shutdown_is_an_error() {
                     .fail_requests(Api::OffsetCommit, &[BrokerError::GroupDenied; 10]);
             }
             let joining = member(&other).handle(async |_: Delivery| ()).await.unwrap();
-            until("the revocation has begun", || billing.inspect().counts.revocations > 0).await;
+            eventually("the revocation has begun", || billing.inspect().counts.revocations > 0).await;
             first.ack();
             drop((second, joining));
         };
@@ -172,6 +174,6 @@ async fn a_stream_that_is_dropped_as_part_of_a_shutdown_is_no_fault() {
 
     let (reader, orders) = start().await;
     drop((orders, reader));
-    until("it has ended", || zms.health().subscriptions.is_empty()).await;
+    eventually("it has ended", || zms.health().subscriptions.is_empty()).await;
     zms.serve_until_signal(TIMEOUT, async |_| io::Result::Ok(())).await.unwrap();
 }

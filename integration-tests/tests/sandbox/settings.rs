@@ -1,19 +1,17 @@
 //! Registry edits that do not work must not stop a service.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
+use zms_integration_tests::{
+    recorder::Recorder,
+    sandbox::orders_and_billing,
+    wait::{TIMEOUT, eventually},
 };
-
 use zms_sdk::{
-    ClusterName, Delivery, GroupName, Message, Outcome, Subscription, Zms,
+    ClusterName, GroupName, Message, Subscription, Zms,
     admin::{AdminError, ClusterMeta, GroupMeta, Safety, TopicMeta},
     spi::{Op, Registry},
     status::{Cause, Health},
     testing::Sandbox,
 };
-
-use crate::support::{TIMEOUT, orders_and_billing};
 
 /// Changes an entry without the checks of the admin API, as another tool would.
 macro_rules! edit {
@@ -43,45 +41,36 @@ fn pairs(text: &str) -> impl Iterator<Item = (String, String)> {
 struct Service {
     zms: Zms,
     subscription: Subscription,
-    handled: Arc<Mutex<Vec<Vec<u8>>>>,
+    handled: Recorder,
 }
 
 impl Service {
     async fn start(sandbox: &Sandbox) -> Self {
         let zms = sandbox.connect().await.unwrap();
-        let handled = Arc::<Mutex<Vec<_>>>::default();
-        let sink = Arc::clone(&handled);
-        let subscription = zms.subscribe("billing").handle(move |delivery: Delivery| {
-            sink.lock().unwrap().push(delivery.payload().unwrap().to_vec());
-            std::future::ready(Outcome::Done)
-        });
-        let service = Self { subscription: subscription.await.unwrap(), zms, handled };
+        let handled = Recorder::new();
+        let service = Self { subscription: handled.attach(zms.subscribe("billing")).await, zms, handled };
         service.round_trip("first").await;
         service
     }
 
-    async fn until(&self, what: &str, holds: impl Fn(&Subscription) -> bool) {
-        let deadline = tokio::time::Instant::now() + TIMEOUT;
-        while !holds(&self.subscription) {
-            assert!(tokio::time::Instant::now() < deadline, "{what}: {:?}", self.subscription.health());
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    }
-
     async fn round_trip(&self, text: &'static str) {
         self.zms.send("orders", Message::new(text)).await.expect(text);
-        self.until(text, |_| self.handled.lock().unwrap().iter().any(|it| it == text.as_bytes())).await;
+        eventually(text, || self.handled.count_where(|it| it.payload() == Some(text.as_bytes())) > 0).await;
     }
 
     async fn reports(&self, text: &str) {
         let is_it = |cause: &Cause| matches!(cause, Cause::Settings { reason } if reason.contains(text));
-        self.until(text, |it| matches!(it.health(), Health::Degraded { causes } if causes.iter().any(is_it)))
-            .await;
+        eventually(
+            text,
+            || matches!(self.subscription.health(), Health::Degraded { causes } if causes.iter().any(is_it)),
+        )
+        .await;
     }
 
     async fn is_healthy_after(&self, rebuilds: u64) {
-        self.until("healthy", |it| {
-            it.inspect().counts.rebuilds == rebuilds && it.health() == Health::Healthy
+        eventually("healthy", || {
+            self.subscription.inspect().counts.rebuilds == rebuilds
+                && self.subscription.health() == Health::Healthy
         })
         .await;
     }

@@ -1,7 +1,6 @@
 //! One subscription to a group that has several topics.
 
 use std::{
-    collections::BTreeMap,
     sync::{
         Arc, Mutex,
         atomic::{AtomicUsize, Ordering::SeqCst},
@@ -11,17 +10,17 @@ use std::{
 
 use futures_util::StreamExt;
 use tokio::sync::Semaphore;
+use zms_integration_tests::{
+    recorder::Recorder,
+    sandbox::sandbox,
+    wait::{TIMEOUT, eventually, within},
+};
 use zms_sdk::{
-    Delivery, GroupName, Message, Subscriber, Subscription, TopicName, Zms,
+    Delivery, GroupName, Message, Subscription, TopicName, Zms,
     admin::{AdminError, Format, GroupMeta, Safety},
     consumer::{AssignmentChange, AssignmentKind, AssignmentStrategy, Cause, SeekError, SeekTo},
     status::Health,
     testing::Sandbox,
-};
-
-use crate::{
-    common::within,
-    support::{TIMEOUT, until},
 };
 
 const TOPICS: [&str; 2] = ["orders", "payments"];
@@ -29,7 +28,7 @@ const TOPICS: [&str; 2] = ["orders", "payments"];
 /// Starts a sandbox in which the group `ledger` has `topics`.
 async fn ledger(partitions: i32, topics: &str) -> (Sandbox, Zms) {
     let all = [("orders", "a"), ("payments", "a"), ("refunds", "a")];
-    let sandbox = crate::common::sandbox(partitions, &all).await;
+    let sandbox = sandbox(partitions, &all).await;
     sandbox.group("ledger", topics).await.unwrap();
     let zms = sandbox.connect().await.unwrap();
     (sandbox, zms)
@@ -48,26 +47,9 @@ async fn set_topics(sandbox: &Sandbox, topics: &[&str], safety: Safety) -> Resul
         .await
 }
 
-/// The number of handled messages by topic and cluster.
-#[derive(Clone, Default)]
-struct Handled(Arc<Mutex<BTreeMap<String, usize>>>);
-
-impl Handled {
-    fn add(&self, delivery: &Delivery) {
-        *self.0.lock().unwrap().entry(format!("{}@{}", delivery.topic(), delivery.cluster())).or_default() +=
-            1;
-    }
-
-    fn of(&self, place: &str) -> usize {
-        self.0.lock().unwrap().get(place).copied().unwrap_or(0)
-    }
-
-    async fn subscribe(&self, subscriber: Subscriber) -> Subscription {
-        let handled = self.clone();
-        let subscription = subscriber.handle_blocking(move |delivery| handled.add(&delivery)).await.unwrap();
-        within("the first assignments", subscription.ready()).await.unwrap();
-        subscription
-    }
+/// Returns the number of handled messages of a topic on a cluster.
+fn count(handled: &Recorder, topic: &str, cluster: &str) -> usize {
+    handled.count_where(|it| it.topic().as_str() == topic && it.cluster().as_str() == cluster)
 }
 
 fn stale_reason(subscription: &Subscription) -> String {
@@ -82,12 +64,12 @@ fn stale_reason(subscription: &Subscription) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn inspection_pause_seek_and_shutdown_cover_every_topic() {
     let (_sandbox, zms) = ledger(1, "orders,payments").await;
-    let handled = Handled::default();
-    let subscription = handled.subscribe(zms.subscribe("ledger")).await;
+    let handled = Recorder::new();
+    let subscription = handled.join(zms.subscribe("ledger")).await;
     send(&zms, "orders", 0, 3).await;
     send(&zms, "payments", 0, 5).await;
-    until("all are handled", || subscription.inspect().counts.handled == 8).await;
-    until("it is healthy", || subscription.health() == Health::Healthy).await;
+    eventually("all are handled", || subscription.inspect().counts.handled == 8).await;
+    eventually("it is healthy", || subscription.health() == Health::Healthy).await;
     let inspection = subscription.inspect();
     let topics: Vec<_> = inspection.topics.iter().map(|it| (it.topic.as_str(), it.counts.handled)).collect();
     assert_eq!(topics, [("orders", 3), ("payments", 5)]);
@@ -96,16 +78,16 @@ async fn inspection_pause_seek_and_shutdown_cover_every_topic() {
 
     let paused = || subscription.inspect().partitions.iter().filter(|it| it.paused.is_some()).count();
     subscription.pause();
-    until("both topics are paused", || paused() == 2).await;
+    eventually("both topics are paused", || paused() == 2).await;
     subscription.resume();
-    until("both topics are resumed", || paused() == 0).await;
+    eventually("both topics are resumed", || paused() == 0).await;
 
     assert!(matches!(subscription.seek(0, SeekTo::Earliest).await, Err(SeekError::SeveralTopics { .. })));
     let unknown = subscription.seek_topic("refunds", 0, SeekTo::Earliest).await;
     assert!(matches!(unknown, Err(SeekError::UnknownTopic { .. })));
     assert_eq!(subscription.seek_topic("payments", 0, SeekTo::Offset(3)).await, Ok(3));
-    until("two payments are repeated", || handled.of("payments@a") == 7).await;
-    assert_eq!(handled.of("orders@a"), 3);
+    eventually("two payments are repeated", || count(&handled, "payments", "a") == 7).await;
+    assert_eq!(count(&handled, "orders", "a"), 3);
 
     let mut failures = subscription.failures();
     subscription.shutdown(TIMEOUT).await.unwrap();
@@ -139,15 +121,15 @@ async fn the_assignment_callbacks_of_different_topics_do_not_wait_for_each_other
         async move {
             calls.lock().unwrap().push(change.clone());
             let is_peer = |it: &AssignmentChange| it.kind == change.kind && it.topic != change.topic;
-            until("the other topic is called", || {
+            eventually("the other topic is called", || {
                 change.kind == AssignmentKind::Lost || calls.lock().unwrap().iter().any(is_peer)
             })
             .await;
         }
     };
-    let subscription = Handled::default().subscribe(zms.subscribe("ledger").on_assignment(callback)).await;
+    let subscription = Recorder::new().join(zms.subscribe("ledger").on_assignment(callback)).await;
     tokio::join!(send(&zms, "orders", 0, 1), send(&zms, "payments", 0, 1));
-    until("both are handled", || subscription.inspect().counts.handled >= 2).await;
+    eventually("both are handled", || subscription.inspect().counts.handled >= 2).await;
     subscription.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(subscription.inspect().counts.callback_failures, 0);
 }
@@ -191,13 +173,15 @@ async fn the_topics_share_the_workers() {
     for (topic, partition) in [("orders", 0), ("orders", 1), ("payments", 0), ("payments", 1)] {
         send(&zms, topic, partition, 1).await;
     }
-    until("all are fetched", || subscription.inspect().buffered_messages == 4 && running.load(SeqCst) >= 2)
-        .await;
+    eventually("all are fetched", || {
+        subscription.inspect().buffered_messages == 4 && running.load(SeqCst) >= 2
+    })
+    .await;
     assert_eq!(most.load(SeqCst), 2);
     subscription.resize(3).unwrap();
-    until("a third call runs", || running.load(SeqCst) >= 3).await;
+    eventually("a third call runs", || running.load(SeqCst) >= 3).await;
     gate.add_permits(4);
-    until("all are handled", || subscription.inspect().counts.handled == 4).await;
+    eventually("all are handled", || subscription.inspect().counts.handled == 4).await;
     assert_eq!(most.load(SeqCst), 3);
     subscription.shutdown(TIMEOUT).await.unwrap();
 }
@@ -205,11 +189,10 @@ async fn the_topics_share_the_workers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_topics_share_the_rate_limit() {
     let (_sandbox, zms) = ledger(1, "orders,payments").await;
-    let subscription =
-        Handled::default().subscribe(zms.subscribe("ledger").workers(1).rate_limit(20, 1)).await;
+    let subscription = Recorder::new().join(zms.subscribe("ledger").workers(1).rate_limit(20, 1)).await;
     let started = Instant::now();
     tokio::join!(send(&zms, "orders", 0, 11), send(&zms, "payments", 0, 11));
-    until("all are handled", || subscription.inspect().counts.handled == 22).await;
+    eventually("all are handled", || subscription.inspect().counts.handled == 22).await;
     // A lower bound, which a loaded machine cannot violate.
     assert!(started.elapsed() >= Duration::from_secs(1));
     subscription.shutdown(TIMEOUT).await.unwrap();
@@ -224,13 +207,13 @@ async fn a_blocked_topic_fills_only_its_part_of_the_buffer() {
     let subscription = subscriber.handle_blocking(handler).await.unwrap();
     within("the first assignments", subscription.ready()).await.unwrap();
     send(&zms, "orders", 0, 1000).await;
-    until("orders is paused", || {
+    eventually("orders is paused", || {
         let orders = subscription.inspect().topics.remove(0);
         orders.buffered_messages > 0 && orders.partitions.iter().any(|it| it.paused.is_some())
     })
     .await;
     send(&zms, "payments", 0, 1000).await;
-    until("the payments are handled", || subscription.inspect().counts.handled >= 1000).await;
+    eventually("the payments are handled", || subscription.inspect().counts.handled >= 1000).await;
     let buffered = subscription.inspect().topics[0].buffered_messages;
     assert!(buffered <= 100, "{buffered}");
     subscription.shutdown(TIMEOUT).await.unwrap();
@@ -239,41 +222,42 @@ async fn a_blocked_topic_fills_only_its_part_of_the_buffer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_changed_list_is_reported_until_the_service_subscribes_again() {
     let (sandbox, zms) = ledger(1, "payments").await;
-    let handled = Handled::default();
-    let subscription = handled.subscribe(zms.subscribe("ledger")).await;
+    let handled = Recorder::new();
+    let subscription = handled.join(zms.subscribe("ledger")).await;
     assert!(matches!(set_topics(&sandbox, &TOPICS, Safety::Checked).await, Err(AdminError::InUse { .. })));
     set_topics(&sandbox, &TOPICS, Safety::Forced).await.unwrap();
-    until("it reports the list", || stale_reason(&subscription).contains("orders, payments; restart")).await;
+    eventually("it reports the list", || stale_reason(&subscription).contains("orders, payments; restart"))
+        .await;
     assert_eq!(subscription.inspect().topic.as_str(), "payments");
     subscription.shutdown(TIMEOUT).await.unwrap();
 
-    let subscription = handled.subscribe(zms.subscribe("ledger")).await;
+    let subscription = handled.join(zms.subscribe("ledger")).await;
     send(&zms, "orders", 0, 1).await;
-    until("the new topic is handled", || handled.of("orders@a") >= 1).await;
+    eventually("the new topic is handled", || count(&handled, "orders", "a") >= 1).await;
     for topics in [&["orders", "payments", "refunds"][..], &["orders"]] {
         set_topics(&sandbox, topics, Safety::Forced).await.unwrap();
         let expected = format!("changed to {};", topics.join(", "));
-        until("it reports the list", || stale_reason(&subscription).contains(&expected)).await;
+        eventually("it reports the list", || stale_reason(&subscription).contains(&expected)).await;
     }
     set_topics(&sandbox, &["payments", "orders"], Safety::Forced).await.unwrap();
-    until("it is healthy", || subscription.health() == Health::Healthy).await;
+    eventually("it is healthy", || subscription.health() == Health::Healthy).await;
     subscription.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_sandbox_migrates_linked_topics_only_together() {
     let (sandbox, zms) = ledger(1, "orders,payments").await;
-    let handled = Handled::default();
-    let subscription = handled.subscribe(zms.subscribe("ledger")).await;
+    let handled = Recorder::new();
+    let subscription = handled.join(zms.subscribe("ledger")).await;
     send(&zms, "orders", 0, 1).await;
     let refused = sandbox.migrate("orders", "b").await.unwrap_err().to_string();
     assert!(refused.contains("together with payments"), "{refused}");
     assert_eq!(within("the migrations", sandbox.migrate_together(&TOPICS, "b")).await.unwrap().len(), 2);
     for topic in TOPICS {
         send(&zms, topic, 0, 2).await;
-        until("the target is consumed", || handled.of(&format!("{topic}@b")) >= 2).await;
+        eventually("the target is consumed", || count(&handled, topic, "b") >= 2).await;
     }
-    assert_eq!(handled.of("orders@a"), 1);
+    assert_eq!(count(&handled, "orders", "a"), 1);
     subscription.shutdown(TIMEOUT).await.unwrap();
 }
 

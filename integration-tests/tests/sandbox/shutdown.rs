@@ -1,20 +1,22 @@
 //! Closing a handle: twice, from a handler, with a dropped future, or after its runtime has gone.
 
-use std::{sync::mpsc, thread, time::Duration};
+use std::{thread, time::Duration};
 
+use zms_integration_tests::{
+    sandbox::orders_and_billing,
+    wait::{TIMEOUT, await_that, eventually, eventually_async},
+};
 use zms_sdk::{Delivery, Message, Outcome, SendError, Zms, producer::ProducerOptions};
-
-use crate::support::{TIMEOUT, orders_and_billing, until};
 
 async fn subscribe(zms: &Zms) -> Result<zms_sdk::Subscription, zms_sdk::SubscribeError> {
     zms.subscribe("billing").workers(2).handle(|_: Delivery| async { Outcome::Done }).await
 }
 
-/// Runs `job` on a new thread, and panics if it exceeds `timeout`.
-fn within<T: Send + 'static>(timeout: Duration, job: impl FnOnce() -> T + Send + 'static) -> T {
-    let (done, answer) = mpsc::sync_channel(1);
-    thread::spawn(move || done.send(job()));
-    answer.recv_timeout(timeout).expect("took too long")
+/// Runs `job` on a new thread, so that the test fails if it hangs.
+fn on_new_thread<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> T {
+    let thread = thread::spawn(job);
+    await_that("the thread ends", || thread.is_finished());
+    thread.join().unwrap()
 }
 
 fn runtime() -> tokio::runtime::Runtime {
@@ -43,12 +45,10 @@ async fn second_close_keeps_its_own_deadline() {
 }
 
 async fn is_closed(zms: &Zms) {
-    let closed = async {
-        while !matches!(zms.send("orders", Message::new("late")).await, Err(SendError::Closed { .. })) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, closed).await.expect("the handle is still open");
+    eventually_async("the handle is closed", async || {
+        matches!(zms.send("orders", Message::new("late")).await, Err(SendError::Closed { .. }))
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -61,7 +61,7 @@ async fn close_continues_when_its_future_is_dropped() {
     let is_handling = || {
         busy.inspect().partitions.iter().any(|it| it.oldest.as_ref().is_some_and(|it| it.worker.is_some()))
     };
-    until("the handler runs", is_handling).await;
+    eventually("the handler runs", is_handling).await;
     let short_close =
         tokio::time::timeout(Duration::from_millis(50), zms.close(Duration::from_secs(10))).await;
     assert!(short_close.is_err());
@@ -96,7 +96,7 @@ fn a_close_after_the_runtime_has_gone_ends_within_its_deadline() {
         zms
     });
     inner.shutdown_background();
-    let closed = within(TIMEOUT, move || outer.block_on(zms.close(TIMEOUT / 2)));
+    let closed = on_new_thread(move || outer.block_on(zms.close(TIMEOUT / 2)));
     assert!(closed.is_ok(), "{closed:?}");
 }
 
@@ -113,7 +113,7 @@ fn send_returns_after_the_runtime_has_gone() {
         zms
     });
     inner.shutdown_background();
-    within(TIMEOUT, move || {
+    on_new_thread(move || {
         outer.block_on(async {
             zms.send("orders", Message::new("second")).await.unwrap();
             let unresolved = zms.send("other", Message::new("third")).await;
@@ -182,8 +182,8 @@ async fn duration_max_is_a_valid_timeout() {
     let sends = || futures_util::future::join_all(std::iter::repeat_with(send).take(200));
     assert!(sends().await.iter().all(Result::is_ok));
     sandbox.switch_topic("orders", "b").await.unwrap();
-    let moved = async { while send().await.unwrap().cluster.as_str() != "b" {} };
-    tokio::time::timeout(TIMEOUT, moved).await.expect("the topic did not change its cluster");
+    eventually_async("the topic changes its cluster", async || send().await.unwrap().cluster.as_str() == "b")
+        .await;
     assert!(sends().await.iter().all(Result::is_ok));
     tokio::time::timeout(TIMEOUT, zms.close(FOREVER)).await.expect("the close did not end").unwrap();
 }
