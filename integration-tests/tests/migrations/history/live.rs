@@ -4,17 +4,17 @@ use std::{
     collections::HashMap,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+        atomic::{AtomicUsize, Ordering::SeqCst},
     },
-    time::Duration,
 };
 
-use tokio::{runtime::Runtime, task::JoinHandle};
 use zms_integration_tests::{
     cli::{Deployment, block_on},
-    wait::{TIMEOUT, await_that},
+    deployment::{LoadProducer, Pace, Workload},
+    guarantees::Check,
+    wait::{TIMEOUT, await_that, within},
 };
-use zms_sdk::{Delivery, Message, Outcome, Subscriber, Subscription, Zms};
+use zms_sdk::{Delivery, Message, Subscriber, Subscription, Zms};
 
 use super::HistorySteps as _;
 use super::faults::MigrateAtOnce as _;
@@ -23,22 +23,12 @@ use super::{COMPACT, FAST, Record, deployment, faults::to, producer};
 /// Live messages overwrite this many of the topic's keys. Must be even, so that a key keeps its partition.
 const LIVE_KEYS: usize = 1000;
 
-/// Sends numbered messages, and records the numbers that each of its consumers handles.
+/// Sends numbered messages, and checks each of its consumers.
 pub(super) struct Service {
     pub(super) zms: Zms,
     topic: String,
-    consumers: Vec<(Subscription, Arc<Mutex<Handled>>)>,
-    producer_task: Option<JoinHandle<()>>,
-    sent: Arc<AtomicUsize>,
-    stop: Arc<AtomicBool>,
-    runtime: Runtime,
-}
-
-#[derive(Default)]
-struct Handled {
-    /// Records that the service did not send.
-    others: usize,
-    by_partition: [Vec<usize>; 2],
+    consumers: Vec<(Subscription, Workload)>,
+    producer: Option<LoadProducer>,
 }
 
 /// Every seventh record is a tombstone.
@@ -51,106 +41,65 @@ fn numbered(number: usize, keys: usize, prefix: &str) -> Record {
     Record { value: record.value.filter(|_| !number.is_multiple_of(7)), ..record }
 }
 
+/// Returns a live message. The two partitions take turns, so the messages are those of `numbered` from 0 on.
+fn live_message(partition: u16, number: u64) -> Message {
+    let number = usize::try_from(number).unwrap() * 2 + usize::from(partition);
+    let record = numbered(number, LIVE_KEYS, "live");
+    let message =
+        record.value.into_iter().fold(Message::tombstone(record.key.unwrap()), Message::with_payload);
+    message.header("number", number.to_string())
+}
+
 impl Service {
     pub(super) fn connect(fixture: &Deployment<'_>) -> Self {
-        let runtime = Runtime::new().unwrap();
-        let zms = runtime.block_on(Zms::connect(&fixture.operator.registry)).unwrap();
-        let (topic, sent, stop) = (fixture.topic.clone(), Arc::default(), Arc::default());
-        Self { zms, topic, consumers: Vec::new(), producer_task: None, sent, stop, runtime }
+        let zms = block_on(Zms::connect(&fixture.operator.registry)).unwrap();
+        Self { zms, topic: fixture.topic.clone(), consumers: Vec::new(), producer: None }
     }
 
     pub(super) fn consume(&mut self, subscriber: Subscriber) {
-        let handled = Arc::<Mutex<Handled>>::default();
-        let shared = Arc::clone(&handled);
-        let subscription = self.subscribe(subscriber, move |delivery| {
-            let mut handled = shared.lock().unwrap();
-            match delivery
-                .header("number")
-                .map(|number| str::from_utf8(number).unwrap().parse::<usize>().unwrap())
-            {
-                Some(number) => handled.by_partition[number % 2].push(number),
-                None => handled.others += 1,
-            }
-        });
-        self.consumers.push((subscription, handled));
-    }
-
-    fn subscribe(
-        &self,
-        subscriber: Subscriber,
-        handle: impl Fn(&Delivery) + Send + Sync + 'static,
-    ) -> Subscription {
-        self.runtime.block_on(async {
-            let handler = move |delivery: Delivery| {
-                handle(&delivery);
-                async { Outcome::Done }
-            };
-            let subscription = subscriber.handle(handler).await.unwrap();
-            subscription.ready().await.unwrap();
-            subscription
-        })
+        // The load numbers its messages by partition, so the check of key order covers whole partitions.
+        let name = format!("consumer-{}", self.consumers.len());
+        let workload = Workload::named(&[&self.topic], &name, Check::CLEAN_BY_KEY);
+        let subscription = block_on(workload.attach(subscriber));
+        block_on(within("the first assignment", subscription.ready())).unwrap();
+        self.consumers.push((subscription, workload));
     }
 
     pub(super) fn produce(&mut self, per_second: u32) {
-        let (zms, topic) = (self.zms.clone(), self.topic.clone());
-        let (sent, stop) = (Arc::clone(&self.sent), Arc::clone(&self.stop));
-        self.producer_task = Some(self.runtime.spawn(async move {
-            let producer = zms.producer(&topic).await.unwrap();
-            let (mut ticks, mut pending) =
-                (tokio::time::interval(Duration::from_secs(1) / per_second), Vec::new());
-            while !stop.load(SeqCst) {
-                ticks.tick().await;
-                let number = sent.fetch_add(1, SeqCst);
-                let record = numbered(number, LIVE_KEYS, "live");
-                let message = record
-                    .value
-                    .into_iter()
-                    .fold(Message::tombstone(record.key.unwrap()), Message::with_payload);
-                pending.push(
-                    producer
-                        .try_send(message.partition(record.partition).header("number", number.to_string()))
-                        .unwrap(),
-                );
-            }
-            for sending in pending {
-                sending.await.unwrap();
-            }
-        }));
+        let load = self.consumers[0]
+            .1
+            .load("live")
+            .partitions(2)
+            .content(live_message)
+            .pace(Pace::PerSecond(per_second));
+        let load = self.consumers[1..].iter().fold(load, |load, (_, workload)| load.also_for(workload));
+        self.producer = Some(block_on(load.start(&[&self.zms])));
     }
 
-    fn await_handled(&self, count: usize) {
-        for (_, handled) in &self.consumers {
-            await_that("a consumer catches up", || {
-                handled.lock().unwrap().by_partition.iter().map(Vec::len).sum::<usize>() >= count
-            });
+    /// Waits until every consumer has handled messages that were sent after this call.
+    fn await_traffic(&self) {
+        let count = self.producer.as_ref().unwrap().sent().started + 10;
+        for (_, workload) in &self.consumers {
+            await_that("a consumer catches up", || workload.handled().count() >= count);
         }
     }
 
-    /// Asserts that every consumer has handled each sent message once and in order, and so many `others`. Returns the
-    /// number of messages, all of which were acknowledged.
-    pub(super) fn finish(&mut self, others: usize) -> usize {
-        self.await_handled(self.sent.load(SeqCst) + 10);
-        self.stop.store(true, SeqCst);
-        self.runtime.block_on(self.producer_task.take().unwrap()).unwrap();
-        let sent = self.sent.load(SeqCst);
-        self.await_handled(sent);
-        for (consumer, (_, handled)) in self.consumers.iter().enumerate() {
-            let handled = handled.lock().unwrap();
-            assert_eq!(handled.others, others, "consumer {consumer}");
-            for (partition, numbers) in handled.by_partition.iter().enumerate() {
-                assert!(
-                    numbers.iter().copied().eq((partition..sent).step_by(2)),
-                    "consumer {consumer}: {numbers:?}"
-                );
-            }
+    /// Asserts that every consumer has handled each sent message once and in order, and so many `others`.
+    /// Returns the number of messages, all of which were acknowledged.
+    pub(super) fn finish(&mut self, others: u64) -> usize {
+        self.await_traffic();
+        let sent = block_on(self.producer.take().unwrap().finish_without_failures());
+        for (_, workload) in &mut self.consumers {
+            workload.expect_foreign(others);
+            block_on(workload.assert_handled_once());
         }
-        sent
+        sent.acknowledged().try_into().unwrap()
     }
 }
 
 impl Drop for Service {
     fn drop(&mut self) {
-        let _ = self.runtime.block_on(self.zms.close(TIMEOUT));
+        let _ = block_on(self.zms.close(TIMEOUT));
     }
 }
 
@@ -185,10 +134,13 @@ fn a_million_compacted_records_migrate_under_load_although_the_coordinator_is_ki
 
     let (table, live_seen) = (Arc::new(Mutex::new(HashMap::new())), Arc::new(AtomicUsize::new(0)));
     let (shared, counter) = (Arc::clone(&table), Arc::clone(&live_seen));
-    let _new_group = service.subscribe(service.zms.subscribe(&fixture.add_group("")), move |delivery| {
+    let new_group = service.zms.subscribe(&fixture.add_group("")).handle(move |delivery: Delivery| {
         shared.lock().unwrap().insert(delivery.key().map(Vec::from), delivery.payload().map(Vec::from));
         counter.fetch_add(delivery.header("number").is_some().into(), SeqCst);
+        async {}
     });
+    let new_group = block_on(new_group).unwrap();
+    block_on(within("the first assignment", new_group.ready())).unwrap();
     await_that("the new group reaches the end", || live_seen.load(SeqCst) == sent);
     assert!(*table.lock().unwrap() == expected, "the new group did not read the whole history");
 }
@@ -203,7 +155,7 @@ fn every_kind_of_consumer_handles_each_message_once_there_and_back() {
     service.consume(service.zms.standalone(&fixture.topic));
     service.produce(100);
     println!("{}", fixture.copy("--mode strict").wait().expect(0).stdout);
-    service.await_handled(service.sent.load(SeqCst) + 10);
+    service.await_traffic();
     fixture.source().delete_topic(&fixture.topic).unwrap();
     fixture.migrate_at_once(to("a").copy_history());
     let sent = service.finish(1000);
