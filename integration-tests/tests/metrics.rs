@@ -12,6 +12,7 @@ use metrics::{
     Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
     SharedString, Unit,
 };
+use zms_integration_tests::wait::eventually;
 use zms_sdk::{Delivery, Message, testing::Sandbox};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -136,21 +137,18 @@ fn table(text: &str) -> Described {
 /// The other test of this file checks that the documented metrics are exactly those recorded.
 #[test]
 fn released_metrics_keep_their_names_kinds_and_labels() {
-    let (released, current) = (table(include_str!("fixtures/0.1.0/metrics.txt")), documented());
-    assert_eq!(released.len(), 33);
-    for (name, (kind, labels)) in released {
-        let (current_kind, current_labels) =
-            current.get(&name).unwrap_or_else(|| panic!("{name} was removed"));
-        assert_eq!(*current_kind, kind, "{name}");
-        assert!(labels.is_subset(current_labels), "{name} lost one of {labels:?}");
-    }
-}
-
-async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
-    while !condition() {
-        assert!(tokio::time::Instant::now() < deadline, "timed out: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
+    let current = documented();
+    for (released, count) in
+        [(include_str!("fixtures/0.1.0/metrics.txt"), 33), (include_str!("fixtures/0.1.1/metrics.txt"), 35)]
+    {
+        let released = table(released);
+        assert_eq!(released.len(), count);
+        for (name, (kind, labels)) in released {
+            let (current_kind, current_labels) =
+                current.get(&name).unwrap_or_else(|| panic!("{name} was removed"));
+            assert_eq!(*current_kind, kind, "{name}");
+            assert!(labels.is_subset(current_labels), "{name} lost one of {labels:?}");
+        }
     }
 }
 
@@ -177,26 +175,26 @@ async fn recorded_metrics_match_the_documentation() {
     let is = |name: &str, labels: &[(&str, &str)], value: f64| {
         (sink.value(name, labels) - value).abs() < f64::EPSILON
     };
-    until("all were sent", || is("messaging.client.sent.messages", &[topic], 10.0)).await;
-    until("none is handled", || is("zms.consumer.lag", &[group, topic], 10.0)).await;
+    eventually("all were sent", || is("messaging.client.sent.messages", &[topic], 10.0)).await;
+    eventually("none is handled", || is("zms.consumer.lag", &[group, topic], 10.0)).await;
     open.send_replace(true);
-    until("all are handled", || is("zms.consumer.lag", &[group, topic], 0.0)).await;
-    until("it is counted", || is("messaging.client.consumed.messages", &[group], 10.0)).await;
-    until("and timed", || is("messaging.process.duration", &[group], 10.0)).await;
+    eventually("all are handled", || is("zms.consumer.lag", &[group, topic], 0.0)).await;
+    eventually("it is counted", || is("messaging.client.consumed.messages", &[group], 10.0)).await;
+    eventually("and timed", || is("messaging.process.duration", &[group], 10.0)).await;
     assert!(is("zms.consumer.partitions", &[group], 2.0));
     billing.shutdown(TIMEOUT).await.unwrap();
-    until("a closed subscription reports zero", || is("zms.consumer.partitions", &[group], 0.0)).await;
+    eventually("a closed subscription reports zero", || is("zms.consumer.partitions", &[group], 0.0)).await;
 
     // Counters continue across a new subscription and a second handle.
     let handler = async |_: Delivery| ();
     let billing = zms.subscribe("billing").handle(handler).await.unwrap();
     zms.send("orders", Message::new("paid")).await.unwrap();
-    until("one more is counted", || is("messaging.client.consumed.messages", &[group], 11.0)).await;
-    until("and timed", || is("messaging.process.duration", &[group], 11.0)).await;
+    eventually("one more is counted", || is("messaging.client.consumed.messages", &[group], 11.0)).await;
+    eventually("and timed", || is("messaging.process.duration", &[group], 11.0)).await;
     billing.shutdown(TIMEOUT).await.unwrap();
     let other = sandbox.builder().metrics_every(Duration::from_millis(100)).connect().await.unwrap();
     other.send("orders", Message::new("paid")).await.unwrap();
-    until("all sends are counted", || is("messaging.client.sent.messages", &[topic], 12.0)).await;
+    eventually("all sends are counted", || is("messaging.client.sent.messages", &[topic], 12.0)).await;
     other.close(TIMEOUT).await.unwrap();
     zms.close(TIMEOUT).await.unwrap();
 

@@ -1,18 +1,22 @@
 //! Dead-letter headers.
 
+use zms_integration_tests::{
+    sandbox::sandbox,
+    wait::{TIMEOUT, within},
+};
 use zms_sdk::{Delivery, Message, Outcome};
 
-use crate::common::{TIMEOUT, sandbox, within};
+use super::RELEASES;
 
 type HeaderList = Vec<(String, String)>;
 
-fn released() -> HeaderList {
-    serde_json::from_value(super::fixture("dead-letter-headers.json")).unwrap()
+fn released(release: &str) -> HeaderList {
+    serde_json::from_value(super::fixture(release, "dead-letter-headers.json")).unwrap()
 }
 
-/// Sends a message with `headers` to a handler that rejects it, and returns the headers of the dead letter that version
-/// 0.1.0 knew.
-async fn dead_letter(headers: &[(String, String)]) -> HeaderList {
+/// Sends a message with `headers` to a handler that rejects it, and returns the headers of the dead letter
+/// that `release` knew.
+async fn dead_letter(release: &str, headers: &[(String, String)]) -> HeaderList {
     let sandbox = sandbox(1, &[("compat-orders", "a"), ("dlq.compat-billing", "a")]).await;
     sandbox.group("compat-billing", "compat-orders").await.unwrap();
     let zms = sandbox.connect().await.unwrap();
@@ -33,19 +37,23 @@ async fn dead_letter(headers: &[(String, String)]) -> HeaderList {
     let _reader = zms.standalone("dlq.compat-billing").handle_blocking(forward).await.unwrap();
     let mut headers = within("the dead letter arrives", letters.recv()).await.unwrap();
     zms.close(TIMEOUT).await.unwrap();
-    let released = released();
+    let released = released(release);
     headers.retain(|(name, _)| released.iter().any(|(known, _)| known == name));
     headers
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn headers_are_written_as_released() {
-    assert_eq!(dead_letter(&[("tenant".into(), "7".into())]).await, released());
+    for release in RELEASES {
+        assert_eq!(dead_letter(release, &[("tenant".into(), "7".into())]).await, released(release));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replaying_a_released_dead_letter_continues_its_count() {
-    let mut expected = released();
-    expected.iter_mut().find(|(name, _)| name == "__zms.dlq.times").unwrap().1 = "2".into();
-    assert_eq!(dead_letter(&released()).await, expected);
+    for release in RELEASES {
+        let mut expected = released(release);
+        expected.iter_mut().find(|(name, _)| name == "__zms.dlq.times").unwrap().1 = "2".into();
+        assert_eq!(dead_letter(release, &released(release)).await, expected);
+    }
 }

@@ -3,29 +3,37 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use serde_json::{Value, json};
+use zms_integration_tests::{
+    sandbox::sandbox,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{
     ClusterName, Message, Outcome, RetryPolicy,
     consumer::Ordering,
-    migration::{Answer, DrainProgress, MigrationOptions, MigrationOutcome, Role, TopicDrain, TopicState},
+    migration::{
+        Answer, DrainProgress, FailoverState, MigrationOptions, MigrationOutcome, ReopenOutcome, Role,
+        TopicDrain, TopicState,
+    },
     spi::{Registry, SessionState},
     status::{Cause, Health, MigrationWait, PauseReason, PersistentFailureKind, State},
 };
 
-use super::json_keys::missing_keys;
-use crate::common::{TIMEOUT, sandbox, until};
+use super::{RELEASES, SINCE_0_1_1, json_keys::missing_keys};
 
-/// Waits until `current` returns every key of the released sample `name`.
-async fn assert_keys(name: &str, current: impl Fn() -> Value) {
-    let released = super::fixture(&format!("{name}.json"));
+/// Waits until `current` returns every key of the sample `name` of each release.
+async fn assert_keys(releases: &[&str], name: &str, current: impl Fn() -> Value) {
     let deadline = Instant::now() + Duration::from_secs(90);
-    loop {
-        let current = current();
-        let missing = missing_keys(&released, &current);
-        if missing.is_empty() {
-            return;
+    for release in releases {
+        let sample = super::fixture(release, &format!("{name}.json"));
+        loop {
+            let current = current();
+            let missing = missing_keys(&sample, &current);
+            if missing.is_empty() {
+                break;
+            }
+            assert!(Instant::now() < deadline, "{name} lacks {missing:?} of {release}: {current:#}");
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        assert!(Instant::now() < deadline, "{name} lacks {missing:?}: {current:#}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
@@ -41,14 +49,15 @@ async fn inspection_and_progress_keep_their_keys() {
     billing.ready().await.unwrap();
     let topic = "orders".parse().unwrap();
     let _migration = sandbox.moves().start(&topic, MigrationOptions::to("b".parse().unwrap()));
-    until("the group drains", || billing.inspect().moving.is_some_and(|view| view.phase == "drain")).await;
-    assert_keys("inspection", || json!(billing.inspect())).await;
+    eventually("the group drains", || billing.inspect().moving.is_some_and(|view| view.phase == "drain"))
+        .await;
+    assert_keys(RELEASES, "inspection", || json!(billing.inspect())).await;
 
     let progress = sandbox.moves().status(&topic).await.unwrap().unwrap();
     let states = [TopicState::Waiting, TopicState::Moving(Box::new(progress))];
     let drain =
         DrainProgress { topics: states.map(|state| TopicDrain { topic: topic.clone(), state }).into() };
-    assert_keys("drain-progress", || json!(drain)).await;
+    assert_keys(RELEASES, "drain-progress", || json!(drain)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,7 +69,7 @@ async fn status_keeps_its_keys() {
     zms.send("orders", Message::new("paid")).await.unwrap();
     tokio::select! {
         result = zms.send("held", Message::new("paid")) => panic!("the send ended: {result:?}: {:#}", json!(zms.status())),
-        () = assert_keys("status", || json!(zms.status())) => {}
+        () = assert_keys(RELEASES, "status", || json!(zms.status())) => {}
     }
 }
 
@@ -77,9 +86,34 @@ async fn health_keeps_its_keys() {
     let _billing = zms.subscribe("billing").handle_blocking(|_| ()).await.unwrap();
     zms.send("orders", Message::new("paid")).await.unwrap_err();
     sandbox.registry_down();
-    assert_keys("health", || json!(zms.health())).await;
+    assert_keys(RELEASES, "health", || json!(zms.health())).await;
     sandbox.registry_up();
     zms.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_with_several_topics_keeps_its_keys() {
+    let sandbox = sandbox(1, &[("orders", "a"), ("payments", "a")]).await;
+    sandbox.group("ledger", "orders,payments").await.unwrap();
+    let zms = sandbox.connect().await.unwrap();
+    let ledger = zms.subscribe("ledger").handle_blocking(|_| ()).await.unwrap();
+    ledger.ready().await.unwrap();
+    assert_keys(SINCE_0_1_1, "inspection-of-topics", || json!(ledger.inspect())).await;
+    zms.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_optional_lists_of_health_keep_their_keys() {
+    let sandbox = sandbox(1, &[("orders", "a")]).await;
+    sandbox.group("billing", "orders").await.unwrap();
+    let zms = sandbox.connect().await.unwrap();
+    zms.send("orders", Message::new("paid")).await.unwrap();
+    drop(zms.subscribe("billing").handle_blocking(|_| ()).await.unwrap());
+    let node = sandbox.registry().read("/zms/topic/orders").await.unwrap().unwrap();
+    sandbox.registry().set("/zms/topic/orders", "{".into(), node.version).await.unwrap();
+    eventually("the route is stale", || !zms.health().stale.is_empty()).await;
+    eventually("the subscription is reported as dropped", || !zms.health().dropped.is_empty()).await;
+    assert_keys(SINCE_0_1_1, "health-lists", || json!(zms.health())).await;
 }
 
 #[tokio::test]
@@ -96,10 +130,15 @@ async fn variants_with_fields_keep_their_keys() {
         "Cause::Joining": Cause::Joining { since },
         "Cause::RegistryAway": Cause::RegistryAway { since },
         "Cause::Stalled": Cause::Stalled { since },
+        "Cause::DeadLetterTopic": Cause::DeadLetterTopic { reason: String::new() },
+        "Cause::StuckHandler": Cause::StuckHandler { partitions: vec![0], since },
+        "Cause::Settings": Cause::Settings { reason: String::new() },
+        "Cause::StaleRoute": Cause::StaleRoute { reason: String::new() },
+        "Cause::AssignmentCallback": Cause::AssignmentCallback { partitions: vec![0], reason: String::new() },
         "MoveWait": [MigrationWait::Nothing, MigrationWait::Target],
         "Ending": [MigrationOutcome::Moved(cluster), MigrationOutcome::Aborted(Some(String::new()))],
     });
-    assert_keys("variants", || variants.clone()).await;
+    assert_keys(RELEASES, "variants", || variants.clone()).await;
 }
 
 #[test]
@@ -138,4 +177,22 @@ fn unit_variants_keep_their_names() {
         json!(["given", "awaited", "notNeeded", "impossible"])
     );
     assert_eq!(json!([Role::Producer, MigrationOutcome::NothingToDo]), json!(["producer", "nothingToDo"]));
+}
+
+#[test]
+fn unit_variants_added_in_0_1_1_keep_their_names() {
+    use FailoverState::{Draining, FailingBack, FailingOver, Protected, Unprotected, Waiting};
+
+    assert_eq!(
+        json!([Protected, Unprotected, Waiting, FailingOver, Draining, FailingBack]),
+        json!(["protected", "unprotected", "waiting", "failingOver", "draining", "failingBack"])
+    );
+    assert_eq!(
+        json!([ReopenOutcome::Reopened, ReopenOutcome::AlreadyOpen, ReopenOutcome::TopicMissing]),
+        json!(["reopened", "alreadyOpen", "topicMissing"])
+    );
+    assert_eq!(
+        json!([PersistentFailureKind::Undecodable, PauseReason::Barrier]),
+        json!(["undecodable", "barrier"])
+    );
 }

@@ -1,12 +1,16 @@
-//! The interface and the stored data of version 0.1.0. Removals and changes fail these tests; additions do not.
+//! The interface and the stored data of each release. Removals and changes fail these tests; additions do not.
 
 mod dead_letters;
 mod features;
 mod json;
 mod paths;
+mod registrations;
 
 use zms_integration_tests::json_keys;
 
-fn fixture(name: &str) -> serde_json::Value {
-    std::fs::read_to_string(format!("tests/fixtures/0.1.0/{name}")).unwrap().parse().unwrap()
+const RELEASES: &[&str] = &["0.1.0", "0.1.1"];
+const SINCE_0_1_1: &[&str] = RELEASES.split_at(1).1;
+
+fn fixture(release: &str, name: &str) -> serde_json::Value {
+    std::fs::read_to_string(format!("tests/fixtures/{release}/{name}")).unwrap().parse().unwrap()
 }
