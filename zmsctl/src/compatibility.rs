@@ -1,4 +1,5 @@
-//! Checks that the command line still has every subcommand, flag, value and environment variable of version 0.1.0.
+//! Checks that the command line still has every subcommand, flag, value and environment variable of each
+//! release.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +12,11 @@ fn released_subcommands_and_arguments_still_exist() {
     let mut cli = Cli::command();
     cli.build();
     let current = describe("zmsctl", &cli);
-    let released =
-        std::fs::read_to_string("../integration-tests/tests/fixtures/0.1.0/arguments.txt").unwrap();
-    for line in released.lines() {
+    let released = ["0.1.0", "0.1.1"].map(|release| {
+        std::fs::read_to_string(format!("../integration-tests/tests/fixtures/{release}/arguments.txt"))
+            .unwrap()
+    });
+    for line in released.iter().flat_map(|arguments| arguments.lines()) {
         let (name, properties) = line.split_once(':').unwrap();
         let current = current.get(name).unwrap_or_else(|| panic!("`{name}` was removed"));
         for property in properties.split_whitespace() {

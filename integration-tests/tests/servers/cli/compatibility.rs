@@ -1,72 +1,116 @@
-//! Replays command lines recorded with `zmsctl` 0.1.0, and compares exit codes and JSON keys.
+//! Replays command lines recorded with each release's `zmsctl`, and compares exit codes and JSON keys.
 //!
-//! A transcript has one JSON object per line. `run` executes a command, `poll` repeats one until it matches, `start`
-//! runs one in the background, and `interrupt` stops the one started last. `exit`, `stdout` and `stderr` are the
-//! recorded results. `znode` creates a node with the given `data`.
+//! A transcript has one JSON object per line. `run` executes a command, with `stdin` as its input. `poll`
+//! repeats one until it matches, `start` runs one in the background, and `interrupt` stops the one started last.
+//! `exit`, `stdout` and `stderr` are the recorded results, and with `exact` the values in `stdout` count too.
+//! `znode` creates a node with the given `data`, and `statistics` registers the statistics topics.
 
-use std::{
-    fs,
-    net::TcpListener,
-    process::Child,
-    thread,
-    time::{Duration, Instant},
-};
+use std::{fs, net::TcpListener, time::Duration};
 
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Exited, Operator, end, interrupt},
+    cli::{Background, Exited, Operator, add_statistics_topics},
     json_keys,
     services::Shared,
+    wait::retry,
 };
+
+const RELEASES: [&str; 2] = ["0.1.0", "0.1.1"];
 
 #[test]
 fn registry_commands_keep_their_exit_codes_and_json_keys() {
-    replay("registry");
+    for release in RELEASES {
+        replay(release, "registry");
+    }
 }
 
 #[test]
 fn message_commands_keep_their_exit_codes_and_json_keys() {
-    replay("messages");
+    for release in RELEASES {
+        replay(release, "messages");
+    }
 }
 
 #[test]
 fn migration_commands_keep_their_exit_codes_and_json_keys() {
-    replay("migration");
+    for release in RELEASES {
+        replay(release, "migration");
+    }
 }
 
-fn replay(transcript: &str) {
+#[test]
+fn growth_and_copy_commands_keep_their_exit_codes_and_json_keys() {
+    replay("0.1.1", "growth-and-copy");
+}
+
+#[test]
+fn a_dead_letter_that_a_release_has_replayed_stays_replayed() {
+    replay("0.1.1", "replay-ids");
+}
+
+#[test]
+fn a_released_export_is_restored_whole() {
     let operator = Operator::new();
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let transcript = fs::read_to_string(format!("tests/fixtures/0.1.0/{transcript}.jsonl"))
+    let released = fs::read_to_string("tests/fixtures/0.1.1/registry.toml").unwrap();
+    // The recorded addresses may belong to other servers on this machine.
+    let bootstrap = format!("bootstrap = \"{}\"", silent.local_addr().unwrap());
+    let file: Vec<&str> = released
+        .lines()
+        .map(|line| if line.starts_with("bootstrap =") { &bootstrap } else { line })
+        .collect();
+    operator.feed(&["apply", "-", "--no-broker-checks"], &file.join("\n")).expect(0);
+
+    // A later version may add lines and reword comments.
+    let exported = operator.done(&["export"]);
+    let mut current = exported.lines();
+    for line in file.into_iter().filter(|line| !line.starts_with('#')) {
+        assert!(current.any(|it| it == line), "{line} is missing or misplaced in:\n{exported}");
+    }
+}
+
+/// The registry of a transcript, and the commands that it has left running.
+pub(super) struct Replayed {
+    pub(super) operator: Operator,
+    _background: Vec<Background>,
+}
+
+pub(super) fn replay(release: &str, transcript: &str) -> Replayed {
+    let operator = Operator::new();
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let transcript = fs::read_to_string(format!("tests/fixtures/{release}/{transcript}.jsonl"))
         .unwrap()
         .replace("../sdk/tests/fixtures", "tests/fixtures")
         .replace("$NAME", &Shared::unique("released"))
         .replace("$KAFKA_A", &Shared::get().a().bootstrap())
         .replace("$KAFKA_B", &Shared::get().b().bootstrap())
         .replace("$SILENT", &silent.local_addr().unwrap().to_string());
-    let mut background = Background(Vec::new());
+    let mut background = Vec::new();
     for line in transcript.lines() {
         let step: Value = serde_json::from_str(line).unwrap();
         if let Some(command) = step.get("start") {
-            background.0.push(operator.spawn(&arguments(command)));
+            background.push(operator.background(&arguments(command)));
             continue;
         }
         if let Some(path) = step["znode"].as_str() {
             operator.create_nodes(&[(path, step["data"].as_str().unwrap())]);
             continue;
         }
+        if step.get("statistics").is_some() {
+            add_statistics_topics(&operator);
+            continue;
+        }
         let ended = if let Some(command) = step.get("poll") {
             poll(&operator, &arguments(command), &step)
         } else if step.get("interrupt").is_some() {
-            let child = background.0.pop().unwrap();
-            interrupt(&child);
-            end(child)
+            background.pop().unwrap().stop()
         } else {
-            operator.run(&arguments(&step["run"]))
+            operator.feed(&arguments(&step["run"]), step["stdin"].as_str().unwrap_or_default())
         };
         let differences = differences(&step, &ended);
-        assert!(differences.is_empty(), "missing: {differences:?}\nreleased: {line}\nnow: {ended:?}");
+        assert!(differences.is_empty(), "missing: {differences:?}\n{release}: {line}\nnow: {ended:?}");
     }
+    Replayed { operator, _background: background }
 }
 
 fn arguments(command: &Value) -> Vec<&str> {
@@ -74,14 +118,11 @@ fn arguments(command: &Value) -> Vec<&str> {
 }
 
 fn poll(operator: &Operator, arguments: &[&str], step: &Value) -> Exited {
-    let deadline = Instant::now() + Duration::from_secs(90);
-    loop {
+    let outcome = retry(Duration::from_secs(90), Duration::from_millis(200), || {
         let ended = operator.run(arguments);
-        if differences(step, &ended).is_empty() || Instant::now() > deadline {
-            return ended;
-        }
-        thread::sleep(Duration::from_millis(200));
-    }
+        if differences(step, &ended).is_empty() { Ok(ended) } else { Err(ended) }
+    });
+    outcome.unwrap_or_else(|last| last)
 }
 
 fn differences(step: &Value, ended: &Exited) -> Vec<String> {
@@ -91,19 +132,25 @@ fn differences(step: &Value, ended: &Exited) -> Vec<String> {
     let stderr: Vec<Value> = ended.stderr.lines().filter_map(|line| line.parse().ok()).collect();
     let released = json!({ "stdout": step["stdout"], "stderr": step["stderr"] });
     let mut missing = json_keys::missing_keys(&released, &json!({ "stdout": stdout, "stderr": stderr }));
+    if step["exact"] == true {
+        missing
+            .extend((!contains(&json!(stdout), &step["stdout"])).then(|| "the recorded values".to_owned()));
+    }
     if step["exit"] != ended.code {
         missing.push(format!("exit code {}", step["exit"]));
     }
     missing
 }
 
-/// Background commands, which are killed if the test fails.
-struct Background(Vec<Child>);
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        for child in &mut self.0 {
-            let _ = child.kill().and_then(|()| child.wait());
+/// Whether `current` equals `released`, apart from added keys.
+fn contains(current: &Value, released: &Value) -> bool {
+    match (current, released) {
+        (Value::Object(_), Value::Object(fields)) => {
+            fields.iter().all(|(key, field)| contains(&current[key], field))
         }
+        (Value::Array(ours), Value::Array(theirs)) => {
+            ours.len() == theirs.len() && ours.iter().zip(theirs).all(|(ours, theirs)| contains(ours, theirs))
+        }
+        _ => current == released,
     }
 }

@@ -2,6 +2,7 @@
 
 mod api;
 mod browser;
+mod compatibility;
 mod http;
 mod page;
 mod safety;
