@@ -10,6 +10,8 @@ mod admin;
 mod assignor;
 mod broker;
 mod cluster;
+#[cfg(test)]
+mod compatibility;
 mod config;
 mod connection;
 mod consumer;

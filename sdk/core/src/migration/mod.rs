@@ -40,6 +40,8 @@ mod acked_ranges;
 mod barrier;
 mod check;
 mod codec;
+#[cfg(test)]
+mod compatibility;
 mod consumers;
 mod coordinator;
 mod copy;

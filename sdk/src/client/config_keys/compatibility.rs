@@ -1,11 +1,17 @@
-//! Checks that every configuration key of version 0.1.0 is still read, from a file and from the environment.
+//! Checks that every configuration key of each release is still read, from a file and from the environment.
 
-use std::{cell::RefCell, collections::BTreeMap, path::Path};
+use std::{cell::RefCell, collections::BTreeMap, fs, path::PathBuf};
 
 use crate::{
     ZmsBuilder,
     config::{ConfigFault, ConfigSource},
 };
+
+const RELEASES: [&str; 2] = ["0.1.0", "0.1.1"];
+
+fn fixture(release: &str, name: &str) -> PathBuf {
+    format!("../integration-tests/tests/fixtures/{release}/{name}").into()
+}
 
 #[track_caller]
 fn assert_accepted(source: ConfigSource<'_>) {
@@ -16,19 +22,20 @@ fn assert_accepted(source: ConfigSource<'_>) {
 
 #[test]
 fn released_file_keys_are_accepted() {
-    assert_accepted(ConfigSource::read(
-        Path::new("../integration-tests/tests/fixtures/0.1.0/zms.toml"),
-        &|_| None,
-    ));
+    for release in RELEASES {
+        assert_accepted(ConfigSource::read(&fixture(release, "zms.toml"), &|_| None));
+    }
 }
 
 #[test]
 fn released_environment_variables_are_read() {
-    let lines = include_str!("../../../../integration-tests/tests/fixtures/0.1.0/environment.txt").lines();
-    let unread: BTreeMap<_, _> = lines.map(|line| line.split_once('=').unwrap()).collect();
-    let unread = RefCell::new(unread);
-    assert_accepted(ConfigSource::new(&|name| unread.borrow_mut().remove(name).map(Into::into)));
-    assert_eq!(unread.into_inner(), BTreeMap::new());
+    for release in RELEASES {
+        let variables = fs::read_to_string(fixture(release, "environment.txt")).unwrap();
+        let unread: BTreeMap<_, _> = variables.lines().map(|line| line.split_once('=').unwrap()).collect();
+        let unread = RefCell::new(unread);
+        assert_accepted(ConfigSource::new(&|name| unread.borrow_mut().remove(name).map(Into::into)));
+        assert_eq!(unread.into_inner(), BTreeMap::new());
+    }
 }
 
 #[test]

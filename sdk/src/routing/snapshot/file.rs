@@ -228,18 +228,24 @@ mod tests {
     fn a_released_snapshot_is_found_read_and_written_unchanged() {
         use super::super::path::{fingerprint, path_in};
 
-        // The connect string with which version 0.1.0 wrote the file.
+        // The connect string with which the releases wrote their files.
         let connect = "127.0.0.1:2181/compat-stored";
-        let (released, registry) =
-            (path_in(Path::new("tests/fixtures/0.1.0"), connect), fingerprint(connect));
-        let saved = load(&released, &registry).unwrap();
-        assert_eq!(saved.nodes["/zms/topic/compat-orders"].data, r#"{"schema":1,"cluster":"a"}"#);
+        let registry = fingerprint(connect);
+        for (release, node, data) in [
+            ("0.1.0", "/zms/topic/compat-orders", r#"{"schema":1,"cluster":"a"}"#),
+            ("0.1.1", "/zms/migration/orders", r#"{"schema":1,"phase":"idle"}"#),
+        ] {
+            let released = path_in(&Path::new("../integration-tests/tests/fixtures").join(release), connect);
+            let saved = load(&released, &registry).unwrap();
+            assert_eq!(saved.nodes[node].data, data);
 
-        let dir = tempfile::tempdir().unwrap();
-        let path = path_in(dir.path(), connect);
-        let nodes: Nodes = saved.nodes.into_iter().map(|(path, node)| (path.into(), Some(node))).collect();
-        save(&path, &registry, saved.written_at_ms, &nodes, &nodes).unwrap();
-        assert_eq!(fs::read_to_string(path).unwrap(), fs::read_to_string(released).unwrap());
+            let dir = tempfile::tempdir().unwrap();
+            let path = path_in(dir.path(), connect);
+            let nodes: Nodes =
+                saved.nodes.into_iter().map(|(path, node)| (path.into(), Some(node))).collect();
+            save(&path, &registry, saved.written_at_ms, &nodes, &nodes).unwrap();
+            assert_eq!(fs::read_to_string(path).unwrap(), fs::read_to_string(released).unwrap());
+        }
     }
 
     #[test]
