@@ -1,0 +1,54 @@
+//! Starts the `zmsctl` of either release.
+
+use std::{env, path::PathBuf, process::Command};
+
+use zms_integration_tests::{
+    cli::{Background, Deployment, Exited},
+    programs::zmsctl,
+};
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Release {
+    Previous,
+    Current,
+}
+
+impl Release {
+    pub(crate) const BOTH: [Self; 2] = [Self::Previous, Self::Current];
+
+    /// Returns a command for the deployment's registry. In `line`, `$T` stands for its topic.
+    pub(crate) fn command(self, deployment: &Deployment<'_>, line: &str) -> Command {
+        let mut command = deployment.operator.program(self.program());
+        command.args(deployment.expand(line).split_whitespace());
+        command
+    }
+
+    pub(crate) fn start(self, deployment: &Deployment<'_>, line: &str) -> Background {
+        Background::start(&mut self.command(deployment, line))
+    }
+
+    /// Runs a command that must succeed.
+    #[track_caller]
+    pub(crate) fn done(self, deployment: &Deployment<'_>, line: &str) -> Exited {
+        self.start(deployment, line).wait().expect(0)
+    }
+
+    fn program(self) -> PathBuf {
+        match self {
+            Self::Current => zmsctl().to_owned(),
+            Self::Previous => {
+                let directory = env::var_os("ZMS_PREVIOUS_RELEASE").expect(
+                    "ZMS_PREVIOUS_RELEASE must name the directory that holds the previous release's zmsctl; \
+                     `./dev test releases` builds it and sets the variable",
+                );
+                let program = PathBuf::from(directory).join("zmsctl");
+                assert!(
+                    program.is_file(),
+                    "ZMS_PREVIOUS_RELEASE is set, but {} is missing",
+                    program.display()
+                );
+                program
+            }
+        }
+    }
+}
