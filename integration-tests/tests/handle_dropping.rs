@@ -2,13 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
-mod common;
-
 use std::time::Duration;
 
+use zms_integration_tests::stall_detector::StallDetector;
 use zms_sdk::{Delivery, Message, Outcome, testing::Sandbox};
-
-use common::StallDetector;
 
 #[test]
 fn dropping_without_shutdown_never_stops_a_current_thread_runtime() {

@@ -4,13 +4,10 @@
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
-use std::{env, process::Command};
-
+use zms_integration_tests::isolation::{argument, run_isolated};
 use zms_sdk::{Message, SendError, Zms, producer::ProducerOptions, testing::Sandbox};
 
 const BUFFER: usize = 24 << 20;
-/// The variable that selects a child process's shape.
-const KIND: &str = "ZMS_TEST_MEMORY_KIND";
 
 /// Returns this process's resident memory in bytes.
 fn resident() -> usize {
@@ -37,17 +34,14 @@ fn with_headers(number: usize, count: usize) -> Message {
 #[test]
 fn waiting_messages_use_no_more_memory_than_accounted() {
     for (kind, _) in KINDS {
-        let test = ["--exact", "one_kind_of_messages", "--nocapture"];
-        let child = Command::new(env::current_exe().unwrap()).args(test).env(KIND, kind).output().unwrap();
-        print!("{}", String::from_utf8_lossy(&child.stdout));
-        assert!(child.status.success(), "{kind}: {}", String::from_utf8_lossy(&child.stderr));
+        print!("{}", run_isolated("one_kind_of_messages", kind));
     }
 }
 
 /// Runs in the child processes of the other test.
 #[test]
 fn one_kind_of_messages() {
-    let Ok(kind) = env::var(KIND) else { return };
+    let Some(kind) = argument() else { return };
     let (_, make) = KINDS.into_iter().find(|(name, _)| *name == kind).unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let (accepted, grown) = runtime.block_on(fill(make));

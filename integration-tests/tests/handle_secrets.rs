@@ -2,16 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
-mod common;
-
 use std::time::Duration;
 
 use tracing::Level;
+use zms_integration_tests::captured_log::Log;
 use zms_sdk::{
     ClusterName, Delivery, GroupName, Message, Outcome, TopicName, admin::Format, testing::Sandbox,
 };
-
-use common::Log;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn resolved_secret_is_never_shown() {

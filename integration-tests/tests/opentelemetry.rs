@@ -9,23 +9,17 @@ use opentelemetry::{
     trace::{FutureExt, SpanId, SpanKind, Status, TraceContextExt, TraceId, Tracer},
 };
 use opentelemetry_sdk::trace::{InMemorySpanExporter, SdkTracerProvider, SpanData};
+use zms_integration_tests::{recorder::Recorder, wait::eventually_some};
 use zms_sdk::{Delivery, Message, Outcome, testing::Sandbox};
-
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Waits for `count` spans of a trace, and returns them by name.
 async fn spans(exporter: &InMemorySpanExporter, trace: TraceId, count: usize) -> BTreeMap<String, SpanData> {
-    let all = async {
-        loop {
-            let mut spans = exporter.get_finished_spans().unwrap();
-            spans.retain(|span| span.span_context.trace_id() == trace);
-            if spans.len() >= count {
-                return spans;
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    let spans = tokio::time::timeout(TIMEOUT, all).await.expect("all spans end");
+    let spans = eventually_some("all spans end", async || {
+        let mut spans = exporter.get_finished_spans().unwrap();
+        spans.retain(|span| span.span_context.trace_id() == trace);
+        (spans.len() >= count).then_some(spans)
+    })
+    .await;
     spans.into_iter().map(|span| (span.name.to_string(), span)).collect()
 }
 
@@ -93,17 +87,13 @@ async fn existing_traceparent_header_is_kept() {
     let sandbox = Sandbox::start(["a"]).await.unwrap();
     sandbox.topic("audits", 1, "a").await.unwrap();
     let zms = sandbox.connect().await.unwrap();
-    let (sender, mut receiver) = tokio::sync::mpsc::channel(10);
-    let handler = move |message: Delivery| {
-        let parents = message.headers().iter().filter(|header| header.name == "traceparent");
-        let parents: Vec<_> = parents.map(|header| header.value.unwrap().to_vec()).collect();
-        let sender = sender.clone();
-        async move { sender.send(parents).await.unwrap() }
-    };
-    let _reading = zms.standalone("audits").handle(handler).await.unwrap();
+    let handled = Recorder::new();
+    let _reading = handled.attach(zms.standalone("audits")).await;
     let parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     zms.send("audits", Message::new("paid").header("traceparent", parent)).await.unwrap();
-    let parents = tokio::time::timeout(TIMEOUT, receiver.recv()).await.unwrap().unwrap();
+    let message = handled.at_least(1).await.remove(0);
+    let parents = message.headers().iter().filter(|header| header.name == "traceparent");
+    let parents: Vec<_> = parents.map(|header| header.value.unwrap()).collect();
     assert_eq!(parents, [parent.as_bytes()]);
     zms.close(Duration::from_secs(10)).await.unwrap();
 }

@@ -2,19 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
-mod common;
-
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering::SeqCst},
-};
-
 use tracing::Level;
+use zms_integration_tests::{captured_log::Log, recorder::Recorder, wait::TIMEOUT};
 use zms_sdk::{Delivery, Message, RetryPolicy, consumer::Exhausted, testing::Sandbox};
 
-use common::{Log, TIMEOUT, until};
-
-const MESSAGES: u64 = 2_000;
+const MESSAGES: usize = 2_000;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn thousands_of_failures_log_only_a_few_lines() {
@@ -23,18 +15,18 @@ async fn thousands_of_failures_log_only_a_few_lines() {
     sandbox.topic("orders", 1, "a").await.unwrap();
     sandbox.group("billing", "orders").await.unwrap();
     let zms = sandbox.connect().await.unwrap();
-    let calls = Arc::new(AtomicU64::new(0));
-    let count = Arc::clone(&calls);
+    let calls = Recorder::new();
+    let recorder = calls.clone();
     // Every other one fails, and is skipped.
     let handler = move |message: Delivery| {
-        count.fetch_add(1, SeqCst);
+        recorder.record(&message);
         async move { if message.offset() % 2 == 0 { Ok(()) } else { Err("no stock") } }
     };
     let policy = RetryPolicy::new().attempts(1).then(Exhausted::Skip);
     let _billing = zms.subscribe("billing").retry(policy).handle(handler).await.unwrap();
     let messages = (0..MESSAGES).map(|n| Message::new(n.to_string())).collect();
     assert!(zms.send_batch("orders", messages).await.iter().all(Result::is_ok));
-    until("a call for each message", || calls.load(SeqCst) >= MESSAGES).await;
+    calls.at_least(MESSAGES).await;
     zms.close(TIMEOUT).await.unwrap();
 
     let log = log.take();

@@ -2,22 +2,20 @@
 
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
-mod common;
-
 use std::time::Duration;
 
 use serde_json::Value;
-use tokio::sync::mpsc;
 use tracing::Level;
 use zms_core::{
     metadata::{StatisticsLogger, path},
     stats::statistics::{CONSUMERS, PRODUCERS},
 };
-use zms_sdk::{
-    ClusterName, Delivery, Message, Subscription, TopicName, Zms, admin::Format, testing::Sandbox,
+use zms_integration_tests::{
+    captured_log::Log,
+    recorder::Recorder,
+    wait::{TIMEOUT, eventually, eventually_async, eventually_some, within},
 };
-
-use common::{Log, TIMEOUT, within};
+use zms_sdk::{ClusterName, Delivery, Message, TopicName, admin::Format, testing::Sandbox};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -29,26 +27,17 @@ async fn sandbox(topics: &[&str]) -> Sandbox {
     sandbox
 }
 
-/// Subscribes to a topic, and returns its messages as text.
-async fn read(zms: &Zms, topic: &str) -> (Subscription, mpsc::Receiver<String>) {
-    let (to, texts) = mpsc::channel(10_000);
-    let forward = move |message: Delivery| {
-        let text = String::from_utf8(message.payload().unwrap().to_vec()).unwrap();
-        to.try_send(text).unwrap();
-        async {}
-    };
-    (zms.standalone(topic).handle(forward).await.unwrap(), texts)
+/// Returns the client's first report that matches.
+async fn report(reports: &Recorder, client: &str, matches: impl Fn(&Value) -> bool) -> Value {
+    eventually_some(&format!("{client} is reported"), async || {
+        let mut reports = reports.deliveries().into_iter().map(|it| parse(&it));
+        reports.find(|report| report["clientInfo"]["clientName"] == client && matches(report))
+    })
+    .await
 }
 
-/// Returns the client's first report that matches.
-async fn report(texts: &mut mpsc::Receiver<String>, client: &str, matches: impl Fn(&Value) -> bool) -> Value {
-    loop {
-        let text = within(client, texts.recv()).await.unwrap();
-        let report: Value = serde_json::from_str(&text).unwrap();
-        if report["clientInfo"]["clientName"] == client && matches(&report) {
-            return report;
-        }
-    }
+fn parse(report: &Delivery) -> Value {
+    serde_json::from_slice(report.payload().unwrap()).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -56,8 +45,10 @@ async fn producers_and_groups_are_reported_but_the_statistics_producer_is_not() 
     let sandbox = sandbox(&["orders", PRODUCERS, CONSUMERS]).await;
     sandbox.group("billing", "orders").await.unwrap();
     let watcher = sandbox.connect().await.unwrap();
-    let (_reading, mut of_producers) = read(&watcher, PRODUCERS).await;
-    let (_reading_too, mut of_consumers) = read(&watcher, CONSUMERS).await;
+    let of_producers = Recorder::new();
+    let _reading = of_producers.attach(watcher.standalone(PRODUCERS)).await;
+    let of_consumers = Recorder::new();
+    let _reading_too = of_consumers.attach(watcher.standalone(CONSUMERS)).await;
 
     let zms = sandbox
         .builder()
@@ -74,11 +65,11 @@ async fn producers_and_groups_are_reported_but_the_statistics_producer_is_not() 
     }
 
     let count = |report: &Value, is: u64| report["meters"][0]["count"] == is;
-    let sent = report(&mut of_producers, "orders", |report| count(report, 3)).await;
+    let sent = report(&of_producers, "orders", |report| count(report, 3)).await;
     assert_eq!(sent["clientInfo"]["zmsName"], "billing-7");
     assert_eq!(sent["clientInfo"]["ip"], "10.1.1.1");
     assert_eq!(sent["meters"][1]["count"], 0);
-    let handled = report(&mut of_consumers, "billing", |report| count(report, 3)).await;
+    let handled = report(&of_consumers, "billing", |report| count(report, 3)).await;
     assert_eq!(handled["timers"][0]["type"], "userCostTimeMs");
 
     // Statistics do not appear in the service's own counters or in the registry.
@@ -88,8 +79,8 @@ async fn producers_and_groups_are_reported_but_the_statistics_producer_is_not() 
     assert_eq!(registered.unwrap().unwrap(), Vec::<String>::new());
     zms.close(TIMEOUT).await.unwrap();
     watcher.close(TIMEOUT).await.unwrap();
-    while let Ok(text) = of_producers.try_recv() {
-        assert!(text.contains(r#""clientName":"orders""#), "{text}");
+    for report in of_producers.deliveries().iter().map(parse) {
+        assert_eq!(report["clientInfo"]["clientName"], "orders", "{report}");
     }
 }
 
@@ -101,12 +92,9 @@ async fn dead_statistics_cluster_delays_neither_sends_nor_close() {
     sandbox.cluster("b").unwrap().broker_down(1).unwrap();
     let zms = sandbox.builder().statistics_every(SECOND).connect().await.unwrap();
     let began = Log::at(Level::INFO).lines("statistics cannot be sent");
-    // Until a report has failed.
-    within("a failed report", async {
-        while Log::at(Level::INFO).lines("statistics cannot be sent") == began {
-            zms.send("orders", Message::new("paid")).await.unwrap();
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+    eventually_async("a report fails", async || {
+        zms.send("orders", Message::new("paid")).await.unwrap();
+        Log::at(Level::INFO).lines("statistics cannot be sent") > began
     })
     .await;
     zms.close(TIMEOUT).await.unwrap();
@@ -123,11 +111,7 @@ async fn disk_logger_reports_to_the_log() {
     let log = Log::at(Level::INFO);
     let zms = sandbox.builder().statistics_every(SECOND).connect().await.unwrap();
     zms.send("audited", Message::new("paid")).await.unwrap();
-    within("a line in the log", async {
-        while log.lines(r#"zms_sdk::statistics: {"clientInfo":{"clientName":"audited""#) == 0 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    })
-    .await;
+    let line = r#"zms_sdk::statistics: {"clientInfo":{"clientName":"audited""#;
+    eventually("a report is logged", || log.lines(line) > 0).await;
     zms.close(TIMEOUT).await.unwrap();
 }
