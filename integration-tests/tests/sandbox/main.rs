@@ -3,8 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod buffer;
-#[path = "../common/mod.rs"]
-mod common;
 mod compatibility;
 mod consumer;
 mod dead_letter;
@@ -26,4 +24,3 @@ mod several_topics;
 mod shutdown;
 mod standby;
 mod stress;
-mod support;
