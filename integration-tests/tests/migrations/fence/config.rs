@@ -145,7 +145,7 @@ fn the_runbook_frees_a_transactional_id_that_limit_0_has_blocked() {
     producer.begin_transaction().unwrap();
     assert_eq!(send(&producer, &fixture.topic, Some("late")), TOO_LARGE);
     // The abort can time out. Either way, the topic rejects its marker.
-    let briefly = std::time::Duration::from_secs(5);
+    let briefly = Duration::from_secs(5);
     drop(producer.abort_transaction(briefly));
     drop(producer);
     let blocked: FutureProducer = fixture.client().set("transactional.id", &fixture.topic).create().unwrap();
