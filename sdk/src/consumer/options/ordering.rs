@@ -19,9 +19,6 @@ pub enum Ordering {
     /// A slow key or a retry delay does not block other keys. Messages without a key are unordered, but an empty key
     /// counts as a key. Keys are compared by a 64-bit hash, and two that collide share one order.
     ///
-    /// While handler calls take less than a microsecond on average, one worker may handle a whole partition. Other keys
-    /// then wait a few milliseconds for a slow call before they move to other workers.
-    ///
     /// Messages after an unfinished one are handled, but the committed offset stays below it.
     Key,
     /// Each message is handled independently, on any worker.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use zms_core::consumer::{backpressure::Load, run_queue::Homed};
 
-use super::unsorted::UnsortedQueue;
 use crate::consumer::{
     handler::delivery::{Delivery, RecordBatch},
     partition::epoch::PartitionEpoch,
@@ -63,10 +62,6 @@ impl<'a> QueuedMessage<'a> {
         self.batch.records.offset(self.index as usize)
     }
 
-    pub(super) fn key(self) -> Option<&'a [u8]> {
-        self.batch.records.key(self.index as usize)
-    }
-
     #[inline]
     pub(crate) fn delivery(self) -> Delivery {
         self.batch.records.delivery(self.index as usize, self.attempt)
@@ -99,9 +94,9 @@ impl BatchSlice {
         &self.batch.assignment
     }
 
-    /// Returns the records of the whole batch.
-    pub(super) fn records(&self) -> &RecordBatch {
-        &self.batch.records
+    /// Returns the key of the first message.
+    pub(super) fn key(&self) -> Option<&[u8]> {
+        self.batch.records.key(self.from as usize)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -153,11 +148,6 @@ impl BatchSlice {
         self.from < self.to
     }
 
-    /// Appends the batch's next message, which must exist.
-    pub(super) fn extend(&mut self) {
-        self.to += 1;
-    }
-
     /// Counts a failed attempt of the first message.
     pub(super) fn fail(&mut self) {
         self.attempt = self.attempt.saturating_add(1);
@@ -197,8 +187,6 @@ pub(super) enum Entry {
     One(BatchSlice),
     /// Unordered messages of one assignment, for one call of a batch handler.
     Many(Vec<BatchSlice>),
-    /// A partition's messages that have not been sorted into key lanes.
-    Unsorted(Arc<UnsortedQueue>),
 }
 
 /// Identifies a sequence of messages that are handled one at a time, in order.
@@ -224,10 +212,7 @@ impl Homed for Entry {
     fn home(&self) -> Option<usize> {
         match self {
             Self::Lane(Lane::Partition(partition), _) => Some(usize::try_from(*partition).unwrap_or(0)),
-            Self::Lane(Lane::StealablePartition(_) | Lane::Key(_), _)
-            | Self::One(_)
-            | Self::Many(_)
-            | Self::Unsorted(_) => None,
+            Self::Lane(Lane::StealablePartition(_) | Lane::Key(_), _) | Self::One(_) | Self::Many(_) => None,
         }
     }
 }

@@ -4,14 +4,7 @@ use std::{
     collections::{HashMap, VecDeque},
     hash::{BuildHasherDefault, Hasher},
     num::NonZeroUsize,
-    ops::{Deref, DerefMut},
-    sync::{
-        Arc,
-        atomic::{
-            AtomicUsize,
-            Ordering::{Acquire, Release},
-        },
-    },
+    sync::Arc,
 };
 
 use parking_lot::{Mutex, MutexGuard};
@@ -29,8 +22,6 @@ use super::{
 pub(super) struct Lanes {
     kind: fn(u64) -> Lane,
     shards: Box<[Mutex<Shard>]>,
-    /// The number of shards that have a lane.
-    used_shards: AtomicUsize,
 }
 
 /// How many messages a handler takes at once.
@@ -47,37 +38,6 @@ struct Shard {
     lanes: HashMap<u64, Queue, BuildHasherDefault<IdentityHasher>>,
     queues: SliceQueues,
     tickets: u32,
-}
-
-/// A locked shard. Updates the number of used shards before it unlocks.
-struct ShardGuard<'a> {
-    shard: MutexGuard<'a, Shard>,
-    was_empty: bool,
-    used_shards: &'a AtomicUsize,
-}
-
-impl Deref for ShardGuard<'_> {
-    type Target = Shard;
-
-    fn deref(&self) -> &Shard {
-        &self.shard
-    }
-}
-
-impl DerefMut for ShardGuard<'_> {
-    fn deref_mut(&mut self) -> &mut Shard {
-        &mut self.shard
-    }
-}
-
-impl Drop for ShardGuard<'_> {
-    fn drop(&mut self) {
-        match (self.was_empty, self.shard.lanes.is_empty()) {
-            (true, false) => _ = self.used_shards.fetch_add(1, Release),
-            (false, true) => _ = self.used_shards.fetch_sub(1, Release),
-            _ => {}
-        }
-    }
 }
 
 #[derive(Default)]
@@ -118,34 +78,13 @@ impl Hasher for IdentityHasher {
 impl Lanes {
     /// Creates lanes of one kind, spread over at least `shards` locks.
     pub(super) fn new(kind: fn(u64) -> Lane, shards: usize) -> Self {
-        let shards = (0..shards.next_power_of_two()).map(|_| Mutex::default()).collect();
-        Self { kind, shards, used_shards: AtomicUsize::new(0) }
+        Self { kind, shards: (0..shards.next_power_of_two()).map(|_| Mutex::default()).collect() }
     }
 
-    fn shard(&self, id: u64) -> ShardGuard<'_> {
+    fn shard(&self, id: u64) -> MutexGuard<'_, Shard> {
         // `HashMap` uses the highest and lowest bits of the id, so shard by the middle ones.
         let middle = usize::try_from((id >> 32) & 0xffff).unwrap_or(0);
-        self.lock(&self.shards[middle & (self.shards.len() - 1)])
-    }
-
-    fn lock<'a>(&'a self, shard: &'a Mutex<Shard>) -> ShardGuard<'a> {
-        let shard = shard.lock();
-        ShardGuard { was_empty: shard.lanes.is_empty(), shard, used_shards: &self.used_shards }
-    }
-
-    /// Returns `true` if there is no lane. Takes no lock.
-    pub(super) fn is_empty(&self) -> bool {
-        self.used_shards.load(Acquire) == 0
-    }
-
-    pub(super) fn contains(&self, id: u64) -> bool {
-        self.shard(id).lanes.contains_key(&id)
-    }
-
-    /// Creates a running lane for a message that a worker already has.
-    pub(super) fn occupy(&self, id: u64) -> Lane {
-        self.shard(id).lanes.entry(id).or_default();
-        (self.kind)(id)
+        self.shards[middle & (self.shards.len() - 1)].lock()
     }
 
     /// Appends to a lane. Returns an entry for the run queue if the lane is new.
@@ -260,7 +199,7 @@ impl Lanes {
     /// of such a message is added to `ready` if it has others.
     pub(super) fn purge(&self, ready: &mut Vec<Entry>) -> usize {
         let mut add = |id, ticket| ready.push(Entry::Lane((self.kind)(id), ticket));
-        self.shards.iter().map(|shard| self.lock(shard).purge(&mut add)).sum()
+        self.shards.iter().map(|shard| shard.lock().purge(&mut add)).sum()
     }
 
     /// Returns `true` if `ticket` is the lane's current ticket.

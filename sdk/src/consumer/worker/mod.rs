@@ -3,7 +3,6 @@
 pub(crate) mod batch_slice;
 pub(crate) mod call_slots;
 pub(crate) mod dead_letter_publisher;
-mod handler_speed;
 pub(crate) mod handlers;
 pub(crate) mod lanes;
 pub(crate) mod limiter;
@@ -19,7 +18,5 @@ pub(crate) mod shared;
 mod slice_queues;
 mod stopwatch;
 pub(crate) mod stream;
-mod unsorted;
-mod unsorted_partitions;
 mod waiting_batches;
 pub(crate) mod worker_status;

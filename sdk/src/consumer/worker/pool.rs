@@ -1,7 +1,7 @@
 //! The poll thread's side of the worker pool: sorts fetched batches into lanes and queues them.
 
 use std::{
-    hash::RandomState,
+    hash::{BuildHasher, RandomState},
     io,
     num::NonZeroUsize,
     sync::Arc,
@@ -16,7 +16,6 @@ use super::{
     outcome_processor::OutcomeProcessor,
     runner::Runner,
     shared::PoolState,
-    unsorted_partitions::UnsortedPartitions,
     waiting_batches::WaitingBatches,
 };
 use crate::consumer::{options::ordering::Ordering, partition::epoch::PartitionEpoch};
@@ -42,12 +41,12 @@ pub(crate) struct PoolConfig {
 /// Queuing never waits for a handler. The buffer limits bound the queues instead: a batch counts against them until it
 /// is dropped, and the poll thread pauses fetching when they are reached.
 ///
-/// Lock order: run queue, unsorted queue, lanes, partition progress.
+/// Lock order: run queue, lanes, partition progress.
 pub(crate) struct Pool {
     pub(super) shared: Arc<PoolState>,
     ordering: Ordering,
     batch_size: BatchSize,
-    unsorted: UnsortedPartitions,
+    key_hasher: RandomState,
     /// Empty between dispatches.
     batches: Vec<BufferedBatch>,
     /// `None` unless batches wait for more messages.
@@ -73,12 +72,11 @@ impl Pool {
             }
         };
         let (runner, processor) = (Arc::clone(&config.runner), Arc::clone(&config.processor));
-        let key_hasher = (config.ordering == Ordering::Key).then(RandomState::new);
         let pool = Self {
-            shared: PoolState::new(runner, processor, queue, lanes, config.batch_size, key_hasher),
+            shared: PoolState::new(runner, processor, queue, lanes, config.batch_size),
             ordering: config.ordering,
             batch_size: config.batch_size,
-            unsorted: UnsortedPartitions::default(),
+            key_hasher: RandomState::new(),
             batches: Vec::new(),
             waiting: match config.batch_size {
                 BatchSize::UpTo(max) if !config.batch_wait.is_zero() => {
@@ -115,33 +113,24 @@ impl Pool {
     }
 
     /// Queues the waiting messages that fill a batch, have waited long enough, or belong to a partition for which
-    /// `flush` returns `true`. Also frees the unsorted messages that wait behind a slow call. Returns the time by which
-    /// it must be called again.
+    /// `flush` returns `true`. Returns the time at which the next wait ends.
     pub(crate) fn submit_waiting(&mut self, flush: impl Fn(i32) -> bool) -> Option<Instant> {
-        let waited = self.waiting.as_mut().map(|waiting| waiting.take_ready(Instant::now(), flush));
-        for slice in waited.unwrap_or_default() {
+        for slice in self.waiting.as_mut()?.take_ready(Instant::now(), flush) {
             self.add_slice(slice);
         }
-        let next_check = self.unsorted.check(&self.shared, Instant::now, &mut self.ready);
         self.queue_ready();
-        // Only batch handlers have waiting messages, and only other handlers have unsorted ones.
-        next_check.or_else(|| self.waiting.as_ref()?.next_due())
+        self.waiting.as_ref()?.next_due()
     }
 
     fn add_slice(&mut self, slice: BatchSlice) {
-        match (self.ordering, self.batch_size) {
-            (Ordering::Partition, _) => {
+        match self.ordering {
+            Ordering::Partition => {
                 // Partition numbers are never negative.
                 let id = u64::from(slice.assignment().partition.unsigned_abs());
                 self.ready.extend(self.shared.lanes.append(id, slice));
             }
-            (Ordering::Key | Ordering::Unordered, BatchSize::One) => {
-                self.unsorted.add(&self.shared, slice, &mut self.ready);
-            }
-            (Ordering::Key, BatchSize::UpTo(limit)) => {
-                slice.singles().for_each(|single| self.add_by_key(single, limit));
-            }
-            (Ordering::Unordered, BatchSize::UpTo(limit)) => self.add_to_batch(slice, limit),
+            Ordering::Key => slice.singles().for_each(|single| self.add_by_key(single)),
+            Ordering::Unordered => self.add_unordered(slice),
         }
     }
 
@@ -155,7 +144,7 @@ impl Pool {
 
     /// Frees the queued messages of stopped assignments and returns their number.
     pub(crate) fn purge(&mut self) -> usize {
-        self.unsorted.purge() + self.shared.purge() + self.waiting.as_mut().map_or(0, WaitingBatches::purge)
+        self.shared.purge() + self.waiting.as_mut().map_or(0, WaitingBatches::purge)
     }
 
     /// Takes over the assignments of a closed client whose handlers are still running.
@@ -180,15 +169,27 @@ impl Pool {
         self.shared.abort();
     }
 
-    fn add_by_key(&mut self, slice: BatchSlice, limit: NonZeroUsize) {
-        match self.shared.key_hash(slice.first()) {
+    fn add_by_key(&mut self, slice: BatchSlice) {
+        let hash = slice.key().map(|key| self.key_hasher.hash_one((slice.assignment().partition, key)));
+        match hash {
             Some(hash) => self.ready.extend(self.shared.lanes.append(hash, slice)),
-            None => self.add_to_batch(slice, limit),
+            None => self.add_to_batch(slice),
+        }
+    }
+
+    fn add_unordered(&mut self, slice: BatchSlice) {
+        match self.batch_size {
+            BatchSize::One => self.ready.extend(slice.singles().map(Entry::One)),
+            BatchSize::UpTo(_) => self.add_to_batch(slice),
         }
     }
 
     /// Adds unordered messages to the batch being assembled.
-    fn add_to_batch(&mut self, mut slice: BatchSlice, limit: NonZeroUsize) {
+    fn add_to_batch(&mut self, mut slice: BatchSlice) {
+        let BatchSize::UpTo(limit) = self.batch_size else {
+            self.ready.push(Entry::One(slice));
+            return;
+        };
         if self.unordered.first().is_some_and(|first| !Arc::ptr_eq(first.assignment(), slice.assignment())) {
             self.end_batch();
         }

@@ -10,11 +10,10 @@ use std::{
 
 use super::{
     batch_slice::{BatchSlice, Entry, Lane, PendingDeadLetter, QueuedMessage},
+    lanes::{BatchSize, Lanes},
     limiter::Call,
     outcome_processor::{HandlerResult, NextAction, OutcomeProcessor},
-    shared::PoolState,
     stopwatch::Stopwatch,
-    unsorted::UnsortedRun,
     worker_status::{Running, WorkerStatus},
 };
 use crate::consumer::{
@@ -29,15 +28,13 @@ use crate::consumer::{
 /// The return value or the panic of a handler call.
 pub(super) type CallResult<T> = Result<T, Box<dyn Any + Send>>;
 
-/// The messages that a worker is handling, from one lane, from a partition's unsorted queue, or unordered. A failure ends
-/// the run. Each worker reuses one value for all its runs.
+/// The messages that a worker is handling, either from one lane or unordered. A failure ends the run. Each worker
+/// reuses one value for all its runs.
 pub(crate) struct WorkerRun {
     processor: Arc<OutcomeProcessor>,
     status: Arc<WorkerStatus>,
     worker: usize,
     lane: Option<Lane>,
-    /// Set for a run on unsorted messages. `slices` then has only the current one.
-    unsorted: Option<UnsortedRun>,
     /// The unfinished messages.
     slices: VecDeque<BatchSlice>,
     /// Counts the run as in progress on the first slice's assignment.
@@ -72,7 +69,6 @@ impl WorkerRun {
             status,
             worker,
             lane: None,
-            unsorted: None,
             slices: VecDeque::new(),
             guard: None,
             retry_delay: None,
@@ -85,24 +81,16 @@ impl WorkerRun {
         }
     }
 
-    /// Starts a run on a queue entry. Returns `false` if there is nothing to handle. Adds new entries for the run
-    /// queue to `ready`.
-    pub(super) fn open(&mut self, entry: Entry, pool: &PoolState, ready: &mut Vec<Entry>) -> bool {
+    /// Starts a run on a queue entry. Returns `false` if there is nothing to handle.
+    pub(super) fn open(&mut self, entry: Entry, lanes: &Lanes, batch_size: BatchSize) -> bool {
         (self.lane, self.resized) = (None, false);
         match entry {
             Entry::Lane(lane, ticket) => {
                 self.lane = Some(lane);
-                pool.lanes.take(lane, ticket, pool.batch_size, &mut self.slices);
+                lanes.take(lane, ticket, batch_size, &mut self.slices);
             }
             Entry::One(slice) => self.slices.push_back(slice),
             Entry::Many(slices) => self.slices.extend(slices),
-            Entry::Unsorted(queue) => {
-                if let Some((run, first)) = queue.start_run(pool, ready) {
-                    self.status.show_unsorted(Some(first.records().clone()));
-                    self.unsorted = Some(run);
-                    self.slices.push_back(first);
-                }
-            }
         }
         !self.slices.is_empty()
     }
@@ -154,12 +142,7 @@ impl WorkerRun {
     /// Moves past the first message, which is done.
     fn advance(&mut self) {
         let Some(slice) = self.slices.front_mut() else { return };
-        if slice.advance() {
-            return;
-        }
-        if self.unsorted.as_ref().is_some_and(UnsortedRun::advance) {
-            slice.extend();
-        } else {
+        if !slice.advance() {
             self.slices.pop_front();
             self.guard = None;
         }
@@ -262,17 +245,10 @@ impl WorkerRun {
         result
     }
 
-    /// Ends the run. Adds an unsorted queue that has more messages to `ready`.
-    pub(super) fn close(&mut self, pool: &PoolState, ready: &mut Vec<Entry>) -> Unfinished<'_> {
+    /// Ends the run.
+    pub(super) fn close(&mut self) -> Unfinished<'_> {
         self.status.clear();
-        let (calls, time) = self.stopwatch.close(&self.processor.stats.times, Instant::now);
-        pool.speed.record(calls, time);
-        if let Some(run) = self.unsorted.take() {
-            self.status.show_unsorted(None);
-            let (lane, entry) = run.end(pool, !self.slices.is_empty());
-            self.lane = lane;
-            ready.extend(entry);
-        }
+        self.stopwatch.close(&self.processor.stats.times, Instant::now);
         self.slices.append(&mut self.deferred);
         Unfinished {
             lane: self.lane.take(),

@@ -48,8 +48,6 @@ pub(crate) struct Worker {
     pub(super) shared: Arc<PoolState>,
     pub(super) handle: WorkerHandle<Entry>,
     pub(super) run: WorkerRun,
-    /// New entries for the run queue; empty between calls.
-    pub(super) ready: Vec<Entry>,
     /// Workers to wake; empty between calls.
     pub(super) wake: Vec<usize>,
 }
@@ -82,15 +80,13 @@ pub(super) enum Step {
 
 impl Worker {
     pub(super) fn step(&mut self, clock: impl Fn() -> Instant) -> Step {
-        let mut woke_others = false;
         loop {
             let next = self.shared.queue.next(&mut self.handle, &clock, &mut self.wake);
-            woke_others |= self.queue_ready();
+            let woke_others = !self.wake.is_empty();
+            self.shared.wake(&mut self.wake);
             match next {
                 Next::Run(entry) => {
-                    let is_open = self.run.open(entry, &self.shared, &mut self.ready);
-                    woke_others |= self.queue_ready();
-                    if is_open {
+                    if self.run.open(entry, &self.shared.lanes, self.shared.batch_size) {
                         return Step::Handle { woke_others };
                     }
                 }
@@ -100,28 +96,16 @@ impl Worker {
         }
     }
 
-    /// Queues the new entries and wakes workers. Returns `true` if it woke any.
-    fn queue_ready(&mut self) -> bool {
-        if !self.ready.is_empty() {
-            self.shared.queue.put(&mut self.ready, &mut self.wake);
-        }
-        let woke_others = !self.wake.is_empty();
-        self.shared.wake(&mut self.wake);
-        woke_others
-    }
-
     fn slots(&self) -> Option<Arc<CallSlots>> {
         self.shared.processor.limiter.slots.clone()
     }
 
     pub(super) fn finish_run(&mut self, clock: impl Fn() -> Instant) {
-        let unfinished = self.run.close(&self.shared, &mut self.ready);
-        let left = retry_scheduler::reschedule(&self.shared, unfinished, clock);
-        // The worker took one entry, so it may put back only one.
-        if let Some(entry) = left.or_else(|| self.ready.pop()) {
+        let left = retry_scheduler::reschedule(&self.shared, self.run.close(), clock);
+        if let Some(entry) = left {
             self.shared.queue.put_back(&self.handle, entry, &mut self.wake);
+            self.shared.wake(&mut self.wake);
         }
-        self.queue_ready();
         if let Some(until) = self.run.take_throttled_until() {
             self.shared.queue.hold(&mut self.handle, until, &mut self.wake);
             self.shared.wake(&mut self.wake);

@@ -1,12 +1,6 @@
 //! Pool state that the workers and the poll thread share.
 
-use std::{
-    hash::{BuildHasher, RandomState},
-    io,
-    num::NonZeroUsize,
-    sync::Arc,
-    time::Instant,
-};
+use std::{io, num::NonZeroUsize, sync::Arc, time::Instant};
 
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
@@ -14,8 +8,7 @@ use tracing::{debug, warn};
 use zms_core::consumer::run_queue::{RunQueue, WorkerHandle};
 
 use super::{
-    batch_slice::{BatchSlice, Entry, QueuedMessage},
-    handler_speed::HandlerSpeed,
+    batch_slice::{BatchSlice, Entry},
     lanes::{BatchSize, Lanes},
     outcome_processor::OutcomeProcessor,
     run::WorkerRun,
@@ -28,9 +21,6 @@ pub(crate) struct PoolState {
     pub(super) queue: RunQueue<Entry>,
     pub(super) lanes: Lanes,
     pub(super) batch_size: BatchSize,
-    pub(super) speed: HandlerSpeed,
-    /// `None` unless messages are ordered by key.
-    key_hasher: Option<RandomState>,
     runner: Arc<dyn Runner>,
     pub(super) processor: Arc<OutcomeProcessor>,
     // Locked briefly, to wake or inspect a worker.
@@ -56,37 +46,10 @@ impl PoolState {
         queue: RunQueue<Entry>,
         lanes: Lanes,
         batch_size: BatchSize,
-        key_hasher: Option<RandomState>,
     ) -> Arc<Self> {
-        Arc::new(Self {
-            queue,
-            lanes,
-            batch_size,
-            speed: HandlerSpeed::new(),
-            key_hasher,
-            runner,
-            processor,
-            slots: Mutex::default(),
-            adapted: Mutex::default(),
-            spawn_failure_log: LogThrottle::default(),
-        })
-    }
-
-    /// Returns the id of a message's key lane, or `None` if the message is not ordered by key.
-    pub(super) fn key_hash(&self, message: QueuedMessage<'_>) -> Option<u64> {
-        self.hash(message.assignment().partition, message.key()?)
-    }
-
-    fn hash(&self, partition: i32, key: &[u8]) -> Option<u64> {
-        Some(self.key_hasher.as_ref()?.hash_one((partition, key)))
-    }
-
-    /// Appends each message to its key's lane. Adds new lanes and unordered messages to `ready`.
-    pub(super) fn sort(&self, slice: &BatchSlice, ready: &mut Vec<Entry>) {
-        ready.extend(slice.singles().filter_map(|single| match self.key_hash(single.first()) {
-            Some(hash) => self.lanes.append(hash, single),
-            None => Some(Entry::One(single)),
-        }));
+        let (slots, adapted, spawn_failure_log) =
+            (Mutex::default(), Mutex::default(), LogThrottle::default());
+        Arc::new(Self { queue, lanes, batch_size, runner, processor, slots, adapted, spawn_failure_log })
     }
 
     /// Runs an operation on the run queue and wakes the workers that it asks for.
@@ -168,7 +131,7 @@ impl PoolState {
             Arc::clone(&slots[index].status)
         };
         let run = WorkerRun::new(Arc::clone(&self.processor), status, index);
-        let worker = Worker { shared: Arc::clone(self), handle, run, ready: Vec::new(), wake: Vec::new() };
+        let worker = Worker { shared: Arc::clone(self), handle, run, wake: Vec::new() };
         match self.runner.start(Box::new(worker)) {
             Ok(abort) => {
                 self.slots.lock()[index].abort = abort;
@@ -196,8 +159,6 @@ impl PoolState {
             Entry::Lane(lane, ticket) => self.lanes.is_waiting(*lane, *ticket),
             Entry::One(slice) => keep(std::slice::from_ref(slice)),
             Entry::Many(slices) => keep(slices),
-            // The poll thread purges these queues.
-            Entry::Unsorted(_) => true,
         });
         self.schedule(|queue, wake| queue.put(&mut ready, wake));
         from_lanes + unordered
@@ -207,14 +168,7 @@ impl PoolState {
     pub(crate) fn running(&self, epoch: u64, offset: i64) -> Option<(usize, Running)> {
         let slots = self.slots.lock();
         let mut workers = slots.iter().enumerate();
-        workers.find_map(|(worker, slot)| {
-            let running = slot.status.running(epoch, offset)?;
-            let key_hash = running.key_hash.or_else(|| {
-                let message = slot.status.unsorted_message(offset)?;
-                self.hash(message.partition(), message.key()?)
-            });
-            Some((worker, Running { key_hash, ..running }))
-        })
+        workers.find_map(|(worker, slot)| Some((worker, slot.status.running(epoch, offset)?)))
     }
 
     /// Samples the handler calls in progress.

@@ -14,8 +14,6 @@ pub(super) struct Stopwatch {
     per_call: bool,
     /// The longest call of the run.
     longest: Duration,
-    /// The number of calls in the run, and the time of those that were timed so far.
-    total: (u32, Duration),
 }
 
 /// Calls faster than this are not timed individually.
@@ -23,7 +21,7 @@ const FAST_CALL: Duration = Duration::from_millis(1);
 
 impl Stopwatch {
     pub(super) fn new() -> Self {
-        Self { since: None, calls: 0, per_call: true, longest: Duration::ZERO, total: (0, Duration::ZERO) }
+        Self { since: None, calls: 0, per_call: true, longest: Duration::ZERO }
     }
 
     pub(super) fn begin(&mut self, clock: impl Fn() -> Instant) {
@@ -33,7 +31,6 @@ impl Stopwatch {
     /// Ends a call. The same instant starts the next one, because the gap between them is negligible.
     pub(super) fn end(&mut self, times: &Histogram, clock: impl Fn() -> Instant) {
         self.calls += 1;
-        self.total.0 += 1;
         if self.per_call
             && let Some(since) = &mut self.since
         {
@@ -41,19 +38,17 @@ impl Stopwatch {
             let time = now.saturating_duration_since(std::mem::replace(since, now));
             times.count(micros(time));
             self.longest = self.longest.max(time);
-            self.total.1 += time;
             self.calls = 0;
         }
     }
 
-    /// Ends the run. Returns the number of its calls and their total time.
-    pub(super) fn close(&mut self, times: &Histogram, clock: impl Fn() -> Instant) -> (u32, Duration) {
+    /// Ends the run.
+    pub(super) fn close(&mut self, times: &Histogram, clock: impl Fn() -> Instant) {
         if let Some(others) = self.calls.checked_sub(1)
             && let Some(since) = self.since
         {
             let time = clock().saturating_duration_since(since);
             self.longest = time;
-            self.total.1 += time;
             if time < FAST_CALL {
                 times.run().count_equal(micros(time) / self.calls, self.calls);
             } else {
@@ -65,7 +60,6 @@ impl Stopwatch {
         }
         self.per_call = self.longest >= FAST_CALL;
         (self.since, self.calls, self.longest) = (None, 0, Duration::ZERO);
-        std::mem::take(&mut self.total)
     }
 }
 
@@ -93,8 +87,7 @@ mod tests {
                 now.set(now.get() + call);
                 watch.end(&times, clock);
             }
-            let (calls, time) = watch.close(&times, clock);
-            assert_eq!((calls as usize, micros(time)), (run.len(), run.iter().sum()));
+            watch.close(&times, clock);
             now.set(now.get() + 1_000_000);
         }
         (times.counted().values().collect(), reads.get())

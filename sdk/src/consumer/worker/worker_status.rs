@@ -6,12 +6,7 @@ use std::{
     time::{Instant, SystemTime},
 };
 
-use parking_lot::Mutex;
-
-use crate::consumer::{
-    handler::delivery::{Delivery, RecordBatch},
-    partition::epoch::PartitionEpoch,
-};
+use crate::consumer::partition::epoch::PartitionEpoch;
 
 /// Written by one worker for every message, so it uses no lock. A reader can see a mix of two messages, and detects
 /// that by reading the epoch and offsets twice.
@@ -28,8 +23,6 @@ pub(super) struct WorkerStatus {
     partition: AtomicI32,
     /// Handler calls started so far.
     calls: AtomicU64,
-    /// The batch of a run whose keys have not been hashed. Written once per run.
-    unsorted: Mutex<Option<RecordBatch>>,
 }
 
 /// A handler call in progress. Calls are timed by sampling, so that workers need not read the clock for each message.
@@ -71,17 +64,6 @@ impl WorkerStatus {
         self.last.store(*offsets.end(), Relaxed);
         self.attempt.store(running.attempt, Relaxed);
         self.key_hash.store(running.key_hash.unwrap_or(0), Relaxed);
-    }
-
-    pub(super) fn show_unsorted(&self, records: Option<RecordBatch>) {
-        *self.unsorted.lock() = records;
-    }
-
-    /// Returns a message of the batch that was passed to [`show_unsorted`](Self::show_unsorted).
-    pub(super) fn unsorted_message(&self, offset: i64) -> Option<Delivery> {
-        let records = self.unsorted.lock().clone()?;
-        let index = (0..records.len()).find(|index| records.offset(*index) == offset)?;
-        Some(records.delivery(index, 1))
     }
 
     pub(super) fn clear(&self) {

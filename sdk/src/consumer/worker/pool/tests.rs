@@ -1,6 +1,6 @@
 //! Tests the pool without a poll thread.
 
-mod unsorted;
+mod interleavings;
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering::SeqCst},

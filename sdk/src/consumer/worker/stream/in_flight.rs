@@ -184,7 +184,6 @@ impl Message {
             }
             Entry::One(slice) => (None, slice),
             Entry::Many(_) => unreachable!("only the pool of a batch handler queues batches"),
-            Entry::Unsorted(_) => unreachable!("only workers that call a handler record it as fast"),
         };
         Some(Self { pool: Arc::clone(pool), lane, slice })
     }

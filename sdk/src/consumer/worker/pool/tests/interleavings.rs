@@ -1,4 +1,4 @@
-//! Tests key order with fast handlers. The tests step the workers themselves, and set the clock and the handlers' speed.
+//! Tests key order in chosen and in random interleavings. The tests step the workers and set the clock.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -24,7 +24,6 @@ struct SteppedPool {
     workers: Vec<Worker>,
     /// Whether each worker has an open run.
     is_running: Vec<bool>,
-    is_fast: bool,
     now: Instant,
 }
 
@@ -33,35 +32,22 @@ impl SteppedPool {
         let collector = Arc::new(Collector::default());
         let fixture = TestPool::with_runner(ordering, workers, collector.clone());
         let workers = std::mem::take(&mut *collector.0.lock());
-        Self { fixture, is_running: vec![false; workers.len()], workers, is_fast: true, now: Instant::now() }
-    }
-
-    /// Overrides what the workers have measured.
-    fn set_speed(&self) {
-        let (calls, time) = if self.is_fast { (u32::MAX, Duration::ZERO) } else { (1, Duration::MAX) };
-        self.fixture.pool.shared.speed.record(calls, time);
+        Self { fixture, is_running: vec![false; workers.len()], workers, now: Instant::now() }
     }
 
     fn add(&mut self, keys: impl IntoIterator<Item = u64>) {
-        self.set_speed();
         self.fixture.add(keys);
         self.fixture.pool.submit();
     }
 
-    /// Lets a second pass, and runs the poll thread's check. Returns `true` if it asks for another.
-    fn check(&mut self) -> bool {
-        self.set_speed();
+    /// Lets a second pass, which makes every retry due.
+    fn advance_clock(&mut self) {
         self.now += Duration::from_secs(1);
-        let pool = &mut self.fixture.pool;
-        let next = pool.unsorted.check(&pool.shared, || self.now, &mut pool.ready);
-        pool.queue_ready();
-        next.is_some()
     }
 
     /// Takes one step of a worker that is not in a call: opens a run, starts a call, or ends the run. Fails if the worker
     /// has nothing to do.
     fn step(&mut self, index: usize) -> Result<Option<Delivery>, ()> {
-        self.set_speed();
         let (worker, now) = (&mut self.workers[index], self.now);
         if !self.is_running[index] {
             self.is_running[index] = matches!(worker.step(|| now), Step::Handle { .. });
@@ -102,10 +88,8 @@ impl SteppedPool {
         self.fixture.assignment.progress().tracker.position()
     }
 
-    fn assert_empty(&mut self) {
-        assert!(!self.check(), "an idle pool needs no check");
+    fn assert_empty(&self) {
         assert_eq!((self.fixture.lanes(), self.fixture.gauge.load()), (0, Load::default()));
-        assert!(self.fixture.pool.shared.lanes.is_empty());
     }
 }
 
@@ -117,35 +101,12 @@ fn eight_keys() -> impl Iterator<Item = u64> {
 const RETRY: Outcome = Outcome::RetryAfter(Duration::from_millis(1));
 
 #[test]
-fn fast_handlers_need_no_lanes() {
-    let mut pool = SteppedPool::new(Ordering::Key, 2);
-    (0..2).for_each(|_| pool.add(eight_keys()));
-    for offset in 0..128 {
-        assert_eq!((pool.begin_call(0), pool.position(), pool.fixture.lanes()), (Some(offset), offset, 0));
-        pool.end_call(0, Outcome::Done);
-    }
-    assert_eq!(pool.begin_call(0), None);
-    pool.assert_empty();
-}
-
-#[test]
-fn slow_handlers_and_small_batches_get_lanes_at_once() {
-    let mut pool = SteppedPool::new(Ordering::Key, 2);
-    pool.add(100..103);
-    assert_eq!(pool.fixture.lanes(), 3);
-    pool.is_fast = false;
-    pool.add(eight_keys());
-    assert_eq!((pool.fixture.lanes(), pool.check()), (11, false));
-}
-
-#[test]
-fn a_slow_call_delays_only_its_key_after_two_checks() {
+fn a_slow_call_delays_only_its_key() {
     let mut pool = SteppedPool::new(Ordering::Key, 2);
     (0..2).for_each(|_| pool.add(eight_keys()));
     assert_eq!(pool.begin_call(0), Some(0));
     let (worker, running) = pool.fixture.pool.shared.running(1, 0).unwrap();
     assert_eq!((worker, running.key_hash.is_some()), (0, true));
-    assert!(pool.check() && pool.check());
     assert_eq!(pool.handle_all(1), (0..128).filter(|offset| offset % 8 != 0).collect::<Vec<_>>());
     assert_eq!((pool.position(), pool.fixture.lanes()), (0, 1));
     pool.end_call(0, Outcome::Done);
@@ -155,14 +116,14 @@ fn a_slow_call_delays_only_its_key_after_two_checks() {
 }
 
 #[test]
-fn a_failed_message_delays_only_its_key_without_a_check() {
+fn a_failed_message_delays_only_its_key() {
     for (ordering, waiting) in [(Ordering::Key, 8), (Ordering::Unordered, 1)] {
         let mut pool = SteppedPool::new(ordering, 1);
         pool.add(eight_keys());
         assert_eq!(pool.begin_call(0), Some(0));
         pool.end_call(0, RETRY);
         assert_eq!((pool.handle_all(0).len(), pool.position()), (64 - waiting, 0));
-        pool.check();
+        pool.advance_clock();
         assert_eq!(pool.handle_all(0), (0..64).step_by(8).take(waiting).collect::<Vec<_>>());
         pool.assert_empty();
     }
@@ -173,7 +134,6 @@ fn all_workers_get_a_key_when_every_call_hangs() {
     let mut pool = SteppedPool::new(Ordering::Key, 8);
     pool.add(eight_keys());
     assert_eq!(pool.begin_call(0), Some(0));
-    assert_eq!((0..5).map(|_| pool.check()).collect::<Vec<_>>(), [true, true, true, true, false]);
     let offsets: BTreeSet<_> = (1..8).filter_map(|worker| pool.begin_call(worker)).collect();
     assert_eq!(offsets, (1..8).collect());
 }
@@ -186,7 +146,6 @@ fn a_revocation_drops_all_but_the_running_message_whose_key_stays_busy() {
     pool.fixture.reassign();
     assert_eq!(pool.fixture.pool.purge(), 127);
     pool.add(eight_keys());
-    assert!(pool.check() && pool.check());
     assert_eq!(pool.handle_all(1).len(), 56);
     pool.end_call(0, Outcome::Done);
     assert_eq!(pool.handle_all(0), (128..192).step_by(8).collect::<Vec<_>>());
@@ -219,8 +178,7 @@ fn keys_stay_in_order_in_random_interleavings() {
                     }
                     pool.add(batch);
                 }
-                12..30 => _ = pool.check(),
-                30..40 => pool.is_fast = random.u32(..8) > 0,
+                12..40 => pool.advance_clock(),
                 40 if !is_ending => {
                     pool.fixture.reassign();
                     unfinished.clear();
