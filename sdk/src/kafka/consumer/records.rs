@@ -14,12 +14,9 @@ pub(super) fn next_records<'a>(
 ) -> Option<Records> {
     let load = batch_size(messages.clone());
     let mut copied = RecordsBuilder::with_capacity(messages.clone().next()?.partition(), load);
-    let mut following = messages.clone().skip(1);
     for message in messages.take(load.messages) {
         copied.push(message.offset(), message.timestamp_ms(), message.key(), message.payload());
-        if !following.next().is_some_and(|next| message.lacks_headers(next)) {
-            message.each_header(|name, value| copied.header(name, value));
-        }
+        message.each_header(|name, value| copied.header(name, value));
         // `batch_size` does not count headers.
         if !RecordsBuilder::fits(copied.load(), 0) {
             break;

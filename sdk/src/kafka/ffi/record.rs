@@ -1,20 +1,10 @@
 //! Reads the fields and headers of librdkafka's messages.
 
-use std::{ffi::CStr, marker::PhantomData, ops::RangeInclusive, ptr, sync::LazyLock, time::Duration};
+use std::{ffi::CStr, marker::PhantomData, ptr, time::Duration};
 
 use rdkafka::client::{Client, ClientContext};
 
 use super::{code::ErrorCode, raw::bytes_at, sys, timeout::milliseconds};
-
-/// The distance from a payload's end to the next record's first key or payload byte, if no header and no batch lies between.
-const RECORD_GAP: RangeInclusive<usize> = 6..=20;
-
-/// Whether librdkafka's source has been checked to leave fetched keys and payloads inside their encoded records. Its interface
-/// does not promise that.
-static IS_IN_PLACE: LazyLock<bool> = LazyLock::new(|| {
-    // SAFETY: returns a constant, `0xMMmmrrxx`.
-    (unsafe { sys::rd_kafka_version() }) >> 16 == 0x02_10
-});
 
 /// Whether a record was written, according to its delivery report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,25 +82,6 @@ impl<'a> MessageRef<'a> {
         let timestamp = unsafe { sys::rd_kafka_message_timestamp(self.message, &raw mut kind) };
         let known = kind != sys::rd_kafka_timestamp_type_t::RD_KAFKA_TIMESTAMP_NOT_AVAILABLE;
         (known && timestamp != -1).then_some(timestamp)
-    }
-
-    /// Returns `true` only if a fetched message certainly has no headers. librdkafka allocates memory to find that out.
-    ///
-    /// The header count follows the payload. It is read only if `next` begins a few bytes later, because a corrupt record may
-    /// end, with its buffer, before the count.
-    #[inline]
-    pub(crate) fn lacks_headers(self, next: Self) -> bool {
-        let filled = |bytes: &&[u8]| !bytes.is_empty();
-        let following = next.key().filter(filled).or_else(|| next.payload().filter(filled));
-        let Some((payload, following)) = self.payload().filter(filled).zip(following) else { return false };
-        let gap = following.as_ptr().addr().wrapping_sub(payload.as_ptr_range().end.addr());
-        // SAFETY: the byte is in the payload's buffer, unless the record is corrupt in that way and the next buffer is adjacent.
-        // Even then it shares a page with one of the two live messages, so a volatile read of it cannot trap, and any value
-        // leads to the right result. The pointer is librdkafka's own, not one that is limited to the payload.
-        RECORD_GAP.contains(&gap)
-            && *IS_IN_PLACE
-            && unsafe { (*self.message).payload.cast::<u8>().wrapping_add(payload.len()).read_volatile() }
-                == 0
     }
 
     /// Visits the headers of a fetched message in order. Bytes of a name that are not UTF-8 become U+FFFD; the `rdkafka`
