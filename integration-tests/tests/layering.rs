@@ -38,6 +38,9 @@ const SDK: Rules = Rules {
         Layers { parent: "producer", children: "topics cutover pipeline clients buffer options status" },
     ],
     restricted: &[
+        // Services never run the operator's code.
+        ("migration", "testing"),
+        ("admin", "testing migration"),
         ("kafka", "default_engines testing client migration"),
         ("rocketmq", "default_engines"),
         ("producer", "status testing client migration admin telemetry"),
