@@ -7,7 +7,8 @@ use zms_core::consumer::commit_metadata::{CommitContext, GroupStart};
 
 use super::{
     broker::QueueCounts,
-    layout::{Layout, Queue},
+    consumer::group_start,
+    layout::{self, Layout, Queue},
     protocol::properties::{Attributes, Header, NoPayload, PLACEHOLDER},
 };
 
@@ -26,7 +27,7 @@ fn header<'a>(name: &'a str, value: &'a str) -> Header<'a> {
 
 #[test]
 fn a_released_layout_is_read_whole_and_written_unchanged() {
-    let released = name_server_value("ZMS_PARTITIONS", "compat-rocket");
+    let released = name_server_value(layout::NAMESPACE, "compat-rocket");
     let layout: Layout = serde_json::from_str(&released).unwrap();
     assert_eq!(layout.queues(), [0, 1].map(|id| Queue { broker: "broker-a".to_owned(), id }));
     assert_eq!(layout.revision, 1);
@@ -36,7 +37,7 @@ fn a_released_layout_is_read_whole_and_written_unchanged() {
 
 #[test]
 fn a_released_group_start_is_read_whole_and_written_unchanged() {
-    let released = name_server_value("ZMS_GROUP_STARTS", "compat-rocket@compat-rocket");
+    let released = name_server_value(group_start::NAMESPACE, "compat-rocket@compat-rocket");
     let context = CommitContext::decode(0, &released);
     assert!(matches!(context.group_start, Some(GroupStart { partitions: 2, .. })), "{context:?}");
     assert_eq!(context.append_to(0, ""), released);

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::engine::{EngineError, FailureKind};
 
-const NAMESPACE: &str = "ZMS_PARTITIONS";
+pub(super) const NAMESPACE: &str = "ZMS_PARTITIONS";
 /// Bounds the memory that a response can claim.
 pub(super) const MAX_QUEUES: i32 = 100_000;
 

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// A stored format: the key is `<topic>@<group>`, and the value is `zms1` commit metadata.
-const NAMESPACE: &str = "ZMS_GROUP_STARTS";
+pub(in crate::rocketmq) const NAMESPACE: &str = "ZMS_GROUP_STARTS";
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Default)]

@@ -6,7 +6,7 @@
 mod commit;
 mod control;
 mod fetcher;
-mod group_start;
+pub(super) mod group_start;
 mod lease;
 mod membership;
 mod partition;
