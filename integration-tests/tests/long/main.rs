@@ -4,6 +4,7 @@
 
 mod broker_failures;
 mod cluster_outage;
+mod harness;
 mod migration;
 mod producer;
 mod rebalances;

@@ -4,6 +4,7 @@
 
 mod assumptions;
 mod backlog;
+mod cli;
 mod documented_acls;
 mod fence;
 mod history;

@@ -1,15 +1,20 @@
-//! One scenario of each slow target that runs on Kafka, so that every change meets such a deployment.
+//! One scenario of each slow target that runs on Kafka.
 
 #[path = "../install/service.rs"]
 mod install;
-#[path = "../long/cluster_outage.rs"]
+#[path = "../long/migration/coordinator_failover.rs"]
 mod long;
-#[path = "../migrations/replicas.rs"]
+#[path = "../migrations/under_load/round_trip.rs"]
 mod migrations;
 
-use std::process::Command;
+use std::{path::Path, process::Command};
 
 use zms_integration_tests::programs::built;
+
+/// The program for the child processes of [`migrations`].
+fn program() -> &'static Path {
+    Path::new(env!("CARGO_BIN_EXE_migrations"))
+}
 
 /// The slow target builds both programs outside the workspace first.
 #[test]

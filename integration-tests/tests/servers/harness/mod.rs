@@ -1,5 +1,4 @@
 //! Tests of the servers that the harness starts.
 
-mod kafka;
 mod slow_clusters;
 mod zookeeper;

@@ -59,7 +59,7 @@ fn a_broker_throttles_the_client_that_has_a_quota() {
     let producer = producer(cluster, &name);
     await_that("the broker reports a throttle", || {
         if producer.in_flight_count() < 10 {
-            let record = BaseRecord::<(), _>::to(&name).payload(&[0; 20_000]);
+            let record = BaseRecord::<(), _>::to(&name).payload(&[0; 16_000]);
             producer.send(record).map_err(|(error, _)| error).unwrap();
         }
         producer.poll(Duration::ZERO);

@@ -211,7 +211,6 @@ fn the_same_command_completes_an_interrupted_migration_under_load() {
 }
 
 #[test]
-#[ignore = "slow: ./dev test long"]
 fn a_group_keeps_consuming_after_one_of_its_migrations_is_aborted() {
     let ledger = Ledger::new();
     let deployment = &ledger.deployment;
