@@ -12,10 +12,8 @@ use metrics::{
     Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
     SharedString, Unit,
 };
-use zms_integration_tests::wait::eventually;
+use zms_integration_tests::wait::{TIMEOUT, eventually};
 use zms_sdk::{Delivery, Message, testing::Sandbox};
-
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Kind, unit and labels of a metric, each as the document writes it.
 type Described = BTreeMap<String, (String, BTreeSet<String>)>;

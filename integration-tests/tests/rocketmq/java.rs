@@ -35,9 +35,10 @@ impl JavaConsumer {
         site.admin.set_positions(&site.group(), &site.topic(), &[], TIMEOUT).unwrap();
         let mut command = rocketmq_command(cluster.version(), PEER);
         command.args([&cluster.bootstrap(), &site.name, "consume", &site.name, listener]);
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let (output, handled) =
-            (BufReader::new(child.stdout.take().unwrap()), Arc::<Mutex<Vec<_>>>::default());
+        let mut process = Background::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
+        // The consumer may print nothing for longer than `Lines` waits.
+        let output = BufReader::new(process.child().stdout.take().unwrap());
+        let handled = Arc::<Mutex<Vec<_>>>::default();
         let lines = Arc::clone(&handled);
         thread::spawn(move || {
             for line in output.lines().map_while(Result::ok) {
@@ -47,15 +48,14 @@ impl JavaConsumer {
             }
         });
         await_that("the Java consumer joins", || site.shares() == [6]);
-        Self { process: Background(Some(child)), handled }
+        Self { process, handled }
     }
 
     fn numbers(&self) -> Vec<usize> {
         self.handled.lock().iter().map(|fields| fields[0].parse().unwrap()).collect()
     }
 
-    fn stop(mut self) {
-        drop(self.process.child().stdin.take());
+    fn stop(self) {
         self.process.wait().expect(0);
     }
 }

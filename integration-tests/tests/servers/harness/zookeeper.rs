@@ -1,11 +1,12 @@
 //! Tests of the harness's `ZooKeeper` server and proxy.
 
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use zms_integration_tests::child::Background;
 use zms_integration_tests::proxy::Proxy;
 use zms_integration_tests::services::{ZooKeeperServer, process_exists};
 use zms_integration_tests::wait::{TIMEOUT, await_that};
@@ -58,20 +59,14 @@ fn servers_die_with_a_killed_test_process() {
     if std::env::var_os(HOST).is_some() {
         return host_a_server();
     }
-    let mut test = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "--nocapture", "harness::zookeeper::servers_die_with_a_killed_test_process"])
-        .env(HOST, "1")
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let lines = BufReader::new(test.stdout.take().unwrap()).lines();
-    let pid =
-        lines.map_while(Result::ok).find_map(|line| line.strip_prefix("pid=").map(str::to_owned)).unwrap();
-    let pid = pid.parse().unwrap();
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args(["--exact", "--nocapture", "harness::zookeeper::servers_die_with_a_killed_test_process"]);
+    let mut test = Background::start(command.env(HOST, "1").stdout(Stdio::piped()));
+    let line = test.stdout_lines().await_containing("pid=");
+    let pid = line.strip_prefix("pid=").unwrap().parse().unwrap();
     assert!(process_exists(pid));
 
-    test.kill().unwrap();
-    test.wait().unwrap();
+    test.kill();
     await_that("the server is gone", || !process_exists(pid));
 }
 
