@@ -30,8 +30,9 @@ fn a_released_layout_is_read_whole_and_written_unchanged() {
     let released = name_server_value(layout::NAMESPACE, "compat-rocket");
     let layout: Layout = serde_json::from_str(&released).unwrap();
     assert_eq!(layout.queues(), [0, 1].map(|id| Queue { broker: "broker-a".to_owned(), id }));
-    assert_eq!(layout.revision, 1);
-    assert_eq!(layout.writable["broker-a"], 2);
+    assert_eq!(layout.revision, 2);
+    // A migration has made the topic read-only.
+    assert_eq!(layout.writable["broker-a"], 0);
     assert_eq!(serde_json::to_string(&layout).unwrap(), released);
 }
 

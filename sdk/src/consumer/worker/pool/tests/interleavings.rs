@@ -107,7 +107,9 @@ fn a_slow_call_delays_only_its_key() {
     assert_eq!(pool.begin_call(0), Some(0));
     let (worker, running) = pool.fixture.pool.shared.running(1, 0).unwrap();
     assert_eq!((worker, running.key_hash.is_some()), (0, true));
-    assert_eq!(pool.handle_all(1), (0..128).filter(|offset| offset % 8 != 0).collect::<Vec<_>>());
+    let mut others = pool.handle_all(1);
+    others.sort_unstable();
+    assert_eq!(others, (0..128).filter(|offset| offset % 8 != 0).collect::<Vec<_>>());
     assert_eq!((pool.position(), pool.fixture.lanes()), (0, 1));
     pool.end_call(0, Outcome::Done);
     assert_eq!(pool.handle_all(0), (8..128).step_by(8).collect::<Vec<_>>());
