@@ -60,9 +60,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let [registry, topic, group] = &arguments[..] else {
         return Err("usage: order_service REGISTRY TOPIC GROUP".into());
     };
-    if serde_json::to_string(&serde_json::json!({"b": 1, "a": 2}))? != r#"{"a":2,"b":1}"# {
-        return Err("a dependency enables serde_json/preserve_order".into());
-    }
 
     let options = ProducerOptions::new().property("compression.type", "zstd");
     let zms = Zms::builder().zookeeper(registry).producer(options).without_snapshot().connect().await?;
@@ -104,6 +101,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         "duplicated": counts.duplicated,
         "reordered": counts.reordered,
         "errors": counts.errors.len(),
+        "sorts_json_keys": serde_json::to_string(&serde_json::json!({"b": 1, "a": 2}))? == r#"{"a":2,"b":1}"#,
         "first_error": counts.errors.first(),
     });
     println!("{report}");

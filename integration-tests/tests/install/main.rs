@@ -15,7 +15,7 @@ use service::{new_registry, run, service_follows_a_migration};
 #[test]
 fn installed_from_git() {
     let installation = Installation::from_git();
-    service_follows_a_migration(|name| installation.program(name));
+    the_service_works(&installation);
     zmsctl_speaks_tls_and_scram(&installation);
     tls_to_zookeeper_names_the_feature_that_it_needs(&installation);
 }
@@ -23,7 +23,12 @@ fn installed_from_git() {
 #[test]
 fn installed_from_packages() {
     let installation = Installation::from_packages();
-    service_follows_a_migration(|name| installation.program(name));
+    the_service_works(&installation);
+}
+
+fn the_service_works(installation: &Installation) {
+    let report = service_follows_a_migration(|name| installation.program(name));
+    assert_eq!(report["sorts_json_keys"], true, "a dependency enables serde_json/preserve_order");
 }
 
 fn zmsctl_speaks_tls_and_scram(installation: &Installation) {

@@ -9,8 +9,8 @@ use zms_integration_tests::services::{KafkaCluster, Shared};
 /// The codec number of zstd in the attributes of a record batch.
 const ZSTD: u8 = 4;
 
-/// `program` returns a command for `zmsctl` or `order_service`.
-pub(crate) fn service_follows_a_migration(program: impl Fn(&str) -> Command) {
+/// Returns the service's report. `program` returns a command for `zmsctl` or `order_service`.
+pub(crate) fn service_follows_a_migration(program: impl Fn(&str) -> Command) -> Value {
     let servers = Shared::get();
     let registry = new_registry();
     let topic = Shared::unique("orders");
@@ -39,6 +39,7 @@ pub(crate) fn service_follows_a_migration(program: impl Fn(&str) -> Command) {
     for cluster in [servers.a(), servers.b()] {
         assert_eq!(first_batch_codec(cluster, &topic), ZSTD);
     }
+    report
 }
 
 /// Runs a command that must succeed, and returns its standard output.

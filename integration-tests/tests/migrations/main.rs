@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod assumptions;
+mod axum_orders;
 mod backlog;
 mod cli;
 mod documented_acls;

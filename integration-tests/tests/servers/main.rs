@@ -3,15 +3,14 @@
 
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
-mod axum_orders;
 mod cli;
 mod consumer;
 mod delivery;
 mod errors;
+mod from_slow_targets;
 mod harness;
 mod java_kafka_interop;
 mod manual_switch;
 mod producer;
 mod registry;
-mod samples;
 mod timestamps;
