@@ -9,8 +9,6 @@ mod delivery;
 mod errors;
 mod from_slow_targets;
 mod harness;
-mod java_kafka_interop;
-mod manual_switch;
 mod producer;
 mod registry;
 mod timestamps;

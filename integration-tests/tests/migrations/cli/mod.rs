@@ -1,5 +1,6 @@
-//! The commands that migrate and grow topics, on the shared clusters.
+//! The commands that migrate, switch and grow topics, on the shared clusters.
 
 mod grow;
 mod migration;
 mod several_topics;
+mod unread;

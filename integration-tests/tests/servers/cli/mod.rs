@@ -19,5 +19,4 @@ mod standby;
 mod tail;
 mod top_and_watch;
 mod topics;
-mod unread;
 mod verify;
