@@ -2,9 +2,9 @@
 
 use serde_json::json;
 use zms_integration_tests::{
-    cli::{Background, Operator},
+    cli::Operator,
     services::RocketMqVersion,
-    wait::{TIMEOUT, await_some, await_that},
+    wait::{TIMEOUT, await_that},
 };
 use zms_sdk::TopicName;
 
@@ -19,16 +19,19 @@ fn a_topic_goes_from_kafka_to_rocketmq_and_back_under_load() {
         let name = operator.topic_and_group("6");
         let topic = TopicName::new(&name).unwrap();
         let line = format!("verify --topic {name} --group {name} --rate 2000 --count 100000000 -o json");
-        let verify = Background(Some(operator.spawn(&line.split(' ').collect::<Vec<_>>())));
+        let verify = operator.background(&line.split(' ').collect::<Vec<_>>());
         let await_traffic = |cluster: &str| {
             let admin = admin_of(&operator, cluster);
-            // The request fails while a new cluster loads its group coordinator.
             let handled = || {
-                let committed = admin.committed(&name.parse().unwrap(), &topic, TIMEOUT).ok()?;
-                Some(committed.iter().map(|it| it.offset).sum::<i64>())
+                admin
+                    .committed(&name.parse().unwrap(), &topic, TIMEOUT)
+                    .unwrap()
+                    .iter()
+                    .map(|it| it.offset)
+                    .sum::<i64>()
             };
-            let before = await_some("the group's offsets are readable", handled);
-            await_that("messages are handled", || handled() > Some(before + 2000));
+            let before = handled();
+            await_that("messages are handled", || handled() > before + 2000);
         };
         await_traffic("a");
         for cluster in ["r", "a"] {

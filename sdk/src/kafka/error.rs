@@ -67,6 +67,14 @@ pub(super) fn kind_of(code: ErrorCode) -> FailureKind {
     }
 }
 
+/// Returns whether a group's coordinator is moving to another broker, or is still loading its groups.
+pub(super) fn is_coordinator_change(code: ErrorCode) -> bool {
+    matches!(
+        code.known(),
+        Some(Code::NotCoordinator | Code::CoordinatorNotAvailable | Code::CoordinatorLoadInProgress)
+    )
+}
+
 pub(super) fn from_code(code: ErrorCode) -> EngineError {
     EngineError { kind: kind_of(code), reason: code.to_string() }
 }

@@ -1,10 +1,11 @@
 //! The admin client, which also serves the migration coordinator.
 
 mod end_offsets;
+mod group_requests;
 pub(super) mod identity;
 pub(super) mod migration;
 
-use std::{collections::BTreeMap, fmt, ops::Range, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, ops::Range, time::Duration};
 
 use parking_lot::Mutex;
 use rdkafka::{
@@ -19,10 +20,11 @@ use zms_core::{
     migration::TopicAccess,
 };
 
+use self::group_requests::GroupClient;
 use super::{
     config::ClientSettings,
     connection::ConnectionMonitor,
-    error::{failure, from_client_error, from_code, in_context, other},
+    error::{failure, from_client_error, from_code, in_context, is_coordinator_change, other},
     ffi::{
         self, AdminClient, ClusterRight, ConfigEntry, Consumer, ErrorCode, PartitionMetadata, Resource,
         alter_group_offsets, deadline, describe_configs, drop_in_background, fetch_group_offsets, remaining,
@@ -37,9 +39,6 @@ use crate::engine::{
     LogRange, NewTopic, OpenError, TopicInfo,
 };
 
-/// The timeout of the first attempt at a group request.
-const FIRST_GROUP_ATTEMPT: Duration = Duration::from_secs(3);
-
 /// The admin client of one cluster.
 pub(super) struct KafkaAdmin {
     cluster: ClusterSpec,
@@ -50,10 +49,6 @@ pub(super) struct KafkaAdmin {
     group_client: Mutex<Option<GroupClient>>,
     tokens: TokenCache,
 }
-
-/// The client for group requests. When a coordinator changes, librdkafka looks up the client's own group, and crashes if it
-/// has none, as an admin client does not.
-type GroupClient = Arc<Consumer<DefaultClientContext>>;
 
 impl KafkaAdmin {
     pub(super) fn open(cluster: &ClusterSpec, tokens: &TokenCache) -> Result<Self, OpenError> {
@@ -66,64 +61,6 @@ impl KafkaAdmin {
             group_client: Mutex::default(),
             tokens: tokens.clone(),
         })
-    }
-
-    /// Runs a request to a group's coordinator.
-    ///
-    /// librdkafka 2.16 discards its broker handles during an outage but keeps them in its coordinator cache, so that later
-    /// requests time out although the cluster is back. The client is therefore replaced after an outage or a timeout.
-    ///
-    /// librdkafka also stops looking for a coordinator after three attempts, which is too few while a new cluster creates
-    /// its offsets topic. A request without a prompt response is therefore repeated once.
-    pub(super) fn group_request<T>(
-        &self,
-        timeout: Duration,
-        send: impl Fn(&Client, Duration) -> Result<T, EngineError>,
-    ) -> Result<T, EngineError> {
-        let is_unanswered = |result: &Result<T, EngineError>| {
-            result.as_ref().is_err_and(|error| error.kind == FailureKind::Unreachable)
-        };
-        let attempt = |timeout| {
-            let mut group_client = self.open_group_client()?;
-            if group_client.errors().any(|error| error.code == ErrorCode::ALL_BROKERS_DOWN) {
-                self.discard(group_client);
-                group_client = self.open_group_client()?;
-            }
-            let result = send(group_client.client(), timeout);
-            if is_unanswered(&result) {
-                self.discard(group_client);
-            }
-            result
-        };
-        self.request(timeout, |_, left| {
-            let deadline = deadline(left);
-            if left > 2 * FIRST_GROUP_ATTEMPT {
-                let result = attempt(FIRST_GROUP_ATTEMPT);
-                if !is_unanswered(&result) {
-                    return result;
-                }
-            }
-            attempt(remaining(deadline))
-        })
-    }
-
-    fn discard(&self, group_client: GroupClient) {
-        self.group_client.lock().take_if(|open| Arc::ptr_eq(open, &group_client));
-        drop_in_background(group_client);
-    }
-
-    /// Returns the client for group requests, and opens it if necessary.
-    pub(super) fn open_group_client(&self) -> Result<GroupClient, EngineError> {
-        let mut cached = self.group_client.lock();
-        let client = match &*cached {
-            Some(client) => Arc::clone(client),
-            None => {
-                Arc::clone(cached.insert(Arc::new(self.open_consumer("zms-admin", |settings| settings)?)))
-            }
-        };
-        drop(cached);
-        self.provide_token(client.client());
-        Ok(client)
     }
 
     fn open_consumer(
@@ -338,9 +275,9 @@ impl ClusterAdmin for KafkaAdmin {
     ) -> Result<Vec<CommittedOffset>, EngineError> {
         let deadline = deadline(timeout);
         let list = self.partition_list(topic, timeout)?;
-        self.group_request(remaining(deadline), |client, left| {
-            parse_committed(fetch_group_offsets(client, group.as_str(), &list, left).map_err(from_code)?)
-        })
+        parse_committed(self.group_request(remaining(deadline), |client, left| {
+            fetch_group_offsets(client, group.as_str(), &list, left)
+        })?)
     }
 
     fn offsets_for_times(
@@ -363,9 +300,13 @@ impl ClusterAdmin for KafkaAdmin {
         timeout: Duration,
     ) -> Result<(), EngineError> {
         let list = offset_list(topic.as_str(), offsets)?;
-        self.group_request(timeout, |client, left| {
-            commit_result(topic.as_str(), alter_group_offsets(client, group.as_str(), &list, left))
-        })
+        let entries = self.group_request(timeout, |client, left| {
+            let entries = alter_group_offsets(client, group.as_str(), &list, left)?;
+            // A commit's response has an error for each partition, and none for the group.
+            let change = entries.iter().map(|entry| entry.error).find(|code| is_coordinator_change(*code));
+            change.map_or(Ok(entries), Err)
+        })?;
+        commit_result(topic.as_str(), Ok(entries))
     }
 
     fn describe_group(
@@ -374,7 +315,7 @@ impl ClusterAdmin for KafkaAdmin {
         timeout: Duration,
     ) -> Result<Option<GroupDescription>, EngineError> {
         self.group_request(timeout, |client, left| {
-            ffi::describe_protocol(client, group.as_str(), left).map(Some).map_err(from_code)
+            ffi::describe_protocol(client, group.as_str(), left).map(Some)
         })
     }
 
@@ -385,7 +326,7 @@ impl ClusterAdmin for KafkaAdmin {
         timeout: Duration,
     ) -> Result<Vec<GroupMember>, EngineError> {
         self.group_request(timeout, |client, left| {
-            ffi::describe_group(client, group.as_str(), Some(topic.as_str()), left).map_err(from_code)
+            ffi::describe_group(client, group.as_str(), Some(topic.as_str()), left)
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Group requests whose coordinator is slow to be found.
+//! Group requests whose coordinator is slow to be found, moves or is loading.
 
 use rdkafka::types::RDKafkaRespErr;
 
@@ -29,4 +29,18 @@ fn a_request_succeeds_after_librdkafka_has_stopped_looking_for_the_coordinator()
     let unavailable = RDKafkaRespErr::RD_KAFKA_RESP_ERR_COORDINATOR_NOT_AVAILABLE.into();
     cluster.native().push_errors(Api::FindCoordinator.key(), &[unavailable; 3]);
     assert_eq!(admin.committed(&group(), &topic("orders"), TIMEOUT).unwrap(), []);
+}
+
+#[test]
+fn offsets_are_set_and_read_while_the_coordinator_moves_and_loads() {
+    let cluster = cluster_with("orders", 1);
+    let admin = admin(&cluster);
+    // There are more errors than librdkafka retries by itself.
+    let errors = [[BrokerError::NotCoordinator; 5], [BrokerError::CoordinatorLoading; 5]].concat();
+    let offsets = [CommittedOffset { partition: 0, offset: 7, metadata: String::new() }];
+
+    cluster.fail_requests(Api::OffsetCommit, &errors);
+    admin.set_positions(&group(), &topic("orders"), &offsets, TIMEOUT).unwrap();
+    cluster.fail_requests(Api::OffsetFetch, &errors);
+    assert_eq!(admin.committed(&group(), &topic("orders"), TIMEOUT).unwrap(), offsets);
 }

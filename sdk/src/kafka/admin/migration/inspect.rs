@@ -3,11 +3,10 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
-    thread,
     time::Duration,
 };
 
-use rdkafka::{client::Client, error::RDKafkaErrorCode as Code};
+use rdkafka::error::RDKafkaErrorCode as Code;
 use zms_core::{
     metadata::name::TopicName,
     migration::{Acl, AclOperation, is_fence_config},
@@ -43,34 +42,6 @@ const INTERNAL_TOPICS: [&str; 5] = [
     "__remote_log_metadata",
     "__cluster_metadata",
 ];
-
-const RETRY_BACKOFF: Duration = Duration::from_millis(100);
-
-/// Retries while a group's coordinator moves or loads, as it does after the first group request to a new cluster.
-fn coordinator_request<T>(
-    admin: &KafkaAdmin,
-    timeout: Duration,
-    send: impl Fn(&Client, Duration) -> Result<T, ErrorCode>,
-) -> Result<T, EngineError> {
-    let is_transient = |code: ErrorCode| {
-        matches!(
-            code.known(),
-            Some(Code::NotCoordinator | Code::CoordinatorNotAvailable | Code::CoordinatorLoadInProgress)
-        )
-    };
-    let deadline = deadline(timeout);
-    loop {
-        let response =
-            admin.group_request(remaining(deadline), |client, timeout| match send(client, timeout) {
-                Err(code) if is_transient(code) && remaining(deadline) > RETRY_BACKOFF => Ok(None),
-                response => response.map(Some).map_err(from_code),
-            })?;
-        match response {
-            Some(response) => return Ok(response),
-            None => thread::sleep(RETRY_BACKOFF),
-        }
-    }
-}
 
 impl Inspector for KafkaAdmin {
     fn topics(&self, timeout: Duration) -> Result<Listing, EngineError> {
@@ -120,7 +91,7 @@ impl Inspector for KafkaAdmin {
     }
 
     fn group(&self, group: &str, timeout: Duration) -> Result<BrokerGroup, EngineError> {
-        coordinator_request(self, timeout, |client, left| ffi::inspect_group(client, group, left))
+        self.group_request(timeout, |client, left| ffi::inspect_group(client, group, left))
     }
 
     fn replicas(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<Replicas>, EngineError> {
@@ -210,7 +181,7 @@ impl Inspector for KafkaAdmin {
         timeout: Duration,
     ) -> Result<ReadAccess, EngineError> {
         let list = position_list(topic.as_str(), [(i32::MAX, 0)])?;
-        coordinator_request(self, timeout, |client, left| {
+        self.group_request(timeout, |client, left| {
             let code = match ffi::alter_group_offsets(client, group, &list, left) {
                 Ok(entries) => entries.first().map_or(ErrorCode::FAIL, |entry| entry.error),
                 Err(code) => code,

@@ -12,7 +12,6 @@ use crate::{
     engine::{ClusterAdmin, CommittedOffset, EngineError, NewTopic, TopicInfo},
     kafka::{
         admin::KafkaAdmin,
-        error::from_code,
         ffi::{self, End, deadline, remaining},
         offsets::{log_ends, parse_committed},
     },
@@ -60,7 +59,7 @@ pub(super) fn committed_offsets(
 ) -> Result<Vec<Option<Commit>>, EngineError> {
     let list = admin.partition_list(topic, timeout)?;
     let entries = admin.group_request(timeout, |client, left| {
-        ffi::fetch_group_offsets(client, group.as_str(), &list, left).map_err(from_code)
+        ffi::fetch_group_offsets(client, group.as_str(), &list, left)
     })?;
     let mut commits = vec![None; list.count()];
     for CommittedOffset { partition, offset, metadata } in parse_committed(entries)? {
@@ -80,7 +79,7 @@ pub(super) fn group_members(
     timeout: Duration,
 ) -> Result<GroupMembers, EngineError> {
     let found = admin.group_request(timeout, |client, left| {
-        ffi::describe_group(client, group.as_str(), topic.map(TopicName::as_str), left).map_err(from_code)
+        ffi::describe_group(client, group.as_str(), topic.map(TopicName::as_str), left)
     })?;
     let names = found.iter().map(|member| format!("{} at {}", member.client_id, member.host));
     Ok(GroupMembers { count: found.len(), names: names.collect() })

@@ -1,0 +1,106 @@
+//! Sends the admin client's requests to a group's coordinator.
+
+use std::{sync::Arc, thread, time::Duration};
+
+use rdkafka::client::{Client, DefaultClientContext};
+
+use super::KafkaAdmin;
+use crate::{
+    engine::{EngineError, FailureKind},
+    kafka::{
+        error::{from_code, is_coordinator_change},
+        ffi::{Consumer, ErrorCode, deadline, drop_in_background, remaining},
+    },
+};
+
+/// The timeout of the first attempt at a group request.
+const FIRST_GROUP_ATTEMPT: Duration = Duration::from_secs(3);
+/// The pause before a group request is repeated.
+const COORDINATOR_BACKOFF: Duration = Duration::from_millis(100);
+
+/// The client for group requests. When a coordinator changes, librdkafka looks up the client's own group, and
+/// crashes if it has none, as an admin client does not.
+pub(super) type GroupClient = Arc<Consumer<DefaultClientContext>>;
+
+impl KafkaAdmin {
+    /// Runs a request to a group's coordinator. Retries while the coordinator moves or loads, as it does
+    /// after a broker's restart and after the first group request to a new cluster.
+    pub(in crate::kafka) fn group_request<T>(
+        &self,
+        timeout: Duration,
+        send: impl Fn(&Client, Duration) -> Result<T, ErrorCode>,
+    ) -> Result<T, EngineError> {
+        let deadline = deadline(timeout);
+        let is_retried = |code| is_coordinator_change(code) && remaining(deadline) > 2 * COORDINATOR_BACKOFF;
+        loop {
+            let response =
+                self.with_group_client(remaining(deadline), |client, left| match send(client, left) {
+                    Err(code) if is_retried(code) => Ok(None),
+                    response => response.map(Some).map_err(from_code),
+                })?;
+            match response {
+                Some(response) => return Ok(response),
+                None => thread::sleep(COORDINATOR_BACKOFF),
+            }
+        }
+    }
+
+    /// Runs a request on the client for group requests.
+    ///
+    /// librdkafka 2.16 discards its broker handles during an outage but keeps them in its coordinator cache,
+    /// so that later requests time out although the cluster is back. The client is therefore replaced after
+    /// an outage or a timeout.
+    ///
+    /// librdkafka also stops looking for a coordinator after three attempts, which is too few while a new
+    /// cluster creates its offsets topic. A request without a prompt response is therefore repeated once.
+    fn with_group_client<T>(
+        &self,
+        timeout: Duration,
+        send: impl Fn(&Client, Duration) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        let is_unanswered = |result: &Result<T, EngineError>| {
+            result.as_ref().is_err_and(|error| error.kind == FailureKind::Unreachable)
+        };
+        let attempt = |timeout| {
+            let mut group_client = self.open_group_client()?;
+            if group_client.errors().any(|error| error.code == ErrorCode::ALL_BROKERS_DOWN) {
+                self.discard(group_client);
+                group_client = self.open_group_client()?;
+            }
+            let result = send(group_client.client(), timeout);
+            if is_unanswered(&result) {
+                self.discard(group_client);
+            }
+            result
+        };
+        self.request(timeout, |_, left| {
+            let deadline = deadline(left);
+            if left > 2 * FIRST_GROUP_ATTEMPT {
+                let result = attempt(FIRST_GROUP_ATTEMPT);
+                if !is_unanswered(&result) {
+                    return result;
+                }
+            }
+            attempt(remaining(deadline))
+        })
+    }
+
+    fn discard(&self, group_client: GroupClient) {
+        self.group_client.lock().take_if(|open| Arc::ptr_eq(open, &group_client));
+        drop_in_background(group_client);
+    }
+
+    /// Returns the client for group requests, and opens it if necessary.
+    pub(in crate::kafka) fn open_group_client(&self) -> Result<GroupClient, EngineError> {
+        let mut cached = self.group_client.lock();
+        let client = match &*cached {
+            Some(client) => Arc::clone(client),
+            None => {
+                Arc::clone(cached.insert(Arc::new(self.open_consumer("zms-admin", |settings| settings)?)))
+            }
+        };
+        drop(cached);
+        self.provide_token(client.client());
+        Ok(client)
+    }
+}
