@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod clients;
+mod controllers;
 mod migrations;
 mod registry;
 mod release;

@@ -113,18 +113,12 @@ impl StepContext<'_> {
 
     fn touch_batch(&self, ops: Vec<WriteOp>) -> Vec<WriteOp> {
         let mut record = self.migration().clone();
-        let field = record.others.get(TOUCHED_UP_TO);
-        let done = field.as_ref().and_then(|field| {
-            field
-                .get("path")?
-                .as_str()
-                .filter(|_| field.get("id").and_then(|id| id.as_str()) == Some(&record.id))
-        });
+        let done = record.touched_up_to();
         let (mut groups, rest): (Vec<_>, Vec<_>) = ops.into_iter().partition(is_group_node);
-        groups.retain(|op| Some(op.path()) > done);
+        groups.retain(|op| Some(op.path()) > done.as_deref());
         let batch = self.prefix(groups);
         let Some(last) = batch.last() else { return rest };
-        record.others.set(TOUCHED_UP_TO, Some(object!({ "id": record.id.as_str(), "path": last.path() })));
+        record.set_touched_up_to(last.path());
         self.with_record(&record, batch)
     }
 
@@ -148,6 +142,19 @@ impl StepContext<'_> {
         let path = path::migration(self.topic);
         ops.insert(0, WriteOp::Set { path, data: record.encode(), version: self.record.version });
         ops
+    }
+}
+
+impl Record {
+    /// Returns the path of the last group node that this migration has rewritten in `closing`.
+    pub(in crate::migration) fn touched_up_to(&self) -> Option<String> {
+        let field = self.others.get(TOUCHED_UP_TO)?;
+        let is_current = field.get("id")?.as_str()? == self.id;
+        field.get("path")?.as_str().filter(|_| is_current).map(str::to_owned)
+    }
+
+    pub(in crate::migration) fn set_touched_up_to(&mut self, path: &str) {
+        self.others.set(TOUCHED_UP_TO, Some(object!({ "id": self.id.as_str(), "path": path })));
     }
 }
 
