@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use zms_sdk::testing::Sandbox;
-use zms_sdk::{GroupName, Subscriber, Subscription, TopicName, Zms};
+use zms_sdk::{Delivery, GroupName, Subscriber, Subscription, TopicName, Zms};
 
 use super::offsets::{OffsetQuery, OffsetWatcher, PartitionCommit};
 use super::{Deployment, HandlerStats, Load, LoadProducer, WorkloadHandler};
@@ -195,6 +195,16 @@ impl Workload {
     pub async fn attach(&self, subscriber: Subscriber) -> Subscription {
         let handler = self.handler();
         subscriber.handle(move |delivery| handler.clone().call(delivery)).await.expect("the group is known")
+    }
+
+    /// Like [`attach`](Self::attach), but registers a blocking handler, whose calls end at once.
+    ///
+    /// # Panics
+    /// If the subscription is refused.
+    pub async fn attach_blocking(&self, subscriber: Subscriber) -> Subscription {
+        let handler = self.handler();
+        let record = move |delivery: Delivery| handler.record(&delivery);
+        subscriber.handle_blocking(record).await.expect("the group is known")
     }
 
     /// Waits until everything acknowledged so far is handled.

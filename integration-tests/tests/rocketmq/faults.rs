@@ -5,12 +5,11 @@ use std::{collections::BTreeSet, time::Duration};
 use futures_util::future::join_all;
 use rustix::process::Signal;
 use zms_integration_tests::{
-    cli::Background,
     deployment::{Pace, Workload},
     guarantees::Check,
     recorder::Recorder,
     services::{KafkaCluster, RocketMqCluster, RocketMqVersion, Shared},
-    wait::{TIMEOUT, await_that, eventually},
+    wait::{TIMEOUT, await_that, eventually, within_limit},
 };
 use zms_sdk::{
     Message,
@@ -28,8 +27,8 @@ fn nothing_acknowledged_is_lost_when_a_broker_or_the_name_server_is_killed() {
         // A key waits for its broker. Redeliveries are allowed.
         let workload = Workload::named(&[&site.name], &site.name, &[Check::NoLoss, Check::FixedPartition]);
         site.serve(async |zms| {
-            let _subscription =
-                workload.member_with(zms, |it| it.commit_interval(Duration::from_millis(100))).await;
+            let member = workload.member_with(zms, |it| it.commit_interval(Duration::from_millis(100)));
+            let _subscription = within_limit(TIMEOUT * 2, "the group is joined", member).await;
             let pace = Pace::Pipelined { in_flight: 4, pause: Duration::from_millis(20) };
             let producer = workload.load("steady").pace(pace).start(&[zms]).await;
             let progress = async || {
@@ -42,7 +41,8 @@ fn nothing_acknowledged_is_lost_when_a_broker_or_the_name_server_is_killed() {
             let info = || site.admin.topic(&site.topic(), TIMEOUT).unwrap().unwrap();
             eventually("the name server drops the broker", || info().leaderless == [0, 1, 2]).await;
             assert_eq!(info().partitions, 6);
-            let keyless = join_all((0..50).map(|_| zms.send(&site.name, Message::new("0")))).await;
+            let mut keyless = join_all((0..50).map(|_| zms.send(&site.name, Message::new("0")))).await;
+            keyless.extend(zms.send_batch(&site.name, vec![Message::new("0"); 64]).await);
             for result in keyless {
                 assert!(
                     result
@@ -72,8 +72,7 @@ fn assert_fails_over(site: &Site, (broker, standby): (&str, &str), kill: impl Fn
     operator.done(&["cluster", "add", "s", "--broker", broker, "--bootstrap", standby]);
     operator.done(&["topic", "set", name, "--producer", "deliveryTimeout=120s"]);
     operator.done(&["topic", "set", name, "--standby", "s", "--wait", "60s"]);
-    let _controller =
-        Background(Some(operator.spawn(&["serve", "--listen", "127.0.0.1:0", "--wait", "60s"])));
+    let _controller = operator.background(&["serve", "--listen", "127.0.0.1:0", "--wait", "60s"]);
     site.serve(async |zms| {
         site.send(zms, 0..100).await;
         kill();
@@ -134,7 +133,7 @@ fn a_killed_members_queues_are_taken_over_when_its_locks_expire() {
     on_each_version(|version| {
         let site = Site::on(shared(version));
         let handled = Recorder::new();
-        let mut member = Background(Some(site.operator.spawn(&["consume", &site.name])));
+        let mut member = site.operator.background(&["consume", &site.name]);
         await_that("the member starts", || {
             site.admin.committed(&site.group(), &site.topic(), TIMEOUT).unwrap().len() == 6
         });

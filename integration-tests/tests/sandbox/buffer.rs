@@ -11,13 +11,15 @@ use std::{
 use tokio::task::JoinHandle;
 use zms_integration_tests::{
     sandbox::sandbox,
-    wait::{TIMEOUT, eventually, within},
+    wait::{eventually, within, within_limit},
 };
 use zms_sdk::{Message, Receipt, SendError, Zms, producer::ProducerOptions};
 
 type Outcome = Result<Receipt, SendError>;
 
 const BUFFER: usize = 1 << 20;
+/// The time that all the sends of a test may take on a busy machine.
+const ALL_SENDS: Duration = Duration::from_secs(300);
 
 fn options() -> ProducerOptions {
     ProducerOptions::new()
@@ -26,7 +28,7 @@ fn options() -> ProducerOptions {
         .property("reconnect.backoff.ms", "10")
         .property("reconnect.backoff.max.ms", "200")
         .property("message.timeout.ms", "600000")
-        .max_block(TIMEOUT)
+        .max_block(ALL_SENDS)
 }
 
 fn send(zms: &Zms, topic: &str, size: usize) -> JoinHandle<Outcome> {
@@ -226,7 +228,7 @@ async fn sixty_four_tasks_share_a_mebibyte_and_every_result_is_accounted_for() {
         })
     };
     for task in tasks {
-        within("a sending task", task).await.unwrap();
+        within_limit(ALL_SENDS, "a sending task", task).await.unwrap();
     }
     eventually("every result", || results.load(SeqCst) == 64 * EACH).await;
     resizing.abort();

@@ -248,7 +248,8 @@ async fn a_changed_list_is_reported_until_the_service_subscribes_again() {
 async fn the_sandbox_migrates_linked_topics_only_together() {
     let (sandbox, zms) = ledger(1, "orders,payments").await;
     let handled = Recorder::new();
-    let subscription = handled.join(zms.subscribe("ledger")).await;
+    let subscription = handled.attach_blocking(zms.subscribe("ledger")).await;
+    within("the first assignment", subscription.ready()).await.unwrap();
     send(&zms, "orders", 0, 1).await;
     let refused = sandbox.migrate("orders", "b").await.unwrap_err().to_string();
     assert!(refused.contains("together with payments"), "{refused}");

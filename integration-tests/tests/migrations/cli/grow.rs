@@ -100,7 +100,7 @@ impl Group {
     fn join(&mut self, fixture: &Deployment<'_>, tune: impl Fn(Subscriber) -> Subscriber) {
         let zms = connect(fixture);
         let subscriber = tune(zms.subscribe(self.workload.group().as_str()));
-        self.members.push((block_on(self.workload.attach(subscriber)), zms));
+        self.members.push((block_on(self.workload.attach_blocking(subscriber)), zms));
     }
 
     /// Two members that own one partition each, and do not consume partition 0.

@@ -1,6 +1,10 @@
 //! A group on several topics: beside a plain Kafka consumer, in the commands, and through migrations.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use rdkafka::{
     admin::{AdminOptions, NewPartitions},
@@ -52,7 +56,7 @@ impl Ledger {
 
     fn subscribe(&self, instance: &str, options: impl FnOnce(Subscriber) -> Subscriber) -> Subscription {
         let subscriber = options(connect(&self.deployment, instance).subscribe(&self.topics[0]));
-        block_on(self.workload.attach(subscriber))
+        block_on(self.workload.attach_blocking(subscriber))
     }
 
     /// Starts two instances, and a producer.
@@ -64,12 +68,14 @@ impl Ledger {
         (instances, load)
     }
 
-    /// Waits until every partition has been handled beyond what was sent so far.
+    /// Waits until every partition has had a message handled that was sent after this call.
     fn await_traffic(&self) {
-        let sent = usize::try_from(self.load.sent().started).unwrap() / 4 + 1;
+        let now = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
         for (topic, partition) in self.topics.iter().flat_map(|topic| [(topic, 0), (topic, 1)]) {
-            let is_there = |it: &Delivery| it.topic().as_str() == topic && it.partition() == partition;
-            await_that("new messages are handled", || self.workload.recorder().count_where(is_there) > sent);
+            let is_new = |it: &Delivery| {
+                it.topic().as_str() == topic && it.partition() == partition && it.timestamp_ms() > Some(now)
+            };
+            await_that("new messages are handled", || self.workload.recorder().count_where(is_new) > 0);
         }
     }
 
