@@ -26,6 +26,11 @@ impl Log {
         })
     }
 
+    /// Returns the log since the last call of [`take`](Self::take), and keeps it.
+    pub fn text(&self) -> String {
+        String::from_utf8_lossy(&self.0.lock()).into_owned()
+    }
+
     /// Returns the log since the last call.
     pub fn take(&self) -> String {
         String::from_utf8_lossy(&mem::take(&mut *self.0.lock())).into_owned()
@@ -33,7 +38,7 @@ impl Log {
 
     /// Returns the number of lines that contain `with`.
     pub fn lines(&self, with: &str) -> usize {
-        String::from_utf8_lossy(&self.0.lock()).lines().filter(|line| line.contains(with)).count()
+        self.text().lines().filter(|line| line.contains(with)).count()
     }
 }
 

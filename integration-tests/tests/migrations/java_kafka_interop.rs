@@ -2,14 +2,13 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Arc, Mutex};
 
 use zms_integration_tests::child::feed;
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
+use zms_integration_tests::recorder::Recorder;
 use zms_integration_tests::services::{Shared, java_class_path};
-use zms_integration_tests::wait::eventually;
 use zms_sdk::admin::{ClusterMeta, Format};
-use zms_sdk::{ClusterName, Delivery, GroupName, Outcome, TopicName, Zms};
+use zms_sdk::{ClusterName, Delivery, GroupName, TopicName, Zms};
 
 /// Enough partitions that two different partitioners are unlikely to agree by chance.
 const PARTITIONS: i32 = 31;
@@ -165,9 +164,11 @@ async fn rust_produce(zms: &Zms, topic: &str, messages: &[Message]) -> Vec<i32> 
 }
 
 async fn rust_consume(zms: &Zms, group: &str, count: usize) -> Vec<(i32, Message)> {
-    let found = Arc::new(Mutex::new(Vec::new()));
-    let sink = Arc::clone(&found);
-    let handler = move |delivery: Delivery| {
+    let handled = Recorder::new();
+    let subscription = handled.attach(zms.subscribe(group)).await;
+    handled.at_least(count).await;
+    subscription.shutdown(CLOSE_TIMEOUT).await.unwrap();
+    let read = |delivery: &Delivery| {
         let owned = |bytes: &[u8]| bytes.to_vec();
         let headers = delivery.headers().iter();
         let message = Message {
@@ -175,13 +176,9 @@ async fn rust_consume(zms: &Zms, group: &str, count: usize) -> Vec<(i32, Message
             value: delivery.payload().map(owned),
             headers: headers.map(|h| (h.name.to_owned(), h.value.map(owned))).collect(),
         };
-        sink.lock().unwrap().push((delivery.partition(), message));
-        std::future::ready(Outcome::Done)
+        (delivery.partition(), message)
     };
-    let subscription = zms.subscribe(group).handle(handler).await.unwrap();
-    eventually("all are read", || found.lock().unwrap().len() >= count).await;
-    subscription.shutdown(CLOSE_TIMEOUT).await.unwrap();
-    found.lock().unwrap().clone()
+    handled.deliveries().iter().map(read).collect()
 }
 
 fn java_produce(bootstrap: &str, topic: &str, messages: &[Message]) -> Vec<i32> {

@@ -11,11 +11,12 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use tempfile::TempDir;
 use zms_integration_tests::{
+    recorder::Recorder,
     services::{KafkaCluster, ZooKeeperServer},
     wait::{TIMEOUT, eventually, within},
 };
 use zms_sdk::{
-    ClusterName, Delivery, GroupName, Message, Outcome, TopicName, Zms,
+    ClusterName, GroupName, Message, TopicName, Zms,
     admin::{Admin, Format},
     kafka::{KafkaEngine, Token},
     producer::ProducerOptions,
@@ -132,15 +133,8 @@ async fn credentials_rotate_at_runtime_and_are_never_shown() {
     {
         let file = servers.register(name, mechanism).await;
         let zms = servers.connect().await;
-        let (handled, mut deliveries) = tokio::sync::mpsc::channel(16);
-        let subscription = zms.subscribe(name).handle(move |delivery: Delivery| {
-            let handled = handled.clone();
-            async move {
-                let _ = handled.send(delivery.payload().map(<[u8]>::to_vec)).await;
-                Outcome::Done
-            }
-        });
-        let subscription = subscription.await.unwrap();
+        let handled = Recorder::new();
+        let subscription = handled.attach(zms.subscribe(name)).await;
         // The broker rejects this password, and clients opened with it never recover.
         let refused = zms.send(name, Message::new("refused")).await.unwrap_err();
         let cause = if name == "token" { "no login yet" } else { "authentication failed" };
@@ -156,10 +150,10 @@ async fn credentials_rotate_at_runtime_and_are_never_shown() {
                 );
             }
             subscription.ready().await.unwrap();
-            deliveries.recv().await.unwrap()
+            handled.at_least(1).await.remove(0)
         };
-        let payload = within("the new password is used", accepted).await;
-        assert_eq!(payload.as_deref(), Some(&b"accepted"[..]), "{mechanism}");
+        let delivery = within("the new password is used", accepted).await;
+        assert_eq!(delivery.payload(), Some(&b"accepted"[..]), "{mechanism}");
         if name == "plain" {
             fs::write(&file, WRONG).unwrap();
             let is_it = |cause: &Cause| matches!(cause, Cause::Settings { reason } if reason.contains("authentication failed"));

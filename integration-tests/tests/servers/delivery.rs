@@ -1,11 +1,10 @@
 //! Sending by topic name and consuming by group name.
 
-use std::sync::{Arc, Mutex};
-
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment, Workload};
 use zms_integration_tests::guarantees::Check;
+use zms_integration_tests::recorder::Recorder;
 use zms_integration_tests::wait::eventually;
-use zms_sdk::{Delivery, Header, Message, Outcome};
+use zms_sdk::{Delivery, Header, Message};
 
 use crate::timestamps::YESTERDAY_MS;
 
@@ -15,14 +14,8 @@ async fn message_arrives_unchanged_at_the_offset_in_its_receipt() {
     let topic = deployment.topic("parts", 8).await;
     let group = deployment.group(&topic).await;
     let zms = deployment.open("service").await;
-    let seen = Arc::new(Mutex::new(Vec::new()));
-    let sink = Arc::clone(&seen);
-    let handler = move |delivery: Delivery| {
-        sink.lock().unwrap().push(delivery);
-        std::future::ready(Outcome::Done)
-    };
-    let subscription = zms.subscribe(group.as_str()).handle(handler).await.unwrap();
-    subscription.ready().await.unwrap();
+    let handled = Recorder::new();
+    let _subscription = handled.join(zms.subscribe(group.as_str())).await;
 
     let whole = Message::new(vec![0, 255, 128]).key("k").timestamp_ms(*YESTERDAY_MS);
     let whole = whole.header("repeated", "1").null_header("null").header("repeated", "2").header("empty", "");
@@ -37,11 +30,11 @@ async fn message_arrives_unchanged_at_the_offset_in_its_receipt() {
     for message in &messages {
         receipts.push(zms.send(topic.as_str(), message.clone()).await.unwrap());
     }
-    eventually("all are handled", || seen.lock().unwrap().len() == messages.len()).await;
+    let seen = handled.at_least(messages.len()).await;
+    assert_eq!(seen.len(), messages.len());
 
     for (message, receipt) in messages.iter().zip(&receipts) {
         assert_eq!((receipt.cluster.as_str(), &receipt.topic), ("a", &topic));
-        let seen = seen.lock().unwrap();
         let is_it = |d: &&Delivery| (d.partition(), Some(d.offset())) == (receipt.partition, receipt.offset);
         let delivery = seen.iter().find(is_it).unwrap_or_else(|| panic!("none at {receipt:?}"));
         assert_eq!((delivery.cluster(), delivery.topic()), (&receipt.cluster, &receipt.topic));

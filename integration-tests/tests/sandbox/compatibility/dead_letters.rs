@@ -1,10 +1,7 @@
 //! Dead-letter headers.
 
-use zms_integration_tests::{
-    sandbox::sandbox,
-    wait::{TIMEOUT, within},
-};
-use zms_sdk::{Delivery, Message, Outcome};
+use zms_integration_tests::{recorder::Recorder, sandbox::sandbox, wait::TIMEOUT};
+use zms_sdk::{Message, Outcome};
 
 use super::RELEASES;
 
@@ -28,14 +25,12 @@ async fn dead_letter(release: &str, headers: &[(String, String)]) -> HeaderList 
     let reject = |_| Outcome::dead_letter("no such customer");
     let _billing = zms.subscribe("compat-billing").handle_blocking(reject).await.unwrap();
 
-    let (sender, mut letters) = tokio::sync::mpsc::channel(1);
-    let forward = move |letter: Delivery| {
-        let text = |value: Option<&[u8]>| String::from_utf8(value.unwrap().to_vec()).unwrap();
-        let headers = letter.headers().iter().map(|header| (header.name.to_owned(), text(header.value)));
-        let _ = sender.try_send(headers.collect::<HeaderList>());
-    };
-    let _reader = zms.standalone("dlq.compat-billing").handle_blocking(forward).await.unwrap();
-    let mut headers = within("the dead letter arrives", letters.recv()).await.unwrap();
+    let letters = Recorder::new();
+    let _reader = letters.attach_blocking(zms.standalone("dlq.compat-billing")).await;
+    let letter = letters.at_least(1).await.remove(0);
+    let text = |value: Option<&[u8]>| String::from_utf8(value.unwrap().to_vec()).unwrap();
+    let mut headers: HeaderList =
+        letter.headers().iter().map(|header| (header.name.to_owned(), text(header.value))).collect();
     zms.close(TIMEOUT).await.unwrap();
     let released = released(release);
     headers.retain(|(name, _)| released.iter().any(|(known, _)| known == name));

@@ -1,11 +1,11 @@
 //! JSON keys and enum values of health, status, inspection and migration progress.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::SystemTime;
 
 use serde_json::{Value, json};
 use zms_integration_tests::{
     sandbox::sandbox,
-    wait::{TIMEOUT, eventually},
+    wait::{TIMEOUT, eventually, eventually_within},
 };
 use zms_sdk::{
     ClusterName, Message, Outcome, RetryPolicy,
@@ -22,18 +22,18 @@ use super::{RELEASES, SINCE_0_1_1, json_keys::missing_keys};
 
 /// Waits until `current` returns every key of the sample `name` of each release.
 async fn assert_keys(releases: &[&str], name: &str, current: impl Fn() -> Value) {
-    let deadline = Instant::now() + Duration::from_secs(90);
     for release in releases {
         let sample = super::fixture(release, &format!("{name}.json"));
-        loop {
-            let current = current();
-            let missing = missing_keys(&sample, &current);
-            if missing.is_empty() {
-                break;
+        let mut reported = Vec::new();
+        eventually_within(2 * TIMEOUT, &format!("{name} has the keys of {release}"), || {
+            let missing = missing_keys(&sample, &current());
+            if missing != reported {
+                println!("{name} lacks {missing:?} of {release}");
+                reported = missing;
             }
-            assert!(Instant::now() < deadline, "{name} lacks {missing:?} of {release}: {current:#}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+            reported.is_empty()
+        })
+        .await;
     }
 }
 

@@ -1,7 +1,7 @@
 //! Start offsets, commits and lag when the topic or the group's offsets change outside the consumer.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use rdkafka::admin::{AdminClient, AdminOptions, NewPartitions};
@@ -12,9 +12,10 @@ use rdkafka::{Offset, TopicPartitionList};
 use tokio::task::block_in_place;
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
 use zms_integration_tests::kafka::client;
+use zms_integration_tests::recorder::Recorder;
 use zms_integration_tests::services::{KafkaCluster, Shared};
 use zms_integration_tests::wait::{TIMEOUT, eventually};
-use zms_sdk::{Delivery, GroupName, Subscription, TopicName, Zms};
+use zms_sdk::{GroupName, Subscription, TopicName, Zms};
 use zms_sdk::{Subscriber, consumer::ConsumeFrom};
 
 /// A topic with one group. Records are numbers, produced by plain librdkafka clients.
@@ -24,7 +25,9 @@ struct Fixture {
     topic: TopicName,
     group: GroupName,
     zms: Zms,
-    handled: Arc<Mutex<Vec<u32>>>,
+    handled: Recorder,
+    /// The number of calls that `expect` has checked.
+    checked: AtomicUsize,
 }
 
 impl Fixture {
@@ -36,7 +39,7 @@ impl Fixture {
         let topic = deployment.topic("offsets", partitions).await;
         let group = deployment.group(&topic).await;
         let (kafka, zms) = (deployment.clusters()[0].1.clone(), deployment.open("service").await);
-        Self { deployment, kafka, topic, group, zms, handled: Arc::default() }
+        Self { deployment, kafka, topic, group, zms, handled: Recorder::new(), checked: AtomicUsize::new(0) }
     }
 
     fn subscriber(&self, from: ConsumeFrom) -> Subscriber {
@@ -44,14 +47,7 @@ impl Fixture {
     }
 
     async fn start(&self, subscriber: Subscriber) -> Subscription {
-        let handled = Arc::clone(&self.handled);
-        let record = move |delivery: Delivery| {
-            let number = str::from_utf8(delivery.payload().unwrap()).unwrap().parse().unwrap();
-            handled.lock().unwrap().push(number);
-            async {}
-        };
-        let sub = subscriber.commit_interval(Duration::from_millis(100)).handle(record).await.unwrap();
-        sub.ready().await.unwrap();
+        let sub = self.handled.join(subscriber.commit_interval(Duration::from_millis(100))).await;
         eventually("the start offsets are committed", || {
             sub.inspect().partitions.iter().all(|partition| partition.committed.is_some())
         })
@@ -60,10 +56,12 @@ impl Fixture {
     }
 
     /// Asserts that exactly these records were handled since the last call, in order.
-    async fn expect(&self, numbers: Range<u32>) {
+    async fn expect(&self, numbers: Range<usize>) {
         let last = numbers.end - 1;
-        eventually("the last record is handled", || self.handled.lock().unwrap().contains(&last)).await;
-        assert_eq!(std::mem::take(&mut *self.handled.lock().unwrap()), numbers.collect::<Vec<_>>());
+        let unchecked = || self.handled.numbers().split_off(self.checked.load(SeqCst));
+        eventually("the last record is handled", || unchecked().contains(&last)).await;
+        assert_eq!(unchecked(), numbers.clone().collect::<Vec<_>>());
+        self.checked.fetch_add(numbers.len(), SeqCst);
     }
 
     fn produce(&self, partition: i32, numbers: Range<u32>) {

@@ -2,10 +2,7 @@
 
 use std::{
     process::Stdio,
-    sync::{
-        Arc, Mutex,
-        mpsc::{SyncSender, TryRecvError, sync_channel},
-    },
+    sync::mpsc::{SyncSender, TryRecvError, sync_channel},
     thread,
     time::Duration,
 };
@@ -17,6 +14,7 @@ use rdkafka::{
 use zms_integration_tests::{
     cli::{Background, Deployment, admin, block_on, client},
     java,
+    recorder::Recorder,
     services::{KafkaCluster, KafkaVersion, Shared},
     wait::{TIMEOUT, await_that},
 };
@@ -26,8 +24,8 @@ use zms_sdk::{Subscriber, Subscription, Zms, registry::ZooKeeper, spi::Registry}
 pub(super) struct Group {
     pub(super) fixture: Deployment<'static>,
     pub(super) cluster: &'static KafkaCluster,
-    /// The partition and offset of each handler call of the SDK members.
-    handled: Arc<Mutex<Vec<(i32, i64)>>>,
+    /// The handler of the SDK members.
+    handled: Recorder,
 }
 
 impl Group {
@@ -42,7 +40,7 @@ impl Group {
             fixture.done(&format!("{line} --format {format}"));
         }
         await_that("the topic exists", || fixture.replicas(cluster).len() == 4);
-        Self { fixture, cluster, handled: Arc::default() }
+        Self { fixture, cluster, handled: Recorder::new() }
     }
 
     pub(super) fn sdk(&self) -> Subscription {
@@ -50,16 +48,12 @@ impl Group {
     }
 
     pub(super) fn sdk_with(&self, configure: impl FnOnce(Subscriber) -> Subscriber) -> Subscription {
-        let handled = Arc::clone(&self.handled);
         block_on(async {
             let builder = Zms::builder().zookeeper(&self.fixture.operator.registry).without_snapshot();
             let zms = builder.instance(Shared::unique("sdk")).connect().await.unwrap();
             let subscriber =
                 zms.subscribe(self.fixture.topic.as_str()).property("heartbeat.interval.ms", "300");
-            let subscription = configure(subscriber).handle_blocking(move |delivery| {
-                handled.lock().unwrap().push((delivery.partition(), delivery.offset()));
-            });
-            subscription.await.unwrap()
+            self.handled.attach_blocking(configure(subscriber)).await
         })
     }
 
@@ -125,7 +119,7 @@ impl Group {
     }
 
     pub(super) fn handled(&self) -> Vec<(i32, i64)> {
-        self.handled.lock().unwrap().clone()
+        self.handled.deliveries().iter().map(|it| (it.partition(), it.offset())).collect()
     }
 }
 
