@@ -23,7 +23,7 @@ const OUTPUT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A child process that is killed when dropped. Its standard error, if piped, then goes to the test's output.
 #[derive(Debug)]
-pub struct Background(pub Option<Child>);
+pub struct Background(pub(crate) Option<Child>);
 
 impl Background {
     /// Starts `command`, with the standard streams that it has set.
@@ -146,15 +146,10 @@ pub fn feed(command: &mut Command, input: &str) -> Exited {
     exited
 }
 
-/// [Waits](Background::wait) for a process that was spawned directly.
+/// Runs `command` to its end, with the standard streams that it has set.
 #[track_caller]
-pub fn end(child: Child) -> Exited {
-    Background(Some(child)).wait()
-}
-
-/// Sends SIGINT to a process that was spawned directly.
-pub fn interrupt(child: &Child) {
-    kill_process(Pid::from_child(child), Signal::INT).expect("the child can be signalled");
+pub fn run(command: &mut Command) -> Exited {
+    Background::start(command).wait()
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The fixture for tests that migrate a topic between real clusters.
 
-use std::{collections::BTreeMap, process::Child, sync::OnceLock};
+use std::{collections::BTreeMap, sync::OnceLock};
 
 use rdkafka::admin::{AdminOptions, AlterConfig, ConfigSource, ResourceSpecifier};
 use serde_json::Value;
@@ -112,14 +112,9 @@ impl<'a> Deployment<'a> {
         await_that("the topic exists", || self.replicas(cluster).len() == 2);
     }
 
-    /// Starts a command that the caller must end. Prefer [`background`](Self::background).
-    pub fn spawn(&self, line: &str) -> Child {
-        self.operator.spawn(&self.expand(line).split_whitespace().collect::<Vec<_>>())
-    }
-
     /// Starts a command, which is killed if the test fails.
     pub fn background(&self, line: &str) -> Background {
-        Background(Some(self.spawn(line)))
+        self.operator.background(&self.expand(line).split_whitespace().collect::<Vec<_>>())
     }
 
     /// Runs a command to its end.

@@ -21,7 +21,7 @@ pub use self::{
     statistics::{add_statistics_topics, row},
 };
 pub use crate::{
-    child::{Background, Exited, end, interrupt},
+    child::{Background, Exited},
     kafka::{REQUEST_TIMEOUT, admin, client},
     wait::block_on,
 };

@@ -2,7 +2,7 @@
 
 use std::{
     ffi::OsStr,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
 };
 
 use serde_json::Value;
@@ -121,11 +121,6 @@ impl Operator {
     /// Runs `script` in a [shell](Self::shell).
     pub fn paste(&self, script: &str) -> Exited {
         Background::start(&mut self.shell(script)).wait()
-    }
-
-    /// Starts a command that the caller must end. Prefer [`background`](Self::background).
-    pub fn spawn(&self, arguments: &[&str]) -> Child {
-        self.command(arguments).spawn().unwrap()
     }
 
     /// Starts a command, which is killed if the test fails.

@@ -10,7 +10,8 @@ use zms_core::migration::{
     registration::{RegistrationData, Role},
 };
 use zms_integration_tests::{
-    cli::{Background, Deployment, Exited, Operator, QUICK, block_on, end, messages_of},
+    child,
+    cli::{Background, Deployment, Exited, Operator, QUICK, block_on, messages_of},
     services::{KafkaCluster, Shared, ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion},
     wait::{TIMEOUT, await_that},
 };
@@ -119,7 +120,7 @@ impl RecoverySteps for Deployment<'_> {
             line.and_then(|line| line.rsplit_once(": ")).unwrap_or_else(|| panic!("{stopped:?}"));
         let mut shell = self.operator.program("/bin/sh");
         shell.env("PATH", zms_integration_tests::programs::zmsctl().parent().unwrap());
-        end(shell.args(["-c", &format!("exec {command} {QUICK}")]).spawn().unwrap())
+        child::run(shell.args(["-c", &format!("exec {command} {QUICK}")]))
     }
 
     #[track_caller]

@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use zms_integration_tests::{
-    cli::{Operator, assert_contains, end},
+    child,
+    cli::{Operator, assert_contains},
     documents::scripts,
     services::{RocketMqCluster, RocketMqVersion},
 };
@@ -17,14 +18,13 @@ fn the_manual_commands_and_the_unchanged_quickstart_work() {
         let script = scripts("docs/rocketmq.md").into_iter().find(|it| it.contains("cluster add r")).unwrap();
         let lines: Vec<_> = script.lines().filter(|line| line.starts_with("zmsctl ")).collect();
         let mut shell = operator.shell(&lines.join("\n"));
-        let ended = end(shell.env("ZMS_ROCKETMQ", shared(version).bootstrap()).spawn().unwrap()).expect(0);
+        let ended = child::run(shell.env("ZMS_ROCKETMQ", shared(version).bootstrap())).expect(0);
         assert_eq!(ended.stderr, "", "{ended:?}");
 
         let quickstart = zms_integration_tests::programs::built("quickstart");
         let mut service = operator.program(quickstart.to_str().unwrap());
         let state = Path::new(env!("CARGO_TARGET_TMPDIR")).join("rocketmq-quickstart");
-        let ran = end(service.env("ZMS_STATE_DIR", state).spawn().expect("`./dev test rocketmq` builds it"))
-            .expect(0);
+        let ran = child::run(service.env("ZMS_STATE_DIR", state)).expect(0);
         assert_contains(&ran.stdout, "stored on cluster r");
         assert_contains(&ran.stdout, "handled \"paid\"");
     });
@@ -130,8 +130,7 @@ fn requests_are_signed_with_the_access_key() {
         let operator = Operator::new();
         let run = |secret: &str, line: &str| {
             let mut command = operator.command(&line.split(' ').collect::<Vec<_>>());
-            let ended =
-                end(command.env("ROCKETMQ_SECRET", secret).env("RUST_LOG", "zms_sdk=trace").spawn().unwrap());
+            let ended = child::run(command.env("ROCKETMQ_SECRET", secret).env("RUST_LOG", "zms_sdk=trace"));
             assert!(!format!("{ended:?}").contains("hunter2"), "{ended:?}");
             ended
         };

@@ -11,7 +11,8 @@ use std::{
 use parking_lot::Mutex;
 use serde_json::json;
 use zms_integration_tests::{
-    cli::{Background, end},
+    child,
+    cli::Background,
     java::rocketmq_command,
     recorder::Recorder,
     services::RocketMqCluster,
@@ -71,7 +72,7 @@ fn java_messages_are_read_and_keys_get_the_same_queue() {
             .args([&cluster.bootstrap(), &site.name, "produce", "60"])
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
-        end(producer.spawn().unwrap()).expect(0);
+        child::run(&mut producer).expect(0);
         site.serve(async |zms| {
             let _subscription = join(&handled, zms.subscribe(&site.name).tags(["paid"])).await;
             let mut sizes = BTreeMap::new();

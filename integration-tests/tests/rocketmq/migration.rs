@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Background, assert_contains, check},
+    cli::{assert_contains, check},
     recorder::Recorder,
     services::{RocketMqCluster, RocketMqVersion, Shared},
     wait::{TIMEOUT, await_that, eventually},
@@ -41,7 +41,7 @@ fn stray_and_delayed_messages_are_consumed_before_the_source_is_sealed() {
                 "topic migrate {} --to s --replica-lag 1s --linger 1s --accept-smaller-message-limit",
                 site.name
             );
-            let migration = Background(Some(site.operator.spawn(&line.split(' ').collect::<Vec<_>>())));
+            let migration = site.operator.background(&line.split(' ').collect::<Vec<_>>());
             let is_read_only = || {
                 let route = source.name_server().request(105, &json!({ "topic": site.name }), &[]).unwrap().1;
                 route.contains("\"perm\":4")
@@ -81,7 +81,7 @@ fn timer_messages_are_awaited_until_the_operator_leaves_them_behind() {
             assert_eq!(send_with_properties(&source, name, number, &timer)["code"], 0);
         }
         let line = format!("topic migrate {name} --to a --replica-lag 1s --linger 1s");
-        let migration = Background(Some(operator.spawn(&line.split(' ').collect::<Vec<_>>())));
+        let migration = operator.background(&line.split(' ').collect::<Vec<_>>());
         handled.at_least(1).await;
         tokio::task::block_in_place(|| {
             await_that("the migration waits for the second timer", || {

@@ -3,7 +3,8 @@
 use std::{net::TcpListener, time::Duration};
 
 use zms_integration_tests::{
-    cli::{Exited, Operator, assert_contains, end},
+    child,
+    cli::{Exited, Operator, assert_contains},
     wait::retry,
 };
 
@@ -102,7 +103,7 @@ fn records_of_a_removed_gray_release_are_reported_until_skipped() {
     let operator = Operator::with_clusters();
     let name = topic_on_both(&operator);
     run(&operator, &format!("topic set {name} --gate-addresses 127.0.0.1 --gate-cluster b"));
-    end(operator.command(&["produce", &name, "gray"]).env("ZMS_IP", "127.0.0.1").spawn().unwrap()).expect(0);
+    child::run(operator.command(&["produce", &name, "gray"]).env("ZMS_IP", "127.0.0.1")).expect(0);
     let warning = run(&operator, &format!("topic set {name} --no-gate")).stderr;
     assert_contains(&warning, "has 1 unread record of");
     run(&operator, advice(&warning).1);

@@ -65,7 +65,7 @@ fn an_aborted_rollback_restores_the_fence_and_a_completed_one_removes_it() {
     fixture.register(IDLE_PRODUCER, r#"{"proto":1,"role":"producer"}"#);
     let rollback = fixture.start_migration("--to a");
     fixture.await_status_text("is not ready for the target");
-    drop(Background(Some(rollback)));
+    drop(rollback);
     assert_eq!(fixture.acls(), before);
     fixture.run(&format!("migrate abort $T {QUICK}")).expect(0);
     assert_eq!(fixture.write_as_user(), DENIED);
@@ -89,7 +89,7 @@ fn a_rollback_is_refused_if_the_fence_cannot_be_read_or_removed() {
         ("Describe cluster kafka-cluster", "Describe on the cluster"),
     ] {
         fixture.add_acl(&format!("deny $U {right}"));
-        assert_contains(&end(fixture.start_migration("--to a")).expect(5).stderr, named);
+        assert_contains(&fixture.start_migration("--to a").wait().expect(5).stderr, named);
         assert_contains(&fixture.run("topic reopen $T --cluster a").expect(5).stderr, named);
         fixture.remove_acl(&format!("deny $U {right}"));
     }
@@ -155,7 +155,7 @@ fn consumers_that_rely_on_allow_everyone_keep_their_access() {
     fixture.await_status_text("drain (");
     assert_eq!(fixture.acls(), ["allow User:* all", DENY]);
     assert_contains(&fixture.run("consume $T --max 1").stdout, "direct");
-    assert_eq!(end(migration).json()["fence"], "acl");
+    assert_eq!(migration.wait().json()["fence"], "acl");
     fixture.run("topic reopen $T --cluster a").expect(0);
     assert!(fixture.acls().is_empty());
 

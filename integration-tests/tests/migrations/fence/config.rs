@@ -88,7 +88,7 @@ fn an_open_transaction_is_consumed_and_later_markers_do_not_delay_the_end() {
         });
         fixture.await_status_text("unread message");
         assert_contains(&fixture.run("consume $T --max 1").stdout, "committed-late");
-        assert_eq!(end(migration).json()["fence"], "config");
+        assert_eq!(migration.wait().json()["fence"], "config");
         has_ended.store(true, Ordering::Relaxed);
     });
 }
@@ -113,7 +113,7 @@ fn an_operators_own_limit_is_not_removed() {
     assert_contains(&fixture.run("topic reopen $T").expect(5).stderr, "no migration has set");
     fixture.run("topic create $T --cluster b --partitions 1").expect(0);
     fixture.run("topic set $T --cluster b --force").expect(0);
-    assert_contains(&end(fixture.start_migration("--to a")).expect(5).stderr, "no migration has set");
+    assert_contains(&fixture.start_migration("--to a").wait().expect(5).stderr, "no migration has set");
     assert_eq!(fixture.settings(), ["max.message.bytes=1"]);
 }
 

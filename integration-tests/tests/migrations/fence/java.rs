@@ -3,6 +3,7 @@
 use std::process::Stdio;
 
 use zms_integration_tests::{
+    child,
     java::{self, ZmsService},
     services::KafkaVersion,
 };
@@ -35,7 +36,7 @@ fn a_registration_from_before_the_cutover_is_named_with_remedies() {
         let migration = fixture.start_migration("--to b --legacy");
         let status = fixture.await_status_text("has not left cluster a");
         assert_contains(&status, "idle-service");
-        drop(Background(Some(migration)));
+        drop(migration);
         assert!(fixture.settings().is_empty());
         if follows {
             fixture.unregister(IDLE_PRODUCER);
@@ -60,8 +61,8 @@ fn strict_mode_prefers_the_acl_fence_which_fails_a_java_batch_without_retries() 
     assert_eq!(fixture.migrate_fenced("--to b --mode strict"), "acl");
     let arguments = [&*fixture.source().bootstrap(), fixture.user(), KafkaCluster::PASSWORD, &fixture.topic];
     for version in [KafkaVersion::V2_2, KafkaVersion::V4_1] {
-        let producer = java::command(version, "BatchProducer").args(arguments).stdout(Stdio::piped()).spawn();
-        let outcomes = end(producer.unwrap()).expect(0).stdout;
+        let mut producer = java::command(version, "BatchProducer");
+        let outcomes = child::run(producer.args(arguments).stdout(Stdio::piped())).expect(0).stdout;
         assert_eq!(outcomes.lines().collect::<Vec<_>>(), ["TopicAuthorizationException"; 20]);
     }
 }

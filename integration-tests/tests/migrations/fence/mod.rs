@@ -6,8 +6,6 @@ mod java;
 mod released;
 mod unfenced;
 
-use std::process::Child;
-
 use rdkafka::{
     ClientConfig,
     error::RDKafkaErrorCode,
@@ -15,9 +13,7 @@ use rdkafka::{
 };
 use serde_json::Value;
 use zms_integration_tests::{
-    cli::{
-        Background, Deployment, Exited, Operator, QUICK, assert_contains, block_on, client, end, messages_of,
-    },
+    cli::{Background, Deployment, Exited, Operator, QUICK, assert_contains, block_on, client, messages_of},
     services::{KafkaCluster, Shared},
     wait::{TIMEOUT, await_that},
 };
@@ -50,7 +46,7 @@ fn without_source<'a>(source: &'a KafkaCluster, settings: &[(&str, &str)]) -> De
 
 /// Steps that the tests of the write fence share.
 trait FenceSteps {
-    fn start_migration(&self, flags: &str) -> Child;
+    fn start_migration(&self, flags: &str) -> Background;
     /// Returns the fence that the report names, and waives the pause before the next migration.
     fn migrate_fenced(&self, flags: &str) -> Value;
     fn waive_pause(&self);
@@ -71,13 +67,13 @@ trait FenceSteps {
 }
 
 impl FenceSteps for Deployment<'_> {
-    fn start_migration(&self, flags: &str) -> Child {
-        self.spawn(&format!("topic migrate $T {QUICK} -o json {flags}"))
+    fn start_migration(&self, flags: &str) -> Background {
+        self.background(&format!("topic migrate $T {QUICK} -o json {flags}"))
     }
 
     #[track_caller]
     fn migrate_fenced(&self, flags: &str) -> Value {
-        let report = end(self.start_migration(flags)).expect(0).json();
+        let report = self.start_migration(flags).wait().expect(0).json();
         self.waive_pause();
         report["fence"].clone()
     }

@@ -11,8 +11,11 @@ fn kafka_2_2_refuses_strict_mode_and_ends_unfenced() {
     assert_contains(&fixture.check_results("broker-versions", "--to b"), "a runs Kafka 2.2 or older");
     assert_contains(&fixture.check_results("write-fence", "--to b"), "warn: a will stay unfenced");
     assert_eq!(fixture.run("topic migrate $T --to b --plan -o json").json()["fence"], "unfenced");
-    assert_contains(&end(fixture.start_migration("--to b --mode strict")).expect(5).stderr, "--mode ordered");
-    end(fixture.start_migration("--to b --fence config")).expect(5);
+    assert_contains(
+        &fixture.start_migration("--to b --mode strict").wait().expect(5).stderr,
+        "--mode ordered",
+    );
+    fixture.start_migration("--to b --fence config").wait().expect(5);
 
     let report = fixture.run(&format!("topic migrate $T --to b --mode ordered {QUICK}")).expect(0).stdout;
     assert_contains(&report, "unfenced; the old cluster still accepts writes");
@@ -26,14 +29,14 @@ fn kafka_2_2_refuses_strict_mode_and_ends_unfenced() {
 fn a_record_after_the_final_offsets_is_still_consumed() {
     let fixture = deployment(Shared::oldest(), &[]);
     fixture.run("group add $T --topic $T --consume-from earliest").expect(0);
-    let first = fixture.spawn("topic migrate $T --to b --replica-lag 1s --linger 10m");
+    let first = fixture.background("topic migrate $T --to b --replica-lag 1s --linger 10m");
     fixture.await_status_text("for late messages for another");
-    drop(Background(Some(first)));
+    drop(first);
     fixture.write_directly().unwrap();
     let second = fixture.start_migration("--to b");
     fixture.await_status_text("1 unread message");
     assert_contains(&fixture.run("consume $T --max 1").stdout, "direct");
-    let report = end(second).json();
+    let report = second.wait().json();
     assert_eq!((&report["fence"], &report["stragglers"]), (&"unfenced".into(), &1.into()));
 }
 
@@ -58,11 +61,11 @@ fn missing_rights_are_named_before_any_producer_pauses() {
         fixture.add_acl(&format!("allow $U {operation} topic $T"));
     }
     assert_contains(
-        &end(fixture.start_migration("--to b --mode strict")).expect(5).stderr,
+        &fixture.start_migration("--to b --mode strict").wait().expect(5).stderr,
         "needs AlterConfigs",
     );
     assert_contains(
-        &end(fixture.start_migration("--to b --fence acl")).expect(5).stderr,
+        &fixture.start_migration("--to b --fence acl").wait().expect(5).stderr,
         "needs Alter and Describe on the cluster",
     );
     assert_eq!(fixture.migrate_fenced("--to b"), "unfenced");

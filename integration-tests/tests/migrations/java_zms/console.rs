@@ -5,7 +5,8 @@ use std::{io::ErrorKind, net::TcpListener, path::Path, time::Duration};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 use zms_integration_tests::{
-    cli::{Deployment, assert_found, end},
+    child,
+    cli::{Deployment, assert_found},
     java::ZmsConsole,
     services::{KafkaCluster, Shared},
     wait::await_that,
@@ -136,7 +137,7 @@ fn clients_of_a_sasl_cluster_do_not_notice_a_rewrite() {
         assert!(!stored(&fixture, "/zms/cluster/a").contains("SASL"));
         service.assert_undisturbed();
         let mut produce = fixture.operator.command(&["produce", &fixture.topic, "m"]);
-        let log = end(produce.env("RUST_LOG", "zms_sdk=debug").spawn().unwrap()).expect(0).stderr;
+        let log = child::run(produce.env("RUST_LOG", "zms_sdk=debug")).expect(0).stderr;
         assert!(log.contains("properties.sasl.password") && !log.contains("${file:"), "{log}");
 
         let report = doctor(&fixture);

@@ -3,7 +3,8 @@
 use std::{fs, path::PathBuf};
 
 use zms_integration_tests::{
-    cli::{Deployment, Exited, Operator, assert_contains, end},
+    child,
+    cli::{Deployment, Exited, Operator, assert_contains},
     documents::{project, scripts},
     services::Shared,
     wait::await_that,
@@ -40,7 +41,7 @@ impl BackupSteps for Deployment<'_> {
 
     fn follow_manual(&self, words: &str) -> Exited {
         let script = scripts(MANUAL).into_iter().find(|script| script.contains(words)).expect(words);
-        end(self.operator.shell(&script).current_dir(self.directory()).spawn().unwrap())
+        child::run(self.operator.shell(&script).current_dir(self.directory()))
     }
 }
 

@@ -1,9 +1,6 @@
 //! Control characters from the registry, files and arguments do not reach the output.
 
-use zms_integration_tests::{
-    cli::{Operator, end},
-    services::Shared,
-};
+use zms_integration_tests::{child, cli::Operator, services::Shared};
 
 /// Sets the terminal's title and clears its screen, in the notation of JSON and TOML.
 const CONTROLS: &str = r"marker\u001b]0;title\u0007\u009b2J";
@@ -36,7 +33,7 @@ fn results_errors_and_logs_have_no_control_characters() {
         &["config", "check", &file],
         &["marker\u{9b}2J\r"],
     ] {
-        let ended = end(operator.command(arguments).env("RUST_LOG", "debug").spawn().unwrap());
+        let ended = child::run(operator.command(arguments).env("RUST_LOG", "debug"));
         let output = ended.stdout + &ended.stderr;
         assert!(output.contains("marker"), "{arguments:?}: {output:?}");
         assert!(

@@ -1,10 +1,7 @@
 //! Unusual group names that Kafka and `ZooKeeper` accept.
 
 use zms_core::metadata::name::MAX_GROUP_LENGTH;
-use zms_integration_tests::{
-    cli::{Operator, end},
-    services::Shared,
-};
+use zms_integration_tests::{cli::Operator, services::Shared};
 
 #[test]
 fn groups_with_spaces_or_long_names_consume_and_migrate() {
@@ -18,8 +15,9 @@ fn groups_with_spaces_or_long_names_consume_and_migrate() {
     }
     let deliver = |cluster: &str| {
         operator.done(&["produce", &topic, "paid"]);
-        for consumer in groups.each_ref().map(|group| operator.spawn(&["consume", group, "--max", "1"])) {
-            let printed = end(consumer).expect(0).stdout;
+        for consumer in groups.each_ref().map(|group| operator.background(&["consume", group, "--max", "1"]))
+        {
+            let printed = consumer.wait().expect(0).stdout;
             assert!(printed.starts_with(&format!("{cluster}/0@0")), "{printed}");
         }
         for group in &groups {

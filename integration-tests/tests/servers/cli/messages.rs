@@ -6,7 +6,8 @@ use std::{
 };
 
 use zms_integration_tests::{
-    cli::{Background, Operator, end, messages_of},
+    child,
+    cli::{Background, Operator, messages_of},
     wait::await_that,
 };
 
@@ -98,8 +99,7 @@ fn a_closed_or_full_stdout_causes_no_panic() {
     assert_eq!(messages_of(&name), 502, "messages are sent whether or not the receipts are read");
 
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
-    let mut child = operator.command(&["consume", &name]);
-    let ended = end(child.stdout(Stdio::from(full)).spawn().unwrap()).expect(1);
+    let ended = child::run(operator.command(&["consume", &name]).stdout(Stdio::from(full))).expect(1);
     assert!(ended.stderr.contains("cannot write"), "{ended:?}");
 }
 

@@ -1,7 +1,8 @@
 //! `topic create`, and the global options.
 
 use zms_integration_tests::{
-    cli::{Operator, cluster_a, end},
+    child,
+    cli::{Background, Operator, cluster_a},
     services::Shared,
     wait::await_that,
 };
@@ -118,7 +119,7 @@ fn a_credential_is_used_and_never_shown() {
         assert!(!format!("{ended:?}").contains("hunter2"), "{ended:?}");
     }
     let mut help = operator.command(&["cluster", "list", "--help"]);
-    let help = end(help.env("ZMS_ZK_AUTH", "svc:hunter2").spawn().unwrap());
+    let help = child::run(help.env("ZMS_ZK_AUTH", "svc:hunter2"));
     assert!(help.stdout.contains("ZMS_ZK_AUTH") && !help.stdout.contains("hunter2"), "{help:?}");
 }
 
@@ -192,9 +193,7 @@ fn offsets_are_reset_only_while_the_group_is_empty() {
 #[test]
 fn znodes_are_writable_only_by_their_creator_by_default() {
     let operator = Operator::new();
-    let known = |arguments: &[&str]| {
-        end(operator.command(arguments).env("ZMS_ZK_AUTH", "ops:s3cret").spawn().unwrap())
-    };
+    let known = |arguments: &[&str]| child::run(operator.command(arguments).env("ZMS_ZK_AUTH", "ops:s3cret"));
     for (name, acl) in [("guarded", None), ("shared", Some("open")), ("hidden", Some("auth::cdrwa"))] {
         let mut arguments = vec!["cluster", "add", name, "--bootstrap", "127.0.0.1:9", "--no-kafka-id"];
         arguments.extend(acl.into_iter().flat_map(|acl| ["--acl", acl]));
@@ -245,9 +244,10 @@ fn commands_that_only_read_create_no_topic() {
         format!("watch --once --every 1s --rule lag({absent})>0"),
         format!("consume {absent} --timeout 1s"),
     ];
-    let spawn =
-        |command: String| operator.spawn(&command.split(' ').chain(["--wait", "5s"]).collect::<Vec<_>>());
-    for ended in commands.map(spawn).map(end) {
+    let start = |command: String| {
+        operator.background(&command.split(' ').chain(["--wait", "5s"]).collect::<Vec<_>>())
+    };
+    for ended in commands.map(start).map(Background::wait) {
         assert_ne!(ended.code, 2, "{ended:?}");
     }
     // Each would fail if the topic existed.
