@@ -47,9 +47,16 @@ impl PoolState {
         lanes: Lanes,
         batch_size: BatchSize,
     ) -> Arc<Self> {
-        let (slots, adapted, spawn_failure_log) =
-            (Mutex::default(), Mutex::default(), LogThrottle::default());
-        Arc::new(Self { queue, lanes, batch_size, runner, processor, slots, adapted, spawn_failure_log })
+        Arc::new(Self {
+            queue,
+            lanes,
+            batch_size,
+            runner,
+            processor,
+            slots: Mutex::default(),
+            adapted: Mutex::default(),
+            spawn_failure_log: LogThrottle::default(),
+        })
     }
 
     /// Runs an operation on the run queue and wakes the workers that it asks for.
