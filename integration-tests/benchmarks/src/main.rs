@@ -150,7 +150,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
             let job = Job::from_json(&job)?;
             match Workload::named(&job.work)?.stage {
                 TopicSetup::Fresh { partitions } => workloads::feed(&job, partitions),
-                _ => Err("only a workload with a fresh topic can be fed".into()),
+                TopicSetup::Filled { .. } => Err("only a workload with a fresh topic can be fed".into()),
             }
         }
         Some(Command::MockCluster) => cluster::serve_mock(),

@@ -10,7 +10,7 @@ use crate::{
     settings,
     statistics::{Range, median},
     stopwatch::Sample,
-    workloads::{AbsoluteGoal, Incumbent, Metric, OURS, TopicSetup, Workload},
+    workloads::{AbsoluteGoal, Incumbent, Metric, OURS, Workload},
 };
 
 /// The results of all workloads.
@@ -200,11 +200,7 @@ pub(crate) fn list(workloads: &[Workload]) -> String {
 /// Returns the heading above a workload's runs.
 pub(crate) fn heading(contest: &Contest, arguments: &BenchArgs) -> String {
     let work = contest.work;
-    let mut text = format!("\n# {}: {}", work.name, work.what);
-    if work.stage != TopicSetup::None {
-        _ = write!(text, ", on {}", describe_cluster(arguments));
-    }
-    text.push('\n');
+    let mut text = format!("\n# {}: {}, on {}\n", work.name, work.what, describe_cluster(arguments));
     for incumbent in &contest.incumbents {
         _ = writeln!(text, "# against {}: {}", incumbent.name, incumbent.what);
     }

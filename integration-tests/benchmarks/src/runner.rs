@@ -186,7 +186,6 @@ impl Runner<'_> {
             buffer: self.arguments.buffer,
         };
         match work.stage {
-            TopicSetup::None => {}
             TopicSetup::Fresh { partitions } => {
                 self.connect(&mut job)?;
                 job.topic = self.create_topic(work, partitions)?;

@@ -1,7 +1,6 @@
 //! Peers that are Java programs: `java/`, run against the same cluster.
 
 use std::{
-    env,
     path::{Path, PathBuf},
     process::{Command, Stdio},
 };
@@ -10,9 +9,6 @@ use zms_integration_tests::services;
 
 use super::{Preparation, waits::WORKERS};
 use crate::{Failure, child, job::Job, runner, settings::Settings, stopwatch::Sample};
-
-/// The variable with the class path of decaton and its dependencies, which are not on Maven Central.
-const DECATON_CLASS_PATH: &str = "ZMS_DECATON_CLASS_PATH";
 
 /// Silences parallel-consumer, which logs its own shutdown as an error.
 const QUIET: &str = "-Dorg.slf4j.simpleLogger.log.io.confluent.parallelconsumer.internal.AbstractParallelEoSStreamProcessor=off";
@@ -33,31 +29,12 @@ pub(super) fn producer(job: &Job, size: usize, settings: Settings) -> Result<Sam
     run(job, "ProducerPeer", &parallel_consumer_class_path()?, arguments)
 }
 
-/// Compiles the decaton program, if its jars are available.
-pub(super) fn prepare_decaton(preparation: &Preparation) -> Result<(), Failure> {
-    prepare(preparation, "DecatonPeer", &decaton_class_path()?)
-}
-
 pub(super) fn parallel_consumer(job: &Job) -> Result<Sample, Failure> {
     run(job, "ParallelConsumerPeer", &parallel_consumer_class_path()?, [WORKERS.to_string()])
 }
 
-pub(super) fn decaton(job: &Job) -> Result<Sample, Failure> {
-    run(job, "DecatonPeer", &decaton_class_path()?, [WORKERS.to_string()])
-}
-
 fn parallel_consumer_class_path() -> Result<String, Failure> {
     Ok(services::jars(&sources().join("pom.xml"), "peers")?)
-}
-
-fn decaton_class_path() -> Result<String, Failure> {
-    env::var(DECATON_CLASS_PATH).map_err(|_| {
-        format!(
-            "com.linecorp.decaton:decaton-processor is not on Maven Central; \
-             {DECATON_CLASS_PATH} may name its jars and those that it needs"
-        )
-        .into()
-    })
 }
 
 fn prepare(preparation: &Preparation, program: &str, class_path: &str) -> Result<(), Failure> {

@@ -14,7 +14,6 @@ mod route;
 mod schedule;
 mod stuck;
 pub(crate) mod tally;
-mod tracker;
 mod waits;
 
 use std::time::Duration;
@@ -51,8 +50,6 @@ pub(crate) const ALL: &[Workload] = &[
     waits::BLOCKING,
     waits::ASYNC,
     stuck::WORKLOAD,
-    tracker::IN_ORDER,
-    tracker::OUT_OF_ORDER,
 ];
 
 /// The name of our side.
@@ -91,8 +88,6 @@ pub(crate) struct Workload {
 /// The topic that a workload needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TopicSetup {
-    /// No cluster: nothing is sent.
-    None,
     /// A new, empty topic for each measurement.
     Fresh { partitions: i32 },
     /// One topic that all measurements read, filled before the first one.

@@ -31,7 +31,7 @@ pub(super) fn wait_of(number: u64) -> Duration {
 }
 
 /// Hashes consecutive numbers with the finaliser of `SplitMix64`.
-pub(super) fn scatter(number: u64) -> u64 {
+fn scatter(number: u64) -> u64 {
     let mixed = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

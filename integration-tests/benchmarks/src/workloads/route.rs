@@ -2,7 +2,7 @@
 
 use std::hint::black_box;
 
-use super::{AbsoluteGoal, Metric, TopicSetup, Workload, tracker};
+use super::{AbsoluteGoal, Metric, TopicSetup, Workload};
 use crate::{
     Failure, allocations,
     job::Job,
@@ -16,12 +16,16 @@ pub(super) const WORKLOAD: Workload = Workload {
     metric: Metric::Rate,
     stage: TopicSetup::Fresh { partitions: 1 },
     messages: 20_000_000,
+    mock_limit: u64::MAX,
+    settings: &[],
+    profile: "durable",
+    note: None,
     ours,
     standards: &[
         AbsoluteGoal { name: "ns_per_lookup", of: Sample::wall_ns, goal: Goal::AtMost(20.0) },
         AbsoluteGoal { name: "allocations", of: Sample::allocations, goal: Goal::AtMost(0.0) },
     ],
-    ..tracker::OUT_OF_ORDER
+    incumbents: &[],
 };
 
 fn ours(job: &Job) -> Result<Sample, Failure> {

@@ -43,24 +43,14 @@ pub(super) const BLOCKING: Workload = Workload {
     note: Some(best_possible),
     ours: blocking,
     standards: &[AbsoluteGoal { name: "of_the_ideal", of: Sample::of_the_ideal, goal: Goal::AtLeast(0.95) }],
-    incumbents: &[
-        Incumbent {
-            name: "parallel-consumer",
-            what: "Confluent parallel-consumer (Java), ordering KEY, maxConcurrency 64; the JVM has read the topic once",
-            goal: Goal::AtLeast(1.0),
-            cpu_goal: None,
-            prepare: Some(java::prepare_parallel_consumer),
-            measure: java::parallel_consumer,
-        },
-        Incumbent {
-            name: "decaton",
-            what: "LINE decaton (Java), 64 threads for the partition; the JVM has read the topic once",
-            goal: Goal::AtLeast(1.0),
-            cpu_goal: None,
-            prepare: Some(java::prepare_decaton),
-            measure: java::decaton,
-        },
-    ],
+    incumbents: &[Incumbent {
+        name: "parallel-consumer",
+        what: "Confluent parallel-consumer (Java), ordering KEY, maxConcurrency 64; the JVM has read the topic once",
+        goal: Goal::AtLeast(1.0),
+        cpu_goal: None,
+        prepare: Some(java::prepare_parallel_consumer),
+        measure: java::parallel_consumer,
+    }],
 };
 
 pub(super) const ASYNC: Workload = Workload {
