@@ -187,9 +187,12 @@ impl Tracker {
     /// Optionally counts a handler call as running. Returns `false` if the tracker is stopped and the call must be skipped.
     #[must_use]
     pub fn begin(&mut self) -> bool {
-        let is_active = self.stage == Stage::Active;
-        self.running += usize::from(is_active);
-        is_active
+        // Adding the comparison's result as a number is miscompiled in release builds: rust-lang/rust#158206.
+        if self.is_stopped() {
+            return false;
+        }
+        self.running += 1;
+        true
     }
 
     /// Ends a call that [`begin`](Self::begin) counted, without completing a message.
