@@ -1,16 +1,15 @@
 //! Builds librdkafka's configuration from the engine's specs.
 
-use std::str::FromStr;
+use std::{str::FromStr, sync::Arc};
 
-use rdkafka::{
-    ClientConfig,
-    client::ClientContext,
-    config::{FromClientConfigAndContext, RDKafkaLogLevel},
-    error::KafkaError,
-};
+use rdkafka::{ClientConfig, config::RDKafkaLogLevel, error::KafkaError};
 use zms_core::metadata::{ClusterSpec, property::combination::FETCH_OVERHEAD};
 
-use super::{connection::ConnectionMonitor, features, ffi::base_config};
+use super::{
+    connection::ConnectionMonitor,
+    features,
+    ffi::{Interceptor, Open, base_config},
+};
 use crate::{
     config::secret,
     engine::{ConsumerSpec, OpenError, ProducerSpec},
@@ -44,6 +43,7 @@ pub(super) struct ClientSettings {
     config: ClientConfig,
     /// Properties whose value came from a reference.
     secret: Vec<String>,
+    interceptors: Vec<Arc<dyn Interceptor>>,
 }
 
 impl ClientSettings {
@@ -78,7 +78,7 @@ impl ClientSettings {
         for (property, value) in properties.iter().filter(|(_, value)| !secret::is_reference(value)) {
             config.set(property, value);
         }
-        let settings = Self { cluster: String::new(), config, secret: Vec::new() };
+        let settings = Self { cluster: String::new(), config, secret: Vec::new(), interceptors: Vec::new() };
         let checked = settings.config.create_native_config();
         checked.map(drop).map_err(|error| settings.reason(&error))
     }
@@ -127,12 +127,13 @@ impl ClientSettings {
         self
     }
 
-    pub(super) fn open<C, T>(&self, context: C) -> Result<T, OpenError>
-    where
-        C: ClientContext,
-        T: FromClientConfigAndContext<C>,
-    {
-        self.config.create_with_context(context).map_err(|error| self.unusable(&self.reason(&error)))
+    pub(super) fn intercept(&mut self, interceptor: Arc<dyn Interceptor>) {
+        self.interceptors.push(interceptor);
+    }
+
+    pub(super) fn open<C, T: Open<C>>(&self, context: C) -> Result<T, OpenError> {
+        T::open(&self.config, &self.interceptors, context)
+            .map_err(|error| self.unusable(&self.reason(&error)))
     }
 
     /// Returns a property's effective value, which may be librdkafka's default.
@@ -181,7 +182,7 @@ impl ClientSettings {
     fn new(cluster: &ClusterSpec) -> Self {
         let mut config = base_config();
         config.set_log_level(RDKafkaLogLevel::Info);
-        Self { cluster: cluster.name.to_string(), config, secret: Vec::new() }
+        Self { cluster: cluster.name.to_string(), config, secret: Vec::new(), interceptors: Vec::new() }
     }
 
     pub(super) fn put(&mut self, property: &str, value: &str) {

@@ -1,16 +1,30 @@
 //! Client creation, and the state that every kind of client has.
 
-use std::{iter, time::Duration};
+use std::{iter, sync::Arc, time::Duration};
 
 use rdkafka::{
     ClientConfig,
     client::{Client, ClientContext, DefaultClientContext},
-    config::{FromClientConfigAndContext, NativeClientConfig},
+    config::NativeClientConfig,
     error::KafkaResult,
     types::RDKafkaType,
 };
 
-use super::{code::ErrorCode, event::ClientError, raw::text, request::Queue, sys, timeout::milliseconds};
+use super::{
+    code::ErrorCode,
+    event::ClientError,
+    interceptor::{Interceptor, install},
+    raw::text,
+    request::Queue,
+    sys,
+    timeout::milliseconds,
+};
+
+/// A kind of client with the context `C`.
+pub(crate) trait Open<C>: Sized {
+    /// Creates the client without waiting for a connection.
+    fn open(config: &ClientConfig, interceptors: &[Arc<dyn Interceptor>], context: C) -> KafkaResult<Self>;
+}
 
 /// A client for admin requests.
 pub(crate) struct AdminClient {
@@ -30,9 +44,14 @@ impl AdminClient {
     }
 }
 
-impl FromClientConfigAndContext<DefaultClientContext> for AdminClient {
-    fn from_config_and_context(config: &ClientConfig, context: DefaultClientContext) -> KafkaResult<Self> {
-        let client = create(config, RDKafkaType::RD_KAFKA_PRODUCER, sys::RD_KAFKA_EVENT_NONE, context)?;
+impl Open<DefaultClientContext> for AdminClient {
+    fn open(
+        config: &ClientConfig,
+        interceptors: &[Arc<dyn Interceptor>],
+        context: DefaultClientContext,
+    ) -> KafkaResult<Self> {
+        let client =
+            create(config, interceptors, RDKafkaType::RD_KAFKA_PRODUCER, sys::RD_KAFKA_EVENT_NONE, context)?;
         Ok(Self { events: Queue::main(&client), client })
     }
 }
@@ -40,20 +59,28 @@ impl FromClientConfigAndContext<DefaultClientContext> for AdminClient {
 /// Creates a client that queues `events` in addition to errors, statistics and token requests.
 pub(super) fn create<C: ClientContext>(
     config: &ClientConfig,
+    interceptors: &[Arc<dyn Interceptor>],
     kind: RDKafkaType,
     events: i32,
     context: C,
 ) -> KafkaResult<Client<C>> {
-    Client::new(config, native_config(config, events)?, kind, context)
+    Client::new(config, native_config(config, interceptors, events)?, kind, context)
 }
 
 /// Returns the configuration that [`create`] uses.
-pub(super) fn native_config(config: &ClientConfig, events: i32) -> KafkaResult<NativeClientConfig> {
+pub(super) fn native_config(
+    config: &ClientConfig,
+    interceptors: &[Arc<dyn Interceptor>],
+    events: i32,
+) -> KafkaResult<NativeClientConfig> {
     let common =
         sys::RD_KAFKA_EVENT_ERROR | sys::RD_KAFKA_EVENT_STATS | sys::RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH;
     let native = config.create_native_config()?;
-    // SAFETY: the configuration is alive and not shared.
-    unsafe { sys::rd_kafka_conf_set_events(native.ptr(), events | common) };
+    // SAFETY: the configuration is alive and not shared, and a client takes it over without a copy.
+    unsafe {
+        sys::rd_kafka_conf_set_events(native.ptr(), events | common);
+        install(native.ptr(), config.get("bootstrap.servers").unwrap_or_default(), interceptors.to_vec());
+    }
     Ok(native)
 }
 

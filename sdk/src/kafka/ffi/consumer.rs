@@ -6,16 +6,16 @@ use parking_lot::{Mutex, MutexGuard};
 use rdkafka::{
     ClientConfig, Offset, TopicPartitionList,
     client::{Client, ClientContext, DefaultClientContext},
-    config::FromClientConfigAndContext,
     error::{KafkaError, KafkaResult},
     types::RDKafkaType,
 };
 
 use super::{
-    client::create,
+    client::{Open, create},
     code::ErrorCode,
     commit::CommitQueue,
     event::{ClientError, Event},
+    interceptor::Interceptor,
     list::{ListEntry, entries},
     raw::{succeeded, take_error, text},
     record::MessageRef,
@@ -52,10 +52,10 @@ pub(crate) enum Rebalance {
     Revoke,
 }
 
-impl<C: RebalanceHandler> FromClientConfigAndContext<C> for Consumer<C> {
-    fn from_config_and_context(config: &ClientConfig, context: C) -> KafkaResult<Self> {
+impl<C: RebalanceHandler> Open<C> for Consumer<C> {
+    fn open(config: &ClientConfig, interceptors: &[Arc<dyn Interceptor>], context: C) -> KafkaResult<Self> {
         let events = sys::RD_KAFKA_EVENT_REBALANCE | sys::RD_KAFKA_EVENT_OFFSET_COMMIT;
-        let client = create(config, RDKafkaType::RD_KAFKA_CONSUMER, events, context)?;
+        let client = create(config, interceptors, RDKafkaType::RD_KAFKA_CONSUMER, events, context)?;
         // SAFETY: the client is alive. Without a group the first call does nothing and the second returns null.
         let queue = unsafe {
             sys::rd_kafka_poll_set_consumer(client.native_ptr());

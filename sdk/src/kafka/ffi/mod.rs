@@ -6,6 +6,7 @@
 #![allow(unsafe_code)]
 
 mod acls;
+mod broker_threads;
 mod client;
 mod code;
 mod commit;
@@ -17,6 +18,7 @@ mod event;
 mod fence_acls;
 mod group_offsets;
 mod groups;
+mod interceptor;
 mod inventory;
 mod list;
 mod main_thread;
@@ -45,7 +47,7 @@ pub(crate) use self::mock::MockHandle;
 pub(super) use self::record::send_foreign;
 pub(super) use self::{
     acls::{ClusterRight, group_acls, has_acls, topic_acls},
-    client::{AdminClient, base_config, cluster_id, drop_in_background, fatal_error},
+    client::{AdminClient, Open, base_config, cluster_id, drop_in_background, fatal_error},
     configs::{ConfigEntry, Resource, describe_configs, set_topic_settings, validate_topic_settings},
     consumer::{Consumer, Fetched, Rebalance, RebalanceHandler},
     create::create_topic,
@@ -53,6 +55,7 @@ pub(super) use self::{
     fence_acls::FenceAcl,
     group_offsets::{alter_group_offsets, fetch_group_offsets},
     groups::{describe_group, describe_protocol, is_member},
+    interceptor::{ApiKey, Interceptor, Response},
     inventory::{group_names, inspect_group, protocol_types},
     list::{End, ListEntry, LogEnds, entries, position, request_log_ends, watermarks},
     metadata::{

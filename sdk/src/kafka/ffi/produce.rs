@@ -9,17 +9,17 @@ use parking_lot::Mutex;
 use rdkafka::{
     ClientConfig,
     client::{Client, ClientContext},
-    config::FromClientConfigAndContext,
     error::KafkaResult,
     types::RDKafkaType,
 };
 use zms_core::metadata::name::TopicName;
 
 use super::{
-    client::native_config,
+    client::{Open, native_config},
     code::ErrorCode,
     enqueue::enqueue,
     event::{ClientError, Event},
+    interceptor::Interceptor,
     partitioner::{PartitionerContext, set_partitioner},
     record::{self, Persistence},
     request::Queue,
@@ -116,9 +116,9 @@ impl Blocks {
     }
 }
 
-impl<C: ClientContext + PartitionerContext> FromClientConfigAndContext<C> for NativeProducer<C> {
-    fn from_config_and_context(config: &ClientConfig, context: C) -> KafkaResult<Self> {
-        let native = native_config(config, sys::RD_KAFKA_EVENT_DR)?;
+impl<C: ClientContext + PartitionerContext> Open<C> for NativeProducer<C> {
+    fn open(config: &ClientConfig, interceptors: &[Arc<dyn Interceptor>], context: C) -> KafkaResult<Self> {
+        let native = native_config(config, interceptors, sys::RD_KAFKA_EVENT_DR)?;
         if context.partitioner().is_some() || context.rotation().is_some() {
             // SAFETY: the configuration is ours. `Client` drops its context after it has destroyed librdkafka's client.
             unsafe { set_partitioner(native.ptr(), context.partitioner()) };

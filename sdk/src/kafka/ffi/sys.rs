@@ -163,6 +163,84 @@ unsafe extern "C" {
     pub(super) fn rd_kafka_unsubscribe(rk: *mut rd_kafka_t) -> ErrorCode;
 }
 
+type OnNew = unsafe extern "C" fn(
+    *mut rd_kafka_t,
+    *const rd_kafka_conf_t,
+    *mut c_void,
+    *mut c_char,
+    usize,
+) -> ErrorCode;
+type OnThread = unsafe extern "C" fn(*mut rd_kafka_t, c_int, *const c_char, *mut c_void) -> ErrorCode;
+type OnRequest = unsafe extern "C" fn(
+    *mut rd_kafka_t,
+    c_int,
+    *const c_char,
+    i32,
+    i16,
+    i16,
+    i32,
+    usize,
+    *mut c_void,
+) -> ErrorCode;
+type OnResponse = unsafe extern "C" fn(
+    *mut rd_kafka_t,
+    c_int,
+    *const c_char,
+    i32,
+    i16,
+    i16,
+    i32,
+    usize,
+    i64,
+    ErrorCode,
+    *mut c_void,
+) -> ErrorCode;
+
+unsafe extern "C" {
+    pub(super) fn rd_kafka_conf_interceptor_add_on_conf_destroy(
+        conf: *mut rd_kafka_conf_t,
+        ic_name: *const c_char,
+        callback: unsafe extern "C" fn(*mut c_void) -> ErrorCode,
+        ic_opaque: *mut c_void,
+    ) -> ErrorCode;
+    pub(super) fn rd_kafka_conf_interceptor_add_on_new(
+        conf: *mut rd_kafka_conf_t,
+        ic_name: *const c_char,
+        callback: OnNew,
+        ic_opaque: *mut c_void,
+    ) -> ErrorCode;
+    pub(super) fn rd_kafka_interceptor_add_on_destroy(
+        rk: *mut rd_kafka_t,
+        ic_name: *const c_char,
+        callback: unsafe extern "C" fn(*mut rd_kafka_t, *mut c_void) -> ErrorCode,
+        ic_opaque: *mut c_void,
+    ) -> ErrorCode;
+    pub(super) fn rd_kafka_interceptor_add_on_request_sent(
+        rk: *mut rd_kafka_t,
+        ic_name: *const c_char,
+        callback: OnRequest,
+        ic_opaque: *mut c_void,
+    ) -> ErrorCode;
+    pub(super) fn rd_kafka_interceptor_add_on_response_received(
+        rk: *mut rd_kafka_t,
+        ic_name: *const c_char,
+        callback: OnResponse,
+        ic_opaque: *mut c_void,
+    ) -> ErrorCode;
+    pub(super) fn rd_kafka_interceptor_add_on_thread_exit(
+        rk: *mut rd_kafka_t,
+        ic_name: *const c_char,
+        callback: OnThread,
+        ic_opaque: *mut c_void,
+    ) -> ErrorCode;
+    pub(super) fn rd_kafka_interceptor_add_on_thread_start(
+        rk: *mut rd_kafka_t,
+        ic_name: *const c_char,
+        callback: OnThread,
+        ic_opaque: *mut c_void,
+    ) -> ErrorCode;
+}
+
 #[cfg(feature = "testing")]
 unsafe extern "C" {
     pub(super) fn rd_kafka_mock_broker_set_down(

@@ -3,21 +3,22 @@
 use std::{
     ffi::{CStr, CString, c_void},
     ptr,
+    sync::Arc,
     time::Duration,
 };
 
 use rdkafka::{
     ClientConfig, TopicPartitionList,
     client::{Client, DefaultClientContext},
-    config::FromClientConfigAndContext,
     error::KafkaResult,
     types::RDKafkaType,
 };
 
 use super::{
-    client::create,
+    client::{Open, create},
     code::ErrorCode,
     event::ClientError,
+    interceptor::Interceptor,
     raw::{succeeded, text},
     record::MessageRef,
     request::Queue,
@@ -34,9 +35,14 @@ pub(crate) struct TransactionalProducer {
     client: Client,
 }
 
-impl FromClientConfigAndContext<DefaultClientContext> for TransactionalProducer {
-    fn from_config_and_context(config: &ClientConfig, context: DefaultClientContext) -> KafkaResult<Self> {
-        let client = create(config, RDKafkaType::RD_KAFKA_PRODUCER, sys::RD_KAFKA_EVENT_DR, context)?;
+impl Open<DefaultClientContext> for TransactionalProducer {
+    fn open(
+        config: &ClientConfig,
+        interceptors: &[Arc<dyn Interceptor>],
+        context: DefaultClientContext,
+    ) -> KafkaResult<Self> {
+        let client =
+            create(config, interceptors, RDKafkaType::RD_KAFKA_PRODUCER, sys::RD_KAFKA_EVENT_DR, context)?;
         Ok(Self { topic: None, events: Queue::main(&client), client })
     }
 }

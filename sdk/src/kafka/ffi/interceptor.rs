@@ -1,0 +1,219 @@
+//! librdkafka's interceptors, which observe a client's threads, requests and responses.
+
+use std::{
+    cell::Cell,
+    ffi::{CStr, c_char, c_int, c_void},
+    mem::ManuallyDrop,
+    net::{Shutdown, TcpStream},
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
+
+use super::{broker_threads::BrokerThreads, code::ErrorCode, raw::text, sys};
+
+const NAME: &CStr = c"zms";
+
+/// Observes a client's connections. Each call runs on the thread of one broker, and delays only that broker.
+pub(crate) trait Interceptor: Send + Sync {
+    /// The client has learned of a broker. `name` is as in [`Response::broker`].
+    fn on_broker(&self, _name: &str) {}
+
+    fn on_request(&self, _api: ApiKey) {}
+
+    /// A broker has responded. The client has not read the response yet, which may hold an error.
+    fn on_response(&self, response: &Response<'_>);
+}
+
+/// The type of a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(transparent)]
+pub(crate) struct ApiKey(i16);
+
+impl ApiKey {
+    pub(crate) const JOIN_GROUP: Self = Self(11);
+    pub(crate) const HEARTBEAT: Self = Self(12);
+    pub(crate) const SYNC_GROUP: Self = Self(14);
+    pub(crate) const API_VERSIONS: Self = Self(18);
+}
+
+pub(crate) struct Response<'a> {
+    pub(crate) api: ApiKey,
+    /// The version of the request.
+    pub(crate) version: i16,
+    broker: &'a CStr,
+}
+
+thread_local! {
+    /// The socket of this thread's last request. librdkafka does not pass it with the response.
+    static SOCKET: Cell<Option<c_int>> = const { Cell::new(None) };
+}
+
+impl Response<'_> {
+    /// Returns `ADDRESS/ID`, `ADDRESS/bootstrap`, or a name such as `GroupCoordinator/ID`.
+    pub(crate) fn broker(&self) -> String {
+        self.broker.to_string_lossy().into_owned()
+    }
+
+    /// Ends the connection, so that the client cannot send another request on it.
+    #[expect(clippy::unused_self, reason = "the socket is open only while a response is handled")]
+    pub(crate) fn disconnect(&self) {
+        let Some(socket) = SOCKET.get() else { return };
+        // SAFETY: this thread owns the socket, and has just read a response from it. The stream is not
+        // dropped, so the socket stays librdkafka's to close.
+        #[cfg(unix)]
+        let stream: TcpStream = unsafe { std::os::fd::FromRawFd::from_raw_fd(socket) };
+        // SAFETY: as above.
+        #[cfg(windows)]
+        let stream: TcpStream =
+            unsafe { std::os::windows::io::FromRawSocket::from_raw_socket(socket.cast_unsigned().into()) };
+        // It fails only if the connection has ended already.
+        let _ = ManuallyDrop::new(stream).shutdown(Shutdown::Both);
+    }
+}
+
+/// The opaque value of every callback. It lives as long as the configuration, which the client takes over.
+struct State {
+    threads: BrokerThreads,
+    interceptors: Vec<Arc<dyn Interceptor>>,
+}
+
+impl State {
+    fn each(&self, call: impl Fn(&dyn Interceptor)) {
+        for interceptor in &self.interceptors {
+            // A panic must not unwind into librdkafka. The panic hook has reported it.
+            let _ = catch_unwind(AssertUnwindSafe(|| call(&**interceptor)));
+        }
+    }
+}
+
+/// Installs `interceptors`, and the recovery of a client that has [lost all brokers](super::broker_threads).
+///
+/// # Safety
+/// `config` must be alive and not shared, and must not be duplicated.
+pub(super) unsafe fn install(
+    config: *mut sys::rd_kafka_conf_t,
+    bootstrap: &str,
+    interceptors: Vec<Arc<dyn Interceptor>>,
+) {
+    let state =
+        Box::into_raw(Box::new(State { threads: BrokerThreads::new(bootstrap), interceptors })).cast();
+    // SAFETY: by contract. The calls fail only for a name that is installed already.
+    unsafe {
+        sys::rd_kafka_conf_interceptor_add_on_new(config, NAME.as_ptr(), on_new, state);
+        sys::rd_kafka_conf_interceptor_add_on_conf_destroy(config, NAME.as_ptr(), on_conf_destroy, state);
+    }
+}
+
+/// # Safety
+/// `opaque` must come from [`install`], and its configuration must be alive.
+unsafe fn state<'a>(opaque: *mut c_void) -> &'a State {
+    // SAFETY: by contract.
+    unsafe { &*opaque.cast::<State>() }
+}
+
+unsafe extern "C" fn on_new(
+    client: *mut sys::rd_kafka_t,
+    _config: *const sys::rd_kafka_conf_t,
+    opaque: *mut c_void,
+    _error: *mut c_char,
+    _error_size: usize,
+) -> ErrorCode {
+    // SAFETY: this is the callback in which a client accepts interceptors.
+    unsafe {
+        sys::rd_kafka_interceptor_add_on_thread_start(client, NAME.as_ptr(), on_thread_start, opaque);
+        sys::rd_kafka_interceptor_add_on_thread_exit(client, NAME.as_ptr(), on_thread_exit, opaque);
+        sys::rd_kafka_interceptor_add_on_destroy(client, NAME.as_ptr(), on_destroy, opaque);
+        if !state(opaque).interceptors.is_empty() {
+            sys::rd_kafka_interceptor_add_on_request_sent(client, NAME.as_ptr(), on_request, opaque);
+            sys::rd_kafka_interceptor_add_on_response_received(client, NAME.as_ptr(), on_response, opaque);
+        }
+    }
+    ErrorCode::NO_ERROR
+}
+
+unsafe extern "C" fn on_conf_destroy(opaque: *mut c_void) -> ErrorCode {
+    // SAFETY: librdkafka calls this once, after the client's threads have exited.
+    drop(unsafe { Box::from_raw(opaque.cast::<State>()) });
+    ErrorCode::NO_ERROR
+}
+
+unsafe extern "C" fn on_destroy(_client: *mut sys::rd_kafka_t, opaque: *mut c_void) -> ErrorCode {
+    // SAFETY: the client is alive.
+    unsafe { state(opaque) }.threads.on_destroy();
+    ErrorCode::NO_ERROR
+}
+
+unsafe extern "C" fn on_thread_start(
+    _client: *mut sys::rd_kafka_t,
+    _kind: c_int,
+    name: *const c_char,
+    opaque: *mut c_void,
+) -> ErrorCode {
+    // SAFETY: the client is alive, and so is the name during the call.
+    let (state, name) = unsafe { (state(opaque), text(name)) };
+    if is_broker(&name) {
+        state.threads.on_start();
+        state.each(|interceptor| interceptor.on_broker(&name));
+    }
+    ErrorCode::NO_ERROR
+}
+
+unsafe extern "C" fn on_thread_exit(
+    client: *mut sys::rd_kafka_t,
+    _kind: c_int,
+    name: *const c_char,
+    opaque: *mut c_void,
+) -> ErrorCode {
+    // SAFETY: the client is alive until its threads have exited, and so is the name during the call.
+    unsafe {
+        if is_broker(&text(name)) {
+            state(opaque).threads.on_exit(client);
+        }
+    }
+    ErrorCode::NO_ERROR
+}
+
+/// Returns whether a thread connects to an address of its own, unlike those of coordinators and `main`.
+fn is_broker(thread: &str) -> bool {
+    thread.contains(':') && !thread.ends_with("/internal")
+}
+
+unsafe extern "C" fn on_request(
+    _client: *mut sys::rd_kafka_t,
+    socket: c_int,
+    _broker: *const c_char,
+    _broker_id: i32,
+    api: i16,
+    _version: i16,
+    _correlation_id: i32,
+    _size: usize,
+    opaque: *mut c_void,
+) -> ErrorCode {
+    SOCKET.set(Some(socket));
+    // SAFETY: the client is alive.
+    unsafe { state(opaque) }.each(|interceptor| interceptor.on_request(ApiKey(api)));
+    ErrorCode::NO_ERROR
+}
+
+unsafe extern "C" fn on_response(
+    _client: *mut sys::rd_kafka_t,
+    _socket: c_int,
+    broker: *const c_char,
+    _broker_id: i32,
+    api: i16,
+    version: i16,
+    _correlation_id: i32,
+    _size: usize,
+    _round_trip: i64,
+    error: ErrorCode,
+    opaque: *mut c_void,
+) -> ErrorCode {
+    // librdkafka also reports the requests that have failed without a response.
+    if error == ErrorCode::NO_ERROR && !broker.is_null() {
+        // SAFETY: the client is alive, and so is the name during the call.
+        let (state, broker) = unsafe { (state(opaque), CStr::from_ptr(broker)) };
+        let response = Response { api: ApiKey(api), version, broker };
+        state.each(|interceptor| interceptor.on_response(&response));
+    }
+    ErrorCode::NO_ERROR
+}
