@@ -34,6 +34,8 @@ struct ConnectionErrors {
     first_rejected: Option<Instant>,
     rejection: Option<(String, Instant)>,
     other: Option<(String, Instant)>,
+    /// Why the client itself has ended its latest connection.
+    refusal: Option<(String, Instant)>,
 }
 
 impl ConnectionMonitor {
@@ -63,6 +65,16 @@ impl ConnectionMonitor {
         errors.first_rejected.get_or_insert(now);
         errors.rejection = Some((reason.clone(), now));
         Some(failure(FailureKind::Denied, reason))
+    }
+
+    /// Records why the client has refused to use a connection, or that it has accepted one.
+    pub(super) fn set_refusal(&self, reason: Option<String>) {
+        self.errors.lock().refusal = reason.map(|reason| (reason, Instant::now()));
+    }
+
+    /// Returns why the client refuses to use its connections, if it does.
+    pub(super) fn refusal(&self) -> Option<EngineError> {
+        recent(self.errors.lock().refusal.as_ref()).map(|reason| failure(FailureKind::Unreachable, reason))
     }
 
     /// The reason to fail requests early: a broker rejects the client, and none has ever accepted it.
@@ -105,7 +117,10 @@ impl ConnectionMonitor {
             return error;
         }
         let errors = self.errors.lock();
-        match recent(errors.rejection.as_ref()).or_else(|| recent(errors.other.as_ref())) {
+        match [&errors.refusal, &errors.rejection, &errors.other]
+            .into_iter()
+            .find_map(|it| recent(it.as_ref()))
+        {
             Some(cause) => failure(error.kind, format!("{error}; last connection error: {cause}")),
             None => error,
         }

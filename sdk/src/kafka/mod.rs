@@ -84,7 +84,6 @@ impl KafkaEngine {
 
 impl Engine for KafkaEngine {
     fn open_producer(&self, spec: &ProducerSpec) -> Result<Arc<dyn ProducerClient>, OpenError> {
-        admin::identity::check(&spec.cluster, &self.tokens)?;
         Ok(Arc::new(producer::KafkaProducer::open(spec, &self.tokens, None)?))
     }
 
@@ -93,7 +92,6 @@ impl Engine for KafkaEngine {
         spec: &ProducerSpec,
         partitioner: Partitioner,
     ) -> Result<Arc<dyn ProducerClient>, OpenError> {
-        admin::identity::check(&spec.cluster, &self.tokens)?;
         Ok(Arc::new(producer::KafkaProducer::open(spec, &self.tokens, Some(partitioner))?))
     }
 
@@ -102,7 +100,6 @@ impl Engine for KafkaEngine {
         spec: &ConsumerSpec,
         listener: Arc<dyn AssignmentListener>,
     ) -> Result<Box<dyn ConsumerClient>, OpenError> {
-        admin::identity::check(&spec.cluster, &self.tokens)?;
         Ok(Box::new(consumer::KafkaConsumer::open(spec, listener, &self.tokens)?))
     }
 

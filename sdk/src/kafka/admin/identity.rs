@@ -1,29 +1,157 @@
 //! Verifies a cluster's id, because its address may have been reused by another cluster.
+//!
+//! librdkafka accepts whichever cluster it finds at an address, and can send records on a new connection
+//! before it has requested metadata there. Each connection is therefore verified before its first use.
 
-use std::time::Duration;
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
+use parking_lot::Mutex;
 use zms_core::metadata::ClusterSpec;
 
 use super::KafkaAdmin;
 use crate::{
-    engine::{ClusterAdmin, OpenError},
-    kafka::tokens::TokenCache,
+    engine::{ClusterAdmin, FailureKind, OpenError},
+    kafka::{
+        config::ClientSettings,
+        connection::ConnectionMonitor,
+        ffi::{ApiKey, Interceptor, Response},
+        logging::ClientLog,
+        tokens::TokenCache,
+    },
 };
 
-const TIMEOUT: Duration = Duration::from_secs(3);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
+/// Long enough for a distant broker with TLS and SASL.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the check before a client opens covers its first connection to each broker.
+const OPEN_CHECK_VALIDITY: Duration = Duration::from_secs(10);
+/// librdkafka starts every connection with this version of `ApiVersions` or a later one, and repeats the
+/// request with version 0 for an old broker.
+const FIRST_REQUEST_VERSION: i16 = 3;
 
-/// Fails if the brokers report another id than the registry. An unreachable cluster passes: no record can be sent to it or
-/// read from it, and an outage must not look like a wrong address.
-pub(crate) fn check(cluster: &ClusterSpec, tokens: &TokenCache) -> Result<(), OpenError> {
-    let Some(stated) = &cluster.kafka_id else { return Ok(()) };
-    match KafkaAdmin::open(cluster, tokens)?.cluster_id(TIMEOUT) {
-        Ok(found) if found == *stated => Ok(()),
-        Ok(found) => {
-            Err(OpenError::OtherCluster { cluster: cluster.name.to_string(), stated: stated.clone(), found })
+/// The check of one client's connections.
+pub(crate) struct IdentityCheck {
+    /// With the client's own security properties.
+    cluster: ClusterSpec,
+    stated: String,
+    tokens: TokenCache,
+    verified_at: Option<Instant>,
+}
+
+impl IdentityCheck {
+    /// Checks the cluster before a client with `properties` opens. Returns `None` if the registry has no id.
+    ///
+    /// Fails if the brokers report another id than the registry. An unreachable cluster passes, because an
+    /// outage must not look like a wrong address. Every connection is verified then.
+    pub(crate) fn begin(
+        cluster: &ClusterSpec,
+        properties: &[(String, String)],
+        tokens: &TokenCache,
+    ) -> Result<Option<Self>, OpenError> {
+        let Some(stated) = cluster.kafka_id.clone() else { return Ok(None) };
+        let mut cluster = cluster.clone();
+        cluster.properties.extend(properties.iter().filter(|(name, _)| is_for_security(name)).cloned());
+        let verified_at = match KafkaAdmin::open(&cluster, tokens)?.cluster_id(OPEN_TIMEOUT) {
+            Ok(found) if found == stated => Some(Instant::now()),
+            Ok(found) => {
+                return Err(OpenError::OtherCluster { cluster: cluster.name.to_string(), stated, found });
+            }
+            Err(error) => {
+                tracing::warn!(cluster = %cluster.name, %error, "cannot verify the cluster id");
+                None
+            }
+        };
+        Ok(Some(Self { cluster, stated, tokens: tokens.clone(), verified_at }))
+    }
+
+    /// Makes the client end each connection that is not verified. `monitor` explains its timeouts then.
+    pub(in crate::kafka) fn install(self, settings: &mut ClientSettings, monitor: &Arc<ConnectionMonitor>) {
+        let log = ClientLog::new(self.cluster.name.as_str(), settings.get("client.id").unwrap_or_default());
+        let monitor = Arc::clone(monitor);
+        settings.intercept(Arc::new(ConnectionCheck {
+            check: self,
+            monitor,
+            log,
+            brokers: Mutex::default(),
+        }));
+    }
+
+    /// Asks the broker at `address` with a client of its own. Returns why it must not be used.
+    fn verify(&self, address: &str) -> Result<(), String> {
+        let cluster = ClusterSpec { bootstrap: address.to_owned(), ..self.cluster.clone() };
+        let admin = KafkaAdmin::open(&cluster, &self.tokens).map_err(|error| error.to_string())?;
+        match admin.cluster_id(CONNECTION_TIMEOUT) {
+            Ok(found) if found == self.stated => Ok(()),
+            Ok(found) => Err(other_cluster(&cluster, &self.stated, found)),
+            // The broker rejects the same credentials on the connection, and the client reports that.
+            Err(error) if error.kind == FailureKind::Denied => Ok(()),
+            Err(error) => Err(format!("cannot verify the cluster id at {address}: {error}")),
         }
-        Err(error) => {
-            tracing::warn!(cluster = %cluster.name, %error, "cannot verify the cluster id");
-            Ok(())
+    }
+}
+
+/// Describes brokers that report another id than the registry.
+pub(super) fn other_cluster(cluster: &ClusterSpec, stated: &str, found: String) -> String {
+    OpenError::OtherCluster { cluster: cluster.name.to_string(), stated: stated.to_owned(), found }
+        .to_string()
+}
+
+fn is_for_security(property: &str) -> bool {
+    ["security.", "sasl.", "ssl.", "enable.sasl.", "enable.ssl."].iter().any(|it| property.starts_with(it))
+}
+
+struct ConnectionCheck {
+    check: IdentityCheck,
+    monitor: Arc<ConnectionMonitor>,
+    log: ClientLog,
+    brokers: Mutex<Brokers>,
+}
+
+#[derive(Default)]
+struct Brokers {
+    /// By broker id.
+    addresses: HashMap<String, String>,
+    /// The names of those that have connected while the first check was valid.
+    connected: HashSet<String>,
+}
+
+impl Brokers {
+    /// Returns the address behind a broker's name. A coordinator's name has only the id.
+    fn locate(&mut self, name: &str) -> Option<String> {
+        let (address, id) = name.rsplit_once('/')?;
+        if address.contains(':') {
+            self.addresses.insert(id.to_owned(), address.to_owned());
         }
+        self.addresses.get(id).cloned()
+    }
+}
+
+impl Interceptor for ConnectionCheck {
+    fn on_broker(&self, name: &str) {
+        self.brokers.lock().locate(name);
+    }
+
+    fn on_response(&self, response: &Response<'_>) {
+        if response.api != ApiKey::API_VERSIONS || response.version < FIRST_REQUEST_VERSION {
+            return;
+        }
+        let name = response.broker();
+        let mut brokers = self.brokers.lock();
+        let address = brokers.locate(&name);
+        let is_recent = self.check.verified_at.is_some_and(|at| at.elapsed() < OPEN_CHECK_VALIDITY);
+        if is_recent && brokers.connected.insert(name) {
+            return;
+        }
+        drop(brokers);
+        let refusal = self.check.verify(address.as_ref().unwrap_or(&self.check.cluster.bootstrap)).err();
+        if let Some(reason) = &refusal {
+            response.disconnect();
+            self.log.warn("cluster id", reason);
+        }
+        self.monitor.set_refusal(refusal);
     }
 }

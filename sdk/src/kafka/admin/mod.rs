@@ -39,6 +39,9 @@ use crate::engine::{
     LogRange, NewTopic, OpenError, TopicInfo,
 };
 
+/// The topic that a request for the brokers alone has to name. It need not exist.
+const PROBE_TOPIC: &str = "zms-probe";
+
 /// The admin client of one cluster.
 pub(super) struct KafkaAdmin {
     cluster: ClusterSpec,
@@ -90,9 +93,36 @@ impl KafkaAdmin {
         client
     }
 
-    /// Runs a request with the time that is left after connecting. Fails early when authentication fails, and adds the
-    /// last connection error to a timeout.
+    /// Runs a request with the time that is left after connecting. Fails early when authentication fails, and
+    /// adds the last connection error to a timeout. A response of another cluster counts as none.
     pub(super) fn request<T>(
+        &self,
+        timeout: Duration,
+        send: impl FnOnce(&Client, Duration) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        if self.check_identity().is_err() {
+            // The address may have returned to its cluster since the last metadata response.
+            self.request_any_cluster(timeout, |client, left| {
+                ffi::ping(client, PROBE_TOPIC, left).map_err(from_code)
+            })?;
+            self.check_identity()?;
+        }
+        let result = self.request_any_cluster(timeout, send);
+        self.check_identity().and(result)
+    }
+
+    /// Compares the id in the last metadata response with the registry's.
+    fn check_identity(&self) -> Result<(), EngineError> {
+        let Some(stated) = &self.cluster.kafka_id else { return Ok(()) };
+        match ffi::cluster_id(self.native().client(), Duration::ZERO) {
+            Some(found) if found != *stated => {
+                Err(failure(FailureKind::Unreachable, identity::other_cluster(&self.cluster, stated, found)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn request_any_cluster<T>(
         &self,
         timeout: Duration,
         send: impl FnOnce(&Client, Duration) -> Result<T, EngineError>,
@@ -161,7 +191,7 @@ impl KafkaAdmin {
 
 impl ClusterAdmin for KafkaAdmin {
     fn cluster_id(&self, timeout: Duration) -> Result<String, EngineError> {
-        self.request(timeout, |client, left| {
+        self.request_any_cluster(timeout, |client, left| {
             ffi::cluster_id(client, left).ok_or_else(|| {
                 let reason = format!("cluster {} did not report its id in time", self.cluster.name);
                 failure(FailureKind::Unreachable, reason)

@@ -23,6 +23,7 @@ use self::{
     partition_queues::PollWaker, records::next_records, topic_id::TopicIdMonitor,
 };
 use super::{
+    admin::identity::IdentityCheck,
     config::ClientSettings,
     connection::ConnectionMonitor,
     error::{fatal, from_client_error, from_code},
@@ -43,7 +44,7 @@ pub(super) struct KafkaConsumer {
     topic_id: TopicIdMonitor,
     native: Native,
     topic: String,
-    monitor: ConnectionMonitor,
+    monitor: Arc<ConnectionMonitor>,
     /// The partition of the most recently returned records.
     last_partition: i32,
     /// An error that followed records. The next poll returns it, so that the records are not lost.
@@ -56,7 +57,11 @@ impl KafkaConsumer {
         listener: Arc<dyn AssignmentListener>,
         tokens: &TokenCache,
     ) -> Result<Self, OpenError> {
-        let settings = ClientSettings::consumer(spec)?;
+        let mut settings = ClientSettings::consumer(spec)?;
+        let monitor = Arc::new(settings.monitor());
+        if let Some(check) = IdentityCheck::begin(&spec.cluster, &spec.properties, tokens)? {
+            check.install(&mut settings, &monitor);
+        }
         let topic = spec.topic.to_string();
         let context = ConsumerContext::new(spec, listener, tokens);
         let poll_waker = Arc::clone(&context.queues.poll_waker);
@@ -73,7 +78,7 @@ impl KafkaConsumer {
             topic_id: TopicIdMonitor::default(),
             native: Native(Some(native)),
             topic,
-            monitor: settings.monitor(),
+            monitor,
             last_partition: -1,
             pending_error: None,
         })
@@ -99,6 +104,8 @@ impl KafkaConsumer {
     fn map_error(&self, error: &ClientError) -> EngineError {
         self.native.context().log.error(error);
         let mapped = self.monitor.record(error).unwrap_or_else(|| from_client_error(error));
+        let mapped =
+            self.monitor.refusal().filter(|_| mapped.kind == FailureKind::Unreachable).unwrap_or(mapped);
         let cause = ffi::fatal_error(self.native.client()).filter(|_| mapped.kind == FailureKind::Fatal);
         cause.map_or(mapped, |(code, text)| fatal(code, &text))
     }

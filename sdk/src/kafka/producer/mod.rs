@@ -29,6 +29,7 @@ use self::{
     size_limit::SizeLimit,
 };
 use super::{
+    admin::identity::IdentityCheck,
     config::ClientSettings,
     connection::ConnectionMonitor,
     error::{failure, from_code},
@@ -95,8 +96,11 @@ impl KafkaProducer {
             token_source: tokens.of(&spec.cluster.name),
             partitioner: partitioner.map(NativePartitioner::new).map(Box::new),
         };
-        let native: Arc<Native> = Arc::new(settings.open(context)?);
         let monitor = Arc::new(settings.monitor());
+        if let Some(check) = IdentityCheck::begin(&spec.cluster, &spec.properties, tokens)? {
+            check.install(&mut settings, &monitor);
+        }
+        let native: Arc<Native> = Arc::new(settings.open(context)?);
         let close_signal = Arc::new(CloseSignal::default());
         let handler = DeliveryReportHandler {
             counters: Arc::clone(&counters),

@@ -33,7 +33,7 @@ use self::{
     version::oldest_broker_version,
     write_fence::{close_topic, remove_fence, reopen_topic, set_fence, validate_fence_removal, write_state},
 };
-use super::KafkaAdmin;
+use super::{KafkaAdmin, PROBE_TOPIC};
 use crate::{
     engine::{
         ClusterAdmin, EngineError, FailureKind, NewTopic,
@@ -98,7 +98,7 @@ impl MigrationClient for KafkaAdmin {
     }
 
     fn ping(&self, timeout: Duration) -> Result<Option<()>, EngineError> {
-        self.request(timeout, |client, left| ffi::ping(client, "zms-probe", left).map_err(from_code))
+        self.request(timeout, |client, left| ffi::ping(client, PROBE_TOPIC, left).map_err(from_code))
             .map(Some)
     }
 
