@@ -32,6 +32,8 @@ pub(super) struct ConsumerContext {
     pub(super) topic_ids: TopicIdLookup,
     /// A rebalance has happened since the last poll.
     pub(super) rebalanced: AtomicBool,
+    /// The session is about to expire, so the next revocation is a loss.
+    pub(super) is_expiring: AtomicBool,
     /// Any new assignment is about to be revoked.
     pub(super) closing: AtomicBool,
     /// Whether closing must leave the group explicitly. A static member stays in its group, and in the consumer protocol
@@ -56,6 +58,7 @@ impl ConsumerContext {
             queues: PartitionQueues::default(),
             topic_ids: TopicIdLookup::default(),
             rebalanced: AtomicBool::new(false),
+            is_expiring: AtomicBool::new(false),
             closing: AtomicBool::new(false),
             leaves_on_close: spec.membership == Membership::Group && !keeps_membership,
             token_source: tokens.of(&spec.cluster.name),
@@ -103,7 +106,7 @@ impl ConsumerContext {
         partitions: &[i32],
     ) -> Result<(), ErrorCode> {
         let control = Control::new(consumer);
-        let lost = consumer.assignment_lost();
+        let lost = consumer.assignment_lost() || self.is_expiring.load(Ordering::Relaxed);
         if !partitions.is_empty() {
             control.drain_commits(!lost && !self.closing.load(Ordering::Relaxed));
             self.call_listener(|| self.listener.revoked(&control, partitions, lost));
@@ -150,6 +153,7 @@ impl RebalanceHandler for ConsumerContext {
         } else {
             self.revoke(consumer, list, &partitions)
         };
+        self.is_expiring.store(false, Ordering::Relaxed);
         self.rebalanced.store(true, Ordering::Relaxed);
         if let Err(error) = done {
             self.log.warn("rebalance", &format!("cannot apply the assignment: {error}"));

@@ -8,6 +8,7 @@ mod leave_group;
 mod partition_queues;
 pub(super) mod probe;
 mod records;
+mod session;
 mod topic_id;
 
 use std::{
@@ -19,8 +20,14 @@ use std::{
 };
 
 use self::{
-    context::ConsumerContext, control::Control, fetch_error::FetchError, leave_group::leave,
-    partition_queues::PollWaker, records::next_records, topic_id::TopicIdMonitor,
+    context::ConsumerContext,
+    control::Control,
+    fetch_error::FetchError,
+    leave_group::leave,
+    partition_queues::PollWaker,
+    records::next_records,
+    session::{PLACEHOLDER_TOPIC, SessionTimer},
+    topic_id::TopicIdMonitor,
 };
 use super::{
     admin::identity::IdentityCheck,
@@ -45,6 +52,8 @@ pub(super) struct KafkaConsumer {
     native: Native,
     topic: String,
     monitor: Arc<ConnectionMonitor>,
+    /// `None` for a member whose id librdkafka keeps by itself.
+    session: Option<Arc<SessionTimer>>,
     /// The partition of the most recently returned records.
     last_partition: i32,
     /// An error that followed records. The next poll returns it, so that the records are not lost.
@@ -64,6 +73,10 @@ impl KafkaConsumer {
         }
         let topic = spec.topic.to_string();
         let context = ConsumerContext::new(spec, listener, tokens);
+        let session = SessionTimer::new(&settings).filter(|_| context.leaves_on_close).map(Arc::new);
+        if let Some(session) = &session {
+            settings.intercept(Arc::clone(session) as _);
+        }
         let poll_waker = Arc::clone(&context.queues.poll_waker);
         let native: Consumer<ConsumerContext> = settings.open(context)?;
         let events = WatchedQueue::of_events(native.client(), poll_waker)
@@ -79,6 +92,7 @@ impl KafkaConsumer {
             native: Native(Some(native)),
             topic,
             monitor,
+            session,
             last_partition: -1,
             pending_error: None,
         })
@@ -87,6 +101,7 @@ impl KafkaConsumer {
     /// Serves one client event, such as a rebalance. Returns `true` if there was none.
     fn serve_event(&self, into: &mut Vec<Records>) -> Result<bool, EngineError> {
         match self.native.poll(Duration::ZERO, |message| next_records(&mut std::iter::once(message))) {
+            Some(Err(error)) if error.text.contains(&format!(": {PLACEHOLDER_TOPIC}: ")) => Ok(false),
             Some(Err(error)) => Err(self.map_error(&error)),
             // A record of a partition that has no queue of its own.
             Some(Ok(records)) => {
@@ -98,6 +113,21 @@ impl KafkaConsumer {
                 Ok(!rebalanced && self.events.len() == 0)
             }
         }
+    }
+
+    /// Starts a rebalance if the [session](session) is about to expire.
+    fn rejoin_before_expiry(&self) -> Result<(), EngineError> {
+        if !self.session.as_ref().is_some_and(|session| session.take_expiry()) {
+            return Ok(());
+        }
+        let context = self.native.context();
+        context.log.warn("session", "the group's coordinator does not respond; giving up the partitions");
+        context.is_expiring.store(true, Ordering::Relaxed);
+        // Unsubscribing would leave the group, and forget the id too.
+        let subscribe =
+            |topic| self.native.subscribe(topic).map_err(|code| fatal(code, "cannot rejoin the group"));
+        subscribe(PLACEHOLDER_TOPIC)?;
+        subscribe(&self.topic)
     }
 
     /// Logs and converts an error event. For a fatal error, the cause is read from the client.
@@ -144,6 +174,7 @@ impl ConsumerClient for KafkaConsumer {
             return Err(error);
         }
         let deadline = deadline(timeout);
+        self.rejoin_before_expiry()?;
         self.control().park();
         loop {
             // Records that arrive with a rebalance may predate it, so they are left for the next call.
@@ -152,7 +183,12 @@ impl ConsumerClient for KafkaConsumer {
                 self.native.context().queues.poll_waker.notify();
                 return Ok(());
             }
-            let ConsumerContext { queues, topic_ids, .. } = &**self.native.context();
+            let ConsumerContext { queues, topic_ids, is_expiring, .. } = &**self.native.context();
+            if is_expiring.load(Ordering::Relaxed) {
+                // Other members may own the partitions before librdkafka has revoked them.
+                queues.poll_waker.wait(deadline);
+                return Ok(());
+            }
             self.topic_id.update(self.native.client(), &self.topic, topic_ids, queues);
             let taken = queues
                 .take(max, &mut self.last_partition, into, |partition| self.topic_id.admit(partition))
