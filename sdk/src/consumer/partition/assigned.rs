@@ -103,6 +103,8 @@ pub(crate) struct AssignedPartitions {
     /// Ended assignments whose handlers were still running.
     orphans: Mutex<Vec<Arc<PartitionEpoch>>>,
     joined: AtomicBool,
+    /// All partitions have been revoked, and the next assignment has not arrived.
+    is_rejoining: AtomicBool,
     revision: AtomicU64,
     needs_purge: AtomicBool,
     last_error: Mutex<Option<EngineError>>,
@@ -170,6 +172,7 @@ impl AssignedPartitions {
             states: Mutex::default(),
             orphans: Mutex::default(),
             joined: AtomicBool::new(false),
+            is_rejoining: AtomicBool::new(false),
             revision: AtomicU64::new(0),
             needs_purge: AtomicBool::new(false),
             last_error: Mutex::default(),
@@ -197,6 +200,11 @@ impl AssignedPartitions {
     /// Returns `true` once the client has received an assignment, even an empty one.
     pub(crate) fn is_joined(&self) -> bool {
         self.joined.load(Relaxed)
+    }
+
+    /// Returns `true` while the client has an assignment, even an empty one.
+    pub(crate) fn has_assignment(&self) -> bool {
+        self.is_joined() && !self.is_rejoining.load(Relaxed)
     }
 
     /// Returns `true` if every partition has committed its start under the rule with this tag.
@@ -385,6 +393,7 @@ impl AssignmentListener for AssignedPartitions {
     fn assigned(&self, control: &dyn ConsumerControl, partitions: &[i32]) -> Vec<(i32, Start)> {
         self.revision.fetch_add(1, Relaxed);
         self.shared.stats.assignments.increment();
+        self.is_rejoining.store(false, Relaxed);
         if partitions.is_empty() {
             self.shared.history.record_assignment(&self.origin.topic);
             self.joined.store(true, Relaxed);
@@ -424,6 +433,7 @@ impl AssignmentListener for AssignedPartitions {
         let stats = &self.shared.stats;
         let revoked = self.take(partitions);
         stats.revocations.increment();
+        self.is_rejoining.store(self.states().is_empty(), Relaxed);
         let deadline = Instant::now() + self.drain_limit;
         let is_released = if lost {
             stats.losses.increment();

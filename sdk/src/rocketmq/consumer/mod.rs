@@ -94,6 +94,10 @@ impl RocketMqConsumer {
     fn rebalance(&mut self) -> bool {
         let lost = self.revoke(|lease| !lease.is_valid(), true);
         let revoked = self.revoke(|lease| lease.stage() == Stage::Revoking, false);
+        if (lost || revoked) && self.partitions.borrow().is_empty() {
+            // The listener waits for the next assignment, even if that is empty.
+            self.has_joined = false;
+        }
         let offered = self.shared.accept_leases();
         let is_first = !self.has_joined && self.shared.has_no_share();
         if offered.is_empty() && !is_first {

@@ -335,7 +335,7 @@ impl ClientDriver {
                 if self.check_assignor(&mut connected) {
                     return ClientState::Connecting(self.rejoin(*connected));
                 }
-                if connected.member.assigned.is_joined() && !connected.member.is_rejected() {
+                if connected.member.assigned.has_assignment() && !connected.member.is_rejected() {
                     // Set before the phase, so that a caller who waits for the phase finds the subscription healthy.
                     self.context.view().mark_joined();
                     self.context.enter(Phase::Running);
@@ -480,7 +480,7 @@ impl ClientDriver {
             view.unused_settings = rejected.or_else(|| connected.refused_settings.clone());
             view.failure = failure.map(|(error, _)| error.to_string());
         }
-        if is_joined {
+        if state.assigned().is_some_and(AssignedPartitions::has_assignment) {
             view.mark_joined();
         } else {
             view.unassigned_since.get_or_insert_with(SystemTime::now);
