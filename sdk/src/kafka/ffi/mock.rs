@@ -91,6 +91,13 @@ impl MockHandle {
         done(unsafe { sys::rd_kafka_mock_broker_set_rtt(self.cluster, broker, milliseconds) })
     }
 
+    /// Leaves a running broker out of metadata responses, as a controller does with one that it has fenced.
+    #[cfg(test)]
+    pub(crate) fn fence(&self, broker: i32) -> Done {
+        // SAFETY: the cluster is alive.
+        done(unsafe { sys::rd_kafka_mock_broker_remove_from_metadata(self.cluster, broker) })
+    }
+
     pub(crate) fn push_errors(&self, api: i16, errors: &[ErrorCode]) {
         // SAFETY: the cluster is alive; the array is copied.
         unsafe {

@@ -243,6 +243,11 @@ unsafe extern "C" {
 
 #[cfg(feature = "testing")]
 unsafe extern "C" {
+    #[cfg(test)]
+    pub(super) fn rd_kafka_mock_broker_remove_from_metadata(
+        mcluster: *mut rd_kafka_mock_cluster_t,
+        broker_id: i32,
+    ) -> ErrorCode;
     pub(super) fn rd_kafka_mock_broker_set_down(
         mcluster: *mut rd_kafka_mock_cluster_t,
         broker_id: i32,

@@ -116,3 +116,35 @@ fn a_mock_cluster_may_be_dropped_before_its_clients() {
     assert_eq!(producer.close(Duration::from_millis(100)), 0);
     member.client.close();
 }
+
+#[test]
+fn every_kind_of_client_survives_a_metadata_response_without_brokers() {
+    let fenced = crate::kafka::ffi::MockHandle::new(1).unwrap();
+    let later = cluster_with("orders", 3);
+    later.all_brokers_down().unwrap();
+    let bootstrap = format!("{},{}", fenced.bootstrap(), later.bootstrap());
+    let cluster = Arc::new(ClusterSpec { bootstrap, ..(*spec(&later)).clone() });
+    let engine = KafkaEngine::new();
+    let admin = engine.open_admin(&cluster).unwrap();
+    let producer = engine.open_producer(&producer_spec(Arc::clone(&cluster), Vec::new())).unwrap();
+    let consumer_spec =
+        ConsumerSpec { membership: Membership::Group, ..consumer_spec(cluster, "orders", Vec::new()) };
+    let consumer = engine.open_consumer(&consumer_spec, Listener::passive()).unwrap();
+    let partitions = |timeout| {
+        [
+            admin.topic(&topic("orders"), timeout).ok().flatten().map(|it| it.partitions),
+            producer.warm(&topic("orders"), timeout).ok().map(|it| it.partitions),
+            consumer.partitions(timeout).ok().filter(|count| *count > 0),
+        ]
+    };
+    assert_eq!(partitions(TIMEOUT), [None; 3]);
+    fenced.fence(1).unwrap();
+    assert_eq!(partitions(TIMEOUT), [None; 3]);
+
+    fenced.set_down(1).unwrap();
+    later.all_brokers_up().unwrap();
+    let deadline = Instant::now() + TIMEOUT;
+    while partitions(Duration::from_secs(1)) != [Some(3); 3] {
+        assert!(Instant::now() < deadline, "a client has not found its bootstrap servers again");
+    }
+}
