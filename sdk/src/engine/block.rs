@@ -10,6 +10,10 @@ pub trait RecordBlock: Any + Send + Sync {
     /// Returns the records, which are always the same.
     fn records(&self) -> &BlockRecords;
 
+    /// Returns whether the records have been taken back. A client should not send them any more, and need
+    /// not report them.
+    fn is_recalled(&self) -> bool;
+
     /// Reports the outcomes of some records, by index. Each accepted record is reported once. Must not block.
     fn complete(self: Arc<Self>, outcomes: &[(usize, Outcome)]);
 }

@@ -219,15 +219,19 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
         refused.into_iter().filter_map(indexed).collect()
     }
 
-    /// Returns the records of the blocks that match `wanted`, in the order in which they were enqueued. The caller takes
-    /// them back, and ignores any report for them.
+    /// Returns the blocks that match `wanted`, in the order in which they were enqueued. The caller takes their
+    /// records back, and ignores any report for them.
     #[doc(hidden)]
-    fn recall_blocks(&self, wanted: &dyn Fn(&dyn RecordBlock) -> bool) -> Vec<(Arc<dyn RecordBlock>, usize)> {
+    fn recall_blocks(&self, wanted: &dyn Fn(&dyn RecordBlock) -> bool) -> Vec<Arc<dyn RecordBlock>> {
         let recalled =
             self.recall(&|completion| RecordInBlock::of(completion).is_some_and(|it| wanted(&*it.block)));
         let records = recalled.into_iter().filter_map(|(_, ticket)| RecordInBlock::from_ticket(ticket).ok());
-        records.map(|record| (record.block, record.index)).collect()
+        records.map(|record| record.block).collect()
     }
+
+    /// Stops sending the blocks that the caller has [taken back](RecordBlock::is_recalled), if the engine can.
+    #[doc(hidden)]
+    fn withhold_recalled(&self) {}
 
     /// Has the client send `block` within about a millisecond, on another thread. Returns `false` if the client will not.
     #[doc(hidden)]

@@ -50,6 +50,10 @@ impl RecordBlock for TicketBlock {
         &self.records
     }
 
+    fn is_recalled(&self) -> bool {
+        self.ticket.lock().is_none()
+    }
+
     fn complete(self: Arc<Self>, outcomes: &[(usize, Outcome)]) {
         let ticket = self.ticket.lock().take();
         // The message is freed first, because completing the ticket releases its share of the send buffer.

@@ -6,6 +6,7 @@
 #![allow(unsafe_code)]
 
 mod acls;
+mod blocks;
 mod broker_threads;
 mod client;
 mod code;
@@ -47,6 +48,7 @@ pub(crate) use self::mock::MockHandle;
 pub(super) use self::record::send_foreign;
 pub(super) use self::{
     acls::{ClusterRight, group_acls, has_acls, topic_acls},
+    blocks::OldestBlock,
     client::{AdminClient, Open, base_config, cluster_id, drop_in_background, fatal_error},
     configs::{ConfigEntry, Resource, describe_configs, set_topic_settings, validate_topic_settings},
     consumer::{Consumer, Fetched, Rebalance, RebalanceHandler},

@@ -3,11 +3,11 @@
 //! librdkafka gets pointers into a block, and a [`RecordId`] as each record's opaque value. The producer keeps the block
 //! until librdkafka has reported or refused all of its records.
 
-use std::{collections::BTreeMap, ffi::c_void, ptr, sync::Arc, time::Duration};
+use std::{collections::HashMap, ffi::c_void, ptr, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use rdkafka::{
-    ClientConfig,
+    ClientConfig, TopicPartitionList,
     client::{Client, ClientContext},
     error::KafkaResult,
     types::RDKafkaType,
@@ -15,6 +15,7 @@ use rdkafka::{
 use zms_core::metadata::name::TopicName;
 
 use super::{
+    blocks::{Blocks, OldestBlock},
     client::{Open, native_config},
     code::ErrorCode,
     enqueue::enqueue,
@@ -79,6 +80,21 @@ impl DeliveryReport {
 /// A record that librdkafka did not accept, with the reason.
 pub(crate) type Rejected = (RecordId, ErrorCode);
 
+impl From<Rejected> for DeliveryReport {
+    fn from((record, code): Rejected) -> Self {
+        Self {
+            record,
+            error: Some(code),
+            persistence: Persistence::Never,
+            partition: -1,
+            offset: -1,
+            timestamp_ms: None,
+            continues_batch: false,
+            retry_reason: None,
+        }
+    }
+}
+
 /// A librdkafka producer and the blocks that it reads.
 pub(crate) struct NativeProducer<C: ClientContext> {
     /// Dropped before the client, as is the queue.
@@ -87,33 +103,8 @@ pub(crate) struct NativeProducer<C: ClientContext> {
     client: Client<C>,
     /// Dropped after the client.
     blocks: Mutex<Blocks>,
-}
-
-#[derive(Default)]
-struct Blocks {
-    /// Each block, and the number of its records that librdkafka may still read.
-    by_number: BTreeMap<usize, (Arc<dyn RecordBlock>, usize)>,
-    last_number: usize,
-}
-
-impl Blocks {
-    fn insert(&mut self, block: Arc<dyn RecordBlock>, count: usize) -> usize {
-        loop {
-            // The numbers start again only on a 32-bit target.
-            self.last_number = (self.last_number + 1) % (usize::MAX / BlockRecords::MAX);
-            if !self.by_number.contains_key(&self.last_number) {
-                self.by_number.insert(self.last_number, (block, count));
-                return self.last_number;
-            }
-        }
-    }
-
-    /// Returns the block, and removes it if `count` records were its last.
-    fn release(&mut self, number: usize, count: usize) -> Option<Arc<dyn RecordBlock>> {
-        let (block, left) = self.by_number.get_mut(&number)?;
-        *left -= count;
-        if *left > 0 { Some(block.clone()) } else { self.by_number.remove(&number).map(|(block, _)| block) }
-    }
+    /// librdkafka does not tell them without a request, and creates any partition that it is told to pause.
+    partition_counts: Mutex<HashMap<TopicName, i32>>,
 }
 
 impl<C: ClientContext + PartitionerContext> Open<C> for NativeProducer<C> {
@@ -129,6 +120,7 @@ impl<C: ClientContext + PartitionerContext> Open<C> for NativeProducer<C> {
             queue: Queue::main(&client),
             client,
             blocks: Mutex::default(),
+            partition_counts: Mutex::default(),
         })
     }
 }
@@ -146,43 +138,125 @@ impl<C: ClientContext + PartitionerContext> NativeProducer<C> {
         let _ = unsafe { sys::rd_kafka_purge(self.client.native_ptr(), flags) };
     }
 
+    /// Fails every record if all of them have been recalled, and appends the reports of records that were
+    /// refused meanwhile. Blocks until the brokers' threads have done it.
+    pub(crate) fn purge_recalled(&self, into: &mut Vec<DeliveryReport>) {
+        let mut blocks = self.blocks.lock();
+        if !blocks.has_only_recalled() {
+            return;
+        }
+        // librdkafka purges all topics, so new blocks wait outside of it.
+        blocks.deferred = Some(Vec::new());
+        drop(blocks);
+        let flags = sys::RD_KAFKA_PURGE_F_QUEUE | sys::RD_KAFKA_PURGE_F_INFLIGHT;
+        // SAFETY: the client is alive. The call fails only for invalid flags or on a consumer.
+        let _ = unsafe { sys::rd_kafka_purge(self.client.native_ptr(), flags) };
+        loop {
+            let mut blocks = self.blocks.lock();
+            let Some(numbers) = blocks.deferred.take().filter(|numbers| !numbers.is_empty()) else { return };
+            blocks.deferred = Some(Vec::new());
+            let entry = |number| blocks.get(number).map(|it| (number, it.topic.clone(), it.block.clone()));
+            let deferred: Vec<_> = numbers.into_iter().filter_map(entry).collect();
+            drop(blocks);
+            for (number, topic, block) in deferred {
+                into.extend(
+                    self.enqueue(&topic, number, block.records()).into_iter().map(DeliveryReport::from),
+                );
+            }
+        }
+    }
+
+    /// Records a topic's partition count from a metadata response.
+    pub(crate) fn set_partition_count(&self, topic: &TopicName, count: i32) {
+        self.partition_counts.lock().insert(topic.clone(), count);
+    }
+
+    /// Stops sending to the known partitions of a topic for which `is_wanted` holds, and returns them.
+    pub(crate) fn pause(&self, topic: &TopicName, is_wanted: impl Fn(i32) -> bool) -> Vec<i32> {
+        let count = self.partition_counts.lock().get(topic).copied().unwrap_or(0);
+        let partitions: Vec<i32> = (0..count).filter(|partition| is_wanted(*partition)).collect();
+        let list = partition_list([(topic.clone(), partitions.clone())]);
+        // SAFETY: the client and the list are alive during the call.
+        let _ = unsafe { sys::rd_kafka_pause_partitions(self.client.native_ptr(), list.ptr()) };
+        partitions
+    }
+
+    /// Undoes [`pause`](Self::pause) for some topics.
+    pub(crate) fn resume(&self, paused: impl IntoIterator<Item = (TopicName, Vec<i32>)>) {
+        let all = partition_list(paused);
+        if all.count() == 0 {
+            return;
+        }
+        // SAFETY: the client and the list are alive during the calls. Resuming does not wake the brokers'
+        // threads, whereas a purge of nothing does.
+        unsafe {
+            let _ = sys::rd_kafka_resume_partitions(self.client.native_ptr(), all.ptr());
+            let _ = sys::rd_kafka_purge(self.client.native_ptr(), sys::RD_KAFKA_PURGE_F_NON_BLOCKING);
+        }
+    }
+
     /// Enqueues a block's records in order without blocking, and returns the rejected ones in order.
     pub(crate) fn produce(&self, topic: &TopicName, block: &Arc<dyn RecordBlock>) -> Vec<Rejected> {
         let records = block.records();
         assert!((1..=BlockRecords::MAX).contains(&records.len()), "each record needs an id");
-        let number = self.blocks.lock().insert(block.clone(), records.len());
-        let rotation = self.client.context().rotation();
-        let submitted = self.topics.with(self.client(), topic, |topic| {
-            // SAFETY: the handle is alive. The records borrow from the block, which stays in `blocks` until each of them has
-            // been reported or rejected.
-            unsafe { enqueue(self.client.native_ptr(), topic, rotation, (number, records)) }
-        });
-        let rejected = submitted.unwrap_or_else(|code| {
-            (0..records.len()).map(|index| (RecordId::new(number, index), code)).collect()
-        });
+        let mut blocks = self.blocks.lock();
+        let number = blocks.insert(topic, block);
+        if let Some(deferred) = &mut blocks.deferred {
+            deferred.push(number);
+            return Vec::new();
+        }
+        drop(blocks);
+        let rejected = self.enqueue(topic, number, records);
         if !rejected.is_empty() {
             self.blocks.lock().release(number, rejected.len());
         }
         rejected
     }
 
-    /// Waits for an event, then serves those that are ready, up to about `max` delivery reports. Appends the reports to
-    /// `into` in order, passes log lines to the context, and passes errors to `on_error`.
+    /// Passes the records of block `number` to librdkafka.
+    fn enqueue(&self, topic: &TopicName, number: usize, records: &BlockRecords) -> Vec<Rejected> {
+        let rotation = self.client.context().rotation();
+        let submitted = self.topics.with(self.client(), topic, |topic| {
+            // SAFETY: the handle is alive. The records borrow from the block, which stays in `blocks` until
+            // each of them has been reported or rejected.
+            unsafe { enqueue(self.client.native_ptr(), topic, rotation, (number, records)) }
+        });
+        submitted.unwrap_or_else(|code| {
+            (0..records.len()).map(|index| (RecordId::new(number, index), code)).collect()
+        })
+    }
+
+    /// Waits for an event, then serves those that are ready, up to about `max` delivery reports. Appends the
+    /// reports to `into` in order, passes log lines to the context, and passes errors to `on_error`.
+    ///
+    /// Recalled records need no report, and a purge ends very many at once. They are released here, and
+    /// their number is returned.
     pub(crate) fn serve(
         &self,
         mut timeout: Duration,
         max: usize,
         into: &mut Vec<DeliveryReport>,
         on_error: impl Fn(&ClientError),
-    ) {
-        while into.len() < max {
-            let Some(event) = self.queue.poll(std::mem::take(&mut timeout)) else { return };
+    ) -> usize {
+        let mut recalled = Vec::new();
+        while into.len() + recalled.len() < max {
+            let Some(event) = self.queue.poll(std::mem::take(&mut timeout)) else { break };
             if event.kind() == sys::RD_KAFKA_EVENT_DR {
-                read_reports(&event, into);
+                let has_recalled = self.has_recalled();
+                let is_recalled =
+                    |record: RecordId| has_recalled && self.blocks.lock().is_recalled(record.block());
+                read_reports(&event, into, |record| {
+                    is_recalled(record).then(|| recalled.push(record)).is_none()
+                });
             } else if let Err(error) = event.serve(&self.client) {
                 on_error(&error);
             }
         }
+        for record in &recalled {
+            // Dropped after the lock, because that wakes the sends that wait for its memory.
+            let _block = self.blocks.lock().release(record.block(), 1);
+        }
+        recalled.len()
     }
 
     /// Takes reports of this client, and passes them to `complete` by block. Each partition's reports keep their order.
@@ -206,23 +280,64 @@ impl<C: ClientContext + PartitionerContext> NativeProducer<C> {
 
     /// Returns the block of a record that has not been released.
     pub(crate) fn block_of(&self, record: RecordId) -> Option<Arc<dyn RecordBlock>> {
-        self.blocks.lock().by_number.get(&record.block()).map(|(block, _)| block.clone())
+        self.blocks.lock().get(record.block()).map(|entry| entry.block.clone())
     }
 
-    /// Returns the blocks that have unreleased records, oldest first.
+    /// Returns the topic of a record that has not been released.
+    pub(crate) fn topic_of(&self, record: RecordId) -> Option<TopicName> {
+        self.blocks.lock().get(record.block()).map(|entry| entry.topic.clone())
+    }
+
+    /// Returns the blocks that have unreleased records and are not known to be recalled, oldest first.
     pub(crate) fn blocks(&self) -> Vec<Arc<dyn RecordBlock>> {
-        self.blocks.lock().by_number.values().map(|(block, _)| block.clone()).collect()
+        self.blocks.lock().awaited()
+    }
+
+    /// Finds the blocks that have been recalled, and interrupts [`serve`](Self::serve).
+    pub(crate) fn find_recalled(&self) {
+        self.blocks.lock().find_recalled();
+        // SAFETY: the queue is alive.
+        unsafe { sys::rd_kafka_queue_yield(self.queue.0) };
+    }
+
+    pub(crate) fn has_recalled(&self) -> bool {
+        self.blocks.lock().has_recalled()
+    }
+
+    pub(crate) fn oldest_block(&self) -> Option<OldestBlock> {
+        self.blocks.lock().oldest()
+    }
+
+    /// Counts the unreported records of every topic that has any, without the recalled ones.
+    pub(crate) fn backlog(&self) -> HashMap<TopicName, u64> {
+        self.blocks.lock().topics()
     }
 }
 
-fn read_reports(event: &Event, into: &mut Vec<DeliveryReport>) {
+fn partition_list(topics: impl IntoIterator<Item = (TopicName, Vec<i32>)>) -> TopicPartitionList {
+    let mut list = TopicPartitionList::new();
+    for (topic, partitions) in topics {
+        for partition in partitions {
+            list.add_partition(topic.as_str(), partition);
+        }
+    }
+    list
+}
+
+fn read_reports(event: &Event, into: &mut Vec<DeliveryReport>, mut is_wanted: impl FnMut(RecordId) -> bool) {
     let first = into.len();
-    into.reserve(event.messages());
     while let Some(native) = event.next_message() {
         // SAFETY: the message belongs to the event, and `_private` is the documented place of its opaque value.
         let (message, opaque) = unsafe { (record::MessageRef::new(native), (*native)._private) };
+        let record = RecordId::from_opaque(opaque);
+        if !is_wanted(record) {
+            continue;
+        }
+        if into.len() == first {
+            into.reserve(event.messages());
+        }
         into.push(DeliveryReport {
-            record: RecordId::from_opaque(opaque),
+            record,
             error: message.error(),
             persistence: message.persistence(),
             partition: message.partition(),

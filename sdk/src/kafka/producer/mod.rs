@@ -6,8 +6,10 @@
 
 mod delivery_reports;
 mod poll_thread;
+mod recalled;
 mod rejected_batch;
 mod size_limit;
+mod stall;
 
 use std::{
     fmt,
@@ -26,7 +28,9 @@ use zms_core::metadata::name::TopicName;
 use self::{
     delivery_reports::{Counters, DeliveryReportHandler, ProducerContext},
     poll_thread::{CloseSignal, PollThread},
+    recalled::RecalledTopics,
     size_limit::SizeLimit,
+    stall::StallGuard,
 };
 use super::{
     admin::identity::IdentityCheck,
@@ -88,6 +92,8 @@ impl KafkaProducer {
         }
         let linger =
             settings.value("linger.ms").and_then(|ms: f64| Duration::try_from_secs_f64(ms / 1e3).ok());
+        let is_idempotent = settings.value("enable.idempotence") == Some(true);
+        let stall = is_idempotent.then(|| StallGuard::new(linger.unwrap_or_default()));
         // Below this, batches are also too small for a rotation of partitions.
         let linger = linger.filter(|linger| *linger >= MIN_LINGER);
         let context = ProducerContext {
@@ -116,6 +122,8 @@ impl KafkaProducer {
             close_signal: Arc::clone(&close_signal),
             staging: Arc::clone(&staging),
             lingers: linger.is_some(),
+            stall,
+            recalled: RecalledTopics::default(),
         };
         let thread = thread::Builder::new()
             .name("zms-producer".to_owned())
@@ -195,9 +203,14 @@ impl ProducerClient for KafkaProducer {
         self.blocks().iter().filter_map(|block| TicketBlock::take(&**block, wanted)).collect()
     }
 
-    fn recall_blocks(&self, wanted: &dyn Fn(&dyn RecordBlock) -> bool) -> Vec<(Arc<dyn RecordBlock>, usize)> {
-        let blocks = self.blocks().into_iter().filter(|block| wanted(&**block));
-        blocks.flat_map(|block| (0..block.records().len()).map(move |index| (block.clone(), index))).collect()
+    fn recall_blocks(&self, wanted: &dyn Fn(&dyn RecordBlock) -> bool) -> Vec<Arc<dyn RecordBlock>> {
+        self.blocks().into_iter().filter(|block| wanted(&**block)).collect()
+    }
+
+    fn withhold_recalled(&self) {
+        if let Some(native) = &*self.native.load() {
+            native.find_recalled();
+        }
     }
 
     fn warm(&self, topic: &TopicName, timeout: Duration) -> Result<TopicInfo, EngineError> {
@@ -205,7 +218,8 @@ impl ProducerClient for KafkaProducer {
         // The client's own thread polls for errors.
         let left = self.monitor.await_handshake(native.client(), timeout, || ());
         let found = left.and_then(|left| topic_info(native.client(), topic.as_str(), left));
-        found.map_err(|error| self.monitor.explain(error))?.ok_or_else(|| {
+        let found = found.map_err(|error| self.monitor.explain(error))?;
+        found.inspect(|info| native.set_partition_count(topic, info.partitions)).ok_or_else(|| {
             let reason = format!("topic {topic} does not exist on cluster {}", self.cluster);
             failure(FailureKind::UnknownTopic, reason)
         })
@@ -232,6 +246,7 @@ impl ProducerClient for KafkaProducer {
     fn was_recreated(&self, topic: &TopicName, timeout: Duration) -> Result<bool, EngineError> {
         let native = self.native.load_full().ok_or_else(closed)?;
         let now = TopicIdLookup::default().topic_metadata(native.client(), topic.as_str(), timeout)?;
+        native.set_partition_count(topic, now.partitions);
         let first = *self.first_seen.entry(topic.clone()).or_insert(now);
         Ok(match first.id.zip(now.id) {
             Some((first, now)) => first != now,

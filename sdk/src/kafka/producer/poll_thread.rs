@@ -8,7 +8,7 @@ use std::{
 
 use parking_lot::{Condvar, Mutex};
 
-use super::{Native, delivery_reports::DeliveryReportHandler};
+use super::{Native, delivery_reports::DeliveryReportHandler, recalled::RecalledTopics, stall::StallGuard};
 use crate::{
     engine::staging::{self, Staging},
     kafka::ffi::{self, DeliveryReport, remaining},
@@ -74,6 +74,9 @@ pub(super) struct PollThread {
     pub(super) staging: Arc<Staging>,
     /// Whether `linger.ms` is high enough for staging.
     pub(super) lingers: bool,
+    /// `None` unless the producer is idempotent.
+    pub(super) stall: Option<StallGuard>,
+    pub(super) recalled: RecalledTopics,
 }
 
 /// The approximate maximum of reports per poll. One librdkafka event may have more.
@@ -129,13 +132,31 @@ impl PollThread {
 
     /// Returns the number of reports served.
     fn serve(&mut self, timeout: Duration, reports: &mut Vec<DeliveryReport>) -> usize {
-        self.native.serve(timeout, BATCH_SIZE, reports, |error| {
-            self.handler.log.error(error);
-            self.handler.monitor.record(error);
-        });
+        self.withhold_recalled(reports);
+        let next_update = self.stall.as_mut().and_then(|stall| stall.update(&self.native, &self.recalled));
+        let recalled = self.native.serve(
+            next_update.map_or(timeout, |it| it.min(timeout)),
+            BATCH_SIZE,
+            reports,
+            |error| {
+                self.handler.log.error(error);
+                self.handler.monitor.record(error);
+            },
+        );
+        self.handler.counters.outstanding.fetch_sub(recalled, Ordering::SeqCst);
         let count = reports.len();
+        if let Some(stall) = &mut self.stall {
+            stall.on_reports(&self.native, reports);
+        }
         self.handler.complete(&self.native, reports);
         count
+    }
+
+    fn withhold_recalled(&mut self, reports: &mut Vec<DeliveryReport>) {
+        if self.recalled.is_due(&self.native) {
+            self.recalled.update(&self.native);
+            self.native.purge_recalled(reports);
+        }
     }
 
     fn flush(&mut self, reports: &mut Vec<DeliveryReport>) {

@@ -406,6 +406,10 @@ impl RecordBlock for PackedBlock {
         &self.0
     }
 
+    fn is_recalled(&self) -> bool {
+        false
+    }
+
     fn complete(self: Arc<Self>, outcomes: &[(usize, Outcome)]) {
         for (index, outcome) in outcomes {
             self.1.lock()[*index].take().expect("each record is reported once").complete(outcome.clone());

@@ -94,9 +94,12 @@ impl ProducerClient for RocketMqProducer {
         self.inbox.blocks().iter().filter_map(|block| TicketBlock::take(&**block, wanted)).collect()
     }
 
-    fn recall_blocks(&self, wanted: &dyn Fn(&dyn RecordBlock) -> bool) -> Vec<(Arc<dyn RecordBlock>, usize)> {
-        let blocks = self.inbox.blocks().into_iter().filter(|block| wanted(&**block));
-        blocks.flat_map(|block| (0..block.records().len()).map(move |index| (block.clone(), index))).collect()
+    fn recall_blocks(&self, wanted: &dyn Fn(&dyn RecordBlock) -> bool) -> Vec<Arc<dyn RecordBlock>> {
+        self.inbox.blocks().into_iter().filter(|block| wanted(&**block)).collect()
+    }
+
+    fn withhold_recalled(&self) {
+        self.inbox.changed.notify_one();
     }
 
     fn warm(&self, topic: &TopicName, timeout: Duration) -> Result<TopicInfo, EngineError> {

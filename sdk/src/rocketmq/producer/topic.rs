@@ -209,7 +209,7 @@ impl Topic {
         self.writable = route.writable().into_iter().filter_map(index).collect();
     }
 
-    /// Fails the records whose delivery timeout has passed.
+    /// Fails the records whose delivery timeout has passed, and those that have been recalled.
     pub(super) fn expire(&mut self, now: Instant, reporter: &mut Reporter) {
         let timeout = self.limits.delivery_timeout;
         let timed_out = |cause: Option<&EngineError>| {
@@ -354,7 +354,8 @@ fn acknowledge(batch: Batch, partition: i32, first_offset: Option<i64>, reporter
 }
 
 fn expired(records: &mut VecDeque<Pending>, timeout: Duration, now: Instant) -> Vec<Pending> {
-    let count = records.iter().take_while(|record| record.accepted_at + timeout <= now).count();
+    let count =
+        records.iter().take_while(|it| it.accepted_at + timeout <= now || it.block.is_recalled()).count();
     records.drain(..count).collect()
 }
 
