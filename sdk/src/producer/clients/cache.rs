@@ -135,8 +135,8 @@ impl ClientCache {
         }
     }
 
-    /// Closes the unused clients that still queue recalled records, which they would deliver when their cluster returns.
-    /// librdkafka cannot remove the records of a single topic.
+    /// Closes the unused clients that still queue recalled records. An engine that cannot withhold them would
+    /// deliver them when their cluster returns.
     pub(crate) fn discard_recalled(&self) {
         for entry in self.remove_where(CachedClient::has_only_recalled_records) {
             tracing::debug!(cluster = %entry.key.cluster.name, "closing a producer client whose messages were resent");

@@ -146,10 +146,19 @@ pub(super) struct BlockSends {
 impl BlockSends {
     /// Takes a record out of the block. Returns `None` if it has been taken before.
     pub(super) fn take_record(&mut self, records: &BlockRecords, index: usize) -> Option<PendingRecord> {
-        let (caller, message) = (self.callers.take(index)?, records.message(index));
-        let permit = self.take_permit(1, message.size());
+        let mut record = self.copy_record(records, index)?;
+        record.context.permit = self.take_permit(1, record.message.size());
+        Some(record)
+    }
+
+    /// Like [`take_record`](Self::take_record), but leaves the record's memory with the block.
+    pub(super) fn copy_record(&mut self, records: &BlockRecords, index: usize) -> Option<PendingRecord> {
+        let caller = self.callers.take(index)?;
         let attempt = Attempt { sequence: self.attempt.sequence + index as u64, ..self.attempt.clone() };
-        Some(PendingRecord::new(message, SendContext { permit, caller, attempt }))
+        Some(PendingRecord::new(
+            records.message(index),
+            SendContext { permit: self.permit.split(0), caller, attempt },
+        ))
     }
 
     /// Takes the callers of `indices` and their memory. Also returns how many of them were still there.

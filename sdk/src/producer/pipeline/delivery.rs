@@ -26,8 +26,10 @@ pub(super) struct InFlightBlock {
     records: BlockRecords,
     /// Whether the client had the topic's metadata when it got the block.
     had_metadata: bool,
-    /// `None` once every record has been reported or taken back. Never locked while a callback runs.
-    unreported: Mutex<Option<(Arc<ActiveRoute>, BlockSends)>>,
+    /// `None` once every record has been reported. Never locked while a callback runs.
+    ///
+    /// A recalled block has no route. It keeps its whole permit, for itself and for what its client has of it.
+    unreported: Mutex<Option<(Option<Arc<ActiveRoute>>, BlockSends)>>,
     /// An empty permit, through which the block's memory returns to the pool.
     recycler: Option<BufferPermit>,
 }
@@ -41,25 +43,41 @@ impl InFlightBlock {
             recycler: matches!(records, BlockRecords::Packed(_)).then(|| sends.permit.split(0)),
             records,
             had_metadata: active.binding.has_metadata(),
-            unreported: Mutex::new(Some((active.clone(), sends))),
+            unreported: Mutex::new(Some((Some(active.clone()), sends))),
         })
     }
 
     pub(super) fn is_on(&self, binding: &Arc<ClientBinding>) -> bool {
-        self.unreported.lock().as_ref().is_some_and(|(active, _)| Arc::ptr_eq(&active.binding, binding))
+        matches!(&*self.unreported.lock(), Some((Some(active), _)) if Arc::ptr_eq(&active.binding, binding))
     }
 
     /// Takes a record out of the block, unless it has been reported or taken before. Its report is then ignored.
     pub(super) fn take(&self, index: usize) -> Option<InFlightRecord> {
         let (active, record) = self.update(|sends| sends.take_record(&self.records, index))?;
-        Some(InFlightRecord { record: record?, count: InFlightCount(active) })
+        Some(InFlightRecord { record: record?, count: InFlightCount(active, 1) })
+    }
+
+    /// Takes all records back that have not been reported. Their reports are then ignored.
+    pub(super) fn recall(&self) -> Option<(Attempt, InFlightCount)> {
+        let mut unreported = self.unreported.lock();
+        let (active, sends) = unreported.as_mut()?;
+        Some((Attempt { previous: None, ..sends.attempt }, InFlightCount(active.take()?, sends.count)))
+    }
+
+    pub(super) fn accepted_at(&self) -> Option<Instant> {
+        self.unreported.lock().as_ref().map(|(_, sends)| sends.attempt.accepted_at)
+    }
+
+    /// Copies a record out of a recalled block, with an empty permit.
+    pub(super) fn take_recalled(&self, index: usize) -> Option<PendingRecord> {
+        self.unreported.lock().as_mut()?.1.copy_record(&self.records, index)
     }
 
     fn update<T>(&self, change: impl FnOnce(&mut BlockSends) -> T) -> Option<(Arc<ActiveRoute>, T)> {
         let mut unreported = self.unreported.lock();
-        let (active, sends) = unreported.as_mut()?;
+        let (Some(active), sends) = unreported.as_mut()? else { return None };
         let result = change(sends);
-        let active = if sends.count > 0 { active.clone() } else { unreported.take()?.0 };
+        let active = if sends.count > 0 { active.clone() } else { unreported.take()?.0? };
         Some((active, result))
     }
 
@@ -153,6 +171,10 @@ impl RecordBlock for InFlightBlock {
         &self.records
     }
 
+    fn is_recalled(&self) -> bool {
+        matches!(*self.unreported.lock(), Some((None, _)))
+    }
+
     fn complete(self: Arc<Self>, outcomes: &[(usize, Outcome)]) {
         let _scope = ReportScope::enter();
         let is_delivered = |(_, outcome): &(usize, Outcome)| matches!(outcome, Outcome::Delivered { .. });
@@ -179,25 +201,22 @@ pub(super) struct InFlightRecord {
     pub(super) count: InFlightCount,
 }
 
-/// Counts one record in its topic's gate and on its client until it is dropped.
-pub(super) struct InFlightCount(Arc<ActiveRoute>);
+/// Counts records in their topic's gate and on their client until it is dropped.
+pub(super) struct InFlightCount(Arc<ActiveRoute>, usize);
+
+impl InFlightCount {
+    pub(super) fn records(&self) -> usize {
+        self.1
+    }
+}
 
 impl Drop for InFlightCount {
     fn drop(&mut self) {
-        self.0.end_in_flight(1);
+        self.0.end_in_flight(self.1);
     }
 }
 
 impl InFlightRecord {
-    /// Marks a recalled record as possibly persisted.
-    pub(super) fn mark_in_doubt(&mut self) {
-        let reason = "no response before the record was recalled".to_owned();
-        let (cluster, error) =
-            (self.count.0.cluster().clone(), EngineError { kind: FailureKind::Unreachable, reason });
-        self.record.context.attempt.previous =
-            Some(Box::new(PreviousAttempt { cluster, error, is_in_doubt: true, is_refreshed: false }));
-    }
-
     /// Returns the error for a record that the client did not accept. A denied record is queued instead, because the route
     /// may be out of date.
     pub(super) fn reject(self, error: EngineError) -> Option<(SendContext, SendError)> {

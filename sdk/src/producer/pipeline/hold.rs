@@ -16,7 +16,7 @@ use super::{
 use crate::{
     message::Message,
     producer::{
-        buffer::{TopicQuota, footprint},
+        buffer::{BufferPermit, TopicQuota, footprint},
         status::{HeldTopic, SendError},
     },
     routing::ResolveError,
@@ -55,12 +55,13 @@ impl HoldState {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.retries.records.len() + self.queue.len()
+        self.retries.len() + self.queue.len()
     }
 
     pub(super) fn stats(&self, topic: &TopicName, now: Instant) -> Option<HeldTopic> {
-        let first = self.retries.records.first().or_else(|| self.queue.first())?;
-        let oldest = now.saturating_duration_since(first.context.attempt.accepted_at);
+        let first = self.retries.records.first().or_else(|| self.queue.first());
+        let first = self.retries.recalled.accepted_at().or(first.map(|it| it.context.attempt.accepted_at))?;
+        let oldest = now.saturating_duration_since(first);
         Some(HeldTopic {
             topic: topic.clone(),
             reason: self.reason.to_string(),
@@ -69,27 +70,36 @@ impl HoldState {
         })
     }
 
-    /// Removes the next records to send.
-    pub(super) fn pop_chunk(&mut self, with_retries: bool) -> Vec<PendingRecord> {
-        let retries = &mut self.retries.records;
-        let queue = if with_retries && !retries.is_empty() { retries } else { &mut self.queue };
-        iter::from_fn(|| queue.pop()).take(RELEASE_CHUNK).map(|held| held.item).collect()
+    /// Removes the next records to send. Returns `None` if `charge` finds no memory for a recalled one.
+    pub(super) fn pop_chunk(
+        &mut self,
+        with_retries: bool,
+        charge: impl Fn(usize) -> Option<BufferPermit>,
+    ) -> Option<Vec<PendingRecord>> {
+        if with_retries && self.retries.len() > 0 {
+            let records: Vec<_> = iter::from_fn(|| self.retries.pop(&charge)).take(RELEASE_CHUNK).collect();
+            return Some(records).filter(|records| !records.is_empty());
+        }
+        Some(iter::from_fn(|| self.queue.pop()).take(RELEASE_CHUNK).map(|held| held.item).collect())
     }
 
     pub(super) fn drain(&mut self) -> Vec<PendingRecord> {
-        let mut records = self.retries.records.drain();
+        let mut records = self.retries.recalled.drain();
+        records.extend(self.retries.records.drain());
         records.extend(self.queue.drain());
         records
     }
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        let deadlines = [self.retries.records.next_deadline(), self.queue.next_deadline()];
+        let RetryQueue { records, recalled, .. } = &self.retries;
+        let deadlines = [recalled.next_deadline(), records.next_deadline(), self.queue.next_deadline()];
         deadlines.into_iter().flatten().min().map(Instant::from_std)
     }
 
     /// Removes the records whose deadline has passed.
     pub(super) fn expire(&mut self, now: Instant) -> Vec<PendingRecord> {
-        let mut records = self.retries.records.expire(now.into_std());
+        let mut records = self.retries.recalled.expire(now.into_std());
+        records.extend(self.retries.records.expire(now.into_std()));
         records.extend(self.queue.expire(now.into_std()));
         records
     }
@@ -125,7 +135,7 @@ impl HoldState {
     }
 
     pub(super) fn try_end_review(&mut self) -> bool {
-        let is_settled = self.retries.records.is_empty() && !matches!(self.reason, HoldReason::Rejected(_));
+        let is_settled = self.retries.len() == 0 && !matches!(self.reason, HoldReason::Rejected(_));
         self.retries.is_under_review = !is_settled && !self.reason.needs_new_route();
         !self.retries.is_under_review
     }

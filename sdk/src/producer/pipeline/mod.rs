@@ -8,6 +8,7 @@ mod block;
 mod delivery;
 mod failed;
 mod hold;
+mod recalled;
 mod recent_acks;
 mod record;
 mod reply;

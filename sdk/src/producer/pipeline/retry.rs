@@ -12,7 +12,11 @@ use zms_core::{
     producer::hold::{Held, HoldQueue},
 };
 
-use super::record::{PendingRecord, PreviousAttempt};
+use super::{
+    recalled::RecalledQueue,
+    record::{PendingRecord, PreviousAttempt},
+};
+use crate::producer::buffer::BufferPermit;
 
 /// After a rejection is confirmed, records of at least that size fail without another check for this long.
 const CONFIRMED_REJECTION_TTL: Duration = Duration::from_secs(5);
@@ -41,6 +45,7 @@ pub(crate) enum DenialRetry {
 #[derive(Default)]
 pub(super) struct RetryQueue {
     pub(super) records: HoldQueue<PendingRecord>,
+    pub(super) recalled: RecalledQueue,
     /// The cluster that has denied a send since the last release began.
     pub(super) denied_by: Option<ClusterName>,
     pub(super) is_under_review: bool,
@@ -57,6 +62,21 @@ struct ConfirmedRejection {
 }
 
 impl RetryQueue {
+    pub(super) fn len(&self) -> usize {
+        self.records.len() + self.recalled.len()
+    }
+
+    /// Removes the record that was sent first. A recalled one stays if `charge` finds no memory for it.
+    pub(super) fn pop(&mut self, charge: impl Fn(usize) -> Option<BufferPermit>) -> Option<PendingRecord> {
+        let rejected = self.records.first().map(|record| record.context.attempt.sequence);
+        match self.recalled.next_sequence() {
+            Some(recalled) if rejected.is_none_or(|rejected| recalled < rejected) => {
+                self.recalled.pop(charge)
+            }
+            _ => self.records.pop().map(|held| held.item),
+        }
+    }
+
     /// Returns whether a confirmed rejection already explains why a record of `size` bytes was rejected.
     pub(super) fn is_confirmed(&self, attempt: &PreviousAttempt, size: usize) -> bool {
         self.confirmed.as_ref().is_some_and(|known| {

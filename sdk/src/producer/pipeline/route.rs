@@ -18,9 +18,9 @@ use zms_core::{
 use super::{
     acked::AckedOffsets,
     block::Block,
-    delivery::{InFlightBlock, InFlightRecord},
+    delivery::{InFlightBlock, InFlightCount},
     failed::FailedSends,
-    record::PendingRecord,
+    record::{Attempt, PendingRecord},
     topic::TopicPipeline,
 };
 use crate::{
@@ -188,17 +188,30 @@ impl ClientBinding {
         self.lease.cluster()
     }
 
-    /// Takes the topic's unacknowledged records back from the client.
-    pub(super) fn recall(self: &Arc<Self>) -> Vec<InFlightRecord> {
-        fn ours(block: &dyn RecordBlock) -> Option<&InFlightBlock> {
-            (block as &dyn Any).downcast_ref()
+    /// Takes the topic's unacknowledged records back from the client, and passes each block to `queue`. Returns
+    /// the number of records.
+    pub(super) fn recall(
+        self: &Arc<Self>,
+        queue: impl Fn(Arc<InFlightBlock>, &Attempt, &InFlightCount),
+    ) -> usize {
+        let is_ours = |block: &dyn RecordBlock| {
+            (block as &dyn Any).downcast_ref().is_some_and(|it: &InFlightBlock| it.is_on(self))
+        };
+        let mut total = 0;
+        for block in self.lease.client().recall_blocks(&is_ours) {
+            let Ok(block) = (block as Arc<dyn Any + Send + Sync>).downcast::<InFlightBlock>() else {
+                continue;
+            };
+            // The records count as in flight until they have been queued.
+            let Some((attempt, count)) = block.recall() else { continue };
+            queue(block, &attempt, &count);
+            total += count.records();
         }
-        let recalled =
-            self.lease.client().recall_blocks(&|block| ours(block).is_some_and(|it| it.is_on(self)));
-        if !recalled.is_empty() {
+        if total > 0 {
             self.lease.mark_recalled();
+            self.lease.client().withhold_recalled();
         }
-        recalled.into_iter().filter_map(|(block, index)| ours(&*block)?.take(index)).collect()
+        total
     }
 
     pub(crate) fn in_flight(&self) -> usize {

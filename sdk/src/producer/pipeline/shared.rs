@@ -7,7 +7,7 @@ use std::sync::{
 
 use tokio::{runtime::Handle, sync::Notify, time::Instant};
 
-use super::record::PendingRecord;
+use super::{recalled::ResendReserve, record::PendingRecord};
 use crate::{
     engine::Engine,
     producer::{
@@ -22,6 +22,7 @@ use crate::{
 pub(crate) struct ProducerShared {
     pub(crate) config: ProducerConfig,
     pub(crate) pool: Arc<BufferPool>,
+    pub(super) reserve: ResendReserve,
     pub(crate) clients: ClientCache,
     pub(crate) counters: Arc<Counters>,
     /// Notified when a client has had a fatal error.
@@ -40,6 +41,7 @@ impl ProducerShared {
         let (options, counters) = (&config.options, Arc::new(Counters::default()));
         Self {
             pool: Arc::new(BufferPool::new(options.buffer, options.block_size, config.shares)),
+            reserve: ResendReserve::new(options.buffer),
             clients: ClientCache::new(engine, options, counters.clone()),
             counters,
             client_failed: Arc::default(),

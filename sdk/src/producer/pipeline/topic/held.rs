@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use zms_core::producer::hold::Held;
 
 use super::{CompletionGuard, TopicPipeline};
@@ -22,6 +22,9 @@ use crate::{
 /// The least and the most time between two checks for expired records.
 const MIN_EXPIRY_INTERVAL: Duration = Duration::from_millis(10);
 const MAX_EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The least and the most time between two attempts to find memory for a recalled record.
+const RESERVE_PAUSE: Duration = Duration::from_millis(1);
+const RESERVE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The end of the hold queue at which a record is added.
 #[derive(Clone, Copy)]
@@ -47,7 +50,12 @@ impl TopicPipeline {
         let _completing = CompletionGuard::new(&**self);
         self.state.lock().retries.begin_release();
         while !self.hold_if_denied() {
-            let records = self.dequeue_or_open(with_retries);
+            let Some(records) = self.dequeue_or_open(with_retries) else {
+                // The record may need more than the room that was waited for, or get it from the buffer.
+                sleep(RESERVE_PAUSE).await;
+                self.shared.reserve.await_room(Instant::now() + RESERVE_TIMEOUT).await;
+                continue;
+            };
             if records.is_empty() {
                 return;
             }
@@ -97,9 +105,13 @@ impl TopicPipeline {
             let deadline = self.deadline(&record);
             match end {
                 QueueEnd::Back => state.queue.push(record, deadline),
+                // Retries go first, and the next release restores their order.
+                QueueEnd::Front if record.context.attempt.previous.is_some() => {
+                    state.retries.records.push(record, deadline);
+                }
                 QueueEnd::Front => state.queue.put_back(Held { item: record, deadline }),
             }
-            self.count_held(&mut state);
+            self.count_held(&mut state, 1);
             return None;
         } else {
             return Some(record);
@@ -109,10 +121,12 @@ impl TopicPipeline {
         None
     }
 
-    /// Takes the next records to send out of the queues. Opens the topic if there are none.
-    fn dequeue_or_open(&self, with_retries: bool) -> Vec<PendingRecord> {
+    /// Takes the next records to send out of the queues. Opens the topic if there are none. Returns `None`
+    /// if the next one has to wait for memory.
+    fn dequeue_or_open(&self, with_retries: bool) -> Option<Vec<PendingRecord>> {
         let mut state = self.state.lock();
-        let mut records = state.pop_chunk(with_retries);
+        let mut records =
+            state.pop_chunk(with_retries, |bytes| self.shared.reserve.charge(&self.quota, bytes))?;
         if records.is_empty() {
             state.set_reason(HoldReason::Open);
             if state.close_state == CloseState::Open {
@@ -126,12 +140,12 @@ impl TopicPipeline {
         self.shared.counters.record_stall(state.longest_stall(&records));
         drop(state);
         self.shared.record_hold_times(&mut records);
-        records
+        Some(records)
     }
 
-    /// Counts a record that was just queued, and starts the expiry task if it is not running.
-    pub(super) fn count_held(self: &Arc<Self>, state: &mut HoldState) {
-        self.shared.counters.held_now.fetch_add(1, Ordering::Relaxed);
+    /// Counts records that were just queued, and starts the expiry task if it is not running.
+    pub(super) fn count_held(self: &Arc<Self>, state: &mut HoldState, count: usize) {
+        self.shared.counters.held_now.fetch_add(count, Ordering::Relaxed);
         if !mem::replace(&mut state.has_expiry_task, true) {
             self.shared.runtime.spawn(self.clone().expire_held());
         }
@@ -162,12 +176,16 @@ impl TopicPipeline {
 
     /// Returns when `record` expires if it is held.
     pub(super) fn deadline(&self, record: &PendingRecord) -> std::time::Instant {
-        let timeout = match (&record.route_wait, &*self.active.load()) {
+        let accepted_at = record.context.attempt.accepted_at;
+        match record.route_wait {
             // The resolver ends the wait for a first route.
-            (Some(_), _) => bounded(Duration::MAX),
-            (None, Some(active)) => active.limits.delivery_timeout,
-            (None, None) => self.shared.config.delivery_timeout(),
-        };
-        (record.context.attempt.accepted_at + timeout).into_std()
+            Some(_) => (accepted_at + bounded(Duration::MAX)).into_std(),
+            None => self.delivery_deadline(accepted_at),
+        }
+    }
+
+    pub(super) fn delivery_deadline(&self, accepted_at: Instant) -> std::time::Instant {
+        let timeout = self.active.load().as_ref().map(|active| active.limits.delivery_timeout);
+        (accepted_at + timeout.unwrap_or_else(|| self.shared.config.delivery_timeout())).into_std()
     }
 }

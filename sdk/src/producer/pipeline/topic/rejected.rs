@@ -9,10 +9,12 @@ use super::{CompletionGuard, TopicPipeline};
 use crate::{
     engine::EngineError,
     producer::{
+        buffer::footprint,
         pipeline::{
-            delivery::{InFlightRecord, explain_rejection},
+            delivery::explain_rejection,
             failed::FailedSends,
             hold::{CloseState, HoldReason, HoldState},
+            recalled::RecalledBlock,
             record::PendingRecord,
             retry::DenialRetry,
             route::{ActiveRoute, ClientBinding},
@@ -26,15 +28,21 @@ impl TopicPipeline {
     /// waiting cannot help it.
     pub(in crate::producer::pipeline) fn requeue_rejected(
         self: &Arc<Self>,
-        record: PendingRecord,
+        mut record: PendingRecord,
     ) -> Option<PendingRecord> {
+        // A record that was packed costs more by itself.
+        if record.context.permit.bytes() < footprint(&record.message)
+            && let Ok(permit) = self.quota.try_acquire(footprint(&record.message))
+        {
+            record.context.permit = permit;
+        }
         let deadline = self.deadline(&record);
         let mut state = self.state.lock();
         if let Some(record) = state.push_rejected(record, deadline) {
             return Some(record);
         }
         self.gate.hold();
-        self.count_held(&mut state);
+        self.count_held(&mut state, 1);
         self.shared.counters.returned.increment();
         self.start_review(state);
         None
@@ -103,23 +111,27 @@ impl TopicPipeline {
     /// Takes the topic's unacknowledged records back from a client, and queues them ahead of all new ones. Their delivery
     /// reports from that client are ignored. Returns their number. The topic must be held.
     pub(crate) fn recall(self: &Arc<Self>, binding: &Arc<ClientBinding>) -> usize {
-        let recalled = binding.recall();
-        let count = recalled.len();
-        for mut recalled in recalled {
-            recalled.mark_in_doubt();
-            // The record counts as in flight until it has been queued.
-            let InFlightRecord { record, count: _in_flight } = recalled;
-            let deadline = self.deadline(&record);
+        let _completing = CompletionGuard::new(&**self);
+        let total = binding.recall(|block, attempt, count| {
+            let deadline = self.delivery_deadline(attempt.accepted_at);
             let mut state = self.state.lock();
+            let block = RecalledBlock::new(block, attempt, binding.cluster().clone(), deadline);
+            state.retries.recalled.push(block, count.records());
             if state.close_state == CloseState::Closed {
+                let records = state.retries.recalled.drain();
                 drop(state);
-                self.fail(record, None);
+                for record in records {
+                    self.fail(record, None);
+                }
             } else {
-                state.retries.records.push(record, deadline);
-                self.count_held(&mut state);
+                self.count_held(&mut state, count.records());
             }
-            self.shared.counters.recalled.increment();
+        });
+        if total > 0 {
+            // The old client may keep its copies until their delivery timeout.
+            self.quota.reset();
+            self.shared.counters.recalled.add(total);
         }
-        count
+        total
     }
 }
