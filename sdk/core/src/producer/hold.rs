@@ -5,7 +5,8 @@ use std::{collections::VecDeque, time::Instant};
 /// One topic's held sends, each with a deadline. The queue is unbounded: the buffer pool limits what enters it.
 #[derive(Debug)]
 pub struct HoldQueue<T> {
-    sends: VecDeque<Held<T>>,
+    /// Boxed, so that a long queue can reuse the memory that other sends have freed.
+    sends: VecDeque<Box<Held<T>>>,
     /// Whether deadlines ascend along the queue, so that only the front needs checking. They do unless the timeout
     /// has changed.
     is_sorted: bool,
@@ -32,7 +33,7 @@ impl<T> HoldQueue<T> {
             Some(last) => self.is_sorted && last.deadline <= deadline,
             None => true,
         };
-        self.sends.push_back(Held { item, deadline });
+        self.sends.push_back(Box::new(Held { item, deadline }));
     }
 
     /// Returns a send that was [popped](Self::pop) and could not be sent to the front.
@@ -41,7 +42,7 @@ impl<T> HoldQueue<T> {
             Some(first) => self.is_sorted && held.deadline <= first.deadline,
             None => true,
         };
-        self.sends.push_front(held);
+        self.sends.push_front(Box::new(held));
     }
 
     /// Returns the oldest send.
@@ -51,7 +52,7 @@ impl<T> HoldQueue<T> {
 
     /// Removes the oldest send.
     pub fn pop(&mut self) -> Option<Held<T>> {
-        self.sends.pop_front()
+        self.sends.pop_front().map(|held| *held)
     }
 
     /// Removes the sends whose deadline has passed, in order.
@@ -89,7 +90,7 @@ impl<T> HoldQueue<T> {
     /// Like [`drain`](Self::drain), but keeps the deadlines.
     pub fn take_all(&mut self) -> Vec<Held<T>> {
         self.is_sorted = true;
-        self.sends.drain(..).collect()
+        self.sends.drain(..).map(|held| *held).collect()
     }
 
     /// Returns when to call [`expire`](Self::expire) next, or `None` if the queue is empty.
