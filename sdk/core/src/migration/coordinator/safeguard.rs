@@ -117,6 +117,8 @@ pub(crate) enum Safeguard {
     CutBeforePartitions,
     /// An abort in `cut` waits until every request for the partitions has expired.
     PartitionRequestsExpire,
+    /// A broadcast member consumes the source itself before the target, whenever it has started.
+    OwnBroadcastDrain,
     /// A failover needs a majority of the reporting producers.
     ProducersAgree,
     /// The standby has responded since the source stopped responding.
@@ -125,6 +127,10 @@ pub(crate) enum Safeguard {
     ObservedOutage,
     /// A controller waits between two migrations of a topic.
     CoolDown,
+    /// Writes that one lost broker has interrupted are not lost.
+    LostWrites,
+    /// A topic is protected only while its readiness is known.
+    Readiness,
 }
 
 /// Returns `true` if a test has disabled the rule, which never happens in this build.

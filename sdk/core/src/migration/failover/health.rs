@@ -86,6 +86,11 @@ impl ClusterHealth {
         self.last.map_or(Duration::ZERO, |_| now.saturating_sub(self.first_ended))
     }
 
+    /// Returns the same series, in which a failure does not count as an outage however long it has lasted.
+    pub(super) fn unconfirmed(self) -> Self {
+        Self { is_repeated: false, ..self }
+    }
+
     /// Returns the time that the series covers.
     pub(super) fn observed(&self) -> Duration {
         self.observed
