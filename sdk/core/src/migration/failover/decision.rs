@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
-use super::{ClusterHealth, ClusterState, Votes};
+use super::{ClusterHealth, ClusterState, Reporting, Votes};
 use crate::{
     metadata::{TopicMeta, name::ClusterName},
     migration::{Mode, Now, PastOutcome, Phase, Record, Safeguard, without},
@@ -22,7 +22,8 @@ pub fn mark_as_controller(name: &str) -> String {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct FailoverPolicy {
-    /// How long no broker must have responded before a cluster counts as down. Defaults to 3 s.
+    /// How long a cluster must have been silent, or unable to accept writes, before it counts as down.
+    /// Defaults to 3 s.
     pub down_after: Duration,
     /// The least time between the end of a topic's automatic migration and the start of the next. Defaults to 5 minutes.
     pub cool_down: Duration,
@@ -60,7 +61,7 @@ pub struct TopicSituation<'a> {
 pub enum Decision {
     /// The topic has no standby.
     Ignore,
-    /// The topic's cluster and its standby are up.
+    /// The topic's cluster and its standby are up. A controller also checks the topic's readiness.
     Protected,
     /// The topic would not fail over if its cluster went down now.
     Unprotected(Obstacle),
@@ -88,7 +89,7 @@ pub enum Obstacle {
     SourceFailing(ClusterName),
     /// The controller has no conclusive probe of the cluster.
     SourceUnknown(ClusterName),
-    /// The standby has not responded.
+    /// The standby has not responded, or does not accept the topic's writes.
     StandbyUnavailable(ClusterName),
     /// An operator has moved the topic to its standby.
     OnStandby(ClusterName),
@@ -98,6 +99,21 @@ pub enum Obstacle {
     CoolDown,
     /// No majority of the reporting producers has lost the cluster.
     NoMajority(Votes),
+    /// The cluster responds but does not accept the topic's writes, and has not done so for long enough.
+    WritesInterrupted(ClusterName),
+    /// The cluster responds, and no majority of the sending producers lacks acknowledgements.
+    SendsNotFailing(Votes),
+    /// The topic's readiness has not been checked recently.
+    Unchecked,
+    /// A check of the standby or of the dead-letter topics has failed, for this reason.
+    NotReady(String),
+    /// No majority of the producers could confirm an outage.
+    #[doc(hidden)]
+    FewReports(Reporting),
+    /// No controller acts.
+    NoLeader,
+    /// The controller that acts is of an earlier release.
+    OutdatedLeader,
 }
 
 impl fmt::Display for Obstacle {
@@ -116,6 +132,28 @@ impl fmt::Display for Obstacle {
             }
             Self::NoMajority(Votes { reachable, unreachable }) => {
                 write!(f, "{reachable} of {} producers can reach the cluster", reachable + unreachable)
+            }
+            Self::WritesInterrupted(cluster) => {
+                write!(f, "cluster {cluster} does not accept the topic's writes, but may still recover")
+            }
+            Self::SendsNotFailing(Votes { reachable: 0, unreachable: 0 }) => f.write_str(
+                "the cluster does not accept the topic's writes, but no producer reports a failing send",
+            ),
+            Self::SendsNotFailing(Votes { reachable, unreachable }) => {
+                write!(f, "{reachable} of {} sending producers get acknowledgements", reachable + unreachable)
+            }
+            Self::Unchecked => f.write_str("the standby has not been checked recently"),
+            Self::NotReady(reason) => f.write_str(reason),
+            Self::FewReports(Reporting { registered: 0, .. }) => {
+                f.write_str("no producer is running, so none can confirm an outage")
+            }
+            Self::FewReports(Reporting { reporting, registered }) => write!(
+                f,
+                "{reporting} of {registered} producers can confirm an outage; Java clients and earlier releases cannot"
+            ),
+            Self::NoLeader => f.write_str("no controller runs"),
+            Self::OutdatedLeader => {
+                f.write_str("the leading controller is of an earlier release, which misses a lost quorum")
             }
         }
     }

@@ -6,10 +6,20 @@
 
 mod decision;
 mod health;
+mod readiness;
 mod report;
+mod writes;
 
 pub use self::{
     decision::{Decision, FailoverPolicy, Obstacle, TopicSituation, decide, mark_as_controller, standby_of},
     health::{ClusterHealth, ClusterState, Probe, ProbeOutcome},
     report::{ProducerReport, Votes},
+};
+
+// For the SDK's controller and clients.
+#[doc(hidden)]
+pub use self::{
+    readiness::{Leader, Readiness, Reporting, StandbyCheck, assess},
+    report::{ClientReport, Sends},
+    writes::{Brokers, Placement, WriteHealth, Writes},
 };

@@ -1,14 +1,17 @@
-//! What producers report about their cluster, in the field `probe` of their registrations.
+//! What clients add to their registrations for failover controllers.
 
 use crate::{
     metadata::{
         json_tree::{Value, object, parse_object},
-        name::ClusterName,
+        name::{ClusterName, TopicName},
     },
     migration::registration::MAX_DATA,
 };
 
 const FIELD: &str = "probe";
+const SENDS: &str = "sends";
+const DEAD_LETTER_TOPIC: &str = "deadLetterTopic";
+const ENGINES: &str = "engines";
 
 /// Whether a producer can reach the cluster that it sends to. Only producers of topics with a standby report it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -22,20 +25,95 @@ pub struct ProducerReport {
 impl ProducerReport {
     /// Returns a registration's data with this report, or `None` if the result would be too large to be read.
     pub fn added_to(&self, registration: &[u8]) -> Option<String> {
-        let mut fields = parse_object(registration).ok()?;
-        let report = object!({ "cluster": self.cluster.as_str(), "reachable": self.is_reachable });
-        fields.insert(FIELD.to_owned(), report);
-        Some(Value::Object(fields).to_string()).filter(|json| json.len() <= MAX_DATA)
+        ClientReport { probe: Some(self.clone()), ..ClientReport::default() }.added_to(registration)
     }
 
     /// Returns the report in a registration's data, if it has a valid one.
     pub fn parse(registration: &[u8]) -> Option<Self> {
-        let fields = parse_object(Some(registration).filter(|data| data.len() <= MAX_DATA)?).ok()?;
-        let report = fields.get(FIELD)?;
-        Some(Self {
-            cluster: ClusterName::new(report.get("cluster")?.as_str()?).ok()?,
-            is_reachable: report.get("reachable")?.as_bool()?,
-        })
+        ClientReport::parse(registration).probe
+    }
+}
+
+/// What has recently become of a producer's sends to one topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Sends {
+    /// There are too few to tell.
+    Idle,
+    /// Acknowledgements arrive steadily.
+    Acknowledged,
+    /// Sends wait or fail, and none is acknowledged.
+    Unacknowledged,
+}
+
+impl Sends {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Idle => "idle",
+            Self::Acknowledged => "acknowledged",
+            Self::Unacknowledged => "unacknowledged",
+        }
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        [Self::Idle, Self::Acknowledged, Self::Unacknowledged].into_iter().find(|it| it.as_str() == text)
+    }
+}
+
+/// The fields of a registration that only failover controllers read. Version 0.1.1 writes only `probe`.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+pub struct ClientReport {
+    /// Whether a producer can reach its cluster.
+    pub probe: Option<ProducerReport>,
+    /// The producer's sends to that cluster.
+    pub sends: Option<Sends>,
+    /// The topic to which a member sends its dead letters.
+    pub dead_letter_topic: Option<TopicName>,
+    /// The kinds of broker other than Kafka that the client has an engine for.
+    pub engines: Vec<String>,
+}
+
+impl ClientReport {
+    /// Returns a registration's data with this report, or `None` if the result would be too large to be read.
+    pub fn added_to(&self, registration: &[u8]) -> Option<String> {
+        let mut fields = parse_object(registration).ok()?;
+        if let Some(ProducerReport { cluster, is_reachable }) = &self.probe {
+            fields.insert(
+                FIELD.to_owned(),
+                object!({ "cluster": cluster.as_str(), "reachable": *is_reachable }),
+            );
+        }
+        if let Some(sends) = self.sends {
+            fields.insert(SENDS.to_owned(), sends.as_str().into());
+        }
+        if let Some(topic) = &self.dead_letter_topic {
+            fields.insert(DEAD_LETTER_TOPIC.to_owned(), topic.as_str().into());
+        }
+        if !self.engines.is_empty() {
+            fields.insert(ENGINES.to_owned(), self.engines.join(",").as_str().into());
+        }
+        Some(Value::Object(fields).to_string()).filter(|json| json.len() <= MAX_DATA)
+    }
+
+    /// Reads the valid fields of a registration's data.
+    pub fn parse(registration: &[u8]) -> Self {
+        let Some(Ok(fields)) = (registration.len() <= MAX_DATA).then(|| parse_object(registration)) else {
+            return Self::default();
+        };
+        let text = |field| fields.get(field)?.as_str();
+        let probe = |report: &Value| {
+            let cluster = ClusterName::new(report.get("cluster")?.as_str()?).ok()?;
+            Some(ProducerReport { cluster, is_reachable: report.get("reachable")?.as_bool()? })
+        };
+        Self {
+            probe: fields.get(FIELD).and_then(probe),
+            sends: text(SENDS).and_then(Sends::parse),
+            dead_letter_topic: text(DEAD_LETTER_TOPIC).and_then(|topic| TopicName::new(topic).ok()),
+            engines: text(ENGINES).into_iter().flat_map(|it| it.split(',')).map(str::to_owned).collect(),
+        }
+    }
+
+    pub(super) fn about(&self, cluster: &ClusterName) -> Option<&ProducerReport> {
+        self.probe.as_ref().filter(|probe| probe.cluster == *cluster)
     }
 }
 
@@ -56,6 +134,22 @@ impl Votes {
             *(if report.is_reachable { &mut votes.reachable } else { &mut votes.unreachable }) += 1;
         }
         votes
+    }
+
+    /// Counts the reports about `cluster`. If it `responds` to the controller, a producer counts by its sends,
+    /// and one that sends nothing does not count.
+    #[doc(hidden)]
+    pub fn on_outage(cluster: &ClusterName, responds: bool, reports: &[ClientReport]) -> Self {
+        let vote = |report: &ClientReport| {
+            let probe = report.about(cluster)?.clone();
+            match report.sends {
+                _ if !responds || !probe.is_reachable => Some(probe),
+                Some(Sends::Acknowledged) => Some(probe),
+                Some(Sends::Unacknowledged) => Some(ProducerReport { is_reachable: false, ..probe }),
+                Some(Sends::Idle) | None => None,
+            }
+        };
+        Self::count(cluster, reports.iter().filter_map(vote))
     }
 }
 
@@ -80,6 +174,23 @@ mod tests {
         for invalid in ["", "{}", r#"{"probe":1}"#, r#"{"probe":{"cluster":"a","reachable":"no"}}"#] {
             assert_eq!(ProducerReport::parse(invalid.as_bytes()), None);
         }
+    }
+
+    #[test]
+    fn sends_count_only_while_the_cluster_responds() {
+        let all = [None, Some(Sends::Idle), Some(Sends::Acknowledged), Some(Sends::Unacknowledged)];
+        let reports = all.map(|sends| ClientReport {
+            probe: Some(report("a", true)),
+            sends,
+            dead_letter_topic: TopicName::new("dlq.billing").ok(),
+            engines: vec!["rocketmq".to_owned(), "other".to_owned()],
+        });
+        for report in &reports {
+            assert_eq!(ClientReport::parse(report.added_to(b"{}").unwrap().as_bytes()), *report);
+        }
+        let votes = |responds| Votes::on_outage(&ClusterName::new("a").unwrap(), responds, &reports);
+        assert_eq!(votes(false), Votes { reachable: 4, unreachable: 0 });
+        assert_eq!(votes(true), Votes { reachable: 1, unreachable: 1 });
     }
 
     #[test]
