@@ -12,8 +12,9 @@ use crate::{
     migration::{
         FinishedMigration, Mode, Now, PastOutcome, Phase, Record, Safeguard,
         failover::{
-            ClusterHealth, Decision, FailoverPolicy, Probe, ProbeOutcome, ProducerReport, TopicSituation,
-            Votes, decide, mark_as_controller,
+            ClientReport, Decision, FailoverPolicy, Leader, Probe, ProbeOutcome, ProducerReport, Readiness,
+            Reporting, Sends, StandbyCheck, TopicSituation, Votes, WriteHealth, Writes, assess,
+            mark_as_controller,
         },
         take_away,
     },
@@ -21,7 +22,6 @@ use crate::{
 
 const A: usize = 0;
 const B: usize = 1;
-const BROKERS: u8 = 3;
 const DOWN_AFTER: u8 = 4;
 const COOL_DOWN: u8 = 6;
 /// Enough seconds for a cool-down, a detection and two migrations.
@@ -30,8 +30,16 @@ const SETTLE: u8 = 20;
 /// Each fault lasts until the same action heals it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Fault {
-    /// One broker of `a` is stopped. Repeated, this is a rolling restart.
+    /// One broker of `a` is stopped, and has not been replaced yet. Repeated, this is a rolling restart.
     Broker,
+    /// Two brokers of `a` are stopped, and the third still responds.
+    Quorum,
+    /// `a` throttles the producers, which get no acknowledgement.
+    Quota,
+    /// `b` responds, but would not accept the topic's clients.
+    UnfitStandby,
+    /// The producers are of a release that does not report.
+    OldProducers,
     Cluster(usize),
     /// Both clusters at once.
     Site,
@@ -74,10 +82,14 @@ enum Stage {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 struct Controller {
-    health: [ClusterHealth; 2],
+    health: [WriteHealth; 2],
+    /// Whether each cluster has responded to the last probe.
+    responded: [bool; 2],
+    /// Whether `b` was fit at the last probe, which also checks it.
+    found_fit: bool,
     /// A decision, with the record version that it is based on.
     pending: Option<(Decision, u8)>,
-    /// The number of consecutive probes in which each cluster was unreachable.
+    /// The number of consecutive probes in which each cluster was unreachable or had no quorum.
     missed: [u8; 2],
     /// Each cluster has been reachable at some time since the other became unreachable.
     outlived: [bool; 2],
@@ -91,8 +103,8 @@ struct State {
     cluster: usize,
     migration: Option<Migration>,
     version: u8,
-    /// The cluster that the producers report on, and whether they can reach it.
-    reports: [Option<(usize, bool)>; 2],
+    /// The cluster that the producers report on, whether they can reach it, and their sends.
+    reports: [Option<(usize, bool, Sends)>; 2],
     controllers: Vec<Controller>,
     failovers: u8,
     wrong: Option<&'static str>,
@@ -110,6 +122,8 @@ struct Scenario {
     /// The migration at the start.
     migration: Option<Migration>,
     may_fail_over: bool,
+    /// Only for faults that leave the first controller able to act.
+    checks_promise: bool,
     without: Option<Safeguard>,
 }
 
@@ -127,13 +141,29 @@ impl State {
     }
 
     fn is_up(&self, cluster: usize) -> bool {
-        let is_dead = self.has(Fault::Cluster(cluster)) || self.has(Fault::Site);
-        let stopped = if is_dead { BROKERS } else { u8::from(cluster == A && self.has(Fault::Broker)) };
-        stopped < BROKERS
+        !(self.has(Fault::Cluster(cluster)) || self.has(Fault::Site))
+    }
+
+    fn writes(&self, cluster: usize) -> Writes {
+        match cluster {
+            A if self.has(Fault::Quorum) => Writes::Lost,
+            A if self.has(Fault::Broker) => Writes::Interrupted,
+            _ => Writes::Accepted,
+        }
+    }
+
+    fn works(&self, cluster: usize) -> bool {
+        self.is_up(cluster) && self.writes(cluster) != Writes::Lost
     }
 
     fn reaches(&self, controller: usize, cluster: usize) -> bool {
         self.is_up(cluster) && !(controller == 0 && cluster == A && self.has(Fault::ControllerCutOff))
+    }
+
+    fn can_use(&self, controller: usize, cluster: usize) -> bool {
+        self.reaches(controller, cluster)
+            && self.works(cluster)
+            && !(cluster == B && self.has(Fault::UnfitStandby))
     }
 
     fn can_act(&self, controller: usize) -> bool {
@@ -146,9 +176,13 @@ impl State {
             if index == 0 && self.has(Fault::ControllerSuspended) {
                 continue;
             }
-            let reached = [A, B].map(|cluster| self.reaches(index, cluster));
+            let responded = [A, B].map(|cluster| self.reaches(index, cluster));
+            let reached = [A, B].map(|cluster| responded[cluster] && self.works(cluster));
+            let writes = [A, B].map(|cluster| self.writes(cluster));
+            let is_fit = !self.has(Fault::UnfitStandby);
             let is_slow = index == 0 && self.has(Fault::SlowProbe);
             let controller = &mut self.controllers[index];
+            controller.found_fit = is_fit;
             for cluster in [A, B] {
                 let other = 1 - cluster;
                 controller.outlived[cluster] =
@@ -158,16 +192,31 @@ impl State {
                 }
                 let missed = &mut controller.missed[cluster];
                 *missed = if reached[cluster] { 0 } else { (*missed + 1).min(DOWN_AFTER) };
-                let outcome = if reached[cluster] { ProbeOutcome::Responded } else { ProbeOutcome::TimedOut };
+                controller.responded[cluster] = responded[cluster];
+                let outcome =
+                    if responded[cluster] { ProbeOutcome::Responded } else { ProbeOutcome::TimedOut };
                 let (started, ended) = (seconds(self.now - 1), seconds(self.now));
-                controller.health[cluster].record(Probe { started, ended, outcome });
+                controller.health[cluster].record(Probe { started, ended, outcome }, writes[cluster]);
             }
         }
     }
 
     fn report(&mut self, producers: usize) {
         let is_cut_off = producers == 0 && self.cluster == A && self.has(Fault::ProducerCutOff);
-        self.reports[producers] = Some((self.cluster, self.is_up(self.cluster) && !is_cut_off));
+        let is_reachable = self.is_up(self.cluster) && !is_cut_off;
+        let is_throttled = self.cluster == A && self.has(Fault::Quota);
+        let is_acknowledged = is_reachable && self.writes(self.cluster) == Writes::Accepted && !is_throttled;
+        let sends = if is_acknowledged { Sends::Acknowledged } else { Sends::Unacknowledged };
+        self.reports[producers] =
+            (!self.has(Fault::OldProducers)).then_some((self.cluster, is_reachable, sends));
+    }
+
+    fn client_reports(&self) -> [ClientReport; 3] {
+        [self.reports[0], self.reports[1], self.reports[1]].map(|report| ClientReport {
+            probe: report.map(|(it, is_reachable, _)| ProducerReport { cluster: name(it), is_reachable }),
+            sends: report.map(|(.., sends)| sends),
+            ..ClientReport::default()
+        })
     }
 
     fn record(&self) -> Option<Record> {
@@ -190,11 +239,13 @@ impl State {
         })
     }
 
-    fn decide(&mut self, scenario: &Scenario, index: usize) {
+    fn assess(&self, scenario: &Scenario, index: usize) -> Decision {
         let mut entry = TopicMeta::new("/zms/topic/t", Format::Json, name(self.cluster));
         entry.standby = Some(name(B));
         let controller = &self.controllers[index];
-        let clusters: BTreeMap<_, _> = [A, B].map(|it| (name(it), controller.health[it])).into();
+        let clusters: BTreeMap<_, _> = [A, B]
+            .map(|it| (name(it), controller.health[it].health(seconds(self.now), seconds(DOWN_AFTER))))
+            .into();
         let record = self.record();
         let mut situation = TopicSituation {
             now: Now { monotonic: seconds(self.now), unix_ms: u64::from(self.now) * 1000 },
@@ -209,14 +260,24 @@ impl State {
             entry: &entry,
             votes: None,
         };
-        let mut decision = decide(&situation);
-        if decision == Decision::CountVotes {
-            let reports = [self.reports[0], self.reports[1], self.reports[1]].into_iter().flatten();
-            let reports =
-                reports.map(|(it, is_reachable)| ProducerReport { cluster: name(it), is_reachable });
-            situation.votes = Some(Votes::count(&entry.cluster, reports));
-            decision = decide(&situation);
+        let reports = self.client_reports();
+        let problem = (self.cluster == A && !controller.found_fit).then(String::new);
+        let readiness = Readiness {
+            source_responds: controller.responded[self.cluster],
+            standby: Some(StandbyCheck { began: seconds(self.now), valid_for: seconds(1), problem }),
+            dead_letters: None,
+            producers: Some(Reporting::count(&entry.cluster, &reports)),
+            leader: Leader::Current,
+        };
+        if assess(&situation, &readiness) == Decision::CountVotes {
+            situation.votes = Some(Votes::on_outage(&entry.cluster, readiness.source_responds, &reports));
         }
+        assess(&situation, &readiness)
+    }
+
+    fn decide(&mut self, scenario: &Scenario, index: usize) {
+        let decision = self.assess(scenario, index);
+        let controller = &self.controllers[index];
         let leaves_dead_cluster = matches!(decision, Decision::FailOver(_) | Decision::Force);
         let starts = matches!(decision, Decision::FailOver(_) | Decision::FailBack(_));
         let is_early = matches!(
@@ -251,17 +312,17 @@ impl State {
                     self.wrong = Some("an impossible migration starts");
                 }
                 let is_forced = matches!(decision, Decision::FailOver(_));
-                (self.reaches(index, other) && (is_forced || self.reaches(index, self.cluster)))
+                (self.can_use(index, other) && (is_forced || self.can_use(index, self.cluster)))
                     .then(|| start(is_forced))
             }
             (Decision::Abort, Some(running)) => Some(Migration { phase: ended, ..running }),
-            (Decision::Force, Some(running)) => self.reaches(index, running.to).then_some(Migration {
+            (Decision::Force, Some(running)) => self.can_use(index, running.to).then_some(Migration {
                 phase: Stage::Closing,
                 is_forced: true,
                 ..running
             }),
             (_, Some(running)) => {
-                let [source, target] = [1 - running.to, running.to].map(|it| self.reaches(index, it));
+                let [source, target] = [1 - running.to, running.to].map(|it| self.can_use(index, it));
                 match running.phase {
                     Stage::Prepare if target && (source || running.is_forced) => Some(Stage::Closing),
                     Stage::Closing if source && target => Some(ended),
@@ -292,12 +353,12 @@ impl State {
     /// With only a cluster left dead, the topic ends on a live one. With both back, its migration ends.
     fn recovers(&self, scenario: &Scenario) -> bool {
         let mut state = self.clone();
-        state.faults.retain(|fault| matches!(fault, Fault::Cluster(_) | Fault::Site));
+        state.faults.retain(|fault| matches!(fault, Fault::Cluster(_) | Fault::Site | Fault::Quorum));
         state.controllers.truncate(1);
         state.settle(scenario);
         // A topic cannot leave a cluster while it is still draining the previous one.
         let is_draining = state.migration.is_some_and(|it| it.phase == Stage::Closing);
-        let could_leave = !state.is_up(state.cluster) && state.is_up(1 - state.cluster) && !is_draining;
+        let could_leave = !state.works(state.cluster) && state.works(1 - state.cluster) && !is_draining;
         state.faults.clear();
         state.settle(scenario);
         let is_stuck = state.migration.is_some_and(|it| {
@@ -305,6 +366,23 @@ impl State {
         });
         let stays_away = scenario.fails_back && state.cluster != A;
         !(could_leave || is_stuck || stays_away)
+    }
+
+    /// A topic that is protected once the controller has seen the present faults leaves `a` when that stops
+    /// accepting writes.
+    fn keeps_promise(&self, scenario: &Scenario) -> bool {
+        let mut state = self.clone();
+        state.tick();
+        (0..2).for_each(|producers| state.report(producers));
+        let fails_over = |fault| {
+            let mut state = state.clone();
+            state.faults.push(fault);
+            state.settle(scenario);
+            state.cluster == B
+        };
+        state.cluster == B
+            || state.assess(scenario, 0) != Decision::Protected
+            || [Fault::Cluster(A), Fault::Quorum].into_iter().all(fails_over)
     }
 }
 
@@ -319,7 +397,7 @@ impl Model for Scenario {
             faults: self.lasting.to_vec(),
             cluster,
             migration: self.migration,
-            reports: [Some((cluster, true)); 2],
+            reports: [Some((cluster, true, Sends::Acknowledged)); 2],
             controllers: vec![Controller::default(); self.controllers],
             ..State::default()
         }]
@@ -363,6 +441,9 @@ impl Model for Scenario {
             Property::always("recovery", |scenario: &Self, state: &State| {
                 state.now < scenario.seconds || scenario.without.is_some() || state.recovers(scenario)
             }),
+            Property::always("protection", |scenario: &Self, state: &State| {
+                !scenario.checks_promise || state.keeps_promise(scenario)
+            }),
             Property::sometimes("a failover", |_, state: &State| state.failovers > 0),
         ]
     }
@@ -377,6 +458,7 @@ const BASE: Scenario = Scenario {
     fails_back: false,
     migration: None,
     may_fail_over: true,
+    checks_promise: false,
     without: None,
 };
 
@@ -391,6 +473,14 @@ const HARMLESS: Scenario = Scenario {
     toggles: 4,
     may_fail_over: false,
     ..BASE
+};
+const SLOW_SOURCE: Scenario =
+    Scenario { faults: &[Fault::Broker, Fault::Quota, Fault::ProducerCutOff], toggles: 3, ..HARMLESS };
+const UNREADY: Scenario = Scenario {
+    faults: &[Fault::UnfitStandby, Fault::OldProducers, Fault::Cluster(B)],
+    seconds: 3,
+    checks_promise: true,
+    ..SLOW_SOURCE
 };
 const SITE_FAILURE: Scenario =
     Scenario { faults: &[Fault::Site, Fault::SlowProbe], may_fail_over: false, ..BASE };
@@ -407,6 +497,9 @@ const AFTER_FAILOVER: Scenario = Scenario {
 fn check(scenario: Scenario) -> Option<String> {
     let checker = scenario.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     println!("{} states, depth {}", checker.unique_state_count(), checker.max_depth());
+    if let Some(path) = checker.discovery("protection") {
+        return Some(format!("a protected topic does not fail over after {:?}", path.into_actions()));
+    }
     let Some(path) = checker.discovery("safety").or_else(|| checker.discovery("recovery")) else {
         assert_eq!(checker.discovery("a failover").is_some(), checker.model().may_fail_over);
         return None;
@@ -419,6 +512,20 @@ fn check(scenario: Scenario) -> Option<String> {
 #[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn harmless_faults_cause_no_failover() {
     assert_eq!(check(HARMLESS), None);
+    assert_eq!(check(SLOW_SOURCE), None);
+}
+
+#[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
+fn a_protected_topic_fails_over() {
+    assert_eq!(check(UNREADY), None);
+}
+
+#[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
+fn a_topic_leaves_a_cluster_without_a_quorum() {
+    let faults = &[Fault::Quorum, Fault::Broker, Fault::Cluster(B), Fault::Registry];
+    assert_eq!(check(Scenario { faults, toggles: 2, ..BASE }), None);
 }
 
 #[test]
@@ -467,6 +574,8 @@ fn each_safeguard_is_necessary() {
         (Safeguard::ProducersAgree, HARMLESS, "a harmless fault causes a failover"),
         (Safeguard::FreshStandbyProbe, SITE_FAILURE, "a harmless fault causes a failover"),
         (Safeguard::ObservedOutage, SUSPENSION, "too few probes have failed"),
+        (Safeguard::LostWrites, SLOW_SOURCE, "a harmless fault causes a failover"),
+        (Safeguard::Readiness, UNREADY, "a protected topic does not fail over"),
         (Safeguard::CoolDown, AFTER_FAILOVER, "a migration starts in the cool-down"),
     ] {
         let found = check(Scenario { without: Some(safeguard), ..scenario });
