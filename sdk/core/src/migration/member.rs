@@ -7,7 +7,7 @@ use super::{
     coordinator::{Safeguard, without},
     group_record::{GroupRecord, GroupState},
     growth::GROW_PROTO,
-    phase::Phase,
+    phase::{Mode, Phase},
     producer::end_of_round,
     record::Record,
     registration::{RegistrationData, Role},
@@ -150,8 +150,11 @@ impl ConsumerParticipant {
     /// Reports that a broadcast member has consumed the source of migration `id` up to the cutover offsets, and has its
     /// start offsets on the target.
     pub fn drained(&mut self, id: &str) -> Vec<MemberEffect> {
+        let before = self.placement.clone();
         self.complete(AckPhase::Drain, id);
-        self.acknowledge()
+        let mut effects = changes(&before, &self.placement);
+        effects.extend(self.acknowledge());
+        effects
     }
 
     /// Reports that a broadcast member has consumed the tail of migration `id` up to the final offsets.
@@ -225,11 +228,42 @@ impl ConsumerParticipant {
 
     /// Replaces the view. A consumer without one is placed on `cluster`.
     pub(crate) fn set_view(&mut self, cluster: ClusterName, view: Option<GroupView>) {
-        match view.as_ref().map_or_else(|| Placement::at(cluster), member_plan) {
-            Placement { held: held @ Some(_), .. } => self.placement.held = held,
-            placement => self.placement = placement,
-        }
         self.view = view;
+        self.place(self.view.as_ref().map_or_else(|| Placement::at(cluster), member_plan));
+    }
+
+    fn place(&mut self, mut placement: Placement) {
+        if placement.held.is_some() {
+            self.placement.held = placement.held;
+            return;
+        }
+        if let Some((from, drain_to)) = self.unread_source().filter(|(from, _)| placement.on(from).is_some())
+        {
+            for guest in &mut placement.guests {
+                if guest.cluster == *from {
+                    guest.marks.get_or_insert_with(|| drain_to.to_vec());
+                } else {
+                    guest.handled = false;
+                }
+            }
+        }
+        self.placement = placement;
+    }
+
+    /// Returns the source and its cutover offsets, while a broadcast member has to reach them before it
+    /// delivers from the target. Its group may have switched before it started.
+    pub(crate) fn unread_source(&self) -> Option<(&ClusterName, &[i64])> {
+        let record = self.record()?;
+        let drain_to = &self.view.as_ref()?.current_marks()?.drain_to;
+        let has_cut_over =
+            record.phase == Phase::Drain || (record.phase == Phase::Closing && record.tail == record.from);
+        let is_due = has_cut_over
+            && self.membership == Membership::Broadcast
+            && matches!(record.mode, Mode::Ordered | Mode::Strict)
+            && self.drained.as_ref() != Some(&record.id)
+            && !drain_to.is_empty()
+            && !without(Safeguard::OwnBroadcastDrain);
+        Some((record.from.as_ref().filter(|_| is_due)?, drain_to))
     }
 
     /// Records that the member has done its work for a phase of migration `id`.
@@ -241,6 +275,9 @@ impl ConsumerParticipant {
             _ => return,
         };
         *completed = Some(id.to_owned());
+        if let Some(placement) = self.view.as_ref().filter(|_| phase == AckPhase::Drain).map(member_plan) {
+            self.place(placement);
+        }
     }
 
     /// Updates the acknowledgement. Returns the session whose registration must be written, if it has changed.

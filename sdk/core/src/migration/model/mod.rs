@@ -1,6 +1,7 @@
 //! Checks the protocol with stateright. The production state machines run against a small model of the
 //! registry and two clusters, and every interleaving of each scenario is explored.
 
+mod broadcast;
 mod coordinators;
 mod copy;
 mod failover;

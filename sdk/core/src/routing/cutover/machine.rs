@@ -292,21 +292,27 @@ impl ConsumerCutover {
             target.zip(record.tag()).is_some_and(|(client, tag)| client.has_started(&tag))
         };
         // A broadcast member answers for every partition.
-        let has_consumed_all = || {
-            migration.draining().is_some_and(|(cluster, offsets)| {
-                client_on(clients, cluster)
-                    .is_some_and(|it| it.partition_count() >= offsets.len() && it.has_committed(offsets))
-            })
+        let has_consumed = |(cluster, offsets): (&ClusterName, &[i64])| {
+            client_on(clients, cluster)
+                .is_some_and(|it| it.partition_count() >= offsets.len() && it.has_committed(offsets))
         };
+        let has_consumed_all = || migration.draining().is_some_and(has_consumed);
+        let unread = self.participant.unread_source();
         let is_broadcast = self.participant.membership() == Membership::Broadcast;
         let phase = match record.phase {
             Phase::Prepare | Phase::Fence if has_started() => AckPhase::Prepare,
             Phase::Drain if is_broadcast && has_started() && has_consumed_all() => AckPhase::Drain,
+            Phase::Closing if unread.is_some_and(has_consumed) => AckPhase::Drain,
             Phase::Closing if is_broadcast && has_consumed_all() => AckPhase::Closing,
             _ => return,
         };
+        let before = self.placement().clone();
         self.participant.complete(phase, &record.id);
         self.acknowledge();
+        if *self.placement() != before {
+            self.update_secondary();
+            self.follow_route();
+        }
     }
 
     /// Handles the shutdown of the subscription.
