@@ -37,7 +37,10 @@ impl Admin {
             let mut meta = empty.clone();
             fill(&mut meta);
             self.check_group(name, &empty, &meta).await?;
-            let guards = self.placement_guards(name, &meta, Safety::Checked).await?;
+            let mut guards = self.placement_guards(name, &meta, Safety::Checked).await?;
+            for group in meta.per_topic() {
+                guards.push(self.store.migration_guard(&group.topic, Some(&group.cluster)).await?);
+            }
             self.protect_java(None, &JavaRoute::group(name, &meta)).await?;
             if self.store.add(name.as_str(), &meta, &guards).await? {
                 return Ok(meta);
@@ -163,12 +166,13 @@ impl Admin {
             self.refuse_if_group_used(name).await?;
         }
         let mut guards = self.placement_guards(name, after, safety).await?;
+        guards.extend(self.store.no_migration_guards(&after.topic_names()).await?);
         left.retain(|topic| !topics.contains(topic) && !PLACEHOLDER_NAMES.contains(&topic.as_str()));
         guards.extend(self.store.no_migration_guards(&left).await?);
         Ok(guards)
     }
 
-    /// Returns checks that the topics are unchanged and not being migrated, and that the group's clusters exist.
+    /// Returns checks that the topics are unchanged, and that the group's clusters exist.
     async fn placement_guards(
         &self,
         name: &GroupName,
@@ -190,7 +194,6 @@ impl Admin {
         }
         let (_, mut guards) = self.store.clusters(group).await?;
         guards.extend(checks);
-        guards.extend(self.store.no_migration_guards(&group.topic_names()).await?);
         Ok(guards)
     }
 

@@ -286,12 +286,26 @@ impl Store {
     /// Returns an operation that fails the transaction if a migration of the topic has started. If the topic has no
     /// record, it creates an idle one, because a transaction cannot check that a node is absent.
     pub(super) async fn no_migration_guard(&self, topic: &TopicName) -> Result<Op, AdminError> {
+        self.migration_guard(topic, None).await
+    }
+
+    /// Like [`no_migration_guard`](Self::no_migration_guard). An entry that is `added_on` a cluster need not
+    /// wait for the source of a topic that has failed over to that cluster.
+    pub(super) async fn migration_guard(
+        &self,
+        topic: &TopicName,
+        added_on: Option<&ClusterName>,
+    ) -> Result<Op, AdminError> {
         let path = path::migration(topic);
         let Some(node) = self.registry.read(&path).await? else {
             return Ok(Op::Create { path, data: IDLE_RECORD.into() });
         };
         match MigrationRecord::parse(&path, &node.data)? {
-            Some(record) if record.is_running() => Err(migration_running(topic, &record)),
+            Some(record)
+                if record.is_running() && (added_on.is_none() || record.failed_over_to() != added_on) =>
+            {
+                Err(migration_running(topic, &record))
+            }
             _ => Ok(Op::Check { path, version: node.version }),
         }
     }

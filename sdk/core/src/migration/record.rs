@@ -194,6 +194,13 @@ impl Record {
         self.phase != Phase::Idle
     }
 
+    /// Returns the target of a forced migration that has cut over. It may wait for its source for any time.
+    #[doc(hidden)]
+    pub fn failed_over_to(&self) -> Option<&ClusterName> {
+        let is_waiting = self.mode == Mode::Forced && self.phase == Phase::Closing;
+        self.to.as_ref().filter(|to| is_waiting && self.kept() == Some(to))
+    }
+
     /// Returns the effective hold limit in milliseconds.
     pub fn hold_limit_ms(&self) -> u64 {
         if self.hold_limit_ms == 0 { Self::DEFAULT_HOLD_LIMIT_MS } else { self.hold_limit_ms }
