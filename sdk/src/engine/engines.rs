@@ -81,6 +81,11 @@ impl Engines {
         self.migrations.kinds()
     }
 
+    /// Returns the name of a cluster's kind of broker.
+    pub(crate) fn kind_name(cluster: &ClusterSpec) -> String {
+        kind_of(cluster).to_ascii_lowercase()
+    }
+
     pub(crate) fn have_same_kind(one: &ClusterSpec, other: &ClusterSpec) -> bool {
         kind_of(one).eq_ignore_ascii_case(kind_of(other))
     }

@@ -23,6 +23,7 @@ use super::{
     consumer::CommittedOffset,
     failure::EngineError,
     open::OpenError,
+    survey::{Survey, WatchedTopics},
 };
 
 pub use super::copy::{CopyError, CopyOffsets, HistoryCopier};
@@ -134,8 +135,15 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
         Ok(None)
     }
 
-    /// Sends a cheap request to any broker; `None` if the engine does not offer this. A failover controller calls it twice a
-    /// second. By default it counts the brokers.
+    /// Finds out which brokers respond, and whether they accept the writes of `topics`. `timeout` limits the
+    /// wait for the first response. By default it only [pings](Self::ping) the cluster.
+    #[doc(hidden)]
+    fn survey(&self, _topics: &WatchedTopics, timeout: Duration) -> Result<Option<Survey>, EngineError> {
+        Ok(self.ping(timeout)?.map(|()| Survey::default()))
+    }
+
+    /// Sends a cheap request to any broker; `None` if the engine does not offer this. A failover controller
+    /// calls it twice a second. By default it counts the brokers.
     ///
     /// # Errors
     /// [`EngineError`] when no broker responds.

@@ -22,6 +22,7 @@ mod producer;
 mod records;
 pub(crate) mod staging;
 pub(crate) mod standby;
+pub(crate) mod survey;
 pub(crate) mod ticket_block;
 
 pub use zms_core::consumer::{assignor::GroupDescription, commit_metadata::TopicId};

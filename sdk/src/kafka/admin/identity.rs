@@ -68,6 +68,17 @@ impl IdentityCheck {
         Ok(Some(Self { cluster, stated, tokens: tokens.clone(), verified_at }))
     }
 
+    /// For a client that compares the id in its responses by itself, which misses only a change of cluster.
+    pub(super) fn of_later_connections(cluster: &ClusterSpec, tokens: &TokenCache) -> Option<Self> {
+        let stated = cluster.kafka_id.clone()?;
+        Some(Self {
+            cluster: cluster.clone(),
+            stated,
+            tokens: tokens.clone(),
+            verified_at: Some(Instant::now()),
+        })
+    }
+
     /// Makes the client end each connection that is not verified. `monitor` explains its timeouts then.
     pub(in crate::kafka) fn install(self, settings: &mut ClientSettings, monitor: &Arc<ConnectionMonitor>) {
         let log = ClientLog::new(self.cluster.name.as_str(), settings.get("client.id").unwrap_or_default());
@@ -82,7 +93,7 @@ impl IdentityCheck {
 
     /// Asks the broker at `address` with a client of its own. Returns why it must not be used.
     fn verify(&self, address: &str) -> Result<(), String> {
-        let cluster = ClusterSpec { bootstrap: address.to_owned(), ..self.cluster.clone() };
+        let cluster = ClusterSpec { bootstrap: address.to_owned(), kafka_id: None, ..self.cluster.clone() };
         let admin = KafkaAdmin::open(&cluster, &self.tokens).map_err(|error| error.to_string())?;
         match admin.cluster_id(CONNECTION_TIMEOUT) {
             Ok(found) if found == self.stated => Ok(()),

@@ -4,8 +4,15 @@ mod end_offsets;
 mod group_requests;
 pub(super) mod identity;
 pub(super) mod migration;
+mod survey;
 
-use std::{collections::BTreeMap, fmt, ops::Range, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    ops::Range,
+    sync::Arc,
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use rdkafka::{
@@ -47,7 +54,9 @@ pub(super) struct KafkaAdmin {
     cluster: ClusterSpec,
     /// Taken by the destructor, to be destroyed on another thread.
     native: Option<AdminClient>,
-    monitor: ConnectionMonitor,
+    monitor: Arc<ConnectionMonitor>,
+    /// The brokers that the last survey has found listed.
+    brokers: Mutex<BTreeSet<i32>>,
     /// Opened for the first group request.
     group_client: Mutex<Option<GroupClient>>,
     tokens: TokenCache,
@@ -55,12 +64,17 @@ pub(super) struct KafkaAdmin {
 
 impl KafkaAdmin {
     pub(super) fn open(cluster: &ClusterSpec, tokens: &TokenCache) -> Result<Self, OpenError> {
-        let settings = ClientSettings::admin(cluster)?;
+        let mut settings = ClientSettings::admin(cluster)?;
+        let monitor = Arc::new(settings.monitor());
+        if let Some(check) = identity::IdentityCheck::of_later_connections(cluster, tokens) {
+            check.install(&mut settings, &monitor);
+        }
         let native: AdminClient = settings.open(DefaultClientContext)?;
         Ok(Self {
             cluster: cluster.clone(),
             native: Some(native),
-            monitor: settings.monitor(),
+            monitor,
+            brokers: Mutex::default(),
             group_client: Mutex::default(),
             tokens: tokens.clone(),
         })

@@ -96,14 +96,14 @@ pub(crate) fn broker_ids(
     Ok(brokers(&Metadata::fetch(client, None, timeout)?))
 }
 
-/// Sends a small request to any broker. librdkafka cannot request the brokers alone, so this names a topic, which need not
-/// exist.
+/// Fetches the ids of the live brokers with a small request. librdkafka cannot request the brokers alone, so
+/// this names a topic, which need not exist.
 pub(crate) fn ping(
     client: &Client<impl ClientContext>,
     topic: &str,
     timeout: Duration,
-) -> Result<(), ErrorCode> {
-    Metadata::fetch(client, Some(topic), timeout).map(drop)
+) -> Result<Vec<i32>, ErrorCode> {
+    Ok(brokers(&Metadata::fetch(client, Some(topic), timeout)?))
 }
 
 fn brokers(metadata: &Metadata) -> Vec<i32> {

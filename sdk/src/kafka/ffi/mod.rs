@@ -34,6 +34,7 @@ mod raw;
 mod record;
 mod request;
 mod rotation;
+mod survey;
 mod sys;
 mod timeout;
 mod token;
@@ -70,6 +71,7 @@ pub(super) use self::{
     queue::{Messages, Wake, WatchedQueue},
     record::{MessageRef, Persistence, flush_slice},
     rotation::BatchLimits,
+    survey::{ClusterDescription, ClusterRequests, placements},
     timeout::{deadline, remaining},
     token::set_token,
     topic_id::{TopicIdRequest, may_write},

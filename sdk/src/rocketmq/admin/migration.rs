@@ -16,11 +16,24 @@ use crate::{
         ClusterAdmin, EngineError, FailureKind, LogRange, NewTopic,
         inspect::Inspector,
         migration::{MigrationClient, TopicConfig},
+        survey::{Survey, WatchedTopics},
     },
     rocketmq::{error::failure, names},
 };
 
 impl RocketMqAdmin {
+    /// Brokers report whether they check rights, but not who has them. `RocketMQ` 5.3 has a second mechanism.
+    async fn enforced_access(&self) -> Result<TopicAccess, EngineError> {
+        for broker in self.cluster.all_brokers().await? {
+            let switches =
+                broker.settings(["aclEnable", "authenticationEnabled", "authorizationEnabled"]).await?;
+            if switches.iter().flatten().any(|value| value != "false") {
+                return Ok(TopicAccess::Untold);
+            }
+        }
+        Ok(TopicAccess::Unchecked)
+    }
+
     fn topic_facts(&self, topic: &TopicName, timeout: Duration) -> Result<Option<TopicFacts>, EngineError> {
         let Some(info) = self.topic(topic, timeout)? else { return Ok(None) };
         Ok(Some(TopicFacts {
@@ -53,7 +66,9 @@ impl MigrationClient for RocketMqAdmin {
         Ok(match query {
             BrokerQuery::Identity { .. } => BrokerResponse::Identity(self.cluster_id(timeout)?),
             BrokerQuery::Topic { .. } => BrokerResponse::Topic(self.topic_facts(topic, timeout)?),
-            BrokerQuery::Access { .. } => BrokerResponse::Access(TopicAccess::Untold),
+            BrokerQuery::Access { .. } => {
+                BrokerResponse::Access(self.io.wait(timeout, self.enforced_access())?)
+            }
             BrokerQuery::Ends { .. } => {
                 let ends = |LogRange { low, high }| PartitionEnds { start: low, high, stable: high };
                 BrokerResponse::Ends(self.log_ranges(topic, timeout)?.into_iter().map(ends).collect())
@@ -87,6 +102,10 @@ impl MigrationClient for RocketMqAdmin {
             let (replication, settings) = (route.info().replication, self.settings_of(&route).await?);
             Ok(Some(TopicConfig { replication, settings, ..TopicConfig::default() }))
         })
+    }
+
+    fn survey(&self, topics: &WatchedTopics, timeout: Duration) -> Result<Option<Survey>, EngineError> {
+        self.io.wait(timeout, self.survey_masters(topics)).map(Some)
     }
 
     fn ping(&self, timeout: Duration) -> Result<Option<()>, EngineError> {

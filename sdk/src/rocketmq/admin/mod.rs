@@ -5,6 +5,7 @@ mod inspect;
 mod migration;
 mod pending;
 mod seal;
+mod survey;
 mod topics;
 
 use std::{

@@ -40,6 +40,7 @@ use crate::{
         inspect::Inspector,
         migration::{BrokerVersion, MigrationClient, TopicConfig},
         standby::StandbyMember,
+        survey::{Survey, WatchedTopics},
     },
     kafka::{
         error::{failure, from_code},
@@ -97,9 +98,13 @@ impl MigrationClient for KafkaAdmin {
         read_topic_config(self, topic, timeout).map(Some)
     }
 
+    fn survey(&self, topics: &WatchedTopics, timeout: Duration) -> Result<Option<Survey>, EngineError> {
+        self.survey_brokers(topics, timeout).map(Some)
+    }
+
     fn ping(&self, timeout: Duration) -> Result<Option<()>, EngineError> {
-        self.request(timeout, |client, left| ffi::ping(client, PROBE_TOPIC, left).map_err(from_code))
-            .map(Some)
+        self.request(timeout, |client, left| ffi::ping(client, PROBE_TOPIC, left).map_err(from_code))?;
+        Ok(Some(()))
     }
 
     fn broker_count(&self, timeout: Duration) -> Result<Option<usize>, EngineError> {

@@ -1,0 +1,152 @@
+//! Describes the cluster at several brokers at once, and the partitions of many topics.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ffi::CString,
+    ptr,
+    time::Duration,
+};
+
+use rdkafka::client::Client;
+use zms_core::migration::failover::Placement;
+
+use super::{
+    code::ErrorCode,
+    event::Event,
+    raw::{array, error, text},
+    request::{Options, Queue},
+    sys::{
+        self,
+        rd_kafka_admin_op_t::{RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER, RD_KAFKA_ADMIN_OP_DESCRIBETOPICS},
+    },
+};
+
+/// The cluster as one broker sees it.
+pub(crate) struct ClusterDescription {
+    pub(crate) id: String,
+    pub(crate) brokers: BTreeSet<i32>,
+}
+
+/// `DescribeCluster` requests in flight. Dropping this abandons the responses that have not arrived.
+pub(crate) struct ClusterRequests<'a> {
+    client: &'a Client,
+    queue: Queue,
+    /// The broker of each request, in the order of the requests.
+    asked: Vec<i32>,
+    pending: usize,
+}
+
+impl<'a> ClusterRequests<'a> {
+    pub(crate) fn new(client: &'a Client) -> Self {
+        Self { client, queue: Queue::new(client), asked: Vec::new(), pending: 0 }
+    }
+
+    /// Sends a request to each of `brokers` that has not been asked yet.
+    pub(crate) fn ask(&mut self, brokers: &BTreeSet<i32>, timeout: Duration) -> Result<(), ErrorCode> {
+        for &broker in brokers {
+            if self.asked.contains(&broker) {
+                continue;
+            }
+            let options = Options::new(self.client, RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER, timeout);
+            options.set_broker(Some(broker))?;
+            // SAFETY: all arguments are alive, and the call copies the options. The opaque is only a number.
+            unsafe {
+                sys::rd_kafka_AdminOptions_set_opaque(
+                    options.0,
+                    ptr::without_provenance_mut(self.asked.len()),
+                );
+                sys::rd_kafka_DescribeCluster(self.client.native_ptr(), options.0, self.queue.0);
+            }
+            self.asked.push(broker);
+            self.pending += 1;
+        }
+        Ok(())
+    }
+
+    /// Waits for the next result, and returns it with its broker. Returns `None` after the timeout, or if no
+    /// request is left.
+    pub(crate) fn next(&mut self, timeout: Duration) -> Option<(i32, Result<ClusterDescription, ErrorCode>)> {
+        let event = (self.pending > 0).then(|| self.queue.event(timeout))??;
+        self.pending -= 1;
+        // SAFETY: the event is alive.
+        let broker = *self.asked.get(unsafe { sys::rd_kafka_event_opaque(event.0) }.addr())?;
+        Some((broker, event.checked().and_then(|event| cluster_description(&event))))
+    }
+}
+
+fn cluster_description(event: &Event) -> Result<ClusterDescription, ErrorCode> {
+    // SAFETY: the result, its text and its nodes live as long as the event.
+    unsafe {
+        let result = sys::rd_kafka_event_DescribeCluster_result(event.0);
+        if result.is_null() {
+            return Err(ErrorCode::FAIL);
+        }
+        let brokers = ids(|count| sys::rd_kafka_DescribeCluster_result_nodes(result, count));
+        let id = text(sys::rd_kafka_DescribeCluster_result_cluster_id(result));
+        Ok(ClusterDescription { id, brokers: brokers.into_iter().collect() })
+    }
+}
+
+/// Asks `broker` for the partitions of `topics`. A topic with an error is left out.
+pub(crate) fn placements<'a>(
+    client: &Client,
+    broker: i32,
+    topics: impl Iterator<Item = &'a str>,
+    timeout: Duration,
+) -> Result<BTreeMap<String, Vec<Placement>>, ErrorCode> {
+    let topics: Vec<_> = topics.filter_map(|topic| CString::new(topic).ok()).collect();
+    if topics.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let mut names: Vec<_> = topics.iter().map(|topic| topic.as_ptr()).collect();
+    let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBETOPICS, timeout);
+    options.set_broker(Some(broker))?;
+    let queue = Queue::new(client);
+    // SAFETY: all arguments outlive the calls, which copy them. The collection is destroyed once.
+    unsafe {
+        let collection = sys::rd_kafka_TopicCollection_of_topic_names(names.as_mut_ptr(), names.len());
+        sys::rd_kafka_DescribeTopics(client.native_ptr(), collection, options.0, queue.0);
+        sys::rd_kafka_TopicCollection_destroy(collection);
+    }
+    let event = queue.response(timeout)?;
+    // SAFETY: the result and everything in it live as long as the event.
+    unsafe {
+        let result = sys::rd_kafka_event_DescribeTopics_result(event.0);
+        if result.is_null() {
+            return Err(ErrorCode::FAIL);
+        }
+        let topics = array(|count| sys::rd_kafka_DescribeTopics_result_topics(result, count).cast_const());
+        let described =
+            topics.into_iter().filter(|it| error(sys::rd_kafka_TopicDescription_error(*it)).is_ok());
+        Ok(described
+            .map(|topic| (text(sys::rd_kafka_TopicDescription_name(topic)), partitions(topic)))
+            .collect())
+    }
+}
+
+/// # Safety
+/// `topic` must be live.
+unsafe fn partitions(topic: *const sys::rd_kafka_TopicDescription_t) -> Vec<Placement> {
+    // SAFETY: the partitions and their nodes live as long as the topic.
+    unsafe {
+        let placement = |partition| {
+            let leader = sys::rd_kafka_TopicPartitionInfo_leader(partition);
+            Placement {
+                leader: (!leader.is_null()).then(|| sys::rd_kafka_Node_id(leader)).filter(|id| *id >= 0),
+                replicas: ids(|count| sys::rd_kafka_TopicPartitionInfo_replicas(partition, count)),
+                in_sync: ids(|count| sys::rd_kafka_TopicPartitionInfo_isr(partition, count)),
+            }
+        };
+        let partitions = array(|count| sys::rd_kafka_TopicDescription_partitions(topic, count).cast_const());
+        partitions.into_iter().map(placement).collect()
+    }
+}
+
+/// # Safety
+/// `nodes` must return null, or an array of live nodes of the length that it stores.
+unsafe fn ids(nodes: impl FnOnce(*mut usize) -> *mut *const sys::rd_kafka_Node_t) -> Vec<i32> {
+    // SAFETY: by contract.
+    unsafe {
+        array(|count| nodes(count).cast_const()).into_iter().map(|node| sys::rd_kafka_Node_id(node)).collect()
+    }
+}
