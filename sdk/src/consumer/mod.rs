@@ -87,3 +87,5 @@ pub use self::{
     DeadLetterSink as DeadLetters, DrainLag as Behind, FailingRecord as Trouble, MigrationView as MoveView,
     MigrationWait as MoveWait, PersistentFailureKind as LastingKind, SecondaryView as BesideView,
 };
+
+pub(crate) use self::handler::retry_policy::DEAD_LETTER_PREFIX;

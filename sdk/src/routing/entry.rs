@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use zms_core::{
     metadata::{TopicMeta, name::TopicName, path},
-    migration::failover::ProducerReport,
+    migration::failover::ClientReport,
     routing::route::Source,
 };
 
@@ -40,8 +40,8 @@ pub(super) struct Entry {
     pub(super) registration: tokio::sync::Mutex<Registration>,
     /// The latest migration acknowledgement that has not been passed to the registration yet, and its session.
     pub(super) pending_ack: Mutex<Option<(u64, String)>>,
-    /// The producer's latest report, which the registration may not have yet.
-    pub(super) report: Mutex<Option<ProducerReport>>,
+    /// The client's latest report, which the registration may not have yet.
+    pub(super) report: Mutex<Option<ClientReport>>,
     /// Held while a route is pushed, so that the routes of one entry are adopted in order.
     pub(super) adoption: tokio::sync::Mutex<Adoption>,
     status: watch::Sender<EntryStatus>,

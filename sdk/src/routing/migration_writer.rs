@@ -4,7 +4,7 @@
 use std::sync::{Arc, Weak};
 
 use zms_core::migration::{
-    AckedRanges, Write, Written, failover::ProducerReport, registration::RegistrationData,
+    AckedRanges, Write, Written, failover::ClientReport, registration::RegistrationData,
 };
 
 use super::{entry::Entry, router::Router};
@@ -32,8 +32,8 @@ pub(crate) trait MigrationWriter: Send + Sync {
         false
     }
 
-    /// Adds a report to the producer's registration, in this and later sessions. The write runs in the background.
-    fn report(&self, _report: ProducerReport) {}
+    /// Adds a report to the client's registration, in this and later sessions. The write runs in the background.
+    fn report(&self, _report: ClientReport) {}
 
     /// Applies a write and then triggers a re-read, whatever the outcome.
     fn commit(&self, write: Write) -> BoxFuture<'_, Written>;
@@ -66,7 +66,7 @@ impl MigrationWriter for EntryWriter {
         self.entry.upgrade().is_some_and(|entry| entry.has_standby())
     }
 
-    fn report(&self, report: ProducerReport) {
+    fn report(&self, report: ClientReport) {
         let Some((router, entry)) = self.upgrade() else { return };
         let previous = entry.report.lock().replace(report.clone());
         if previous != Some(report) {

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use zms_core::{
+    metadata::BrokerKind,
     metadata::name::TopicName,
     migration::{
-        failover::ProducerReport,
+        failover::ClientReport,
         registration::{RegistrationData, RegistrationName, StartedAt},
     },
     stats::statistics::is_internal,
@@ -32,12 +33,14 @@ struct EphemeralNode {
     path: String,
     /// Set for a member that consumes one of its group's several topics.
     topic: Option<TopicName>,
+    /// The fields that all data of the node has.
+    engines: ClientReport,
     /// The data at creation, which acknowledges no migration.
     initial: Bytes,
     /// The acknowledgement that replaces the initial data, and the session that it is valid in.
     ack: Option<(u64, Bytes)>,
-    /// A producer's report, which is added to either of these.
-    report: Option<ProducerReport>,
+    /// The report for failover controllers, which is added to either of these.
+    report: Option<ClientReport>,
     /// The last data known to be written, and the resulting node version.
     written: Option<(Bytes, i32)>,
 }
@@ -63,10 +66,16 @@ impl Registration {
         let path = format!("{}/{name}", target.path());
         let data = target.registration().filter(|_| !is_internal(target.name()));
         let topic = target.share().map(|share| share.topic.clone());
-        let initial = data.map(|data| encode(data.to_json(), topic.as_ref()));
+        let other_kinds = config.broker_kinds.iter().filter(|kind| **kind != BrokerKind::Kafka);
+        let engines = ClientReport {
+            engines: other_kinds.map(ToString::to_string).collect(),
+            ..ClientReport::default()
+        };
+        let initial = data.map(|data| encode(data.to_json(), topic.as_ref(), &engines));
         let node = initial.map(|initial| EphemeralNode {
             path,
             topic,
+            engines,
             initial,
             ack: None,
             report: None,
@@ -131,12 +140,12 @@ impl Registration {
         let Some(node) = self.node.as_mut().filter(|_| !self.left && self.created_in == Some(session)) else {
             return false;
         };
-        node.ack = Some((session, encode(json, node.topic.as_ref())));
+        node.ack = Some((session, encode(json, node.topic.as_ref(), &node.engines)));
         true
     }
 
-    /// Sets the producer's report. Returns `true` if it has changed.
-    pub(super) fn set_report(&mut self, report: Option<ProducerReport>) -> bool {
+    /// Sets the report. Returns `true` if it has changed.
+    pub(super) fn set_report(&mut self, report: Option<ClientReport>) -> bool {
         self.node.as_mut().is_some_and(|node| std::mem::replace(&mut node.report, report) != node.report)
     }
 
@@ -169,7 +178,10 @@ impl Registration {
                     Err(error) => {
                         // ZooKeeper drops a connection whose request is too large. The offset ranges are optional.
                         if let Some(plain) = ack.as_deref().and_then(RegistrationData::parse) {
-                            node.ack = Some((created_in, encode(plain.to_json(), node.topic.as_ref())));
+                            node.ack = Some((
+                                created_in,
+                                encode(plain.to_json(), node.topic.as_ref(), &node.engines),
+                            ));
                         }
                         return Err(error);
                     }
@@ -207,8 +219,11 @@ impl Registration {
     }
 }
 
-/// Adds the field `topic`, by which a migration tells the members of its topic from those of the group's other topics.
-fn encode(json: String, topic: Option<&TopicName>) -> Bytes {
+/// Adds the client's engines, and the field `topic`, by which a migration tells the members of its topic from
+/// those of the group's other topics.
+fn encode(json: String, topic: Option<&TopicName>, engines: &ClientReport) -> Bytes {
+    let json =
+        (!engines.engines.is_empty()).then(|| engines.added_to(json.as_bytes())).flatten().unwrap_or(json);
     match topic.zip(json.strip_suffix('}')) {
         // A topic's name needs no escaping.
         Some((topic, fields)) => format!(r#"{fields},"topic":"{topic}"}}"#).into(),

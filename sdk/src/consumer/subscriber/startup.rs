@@ -2,7 +2,7 @@
 
 use std::{num::NonZeroUsize, sync::Arc};
 
-use zms_core::metadata::name::TopicName;
+use zms_core::{metadata::name::TopicName, migration::failover::ClientReport};
 
 use crate::consumer::{
     control::{context::SubscriptionContext, dead_letter_check::watch_dead_letter_topic},
@@ -88,7 +88,12 @@ fn prepare(
         .check(&options.retry, &first.topic)
         .map_err(|reason| invalid(format!("dead letters: {reason}")))?;
     let sends_dead_letters = options.retry.uses_dead_letters() && options.dead_letters.is_none();
-    let dead_letter_topic = publisher.topic().filter(|_| sends_dead_letters && beside.is_none()).cloned();
+    let dead_letter_topic = publisher.topic().filter(|_| sends_dead_letters).cloned();
+    if let Some(registration) = registration.as_ref().filter(|_| dead_letter_topic.is_some()) {
+        let dead_letter_topic = dead_letter_topic.clone();
+        registration.writer.report(ClientReport { dead_letter_topic, ..ClientReport::default() });
+    }
+    let dead_letter_topic = dead_letter_topic.filter(|_| beside.is_none());
     let sizer = PoolSizer::new(workers, limiter.is_adaptive(), options.stuck_after);
     let processor = OutcomeProcessor::new(
         options.retry.clone(),

@@ -68,7 +68,7 @@ impl Hash for ClientKey {
 }
 
 /// Identifies a client for as long as it is cached or leased.
-#[derive(PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct ClientId(usize);
 
 /// The metadata requests of all clients with the same key.

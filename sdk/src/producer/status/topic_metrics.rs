@@ -63,6 +63,10 @@ impl TopicMeter {
         self.histograms.get().is_some() || self.failed.load(Relaxed) > 0
     }
 
+    pub(crate) fn failed(&self) -> u64 {
+        self.failed.load(Relaxed)
+    }
+
     /// Returns the number of acknowledged sends.
     pub(crate) fn delivered(&self) -> u64 {
         self.histograms.get().map_or(0, |live| live.delivered.load(Relaxed))

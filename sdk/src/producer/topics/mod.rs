@@ -4,6 +4,7 @@ mod maintenance;
 mod reachability;
 mod recreation;
 mod resolver;
+mod send_trend;
 mod table;
 mod topic_ref;
 

@@ -1,4 +1,5 @@
-//! Tells failover controllers whether this producer can reach the clusters of its topics that have a standby.
+//! Tells failover controllers whether this producer can reach the clusters of its topics that have a standby,
+//! and whether those acknowledge its sends.
 
 use std::{
     collections::HashMap,
@@ -8,14 +9,20 @@ use std::{
 
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep_until};
-use zms_core::{metadata::name::TopicName, migration::failover::ProducerReport};
+use zms_core::{
+    metadata::name::TopicName,
+    migration::failover::{ClientReport, ProducerReport},
+};
 
-use super::table::TopicTable;
+use super::{
+    send_trend::{Sample, SendTrend},
+    table::TopicTable,
+};
 use crate::{
     engine::FailureKind,
     producer::{
         clients::ClientId,
-        pipeline::{ClientBinding, TopicPipeline},
+        pipeline::{ActiveRoute, TopicPipeline},
     },
     routing::MigrationWriter,
 };
@@ -26,55 +33,69 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// A topic that has a standby.
 struct Reporter {
     pipeline: Arc<TopicPipeline>,
-    binding: Arc<ClientBinding>,
+    active: Arc<ActiveRoute>,
     writer: Arc<dyn MigrationWriter>,
-    /// The number of acknowledgements in the previous round.
-    acknowledged: Option<u64>,
+    trend: SendTrend,
 }
 
 impl Reporter {
     fn has_new_acknowledgements(&self) -> bool {
-        self.acknowledged.is_some_and(|before| before != self.pipeline.meter.delivered())
+        self.trend.has_new_acknowledgements(self.pipeline.meter.delivered())
     }
 }
 
-/// Runs until the handle is dropped. A client that gets acknowledgements costs no request, and an idle one costs one
-/// request in each round. The registry is written only when a report changes.
+fn sample(pipeline: &TopicPipeline) -> Sample {
+    let meter = &pipeline.meter;
+    Sample { acknowledged: meter.delivered(), failed: meter.failed(), is_waiting: pipeline.in_flight() > 0 }
+}
+
+/// Runs until the handle is dropped. A client that gets acknowledgements costs no request, and an idle one
+/// costs one request in each round. The registry is written only when a report changes.
 pub(crate) async fn report_reachability(topics: Weak<TopicTable>) {
-    let (mut acknowledged, mut next) = (HashMap::<TopicName, u64>::new(), Instant::now());
+    let mut trends = HashMap::<(TopicName, ClientId), SendTrend>::new();
+    let mut next = Instant::now();
     loop {
         sleep_until(next).await;
         next = Instant::now() + INTERVAL;
         let Some(cutovers) = topics.upgrade().map(|topics| topics.cutovers()) else { return };
         let mut clients = HashMap::<ClientId, Vec<Reporter>>::new();
-        let before = std::mem::take(&mut acknowledged);
         for cutover in cutovers {
             let Some(writer) = cutover.writer().filter(|writer| writer.has_standby()) else { continue };
             let pipeline = Arc::clone(&cutover.pipeline);
-            let Some(binding) = pipeline.binding() else { continue };
-            acknowledged.insert(pipeline.name.clone(), pipeline.meter.delivered());
-            let acknowledged = before.get(&pipeline.name).copied();
-            let reporters = clients.entry(binding.lease.id()).or_default();
-            reporters.push(Reporter { pipeline, binding, writer, acknowledged });
+            let Some(active) = pipeline.active_owned() else { continue };
+            let client = active.binding.lease.id();
+            let trend = trends.remove(&(pipeline.name.clone(), client));
+            let trend = trend.unwrap_or_else(|| SendTrend::new(sample(&pipeline)));
+            clients.entry(client).or_default().push(Reporter { pipeline, active, writer, trend });
         }
-        join_all(clients.into_values().map(report)).await;
+        let reporters = join_all(clients.into_values().map(report)).await.into_iter().flatten();
+        trends = reporters
+            .map(|it| ((it.pipeline.name.clone(), it.active.binding.lease.id()), it.trend))
+            .collect();
     }
 }
 
 /// Reports for the topics of one client.
-async fn report(reporters: Vec<Reporter>) {
-    let Some(first) = reporters.first() else { return };
+async fn report(mut reporters: Vec<Reporter>) -> Vec<Reporter> {
+    let Some(first) = reporters.first() else { return reporters };
     let is_acknowledging = || reporters.iter().any(Reporter::has_new_acknowledgements);
     let is_reachable = is_acknowledging() || responds(first).await || is_acknowledging();
-    for Reporter { binding, writer, .. } in &reporters {
-        writer.report(ProducerReport { cluster: binding.cluster().clone(), is_reachable });
+    for Reporter { pipeline, active, writer, trend } in &mut reporters {
+        writer.report(ClientReport {
+            probe: Some(ProducerReport { cluster: active.cluster().clone(), is_reachable }),
+            sends: Some(trend.update(sample(pipeline), active.limits.linger, Instant::now())),
+            ..ClientReport::default()
+        });
     }
+    reporters
 }
 
-/// A response counts even if it is an error, such as a denial.
+/// A response counts even if it is an error, such as a denial. A client that has failed gets none.
 async fn responds(reporter: &Reporter) -> bool {
-    let (client, topic) = (reporter.binding.lease.client().clone(), reporter.pipeline.name.clone());
+    let client = reporter.active.binding.lease.client().clone();
+    let topic = reporter.pipeline.name.clone();
     let response =
         reporter.pipeline.shared.runtime.spawn_blocking(move || client.ping(&topic, PROBE_TIMEOUT));
-    !matches!(response.await, Ok(Err(error)) if error.kind == FailureKind::Unreachable)
+    let is_lost = |kind| matches!(kind, FailureKind::Unreachable | FailureKind::Purged | FailureKind::Fatal);
+    !matches!(response.await, Ok(Err(error)) if is_lost(error.kind))
 }
