@@ -32,6 +32,16 @@ pub(super) enum PreflightScope {
     SingleTopic,
     /// Only what an outage can have changed. The other checks ran in advance, and sends are waiting.
     Failover,
+    /// Like `SingleTopic`, for a failover that may happen at any time.
+    Standby,
+    /// Those checks of `Standby` that decide whether the failover would work. They are cheap enough to repeat.
+    Readiness,
+}
+
+impl PreflightScope {
+    pub(super) fn is_for_standby(self) -> bool {
+        matches!(self, Self::Standby | Self::Readiness)
+    }
 }
 
 /// The registry state that a controller has based its decision on.

@@ -216,7 +216,7 @@ impl<'a> Reader<'a> {
         Ok(producers)
     }
 
-    async fn registrations(
+    pub(super) async fn registrations(
         &self,
         parent: &str,
         topic: &TopicName,

@@ -1,6 +1,6 @@
 //! Checks in advance that a topic could fail over to a cluster, and creates the topic there.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::{Instant, sleep};
@@ -11,12 +11,12 @@ use zms_core::{
     },
 };
 
-use super::topics::reports;
+use crate::admin::Admin;
 use crate::migration::{
     MigrationError, MigrationOptions, Migrator,
     grow::request_partitions,
     options::PreflightScope,
-    preflight::{CLIENT_ACCESS, DrainCache},
+    preflight::{CLIENT_ACCESS, DrainCache, OTHER_CHECKS},
     target::{self, TargetTopic},
 };
 
@@ -40,7 +40,7 @@ impl Migrator {
     ) -> Result<Vec<Vec<Check>>, MigrationError> {
         let batch = &DrainCache::default();
         let checks = standbys.iter().map(|(topic, standby)| async move {
-            let mut checks = self.preflight_standby(topic, standby, batch).await?;
+            let mut checks = self.preflight_standby(topic, standby, PreflightScope::Standby, batch).await?;
             if checks.iter().all(|check| check.status != CheckStatus::Block) {
                 checks.extend(self.missing_topic(topic, standby).await);
                 checks.extend(self.silent_producers(topic).await?);
@@ -61,11 +61,14 @@ impl Migrator {
     ) -> Result<Vec<Vec<Check>>, MigrationError> {
         let batch = &DrainCache::default();
         let checks = standbys.iter().map(|(topic, standby)| async move {
-            let mut checks = self.preflight_standby(topic, standby, batch).await?;
+            let mut checks = self.preflight_standby(topic, standby, PreflightScope::Standby, batch).await?;
             let mut blocks = checks.iter().filter(|check| check.status == CheckStatus::Block).peekable();
             if blocks.peek().is_some() && blocks.all(|check| check.name == target::TOPIC) {
                 match self.grow_standby(topic, standby).await? {
-                    Ok(()) => checks = self.preflight_standby(topic, standby, batch).await?,
+                    Ok(()) => {
+                        checks =
+                            self.preflight_standby(topic, standby, PreflightScope::Standby, batch).await?;
+                    }
                     Err(reason) => {
                         let detail = format!("partitions cannot be added on {standby}: {reason}");
                         checks.push(Check::block(NAME, detail, RETRY));
@@ -81,15 +84,58 @@ impl Migrator {
         stream::iter(checks.collect::<Vec<_>>()).buffered(CONCURRENCY).try_collect().await
     }
 
+    /// Returns the first reason why a failover may not work, and the topic's `min.insync.replicas` on each
+    /// cluster. A fact that cannot be read is a reason.
+    pub(super) async fn standby_problem(
+        &self,
+        topic: &TopicName,
+        standby: &ClusterName,
+    ) -> (Option<String>, BTreeMap<ClusterName, usize>) {
+        let batch = DrainCache::default();
+        let mut checks = match self.preflight_standby(topic, standby, PreflightScope::Readiness, &batch).await
+        {
+            Ok(checks) => checks,
+            Err(error) => return (Some(format!("the standby cannot be checked: {error}")), BTreeMap::new()),
+        };
+        if checks.iter().all(|check| check.status != CheckStatus::Block) {
+            checks.extend(self.missing_topic(topic, standby).await);
+        }
+        // Settings that cannot be compared do not keep the standby from accepting writes.
+        checks.retain(|check| check.status == CheckStatus::Block || check.name != target::SETTINGS);
+        let problem = worst(&checks).map(|check| match &check.remedy {
+            Some(remedy) => format!("{} (do: {remedy})", check.detail),
+            None => check.detail.clone(),
+        });
+        (problem, self.min_in_sync(topic, standby).await)
+    }
+
+    async fn min_in_sync(&self, topic: &TopicName, standby: &ClusterName) -> BTreeMap<ClusterName, usize> {
+        let source =
+            Admin::new(Arc::clone(&self.shared.registry)).topic(topic).await.ok().map(|it| it.cluster);
+        let mut found = BTreeMap::new();
+        for cluster in source.into_iter().chain([standby.clone()]) {
+            let query = BrokerQuery::Topic { cluster: cluster.clone() };
+            if let BrokerResponse::Topic(Some(facts)) = self.shared.clusters.answer(topic, query).await {
+                found.extend(
+                    facts
+                        .settings
+                        .get("min.insync.replicas")
+                        .and_then(|it| Some((cluster, it.parse().ok()?))),
+                );
+            }
+        }
+        found
+    }
+
     /// A forced migration does not compare the clusters, so this runs the checks of an ordered one.
     async fn preflight_standby(
         &self,
         topic: &TopicName,
         standby: &ClusterName,
+        scope: PreflightScope,
         batch: &DrainCache,
     ) -> Result<Vec<Check>, MigrationError> {
-        let options =
-            MigrationOptions::to(standby.clone()).accept_legacy().checks(PreflightScope::SingleTopic);
+        let options = MigrationOptions::to(standby.clone()).accept_legacy().checks(scope);
         let mut checks = Box::pin(self.preflight_in(topic, &options, batch)).await?.checks;
         if checks.iter().all(|check| check.status != CheckStatus::Block) {
             return Ok(checks);
@@ -125,11 +171,11 @@ impl Migrator {
 
     /// Finds a topic whose registered producers cannot confirm an outage.
     async fn silent_producers(&self, topic: &TopicName) -> Result<Option<Check>, MigrationError> {
-        let reports = reports(&self.shared.registry, topic).await?;
+        let reports = self.producer_reports(topic).await?;
         let detail = "none of the registered producers reports on its cluster, so no outage can be confirmed";
         let remedy =
             "run a producer with this version of the SDK; Java clients and version 0.1.0 do not report";
-        Ok((!reports.is_empty() && reports.iter().all(Option::is_none))
+        Ok((!reports.is_empty() && reports.iter().all(|report| report.probe.is_none()))
             .then(|| Check::warn(NAME, detail, remedy)))
     }
 
@@ -205,4 +251,14 @@ impl Migrator {
 fn affects_clients(check: &Check) -> bool {
     [target::TOPIC, CLIENT_ACCESS].contains(&check.name)
         || matches!(check.risk, Some(Risk::SmallerMessageLimit | Risk::UnderMinIsr))
+}
+
+/// Returns the first block, or else the first fact that could not be read.
+fn worst(checks: &[Check]) -> Option<&Check> {
+    let first = |status| checks.iter().find(|check| check.status == status);
+    first(CheckStatus::Block).or_else(|| match first(CheckStatus::Unknown)? {
+        // What has kept the other checks from running is only a warning for a standby.
+        skipped if skipped.name == OTHER_CHECKS => first(CheckStatus::Warn).or(Some(skipped)),
+        unknown => Some(unknown),
+    })
 }

@@ -2,35 +2,37 @@
 
 use futures_util::future::join;
 use zms_core::{
-    metadata::name::GroupName,
-    migration::{Check, Risk, registration::RegistrationName},
+    metadata::{BrokerKind, name::GroupName, path},
+    migration::{Check, Client, GROW_PROTO, Risk, failover::ClientReport, registration::RegistrationName},
 };
 
 use super::context::Context;
 use crate::{
     admin::membership::describe,
     engine::{Engines, FailureKind},
-    migration::{text::first_few, write_fence::java_producers},
+    migration::{reader::Reader, text::first_few, write_fence::java_producers},
 };
 
 const NAME: &str = "engines";
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let Context { clusters, source, target, .. } = *context;
-    let (Ok(from), Ok(to)) = join(clusters.spec(source), clusters.spec(target)).await else {
-        return Vec::new();
-    };
-    if Engines::have_same_kind(&from, &to) {
-        return Vec::new();
+    let Some(kind) = new_kind(context).await else { return Vec::new() };
+    let mut checks = Vec::new();
+    let differs =
+        format!("{source} and {target} have different kinds of brokers, so keys change their partitions");
+    let remedy = "make sure that every service of the topic is built with that engine's cargo feature";
+    if context.is_forced() || context.options.checks.is_for_standby() {
+        checks.push(Check::warn(NAME, differs, remedy));
+        checks.extend(old_clients(context).await);
+        checks
+            .extend(without_engine(context, &kind).await.map(|detail| Check::unknown(NAME, detail, remedy)));
+    } else {
+        let waits = format!(
+            "a service without the engine for {target} cannot follow, and the migration waits for it in prepare"
+        );
+        checks.push(Check::warn(NAME, format!("{differs}; {waits}"), remedy));
     }
-    let mut checks = vec![Check::warn(
-        NAME,
-        format!(
-            "{source} and {target} have different kinds of brokers, so keys change their partitions; a service without the \
-             engine for {target} cannot follow, and the migration waits for it in prepare"
-        ),
-        "make sure that every service of the topic is built with that engine's cargo feature",
-    )];
     checks.extend(java_clients(context));
     let (before, after) = join(clusters.capabilities(source), clusters.capabilities(target)).await;
     if before.delay_levels && !after.delay_levels {
@@ -47,6 +49,54 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         checks.extend(group_name(context, group).await);
     }
     checks
+}
+
+/// Returns the target's kind of broker, if the source has another.
+async fn new_kind(context: &Context<'_>) -> Option<String> {
+    let (from, to) = join(context.clusters.spec(context.source), context.clusters.spec(context.target)).await;
+    let to = to.ok()?;
+    (!Engines::have_same_kind(&from.ok()?, &to)).then(|| Engines::kind_name(&to))
+}
+
+/// Version 0.1.0 has only the Kafka engine, and a forced migration waits for no client.
+pub(super) async fn old_clients(context: &Context<'_>) -> Vec<Check> {
+    if new_kind(context).await.is_none() {
+        return Vec::new();
+    }
+    let members: Vec<_> = context.state.members.values().flatten().collect();
+    let kinds = [
+        ("producers", context.state.producers.iter().collect(), Risk::StrandedProducers),
+        ("consumers", members, Risk::StrandedConsumers),
+    ];
+    let block = |(kind, clients, risk): (&str, Vec<(&String, &Client)>, Risk)| {
+        let old =
+            clients.into_iter().filter(|(_, data)| data.as_ref().is_some_and(|it| it.proto < GROW_PROTO));
+        let names = first_few(old.map(|(node, _)| describe(&RegistrationName::parse(node))));
+        let detail =
+            format!("{kind} of version 0.1.0 ({names}) cannot follow the topic to {}", context.target);
+        (!names.is_empty()).then(|| Check::block(NAME, detail, "upgrade them").unless_accepted(risk))
+    };
+    kinds.into_iter().filter_map(block).collect()
+}
+
+/// Describes the SDK clients that do not report an engine for `kind`. Version 0.1.1 reports none.
+async fn without_engine(context: &Context<'_>, kind: &str) -> Option<String> {
+    if kind == BrokerKind::Kafka.as_str() {
+        return None;
+    }
+    let reader = Reader::new(&context.shared.registry, &context.shared.groups, None);
+    let mut silent = Vec::new();
+    for parent in context.state.groups.keys().map(path::group).chain([path::topic(context.topic)]) {
+        let Ok(clients) = reader.registrations(&parent, context.topic).await else {
+            return Some("the clients' engines cannot be read from the registry".to_owned());
+        };
+        let lacks_engine =
+            |data: &[u8]| !data.is_empty() && !ClientReport::parse(data).engines.iter().any(|it| it == kind);
+        let lacking = clients.into_iter().filter(|(_, data)| lacks_engine(data));
+        silent.extend(lacking.map(|(node, _)| describe(&RegistrationName::parse(&node))));
+    }
+    (!silent.is_empty())
+        .then(|| format!("some clients report no engine for {} ({})", context.target, first_few(silent)))
 }
 
 /// ZMS's client logs an error when its entry changes to another kind of broker, and stays where it is.

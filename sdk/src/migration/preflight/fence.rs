@@ -208,7 +208,7 @@ fn chosen(context: &Context<'_>, support: &FenceSupport, fence: &WriteFence) -> 
 }
 
 /// Checks that a fenced target can be reopened.
-async fn target_fence(context: &Context<'_>) -> Option<Check> {
+pub(super) async fn target_fence(context: &Context<'_>) -> Option<Check> {
     let Context { topic, target, .. } = context;
     let record = context.state.migration();
     let recorded = record.and_then(|record| record.write_fence(target));

@@ -34,6 +34,12 @@ fn producers(context: &Context<'_>) -> Option<Check> {
         java_producers(context.state).into_iter().map(|node| describe(&RegistrationName::parse(node)));
     let names = Some(first_few(names)).filter(|names| !names.is_empty())?;
     let (source, retry) = (context.source, "make sure that these services retry failed sends");
+    if context.options.checks.is_for_standby() {
+        let detail = format!(
+            "Java producers ({names}) do not resend: their sends fail from the start of an outage of {source} until the failover has restarted them"
+        );
+        return Some(Check::warn(PRODUCERS, detail, retry));
+    }
     let ordered = "use --mode ordered --legacy, which fences only after the cutover";
     let (effect, remedy) = match (&context.options.mode, context.fence.get()) {
         (Mode::Forced, _) => (

@@ -22,7 +22,7 @@ mod transactions;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use futures_util::future::{BoxFuture, join, join_all};
+use futures_util::future::{BoxFuture, join_all, join3};
 use tokio::sync::{OnceCell, watch};
 use zms_core::{
     metadata::name::TopicName,
@@ -32,6 +32,7 @@ use zms_core::{
 use self::context::Context;
 pub(super) use self::{
     client_access::NAME as CLIENT_ACCESS, java_entries::recheck_java_entries, linked::preflight_linked,
+    plan::OTHERS as OTHER_CHECKS,
 };
 use super::{
     error::MigrationError,
@@ -42,10 +43,15 @@ use super::{
 
 /// Runs every check that queries the brokers, concurrently. The results keep this order.
 async fn run_checks(context: &Context<'_>) -> Vec<Check> {
-    if context.options.checks == PreflightScope::Failover {
-        let (java, replicas) =
-            join(java_entries::checks(context), context.if_inspectable(replicas::checks(context))).await;
-        return [java, replicas].concat();
+    match context.options.checks {
+        PreflightScope::Failover => {
+            let replicas = context.if_inspectable(replicas::checks(context));
+            let (java, replicas, engines) =
+                join3(java_entries::checks(context), replicas, engines::old_clients(context)).await;
+            return [java, replicas, engines].concat();
+        }
+        PreflightScope::Readiness => return run_readiness_checks(context).await,
+        PreflightScope::All | PreflightScope::SingleTopic | PreflightScope::Standby => {}
     }
     // The effect on unregistered producers depends on the fence, so it is chosen first.
     let fence = fence::checks(context).await;
@@ -66,6 +72,19 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
         Box::pin(history::checks(context)),
     ];
     fence.into_iter().chain(join_all(checks).await.into_iter().flatten()).collect()
+}
+
+async fn run_readiness_checks(context: &Context<'_>) -> Vec<Check> {
+    let checks: Vec<BoxFuture<'_, Vec<Check>>> = vec![
+        Box::pin(async { Vec::from_iter(fence::target_fence(context).await) }),
+        Box::pin(engines::checks(context)),
+        Box::pin(java_entries::checks(context)),
+        Box::pin(context.if_inspectable(rights::checks(context))),
+        Box::pin(context.if_inspectable(client_access::checks(context))),
+        Box::pin(context.if_inspectable(replicas::checks(context))),
+        Box::pin(target::checks(context)),
+    ];
+    join_all(checks).await.concat()
 }
 
 /// Cluster-wide listings, shared by the migrations of a cluster drain.
@@ -154,7 +173,7 @@ pub(super) async fn run(
     for check in checks {
         preflight.push(check, options);
     }
-    if !context.is_inspectable().await {
+    if options.checks != PreflightScope::Readiness && !context.is_inspectable().await {
         // Not among the plan's warnings, where it would appear for every migration in a sandbox.
         let detail = "this engine does not report groups, writers, rights or replicas";
         preflight.checks.push(Check::unknown(

@@ -8,7 +8,7 @@ use zms_core::{
 use super::{client_access, rights};
 use crate::migration::text::doctor;
 
-pub(super) const OTHERS: &str = "other-checks";
+pub(in crate::migration) const OTHERS: &str = "other-checks";
 const REGISTRY: &str = "registry";
 const CLUSTERS: &str = "clusters";
 const CLIENTS: &str = "registered-clients";

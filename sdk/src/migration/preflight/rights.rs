@@ -9,7 +9,7 @@ use zms_core::{
 use super::context::Context;
 use crate::{
     engine::{FailureKind, inspect::ReadAccess},
-    migration::text::unreadable,
+    migration::{options::PreflightScope, text::unreadable},
 };
 
 const NAME: &str = "rights";
@@ -53,7 +53,9 @@ async fn target_configs(context: &Context<'_>) -> Option<Check> {
 /// The coordinator reads the source only when a group without SDK members stops short of the log end offset.
 async fn source_read(context: &Context<'_>) -> Option<Check> {
     let (topic, source) = (context.topic, context.source);
-    if context.is_forced() || !context.state.groups.keys().any(|group| coordinator_commits(context, group)) {
+    // This reads a record, and could at most warn.
+    let is_skipped = context.is_forced() || context.options.checks == PreflightScope::Readiness;
+    if is_skipped || !context.state.groups.keys().any(|group| coordinator_commits(context, group)) {
         return None;
     }
     let probe = async {
