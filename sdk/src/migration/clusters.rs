@@ -40,6 +40,8 @@ const MAX_ACTIONS: usize = 32;
 /// The maximum age of a client that is asked for the cluster id, which it caches when it connects. Other
 /// queries reuse a client of any age, so that paused producers never wait for a new connection.
 const MAX_IDENTITY_AGE: Duration = Duration::from_secs(60);
+/// The maximum age of a client that has had no response, because it may be attached to another cluster.
+const MAX_FAILED_AGE: Duration = Duration::from_secs(30);
 
 /// Caches a client for each cluster in the registry, and runs its blocking calls off the async threads.
 #[derive(Debug)]
@@ -58,6 +60,8 @@ struct Known {
     spec: ClusterSpec,
     client: Arc<dyn MigrationClient>,
     since: Instant,
+    /// A request has had no response.
+    has_failed: bool,
 }
 
 impl Clusters {
@@ -160,7 +164,11 @@ impl Clusters {
         let failed = |reason| EngineError { kind: FailureKind::Other, reason };
         let client = self.spec(cluster).await.and_then(|spec| self.client(spec, max_age)).map_err(failed)?;
         let result = tokio::task::spawn_blocking(move || call(&*client)).await;
-        result.map_err(|error| failed(format!("the request was interrupted: {error}")))?
+        let result = result.map_err(|error| failed(format!("the request was interrupted: {error}")))?;
+        if result.as_ref().is_err_and(|error| error.kind == FailureKind::Unreachable) {
+            self.known.lock().entry(cluster.clone()).and_modify(|known| known.has_failed = true);
+        }
+        result
     }
 
     pub(super) async fn copier(
@@ -200,13 +208,16 @@ impl Clusters {
     /// Returns the cached client, or creates one without waiting for a connection.
     fn client(&self, spec: ClusterSpec, age: Duration) -> Result<Arc<dyn MigrationClient>, String> {
         let mut known = self.known.lock();
-        let fits = |known: &&Known| known.spec.same_client(&spec) && known.since.elapsed() <= age;
+        let fits = |known: &&Known| {
+            let age = if known.has_failed { age.min(MAX_FAILED_AGE) } else { age };
+            known.spec.same_client(&spec) && known.since.elapsed() <= age
+        };
         if let Some(known) = known.get(&spec.name).filter(fits) {
             return Ok(Arc::clone(&known.client));
         }
         let client = self.engines.open_for_moves(&spec).map_err(|error| error.to_string())?;
         let (name, since) = (spec.name.clone(), Instant::now());
-        known.insert(name, Known { spec, client: Arc::clone(&client), since });
+        known.insert(name, Known { spec, client: Arc::clone(&client), since, has_failed: false });
         Ok(client)
     }
 }
