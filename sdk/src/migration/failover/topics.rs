@@ -1,14 +1,14 @@
-//! Reads the topics that concern a controller, and their producers' reports.
+//! Reads the topics that concern a controller.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use futures_util::future::try_join_all;
 use zms_core::{
-    metadata::{TopicMeta, name::TopicName, path},
-    migration::{
-        Record, Versioned,
-        failover::{ProducerReport, Votes},
+    metadata::{
+        TopicMeta,
+        name::{ClusterName, TopicName},
+        path,
     },
+    migration::{Mode, Record, Versioned, failover::standby_of},
 };
 
 use crate::{
@@ -18,6 +18,7 @@ use crate::{
 };
 
 /// A topic that has a standby or a running migration.
+#[derive(Clone)]
 pub(super) struct Topic {
     pub(super) name: TopicName,
     pub(super) entry: Arc<Versioned<TopicMeta>>,
@@ -31,29 +32,52 @@ impl Topic {
         self.record.as_ref().map(|record| &record.value)
     }
 
-    pub(super) fn has_cut_over(&self) -> bool {
-        self.record().is_some_and(|record| record.is_running() && !record.phase.is_before_the_flip())
+    pub(super) fn cluster(&self) -> &ClusterName {
+        &self.entry.value.cluster
     }
 
-    /// Counts the producers' reports about the topic's cluster.
-    pub(super) async fn votes(&self, registry: &SharedRegistry) -> Result<Votes, RegistryError> {
-        Ok(Votes::count(
-            &self.entry.value.cluster,
-            reports(registry, &self.name).await?.into_iter().flatten(),
-        ))
+    /// Returns the cluster that the topic would fail over to.
+    pub(super) fn standby(&self) -> Option<&ClusterName> {
+        standby_of(&self.entry.value, self.record())
+    }
+
+    /// Returns the clusters that a decision about the topic depends on, some perhaps twice.
+    pub(super) fn clusters(&self) -> impl Iterator<Item = &ClusterName> {
+        let ends = self.running().into_iter().flat_map(|record| record.from.iter().chain(&record.to));
+        self.standby().into_iter().chain([self.cluster()]).chain(ends)
+    }
+
+    pub(super) fn versions(&self) -> (i32, Option<i32>) {
+        (self.entry.version, self.record_version)
+    }
+
+    pub(super) fn has_cut_over(&self) -> bool {
+        self.running().is_some_and(|record| !record.phase.is_before_the_flip())
+    }
+
+    pub(super) fn is_failing_over_from(&self, cluster: &ClusterName) -> bool {
+        self.running()
+            .is_some_and(|record| record.mode == Mode::Forced && record.from.as_ref() == Some(cluster))
+    }
+
+    fn running(&self) -> Option<&Record> {
+        self.record().filter(|record| record.is_running())
     }
 }
 
-/// Returns an item for each registered producer.
-pub(super) async fn reports(
-    registry: &SharedRegistry,
-    topic: &TopicName,
-) -> Result<Vec<Option<ProducerReport>>, RegistryError> {
-    let parent = &path::topic(topic);
-    let names = registry.children(parent).await?.unwrap_or_default();
-    let nodes = names.into_iter().map(|name| async move { registry.read(&format!("{parent}/{name}")).await });
-    let nodes = try_join_all(nodes).await?;
-    Ok(nodes.into_iter().flatten().map(|node| ProducerReport::parse(&node.data)).collect())
+/// The registry's topics at one time.
+pub(super) struct Registered {
+    pub(super) watched: BTreeMap<TopicName, Topic>,
+    /// The parse error of each topic that a controller can therefore not protect.
+    pub(super) unreadable: BTreeMap<TopicName, String>,
+    entries: Arc<BTreeMap<String, CachedEntry>>,
+}
+
+impl Registered {
+    /// Returns the cluster of any topic that has a readable entry.
+    pub(super) fn cluster_of(&self, topic: &TopicName) -> Option<&ClusterName> {
+        Some(&self.entries.get(topic.as_str())?.0.as_ref().ok()?.as_ref()?.value.cluster)
+    }
 }
 
 pub(super) struct Topics {
@@ -66,11 +90,12 @@ impl Topics {
         Self { entries: NodeCache::new(Arc::clone(registry)), records: NodeCache::new(Arc::clone(registry)) }
     }
 
-    /// Returns the topics, and the parse error of each that a controller can therefore not protect.
-    pub(super) async fn read(&self) -> Result<(Vec<Topic>, BTreeMap<TopicName, String>), RegistryError> {
+    pub(super) async fn read(&self) -> Result<Registered, RegistryError> {
         let records = self.records.read().await?;
-        let (mut topics, mut unreadable) = (Vec::new(), BTreeMap::new());
-        for (name, CachedEntry(entry)) in self.entries.read().await?.iter() {
+        let entries = self.entries.read().await?;
+        let mut watched = BTreeMap::new();
+        let mut unreadable = BTreeMap::new();
+        for (name, CachedEntry(entry)) in entries.iter() {
             let (Ok(topic), Some(entry)) =
                 (TopicName::new(name), entry.as_ref().map(Option::as_ref).transpose())
             else {
@@ -84,7 +109,8 @@ impl Topics {
                         || record.as_ref().is_some_and(|it| it.value.is_running())
                     {
                         let record_version = cached.map(|cached| cached.version);
-                        topics.push(Topic { name: topic, entry: Arc::clone(entry), record, record_version });
+                        let entry = Arc::clone(entry);
+                        watched.insert(topic.clone(), Topic { name: topic, entry, record, record_version });
                     }
                 }
                 (Ok(entry), Err(_)) if entry.value.standby.is_none() => {}
@@ -92,7 +118,7 @@ impl Topics {
                 (Err(error), _) => drop(unreadable.insert(topic, error.clone())),
             }
         }
-        Ok((topics, unreadable))
+        Ok(Registered { watched, unreadable, entries })
     }
 }
 
