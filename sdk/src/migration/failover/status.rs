@@ -5,9 +5,13 @@ use std::collections::VecDeque;
 use serde::{Serialize, Serializer};
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
-    migration::failover::ClusterState,
+    migration::{
+        Mode,
+        failover::{ClusterState, Decision},
+    },
 };
 
+use super::topics::Topic;
 use crate::{migration::json, util::clock::unix_ms};
 
 /// The number of events that a status keeps.
@@ -46,10 +50,12 @@ pub struct ClusterStatus {
     /// The cluster.
     #[serde(serialize_with = "json::text")]
     pub name: ClusterName,
+    /// Its bootstrap servers, if its entry can be used.
+    pub bootstrap: Option<String>,
     /// Its state.
     #[serde(serialize_with = "cluster_state")]
     pub state: ClusterState,
-    /// For how many milliseconds it has responded, or has not.
+    /// For how many milliseconds its probes have succeeded, or have failed.
     pub for_ms: u64,
     /// Why the last probe failed.
     pub error: Option<String>,
@@ -75,16 +81,53 @@ pub struct TopicStatus {
     pub reason: Option<String>,
 }
 
+impl TopicStatus {
+    /// Returns `None` for a topic that does not concern a controller.
+    pub(super) fn new(topic: &Topic, decision: &Decision) -> Option<Self> {
+        let (state, obstacle) = match decision {
+            Decision::Ignore => return None,
+            Decision::Protected => (FailoverState::Protected, None),
+            Decision::Unprotected(obstacle) => (FailoverState::Unprotected, Some(obstacle)),
+            Decision::Wait(obstacle) => (FailoverState::Waiting, Some(obstacle)),
+            Decision::CountVotes => (FailoverState::Waiting, None),
+            Decision::FailOver(_) | Decision::Force => (FailoverState::FailingOver, None),
+            Decision::FailBack(_) => (FailoverState::FailingBack, None),
+            Decision::Resume | Decision::Abort => match topic.record().filter(|it| it.mode == Mode::Forced) {
+                Some(record) if record.phase.is_before_the_flip() => (FailoverState::FailingOver, None),
+                Some(_) => (FailoverState::Draining, None),
+                None => (FailoverState::FailingBack, None),
+            },
+        };
+        Some(Self {
+            name: topic.name.clone(),
+            cluster: topic.cluster().clone(),
+            standby: topic.standby().cloned(),
+            state,
+            reason: obstacle.map(ToString::to_string),
+        })
+    }
+}
+
+impl ControllerStatus {
+    /// No failover can start without the registry.
+    pub(super) fn withdraw_protection(&mut self) {
+        for topic in self.topics.iter_mut().filter(|topic| topic.state == FailoverState::Protected) {
+            topic.state = FailoverState::Unprotected;
+            topic.reason = Some("the controller cannot read the registry".to_owned());
+        }
+    }
+}
+
 /// The state in a [`TopicStatus`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub enum FailoverState {
-    /// The topic's cluster and its standby are up.
+    /// The topic will fail over if its cluster stops accepting writes.
     Protected,
-    /// The topic would not fail over now.
+    /// Something that a failover needs is missing or unknown.
     Unprotected,
-    /// The topic's cluster does not respond, and the topic has not left it.
+    /// The topic's cluster does not accept its writes, and the topic has not left it.
     Waiting,
     /// The topic is leaving a dead cluster.
     FailingOver,

@@ -1,0 +1,272 @@
+//! Gathers the facts about every topic that has a standby, and decides about each.
+//!
+//! A controller acts on these decisions. Every status that is shown for a topic comes from them too.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use zms_core::{
+    metadata::name::{ClusterName, TopicName},
+    migration::failover::{
+        ClusterState, Decision, FailoverPolicy, Leader, Obstacle, Readiness, Reporting, TopicSituation,
+        Votes, assess,
+    },
+};
+
+use super::{
+    checks::Checks,
+    probe::Probes,
+    topics::{Registered, Topic, Topics},
+};
+use crate::{engine::survey::WatchedTopics, migration::Migrator, registry::port::RegistryError};
+
+/// The number of topics whose producers' reports are read at a time.
+const CONCURRENT_COUNTS: usize = 32;
+
+/// The result of one round.
+pub(super) struct Assessment {
+    pub(super) decisions: Vec<(Topic, Decision)>,
+    /// The parse error of each topic that cannot be protected for that reason.
+    pub(super) unreadable: BTreeMap<TopicName, String>,
+    /// No decision waits for a first probe or check.
+    pub(super) is_complete: bool,
+}
+
+pub(super) struct Monitor {
+    migrator: Migrator,
+    pub(super) probes: Probes,
+    topics: Topics,
+    checks: Checks,
+}
+
+impl Monitor {
+    pub(super) fn new(migrator: Migrator) -> Self {
+        Self {
+            probes: Probes::new(Arc::clone(&migrator.shared)),
+            topics: Topics::new(&migrator.shared.registry),
+            checks: Checks::new(migrator.clone()),
+            migrator,
+        }
+    }
+
+    /// Decides about all topics, whose clusters the caller must probe, or about `only` some and their
+    /// dead-letter topics.
+    pub(super) async fn assess(
+        &mut self,
+        policy: FailoverPolicy,
+        leader: Leader,
+        only: Option<&[TopicName]>,
+    ) -> Result<Assessment, RegistryError> {
+        let registered = self.topics.read().await?;
+        self.checks.update(&registered.watched);
+        let mut round = Round::new(self, &registered, policy, leader);
+        let mut topics: Vec<&Topic> = registered.watched.values().collect();
+        if let Some(only) = only {
+            let dead_letters: BTreeSet<_> =
+                only.iter().flat_map(|topic| round.dead_letter_topics(topic)).collect();
+            topics.retain(|topic| only.contains(&topic.name) || dead_letters.contains(&topic.name));
+            let others = dead_letters.iter().filter_map(|topic| registered.cluster_of(topic));
+            let clusters: BTreeSet<_> =
+                topics.iter().flat_map(|topic| topic.clusters()).chain(others).collect();
+            self.probes.update(|cluster| clusters.contains(cluster)).await?;
+        }
+        self.probes.watch(round.watched(&topics));
+        round.votes = round.count_votes(&topics).await?;
+        // A cluster may have returned while the votes were read.
+        let decisions: Vec<_> = topics.iter().map(|topic| ((*topic).clone(), round.decide(topic))).collect();
+        let is_complete = decisions.iter().all(|(topic, decision)| round.is_final(topic, decision));
+        for (topic, decision) in &decisions {
+            if matches!(decision, Decision::Protected) || is_unready(decision) {
+                self.checks.check_standby(topic, *decision == Decision::Unprotected(Obstacle::Unchecked));
+            }
+        }
+        Ok(Assessment { decisions, unreadable: registered.unreadable, is_complete })
+    }
+}
+
+/// Returns whether both clusters are up, and only the topic's readiness keeps it from being protected.
+fn is_unready(decision: &Decision) -> bool {
+    use Obstacle::{FewReports, NoLeader, NotReady, OutdatedLeader, Unchecked};
+    matches!(
+        decision,
+        Decision::Unprotected(Unchecked | NotReady(_) | FewReports(_) | NoLeader | OutdatedLeader)
+    )
+}
+
+/// The facts of one round.
+struct Round<'a> {
+    monitor: &'a Monitor,
+    registered: &'a Registered,
+    policy: FailoverPolicy,
+    leader: Leader,
+    /// For each dead-letter topic, the topics whose groups send to it.
+    parents: BTreeMap<&'a TopicName, Vec<&'a Topic>>,
+    /// The clients of every watched topic have been read.
+    has_all_clients: bool,
+    votes: BTreeMap<TopicName, Votes>,
+}
+
+impl<'a> Round<'a> {
+    fn new(monitor: &'a Monitor, registered: &'a Registered, policy: FailoverPolicy, leader: Leader) -> Self {
+        let has_all_clients =
+            registered.watched.keys().all(|topic| monitor.checks.last_clients(topic).is_some());
+        let mut round = Self {
+            monitor,
+            registered,
+            policy,
+            leader,
+            parents: BTreeMap::new(),
+            has_all_clients,
+            votes: BTreeMap::new(),
+        };
+        for topic in registered.watched.values() {
+            for dead_letters in round.dead_letter_topics(&topic.name) {
+                round.parents.entry(dead_letters).or_default().push(topic);
+            }
+        }
+        round
+    }
+
+    fn dead_letter_topics(&self, topic: &TopicName) -> impl Iterator<Item = &'a TopicName> + use<'a> {
+        self.monitor.checks.last_clients(topic).into_iter().flat_map(|clients| &clients.dead_letter_topics)
+    }
+
+    fn parents(&self, topic: &Topic) -> &[&'a Topic] {
+        self.parents.get(&topic.name).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the topics whose producers speak for `topic`. A dead-letter topic rarely has any of its own.
+    fn witnesses<'t>(&'t self, topic: &'t Topic) -> Vec<&'t Topic> {
+        let beside = self.parents(topic).iter().copied().filter(|parent| parent.cluster() == topic.cluster());
+        beside.chain([topic]).collect()
+    }
+
+    fn watched(&self, topics: &[&Topic]) -> BTreeMap<ClusterName, WatchedTopics> {
+        let mut watched = BTreeMap::<_, WatchedTopics>::new();
+        for topic in topics {
+            for cluster in topic.clusters() {
+                let min_in_sync = self.monitor.checks.min_in_sync(&topic.name, cluster);
+                watched.entry(cluster.clone()).or_default().insert(topic.name.clone(), min_in_sync);
+            }
+        }
+        watched
+    }
+
+    async fn count_votes(&self, topics: &[&Topic]) -> Result<BTreeMap<TopicName, Votes>, RegistryError> {
+        let undecided = topics.iter().filter(|topic| self.decide_with(topic, None) == Decision::CountVotes);
+        let counts: Vec<_> = undecided.map(|topic| self.votes_of(topic)).collect();
+        stream::iter(counts).buffer_unordered(CONCURRENT_COUNTS).try_collect().await
+    }
+
+    async fn votes_of(&self, topic: &Topic) -> Result<(TopicName, Votes), RegistryError> {
+        // The producers of a topic that has failed over no longer report on the cluster that it has left.
+        if self.parents(topic).iter().any(|parent| parent.is_failing_over_from(topic.cluster())) {
+            return Ok((topic.name.clone(), Votes { reachable: 0, unreachable: 1 }));
+        }
+        let mut reports = Vec::new();
+        for witness in self.witnesses(topic) {
+            reports.extend(self.monitor.migrator.producer_reports(&witness.name).await?);
+        }
+        Ok((topic.name.clone(), Votes::on_outage(topic.cluster(), self.responds(topic), &reports)))
+    }
+
+    fn responds(&self, topic: &Topic) -> bool {
+        self.monitor.probes.read(topic.cluster(), |findings| findings.responds).unwrap_or(false)
+    }
+
+    fn decide(&self, topic: &Topic) -> Decision {
+        let mut problems = self.dead_letter_topics(&topic.name).map(|it| self.dead_letter_problem(topic, it));
+        match problems.find_map(Result::err) {
+            Some(Obstacle::Unchecked) => match self.decide_with(topic, None) {
+                Decision::Protected => Decision::Unprotected(Obstacle::Unchecked),
+                decision => decision,
+            },
+            problem => self.decide_with(topic, problem.as_ref().map(ToString::to_string)),
+        }
+    }
+
+    fn decide_with(&self, topic: &Topic, dead_letters: Option<String>) -> Decision {
+        let Monitor { migrator, probes, checks, .. } = self.monitor;
+        let now = migrator.shared.now();
+        let health = |cluster: &ClusterName| {
+            let health =
+                probes.read(cluster, |it| it.health_for(&topic.name, now.monotonic, self.policy.down_after));
+            (cluster.clone(), health.unwrap_or_default())
+        };
+        let situation = TopicSituation {
+            now,
+            policy: self.policy,
+            rest: migrator.shared.settings.rest,
+            clusters: &topic.clusters().map(health).collect(),
+            record: topic.record(),
+            entry: &topic.entry.value,
+            votes: self.votes.get(&topic.name).copied(),
+        };
+        let add = |sum: Reporting, witness: &Topic| {
+            let Reporting { reporting, registered } = checks.producers(witness)?;
+            Some(Reporting { reporting: sum.reporting + reporting, registered: sum.registered + registered })
+        };
+        let readiness = Readiness {
+            source_responds: self.responds(topic),
+            standby: checks.standby(topic).cloned(),
+            dead_letters,
+            producers: self.witnesses(topic).into_iter().try_fold(Reporting::default(), add),
+            leader: self.leader,
+        };
+        assess(&situation, &readiness)
+    }
+
+    /// Fails if the dead-letter topic `name` would not accept letters after a failover of `topic`.
+    fn dead_letter_problem(&self, topic: &Topic, name: &TopicName) -> Result<(), Obstacle> {
+        let problem =
+            |problem: String| Err(Obstacle::NotReady(format!("the dead-letter topic {name} {problem}")));
+        let Some(cluster) = self.registered.cluster_of(name) else {
+            return problem("is not registered".to_owned());
+        };
+        if cluster != topic.cluster() {
+            let now = self.monitor.migrator.shared.now().monotonic;
+            return match self.monitor.probes.read(cluster, |it| it.health.state(now, self.policy.down_after))
+            {
+                Some(ClusterState::Up) => Ok(()),
+                Some(ClusterState::Unknown) => Err(Obstacle::Unchecked),
+                _ => problem(format!("is on cluster {cluster}, which is unavailable")),
+            };
+        }
+        match self.registered.watched.get(name).map(|dead_letters| self.decide_with(dead_letters, None)) {
+            None | Some(Decision::Ignore) => {
+                let standby = topic.standby().map_or("CLUSTER", ClusterName::as_str);
+                problem(format!("has no standby; run `zmsctl topic set {name} --standby {standby}`"))
+            }
+            // The topic itself has these obstacles too.
+            Some(
+                Decision::Protected
+                | Decision::Unprotected(
+                    Obstacle::FewReports(_) | Obstacle::NoLeader | Obstacle::OutdatedLeader,
+                ),
+            ) => Ok(()),
+            Some(Decision::Unprotected(Obstacle::Unchecked | Obstacle::SourceUnknown(_))) => {
+                Err(Obstacle::Unchecked)
+            }
+            Some(Decision::Unprotected(obstacle) | Decision::Wait(obstacle)) => {
+                problem(format!("would not fail over: {obstacle}"))
+            }
+            Some(_) => problem("is being migrated".to_owned()),
+        }
+    }
+
+    fn is_final(&self, topic: &Topic, decision: &Decision) -> bool {
+        let Monitor { probes, checks, .. } = self.monitor;
+        let lacks_reports = matches!(decision, Decision::Unprotected(Obstacle::FewReports(_)));
+        // Any topic may turn out to send its dead letters to this one.
+        let are_clients_read =
+            if lacks_reports { self.has_all_clients } else { checks.last_clients(&topic.name).is_some() };
+        *decision != Decision::Unprotected(Obstacle::Unchecked)
+            && topic
+                .clusters()
+                .all(|cluster| probes.read(cluster, |it| it.has_probed(&topic.name)) != Some(false))
+            && are_clients_read
+    }
+}
