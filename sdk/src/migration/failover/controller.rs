@@ -1,41 +1,41 @@
 //! The controller's loop: it reads the registry, decides about each topic, and publishes its status.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 
-use futures_util::{StreamExt, TryStreamExt, stream};
-use tokio::{sync::watch, task::JoinHandle, time::sleep};
+use tokio::{
+    sync::watch,
+    task::JoinHandle,
+    time::{Instant, sleep, timeout},
+};
 use zms_core::{
-    metadata::name::{ClusterName, TopicName},
+    metadata::name::TopicName,
     migration::{
-        CoordinatorConfig, Mode,
-        failover::{
-            ClusterHealth, ClusterState, Decision, FailoverPolicy, Obstacle, TopicSituation, Votes, decide,
-            mark_as_controller, standby_of,
-        },
+        CoordinatorConfig,
+        failover::{ClusterState, Decision, FailoverPolicy, Obstacle, mark_as_controller},
         registration::RegistrationName,
     },
 };
 
 use super::{
-    election::Election,
-    probe::Probes,
+    election::{Candidates, Election},
+    monitor::{Assessment, Monitor},
     runs::{Runs, describe, needs_run},
     status::{ClusterStatus, ControllerStatus, Events, FailoverState, TopicStatus},
-    topics::{Topic, Topics},
+    topics::Topic,
 };
 use crate::{
     engine::Engines,
-    migration::{Migrator, shared::Shared},
+    migration::Migrator,
     registry::port::{RegistryError, SharedRegistry},
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The time between rounds while sends may be waiting for a decision.
-const URGENT_INTERVAL: Duration = Duration::from_millis(200);
+const URGENT_INTERVAL: Duration = Duration::from_millis(100);
 /// An outage that has not led to a failover in this time no longer shortens the interval.
 const URGENT_FOR: Duration = Duration::from_secs(30);
-/// The number of topics whose producers' reports are read at a time.
-const CONCURRENT_COUNTS: usize = 32;
+/// A round that takes longer than this no longer vouches for the last status.
+const SLOW_ROUND: Duration = Duration::from_secs(5);
 
 /// Options for [`Controller::start`].
 #[derive(Debug, Clone)]
@@ -110,13 +110,12 @@ impl Controller {
         let (sender, receiver) = watch::channel(status.clone());
         let rounds = Rounds {
             policy,
-            probes: Probes::new(Arc::clone(&migrator.shared), policy.down_after),
-            topics: Topics::new(&registry),
-            election: Election::new(registry, name),
-            shared: Arc::clone(&migrator.shared),
+            monitor: Monitor::new(migrator.clone()),
+            election: Election::new(registry, name, policy),
             runs: Runs::new(migrator),
             events: Events::default(),
             reported: BTreeMap::new(),
+            waiting_since: None,
             status,
         };
         Self { status: receiver, task: tokio::spawn(rounds.run(sender)) }
@@ -137,14 +136,14 @@ impl Drop for Controller {
 /// The state of the controller's task. Nothing in it is needed to take over from this controller.
 struct Rounds {
     policy: FailoverPolicy,
-    shared: Arc<Shared>,
-    probes: Probes,
-    topics: Topics,
+    monitor: Monitor,
     election: Election,
     runs: Runs,
     events: Events,
     /// The problem that was last reported for each topic.
     reported: BTreeMap<TopicName, String>,
+    /// When the number of topics that wait for a failover last rose, and that number.
+    waiting_since: Option<(Instant, usize)>,
     status: ControllerStatus,
 }
 
@@ -152,11 +151,12 @@ impl Rounds {
     async fn run(mut self, sender: watch::Sender<ControllerStatus>) {
         loop {
             self.runs.collect(&mut self.events).await;
-            let error = self.round().await.err().map(|error| error.to_string());
+            let error = self.publishing_round(&sender).await.err().map(|error| error.to_string());
             if let Some(error) = &error {
                 // A migration that has started is safe to continue, whoever leads now.
                 self.runs.stop_unconfirmed();
                 self.observe_clusters();
+                self.status.withdraw_protection();
                 (self.status.leader, self.status.is_leader) = (None, false);
                 if self.status.registry_error.is_none() {
                     self.events.push(None, format!("no failover can start: {error}"));
@@ -169,12 +169,35 @@ impl Rounds {
         }
     }
 
+    /// Runs a round. While that waits for the registry, the status keeps following the probes.
+    async fn publishing_round(
+        &mut self,
+        sender: &watch::Sender<ControllerStatus>,
+    ) -> Result<(), RegistryError> {
+        let probes = self.monitor.probes.clone();
+        let down_after = self.policy.down_after;
+        let began = Instant::now();
+        let mut round = pin!(self.round());
+        loop {
+            if let Ok(result) = timeout(INTERVAL, &mut round).await {
+                return result;
+            }
+            sender.send_modify(|status| {
+                status.clusters = probes.statuses(down_after);
+                if began.elapsed() >= SLOW_ROUND {
+                    status.withdraw_protection();
+                }
+            });
+        }
+    }
+
     async fn round(&mut self) -> Result<(), RegistryError> {
-        self.probes.update().await?;
+        self.monitor.probes.update(|_| true).await?;
         self.observe_clusters();
-        self.elect().await?;
-        let (topics, unreadable) = self.topics.read().await?;
-        let decisions = self.decide(topics).await?;
+        let candidates = self.elect().await?;
+        let policy = if self.status.dry_run { self.policy } else { candidates.leading(self.policy) };
+        let Assessment { decisions, unreadable, .. } =
+            self.monitor.assess(policy, candidates.leader(), None).await?;
         // The event of an outage precedes those of its failovers.
         self.observe_clusters();
         if self.status.is_leader {
@@ -189,14 +212,8 @@ impl Rounds {
     }
 
     fn observe_clusters(&mut self) {
-        let now = self.shared.now().monotonic;
-        let clusters = self.probes.findings().into_iter().map(|(name, findings)| ClusterStatus {
-            name,
-            state: findings.health.state(now, self.policy.down_after),
-            for_ms: u64::try_from(findings.health.unchanged_for(now).as_millis()).unwrap_or(u64::MAX),
-            error: findings.error,
-        });
-        let before = std::mem::replace(&mut self.status.clusters, clusters.collect());
+        let clusters = self.monitor.probes.statuses(self.policy.down_after);
+        let before = std::mem::replace(&mut self.status.clusters, clusters);
         for ClusterStatus { name, state, error, .. } in &self.status.clusters {
             let was = before.iter().find(|known| known.name == *name);
             let had_error = was.is_some_and(|was| was.error.is_some());
@@ -205,21 +222,22 @@ impl Rounds {
                 _ if was.is_some_and(|was| was.state == *state) => continue,
                 (ClusterState::Up, _) => "is up".to_owned(),
                 (ClusterState::Down, Some(error)) => format!("is down: {error}"),
-                (ClusterState::Failing, Some(error)) => format!("does not respond: {error}"),
+                (ClusterState::Failing, Some(error)) => format!("is failing: {error}"),
                 _ => continue,
             };
             self.events.push(None, format!("cluster {name} {text}"));
         }
     }
 
-    async fn elect(&mut self) -> Result<(), RegistryError> {
+    async fn elect(&mut self) -> Result<Candidates, RegistryError> {
         // A controller that reaches no cluster would keep the others from acting. One failed probe does not show that.
         let is_candidate = self.status.candidates.contains(&self.status.name);
         let counts = |it: &ClusterStatus| {
             it.state == ClusterState::Up || (is_candidate && it.state == ClusterState::Failing)
         };
         let can_act = !self.status.dry_run && self.status.clusters.iter().any(counts);
-        self.status.candidates = self.election.update(can_act).await?;
+        let candidates = self.election.update(can_act).await?;
+        self.status.candidates = candidates.names();
         let leader = self.status.candidates.first().cloned();
         self.status.is_leader = leader.as_ref() == Some(&self.status.name);
         if leader != self.status.leader {
@@ -231,56 +249,23 @@ impl Rounds {
             self.events.push(None, text);
             self.status.leader = leader;
         }
-        Ok(())
-    }
-
-    async fn decide(&self, topics: Vec<Topic>) -> Result<Vec<(Topic, Decision)>, RegistryError> {
-        let health = &self.health();
-        let counted = stream::iter(topics).map(|topic| async move {
-            let needs_votes = self.decide_one(&topic, health, None) == Decision::CountVotes;
-            let votes = if needs_votes { Some(topic.votes(&self.shared.registry).await?) } else { None };
-            Ok::<_, RegistryError>((topic, votes))
-        });
-        let counted: Vec<_> = counted.buffered(CONCURRENT_COUNTS).try_collect().await?;
-        // A cluster may have returned while the votes were read.
-        let health = &self.health();
-        let decisions = counted.into_iter().map(|(topic, votes)| {
-            let decision = self.decide_one(&topic, health, votes);
-            (topic, decision)
-        });
-        Ok(decisions.collect())
-    }
-
-    fn health(&self) -> BTreeMap<ClusterName, ClusterHealth> {
-        self.probes.findings().into_iter().map(|(name, findings)| (name, findings.health)).collect()
-    }
-
-    fn decide_one(
-        &self,
-        topic: &Topic,
-        clusters: &BTreeMap<ClusterName, ClusterHealth>,
-        votes: Option<Votes>,
-    ) -> Decision {
-        decide(&TopicSituation {
-            now: self.shared.now(),
-            policy: self.policy,
-            rest: self.shared.settings.rest,
-            clusters,
-            record: topic.record(),
-            entry: &topic.entry.value,
-            votes,
-        })
+        Ok(candidates)
     }
 
     /// Reports once why a topic stays on a dead cluster, or what a dry run would do.
     fn report_problems(&mut self, decisions: &[(Topic, Decision)], unreadable: BTreeMap<TopicName, String>) {
-        let is_down = |cluster: &ClusterName| {
-            self.status.clusters.iter().any(|it| it.name == *cluster && it.state == ClusterState::Down)
+        let is_down = |topic: &Topic| {
+            self.status
+                .clusters
+                .iter()
+                .any(|it| it.name == *topic.cluster() && it.state == ClusterState::Down)
         };
         let problems = decisions.iter().filter_map(|(topic, decision)| {
             let text = match decision {
-                Decision::Wait(Obstacle::SourceFailing(_)) => return None,
-                Decision::Wait(obstacle) if is_down(&topic.entry.value.cluster) => {
+                Decision::Wait(Obstacle::SourceFailing(_) | Obstacle::WritesInterrupted(_)) => return None,
+                Decision::Wait(obstacle)
+                    if is_down(topic) || matches!(obstacle, Obstacle::SendsNotFailing(_)) =>
+                {
                     format!("does not fail over: {obstacle}")
                 }
                 _ if self.status.dry_run && needs_run(decision) => {
@@ -299,43 +284,23 @@ impl Rounds {
     }
 
     fn topic_status(&self, topic: &Topic, decision: &Decision) -> Option<TopicStatus> {
-        let (entry, record) = (&topic.entry.value, topic.record());
-        let (state, reason) = match decision {
-            Decision::Ignore => return None,
-            Decision::Protected => (FailoverState::Protected, None),
-            Decision::Unprotected(obstacle) => (FailoverState::Unprotected, Some(obstacle.to_string())),
-            Decision::Wait(obstacle) => (FailoverState::Waiting, Some(obstacle.to_string())),
-            Decision::CountVotes => (FailoverState::Waiting, None),
-            Decision::FailOver(_) | Decision::Force if self.status.dry_run => {
-                (FailoverState::Waiting, Some(format!("dry run: would be {}", describe(topic, decision))))
-            }
-            Decision::FailBack(_) if self.status.dry_run => {
-                (FailoverState::Protected, Some(format!("dry run: would be {}", describe(topic, decision))))
-            }
-            Decision::FailOver(_) | Decision::Force => (FailoverState::FailingOver, None),
-            Decision::FailBack(_) => (FailoverState::FailingBack, None),
-            Decision::Resume | Decision::Abort => match record.filter(|record| record.mode == Mode::Forced) {
-                Some(record) if record.phase.is_before_the_flip() => (FailoverState::FailingOver, None),
-                Some(_) => (FailoverState::Draining, None),
-                None => (FailoverState::FailingBack, None),
-            },
-        };
-        Some(TopicStatus {
-            name: topic.name.clone(),
-            cluster: entry.cluster.clone(),
-            standby: standby_of(entry, record).cloned(),
-            state,
-            reason: reason.or_else(|| self.runs.obstacle(&topic.name)),
-        })
+        let mut status = TopicStatus::new(topic, decision)?;
+        if self.status.dry_run
+            && matches!(decision, Decision::FailOver(_) | Decision::Force | Decision::FailBack(_))
+        {
+            let is_failback = matches!(decision, Decision::FailBack(_));
+            status.state = if is_failback { FailoverState::Unprotected } else { FailoverState::Waiting };
+            status.reason = Some(format!("dry run: would be {}", describe(topic, decision)));
+        }
+        status.reason = status.reason.or_else(|| self.runs.obstacle(&topic.name));
+        Some(status)
     }
 
-    fn is_urgent(&self) -> bool {
-        let is_recent = |cluster: &&ClusterStatus| {
-            matches!(cluster.state, ClusterState::Failing | ClusterState::Down)
-                && Duration::from_millis(cluster.for_ms) < self.policy.down_after.saturating_add(URGENT_FOR)
-        };
-        let mut failing = self.status.clusters.iter().filter(is_recent);
-        self.runs.is_starting()
-            || failing.any(|it| self.status.topics.iter().any(|topic| topic.cluster == it.name))
+    fn is_urgent(&mut self) -> bool {
+        let waiting = self.status.topics.iter().filter(|topic| topic.state == FailoverState::Waiting).count();
+        let since = self.waiting_since.filter(|(_, before)| waiting <= *before).map(|(since, _)| since);
+        self.waiting_since = (waiting > 0).then(|| (since.unwrap_or_else(Instant::now), waiting));
+        let limit = self.policy.down_after.saturating_add(URGENT_FOR);
+        self.runs.is_starting() || self.waiting_since.is_some_and(|(since, _)| since.elapsed() < limit)
     }
 }

@@ -2,18 +2,25 @@
 //!
 //! - `controller` is the loop and its handle.
 //! - `election` chooses the one controller that acts.
-//! - `probe` finds out which clusters respond.
-//! - `topics` reads entries, migration records and the producers' reports.
+//! - `monitor` decides about each topic, for the controller and for `query`, which asks once.
+//! - `probe` runs a `surveyor` for each cluster, and keeps its `findings`.
+//! - `topics` reads entries and migration records, and `clients` reads the clients' reports.
+//! - `standby` checks and creates a topic's standby, and `checks` repeats that in the background.
 //! - `runs` starts, resumes and stops migrations.
 //! - `status` is what a controller reports about itself.
-//! - `standby` checks and creates a topic's standby in advance.
 
+mod checks;
+mod clients;
 mod controller;
 mod election;
+mod findings;
+mod monitor;
 mod probe;
+mod query;
 mod runs;
 mod standby;
 mod status;
+mod surveyor;
 mod topics;
 
 pub use self::{

@@ -1,7 +1,10 @@
 //! Controllers against in-memory clusters. The tests write the producers' reports themselves.
 
 use tokio::time::{Instant, sleep, timeout};
-use zms_core::migration::{Record, failover::ProducerReport};
+use zms_core::migration::{
+    Record,
+    failover::{ClientReport, ProducerReport, Sends},
+};
 
 use super::*;
 use crate::admin::{Safety, TopicMeta};
@@ -63,7 +66,8 @@ impl Deployment {
 
     async fn report(&self, about: &str, reachable: &[bool]) {
         for (index, &is_reachable) in reachable.iter().enumerate() {
-            let report = ProducerReport { cluster: cluster(about), is_reachable };
+            let probe = Some(ProducerReport { cluster: cluster(about), is_reachable });
+            let report = ClientReport { probe, sends: Some(Sends::Idle), ..ClientReport::default() };
             let data = report.added_to(br#"{"proto":1,"role":"producer"}"#).unwrap();
             self.registry.register(&format!("/zms/topic/orders/p{index}"), data.into()).await.unwrap();
         }
@@ -217,6 +221,7 @@ async fn a_topic_stays_on_its_standby_until_that_fails() {
     deployment.fail_over(&first).await;
     first.kill().await;
     let controller = deployment.controller(|options| without_cool_down(options, None));
+    deployment.report("b", &[true; 3]).await;
     sleep(A_WHILE).await;
     controller.until_topic("b", FailoverState::Protected).await;
     deployment.set_up("b", false).await;
@@ -243,7 +248,7 @@ async fn a_failback_is_ordered_and_is_aborted_if_its_target_dies() {
     deployment.stop_producers().await;
     sleep(A_WHILE).await;
     deployment.change("a", |topic| topic.is_down = false);
-    controller.until_topic("a", FailoverState::Protected).await;
+    controller.until_topic("a", FailoverState::Unprotected).await;
     let record = deployment.record().await.unwrap();
     let outcomes: Vec<_> = record.past.iter().map(|past| past.outcome).collect();
     assert_eq!(outcomes, [PastOutcome::Moved, PastOutcome::Aborted, PastOutcome::Moved]);
