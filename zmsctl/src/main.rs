@@ -16,6 +16,7 @@ mod commands;
 mod compatibility;
 mod context;
 mod error;
+mod failover;
 mod java_entries;
 mod metrics;
 mod offsets;

@@ -1,6 +1,9 @@
-//! Finds standbys that would not work, and topics that no controller watches.
+//! Finds topics that have a standby but are not protected.
 
-use zms_core::{metadata::path, migration::failover::standby_of};
+use zms_core::{
+    metadata::path,
+    migration::failover::{Obstacle, standby_of},
+};
 use zms_sdk::{
     ClusterName, TopicName,
     admin::AdminError,
@@ -8,7 +11,7 @@ use zms_sdk::{
 };
 
 use super::{finding::Finding, snapshot::RegistrySnapshot};
-use crate::{context::Context, error::CommandError, output::text::plural};
+use crate::{context::Context, error::CommandError, failover, output::text::plural};
 
 const NO_FAILOVER: &str = "the topic does not fail over when its cluster goes down";
 
@@ -71,8 +74,19 @@ pub(super) async fn check(
         return Ok(findings);
     }
     let results = context.migrator().await?.check_standbys(&pairs).await?;
+    let mut unblocked = Vec::new();
     for ((topic, standby), checks) in pairs.iter().zip(results) {
         findings.extend(checks.iter().filter_map(|check| finding(topic, standby, check)));
+        unblocked.extend(failover::refusal(topic, standby, &checks).is_none().then(|| topic.clone()));
+    }
+    // The lack of a controller is reported once for all topics.
+    let no_leader = Some(Obstacle::NoLeader.to_string());
+    for status in failover::statuses(context, &unblocked).await?.iter().filter(|it| it.reason != no_leader) {
+        findings.extend(failover::lack_of_protection(status).map(|lack| {
+            Finding::warning(format!("topic {}", status.name), lack)
+                .means("the topic may not fail over when its cluster goes down")
+                .action(format!("resolve that, then check: zmsctl topic show {}", status.name))
+        }));
     }
     let controllers =
         context.registry().await?.children(path::CONTROLLERS).await.map_err(AdminError::from)?;
@@ -96,7 +110,6 @@ fn finding(topic: &TopicName, standby: &ClusterName, check: &Check) -> Option<Fi
         CheckStatus::Block => {
             Finding::error(subject, found).means("a failover would not start, or clients would fail after it")
         }
-        CheckStatus::Warn if check.name == "standby" => Finding::warning(subject, found).means(NO_FAILOVER),
         CheckStatus::Warn if check.risk.is_some() => {
             Finding::warning(subject, found).means("a failover would go ahead in spite of this")
         }

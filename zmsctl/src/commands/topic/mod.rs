@@ -29,6 +29,7 @@ use crate::{
     },
     context::Context,
     error::CommandError,
+    failover::show_effective_standby,
     java_entries,
     output::{
         print::note,
@@ -169,13 +170,23 @@ impl Command {
             Self::Java(command) => command.run(&admin.await?, EntryName::Topic).await,
             Self::Show { name } => show::run(context, name).await,
             Self::Tail(args) => args.run(context).await,
-            Self::List => Ok(View::entries(COLUMNS, &admin.await?.topics().await?, json)),
+            Self::List => list_topics(&admin.await?).await,
             Self::Remove { name, force } => {
                 admin.await?.remove_topic(&name, force.safety()).await?;
                 Ok(View::removed("topic", name.as_str()))
             }
         }
     }
+}
+
+async fn list_topics(admin: &Admin) -> Result<View, CommandError> {
+    let mut entries = admin.topics().await?;
+    for entry in &mut entries {
+        if let (Ok(name), Ok(Some(topic))) = (TopicName::new(&entry.name), &mut entry.meta) {
+            show_effective_standby(admin, &name, topic).await;
+        }
+    }
+    Ok(View::entries(COLUMNS, &entries, json))
 }
 
 impl AddArgs {
@@ -209,7 +220,12 @@ impl SetArgs {
         let refusals = self.standby.prepare(context, &self.names).await?;
         let accepted = self.names.iter().zip(&refusals).filter(|(_, refusal)| refusal.is_none());
         let accepted: Vec<_> = accepted.map(|(name, _)| name.clone()).collect();
-        let results = admin.set_topics(&accepted, self.force.safety(), change).await;
+        let mut results = admin.set_topics(&accepted, self.force.safety(), change).await;
+        for (name, topic) in accepted.iter().zip(&mut results) {
+            if let Ok(topic) = topic {
+                show_effective_standby(&admin, name, topic).await;
+            }
+        }
         let changes = accepted.iter().zip(&results).filter_map(|(name, result)| {
             let meta = result.as_ref().ok()?.clone();
             let left = before.get(name)? - &clusters_of(&meta.cluster, meta.gate.as_ref());
@@ -226,6 +242,7 @@ impl SetArgs {
             presence::warn(context, cluster, changes.keys()).await;
         }
         unread::warn_after_topic_change(context, &changes).await;
+        self.standby.follow_up(context, &changes.into_keys().collect::<Vec<_>>()).await;
         view
     }
 

@@ -13,17 +13,28 @@ use zms_sdk::{
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
+    failover,
     output::{print::note, view::View},
 };
 
 /// Shows whatever can be read. Only the topic's own entry is required.
 pub(super) async fn run(context: &Context, name: TopicName) -> Result<View, CommandError> {
     let admin = context.admin().await?;
-    let topic = admin.topic(&name).await?;
+    let mut topic = admin.topic(&name).await?;
+    failover::show_effective_standby(&admin, &name, &mut topic).await;
     let mut shown = super::json(name.as_str(), &topic);
     shown["groups"] = or_warn("its groups", context.groups_of(&name).await.map(|names| json!(names)));
     shown["migration"] = or_warn("its migration", migration(&admin, &name).await);
-    let (kafka, failure) = describe(context, &admin, &name, &topic.cluster).await;
+    let with_standby = Vec::from_iter(topic.standby.is_some().then(|| name.clone()));
+    let ((kafka, failure), statuses) = tokio::join!(
+        describe(context, &admin, &name, &topic.cluster),
+        failover::statuses(context, &with_standby)
+    );
+    if topic.standby.is_some() {
+        let status = or_warn("its failover state", statuses.map(|statuses| json!(statuses.first())));
+        shown["failover"] = status["state"].clone();
+        shown["failoverReason"] = status["reason"].clone();
+    }
     shown["partitions"] = json!(kafka.partitions);
     shown["replication"] = json!(kafka.replication);
     shown["leaderless"] = json!(kafka.leaderless);

@@ -1,21 +1,25 @@
 //! The `--standby` option of `zmsctl topic set`.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use zms_sdk::{
     ClusterName, TopicName,
-    admin::TopicMeta,
-    migration::{Check, CheckStatus},
+    admin::{Safety, TopicMeta},
+    migration::CheckStatus,
 };
 
 use crate::{
     context::Context,
     error::CommandError,
+    failover,
     output::{print::note, text::sanitize},
 };
 
 #[derive(Debug, Args)]
 pub(super) struct StandbyArgs {
-    /// The cluster that `zmsctl serve` fails the topic over to. The topic is created there, and must pass the preflight checks.
+    /// The cluster that `zmsctl serve` fails the topic over to. The topic is created there, and must pass the
+    /// preflight checks. Its groups' dead-letter topics get the same standby.
     #[arg(long, value_name = "CLUSTER", conflicts_with = "cluster")]
     standby: Option<ClusterName>,
     /// Remove the standby. The topic stays on that cluster's brokers.
@@ -43,26 +47,71 @@ impl StandbyArgs {
         let results = context.migrator().await?.prepare_standbys(&pairs).await?;
         let mut refusals = Vec::new();
         for (topic, checks) in topics.iter().zip(results) {
-            let blocks: Vec<_> =
-                checks.iter().filter(|check| check.status == CheckStatus::Block).map(describe).collect();
-            if blocks.is_empty() {
+            let Some(refusal) = failover::refusal(topic, standby, &checks) else {
                 for check in checks.iter().filter(|check| check.status != CheckStatus::Pass) {
                     note(&sanitize(&format!("warning: topic {topic}: {}: {}", check.name, check.detail)));
                 }
                 refusals.push(None);
                 continue;
-            }
+            };
             // A missing topic has the exit code that it has in any other change.
             let missing = admin.topic(topic).await.err().map(CommandError::from);
-            let refusal =
-                format!("{standby} would not work as the standby of {topic}: {}", blocks.join("; "));
             refusals.push(Some(missing.unwrap_or(CommandError::Refused(refusal))));
         }
         Ok(refusals)
     }
+
+    /// Gives the standby to the dead-letter topics of `topics` too, and reports the state of each topic.
+    pub(super) async fn follow_up(&self, context: &Context, topics: &[TopicName]) {
+        if self.standby.is_some()
+            && let Err(error) = self.try_follow_up(context, topics).await
+        {
+            note(&format!("warning: cannot check whether the topics are protected: {error}"));
+        }
+    }
+
+    async fn try_follow_up(&self, context: &Context, topics: &[TopicName]) -> Result<(), CommandError> {
+        let admin = context.admin().await?;
+        let dead_letters = dead_letters_left_behind(context, topics).await?;
+        for (topic, refusal) in dead_letters.iter().zip(self.prepare(context, &dead_letters).await?) {
+            let result = match refusal {
+                Some(refusal) => Err(refusal),
+                None => {
+                    admin.set_topic(topic, Safety::Checked, |it| self.apply(it)).await.map_err(Into::into)
+                }
+            };
+            note(&sanitize(&match result {
+                Ok(_) => format!("the dead-letter topic {topic} has the same standby now"),
+                Err(error) => format!("warning: the dead-letter topic {topic} has no standby: {error}"),
+            }));
+        }
+        for status in failover::statuses(context, topics).await? {
+            note(&sanitize(&match failover::lack_of_protection(&status) {
+                Some(lack) => format!("warning: topic {} {lack}", status.name),
+                None => format!("topic {} is protected", status.name),
+            }));
+        }
+        Ok(())
+    }
 }
 
-fn describe(check: &Check) -> String {
-    let remedy = check.remedy.as_ref().map(|remedy| format!(" (do: {remedy})")).unwrap_or_default();
-    format!("{}{remedy}", check.detail)
+/// Returns the dead-letter topics that share their cluster with one of `topics`, and have no standby.
+async fn dead_letters_left_behind(
+    context: &Context,
+    topics: &[TopicName],
+) -> Result<Vec<TopicName>, CommandError> {
+    let admin = context.admin().await?;
+    let migrator = context.migrator().await?;
+    let mut found = BTreeSet::new();
+    for topic in topics {
+        let cluster = admin.topic(topic).await?.cluster;
+        for dead_letters in migrator.dead_letter_topics(topic).await? {
+            // The topic's state names one that is not registered.
+            if admin.topic(&dead_letters).await.is_ok_and(|it| it.cluster == cluster && it.standby.is_none())
+            {
+                found.insert(dead_letters);
+            }
+        }
+    }
+    Ok(found.into_iter().collect())
 }

@@ -1,0 +1,54 @@
+//! What several commands show about a topic's standby, and how they prepare one.
+
+use zms_core::migration::failover::standby_of;
+use zms_sdk::{
+    ClusterName, TopicName,
+    admin::{Admin, TopicMeta},
+    migration::{Check, CheckStatus, FailoverState, TopicStatus},
+};
+
+use crate::{context::Context, error::CommandError};
+
+/// Replaces the standby of a topic that has failed over with the cluster that it would fail over to now. The
+/// entry keeps naming the cluster that the topic is on.
+pub(crate) async fn show_effective_standby(admin: &Admin, name: &TopicName, topic: &mut TopicMeta) {
+    if topic.standby.as_ref() == Some(&topic.cluster) {
+        let record = admin.migration(name).await.ok().flatten();
+        topic.standby = standby_of(topic, record.as_ref()).or(topic.standby.as_ref()).cloned();
+    }
+}
+
+/// Returns the failover status of each of `topics` that has a standby.
+pub(crate) async fn statuses(
+    context: &Context,
+    topics: &[TopicName],
+) -> Result<Vec<TopicStatus>, CommandError> {
+    if topics.is_empty() {
+        return Ok(Vec::new());
+    }
+    // Each such number of topics adds `--wait` once more.
+    let rounds = u32::try_from(1 + topics.len() / 100).unwrap_or(u32::MAX);
+    Ok(context.migrator().await?.failover_status(topics, context.timeout().saturating_mul(rounds)).await?)
+}
+
+/// Says why a topic is not protected, if it is not.
+pub(crate) fn lack_of_protection(status: &TopicStatus) -> Option<String> {
+    let reason = status.reason.as_deref().unwrap_or("it is being migrated");
+    (status.state != FailoverState::Protected).then(|| format!("is not protected: {reason}"))
+}
+
+/// Says why a standby would not work, if one of its `checks` blocks.
+pub(crate) fn refusal<'a>(
+    topic: &TopicName,
+    standby: &ClusterName,
+    checks: impl IntoIterator<Item = &'a Check>,
+) -> Option<String> {
+    let describe = |check: &Check| {
+        let remedy = check.remedy.as_ref().map(|remedy| format!(" (do: {remedy})")).unwrap_or_default();
+        format!("{}{remedy}", check.detail)
+    };
+    let blocks: Vec<_> =
+        checks.into_iter().filter(|check| check.status == CheckStatus::Block).map(describe).collect();
+    (!blocks.is_empty())
+        .then(|| format!("{standby} would not work as the standby of {topic}: {}", blocks.join("; ")))
+}
