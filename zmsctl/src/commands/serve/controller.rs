@@ -18,7 +18,7 @@ pub(super) struct ControllerArgs {
     /// Report what the controller would do, without writing to the registry or taking part in the election.
     #[arg(long)]
     dry_run: bool,
-    /// How long no broker of a cluster must respond before it counts as down.
+    /// How long a cluster must be silent, or unable to accept writes, before it counts as down.
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = parse_duration)]
     down_after: Duration,
     /// The least time between the end of a topic's failover or failback and the start of the next.

@@ -21,8 +21,9 @@ use self::{
 use crate::{context::Context, error::CommandError, output::view::View, signal::Interrupt};
 
 pub(crate) const HELP: &str = "\
-Topics that have a standby (`zmsctl topic set T --standby B`) fail over to it when no broker of their cluster responds and
-most of their producers confirm that. Of several controllers, an elected one acts. Events are logged on stderr.
+Topics that have a standby (`zmsctl topic set T --standby B`) fail over to it when their cluster stops accepting
+writes and most of their producers confirm that. Of several controllers, an elected one acts. Events are logged
+on stderr.
 
 The page is at /, Prometheus metrics at /metrics, and JSON at /api/status. There is no authentication, and no request
 changes anything. The command runs until Ctrl-C or SIGTERM.

@@ -7,7 +7,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::watch;
 use zms_sdk::spi::{Session, SessionState};
@@ -73,15 +73,15 @@ pub(super) struct Cluster {
     pub(super) error: Option<String>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) enum ClusterState {
     Up,
     /// The last probe has failed.
     Failing,
-    /// The last two probes have failed.
+    /// The probes have failed for `--down-after`.
     Down,
-    /// No client can be opened for the entry.
+    /// No client can be opened for the entry, or the brokers reject it.
     Unknown,
 }
 

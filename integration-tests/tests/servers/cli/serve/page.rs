@@ -86,7 +86,7 @@ fn the_page_follows_a_failover() {
 
     let server = Server::start(&fixture.operator);
     browser.open(&server.url);
-    browser.await_text(".count", "1 protected");
+    browser.await_text(".count", "1 unprotected");
     browser.await_text("small", "(this process)");
 
     // Without a producer, a broker that stalls while the page loads causes no failover.
@@ -94,6 +94,7 @@ fn the_page_follows_a_failover() {
     let mut input = producer.input();
     let _traffic = Repeating::every(Duration::from_millis(100), move || drop(input.write_all(b"x\n")));
     server.await_json("/api/topics", |page| page["rows"][0]["rate"].as_f64() > Some(0.0));
+    browser.await_text(".count", "1 protected");
 
     source.broker(0).proxy().unwrap().cut();
     browser.await_text("#alerts", "Cluster a is down.");

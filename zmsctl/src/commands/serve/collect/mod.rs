@@ -99,7 +99,7 @@ impl Collectors {
     pub(super) async fn run(&self, job: Job) {
         match job {
             Job::Health => {
-                join!(self.probe_clusters(), self.follow_controller());
+                join!(self.follow_clusters(), self.follow_controller());
             }
             Job::Traffic => {
                 join!(self.sample_traffic(), self.read_statistics());

@@ -30,7 +30,7 @@ pub(super) fn render(store: &Store) -> String {
 
     let is_current = |source: &str| freshness.get(source).is_some_and(|it| !it.stale);
     if is_current("clusters") {
-        let mut gauge = out.gauge("cluster_up", "1 if a broker answered the last probe.");
+        let mut gauge = out.gauge("cluster_up", "1 if the last probe found enough brokers to accept writes.");
         for cluster in &*store.clusters.get() {
             gauge.sample(&[("cluster", &cluster.name)], cluster.state == ClusterState::Up);
         }
