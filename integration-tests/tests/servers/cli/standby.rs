@@ -3,6 +3,17 @@
 use serde_json::Value;
 use zms_integration_tests::{cli::Deployment, services::Shared, wait::await_that};
 
+const REPORTING: &str =
+    r#"{"proto":3,"role":"producer","probe":{"cluster":"a","reachable":true},"sends":"idle"}"#;
+
+/// Returns the reason why `topic show` does not call the topic protected.
+fn obstacle(deployment: &Deployment<'_>) -> Option<String> {
+    let shown = deployment.run("topic show $T -o json --wait 60s").expect(0).json();
+    let reason = shown["failoverReason"].as_str().map(str::to_owned);
+    assert_eq!(shown["failover"], if reason.is_some() { "unprotected" } else { "protected" });
+    reason
+}
+
 /// Returns `doctor`'s errors and warnings as `severity: found`.
 fn problems(deployment: &Deployment<'_>) -> String {
     let report = deployment.run("doctor --topic $T -o json").json();
@@ -36,6 +47,8 @@ fn a_standby_is_created_checked_exported_and_removed() {
     assert_eq!(deployment.replicas(shared.b()).len(), 3);
 
     let controller = deployment.background("serve --listen 127.0.0.1:0");
+    assert!(problems(&deployment).contains("is not protected: no producer is running"));
+    deployment.register("/zms/topic/$T/current", REPORTING);
     await_that("the controller is elected", || problems(&deployment).is_empty());
     deployment.configure(shared.b(), "max.message.bytes", "2000");
     await_that("doctor finds the smaller limit", || problems(&deployment).contains("error: \"standby b: "));
@@ -48,4 +61,48 @@ fn a_standby_is_created_checked_exported_and_removed() {
 
     deployment.done("topic set $T --no-standby");
     assert_eq!((standby(), problems(&deployment)), (Value::Null, String::new()));
+}
+
+#[test]
+fn a_topic_is_protected_only_while_everything_that_a_failover_needs_is_there() {
+    let shared = Shared::get();
+    let deployment = Deployment::new(shared.a(), shared.b(), "");
+    let await_obstacle = |words: &str| {
+        await_that(words, || obstacle(&deployment).is_some_and(|reason| reason.contains(words)));
+    };
+    let file = deployment.expand("[topics.\"$T\"]\ncluster = \"a\"\nstandby = \"b\"\n");
+    let applied = deployment.operator.feed(&["apply", "-", "--wait", "60s"], &file).expect(0);
+    assert!(applied.stdout.contains("is not protected"), "{applied:?}");
+    assert_eq!(deployment.replicas(shared.b()).len(), 2);
+
+    await_obstacle("no producer is running");
+    deployment.register("/zms/topic/$T/java", "");
+    await_obstacle("0 of 1 producers");
+    deployment.unregister("/zms/topic/$T/java");
+    deployment.register("/zms/topic/$T/current", REPORTING);
+    await_obstacle("no controller runs");
+    let _controller = deployment.background("serve --listen 127.0.0.1:0");
+    await_that("the topic is protected", || obstacle(&deployment).is_none());
+
+    deployment.done("group add $T --topic $T");
+    deployment.done("topic create dlq.$T --cluster a --partitions 1 --register");
+    await_obstacle("has no standby");
+    deployment.done("topic set $T --standby b");
+    await_that("the dead letters are protected", || obstacle(&deployment).is_none());
+
+    shared.b().delete_topic(&deployment.topic).unwrap();
+    await_obstacle("the topic does not exist on b");
+}
+
+#[test]
+fn apply_takes_back_a_standby_that_would_not_work() {
+    let shared = Shared::get();
+    let deployment = Deployment::new(shared.a(), shared.b(), "");
+    deployment.create(shared.b(), "--cluster b --config max.message.bytes=2000");
+    let file = deployment.expand("[topics.\"$T\"]\ncluster = \"a\"\nstandby = \"b\"\n");
+    for arguments in [&["apply", "-", "--plan"][..], &["apply", "-"]] {
+        let refused = deployment.operator.feed(arguments, &file).expect(5);
+        assert!(refused.stdout.contains("max.message.bytes"), "{refused:?}");
+        assert!(!deployment.node("/zms/topic/$T").unwrap().contains("standby"));
+    }
 }

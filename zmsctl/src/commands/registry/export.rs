@@ -44,7 +44,13 @@ pub(crate) async fn run(context: &Context) -> Result<View, CommandError> {
         unreadable: Vec::new(),
     };
     export.section("clusters", path::CLUSTERS, &snapshot.clusters, fields::of_cluster);
-    export.section("topics", path::TOPICS, &snapshot.topics, fields::of_topic);
+    let mut topics = Entries(snapshot.topics.0.clone());
+    for (name, entry) in &mut topics.0 {
+        if let Ok(entry) = entry {
+            entry.standby = snapshot.standby_of(name, entry).or(entry.standby.take());
+        }
+    }
+    export.section("topics", path::TOPICS, &topics, fields::of_topic);
     export.section("groups", path::GROUPS, &snapshot.groups, fields::of_group);
     export.section("migrations", path::MIGRATIONS, &snapshot.migrations, fields::of_migration);
     let unreadable = export.unreadable_section(&*registry).await.map_err(AdminError::from)?;

@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use zms_core::metadata::path;
+use zms_core::{
+    metadata::path,
+    migration::{Record, failover},
+};
 use zms_sdk::{
-    TopicName,
+    ClusterName, TopicName,
     admin::{Admin, AdminError, ClusterMeta, Entry, GroupMeta, MetaError, TopicMeta},
     spi::{RegistryError, SharedRegistry},
 };
@@ -40,6 +43,20 @@ impl Snapshot {
             topics: topics.into(),
             groups: groups.into(),
         })
+    }
+
+    fn record(&self, topic: impl AsRef<str>) -> Option<&Record> {
+        self.migrations.get(topic).ok().flatten().map(|nodes| &nodes.record)
+    }
+
+    /// Returns the cluster that a topic would fail over to.
+    pub(super) fn standby_of(&self, topic: impl AsRef<str>, entry: &TopicMeta) -> Option<ClusterName> {
+        failover::standby_of(entry, self.record(topic)).cloned()
+    }
+
+    /// Returns whether a topic's migration only waits for the cluster that it has failed over from.
+    pub(super) fn has_failed_over(&self, topic: &TopicName) -> bool {
+        self.record(topic).and_then(Record::failed_over_to).is_some()
     }
 
     /// Fails if the topic is being migrated, or its record cannot be read.

@@ -145,7 +145,12 @@ impl<'a> Comparison<'a, '_> {
         let format = self.entry_format(&table.encoding, cluster);
         let mut meta = before.cloned().unwrap_or_else(|| TopicMeta::new(&path, format, cluster.clone()));
         (meta.cluster, meta.gate) = (cluster.clone(), table.gate.clone());
-        meta.standby.clone_from(&table.standby);
+        // After a failover, `export` writes the cluster that the topic has left, which the entry implies.
+        if table.standby.is_none()
+            || before.and_then(|it| self.snapshot.standby_of(name, it)) != table.standby
+        {
+            meta.standby.clone_from(&table.standby);
+        }
         // Any other stored value means `message`.
         if [&meta.statistics, &table.statistics].contains(&&StatisticsLogger::Disk) {
             meta.statistics = table.statistics.clone();
@@ -174,7 +179,7 @@ impl<'a> Comparison<'a, '_> {
             return;
         }
         let MigrationNodes { record, .. } = nodes;
-        if record.is_running() {
+        if record.is_running() && record.failed_over_to().is_none() {
             step.refuse(format!(
                 "was exported during migration {} (phase {}), which cannot be restored; set the cluster on which it is now \
                  written, and delete its table under `migrations`",
@@ -224,7 +229,11 @@ impl<'a> Comparison<'a, '_> {
         let after = finished(step.place, &path, &meta.encode(), &table.encoding, GroupMeta::parse_entry)?;
         if before.is_none_or(|before| before.encode() != after.encode()) {
             step.edit = Some(Edit::Group(name.clone(), Change { before: before.cloned(), after }));
-            step.topics().iter().try_for_each(|topic| self.snapshot.ensure_idle(topic))?;
+            let is_blocking = |topic: &&TopicName| before.is_some() || !self.snapshot.has_failed_over(topic);
+            step.topics()
+                .iter()
+                .filter(is_blocking)
+                .try_for_each(|topic| self.snapshot.ensure_idle(topic))?;
         }
         if let Some(reason) = misplaced {
             step.refuse(format!("{reason}; correct the file"));

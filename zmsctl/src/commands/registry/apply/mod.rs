@@ -7,6 +7,7 @@ mod entries;
 pub(super) mod plan;
 mod report;
 mod routes;
+mod standbys;
 mod step;
 #[cfg(test)]
 mod tests;
@@ -71,6 +72,7 @@ impl ApplyArgs {
             if self.no_broker_checks {
                 plan.check_records();
                 plan.skip_requests(self.plan);
+                plan.skip_standbys();
             } else {
                 plan.check_routes(context).await;
             }
@@ -78,9 +80,15 @@ impl ApplyArgs {
         if !plan.faults.is_empty() {
             return Ok(report::invalid(&name, plan.faults));
         }
+        if self.plan && !self.no_broker_checks {
+            Box::pin(plan.check_standbys(context)).await?;
+        }
         plan.refuse_dependents();
         if !self.plan {
             plan.carry_out(context).await;
+            if !self.no_broker_checks {
+                Box::pin(plan.prepare_standbys(context)).await?;
+            }
         }
         Ok(report::outcome(&name, &plan.steps, self.plan))
     }

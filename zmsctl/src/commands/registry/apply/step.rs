@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::Value;
-use zms_core::metadata::path;
+use zms_core::{metadata::path, migration::Record};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
     admin::{Admin, AdminError, ClusterMeta, GroupMeta, Safety, TopicMeta},
@@ -93,7 +93,10 @@ impl<'a> Step<'a> {
         let admin = Admin::new(registry.clone());
         // `Admin` permits some changes of settings during a migration, and one may have started since the plan.
         for topic in self.topics() {
-            if admin.migration(&topic).await?.is_some_and(|record| record.is_running()) {
+            let is_new = self.edit.as_ref().is_some_and(Edit::is_new);
+            let blocks =
+                |record: Record| record.is_running() && !(is_new && record.failed_over_to().is_some());
+            if admin.migration(&topic).await?.is_some_and(blocks) {
                 return Err(AdminError::Moving {
                     topic: topic.to_string(),
                     state: "just started".to_owned(),
