@@ -38,7 +38,7 @@ enum Mode {
 
 #[derive(Debug)]
 struct Shared {
-    target: SocketAddr,
+    server: SocketAddr,
     round_trip: Duration,
     state: Mutex<State>,
     changed: Condvar,
@@ -46,6 +46,7 @@ struct Shared {
 
 #[derive(Debug)]
 struct State {
+    target: SocketAddr,
     mode: Mode,
     next_id: u64,
     connections: HashMap<u64, Connection>,
@@ -82,9 +83,15 @@ impl Proxy {
     /// # Errors
     /// When no port is free.
     pub fn with_round_trip(target: u16, round_trip: Duration) -> Result<Self, ServiceError> {
-        let state = State { mode: Mode::Cut, next_id: 0, connections: HashMap::new(), refused: Vec::new() };
-        let shared = Arc::new(Shared {
+        let state = State {
             target: loopback(target),
+            mode: Mode::Cut,
+            next_id: 0,
+            connections: HashMap::new(),
+            refused: Vec::new(),
+        };
+        let shared = Arc::new(Shared {
+            server: loopback(target),
             round_trip,
             state: Mutex::new(state),
             changed: Condvar::new(),
@@ -125,6 +132,20 @@ impl Proxy {
     /// Closes the current connections, and keeps accepting new ones.
     pub fn drop_connections(&self) {
         self.shared.close_all();
+    }
+
+    /// Closes the current connections, and forwards new ones to `target`, as if that had taken the address over.
+    ///
+    /// # Panics
+    /// If `target` is not an IP address with a port.
+    pub fn redirect(&self, target: &str) {
+        self.shared.lock().target = target.parse().expect("a socket address");
+        self.shared.close_all();
+    }
+
+    /// Undoes [`redirect`](Self::redirect).
+    pub fn redirect_back(&self) {
+        self.redirect(&self.shared.server.to_string());
     }
 
     /// Closes the connections of process `pid` and leaves its new ones unanswered. Other processes are not affected.
@@ -261,7 +282,8 @@ impl Shared {
             return Ok(());
         }
         thread::sleep(self.round_trip);
-        let server = TcpStream::connect_timeout(&self.target, Duration::from_secs(5))?;
+        let target = self.lock().target;
+        let server = TcpStream::connect_timeout(&target, Duration::from_secs(5))?;
         server.set_nodelay(true)?;
         match self.lock().connections.get_mut(&id) {
             Some(connection) => connection.server = Some(server.try_clone()?),

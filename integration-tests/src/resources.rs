@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +21,8 @@ pub struct Resources {
     pub descriptors: usize,
     /// Resident memory in bytes.
     pub resident: usize,
+    /// The CPU time of all threads so far.
+    pub cpu_time: Duration,
 }
 
 impl Resources {
@@ -45,6 +48,7 @@ impl Resources {
             sockets: files.iter().filter(|target| target.to_string_lossy().starts_with("socket:")).count(),
             descriptors: files.len(),
             resident: resident(pid)?,
+            cpu_time: cpu_time(pid)?,
         })
     }
 }
@@ -72,4 +76,14 @@ fn resident(pid: u32) -> Option<usize> {
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     let kib: usize = line.trim_end_matches("kB").trim().parse().ok()?;
     Some(kib * 1024)
+}
+
+fn cpu_time(pid: u32) -> Option<Duration> {
+    /// Linux reports these times in hundredths of a second.
+    const TICK: Duration = Duration::from_millis(10);
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    // The program's name is in parentheses and may contain spaces. `utime` and `stime` are the 12th and 13th
+    // field after it.
+    let ticks = stat.rsplit_once(')')?.1.split_ascii_whitespace().skip(11).take(2);
+    Some(TICK * ticks.map(str::parse::<u32>).sum::<Result<u32, _>>().ok()?)
 }

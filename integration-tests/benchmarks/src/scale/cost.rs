@@ -2,6 +2,8 @@
 
 use std::{fs, time::Duration};
 
+use zms_integration_tests::resources::Resources;
+
 use super::protocol::Started;
 use crate::{
     Failure,
@@ -10,9 +12,6 @@ use crate::{
 
 /// Growth counts as linear if the cost per topic rises by no more than this, which allows for noise and CPU caches.
 const LINEAR: Goal = Goal::AtMost(1.25);
-
-/// The length of the clock tick in `/proc`, which Linux fixes whatever the kernel's own tick is.
-const TICK: Duration = Duration::from_millis(10);
 
 /// The total cost of one instance's busy topics.
 #[derive(Debug, Default, Clone, Copy)]
@@ -86,11 +85,7 @@ pub(super) fn growth(runs: &[Cost]) -> Vec<String> {
 
 /// Returns the CPU time of all threads of a process, including those that have ended.
 pub(super) fn cpu_time(process: u32) -> Result<Duration, Failure> {
-    let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
-    // The program's name is in parentheses and may contain spaces. `utime` and `stime` are the 12th and 13th field after it.
-    let (_, fields) = stat.rsplit_once(')').ok_or("unknown format of /proc/PID/stat")?;
-    let ticks: Result<u32, _> = fields.split_whitespace().skip(11).take(2).map(str::parse::<u32>).sum();
-    Ok(TICK * ticks?)
+    Ok(Resources::of(process).ok_or("the process has exited")?.cpu_time)
 }
 
 /// Returns the resident bytes of a process.

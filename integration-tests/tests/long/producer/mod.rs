@@ -3,3 +3,4 @@
 mod broker_loss;
 mod dead_cluster;
 mod soak;
+mod stalled_source;
