@@ -4,7 +4,9 @@
 
 mod broker_failures;
 mod cluster_outage;
+mod failover;
 mod harness;
 mod migration;
 mod producer;
 mod rebalances;
+mod recovery;

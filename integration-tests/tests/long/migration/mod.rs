@@ -4,6 +4,7 @@ mod chaos;
 mod coordinator_failover;
 mod forced;
 mod java;
+mod late_broadcast;
 mod target_outage;
 
 use std::path::Path;
