@@ -36,7 +36,7 @@ pub use process::Process;
 pub(crate) use process::{ASSIGNED, READY};
 pub use report::{Failures, GroupReport, Pauses, WorkloadReport};
 pub use role::{ProcessSpec, Role};
-pub use service::{Service, Traffic};
+pub use service::{Members, Service, Traffic};
 
 /// A topic, its groups, and the child processes that produce and consume it.
 #[derive(Debug)]

@@ -8,8 +8,10 @@ use std::time::Duration;
 use futures_util::future::{select, try_join_all};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
+use zms_core::verify::read_stamp;
+use zms_sdk::consumer::{Exhausted, RetryPolicy};
 use zms_sdk::producer::ProducerOptions;
-use zms_sdk::{Subscription, Zms};
+use zms_sdk::{Delivery, Subscription, Zms};
 
 use super::journal::Journal;
 use super::process::{ASSIGNED, READY, print_line};
@@ -30,12 +32,56 @@ pub enum Service {
         traffic: Traffic,
     },
     /// Consumes as a member of every group.
-    Consume {
-        /// The groups.
-        groups: Vec<String>,
-        /// The handler time per message.
-        handler_time: Duration,
-    },
+    Consume(Members),
+}
+
+/// The subscriptions of a service.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Members {
+    /// The groups.
+    pub groups: Vec<String>,
+    /// The handler time per message.
+    pub handler_time: Duration,
+    /// The groups that use `group.protocol=consumer`.
+    pub with_consumer_protocol: Vec<String>,
+    /// The groups that send some messages to their dead-letter topic, after they have journaled them.
+    pub with_dead_letters: Vec<String>,
+}
+
+impl Members {
+    /// Returns whether the message with this number becomes a dead letter.
+    pub fn rejects(number: u64) -> bool {
+        number.is_multiple_of(10)
+    }
+
+    async fn subscribe(
+        &self,
+        zms: &Zms,
+        group: &String,
+        journal: Arc<Journal>,
+    ) -> Result<Subscription, Box<dyn Error>> {
+        let mut subscriber = zms.subscribe(group).workers(4);
+        subscriber = if self.with_consumer_protocol.contains(group) {
+            subscriber.property("group.protocol", "consumer")
+        } else {
+            subscriber.property("session.timeout.ms", "10000")
+        };
+        let has_dead_letters = self.with_dead_letters.contains(group);
+        if has_dead_letters {
+            subscriber = subscriber.retry(RetryPolicy::new().attempts(1).then(Exhausted::DeadLetter));
+        }
+        let handler_time = self.handler_time;
+        let handler = move |delivery: Delivery| {
+            let stamp = delivery.payload().and_then(read_stamp);
+            let is_rejected = has_dead_letters && stamp.is_some_and(|(_, number)| Self::rejects(number));
+            let handled = handle(delivery, handler_time, Arc::clone(&journal));
+            async move {
+                handled.await;
+                if is_rejected { Err("the message is rejected") } else { Ok(()) }
+            }
+        };
+        Ok(subscriber.handle(handler).await?)
+    }
 }
 
 /// The traffic of one producer to one topic.
@@ -54,7 +100,7 @@ impl Service {
     pub(crate) fn journals(&self) -> &[String] {
         match self {
             Self::Produce { topics, .. } => topics,
-            Self::Consume { groups, .. } => groups,
+            Self::Consume(members) => &members.groups,
         }
     }
 
@@ -78,14 +124,11 @@ impl Service {
                 produce(loops, *traffic, stop).await?;
                 zms.close(CLOSE_TIMEOUT).await?;
             }
-            Self::Consume { groups, handler_time } => {
+            Self::Consume(members) => {
                 let zms = builder.connect().await?;
                 let mut subscriptions = Vec::new();
-                for group in groups {
-                    let (journal, handler_time) = (journal(group)?, *handler_time);
-                    let handler = move |delivery| handle(delivery, handler_time, Arc::clone(&journal));
-                    let subscriber = zms.subscribe(group).workers(4).property("session.timeout.ms", "10000");
-                    subscriptions.push(subscriber.handle(handler).await?);
+                for group in &members.groups {
+                    subscriptions.push(members.subscribe(&zms, group, journal(group)?).await?);
                 }
                 // A cluster may be down, so being ready cannot depend on an assignment.
                 print_line(READY);

@@ -5,31 +5,35 @@ use std::thread::{self, Scope, ScopedJoinHandle};
 use std::time::Duration;
 
 use fastrand::Rng;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use zms_core::migration::Mode;
 
 use super::audit::{Audit, DELAY};
 use super::checker::Totals;
 use super::faults::{Fleet, Program, cut_off};
 use super::operator::{MAX_PARTITIONS, OPERATIONS, Operator};
-use super::plan::{ProcessFault, Schedule, ServerFault};
+use super::plan::{ProcessFault, Schedule, ServerFault, Step};
+use super::protection::Promise;
 use super::serve::await_protection;
 use super::site::{CLUSTERS, Programs, Site, Topic};
-use super::timeline::{Effect, OPEN};
+use super::timeline::{Effect, OPEN, RECOVERY};
 use super::usage::Usage;
-use super::{PATIENCE, POLL, SetOnPanic, ensure, fail, join, try_until, until};
+use super::{PATIENCE, POLL, SetOnPanic, dead_letters, ensure, fail, join, try_until, until};
 use crate::multiprocess::journal::now;
-use crate::multiprocess::{ASSIGNED, Process, Service, Traffic};
+use crate::multiprocess::{ASSIGNED, Members, Process, Service, Traffic};
 use crate::services::KafkaCluster;
 
 const TOPICS_PER_CLUSTER: usize = 3;
 /// The linger saves the brokers most requests, and keeps several messages of each key in flight at every fault.
 const TRAFFIC: Traffic = Traffic { rate: 10, keys: 4, linger: Duration::from_millis(500) };
+/// The sessions of `group.protocol=consumer` are as short as those of the other groups.
+const CONSUMER_PROTOCOL: [(&str, &str); 2] =
+    [("group.consumer.session.timeout.ms", "10000"), ("group.consumer.min.session.timeout.ms", "10000")];
 const HANDLER_TIME: Duration = Duration::from_millis(2);
 const CONTROLLER_FLAGS: &[&str] = &["--cool-down", "0s", "--failback-after", "90s", "--every", "30s"];
 /// From this length on, a campaign has had time for every kind of fault, and for memory to settle.
 const LONG: Duration = Duration::from_secs(30 * 60);
-/// No other fault of a member comes this early.
+/// The members have committed by then.
 const FIRST_OUTAGE_AFTER: Duration = Duration::from_secs(7);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(300);
@@ -81,11 +85,21 @@ impl Clock {
 /// If a guarantee is violated, a migration does not finish, or a process crashes or leaks.
 pub fn all(programs: Programs, length: Duration, seed: u64) {
     let kafka = KafkaCluster::builder().brokers(3).proxied().property("min.insync.replicas", "2");
-    // A producer spins while a broker is slow. In one session, all servers together would get no more CPU time than it does.
+    let kafka = CONSUMER_PROTOCOL.into_iter().fold(kafka, |kafka, (name, value)| kafka.property(name, value));
+    // In one session, all servers together would get no more CPU time than one client.
     let site = &Site::start(programs, kafka.own_sessions());
     let topics: Vec<_> = (0..2).flat_map(|home| site.create_topics(TOPICS_PER_CLUSTER, home, 2)).collect();
-    let audit = Mutex::new(Audit::new(&topics));
+    for home in 0..2 {
+        site.create_dead_letter_topic(&topics[home * TOPICS_PER_CLUSTER], home);
+    }
+    // One of these topics only fails over, and operators migrate the other.
+    let broadcast = [0, TOPICS_PER_CLUSTER + 1].map(|index| site.add_broadcast_group(&topics[index]));
+    let audit = Mutex::new(Audit::new(&[&topics[..], &broadcast].concat()));
     let watchers = audit.lock().watch_commits(site, MAX_PARTITIONS.into());
+    let groups = broadcast.iter().map(|topic| topic.group.to_string()).collect();
+    let reader = Service::Consume(Members { groups, ..Members::default() });
+    let reader = vec![site.service("member", &reader, |name| audit.lock().follow(site, name))];
+    await_assignment(site, &reader);
     let mut fleets = start_fleets(site, &audit, &topics);
     let producers =
         |fleets: &[Fleet; 3]| fleets[1].processes.iter().map(|it| it.name().to_owned()).collect::<Vec<_>>();
@@ -95,8 +109,10 @@ pub fn all(programs: Programs, length: Duration, seed: u64) {
 
     println!("injecting faults for {} min", length.as_secs() / 60);
     let clock = Clock { faults_end: now() + length, is_over: AtomicBool::new(false) };
-    let campaign = Campaign { site, clock: &clock, audit: &audit, topics: &topics };
-    campaign.run(&mut Rng::with_seed(seed), &mut fleets, &mut usages);
+    let controller = &fleets[2].processes[0].name().to_owned();
+    let campaign =
+        Campaign { site, clock: &clock, audit: &audit, topics: &topics, controller, turn: &RwLock::new(()) };
+    campaign.run(seed, &mut fleets, &mut usages);
 
     let mut audit = audit.into_inner();
     fleets.iter_mut().flat_map(|fleet| &mut fleet.processes).for_each(|process| site.assert_running(process));
@@ -114,11 +130,16 @@ pub fn all(programs: Programs, length: Duration, seed: u64) {
     site.stop(producers.processes);
     audit.await_handlers(site);
     site.stop(members.processes);
+    site.stop(reader);
     drop(watchers);
 
     audit.poll(site, Duration::ZERO);
     print_report(site, &audit.totals(), &usages);
     audit.finish(site);
+    for topic in audit.topics[..topics.len()].iter().step_by(TOPICS_PER_CLUSTER) {
+        let letters = dead_letters::check(site, topic).unwrap_or_else(|reason| fail(reason));
+        println!("{letters} dead letters of {} are stored, and none is missing", topic.topic.name);
+    }
     site.assert_no_panics();
     at_rest.unwrap_or_else(|reason| fail(reason));
     if length >= LONG {
@@ -129,13 +150,15 @@ pub fn all(programs: Programs, length: Duration, seed: u64) {
 
 /// Returns the members, the producers and the controllers.
 fn start_fleets(site: &Site, audit: &Mutex<Audit>, topics: &[Topic]) -> [Fleet; 3] {
-    let groups = topics.iter().map(|topic| topic.group.to_string()).collect();
-    let members = Fleet::start(
-        site,
-        audit,
-        Program::Service(Service::Consume { groups, handler_time: HANDLER_TIME }),
-        2,
-    );
+    let groups =
+        |first, step| topics[first..].iter().step_by(step).map(|topic| topic.group.to_string()).collect();
+    let members = Members {
+        groups: groups(0, 1),
+        handler_time: HANDLER_TIME,
+        with_consumer_protocol: groups(1, 2),
+        with_dead_letters: groups(0, TOPICS_PER_CLUSTER),
+    };
+    let members = Fleet::start(site, audit, Program::Service(Service::Consume(members)), 2);
     await_assignment(site, &members.processes);
     let topics = topics.iter().map(|topic| topic.name.to_string()).collect();
     let producers =
@@ -180,19 +203,26 @@ struct Campaign<'a> {
     clock: &'a Clock,
     audit: &'a Mutex<Audit>,
     topics: &'a [Topic],
+    /// The name of the controller that is never killed.
+    controller: &'a str,
+    /// Every fault holds this. An outage that tests the protection holds it alone.
+    turn: &'a RwLock<()>,
 }
 
 impl Campaign<'_> {
     /// Runs each sequence of faults or operations on its own thread, and returns when all have ended.
-    fn run(self, random: &mut Rng, fleets: &mut [Fleet; 3], usages: &mut [Usage; 3]) {
-        let Self { site, clock, audit, topics } = self;
+    fn run(self, seed: u64, fleets: &mut [Fleet; 3], usages: &mut [Usage; 3]) {
+        let Self { site, clock, audit, topics, turn, .. } = self;
+        let random = &mut Rng::with_seed(seed);
+        let first =
+            if seed.is_multiple_of(2) { ServerFault::KillTwoBrokers } else { ServerFault::KillCluster };
         thread::scope(|scope| {
             let _guard = SetOnPanic(&clock.is_over);
             let mut threads = Vec::new();
             let members: Vec<_> = fleets[0].processes.iter().map(Process::pid).collect();
             let mut kafka = Schedule::new(random, ServerFault::OF_KAFKA);
             threads.push(clock.spawn(scope, move || {
-                self.first_outage(&mut kafka, &members);
+                self.first_outage(kafka.step(first), &members);
                 self.fail_servers(kafka);
             }));
             let registry = Schedule::new(random, ServerFault::OF_REGISTRY);
@@ -202,7 +232,9 @@ impl Campaign<'_> {
                 threads.push(clock.spawn(scope, move || {
                     let mut step = schedule.next_step();
                     while clock.sleep(step.after) {
+                        let shared = turn.read();
                         fleet.inject(site, audit, step, || _ = clock.sleep(step.duration));
+                        drop(shared);
                         step = schedule.next_step();
                     }
                 }));
@@ -218,22 +250,27 @@ impl Campaign<'_> {
         });
     }
 
-    /// Kills a cluster until a topic has failed over, so that even the shortest campaign has a failover. The members lose
-    /// the cluster a little earlier, which leaves a backlog on it.
-    fn first_outage(self, schedule: &mut Schedule<ServerFault>, members: &[u32]) {
-        let step = schedule.step(ServerFault::KillCluster);
+    /// Fails a cluster until a topic has failed over, so that even the shortest campaign has a failover. The
+    /// members lose the cluster a little earlier, which leaves a backlog on it.
+    fn first_outage(self, step: Step<ServerFault>, members: &[u32]) {
+        let _alone = self.turn.write();
         let proxies = self.site.broker_proxies(step.cluster);
         thread::sleep(FIRST_OUTAGE_AFTER);
+        let mut promise = None;
         self.site.with_effects(
             vec![Effect::StaleMember { cluster: Some(CLUSTERS[step.cluster].to_owned()) }],
             || {
                 cut_off(members, proxies, || {
                     thread::sleep(Duration::from_secs(1));
-                    self.site.cluster(step.cluster).kill();
+                    promise = Some(Promise::read(self.site, self.controller, self.topics, step.cluster));
+                    self.site.begin(step.kind, step.cluster, step.victim);
                 });
             },
         );
         self.site.inject(step.kind, step.cluster, step.victim, || {
+            if let Some(promise) = promise {
+                promise.check(self.site, self.audit);
+            }
             until(PATIENCE, || {
                 let has_failed_over = self
                     .site
@@ -250,8 +287,23 @@ impl Campaign<'_> {
     fn fail_servers(self, mut schedule: Schedule<ServerFault>) {
         let mut step = schedule.next_step();
         while self.clock.sleep(step.after) {
-            self.site.inject(step.kind, step.cluster, step.victim, || _ = self.clock.sleep(step.duration));
+            if ServerFault::OUTAGES.contains(&step.kind) && !step.victim.is_multiple_of(3) {
+                self.test_protection(step);
+            } else {
+                let _shared = self.turn.read();
+                self.site
+                    .inject(step.kind, step.cluster, step.victim, || _ = self.clock.sleep(step.duration));
+            }
             step = schedule.next_step();
+        }
+    }
+
+    /// Injects an outage once all other faults have ended, because no status can foresee a second fault.
+    fn test_protection(self, step: Step<ServerFault>) {
+        let _alone = self.turn.write();
+        if self.clock.sleep(RECOVERY) {
+            let promise = Promise::read(self.site, self.controller, self.topics, step.cluster);
+            self.site.inject(step.kind, step.cluster, step.victim, || promise.check(self.site, self.audit));
         }
     }
 

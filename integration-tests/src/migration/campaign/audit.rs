@@ -1,6 +1,6 @@
 //! Follows the journals and migration records of some topics, and feeds them to the checkers.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -12,6 +12,7 @@ use super::site::{Site, Topic};
 use super::timeline::{Change, Effect, OPEN};
 use super::{ensure, fail};
 use crate::deployment::OffsetWatcher;
+use crate::multiprocess::Members;
 use crate::multiprocess::journal::{Entry, Journal, Span, Tail, now};
 
 /// How long entries wait before they are checked. A paused process writes its last ones when it resumes, and the
@@ -50,6 +51,8 @@ pub(super) struct TopicAudit {
     calls: BTreeMap<u64, u64>,
     /// Acknowledgements minus handler calls, by cluster.
     backlog: HashMap<String, i64>,
+    /// The producer, key and number of each acknowledged message that a handler with dead letters rejects.
+    pub(super) rejected: HashSet<(String, String, u64)>,
     /// The migration record, and when its read began.
     pub(super) record: (Record, Duration),
 }
@@ -72,6 +75,7 @@ impl Audit {
             acknowledgements: HashMap::new(),
             calls: BTreeMap::new(),
             backlog: HashMap::new(),
+            rejected: HashSet::new(),
             record: (Record::default(), now()),
         };
         Self { topics: topics.iter().map(audit).collect(), last_poll: now() }
@@ -221,6 +225,13 @@ impl TopicAudit {
                     Entry::Acknowledged { span, record } => {
                         self.checker.note_send(record, *span);
                         self.note_acknowledgement(&record.stream.producer, &record.at.cluster, *span);
+                        if Members::rejects(record.number) {
+                            self.rejected.insert((
+                                record.stream.producer.clone(),
+                                record.stream.key.clone(),
+                                record.number,
+                            ));
+                        }
                         span.ended
                     }
                     Entry::Failed { span, outcome, .. } => {

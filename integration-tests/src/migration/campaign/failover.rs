@@ -18,7 +18,7 @@ use super::serve::{await_protection, start_controller};
 use super::site::{CLUSTERS, Programs, Site, Topic};
 use super::{PATIENCE, SetOnPanic, ensure, fail, join, until};
 use crate::multiprocess::journal::now;
-use crate::multiprocess::{Process, Service, Traffic};
+use crate::multiprocess::{Members, Process, Service, Traffic};
 use crate::services::KafkaCluster;
 
 /// A drain mostly waits, and must not meet the next kill. Runs therefore alternate between two sets of servers.
@@ -54,7 +54,7 @@ impl Load {
     pub(super) fn prepare(site: &Site, topics: usize, home: usize) -> Self {
         let topics = site.create_topics(topics, home, PARTITIONS);
         let groups = topics.iter().map(|topic| topic.group.to_string()).collect();
-        let service = Service::Consume { groups, handler_time: Duration::ZERO };
+        let service = Service::Consume(Members { groups, ..Members::default() });
         let mut audit = Audit::new(&topics);
         let members = vec![site.service("member", &service, |name| audit.follow(site, name))];
         await_assignment(site, &members);

@@ -60,7 +60,7 @@ impl Site {
         &self.ensemble.servers()[victim % 3]
     }
 
-    fn begin(&self, fault: ServerFault, cluster: usize, victim: usize) {
+    pub(super) fn begin(&self, fault: ServerFault, cluster: usize, victim: usize) {
         let kafka = self.cluster(cluster);
         let broker = kafka.broker(victim % kafka.brokers().len());
         let proxy = || broker.proxy().expect("the cluster has proxies");
@@ -73,6 +73,15 @@ impl Site {
             ServerFault::KillCluster => kafka.kill(),
             ServerFault::PauseCluster => kafka.pause().expect(CONTROLLABLE),
             ServerFault::CutCluster => self.broker_proxies(cluster).for_each(Proxy::cut),
+            ServerFault::KillTwoBrokers => {
+                broker.kill();
+                kafka.broker((victim + 1) % kafka.brokers().len()).kill();
+            }
+            ServerFault::ReplaceCluster => {
+                for (proxy, other) in self.broker_proxies(cluster).zip(self.cluster(1 - cluster).brokers()) {
+                    proxy.redirect(&other.address());
+                }
+            }
             ServerFault::KillZooKeeper => self.zookeeper(victim).kill(),
             ServerFault::PauseZooKeeper => self.zookeeper(victim).pause().expect(CONTROLLABLE),
             ServerFault::KillQuorum => {
@@ -88,13 +97,17 @@ impl Site {
     fn end(&self, fault: ServerFault, cluster: usize, victim: usize) {
         let kafka = self.cluster(cluster);
         match fault {
-            ServerFault::KillBroker | ServerFault::StopBroker | ServerFault::KillCluster => {
+            ServerFault::KillBroker
+            | ServerFault::StopBroker
+            | ServerFault::KillCluster
+            | ServerFault::KillTwoBrokers => {
                 Self::restart(|| kafka.restart());
             }
             ServerFault::PauseBroker | ServerFault::PauseCluster => kafka.resume().expect(CONTROLLABLE),
             ServerFault::HangBrokerConnections | ServerFault::LoseBrokerReplies | ServerFault::CutCluster => {
                 self.broker_proxies(cluster).for_each(|proxy| Self::restart(|| proxy.restore()));
             }
+            ServerFault::ReplaceCluster => self.broker_proxies(cluster).for_each(Proxy::redirect_back),
             ServerFault::PauseZooKeeper => self.zookeeper(victim).resume().expect(CONTROLLABLE),
             ServerFault::KillZooKeeper | ServerFault::KillQuorum => thread::scope(|scope| {
                 let restart = |index| scope.spawn(move || Self::restart(|| self.zookeeper(index).restart()));
@@ -142,7 +155,7 @@ impl Fleet {
     pub(super) fn name(&self) -> &'static str {
         match self.program {
             Program::Service(Service::Produce { .. }) => "producer",
-            Program::Service(Service::Consume { .. }) => "member",
+            Program::Service(Service::Consume(_)) => "member",
             Program::Controller(_) => "controller",
         }
     }
@@ -215,11 +228,11 @@ impl Fleet {
                 vec![session, Effect::SendsBlocked]
             }
             (Service::Produce { .. }, ProcessFault::CutFromCluster) => vec![Effect::SendsBlocked],
-            (Service::Consume { .. }, ProcessFault::Pause) => {
+            (Service::Consume(_), ProcessFault::Pause) => {
                 vec![session, Effect::StaleMember { cluster: None }]
             }
-            (Service::Consume { .. }, ProcessFault::ExpireSession) => vec![session],
-            (Service::Consume { .. }, ProcessFault::CutFromCluster) => vec![Effect::StaleMember { cluster }],
+            (Service::Consume(_), ProcessFault::ExpireSession) => vec![session],
+            (Service::Consume(_), ProcessFault::CutFromCluster) => vec![Effect::StaleMember { cluster }],
         }
     }
 }

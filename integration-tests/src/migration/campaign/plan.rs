@@ -17,6 +17,9 @@ pub(super) enum ServerFault {
     KillCluster,
     PauseCluster,
     CutCluster,
+    KillTwoBrokers,
+    /// The other cluster answers at the addresses, as a rebuilt one with another id would.
+    ReplaceCluster,
     KillZooKeeper,
     PauseZooKeeper,
     KillQuorum,
@@ -43,6 +46,16 @@ impl ServerFault {
         Self::LoseBrokerReplies,
         Self::PauseCluster,
         Self::CutCluster,
+        Self::KillTwoBrokers,
+        Self::ReplaceCluster,
+    ];
+    /// After these the cluster accepts no writes.
+    pub(super) const OUTAGES: &[Self] = &[
+        Self::KillCluster,
+        Self::PauseCluster,
+        Self::CutCluster,
+        Self::KillTwoBrokers,
+        Self::ReplaceCluster,
     ];
     pub(super) const OF_REGISTRY: &[Self] =
         &[Self::KillZooKeeper, Self::PauseZooKeeper, Self::KillQuorum, Self::DropRegistryConnections];
@@ -63,7 +76,7 @@ impl Kind for ServerFault {
     fn seconds(self) -> Range<u64> {
         match self {
             // Longer than a controller needs for a failover, and at times longer than the delivery timeout.
-            Self::KillCluster | Self::PauseCluster | Self::CutCluster => 8..40,
+            _ if Self::OUTAGES.contains(&self) => 8..40,
             Self::DropRegistryConnections => 0..1,
             _ => 1..20,
         }
@@ -92,6 +105,8 @@ impl fmt::Display for ServerFault {
             Self::KillCluster => "cluster killed",
             Self::PauseCluster => "cluster paused",
             Self::CutCluster => "cluster cut off",
+            Self::KillTwoBrokers => "broker quorum lost",
+            Self::ReplaceCluster => "cluster replaced by another",
             Self::KillZooKeeper => "ZooKeeper server killed",
             Self::PauseZooKeeper => "ZooKeeper server paused",
             Self::KillQuorum => "ZooKeeper quorum lost",

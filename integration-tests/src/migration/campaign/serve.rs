@@ -30,18 +30,39 @@ fn address(site: &Site, controller: &str) -> Result<String, String> {
     address.map(str::to_owned).ok_or_else(|| format!("{controller} does not listen"))
 }
 
-fn status(site: &Site, controller: &Process) -> Result<Value, String> {
-    let address = address(site, controller.name())?;
+fn get(site: &Site, controller: &str, path: &str) -> Result<String, String> {
+    let address = address(site, controller)?;
     let get = || {
         let mut stream = TcpStream::connect(&address)?;
         stream.set_read_timeout(Some(Duration::from_secs(10)))?;
-        stream.write_all(format!("GET /api/status HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
+        stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
         let mut response = String::new();
         stream.read_to_string(&mut response)?;
-        let body = response.split_once("\r\n\r\n").unwrap_or_default().1;
-        std::io::Result::Ok(serde_json::from_str(body)?)
+        std::io::Result::Ok(response.split_once("\r\n\r\n").unwrap_or_default().1.to_owned())
     };
-    get().map_err(|error| format!("the status of {} is unreadable: {error}", controller.name()))
+    get().map_err(|error| format!("{path} of {controller} is unreadable: {error}"))
+}
+
+fn status(site: &Site, controller: &Process) -> Result<Value, String> {
+    serde_json::from_str(&get(site, controller.name(), "/api/status")?).map_err(|error| error.to_string())
+}
+
+/// Returns those of `topics` that a controller's metrics call protected on a cluster.
+pub(super) fn protected_on<'a>(
+    site: &Site,
+    controller: &str,
+    topics: &'a [Topic],
+    cluster: usize,
+) -> Result<Vec<&'a Topic>, String> {
+    let metrics = get(site, controller, "/metrics")?;
+    let [cluster, standby] = [CLUSTERS[cluster], CLUSTERS[1 - cluster]];
+    let is_protected = |topic: &&Topic| {
+        let name = &topic.name;
+        metrics.contains(&format!(
+            r#"{{topic="{name}",cluster="{cluster}",standby="{standby}",state="protected"}}"#
+        ))
+    };
+    Ok(topics.iter().filter(is_protected).collect())
 }
 
 /// Returns the index and the status of the controller that leads.

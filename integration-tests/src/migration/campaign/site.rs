@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use zms_core::metadata::path;
 use zms_core::migration::Record;
-use zms_sdk::admin::{Format, Safety};
+use zms_sdk::admin::{ClusterMeta, Format, GroupMeta, Safety};
 use zms_sdk::{ClusterName, GroupName, TopicName};
 
 use super::timeline::{Effect, Timeline};
@@ -52,11 +52,17 @@ impl Programs {
     }
 }
 
-/// A topic and its only group.
+/// A topic and one of its groups.
 #[derive(Clone, Debug)]
 pub(super) struct Topic {
     pub(super) name: TopicName,
     pub(super) group: GroupName,
+}
+
+impl Topic {
+    pub(super) fn dead_letter_topic(&self) -> TopicName {
+        TopicName::new(format!("dlq.{}", self.group)).expect("a topic's name")
+    }
 }
 
 /// Two Kafka clusters and a `ZooKeeper` ensemble. Child processes reach the ensemble through proxies.
@@ -90,6 +96,10 @@ impl Site {
         let clusters = [(CLUSTERS[0], &a), (CLUSTERS[1], &b)];
         let deployment =
             runtime.block_on(Deployment::at(Format::Json, &ensemble.connect_string(), &clusters));
+        for (name, cluster) in deployment.clusters() {
+            let identify = |meta: &mut ClusterMeta| meta.kafka_id = Some(cluster.id().to_owned());
+            runtime.block_on(deployment.admin().set_cluster(name, identify)).expect("the cluster is changed");
+        }
         let registry_proxies: Vec<_> = ensemble
             .servers()
             .iter()
@@ -159,15 +169,42 @@ impl Site {
         };
         let topics: Vec<_> =
             self.runtime.block_on(stream::iter(0..count).map(create).buffered(CONCURRENCY).collect());
-        let mut arguments = vec!["topic", "set", "--standby", CLUSTERS[1 - home]];
-        arguments.extend(topics.iter().map(|topic| topic.name.as_str()));
+        self.set_standby(topics.iter().map(|topic| topic.name.as_str()), 1 - home);
+        topics
+    }
+
+    /// Creates the dead-letter topic of a topic's group, which gets the topic's standby.
+    pub(super) fn create_dead_letter_topic(&self, topic: &Topic, home: usize) {
+        let name = topic.dead_letter_topic();
+        self.cluster(home).create_topic(name.as_str(), 1).expect("a new topic is created");
+        let added = self.deployment.admin().add_topic(
+            &name,
+            Format::Json,
+            &self.deployment.clusters()[home].0,
+            |_| (),
+        );
+        self.runtime.block_on(added).expect("a new topic is added");
+        self.set_standby([topic.name.as_str()].into_iter(), 1 - home);
+    }
+
+    /// Returns a topic with a further group, which is a broadcast group.
+    pub(super) fn add_broadcast_group(&self, topic: &Topic) -> Topic {
+        let group = GroupName::new(Shared::unique("broadcast")).expect("a group's name");
+        let broadcast = |meta: &mut GroupMeta| meta.broadcast = true;
+        let added = self.deployment.admin().add_group(&group, Format::Json, &topic.name, broadcast);
+        self.runtime.block_on(added).expect("a new group is added");
+        Topic { name: topic.name.clone(), group }
+    }
+
+    fn set_standby<'a>(&self, topics: impl Iterator<Item = &'a str>, standby: usize) {
+        let mut arguments = vec!["topic", "set", "--standby", CLUSTERS[standby]];
+        arguments.extend(topics);
         until(PATIENCE, || {
             let status = Self::wait(&mut self.zmsctl("set-up", &arguments));
             ensure(status.success(), || {
                 format!("`zmsctl topic set --standby` fails: {}", self.last_lines("set-up"))
             })
         });
-        topics
     }
 
     pub(super) fn delete_topics(&self, topics: &[Topic]) {
@@ -250,7 +287,7 @@ impl Site {
             let started = self.await_start(&mut process, || self.has_printed(&name, READY));
             if started.is_err() {
                 self.log(&format!("{name} has not started"));
-                if matches!(service, Service::Consume { .. }) {
+                if matches!(service, Service::Consume(_)) {
                     self.timeline.lock().add(Effect::MemberCrash, Span::since(began));
                 }
             }
