@@ -11,7 +11,7 @@ use zms_integration_tests::{
     cli::{Background, Deployment, Operator, Repeating},
     kafka::read_topic,
     recorder::Recorder,
-    services::{KafkaCluster, Quota, Shared},
+    services::{Broker, KafkaCluster, Quota, Shared},
     wait::await_that,
 };
 use zms_sdk::{
@@ -91,7 +91,7 @@ fn a_lost_quorum_causes_a_failover_but_one_lost_broker_does_not() {
     topic.assert_stays_for(LIMIT);
     source.broker(0).restart().unwrap();
     topic.await_protection();
-    topic.assert_fails_over_after(|| source.brokers()[1..].iter().for_each(|broker| broker.kill()));
+    topic.assert_fails_over_after(|| source.brokers()[1..].iter().for_each(Broker::kill));
     assert!(topic.controller.stop().stderr.contains("cluster a is down: the brokers 2, 3 do not respond"));
 }
 

@@ -65,9 +65,9 @@ async fn groups_resume_soon_after_an_outage_that_outlasts_their_sessions() {
 
     for (text, hangs) in [("after a crash", false), ("after a hang", true)] {
         if hangs {
-            cluster.pause().unwrap()
+            cluster.pause().unwrap();
         } else {
-            cluster.kill()
+            cluster.kill();
         }
         let began = Instant::now();
         eventually("the sessions have expired", || began.elapsed() > SESSION + Duration::from_secs(3)).await;
@@ -93,7 +93,8 @@ async fn every_client_works_after_stalls_of_the_only_broker() {
     let producer = workload.producer("steady", &zms).await;
     let migrator = Migrator::new(deployment.registry().clone());
     let to_b = MigrationOptions::to(ClusterName::new("b").unwrap());
-    let can_migrate = async || migrator.preflight(workload.topic(), &to_b).await.unwrap().can_begin();
+    let can_migrate =
+        async || Box::pin(migrator.preflight(workload.topic(), &to_b)).await.unwrap().can_begin();
     for _ in 0..3 {
         let handled = workload.handled().on("a");
         eventually("messages are handled", || workload.handled().on("a") > handled + 100).await;
