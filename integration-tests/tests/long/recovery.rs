@@ -72,7 +72,7 @@ async fn groups_resume_soon_after_an_outage_that_outlasts_their_sessions() {
         let began = Instant::now();
         eventually("the sessions have expired", || began.elapsed() > SESSION + Duration::from_secs(3)).await;
         for (name, member, _) in members.iter().filter(|(name, ..)| *name != "consumer") {
-            assert_ne!(member.health(), Health::Healthy, "{name}");
+            assert_ne!(member.health(), Health::Healthy, "{name}, {text}");
         }
         cluster.kill();
         block_in_place(|| cluster.restart().unwrap());

@@ -9,6 +9,7 @@ use std::{
     },
 };
 
+use parking_lot::Mutex;
 use rdkafka::{ClientContext, TopicPartitionList, client::OAuthToken, config::RDKafkaLogLevel};
 
 use super::{control::Control, partition_queues::PartitionQueues};
@@ -32,8 +33,10 @@ pub(super) struct ConsumerContext {
     pub(super) topic_ids: TopicIdLookup,
     /// A rebalance has happened since the last poll.
     pub(super) rebalanced: AtomicBool,
-    /// The session is about to expire, so the next revocation is a loss.
-    pub(super) is_expiring: AtomicBool,
+    /// The partitions that the listener has lost, but that librdkafka has not revoked yet.
+    given_up: Mutex<Vec<i32>>,
+    /// The group has rebalanced without revoking those, so the listener would never get them back.
+    pub(super) is_inconsistent: AtomicBool,
     /// Any new assignment is about to be revoked.
     pub(super) closing: AtomicBool,
     /// Whether closing must leave the group explicitly. A static member stays in its group, and in the consumer protocol
@@ -58,7 +61,8 @@ impl ConsumerContext {
             queues: PartitionQueues::default(),
             topic_ids: TopicIdLookup::default(),
             rebalanced: AtomicBool::new(false),
-            is_expiring: AtomicBool::new(false),
+            given_up: Mutex::default(),
+            is_inconsistent: AtomicBool::new(false),
             closing: AtomicBool::new(false),
             leaves_on_close: spec.membership == Membership::Group && !keeps_membership,
             token_source: tokens.of(&spec.cluster.name),
@@ -99,6 +103,27 @@ impl ConsumerContext {
         }
     }
 
+    /// Reports all partitions as lost. librdkafka may revoke them only when a broker responds again.
+    pub(super) fn give_up_partitions(&self, consumer: &Consumer<Self>) {
+        let partitions: Vec<i32> = self.queues.assigned().into_iter().map(|(number, _)| number).collect();
+        self.release(&Control::new(consumer), &partitions, true);
+        *self.given_up.lock() = partitions;
+    }
+
+    pub(super) fn has_given_up(&self) -> bool {
+        !self.given_up.lock().is_empty()
+    }
+
+    /// Takes partitions from the listener, unless it has lost them before.
+    fn release(&self, control: &Control<'_>, partitions: &[i32], lost: bool) {
+        let mut owned = partitions.to_vec();
+        owned.retain(|partition| !self.given_up.lock().contains(partition));
+        if !owned.is_empty() {
+            control.drain_commits(!lost && !self.closing.load(Ordering::Relaxed));
+            self.call_listener(|| self.listener.revoked(control, &owned, lost));
+        }
+    }
+
     fn revoke(
         &self,
         consumer: &Consumer<Self>,
@@ -106,11 +131,8 @@ impl ConsumerContext {
         partitions: &[i32],
     ) -> Result<(), ErrorCode> {
         let control = Control::new(consumer);
-        let lost = consumer.assignment_lost() || self.is_expiring.load(Ordering::Relaxed);
-        if !partitions.is_empty() {
-            control.drain_commits(!lost && !self.closing.load(Ordering::Relaxed));
-            self.call_listener(|| self.listener.revoked(&control, partitions, lost));
-        }
+        self.release(&control, partitions, consumer.assignment_lost());
+        self.given_up.lock().retain(|partition| !partitions.contains(partition));
         // librdkafka would keep them paused in a later assignment.
         control.resume(partitions);
         let unassigned = if consumer.is_cooperative() {
@@ -148,12 +170,12 @@ impl RebalanceHandler for ConsumerContext {
     fn rebalance(&self, consumer: &Consumer<Self>, event: Rebalance, list: &mut TopicPartitionList) {
         let partitions: Vec<i32> = ffi::entries(list).iter().map(|entry| entry.partition).collect();
         let done = if event == Rebalance::Assign {
+            self.is_inconsistent.fetch_or(self.has_given_up(), Ordering::Relaxed);
             self.prepare_assignment(consumer, list, &partitions);
             if consumer.is_cooperative() { consumer.incremental_assign(list) } else { consumer.assign(list) }
         } else {
             self.revoke(consumer, list, &partitions)
         };
-        self.is_expiring.store(false, Ordering::Relaxed);
         self.rebalanced.store(true, Ordering::Relaxed);
         if let Err(error) = done {
             self.log.warn("rebalance", &format!("cannot apply the assignment: {error}"));

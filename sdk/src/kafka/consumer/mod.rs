@@ -44,6 +44,9 @@ use crate::engine::{
     OpenError, Records, Start, TopicId, controlled::Controlled,
 };
 
+/// How long a member without partitions waits for metadata, during which it is not polled.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// A consumer of one topic.
 pub(super) struct KafkaConsumer {
     // Declared before the client, because its queues must be dropped first.
@@ -58,6 +61,8 @@ pub(super) struct KafkaConsumer {
     last_partition: i32,
     /// An error that followed records. The next poll returns it, so that the records are not lost.
     pending_error: Option<EngineError>,
+    /// The last connection error, while events wait behind it.
+    connection_error: Option<EngineError>,
 }
 
 impl KafkaConsumer {
@@ -95,14 +100,26 @@ impl KafkaConsumer {
             session,
             last_partition: -1,
             pending_error: None,
+            connection_error: None,
         })
     }
 
     /// Serves one client event, such as a rebalance. Returns `true` if there was none.
-    fn serve_event(&self, into: &mut Vec<Records>) -> Result<bool, EngineError> {
+    ///
+    /// An outage queues connection errors faster than the caller takes them, because it pauses after each.
+    /// They are reported as one, so that a rebalance does not wait behind them.
+    fn serve_event(&mut self, into: &mut Vec<Records>) -> Result<bool, EngineError> {
         match self.native.poll(Duration::ZERO, |message| next_records(&mut std::iter::once(message))) {
             Some(Err(error)) if error.text.contains(&format!(": {PLACEHOLDER_TOPIC}: ")) => Ok(false),
-            Some(Err(error)) => Err(self.map_error(&error)),
+            Some(Err(error)) => match self.map_error(&error) {
+                error if matches!(error.kind, FailureKind::Unreachable | FailureKind::Denied) => {
+                    // A broker that rejects the client says more than one that is silent.
+                    let denial = self.connection_error.take().filter(|it| it.kind == FailureKind::Denied);
+                    self.connection_error = denial.or(Some(error));
+                    self.take_connection_error().map(|()| false)
+                }
+                error => Err(error),
+            },
             // A record of a partition that has no queue of its own.
             Some(Ok(records)) => {
                 into.extend(records);
@@ -110,9 +127,16 @@ impl KafkaConsumer {
             }
             None => {
                 let rebalanced = self.native.context().rebalanced.swap(false, Ordering::Relaxed);
-                Ok(!rebalanced && self.events.len() == 0)
+                if !rebalanced {
+                    self.take_connection_error()?;
+                }
+                Ok(!rebalanced && self.events.len() == 0 && self.connection_error.is_none())
             }
         }
+    }
+
+    fn take_connection_error(&mut self) -> Result<(), EngineError> {
+        self.connection_error.take_if(|_| self.events.len() == 0).map_or(Ok(()), Err)
     }
 
     /// Starts a rebalance if the [session](session) is about to expire.
@@ -122,7 +146,7 @@ impl KafkaConsumer {
         }
         let context = self.native.context();
         context.log.warn("session", "the group's coordinator does not respond; giving up the partitions");
-        context.is_expiring.store(true, Ordering::Relaxed);
+        context.give_up_partitions(&self.native);
         // Unsubscribing would leave the group, and forget the id too.
         let subscribe =
             |topic| self.native.subscribe(topic).map_err(|code| fatal(code, "cannot rejoin the group"));
@@ -183,8 +207,17 @@ impl ConsumerClient for KafkaConsumer {
                 self.native.context().queues.poll_waker.notify();
                 return Ok(());
             }
-            let ConsumerContext { queues, topic_ids, is_expiring, .. } = &**self.native.context();
-            if is_expiring.load(Ordering::Relaxed) {
+            let ConsumerContext { queues, topic_ids, is_inconsistent, .. } = &**self.native.context();
+            if is_inconsistent.load(Ordering::Relaxed) {
+                let reason = "the member has kept partitions that it had given up".to_owned();
+                return Err(EngineError { kind: FailureKind::Fatal, reason });
+            }
+            if let Some(session) = &self.session {
+                // A failure also arrives as an error event.
+                session
+                    .request_metadata_if_due(|| drop(ffi::broker_ids(self.native.client(), REJOIN_TIMEOUT)));
+            }
+            if self.native.context().has_given_up() {
                 // Other members may own the partitions before librdkafka has revoked them.
                 queues.poll_waker.wait(deadline);
                 return Ok(());
