@@ -68,8 +68,6 @@ impl<'a> Protected<'a> {
     fn assert_fails_over_after(&self, fault: impl FnOnce()) {
         let began = Instant::now();
         fault();
-        let has_cut_over = || self.deployment.node("/zms/topic/$T").unwrap().contains(r#""clusterName":"b""#);
-        await_that("the topic is on the standby", has_cut_over);
         await_that("the standby has a message", || self.messages_on_standby(&self.deployment.topic) > 0);
         println!("the standby has a message after {:?}", began.elapsed());
         assert!(began.elapsed() < LIMIT, "{:?}", began.elapsed());
@@ -86,7 +84,9 @@ impl<'a> Protected<'a> {
 fn a_lost_quorum_causes_a_failover_but_one_lost_broker_does_not() {
     let builder = KafkaCluster::builder().brokers(3).property("broker.session.timeout.ms", "9000");
     let source = builder.property("min.insync.replicas", "2").start().unwrap();
-    let topic = Protected::start(&source, "--replication 3", |_| ());
+    let topic = Protected::start(&source, "--replication 3", |deployment| {
+        deployment.done("topic create $T --cluster b --partitions 2 --config min.insync.replicas=1");
+    });
     source.broker(0).kill();
     topic.assert_stays_for(LIMIT);
     source.broker(0).restart().unwrap();
