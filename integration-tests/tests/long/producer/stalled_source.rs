@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use tokio::task::block_in_place;
 use zms_integration_tests::{
     deployment::{CLOSE_TIMEOUT, Deployment},
-    isolation::is_isolated,
+    isolation::{is_isolated, is_isolated_with},
     kafka::read_records,
     resources::Resources,
     services::{KafkaCluster, Shared},
@@ -126,7 +126,8 @@ async fn only_the_request_in_flight_is_stored_twice() {
 async fn a_failover_with_a_full_buffer_stays_within_it() {
     const BUFFER: usize = 64 << 20;
     const TOTAL: usize = 300_000;
-    if !is_isolated("a_failover_with_a_full_buffer_stays_within_it") {
+    // With several arenas, resident memory also depends on the threads that the sending task runs on.
+    if !is_isolated_with("a_failover_with_a_full_buffer_stays_within_it", &[("MALLOC_ARENA_MAX", "1")]) {
         return;
     }
     let options = ProducerOptions::new().buffer(BUFFER).topic_cap(100).cluster_ceiling(100);
