@@ -15,6 +15,9 @@ pub fn is_isolated(test: &str) -> bool {
 }
 
 /// Like [`is_isolated`], and sets environment variables in the child.
+///
+/// # Panics
+/// As [`is_isolated`].
 pub fn is_isolated_with(test: &str, variables: &[(&str, &str)]) -> bool {
     if argument().is_some() {
         return true;
