@@ -6,13 +6,22 @@ use zms_integration_tests::{deployment::Deployment, recorder::Recorder, wait::ev
 use zms_sdk::{
     ClusterName, Message,
     admin::{ConsumeFrom, Format, GroupMeta},
-    migration::{CoordinatorConfig, MigrationOptions, Migrator, Phase},
+    migration::{CoordinatorConfig, MigrationOptions, Migrator, Phase, SafetyOverrides},
 };
 
 const KEYS: usize = 300;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_gets_the_newest_value_of_each_key_last() {
+    Box::pin(start_in_closing(false)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_finishes_the_source_if_the_migration_ends_without_it() {
+    Box::pin(start_in_closing(true)).await;
+}
+
+async fn start_in_closing(ends_early: bool) {
     let deployment = Deployment::shared().await;
     let topic = deployment.topic("cache", 2).await;
     let group = topic.as_str().parse().unwrap();
@@ -37,8 +46,9 @@ async fn it_gets_the_newest_value_of_each_key_last() {
         lag: Duration::from_secs(1),
         ..CoordinatorConfig::default()
     };
-    let options = MigrationOptions::to(ClusterName::new("b").unwrap());
-    let _migration = Migrator::with(deployment.registry().clone(), config).start(&topic, options);
+    let options = MigrationOptions::to(ClusterName::new("b").unwrap()).copy_history();
+    let migrator = Migrator::with(deployment.registry().clone(), config);
+    let _migration = migrator.start(&topic, options);
     let is_closing = async || {
         deployment.admin().migration(&topic).await.unwrap().is_some_and(|it| it.phase == Phase::Closing)
     };
@@ -47,8 +57,16 @@ async fn it_gets_the_newest_value_of_each_key_last() {
 
     let late = Recorder::new();
     let other = deployment.open("late").await;
-    let _late = late.attach(other.subscribe(topic.as_str()).rate_limit(200, 1)).await;
+    let _late = late.attach(other.subscribe(topic.as_str()).rate_limit(50, 1)).await;
+    if ends_early {
+        late.at_least(1).await;
+        let overrides = SafetyOverrides { accept_stragglers: true, ..SafetyOverrides::default() };
+        let _finish = migrator.resume(&topic, overrides);
+        eventually_async("the migration has ended", async || !is_closing().await).await;
+        assert!(late.count() < KEYS, "the instance has finished the source too early for this test");
+    }
     let handled = late.at_least(2 * KEYS).await;
     let values: Vec<_> = handled.iter().filter_map(|delivery| delivery.payload()).collect();
     assert!(values[..KEYS].iter().all(|value| value == b"old"), "a new value has overtaken an old one");
+    assert!(values[KEYS..].iter().all(|value| value == b"new"), "an old value was delivered again");
 }

@@ -257,13 +257,18 @@ impl ConsumerParticipant {
         let drain_to = &self.view.as_ref()?.current_marks()?.drain_to;
         let has_cut_over =
             record.phase == Phase::Drain || (record.phase == Phase::Closing && record.tail == record.from);
-        let is_due = has_cut_over
-            && self.membership == Membership::Broadcast
-            && matches!(record.mode, Mode::Ordered | Mode::Strict)
-            && self.drained.as_ref() != Some(&record.id)
-            && !drain_to.is_empty()
-            && !without(Safeguard::OwnBroadcastDrain);
-        Some((record.from.as_ref().filter(|_| is_due)?, drain_to))
+        let is_due = has_cut_over && !drain_to.is_empty() && !without(Safeguard::OwnBroadcastDrain);
+        Some((self.undrained_migration()?.from.as_ref().filter(|_| is_due)?, drain_to))
+    }
+
+    /// Returns the running migration, if it keeps the order and a broadcast member has not consumed its source
+    /// up to the cutover offsets.
+    pub(crate) fn undrained_migration(&self) -> Option<&Record> {
+        self.record().filter(|record| {
+            self.membership == Membership::Broadcast
+                && matches!(record.mode, Mode::Ordered | Mode::Strict)
+                && self.drained.as_ref() != Some(&record.id)
+        })
     }
 
     /// Records that the member has done its work for a phase of migration `id`.

@@ -316,8 +316,11 @@ impl CutoverDriver {
             }
         }
         let (from, to) = (&primary.route().cluster.name, &promoted.route().cluster.name);
-        info!(group = %self.client.context.group, %from, %to, "the group has switched to the new cluster");
-        self.client.context.shared.stats.switches.increment();
+        // A broadcast member may instead return to a source that it has not finished.
+        if *to == self.machine.route().cluster.name {
+            info!(group = %self.client.context.group, %from, %to, "the group has switched to the new cluster");
+            self.client.context.shared.stats.switches.increment();
+        }
         self.start_secondary(primary);
         promoted.assigned().inspect(|assigned| assigned.notify_promoted());
         // The promoted client may still be waiting for new settings to be probed.

@@ -119,6 +119,8 @@ pub(crate) enum Safeguard {
     PartitionRequestsExpire,
     /// A broadcast member consumes the source itself before the target, whenever it has started.
     OwnBroadcastDrain,
+    /// A broadcast member finishes the source even if the migration has ended without waiting for it.
+    DrainAfterEnd,
     /// A failover needs a majority of the reporting producers.
     ProducersAgree,
     /// The standby has responded since the source stopped responding.

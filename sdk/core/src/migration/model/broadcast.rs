@@ -1,69 +1,161 @@
-//! A broadcast member that starts in any phase of an ordered migration, and reads its views late.
+//! A broadcast member that starts in any phase of an ordered migration, and reads its routes late.
 //!
-//! It keeps no offsets, so it has to deliver the source's two records before the target's one. The other
-//! scenarios check how the phases follow one another.
+//! It keeps no offsets, so it has to deliver the source's two records before the target's one. The migration
+//! never waits for it, as if it had lost its session. The other scenarios check how the phases follow one
+//! another.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use stateright::{Checker, Model, Property};
 
+use super::{
+    members::cluster_spec,
+    state::{A, B, cluster, group_name, index, topic_name},
+};
 use crate::{
-    metadata::{
-        Format, GroupMeta,
-        name::{ClusterName, GroupName, TopicName},
-    },
+    consumer::commit_metadata::StartTag,
+    metadata::{ChangeId, ConsumeFrom, Format, GroupMeta, name::ClusterName},
     migration::{
-        AckPhase, ConsumerParticipant, CutoverOffsets, GroupKind, GroupRecord, GroupState, GroupView,
-        Membership, Mode, OtherFields, Phase, Record, Safeguard, Versioned, take_away,
+        ActiveMigration, CutoverOffsets, GroupKind, GroupRecord, GroupState, Membership, Mode, OtherFields,
+        Phase, Record, Safeguard, Versioned, take_away,
+    },
+    routing::{
+        cutover::{
+            ClientProgress, ClientTarget, ConsumerCutover, CutoverEffect, CutoverStatus, DrainTimeouts,
+            GroupOffsets, PartitionOffsets,
+        },
+        route::{GroupRoute, Source},
     },
 };
 
 const ID: &str = "m";
 const SOURCE_RECORDS: i64 = 2;
+const NOW: Duration = Duration::ZERO;
+const TIMEOUTS: DrainTimeouts = DrainTimeouts { stalled: Duration::MAX, unreachable: Duration::MAX };
 
-/// Each step has its phase, the group's cluster, and what a registered member must acknowledge to end it.
-const STEPS: [(Phase, &str, Option<AckPhase>); 5] = [
-    (Phase::Prepare, "a", None),
-    (Phase::Settle, "a", None),
-    (Phase::Drain, "a", Some(AckPhase::Drain)),
-    (Phase::Drain, "b", None),
-    (Phase::Closing, "b", None),
+/// The phase and the group's cluster in each step.
+const STEPS: [(Phase, usize); 6] = [
+    (Phase::Prepare, A),
+    (Phase::Fence, A),
+    (Phase::Drain, A),
+    (Phase::Drain, B),
+    (Phase::Closing, B),
+    (Phase::Idle, B),
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Action {
     Advance,
-    /// The member starts, or reads its view again.
+    /// The member starts, or reads its route again.
     Read,
+    /// The member reports its progress to the machine.
+    Poll,
     DeliverFromSource,
     DeliverFromTarget,
-    ReportDrained,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 struct State {
     step: usize,
-    member: Option<ConsumerParticipant>,
+    member: Option<Member>,
     from_source: i64,
     has_delivered_from_target: bool,
 }
 
-struct Scenario(Option<Safeguard>);
-
-fn cluster(name: &str) -> ClusterName {
-    ClusterName::new(name).unwrap()
+/// The machine, and the clients that its effects have opened.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct Member {
+    machine: ConsumerCutover,
+    primary: ClientTarget,
+    secondary: Option<ClientTarget>,
 }
 
-fn view(step: usize) -> GroupView {
-    let (phase, on, _) = STEPS[step].clone();
+struct Progress {
+    cluster: ClusterName,
+    from_source: i64,
+}
+
+impl ClientProgress for Progress {
+    fn cluster(&self) -> &ClusterName {
+        &self.cluster
+    }
+
+    fn has_started(&self, _: &StartTag) -> bool {
+        true
+    }
+
+    fn has_committed(&self, offsets: &[i64]) -> bool {
+        self.from_source >= offsets[0]
+    }
+
+    fn partition_count(&self) -> usize {
+        1
+    }
+}
+
+impl Member {
+    fn start(step: usize) -> Self {
+        let mut machine = ConsumerCutover::new(route(step), Membership::Broadcast, TIMEOUTS, &[]);
+        machine.handle_connection(true);
+        Self { primary: machine.primary().clone(), secondary: None, machine }
+    }
+
+    fn read(&mut self, step: usize) {
+        self.machine.handle_route(route(step), Membership::Broadcast);
+        self.perform_effects();
+    }
+
+    fn poll(&mut self, from_source: i64) {
+        self.machine.poll(NOW, CutoverStatus::default());
+        self.perform_effects();
+        let progress = |client: &ClientTarget| Progress { cluster: client.cluster().clone(), from_source };
+        let clients = [Some(progress(&self.primary)), self.secondary.as_ref().map(progress)];
+        let clients = clients.each_ref().map(Option::as_ref);
+        self.machine.handle_progress(clients);
+        let offsets =
+            PartitionOffsets { committed: Some(from_source), tag: None, log: Some(0..SOURCE_RECORDS) };
+        for query in self.machine.queries(clients) {
+            self.machine.handle_offsets(NOW, &query, Some(&[GroupOffsets::from([(0, offsets.clone())])]));
+        }
+        self.perform_effects();
+    }
+
+    fn perform_effects(&mut self) {
+        while let Some(effect) = self.machine.next_effect() {
+            match effect {
+                CutoverEffect::UpdatePrimary { target, .. }
+                | CutoverEffect::RestartPrimary(target)
+                | CutoverEffect::SwitchPrimary { target, .. } => self.primary = target,
+                CutoverEffect::Promote(target) => {
+                    let promoted = self.secondary.take().unwrap_or(target);
+                    self.secondary = Some(std::mem::replace(&mut self.primary, promoted));
+                }
+                CutoverEffect::OpenSecondary(target) | CutoverEffect::UpdateSecondary { target, .. } => {
+                    self.secondary = Some(target);
+                }
+                CutoverEffect::CloseSecondary => self.secondary = None,
+                _ => {}
+            }
+        }
+        self.machine.handle_connection(true);
+    }
+
+    fn handles(&self, at: usize) -> bool {
+        let mut clients = self.secondary.iter().chain([&self.primary]);
+        clients.any(|client| index(client.cluster()) == at && client.placement.handled)
+    }
+}
+
+fn route(step: usize) -> Arc<GroupRoute> {
+    let (phase, on) = STEPS[step].clone();
     let drain_to =
-        if matches!(phase, Phase::Drain | Phase::Closing) { vec![SOURCE_RECORDS] } else { Vec::new() };
+        if matches!(phase, Phase::Prepare | Phase::Fence) { Vec::new() } else { vec![SOURCE_RECORDS] };
     let record = Record {
         id: ID.to_owned(),
         mode: Mode::Ordered,
-        from: Some(cluster("a")),
-        to: Some(cluster("b")),
-        tail: (phase == Phase::Closing).then(|| cluster("a")),
+        from: Some(cluster(A)),
+        to: Some(cluster(B)),
+        tail: (phase == Phase::Closing).then(|| cluster(A)),
         phase,
         ..Record::default()
     };
@@ -75,23 +167,31 @@ fn view(step: usize) -> GroupView {
         state: GroupState::Draining,
         others: OtherFields::default(),
     };
-    let entry =
-        GroupMeta::new("/zms/consumergroup/g", Format::Json, TopicName::new("t").unwrap(), cluster(on));
-    GroupView {
+    let entry = GroupMeta::new("/zms/consumergroup/g", Format::Json, topic_name(), cluster(on));
+    let migration = ActiveMigration {
+        record: Versioned::new(record, 0),
+        marks: Some(CutoverOffsets { id: ID.to_owned(), drain_to, ..CutoverOffsets::default() }),
+        history: None,
+        part: Some(Versioned::new(part, 0)),
+        node: Some(Versioned::new(entry, 0)),
+        specs: [A, B].map(cluster_spec).into(),
+    };
+    Arc::new(GroupRoute {
+        group: group_name(),
+        topic: topic_name(),
+        cluster: cluster_spec(on),
+        consume_from: ConsumeFrom::Earliest,
+        broadcast: true,
+        suspended: false,
+        consumer: BTreeMap::new(),
+        moving: Some(Arc::new(migration)),
         session: Some(1),
-        record: Some(Arc::new(Versioned::new(record, 0))),
-        marks: Some(Arc::new(CutoverOffsets { id: ID.to_owned(), drain_to, ..CutoverOffsets::default() })),
-        part: Some(Arc::new(Versioned::new(part, 0))),
-        node: Arc::new(Versioned::new(entry, 0)),
-        cluster: cluster(on),
-    }
+        changed: ChangeId::default(),
+        source: Source::Registry,
+    })
 }
 
-impl State {
-    fn handles(&self, name: &str) -> bool {
-        self.member.as_ref().and_then(|it| it.standing().on(&cluster(name))).is_some_and(|it| it.handled)
-    }
-}
+struct Scenario(Option<Safeguard>);
 
 impl Model for Scenario {
     type State = State;
@@ -102,15 +202,14 @@ impl Model for Scenario {
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        let awaited = state.member.as_ref().zip(STEPS[state.step].2);
-        let has_acknowledged =
-            awaited.is_none_or(|(it, phase)| it.acknowledged().is_some_and(|ack| ack.phase == phase));
+        let is_running = state.step + 1 < STEPS.len();
+        let handles = |at| state.member.as_ref().is_some_and(|member| member.handles(at));
         let possible = [
-            (Action::Advance, state.step + 1 < STEPS.len() && has_acknowledged),
-            (Action::Read, true),
-            (Action::DeliverFromSource, state.handles("a") && state.from_source < SOURCE_RECORDS),
-            (Action::DeliverFromTarget, state.handles("b")),
-            (Action::ReportDrained, state.from_source == SOURCE_RECORDS),
+            (Action::Advance, is_running),
+            (Action::Read, is_running || state.member.is_some()),
+            (Action::Poll, true),
+            (Action::DeliverFromSource, handles(A) && state.from_source < SOURCE_RECORDS),
+            (Action::DeliverFromTarget, handles(B)),
         ];
         actions
             .extend(possible.into_iter().filter_map(|(action, is_possible)| is_possible.then_some(action)));
@@ -119,13 +218,13 @@ impl Model for Scenario {
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
         take_away(self.0);
         let mut state = last.clone();
-        let start = || ConsumerParticipant::new(GroupName::new("g").unwrap(), Membership::Broadcast);
-        match action {
-            Action::Advance => state.step += 1,
-            Action::Read => drop(state.member.get_or_insert_with(start).adopt(view(state.step))),
-            Action::DeliverFromSource => state.from_source += 1,
-            Action::DeliverFromTarget => state.has_delivered_from_target = true,
-            Action::ReportDrained => drop(state.member.as_mut()?.drained(ID)),
+        match (action, &mut state.member) {
+            (Action::Advance, _) => state.step += 1,
+            (Action::Read, None) => state.member = Some(Member::start(state.step)),
+            (Action::Read, Some(member)) => member.read(state.step),
+            (Action::Poll, member) => member.as_mut()?.poll(state.from_source),
+            (Action::DeliverFromSource, _) => state.from_source += 1,
+            (Action::DeliverFromTarget, _) => state.has_delivered_from_target = true,
         }
         Some(state)
     }
@@ -135,6 +234,13 @@ impl Model for Scenario {
             Property::always("order", |_, state: &State| {
                 !state.has_delivered_from_target || state.from_source == SOURCE_RECORDS
             }),
+            Property::always("the member can reach the target", |_, state: &State| {
+                state.member.clone().is_none_or(|mut member| {
+                    member.read(STEPS.len() - 1);
+                    (0..3).for_each(|_| member.poll(SOURCE_RECORDS));
+                    member.handles(B) && !member.handles(A)
+                })
+            }),
             Property::sometimes("the target is read", |_, state: &State| state.has_delivered_from_target),
         ]
     }
@@ -143,6 +249,8 @@ impl Model for Scenario {
 #[test]
 fn a_broadcast_member_keeps_the_order_whenever_it_starts() {
     Scenario(None).checker().spawn_bfs().join().assert_properties();
-    let unguarded = Scenario(Some(Safeguard::OwnBroadcastDrain)).checker().spawn_bfs().join();
-    assert!(unguarded.discovery("order").is_some());
+    for safeguard in [Safeguard::OwnBroadcastDrain, Safeguard::DrainAfterEnd] {
+        let unguarded = Scenario(Some(safeguard)).checker().spawn_bfs().join();
+        assert!(unguarded.discovery("order").is_some(), "{safeguard:?}");
+    }
 }

@@ -695,7 +695,7 @@ impl State {
     }
 }
 
-fn cluster_spec(at: usize) -> Arc<ClusterSpec> {
+pub(super) fn cluster_spec(at: usize) -> Arc<ClusterSpec> {
     thread_local!(static SPECS: [Arc<ClusterSpec>; 2] = [A, B].map(|at| Arc::new(ClusterSpec {
         name: cluster(at),
         bootstrap: String::new(),

@@ -11,8 +11,8 @@ use crate::{
     consumer::commit_metadata::StartTag,
     metadata::name::ClusterName,
     migration::{
-        AckPhase, ConsumerParticipant, Membership, Phase, Placement, Round, Watch, Write,
-        registration::RegistrationData,
+        AckPhase, ConsumerParticipant, GroupState, Membership, Phase, Placement, Round, Safeguard, Watch,
+        Write, registration::RegistrationData, without,
     },
     routing::route::GroupRoute,
 };
@@ -213,9 +213,13 @@ impl ConsumerCutover {
     /// Handles a route. No route of a manual switch may be skipped, since producers may have followed it.
     pub fn handle_route(&mut self, route: Arc<GroupRoute>, membership: Membership) {
         self.participant.set_membership(membership);
+        let unfinished = self.unfinished_source(&route);
         self.participant.set_view(route.cluster.name.clone(), group_view(&route));
         self.route = route;
         self.acknowledge();
+        if let Some(source) = unfinished {
+            return self.finish_source(source);
+        }
         let is_other_topic = self.route.topic != self.primary.route.topic;
         if !is_other_topic {
             self.update_secondary();
@@ -423,6 +427,32 @@ impl ConsumerCutover {
         self.stop_draining();
         self.effects.push_back(CutoverEffect::Promote(promoted));
         self.update_secondary();
+    }
+
+    /// Returns the source that a broadcast member is still consuming, if `next` ends the migration. A
+    /// coordinator does not wait for a member that has lost its session, or that registers after its last read.
+    fn unfinished_source(&self, next: &GroupRoute) -> Option<ClientTarget> {
+        let record = self.participant.undrained_migration()?;
+        let source = record.from.as_ref().filter(|from| self.placement().on(from).is_some())?;
+        let group_record = next.moving.as_ref()?.current_part();
+        let is_due = !is_migrating(next)
+            && next.topic == self.route.topic
+            && record.to.as_ref() == Some(&next.cluster.name)
+            && group_record.is_none_or(|it| it.value.state != GroupState::Skipped)
+            && !self.is_switching()
+            && !without(Safeguard::DrainAfterEnd);
+        self.target_on(source).filter(|_| is_due)
+    }
+
+    /// Leaves the target, and returns to it as in a manual switch once `source` is drained.
+    fn finish_source(&mut self, source: ClientTarget) {
+        if self.primary.cluster() != source.cluster() {
+            self.secondary = Some(mem::replace(&mut self.primary, source.clone()));
+            self.effects.push_back(CutoverEffect::Promote(source));
+        }
+        self.close_secondary();
+        self.must_drain = true;
+        self.follow_route();
     }
 
     fn place_secondary(&mut self, now: Duration, registry_outage: Duration) {
