@@ -9,13 +9,13 @@ use std::{
     },
 };
 
-use parking_lot::Mutex;
 use rdkafka::{ClientContext, TopicPartitionList, client::OAuthToken, config::RDKafkaLogLevel};
 
-use super::{control::Control, partition_queues::PartitionQueues};
+use super::{control::Control, partition_queues::PartitionQueues, session::Session};
 use crate::{
     engine::{AssignmentListener, ConsumerControl, ConsumerSpec, Membership, Start},
     kafka::{
+        config::ClientSettings,
         ffi::{self, Consumer, ErrorCode, Rebalance, RebalanceHandler},
         logging::ClientLog,
         metadata::TopicIdLookup,
@@ -33,10 +33,8 @@ pub(super) struct ConsumerContext {
     pub(super) topic_ids: TopicIdLookup,
     /// A rebalance has happened since the last poll.
     pub(super) rebalanced: AtomicBool,
-    /// The partitions that the listener has lost, but that librdkafka has not revoked yet.
-    given_up: Mutex<Vec<i32>>,
-    /// The group has rebalanced without revoking those, so the listener would never get them back.
-    pub(super) is_inconsistent: AtomicBool,
+    /// `None` for a member whose id librdkafka keeps by itself.
+    pub(super) session: Option<Arc<Session>>,
     /// Any new assignment is about to be revoked.
     pub(super) closing: AtomicBool,
     /// Whether closing must leave the group explicitly. A static member stays in its group, and in the consumer protocol
@@ -48,12 +46,14 @@ pub(super) struct ConsumerContext {
 impl ConsumerContext {
     pub(super) fn new(
         spec: &ConsumerSpec,
+        settings: &ClientSettings,
         listener: Arc<dyn AssignmentListener>,
         tokens: &TokenCache,
     ) -> Self {
         let keeps_membership = spec.properties.iter().any(|(name, value)| {
             name == "group.instance.id" || name == "group.protocol" && value.eq_ignore_ascii_case("consumer")
         });
+        let leaves_on_close = spec.membership == Membership::Group && !keeps_membership;
         Self {
             topic: spec.topic.to_string(),
             listener,
@@ -61,10 +61,9 @@ impl ConsumerContext {
             queues: PartitionQueues::default(),
             topic_ids: TopicIdLookup::default(),
             rebalanced: AtomicBool::new(false),
-            given_up: Mutex::default(),
-            is_inconsistent: AtomicBool::new(false),
+            session: Session::new(settings).filter(|_| leaves_on_close).map(Arc::new),
             closing: AtomicBool::new(false),
-            leaves_on_close: spec.membership == Membership::Group && !keeps_membership,
+            leaves_on_close,
             token_source: tokens.of(&spec.cluster.name),
         }
     }
@@ -104,23 +103,16 @@ impl ConsumerContext {
     }
 
     /// Reports all partitions as lost. librdkafka may revoke them only when a broker responds again.
-    pub(super) fn give_up_partitions(&self, consumer: &Consumer<Self>) {
-        let partitions: Vec<i32> = self.queues.assigned().into_iter().map(|(number, _)| number).collect();
-        self.release(&Control::new(consumer), &partitions, true);
-        *self.given_up.lock() = partitions;
+    pub(super) fn give_up_partitions(&self, consumer: &Consumer<Self>, session: &Session) {
+        let assigned = self.queues.assigned().into_iter().map(|(number, _)| number).collect();
+        self.release(&Control::new(consumer), &session.give_up(assigned), true);
     }
 
-    pub(super) fn has_given_up(&self) -> bool {
-        !self.given_up.lock().is_empty()
-    }
-
-    /// Takes partitions from the listener, unless it has lost them before.
-    fn release(&self, control: &Control<'_>, partitions: &[i32], lost: bool) {
-        let mut owned = partitions.to_vec();
-        owned.retain(|partition| !self.given_up.lock().contains(partition));
+    /// Takes partitions from the listener.
+    fn release(&self, control: &Control<'_>, owned: &[i32], lost: bool) {
         if !owned.is_empty() {
             control.drain_commits(!lost && !self.closing.load(Ordering::Relaxed));
-            self.call_listener(|| self.listener.revoked(control, &owned, lost));
+            self.call_listener(|| self.listener.revoked(control, owned, lost));
         }
     }
 
@@ -131,8 +123,8 @@ impl ConsumerContext {
         partitions: &[i32],
     ) -> Result<(), ErrorCode> {
         let control = Control::new(consumer);
-        self.release(&control, partitions, consumer.assignment_lost());
-        self.given_up.lock().retain(|partition| !partitions.contains(partition));
+        let owned = self.session.as_ref().map(|session| session.on_revocation(partitions));
+        self.release(&control, owned.as_deref().unwrap_or(partitions), consumer.assignment_lost());
         // librdkafka would keep them paused in a later assignment.
         control.resume(partitions);
         let unassigned = if consumer.is_cooperative() {
@@ -170,7 +162,9 @@ impl RebalanceHandler for ConsumerContext {
     fn rebalance(&self, consumer: &Consumer<Self>, event: Rebalance, list: &mut TopicPartitionList) {
         let partitions: Vec<i32> = ffi::entries(list).iter().map(|entry| entry.partition).collect();
         let done = if event == Rebalance::Assign {
-            self.is_inconsistent.fetch_or(self.has_given_up(), Ordering::Relaxed);
+            if let Some(session) = &self.session {
+                session.on_assignment();
+            }
             self.prepare_assignment(consumer, list, &partitions);
             if consumer.is_cooperative() { consumer.incremental_assign(list) } else { consumer.assign(list) }
         } else {

@@ -2,7 +2,7 @@
 
 mod context;
 mod control;
-
+mod error_backlog;
 mod fetch_error;
 mod leave_group;
 mod partition_queues;
@@ -16,17 +16,18 @@ use std::{
     sync::{Arc, atomic::Ordering},
     task::Waker,
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use self::{
     context::ConsumerContext,
     control::Control,
+    error_backlog::ErrorBacklog,
     fetch_error::FetchError,
     leave_group::leave,
     partition_queues::PollWaker,
     records::next_records,
-    session::{PLACEHOLDER_TOPIC, SessionTimer},
+    session::{PLACEHOLDER_TOPIC, SessionStep},
     topic_id::TopicIdMonitor,
 };
 use super::{
@@ -55,14 +56,11 @@ pub(super) struct KafkaConsumer {
     native: Native,
     topic: String,
     monitor: Arc<ConnectionMonitor>,
-    /// `None` for a member whose id librdkafka keeps by itself.
-    session: Option<Arc<SessionTimer>>,
     /// The partition of the most recently returned records.
     last_partition: i32,
     /// An error that followed records. The next poll returns it, so that the records are not lost.
     pending_error: Option<EngineError>,
-    /// The last connection error, while events wait behind it.
-    connection_error: Option<EngineError>,
+    errors: ErrorBacklog,
 }
 
 impl KafkaConsumer {
@@ -77,9 +75,8 @@ impl KafkaConsumer {
             check.install(&mut settings, &monitor);
         }
         let topic = spec.topic.to_string();
-        let context = ConsumerContext::new(spec, listener, tokens);
-        let session = SessionTimer::new(&settings).filter(|_| context.leaves_on_close).map(Arc::new);
-        if let Some(session) = &session {
+        let context = ConsumerContext::new(spec, &settings, listener, tokens);
+        if let Some(session) = &context.session {
             settings.intercept(Arc::clone(session) as _);
         }
         let poll_waker = Arc::clone(&context.queues.poll_waker);
@@ -97,29 +94,20 @@ impl KafkaConsumer {
             native: Native(Some(native)),
             topic,
             monitor,
-            session,
             last_partition: -1,
             pending_error: None,
-            connection_error: None,
+            errors: ErrorBacklog::default(),
         })
     }
 
     /// Serves one client event, such as a rebalance. Returns `true` if there was none.
-    ///
-    /// An outage queues connection errors faster than the caller takes them, because it pauses after each.
-    /// They are reported as one, so that a rebalance does not wait behind them.
     fn serve_event(&mut self, into: &mut Vec<Records>) -> Result<bool, EngineError> {
         match self.native.poll(Duration::ZERO, |message| next_records(&mut std::iter::once(message))) {
             Some(Err(error)) if error.text.contains(&format!(": {PLACEHOLDER_TOPIC}: ")) => Ok(false),
-            Some(Err(error)) => match self.map_error(&error) {
-                error if matches!(error.kind, FailureKind::Unreachable | FailureKind::Denied) => {
-                    // A broker that rejects the client says more than one that is silent.
-                    let denial = self.connection_error.take().filter(|it| it.kind == FailureKind::Denied);
-                    self.connection_error = denial.or(Some(error));
-                    self.take_connection_error().map(|()| false)
-                }
-                error => Err(error),
-            },
+            Some(Err(error)) => {
+                self.errors.push(error.code, self.map_error(&error))?;
+                self.take_connection_error().map(|()| false)
+            }
             // A record of a partition that has no queue of its own.
             Some(Ok(records)) => {
                 into.extend(records);
@@ -130,28 +118,47 @@ impl KafkaConsumer {
                 if !rebalanced {
                     self.take_connection_error()?;
                 }
-                Ok(!rebalanced && self.events.len() == 0 && self.connection_error.is_none())
+                Ok(!rebalanced && self.events.len() == 0 && self.errors.is_empty())
             }
         }
     }
 
     fn take_connection_error(&mut self) -> Result<(), EngineError> {
-        self.connection_error.take_if(|_| self.events.len() == 0).map_or(Ok(()), Err)
+        if self.errors.is_empty() || self.events.len() > 0 { Ok(()) } else { self.errors.take() }
     }
 
     /// Starts a rebalance if the [session](session) is about to expire.
     fn rejoin_before_expiry(&self) -> Result<(), EngineError> {
-        if !self.session.as_ref().is_some_and(|session| session.take_expiry()) {
-            return Ok(());
-        }
         let context = self.native.context();
+        let Some(session) = context.session.as_ref().filter(|it| it.take_expiry(Instant::now())) else {
+            return Ok(());
+        };
         context.log.warn("session", "the group's coordinator does not respond; giving up the partitions");
-        context.give_up_partitions(&self.native);
+        context.give_up_partitions(&self.native, session);
         // Unsubscribing would leave the group, and forget the id too.
         let subscribe =
             |topic| self.native.subscribe(topic).map_err(|code| fatal(code, "cannot rejoin the group"));
         subscribe(PLACEHOLDER_TOPIC)?;
         subscribe(&self.topic)
+    }
+
+    /// Continues that rebalance. Returns whether the member may deliver records.
+    fn continue_rejoin(&self) -> Result<bool, EngineError> {
+        let Some(session) = &self.native.context().session else { return Ok(true) };
+        match session.next_step(Instant::now()) {
+            SessionStep::Deliver => Ok(true),
+            SessionStep::AwaitRevocation => Ok(false),
+            SessionStep::RequestMetadata => {
+                // A failure also arrives as an error event.
+                drop(ffi::broker_ids(self.native.client(), REJOIN_TIMEOUT));
+                session.on_metadata(Instant::now());
+                Ok(false)
+            }
+            SessionStep::ReplaceClient => {
+                let reason = "the member has kept partitions that it had given up".to_owned();
+                Err(EngineError { kind: FailureKind::Fatal, reason })
+            }
+        }
     }
 
     /// Logs and converts an error event. For a fatal error, the cause is read from the client.
@@ -207,18 +214,8 @@ impl ConsumerClient for KafkaConsumer {
                 self.native.context().queues.poll_waker.notify();
                 return Ok(());
             }
-            let ConsumerContext { queues, topic_ids, is_inconsistent, .. } = &**self.native.context();
-            if is_inconsistent.load(Ordering::Relaxed) {
-                let reason = "the member has kept partitions that it had given up".to_owned();
-                return Err(EngineError { kind: FailureKind::Fatal, reason });
-            }
-            if let Some(session) = &self.session {
-                // A failure also arrives as an error event.
-                session
-                    .request_metadata_if_due(|| drop(ffi::broker_ids(self.native.client(), REJOIN_TIMEOUT)));
-            }
-            if self.native.context().has_given_up() {
-                // Other members may own the partitions before librdkafka has revoked them.
+            let ConsumerContext { queues, topic_ids, .. } = &**self.native.context();
+            if !self.continue_rejoin()? {
                 queues.poll_waker.wait(deadline);
                 return Ok(());
             }
