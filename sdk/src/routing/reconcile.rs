@@ -67,7 +67,16 @@ impl Router {
         let registered = self.register(entry, session.epoch).await?;
         let reader = LiveNodes { router: self, entry: Some(entry) };
         let context = reader.context(session.epoch);
-        let ReadResult { outcome, nodes } = read::read(&entry.target, bound_topic(entry), context).await?;
+        let mut is_repeated = false;
+        let ReadResult { outcome, nodes } = loop {
+            let result = read::read(&entry.target, bound_topic(entry), context).await?;
+            // A forced migration waits for no client, so it may have cut over between the reads of its record and
+            // of the entry. A producer would then send new messages to the target before it resends older ones.
+            if is_repeated || !looks_like_manual_switch(entry, &result.outcome) {
+                break result;
+            }
+            is_repeated = true;
+        };
         self.update_watches(entry, |watches| watches.retain(entry.id, |path| nodes.contains_key(path)));
         // If the session expired during the read, the client was unregistered for part of it, and a migration may have
         // advanced without waiting for this client.
@@ -251,6 +260,13 @@ impl NodeSource for LiveNodes<'_> {
             Ok(Some(entry.node))
         })
     }
+}
+
+/// Returns whether a read leads to another cluster, although its migration record shows no cutover.
+fn looks_like_manual_switch(entry: &Entry, outcome: &ReadOutcome) -> bool {
+    let ReadOutcome::Route(route) = outcome else { return false };
+    route.moving().is_none_or(|(_, phase)| phase.is_before_the_flip())
+        && entry.status().borrow().route.as_ref().is_some_and(|last| last.cluster() != route.cluster())
 }
 
 /// Returns the topic that a group was bound to in its last route.

@@ -85,6 +85,23 @@ async fn a_topic_reads_the_record_first_and_each_migration_cluster_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_cutover_between_two_reads_is_not_taken_for_a_manual_switch() {
+    for before in ["idle", "init", "prepare"] {
+        let operator = Operator::with_topic().await;
+        let Service { client, sink, .. } = &operator.service().await;
+        client.forget_calls();
+        client.stall("/zms/topic/t");
+        operator.put(RECORD, &record(before, 0)).await;
+        eventually("the record is read", || client.calls().iter().any(|it| it == "watch /zms/topic/t")).await;
+        operator.put(RECORD, &record("closing", 0).replace('}', r#","mode":"forced","tail":"a"}"#)).await;
+        operator.topic_on("t", "b").await;
+        client.release();
+        sink.wait_for_phase(&Phase::Closing).await;
+        assert_eq!(sink.clusters(), ["a", "b"], "{before}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_nodes_whose_order_does_not_matter_are_read_together() {
     let operator = Operator::with_clusters().await;
     operator.put("/zms/consumergroup/g", "clusterName=a\nbindingTopic=t").await;
