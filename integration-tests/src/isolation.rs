@@ -11,18 +11,10 @@ const ARGUMENT: &str = "ZMS_TEST_ISOLATED";
 /// # Panics
 /// Unless exactly one test passes in the child.
 pub fn is_isolated(test: &str) -> bool {
-    is_isolated_with(test, &[])
-}
-
-/// Like [`is_isolated`], and sets environment variables in the child.
-///
-/// # Panics
-/// As [`is_isolated`].
-pub fn is_isolated_with(test: &str, variables: &[(&str, &str)]) -> bool {
     if argument().is_some() {
         return true;
     }
-    let report = run_child(test, test, variables);
+    let report = run_isolated(test, test);
     assert!(report.contains(" 1 passed"), "{report}");
     false
 }
@@ -33,12 +25,8 @@ pub fn is_isolated_with(test: &str, variables: &[(&str, &str)]) -> bool {
 /// # Panics
 /// If the child fails.
 pub fn run_isolated(test: &str, argument: &str) -> String {
-    run_child(test, argument, &[])
-}
-
-fn run_child(test: &str, argument: &str, variables: &[(&str, &str)]) -> String {
     let mut command = Command::new(env::current_exe().expect("the test binary has a path"));
-    command.args([test, "--nocapture"]).env(ARGUMENT, argument).envs(variables.iter().copied());
+    command.args([test, "--nocapture"]).env(ARGUMENT, argument);
     let output = command.output().expect("the test binary starts");
     let report = String::from_utf8_lossy(&output.stdout).into_owned();
     let errors = String::from_utf8_lossy(&output.stderr);

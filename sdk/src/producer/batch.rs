@@ -36,17 +36,21 @@ impl Producer {
     /// # }
     /// ```
     pub async fn send_batch(&self, messages: Vec<Message>) -> Vec<SendResult> {
-        let mut results = Vec::with_capacity(messages.len());
+        let count = messages.len();
+        let mut results = Vec::new();
         for sending in self.start_all(messages).await {
-            results.push(match sending {
+            let result = match sending {
                 Ok(sending) => sending.await,
-                Err(error) => Err(error),
-            });
+                Err(error) => Err(*error),
+            };
+            // The buffer is not charged for the results, so a batch that waits has no space for them yet.
+            results.reserve_exact(count - results.len());
+            results.push(result);
         }
         results
     }
 
-    async fn start_all(&self, messages: Vec<Message>) -> Vec<Result<Sending, SendError>> {
+    async fn start_all(&self, messages: Vec<Message>) -> Vec<Result<Sending, Box<SendError>>> {
         let mut accepted = Vec::with_capacity(messages.len());
         let total = messages.iter().map(footprint).fold(0, usize::saturating_add);
         let mut rest = messages.into_iter();
@@ -63,7 +67,9 @@ impl Producer {
                     let is_too_large = matches!(failure.error, AcquireError::TooLarge { .. });
                     let count = if is_too_large { count } else { rest.len() };
                     accepted.extend(
-                        rest.by_ref().take(count).map(|message| Err(self.reject(failure.clone(), message))),
+                        rest.by_ref()
+                            .take(count)
+                            .map(|message| Err(self.reject(failure.clone(), message).into())),
                     );
                 }
             }
@@ -75,7 +81,7 @@ impl Producer {
         &self,
         messages: impl Iterator<Item = Message>,
         mut permit: BufferPermit,
-        accepted: &mut Vec<Result<Sending, SendError>>,
+        accepted: &mut Vec<Result<Sending, Box<SendError>>>,
     ) {
         let records = messages.map(|message| {
             let part = permit.split(footprint(&message));

@@ -4,6 +4,7 @@ pub(crate) mod background;
 pub(crate) mod clock;
 pub(crate) mod counter;
 pub(crate) mod error;
+pub(crate) mod heap;
 pub(crate) mod log_throttle;
 pub(crate) mod panic;
 pub(crate) mod serialize;

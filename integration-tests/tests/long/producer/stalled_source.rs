@@ -3,25 +3,31 @@
 #![cfg(target_os = "linux")]
 
 use std::{
+    future::poll_fn,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
+    task::Poll,
+    thread,
     time::{Duration, Instant},
 };
 
 use futures_util::future::join_all;
-use tokio::task::block_in_place;
+use tokio::{
+    runtime::Handle,
+    task::{block_in_place, unconstrained},
+};
 use zms_integration_tests::{
     deployment::{CLOSE_TIMEOUT, Deployment},
-    isolation::{is_isolated, is_isolated_with},
+    isolation::is_isolated,
     kafka::read_records,
     resources::Resources,
     services::{KafkaCluster, Shared},
     wait::{eventually, within},
 };
 use zms_sdk::{
-    ClusterName, Message, Producer, TopicName, Zms,
+    ClusterName, Message, Producer, Receipt, TopicName, Zms,
     migration::{MigrationHandle, MigrationOptions, Migrator, Mode},
     producer::{ProducerOptions, Sending},
 };
@@ -123,21 +129,46 @@ async fn only_the_request_in_flight_is_stored_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failover_with_a_full_buffer_stays_within_it() {
+async fn a_failover_with_a_buffer_full_of_single_sends_stays_within_it() {
+    if is_isolated("a_failover_with_a_buffer_full_of_single_sends_stays_within_it") {
+        fail_over_with_a_full_buffer(1).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failover_with_a_buffer_full_of_batches_stays_within_it() {
+    if is_isolated("a_failover_with_a_buffer_full_of_batches_stays_within_it") {
+        fail_over_with_a_full_buffer(500).await;
+    }
+}
+
+/// One thread fills the buffer and another continues, as when tokio moves a task. glibc does not give the
+/// second thread the memory of the first.
+async fn fail_over_with_a_full_buffer(batch: usize) {
     const BUFFER: usize = 64 << 20;
     const TOTAL: usize = 300_000;
-    // With several arenas, resident memory also depends on the threads that the sending task runs on.
-    if !is_isolated_with("a_failover_with_a_full_buffer_stays_within_it", &[("MALLOC_ARENA_MAX", "1")]) {
-        return;
-    }
     let options = ProducerOptions::new().buffer(BUFFER).topic_cap(100).cluster_ceiling(100);
     let options = options.max_block(Duration::from_secs(120)).property("message.timeout.ms", "120000");
     let service = Service::start(options).await;
     let acknowledged = Arc::new(AtomicUsize::new(0));
+    let sender = Sender {
+        zms: service.zms.clone(),
+        producer: service.orders.clone(),
+        runtime: Handle::current(),
+        acknowledged: Arc::clone(&acknowledged),
+        batch,
+    };
     let idle = Resources::now().resident;
     service.source.kill();
-    let sending = tokio::spawn(send_counting(service.orders.clone(), TOTAL, Arc::clone(&acknowledged)));
+    let sending = thread::spawn(move || {
+        let mut numbers = (0..TOTAL).step_by(batch);
+        while sender.acknowledged.load(Relaxed) == 0 {
+            sender.send(numbers.next().unwrap());
+        }
+        thread::spawn(move || numbers.for_each(|first| sender.send(first))).join().unwrap();
+    });
     eventually("the buffer is full", || service.zms.status().sends.waiting > 0).await;
+    let full = Resources::now().resident.saturating_sub(idle);
     let _migration = service.fail_over();
     let mut peak = 0;
     eventually("the standby has acknowledged everything", || {
@@ -145,19 +176,43 @@ async fn a_failover_with_a_full_buffer_stays_within_it() {
         acknowledged.load(Relaxed) == TOTAL
     })
     .await;
-    sending.await.unwrap();
-    println!("{} MiB above idle, with a buffer of {} MiB", peak >> 20, BUFFER >> 20);
+    sending.join().unwrap();
+    println!("MiB above idle: {} when full, {} at most, buffer {}", full >> 20, peak >> 20, BUFFER >> 20);
     assert!(peak <= BUFFER * 5 / 4, "{} MiB", peak >> 20);
 }
 
-/// Counts the acknowledgements that arrive in the order of their sends.
-async fn send_counting(producer: Producer, total: usize, acknowledged: Arc<AtomicUsize>) {
-    for number in 0..total {
-        let acknowledged = Arc::clone(&acknowledged);
-        let count = move |result: Result<zms_sdk::Receipt, _>| {
-            let offset = result.ok().and_then(|receipt| receipt.offset);
-            acknowledged.fetch_add(usize::from(offset == number.try_into().ok()), Relaxed);
-        };
-        producer.send_with(Message::new(vec![7; 100]), count).await;
+struct Sender {
+    zms: Zms,
+    producer: Producer,
+    runtime: Handle,
+    /// The number of messages that the standby has stored. A single send counts only at its own offset.
+    acknowledged: Arc<AtomicUsize>,
+    batch: usize,
+}
+
+impl Sender {
+    /// Sends one batch, which begins with message number `first`. Returns when the buffer has accepted it.
+    fn send(&self, first: usize) {
+        let acknowledged = Arc::clone(&self.acknowledged);
+        let message = || Message::new(vec![7; 100]);
+        if self.batch == 1 {
+            let count = move |result: Result<Receipt, _>| {
+                let offset = result.ok().and_then(|receipt| receipt.offset);
+                acknowledged.fetch_add(usize::from(offset == first.try_into().ok()), Relaxed);
+            };
+            return self.runtime.block_on(self.producer.send_with(message(), count));
+        }
+        let producer = self.producer.clone();
+        let messages = (0..self.batch).map(|_| message()).collect();
+        let mut sending = Box::pin(async move {
+            acknowledged.fetch_add(producer.send_batch(messages).await.iter().flatten().count(), Relaxed);
+        });
+        let accepted = poll_fn(|context| match sending.as_mut().poll(context) {
+            Poll::Pending if self.zms.status().sends.waiting > 0 => Poll::Pending,
+            result => Poll::Ready(result),
+        });
+        if self.runtime.block_on(unconstrained(accepted)).is_pending() {
+            self.runtime.spawn(sending);
+        }
     }
 }

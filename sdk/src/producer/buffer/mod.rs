@@ -7,10 +7,8 @@ mod footprint;
 mod permit;
 mod wait_for_memory;
 
-#[cfg(test)]
-pub(super) use self::footprint::RECORD_OVERHEAD;
 pub(super) use self::{
-    footprint::{BLOCK_OVERHEAD, PackedFootprint, footprint, footprint_of},
+    footprint::{BLOCK_OVERHEAD, PackedFootprint, RECORD_OVERHEAD, footprint, footprint_of},
     permit::{BufferPermit, BufferPool},
     wait_for_memory::{AcquireError, TopicQuota},
 };

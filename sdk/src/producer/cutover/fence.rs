@@ -26,7 +26,7 @@ use super::route_swap::{Cutover, CutoverState};
 use crate::{
     producer::{
         clients::ClientLease,
-        pipeline::{ClientBinding, HoldReason, RangeCollector, TopicPipeline},
+        pipeline::{ClientBinding, HoldReason, RangeCollector, TopicPipeline, trim_heap_during_resend},
     },
     routing::MigrationWriter,
 };
@@ -320,7 +320,7 @@ async fn prepare_target(cutover: Weak<Cutover>, id: String, cluster: ClusterName
     let mut is_logged = false;
     while let Some(cutover) = cutover.upgrade() {
         let Some(route) = cutover.state.lock().await.route.clone() else { return };
-        if !matches!(running_migration(&route), Some((running, Phase::Prepare | Phase::Fence | Phase::Cut)) if running == id)
+        if !matches!(running_migration(&route), Some((running, phase)) if running == id && phase.is_before_the_flip())
         {
             return;
         }
@@ -364,6 +364,7 @@ async fn recall(cutover: &Cutover, state: &CutoverState, from: &ClusterName, to:
         sleep(RECALL_INTERVAL).await;
     }
     if messages > 0 {
+        trim_heap_during_resend(&pipeline.shared, messages);
         tracing::warn!(
             topic = %pipeline.name, %from, %to, messages,
             "the source cluster is declared dead; resending its unacknowledged messages to the target"

@@ -7,6 +7,7 @@ mod acked;
 mod block;
 mod delivery;
 mod failed;
+mod heap_trim;
 mod hold;
 mod recalled;
 mod recent_acks;
@@ -21,6 +22,7 @@ mod topic;
 pub(super) use self::{
     acked::RangeCollector,
     delivery::in_delivery_report,
+    heap_trim::trim_heap_during_resend,
     hold::HoldReason,
     record::{FailedAttempt, PendingRecord, RouteWait, SendContext},
     reply::{Caller, Reply, Respond, SendResult},

@@ -7,7 +7,7 @@ use std::sync::{
 
 use tokio::{runtime::Handle, sync::Notify, time::Instant};
 
-use super::{recalled::ResendReserve, record::PendingRecord};
+use super::{heap_trim::HeapTrim, recalled::ResendReserve, record::PendingRecord};
 use crate::{
     engine::Engine,
     producer::{
@@ -23,6 +23,7 @@ pub(crate) struct ProducerShared {
     pub(crate) config: ProducerConfig,
     pub(crate) pool: Arc<BufferPool>,
     pub(super) reserve: ResendReserve,
+    pub(super) heap_trim: HeapTrim,
     pub(crate) clients: ClientCache,
     pub(crate) counters: Arc<Counters>,
     /// Notified when a client has had a fatal error.
@@ -42,6 +43,7 @@ impl ProducerShared {
         Self {
             pool: Arc::new(BufferPool::new(options.buffer, options.block_size, config.shares)),
             reserve: ResendReserve::new(options.buffer),
+            heap_trim: HeapTrim::default(),
             clients: ClientCache::new(engine, options, counters.clone()),
             counters,
             client_failed: Arc::default(),
