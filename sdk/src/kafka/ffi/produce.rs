@@ -3,7 +3,7 @@
 //! librdkafka gets pointers into a block, and a [`RecordId`] as each record's opaque value. The producer keeps the block
 //! until librdkafka has reported or refused all of its records.
 
-use std::{collections::HashMap, ffi::c_void, ptr, sync::Arc, time::Duration};
+use std::{collections::HashMap, ffi::c_void, ops::Range, ptr, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use rdkafka::{
@@ -171,14 +171,16 @@ impl<C: ClientContext + PartitionerContext> NativeProducer<C> {
         self.partition_counts.lock().insert(topic.clone(), count);
     }
 
-    /// Stops sending to the known partitions of a topic for which `is_wanted` holds, and returns them.
-    pub(crate) fn pause(&self, topic: &TopicName, is_wanted: impl Fn(i32) -> bool) -> Vec<i32> {
-        let count = self.partition_counts.lock().get(topic).copied().unwrap_or(0);
-        let partitions: Vec<i32> = (0..count).filter(|partition| is_wanted(*partition)).collect();
-        let list = partition_list([(topic.clone(), partitions.clone())]);
+    /// Returns the partitions of a topic's last metadata response.
+    pub(crate) fn known_partitions(&self, topic: &TopicName) -> Range<i32> {
+        0..self.partition_counts.lock().get(topic).copied().unwrap_or(0)
+    }
+
+    /// Stops sending to some of the known partitions. Each call waits for librdkafka's main thread.
+    pub(crate) fn pause(&self, topics: impl IntoIterator<Item = (TopicName, Vec<i32>)>) {
+        let list = partition_list(topics);
         // SAFETY: the client and the list are alive during the call.
         let _ = unsafe { sys::rd_kafka_pause_partitions(self.client.native_ptr(), list.ptr()) };
-        partitions
     }
 
     /// Undoes [`pause`](Self::pause) for some topics.

@@ -35,7 +35,8 @@ impl RecalledTopics {
         for (topic, _) in backlog.into_iter().filter(|(_, awaited)| *awaited == 0) {
             // A topic has no known partitions before its first metadata.
             if self.paused.get(&topic).is_none_or(Vec::is_empty) {
-                let partitions = native.pause(&topic, |_| true);
+                let partitions: Vec<_> = native.known_partitions(&topic).collect();
+                native.pause([(topic.clone(), partitions.clone())]);
                 self.paused.insert(topic, partitions);
             }
         }

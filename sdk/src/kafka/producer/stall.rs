@@ -84,10 +84,11 @@ impl StallGuard {
         }
         reported.retain(|_, at| at.elapsed() < STALL);
         for (topic, _) in native.backlog().into_iter().filter(|(_, awaited)| *awaited > MAX_IN_FLIGHT) {
-            let silent =
-                native.pause(&topic, |partition| !reported.contains_key(&(topic.clone(), partition)));
+            let is_silent = |partition: &i32| !reported.contains_key(&(topic.clone(), *partition));
+            let silent = native.known_partitions(&topic).filter(is_silent).collect();
             self.paused.insert(topic, silent);
         }
+        native.pause(self.paused.clone());
         (now.elapsed() * PAUSE_PER_COST).clamp(MIN_PAUSE, MAX_PAUSE)
     }
 }
