@@ -23,7 +23,7 @@ use super::{
     group_timer::GroupTimer,
     grow::request_partitions,
     migrator::Migrator,
-    options::MigrationOptions,
+    options::{MigrationOptions, PreflightScope},
     pause_timer::PauseTimer,
     preflight::{PreflightGate, recheck_java_entries},
     progress::{MigrationProgress, pauses_producers, warnings},
@@ -131,11 +131,15 @@ impl Driver {
         let mut state = self.read().await?;
         let options = self.gate.as_ref().map(|gate| gate.options.clone());
         if let Some(gate) = self.gate.take() {
-            let fence = gate.check(&self.shared, &self.topic, &self.coordinator, state).await?;
+            let is_failover = gate.options.checks == PreflightScope::Failover;
+            let fence = gate.check(&self.shared, &self.topic, &self.coordinator, &mut state).await?;
             if fence == Some(FenceKind::Acl) {
                 self.coordinator = self.coordinator.clone().choosing_fence(fence);
             }
-            state = self.read().await?;
+            // The checks of a failover are brief, and its first write fails if an entry has changed.
+            if !is_failover {
+                state = self.read().await?;
+            }
         } else if state.migration().is_some_and(|record| record.history_copy().is_some()) {
             self.recheck_target(&state).await?;
         }

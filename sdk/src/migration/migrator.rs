@@ -117,8 +117,8 @@ impl Migrator {
         let coordinator = self
             .coordinator(topic, Task::Move(options.to_request()), SafetyOverrides::default())
             .copy_history(options.copies_history);
-        let state = self.reader().read(topic).await?;
-        Ok(preflight::run(&self.shared, topic, options, &coordinator, state, batch).await)
+        let mut state = self.reader().read(topic).await?;
+        Ok(preflight::run(&self.shared, topic, options, &coordinator, &mut state, batch).await)
     }
 
     /// Starts a migration and runs it to its end. [`MigrationHandle::end`] reports a refusal.

@@ -3,7 +3,10 @@
 use std::{
     collections::{BTreeMap, HashSet},
     fmt,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -37,6 +40,8 @@ pub(super) trait Cached: Clone + fmt::Debug + Send + Sync + Sized {
 pub(super) struct NodeCache<T> {
     registry: SharedRegistry,
     changed: Arc<Changed>,
+    /// The number of refreshes that have begun.
+    refreshes: AtomicU64,
     known: tokio::sync::Mutex<Known<T>>,
 }
 
@@ -44,6 +49,8 @@ pub(super) struct NodeCache<T> {
 struct Known<T> {
     /// The registry connection that the watches belong to.
     connection: u64,
+    /// The number of the last refresh that has succeeded on that connection, or 0.
+    refresh: u64,
     children: Arc<BTreeMap<String, T>>,
 }
 
@@ -51,22 +58,27 @@ impl<T: Cached> NodeCache<T> {
     pub(super) fn new(registry: SharedRegistry) -> Self {
         let changed = Arc::new(Changed::new(T::PARENT));
         registry.listen(Arc::downgrade(&changed) as Weak<dyn ChangeListener>);
-        Self { registry, changed, known: Known { connection: 0, children: Arc::default() }.into() }
+        let known = Known { connection: 0, refresh: 0, children: Arc::default() };
+        Self { registry, changed, refreshes: AtomicU64::new(0), known: known.into() }
     }
 
-    /// Returns the children by name.
+    /// Returns the children by name, from a refresh that began after the call. Concurrent callers share one,
+    /// so that migrations do not wait for each other's requests.
     pub(super) async fn read(&self) -> Result<Arc<BTreeMap<String, T>>, RegistryError> {
+        let earlier = self.refreshes.load(Ordering::SeqCst);
         let mut known = self.known.lock().await;
         loop {
             let connection = self.connection();
             if known.connection != connection {
                 // The watches may have been lost.
-                *known = Known { connection, children: Arc::default() };
+                *known = Known { connection, refresh: 0, children: Arc::default() };
             }
-            self.refresh(&mut known.children).await?;
-            if self.connection() == connection {
+            if known.refresh > earlier {
                 return Ok(Arc::clone(&known.children));
             }
+            let refresh = self.refreshes.fetch_add(1, Ordering::SeqCst) + 1;
+            self.refresh(&mut known.children).await?;
+            known.refresh = refresh;
         }
     }
 

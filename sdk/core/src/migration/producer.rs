@@ -318,7 +318,8 @@ impl ProducerParticipant {
 
     fn warm_up(&mut self, effects: &mut Vec<ProducerEffect>) {
         let Some(record) = self.record().map(|record| &record.value) else { return };
-        let is_due = matches!(record.phase, Phase::Prepare | Phase::Fence | Phase::Cut);
+        let is_due = matches!(record.phase, Phase::Prepare | Phase::Fence | Phase::Cut)
+            || (record.phase == Phase::Init && record.mode == Mode::Forced);
         let Some(cluster) = record.to.clone().filter(|_| is_due) else { return };
         let id = record.id.clone();
         if self.warm.as_ref().is_none_or(|(warm, _)| *warm != id) {

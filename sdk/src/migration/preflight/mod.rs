@@ -145,10 +145,10 @@ pub(super) async fn run(
     topic: &TopicName,
     options: &MigrationOptions,
     coordinator: &Coordinator,
-    mut state: ObservedState,
+    state: &mut ObservedState,
     batch: &DrainCache,
 ) -> Preflight {
-    let survey = survey(shared, topic, coordinator, &mut state).await;
+    let survey = survey(shared, topic, coordinator, state).await;
     let is_checkable = !survey.refusals.iter().any(plan::prevents_checks);
     let mut preflight = Preflight { checks: plan::results(topic, &survey), survey, fence: None };
     let Some(entry) = state.topic.as_ref().filter(|_| is_checkable) else { return preflight };
@@ -158,7 +158,7 @@ pub(super) async fn run(
         source,
         target,
         options,
-        state: &state,
+        state,
         clusters: &shared.clusters,
         fence: std::sync::OnceLock::new(),
         shared,
@@ -220,7 +220,7 @@ impl PreflightGate {
         shared: &Shared,
         topic: &TopicName,
         coordinator: &Coordinator,
-        state: ObservedState,
+        state: &mut ObservedState,
     ) -> Result<Option<FenceKind>, MigrationError> {
         let preflight = run(shared, topic, &self.options, coordinator, state, &self.batch).await;
         let (refusals, fence) = (preflight.survey.refusals.clone(), preflight.fence);

@@ -104,11 +104,16 @@ impl Connector {
         // In strict mode, the ACL fence or seal of an earlier migration denies all writes until the cutover.
         let fence = route.moving.as_ref().and_then(|moving| moving.record.value.write_fence(&target.name));
         let is_fenced = fence.is_some_and(|fence| fence.acl.is_some() || fence.seal.is_some());
+        let is_forced = !route.keeps_order();
         let route = TopicRoute { cluster: target, ..route.clone() };
         let config = self.config_for(&route).map_err(|error| error.to_string())?;
         let key = self.key(route.cluster, config.properties);
         let lease = self.lease(key).await.map_err(|error| error.to_string())?;
         self.pipeline.fetch_metadata(&lease).await.map_err(|error| error.reason)?;
+        if is_forced {
+            // The migration does not wait for the result, and the first sends would queue behind the requests.
+            return Ok(lease);
+        }
         let (client, topic) = (lease.client().clone(), self.pipeline.name.clone());
         let timeout = shared.config.options.metadata_timeout;
         let access = shared.runtime.spawn_blocking(move || {

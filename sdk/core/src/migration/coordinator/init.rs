@@ -24,6 +24,10 @@ impl<'a> StepContext<'a> {
         if self.cutover_offsets().is_none() || !missing.is_empty() {
             return self.store_start_offsets(&missing);
         }
+        // Sends are waiting, and no acknowledgement of `prepare` is needed.
+        if self.migration().mode == Mode::Forced {
+            return self.force(memory);
+        }
         let record = self.in_phase(Phase::Prepare);
         if self.migration().was_closed && self.may_open_now() {
             return match self.reopen_target(memory)? {
