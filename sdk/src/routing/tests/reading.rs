@@ -176,7 +176,7 @@ async fn a_group_reads_the_record_of_the_topic_that_it_is_bound_to() {
     lease.routes.changed().await.unwrap();
     assert_eq!(lease.routes.borrow().cluster.name.as_str(), "b");
     let order = ["watch /zms/migration/t", "watch /zms/consumergroup/g", "watch /zms/cluster/b"];
-    assert_eq!(client.calls(), order, "the binding is known by now");
+    assert_eq!(client.calls(), order.repeat(2), "the binding is known, and a manual switch is read twice");
 }
 
 #[tokio::test(start_paused = true)]
@@ -192,7 +192,7 @@ async fn a_rebound_group_follows_only_the_record_of_its_new_topic() {
     lease.routes.changed().await.unwrap();
     assert_eq!(lease.routes.borrow_and_update().topic.as_str(), "u");
     let order = ["watch /zms/migration/u", "watch /zms/consumergroup/g", "watch /zms/cluster/b"];
-    assert_eq!(client.calls()[2..], order);
+    assert_eq!(client.calls(), [["watch /zms/migration/t", order[1]].as_slice(), &order].concat().repeat(2));
 
     let record_of_u = r#"{"schema":1,"id":"m","phase":"prepare","round":0,"from":"a","to":"b"}"#;
     operator.put("/zms/migration/u", record_of_u).await;
