@@ -33,32 +33,27 @@ impl KafkaAdmin {
         let deadline = deadline(timeout);
         let is_retried = |code| is_coordinator_change(code) && remaining(deadline) > 2 * COORDINATOR_BACKOFF;
         loop {
-            let response =
-                self.with_group_client(remaining(deadline), |client, left| match send(client, left) {
-                    Err(code) if is_retried(code) => Ok(None),
-                    response => response.map(Some).map_err(from_code),
-                })?;
-            match response {
-                Some(response) => return Ok(response),
-                None => thread::sleep(COORDINATOR_BACKOFF),
+            match self.with_group_client(remaining(deadline), &send)? {
+                Err(code) if is_retried(code) => thread::sleep(COORDINATOR_BACKOFF),
+                response => return response.map_err(from_code),
             }
         }
     }
 
-    /// Runs a request on the client for group requests.
+    /// Runs a request on the client for group requests. The inner error is a change of the coordinator.
     ///
     /// librdkafka 2.16 discards its broker handles during an outage but keeps them in its coordinator cache,
-    /// so that later requests time out although the cluster is back. The client is therefore replaced after
-    /// an outage or a timeout.
+    /// so that later requests time out although the cluster is back. It also keeps a cached broker that is no
+    /// longer the group's coordinator. The client is therefore replaced after an outage, a timeout or a move.
     ///
     /// librdkafka also stops looking for a coordinator after three attempts, which is too few while a new
     /// cluster creates its offsets topic. A request without a prompt response is therefore repeated once.
     fn with_group_client<T>(
         &self,
         timeout: Duration,
-        send: impl Fn(&Client, Duration) -> Result<T, EngineError>,
-    ) -> Result<T, EngineError> {
-        let is_unanswered = |result: &Result<T, EngineError>| {
+        send: impl Fn(&Client, Duration) -> Result<T, ErrorCode>,
+    ) -> Result<Result<T, ErrorCode>, EngineError> {
+        let is_unanswered = |result: &Result<_, EngineError>| {
             result.as_ref().is_err_and(|error| error.kind == FailureKind::Unreachable)
         };
         let attempt = |timeout| {
@@ -67,8 +62,11 @@ impl KafkaAdmin {
                 self.discard(group_client);
                 group_client = self.open_group_client()?;
             }
-            let result = send(group_client.client(), timeout);
-            if is_unanswered(&result) {
+            let result = match send(group_client.client(), timeout) {
+                Err(code) if !is_coordinator_change(code) => Err(from_code(code)),
+                response => Ok(response),
+            };
+            if is_unanswered(&result) || matches!(result, Ok(Err(ErrorCode::NOT_COORDINATOR))) {
                 self.discard(group_client);
             }
             result

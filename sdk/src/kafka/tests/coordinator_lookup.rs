@@ -44,3 +44,15 @@ fn offsets_are_set_and_read_while_the_coordinator_moves_and_loads() {
     cluster.fail_requests(Api::OffsetFetch, &errors);
     assert_eq!(admin.committed(&group(), &topic("orders"), TIMEOUT).unwrap(), offsets);
 }
+
+/// The mock's brokers serve every group, so the test rejects the requests of the client that has the old broker.
+#[test]
+fn a_client_that_has_cached_a_former_coordinator_is_not_used_again() {
+    let cluster = cluster_with("orders", 1);
+    let admin = KafkaAdmin::open(&spec(&cluster), &TokenCache::default()).unwrap();
+    let outdated = admin.open_group_client().unwrap();
+    let response = admin.group_request(TIMEOUT, |client, _| {
+        if std::ptr::eq(client, outdated.client()) { Err(ffi::ErrorCode::NOT_COORDINATOR) } else { Ok(()) }
+    });
+    assert!(response.is_ok(), "{response:?}");
+}
