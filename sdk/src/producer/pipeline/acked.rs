@@ -125,10 +125,9 @@ impl AckedOffsets {
 fn offsets_of(generation: &Generation) -> Vec<i64> {
     let mut offsets = Vec::new();
     for (number, chunk) in generation.get().into_iter().flat_map(|chunks| chunks.iter()).enumerate() {
-        match chunk.get() {
-            Some(chunk) => offsets.extend(chunk.iter().map(|offset| offset.load(Ordering::Relaxed))),
-            None => offsets.resize(offsets.len() + (1 << number), 0),
-        }
+        let Some(chunk) = chunk.get() else { continue };
+        offsets.resize((1 << number) - 1, 0);
+        offsets.extend(chunk.iter().map(|offset| offset.load(Ordering::Relaxed)));
     }
     offsets
 }
@@ -172,5 +171,14 @@ mod tests {
         acked.rotate();
         acked.rotate();
         assert_eq!(acked.offsets(), Vec::<i64>::new());
+    }
+
+    #[test]
+    fn the_offsets_of_a_few_partitions_take_little_memory() {
+        let acked = AckedOffsets::default();
+        acked.record(4, 9);
+        let offsets = acked.offsets();
+        assert_eq!(offsets, [0, 0, 0, 0, 10]);
+        assert!(offsets.capacity() < 32, "{}", offsets.capacity());
     }
 }
