@@ -66,8 +66,12 @@ async fn rebalances_in_every_phase_cause_no_loss_duplicates_or_reordering() {
     let sender = fixture.sandbox.connect().await.unwrap();
     let workload = group_workload(&fixture, "billing");
     let mut group = Group { fixture: &fixture, workload: &workload, members: VecDeque::new() };
-    group.add_member().await;
-    group.add_member().await;
+    // The mock revokes only acknowledged partitions. It can give those of a member that is still joining to the
+    // next member too.
+    for _ in 0..2 {
+        group.add_member().await;
+        group.until_assigned(1).await;
+    }
     let traffic = load(&workload).start(&[&sender]).await;
     for migration in [Migration::new(1, "a", "b"), Migration::new(2, "b", "a")] {
         group.replace_oldest(1).await;
