@@ -55,7 +55,7 @@ enum Timer {
     },
 }
 
-/// What a member does in a poll once it has served its events.
+/// The next action of a member that has served its events in a poll.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SessionStep {
     Deliver,
