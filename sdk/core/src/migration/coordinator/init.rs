@@ -65,7 +65,7 @@ impl<'a> StepContext<'a> {
     fn store_start_offsets(&self, groups: &[&GroupName]) -> Decision {
         self.state.ask(self.start_queries(groups))?;
         let busy = self.busy_on_target(groups)?;
-        if !busy.is_empty() && !self.is_forced() {
+        if !busy.is_empty() {
             return Ok(Step::Wait(busy));
         }
         let ends = self.state.ends(self.to)?;
@@ -85,17 +85,21 @@ impl<'a> StepContext<'a> {
     fn start_queries(&self, groups: &[&GroupName]) -> Vec<BrokerQuery> {
         let mut queries = vec![BrokerQuery::ends(self.to)];
         for group in groups {
-            queries.push(BrokerQuery::Members { cluster: self.to.clone(), group: (*group).clone() });
             queries.push(BrokerQuery::committed(self.to, group));
             if !self.is_forced() {
+                queries.push(BrokerQuery::Members { cluster: self.to.clone(), group: (*group).clone() });
                 queries.push(BrokerQuery::committed(self.from, group));
             }
         }
         queries
     }
 
-    /// No consumer has been told to join the target yet, so every member there is foreign.
+    /// No consumer has been told to join the target yet, so every member there is foreign. A forced
+    /// migration does not wait for them to leave.
     fn busy_on_target(&self, groups: &[&GroupName]) -> Decision<Vec<Blocker>> {
+        if self.is_forced() {
+            return Ok(Vec::new());
+        }
         self.unexpected_members(groups.iter().map(|&group| (group, 0)))
     }
 
