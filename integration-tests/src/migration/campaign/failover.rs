@@ -1,12 +1,9 @@
 //! `chaos failover`: kills a whole cluster under load, and measures how soon sends are acknowledged again.
 
 use std::fmt;
-use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use rustix::process::Signal;
 use zms_core::migration::Phase;
 
@@ -16,13 +13,11 @@ use super::checker::Totals;
 use super::plan::ServerFault;
 use super::serve::{await_protection, start_controller};
 use super::site::{CLUSTERS, Programs, Site, Topic};
-use super::{PATIENCE, SetOnPanic, ensure, fail, join, until};
+use super::{PATIENCE, ensure, fail, until};
 use crate::multiprocess::journal::now;
 use crate::multiprocess::{Members, Process, Service, Traffic};
 use crate::services::KafkaCluster;
 
-/// A drain mostly waits, and must not meet the next kill. Runs therefore alternate between two sets of servers.
-const SITES: u32 = 2;
 const TOPICS: usize = 20;
 const PARTITIONS: i32 = 2;
 const PRODUCERS: usize = 2;
@@ -141,22 +136,15 @@ impl Load {
 /// # Panics
 /// If a failover is too slow, a send fails, a message is lost, or the producers do not reach their rate.
 pub fn failover(programs: &Programs, runs: u32, brokers: usize) {
-    let start = |_| {
-        Site::start(programs.clone(), KafkaCluster::builder().brokers(brokers)).without_registry_proxies()
-    };
-    let sites: Vec<_> = (0..runs.min(SITES)).map(start).collect();
+    let site =
+        Site::start(programs.clone(), KafkaCluster::builder().brokers(brokers)).without_registry_proxies();
     println!(
         "Times are from the kill to the first acknowledgement by the standby, for each of {TOPICS} topics."
     );
     println!(
         "run  source  messages/s  fastest  slowest  longest send  acknowledged  stranded  stored twice  drained after"
     );
-    let (turn, has_failed) = (&Mutex::new(1..=runs), &AtomicBool::new(false));
-    let results: Vec<_> = thread::scope(|scope| {
-        let threads: Vec<_> =
-            sites.iter().map(|site| scope.spawn(move || run_on(site, turn, has_failed))).collect();
-        threads.into_iter().flat_map(join).collect()
-    });
+    let results = run_on(&site, runs);
 
     let mut times: Vec<_> = results.iter().flat_map(|run| &run.measurement.resumed).collect();
     times.sort_unstable();
@@ -164,27 +152,24 @@ pub fn failover(programs: &Programs, runs: u32, brokers: usize) {
     println!("{} failovers of a topic: median {median:.1?}, slowest {slowest:.1?}", times.len());
     let acknowledged: u64 = results.iter().map(|run| run.totals.acknowledged).sum();
     println!("{acknowledged} sends acknowledged and handled, none failed");
-    sites.iter().for_each(Site::assert_no_panics);
+    site.assert_no_panics();
     let missed: Vec<_> = results.iter().filter_map(|run| run.check().err()).collect();
     if !missed.is_empty() {
         fail(missed.join("\n"));
     }
 }
 
-/// Takes run numbers from `turn`, and runs them in alternating directions. Only the site that holds the lock has traffic.
-fn run_on(site: &Site, turn: &Mutex<RangeInclusive<u32>>, has_failed: &AtomicBool) -> Vec<Run> {
-    let _guard = SetOnPanic(has_failed);
+/// Runs the failovers in alternating directions. Each starts after the previous drain, which would otherwise
+/// take CPU time from it.
+fn run_on(site: &Site, count: u32) -> Vec<Run> {
     let mut controller = [start_controller(site, &["--every", "60s"])];
-    let (mut runs, mut old_topics) = (Vec::new(), Vec::new());
-    loop {
-        let mut numbers = turn.lock();
-        let Some(number) = numbers.next().filter(|_| !has_failed.load(Relaxed)) else { return runs };
+    let mut runs = Vec::new();
+    let mut old_topics = Vec::new();
+    for number in 1..=count {
         let source = runs.len() % 2;
         site.delete_topics(&old_topics);
         let mut load = Load::prepare(site, TOPICS, source);
         let measurement = measure(site, &mut load, &controller, source);
-        drop(numbers);
-
         let totals = load.finish(site);
         let drained_after = now().saturating_sub(measurement.killed);
         site.assert_running(&mut controller[0]);
@@ -195,6 +180,7 @@ fn run_on(site: &Site, turn: &Mutex<RangeInclusive<u32>>, has_failed: &AtomicBoo
         runs.push(run);
         old_topics = load.topics;
     }
+    runs
 }
 
 struct Run {
