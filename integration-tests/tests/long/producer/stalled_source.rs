@@ -131,20 +131,27 @@ async fn only_the_request_in_flight_is_stored_twice() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failover_with_a_buffer_full_of_single_sends_stays_within_it() {
     if is_isolated("a_failover_with_a_buffer_full_of_single_sends_stays_within_it") {
-        fail_over_with_a_full_buffer(1).await;
+        fail_over_with_a_full_buffer(1, true).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failover_with_a_buffer_full_of_batches_stays_within_it() {
     if is_isolated("a_failover_with_a_buffer_full_of_batches_stays_within_it") {
-        fail_over_with_a_full_buffer(500).await;
+        fail_over_with_a_full_buffer(500, true).await;
     }
 }
 
-/// One thread fills the buffer and another continues, as when tokio moves a task. glibc does not give the
-/// second thread the memory of the first.
-async fn fail_over_with_a_full_buffer(batch: usize) {
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failover_with_a_buffer_that_one_thread_keeps_full_stays_within_it() {
+    if is_isolated("a_failover_with_a_buffer_that_one_thread_keeps_full_stays_within_it") {
+        fail_over_with_a_full_buffer(1, false).await;
+    }
+}
+
+/// With `changes_thread`, one thread fills the buffer and another continues, as when tokio moves a task. glibc
+/// does not usually give the second thread the memory of the first.
+async fn fail_over_with_a_full_buffer(batch: usize, changes_thread: bool) {
     const BUFFER: usize = 64 << 20;
     const TOTAL: usize = 300_000;
     let options = ProducerOptions::new().buffer(BUFFER).topic_cap(100).cluster_ceiling(100);
@@ -165,7 +172,12 @@ async fn fail_over_with_a_full_buffer(batch: usize) {
         while sender.acknowledged.load(Relaxed) == 0 {
             sender.send(numbers.next().unwrap());
         }
-        thread::spawn(move || numbers.for_each(|first| sender.send(first))).join().unwrap();
+        let send_rest = move || numbers.for_each(|first| sender.send(first));
+        if changes_thread {
+            thread::spawn(send_rest).join().unwrap();
+        } else {
+            send_rest();
+        }
     });
     eventually("the buffer is full", || service.zms.status().sends.waiting > 0).await;
     let full = Resources::now().resident.saturating_sub(idle);

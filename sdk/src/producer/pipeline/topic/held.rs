@@ -11,6 +11,7 @@ use zms_core::producer::hold::Held;
 
 use super::{CompletionGuard, TopicPipeline};
 use crate::{
+    producer::buffer::{BufferPermit, RECORD_OVERHEAD},
     producer::pipeline::{
         failed::FailedSends,
         hold::{CloseState, HoldReason, HoldState},
@@ -25,6 +26,9 @@ const MAX_EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The least and the most time between two attempts to find memory for a recalled record.
 const RESERVE_PAUSE: Duration = Duration::from_millis(1);
 const RESERVE_TIMEOUT: Duration = Duration::from_millis(50);
+/// The [release window](TopicPipeline::release_window) is this part of the buffer, and at least so many records.
+const WINDOW_DIVISOR: usize = 16;
+const MIN_WINDOW: usize = 256;
 
 /// The end of the hold queue at which a record is added.
 #[derive(Clone, Copy)]
@@ -49,6 +53,9 @@ impl TopicPipeline {
     async fn send_held(self: &Arc<Self>, with_retries: bool) {
         let _completing = CompletionGuard::new(&**self);
         self.state.lock().retries.begin_release();
+        let follows_large_resend =
+            with_retries && self.state.lock().retries.recalled.len() > self.release_window();
+        let mut second_charges = Vec::new();
         while !self.hold_if_denied() {
             let Some(records) = self.dequeue_or_open(with_retries) else {
                 // The record may need more than the room that was waited for, or get it from the buffer.
@@ -66,8 +73,30 @@ impl TopicPipeline {
             if has_client_failed {
                 return;
             }
+            if follows_large_resend && self.state.lock().retries.recalled.len() == 0 {
+                second_charges.extend(self.charge_again(count).await);
+            }
             tokio::task::yield_now().await;
         }
+    }
+
+    /// Returns how many released records may be in flight although the buffer has no room for their second charge.
+    fn release_window(&self) -> usize {
+        (self.shared.config.options.buffer / WINDOW_DIVISOR / RECORD_OVERHEAD).max(MIN_WINDOW)
+    }
+
+    /// Charges records that were held behind a large resend for the memory that their release has allocated.
+    ///
+    /// They lie in the gaps among the recalled records, and keep all of those pages resident. glibc does not let
+    /// this thread use the rest of those pages, so the client's memory for the records comes on top.
+    async fn charge_again(&self, records: usize) -> Option<BufferPermit> {
+        while self.in_flight() > self.release_window() {
+            match self.quota.acquire(records * RECORD_OVERHEAD, || Instant::now() + RESERVE_TIMEOUT).await {
+                Ok(permit) => return Some(permit),
+                Err(_) => sleep(RESERVE_PAUSE).await,
+            }
+        }
+        None
     }
 
     /// Sends records that have left the hold queue. If the client has failed, puts the rest back and returns `false`.
