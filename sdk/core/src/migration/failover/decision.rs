@@ -200,7 +200,7 @@ impl TopicSituation<'_> {
         if self.is_cooling_down() {
             // A cool-down ends by itself, whereas a dead standby needs an operator.
             return self.without_failover(match self.state(standby) {
-                ClusterState::Down => Obstacle::StandbyUnavailable(standby.clone()),
+                ClusterState::Failing | ClusterState::Down => Obstacle::StandbyUnavailable(standby.clone()),
                 _ => Obstacle::CoolDown,
             });
         }
