@@ -20,7 +20,10 @@ Environment:
   ZMS_ACL      same as --acl
   ZMS_FORMAT   same as --format of the add commands
   ZMS_IP       this host's addresses, for gray release (default: detected)
-  RUST_LOG     log filter for stderr (default: errors, and the events of `serve`)
+  RUST_LOG     log filter for stderr (default: errors, throttles, and the events of `serve`)
+
+  ZMS_SECRETS_ALLOW  the directories and variables that entries may refer to, such as /run/secrets,KAFKA_*
+  ZMS_SECRETS_HOSTS  the servers that may get credentials, such as *.kafka.example.com
 
 Examples:
   export ZMS_ZK=zk1:2181,zk2:2181/prod

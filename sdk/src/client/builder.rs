@@ -12,7 +12,7 @@ use super::{
     subscriptions::{Subscriptions, client_sampler},
 };
 use crate::{
-    config::ConfigError,
+    config::{ConfigError, secret_policy::SecretPolicy},
     consumer::Configured,
     engine::{Engine, Engines},
     producer::{ProducerOptions, Producers},
@@ -62,6 +62,7 @@ pub struct ZmsBuilder {
     pub(super) producer: ProducerOptions,
     pub(super) consumers: Configured,
     engines: Engines,
+    pub(super) secrets: SecretPolicy,
     statistics: Option<Duration>,
     metrics: Duration,
     /// An invalid environment variable, reported by `connect`.
@@ -91,6 +92,7 @@ impl ZmsBuilder {
             producer: ProducerOptions::new(),
             consumers: Configured::default(),
             engines: Engines::default(),
+            secrets: SecretPolicy::default(),
             statistics: Some(STATISTICS_INTERVAL),
             metrics: Duration::from_secs(10),
             environment_error: None,
@@ -226,6 +228,29 @@ impl ZmsBuilder {
         self
     }
 
+    /// Lists the directories, files and environment variables that registry entries may refer to. A path must
+    /// be absolute, and a variable's name may end with `*`. Default: `ZMS_SECRETS_ALLOW`, or else no limit.
+    ///
+    /// ```
+    /// let builder = zms_sdk::Zms::builder()
+    ///     .allow_secrets(["/run/secrets/kafka", "KAFKA_*"])
+    ///     .secret_hosts(["*.kafka.example.com"]);
+    /// # let _ = builder;
+    /// ```
+    #[must_use]
+    pub fn allow_secrets(mut self, allowed: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.secrets.allowed = Some(allowed.into_iter().map(Into::into).collect());
+        self
+    }
+
+    /// Lists the bootstrap servers and token endpoints that may get credentials. Each is a host or `*.domain`,
+    /// with an optional port. Default: `ZMS_SECRETS_HOSTS`, or else no limit.
+    #[must_use]
+    pub fn secret_hosts(mut self, hosts: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.secrets.hosts = Some(hosts.into_iter().map(Into::into).collect());
+        self
+    }
+
     /// Sets the engine for Kafka clusters. Default: [`KafkaEngine::new`](crate::kafka::KafkaEngine::new).
     #[must_use]
     pub fn engine(mut self, engine: Arc<dyn Engine>) -> Self {
@@ -251,10 +276,12 @@ impl ZmsBuilder {
     ///
     /// # Errors
     /// [`ConnectError`] if the options are invalid, or the registry is unreachable and there is no snapshot.
-    pub async fn connect(self) -> Result<Zms, ConnectError> {
+    pub async fn connect(mut self) -> Result<Zms, ConnectError> {
         if let Some(environment_error) = self.environment_error {
             return Err(environment_error.into());
         }
+        self.secrets.validate().map_err(|reason| ConfigError::in_code("secrets", reason))?;
+        self.engines.secrets = self.secrets.clone();
         let has_registry = self.registry.is_some();
         let connect = if has_registry { "given" } else { self.zookeeper.connect_string() };
         if connect.is_empty() {
@@ -267,6 +294,7 @@ impl ZmsBuilder {
         producer.check_with(&*engine)?;
         let mut routing = routing_config(connect.to_owned(), instance.clone()).await;
         routing.broker_kinds = broker_kinds;
+        routing.secrets = self.secrets;
         if has_registry {
             routing.snapshot = None;
         } else if let Some(directory) = &self.state_directory {

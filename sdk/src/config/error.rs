@@ -119,3 +119,16 @@ fn shorten(text: &mut String, max_bytes: usize) {
         text.replace_range(start..end, "…");
     }
 }
+
+impl ConfigError {
+    /// Returns the error for a section's settings that the builder has been given.
+    pub(crate) fn in_code(section: &str, reason: String) -> Self {
+        Self {
+            faults: vec![ConfigFault::Unfit {
+                place: "the builder".to_owned(),
+                section: section.to_owned(),
+                reason,
+            }],
+        }
+    }
+}

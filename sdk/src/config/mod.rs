@@ -9,6 +9,7 @@ mod error;
 mod file;
 mod key;
 pub(crate) mod secret;
+pub(crate) mod secret_policy;
 mod source;
 pub(crate) mod user_file;
 

@@ -53,6 +53,15 @@ pub(crate) fn resolve(value: &str) -> Result<String, Unreadable> {
     Ok(resolved)
 }
 
+/// Returns the kind and the target of each reference that [`resolve`] would read.
+pub(super) fn references(mut value: &str) -> impl Iterator<Item = (&str, &str)> {
+    std::iter::from_fn(move || {
+        let (inner, rest) = value[next_reference(value)? + 2..].split_once('}')?;
+        value = rest;
+        inner.split_once(':').map(|(kind, target)| (kind, target.trim()))
+    })
+}
+
 fn next_reference(text: &str) -> Option<usize> {
     [text.find("${env:"), text.find("${file:")].into_iter().flatten().min()
 }

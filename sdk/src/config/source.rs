@@ -214,7 +214,7 @@ impl<'a> ConfigSource<'a> {
             };
             format!("valid settings are {names}{client}")
         } else {
-            "the sections are zookeeper, producer, consumer and group.NAME".to_owned()
+            "the sections are zookeeper, secrets, token, producer, consumer and group.NAME".to_owned()
         };
         ConfigFault::Unknown { place: self.place(entry.line), key, hint }
     }

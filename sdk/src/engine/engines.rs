@@ -20,6 +20,7 @@ use super::{
     partitioner::Partitioner,
     producer::ProducerClient,
 };
+use crate::config::secret_policy::SecretPolicy;
 
 /// The engine for each kind of broker. The default supports Kafka, and `RocketMQ` with the feature `rocketmq`.
 ///
@@ -29,6 +30,8 @@ use super::{
 ///
 /// Properties from the registry are checked against the same allow-list for every kind. Properties set on a handle or a
 /// subscription apply to all clusters, so every engine must accept them.
+///
+/// It opens no client that `ZMS_SECRETS_ALLOW` or `ZMS_SECRETS_HOSTS` forbids.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -42,11 +45,16 @@ use super::{
 pub struct Engines {
     clients: EngineTable<dyn Engine>,
     migrations: EngineTable<dyn MigrationEngine>,
+    pub(crate) secrets: SecretPolicy,
 }
 
 impl Engines {
     pub(crate) fn empty() -> Self {
-        Self { clients: EngineTable(Vec::new()), migrations: EngineTable(Vec::new()) }
+        Self {
+            clients: EngineTable(Vec::new()),
+            migrations: EngineTable(Vec::new()),
+            secrets: SecretPolicy::from_environment(),
+        }
     }
 
     /// Sets the engine that opens producers, consumers and admin clients for clusters of `kind`.
@@ -90,15 +98,27 @@ impl Engines {
         kind_of(one).eq_ignore_ascii_case(kind_of(other))
     }
 
+    /// Returns the engine and its spec for a client that the secret policy permits.
+    fn select<'a, E: ?Sized>(
+        &self,
+        table: &'a EngineTable<E>,
+        cluster: &ClusterSpec,
+        own: &[(String, String)],
+    ) -> Result<(&'a E, ClusterSpec), OpenError> {
+        let refused = |reason| OpenError::Config { cluster: cluster.name.to_string(), reason };
+        self.secrets.check(cluster, own).map_err(refused)?;
+        table.select(cluster)
+    }
+
     fn for_consumer(&self, spec: &ConsumerSpec) -> Result<(&dyn Engine, ConsumerSpec), OpenError> {
-        let (engine, cluster) = self.clients.select(&spec.cluster)?;
+        let (engine, cluster) = self.select(&self.clients, &spec.cluster, &spec.properties)?;
         Ok((engine, ConsumerSpec { cluster: Arc::new(cluster), ..spec.clone() }))
     }
 }
 
 impl Engine for Engines {
     fn open_producer(&self, spec: &ProducerSpec) -> Result<Arc<dyn ProducerClient>, OpenError> {
-        let (engine, cluster) = self.clients.select(&spec.cluster)?;
+        let (engine, cluster) = self.select(&self.clients, &spec.cluster, &spec.properties)?;
         engine.open_producer(&ProducerSpec { cluster: Arc::new(cluster), ..spec.clone() })
     }
 
@@ -107,7 +127,7 @@ impl Engine for Engines {
         spec: &ProducerSpec,
         partitioner: Partitioner,
     ) -> Result<Arc<dyn ProducerClient>, OpenError> {
-        let (engine, cluster) = self.clients.select(&spec.cluster)?;
+        let (engine, cluster) = self.select(&self.clients, &spec.cluster, &spec.properties)?;
         let spec = ProducerSpec { cluster: Arc::new(cluster), ..spec.clone() };
         engine.open_producer_with_partitioner(&spec, partitioner)
     }
@@ -148,14 +168,14 @@ impl Engine for Engines {
     }
 
     fn open_admin(&self, cluster: &ClusterSpec) -> Result<Arc<dyn ClusterAdmin>, OpenError> {
-        let (engine, cluster) = self.clients.select(cluster)?;
+        let (engine, cluster) = self.select(&self.clients, cluster, &[])?;
         engine.open_admin(&cluster)
     }
 }
 
 impl MigrationEngine for Engines {
     fn open_for_moves(&self, cluster: &ClusterSpec) -> Result<Arc<dyn MigrationClient>, OpenError> {
-        let (engine, cluster) = self.migrations.select(cluster)?;
+        let (engine, cluster) = self.select(&self.migrations, cluster, &[])?;
         engine.open_for_moves(&cluster)
     }
 
@@ -169,8 +189,8 @@ impl MigrationEngine for Engines {
         if !Self::have_same_kind(source, target) {
             return Ok(None);
         }
-        let (engine, source) = self.migrations.select(source)?;
-        engine.history_copier(topic, &source, &self.migrations.select(target)?.1)
+        let (engine, source) = self.select(&self.migrations, source, &[])?;
+        engine.history_copier(topic, &source, &self.select(&self.migrations, target, &[])?.1)
     }
 }
 

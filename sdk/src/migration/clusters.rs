@@ -68,9 +68,9 @@ impl Clusters {
     pub(super) fn new(registry: SharedRegistry, engines: Engines) -> Self {
         Self {
             registry,
+            secrets: Secrets::new(engines.secrets.clone()),
             engines,
             known: Mutex::default(),
-            secrets: Secrets::default(),
             security: SecurityGuard::default(),
             query_permits: Mutex::default(),
             actions: Semaphore::new(MAX_ACTIONS),

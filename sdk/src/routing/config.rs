@@ -5,6 +5,8 @@ use std::{path::PathBuf, time::Duration};
 use tokio::time::Instant;
 use zms_core::metadata::BrokerKind;
 
+use crate::config::secret_policy::SecretPolicy;
+
 /// Settings of a [`Router`](super::router::Router). The caller has already applied environment variables.
 #[derive(Debug, Clone)]
 pub(crate) struct RoutingConfig {
@@ -28,6 +30,8 @@ pub(crate) struct RoutingConfig {
     pub(crate) concurrent_calls: usize,
     /// The snapshot file. `None` disables the snapshot.
     pub(crate) snapshot: Option<PathBuf>,
+    /// Limits the files that the router reads to detect new credentials.
+    pub(crate) secrets: SecretPolicy,
 }
 
 impl RoutingConfig {
@@ -55,6 +59,7 @@ impl RoutingConfig {
             reread_every: Duration::from_secs(60),
             concurrent_calls: 64,
             snapshot: None,
+            secrets: SecretPolicy::default(),
         }
     }
 

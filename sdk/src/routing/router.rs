@@ -93,7 +93,7 @@ impl Router {
             calls: Semaphore::new(config.concurrent_calls.max(1)),
             counters: Mutex::default(),
             snapshot: Arc::clone(&snapshot),
-            secrets: Secrets::default(),
+            secrets: Secrets::new(config.secrets.clone()),
             security: SecurityGuard::default(),
             clusters: Interner::default(),
             table: Mutex::default(),

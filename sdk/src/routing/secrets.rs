@@ -8,11 +8,12 @@ use std::{
 use parking_lot::Mutex;
 use zms_core::metadata::{ClusterSpec, SecretsMark, name::ClusterName};
 
-use crate::config::secret;
+use crate::config::{secret, secret_policy::SecretPolicy};
 
 /// Hashes resolved secrets without retaining them.
 #[derive(Debug, Default)]
 pub(crate) struct Secrets {
+    policy: SecretPolicy,
     /// Randomly keyed, so that a hash reveals nothing outside this process.
     hasher: RandomState,
     /// The last hash of each cluster. It is reused while a file is unreadable: the file is probably being replaced, and
@@ -21,6 +22,10 @@ pub(crate) struct Secrets {
 }
 
 impl Secrets {
+    pub(crate) fn new(policy: SecretPolicy) -> Self {
+        Self { policy, ..Self::default() }
+    }
+
     /// Returns a hash of the cluster's current secrets. Only files are read, because the process environment is fixed.
     pub(crate) async fn mark(&self, cluster: &ClusterSpec) -> SecretsMark {
         let references = cluster.properties.values().filter(|value| value.contains("${file:"));
@@ -28,11 +33,16 @@ impl Secrets {
         if references.is_empty() {
             return SecretsMark::default();
         }
-        let read = move || references.iter().map(|it| secret::resolve(it)).collect::<Result<Vec<_>, _>>();
+        let policy = self.policy.clone();
+        let spec = cluster.clone();
+        let read = move || {
+            policy.check(&spec, &[]).ok()?;
+            references.iter().map(|it| secret::resolve(it).ok()).collect::<Option<Vec<_>>>()
+        };
         let found = tokio::task::spawn_blocking(read).await;
         let mut last = self.last.lock();
         match found {
-            Ok(Ok(secrets)) => {
+            Ok(Some(secrets)) => {
                 let mark = SecretsMark(self.hasher.hash_one(secrets));
                 if last.insert(cluster.name.clone(), mark).is_some_and(|before| before != mark) {
                     tracing::info!(cluster = %cluster.name, "credentials changed; replacing clients");

@@ -29,6 +29,7 @@ const ID_TIMEOUT: Duration = Duration::from_secs(3);
 const ADD_EXAMPLES: &str = "\
 Examples:
   zmsctl cluster add a --bootstrap a1:9092,a2:9092
+  export ZMS_SECRETS_ALLOW=KAFKA_PW ZMS_SECRETS_HOSTS=b1
   zmsctl cluster add b --bootstrap b1:9093 --format properties \\
     --property security.protocol=SASL_SSL --property sasl.mechanism=SCRAM-SHA-512 \\
     --property sasl.username=svc --property 'sasl.password=${env:KAFKA_PW}'

@@ -6,7 +6,7 @@ use zms_core::metadata::input;
 
 use super::builder::{STATISTICS_INTERVAL, ZmsBuilder};
 use crate::{
-    config::{ConfigError, ConfigSource, Key, user_file},
+    config::{ConfigError, ConfigSource, Key, secret_policy, user_file},
     consumer::Configured,
     engine::{Engine, Engines},
     producer, registry,
@@ -80,6 +80,7 @@ impl ZmsBuilder {
         if let Some(fault) = self.zookeeper.credentials_fault() {
             source.reject_section(&["zookeeper"], fault);
         }
+        source.fill(&["secrets"], secret_policy::KEYS, &mut self.secrets);
         source.fill(&["producer"], producer::KEYS, &mut self.producer);
         for (name, value) in
             source.properties(&["producer"], |name, value| engine.missing_feature(name, value))
