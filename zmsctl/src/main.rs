@@ -53,7 +53,7 @@ fn main() -> ExitCode {
         }
         Err(help) => help.exit(),
     };
-    print::init_logging();
+    print::init_logging(cli.output);
     let output = cli.output;
     let result = match &cli.command {
         Command::Completions { shell } => {

@@ -152,11 +152,7 @@ impl Admin {
 
 /// Returns a cluster's properties for display, with plain-text secrets masked.
 pub fn shown_properties(cluster: &ClusterMeta) -> BTreeMap<String, String> {
-    let shown = |(name, value): (&String, &String)| {
-        let is_plain_secret = property::is_secret(name) && !property::is_reference(value);
-        (name.clone(), if is_plain_secret { "(hidden)".to_owned() } else { value.clone() })
-    };
-    cluster.properties.iter().map(shown).collect()
+    property::masked(&cluster.properties)
 }
 
 /// Rejects unusable settings. Existing errors are ignored, so that they do not block a partial fix.

@@ -51,9 +51,11 @@ pub(crate) fn note(text: &str) {
 }
 
 /// Sends log lines to stderr, in colour only on a terminal.
-pub(crate) fn init_logging() {
+pub(crate) fn init_logging(output: Output) {
+    // With JSON output, scripts parse stderr too.
+    let warnings = if output == Output::Table { ",zms_sdk::secrets=warn,zms_sdk::throttle=warn" } else { "" };
     let filter = EnvFilter::try_from_default_env()
-        .unwrap_or_else(|_| EnvFilter::new("error,zms_sdk::controller=info"));
+        .unwrap_or_else(|_| EnvFilter::new(format!("error,zms_sdk::controller=info{warnings}")));
     let colour =
         io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let fields = debug_fn(|writer, field, value| {

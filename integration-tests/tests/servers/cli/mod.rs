@@ -13,6 +13,7 @@ mod import;
 mod inspection;
 mod messages;
 mod output;
+mod secrets;
 mod secured;
 mod serve;
 mod standby;

@@ -100,6 +100,8 @@ impl ClusterCheck {
             Err(failure) => {
                 let action = if failure.to_string().contains("cargo feature") {
                     "install zmsctl with that feature (`--features`); services that use this cluster need it too"
+                } else if failure.to_string().contains("ZMS_SECRETS_") {
+                    "confirm that the entry is as intended, and only then extend that list"
                 } else {
                     "provide the referenced variable or file in this shell, or correct the property"
                 };

@@ -10,6 +10,7 @@ mod limits;
 mod members;
 mod migration;
 mod registry;
+mod secrets;
 mod settings;
 mod snapshot;
 mod spelling;
@@ -90,6 +91,7 @@ impl DoctorArgs {
         findings.extend(java_entries::check(&admin, &snapshot).await);
         findings.extend(registry::check(&snapshot));
         findings.extend(spelling::check(&snapshot));
+        findings.extend(secrets::check(&*context.registry().await?, &snapshot).await);
         findings.extend(settings::check(&admin, &snapshot).await?);
         let ((clusters, responding), unread, members, fences) = futures_util::future::join4(
             kafka::check(&snapshot, context.timeout()),

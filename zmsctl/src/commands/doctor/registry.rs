@@ -117,10 +117,7 @@ fn cluster(name: &str, meta: &ClusterMeta) -> Vec<Finding> {
         );
     }
     findings.extend(large_messages(&subject, meta));
-    let plain = meta
-        .properties
-        .iter()
-        .filter(|(name, value)| property::is_secret(name) && !property::is_reference(value));
+    let plain = meta.properties.iter().filter(|(name, value)| property::is_plain_secret(name, value));
     findings.extend(plain.map(|(property, _)| {
         Finding::warning(&subject, format!("{property} is stored in the registry in plain text"))
             .means("anyone who can read the registry can read the secret")

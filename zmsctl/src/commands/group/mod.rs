@@ -300,7 +300,7 @@ fn json(name: &str, group: &GroupMeta) -> Value {
         "broadcast": group.broadcast,
         "suspend": group.suspend,
         "gate": gray_release_json(group.gate.as_ref()),
-        "consumer": group.consumer,
+        "consumer": zms_core::metadata::property::masked(&group.consumer),
         "format": group.format().to_string(),
     })
 }

@@ -390,7 +390,7 @@ fn json(name: &str, topic: &TopicMeta) -> Value {
         "standby": topic.standby.as_ref().map(ClusterName::as_str),
         "gate": gray_release_json(topic.gate.as_ref()),
         "statisticsLogger": topic.statistics.as_str(),
-        "producer": topic.producer,
+        "producer": zms_core::metadata::property::masked(&topic.producer),
         "format": topic.format().to_string(),
     })
 }

@@ -166,6 +166,37 @@ pub fn is_secret(name: &str) -> bool {
     SECRETS.contains(&name)
 }
 
+/// Returns whether a property must not be shown. Other tools can store properties that this SDK does not know.
+pub fn is_plain_secret(name: &str, value: &str) -> bool {
+    (is_secret(name) || suggests_secret(name)) && !is_reference(value)
+}
+
+/// Returns whether a text has a word that usually names a secret.
+pub fn suggests_secret(text: &str) -> bool {
+    const WORDS: [&str; 10] = [
+        "keystore.key",
+        "passw",
+        "passphrase",
+        "pwd",
+        "secret",
+        "jaas",
+        "credential",
+        "key.pem",
+        "private key",
+        "oauthbearer.config",
+    ];
+    let text = text.to_lowercase();
+    WORDS.iter().any(|word| text.contains(word))
+}
+
+/// Returns settings for display, with plain-text secrets masked.
+pub fn masked(settings: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let shown = |(name, value): (&String, &String)| {
+        (name.clone(), if is_plain_secret(name, value) { "(hidden)".to_owned() } else { value.clone() })
+    };
+    settings.iter().map(shown).collect()
+}
+
 /// Returns whether a value is a reference that each client resolves locally: `${env:NAME}` or `${file:/path}`.
 pub fn is_reference(value: &str) -> bool {
     let inner = value.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));

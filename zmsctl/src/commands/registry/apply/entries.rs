@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use zms_core::metadata::{input::registry_value, name::shell_quoted, path, with_unknown_fields};
+use zms_core::{
+    metadata::property::is_plain_secret,
+    metadata::{input::registry_value, name::shell_quoted, path, with_unknown_fields},
+};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
     admin::{ClusterMeta, Format, GrayRelease, GroupMeta, MetaError, StatisticsLogger, TopicMeta},
@@ -12,7 +15,7 @@ use super::step::{Change, Edit, Step};
 use crate::commands::registry::{
     file::{
         ClusterTable, Encoding, Fault, GroupTable, Place, RegistryFile, TopicTable,
-        fields::{EXTRA, OMITTED_SECRETS, is_plain_secret},
+        fields::{EXTRA, OMITTED_SECRETS},
     },
     migration::MigrationNodes,
     problem::Problem,

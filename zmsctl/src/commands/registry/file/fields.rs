@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
-use zms_core::metadata::{property, unknown_fields};
+use zms_core::metadata::{
+    property::{is_plain_secret, suggests_secret},
+    unknown_fields,
+};
 use zms_sdk::{
     admin::{BrokerKind, ClusterMeta, GroupMeta, StatisticsLogger, TopicMeta},
     consumer::ConsumeFrom,
@@ -77,27 +80,6 @@ pub(crate) fn of_migration(_path: &str, nodes: &MigrationNodes) -> Fields {
 fn without_secrets(properties: &BTreeMap<String, String>) -> Fields {
     let shown = properties.iter().filter(|(name, value)| !is_plain_secret(name, value));
     shown.map(|(name, value)| (name.clone(), json!(value))).collect()
-}
-
-/// Whether a property must not be shown. Other tools can store properties that this SDK does not know.
-pub(crate) fn is_plain_secret(name: &str, value: &str) -> bool {
-    (property::is_secret(name) || suggests_secret(name)) && !property::is_reference(value)
-}
-
-fn suggests_secret(text: &str) -> bool {
-    const WORDS: [&str; 9] = [
-        "passw",
-        "passphrase",
-        "pwd",
-        "secret",
-        "jaas",
-        "credential",
-        "key.pem",
-        "private key",
-        "oauthbearer.config",
-    ];
-    let text = text.to_lowercase();
-    WORDS.iter().any(|word| text.contains(word))
 }
 
 /// The data comes from a parsed entry, so it parses again.

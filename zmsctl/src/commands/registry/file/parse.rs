@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, fmt::Display, str::FromStr};
 
 use toml::de::{DeTable, DeValue};
 use zms_core::{
+    metadata::property::is_plain_secret,
     metadata::{MAX_SIZE, path},
     migration::CutoverOffsets,
 };
@@ -15,7 +16,7 @@ use zms_sdk::{
 
 use super::{
     ClusterTable, Encoding, GroupTable, RegistryFile, SCHEMA, TopicTable,
-    fields::{EXTRA, OMITTED_SECRETS, is_plain_secret},
+    fields::{EXTRA, OMITTED_SECRETS},
     table::{Fault, Lines, Place, Table, integer},
 };
 use crate::{commands::registry::migration::MigrationNodes, time};

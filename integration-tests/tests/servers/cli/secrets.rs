@@ -1,0 +1,70 @@
+//! Registry entries cannot reach local secrets, and no listing prints one.
+
+use zms_integration_tests::{
+    child,
+    cli::{Deployment, Operator, assert_contains, assert_found},
+    services::{KafkaCluster, Shared},
+    wait::{TIMEOUT, block_on},
+};
+use zms_sdk::{Message, Zms};
+
+#[test]
+fn a_client_logs_in_only_with_a_listed_secret_at_a_listed_host() {
+    let cluster = Shared::authorized();
+    let directory = tempfile::tempdir().unwrap();
+    let secrets = directory.path().to_str().unwrap();
+    std::fs::write(format!("{secrets}/password"), KafkaCluster::PASSWORD).unwrap();
+    let fixture = Deployment::empty();
+    fixture.operator.add_cluster_as(fixture.user(), "a", cluster);
+    fixture.done(&format!("cluster set a --property sasl.password=${{file:{secrets}/password}}"));
+    fixture.operator.create_nodes(&[(&fixture.expand("/zms/topic/$T"), r#"{"schema":1,"cluster":"a"}"#)]);
+
+    // The user has no rights, so a denial shows that the broker has received the password.
+    for (allowed, hosts, expected) in [
+        (secrets, "127.0.0.1", "AuthorizationFailed"),
+        ("KAFKA_*", "127.0.0.1", "which ZMS_SECRETS_ALLOW does not list"),
+        (secrets, "127.0.0.1:1", "ZMS_SECRETS_HOSTS does not list it"),
+    ] {
+        for line in ["topic create $T --cluster a --partitions 1", "produce $T hello"] {
+            let mut command = fixture.operator.command(&[]);
+            command.args(fixture.expand(line).split(' '));
+            let ended = child::run(command.env("ZMS_SECRETS_ALLOW", allowed).env("ZMS_SECRETS_HOSTS", hosts));
+            assert_contains(&ended.stderr, expected);
+            assert!(ended.code != 0 && !ended.stderr.contains("set both"), "{ended:?}");
+        }
+        let builder = Zms::builder().zookeeper(&fixture.operator.registry).without_snapshot();
+        let zms = block_on(builder.allow_secrets([allowed]).secret_hosts([hosts]).connect()).unwrap();
+        let error = block_on(zms.send(&fixture.topic, Message::new("hello"))).unwrap_err();
+        assert_contains(&error.to_string(), expected);
+        block_on(zms.close(TIMEOUT)).unwrap();
+    }
+
+    assert_eq!(fixture.run("doctor").stderr.matches("set both ZMS_SECRETS_ALLOW").count(), 1);
+    assert_found(
+        &fixture.run("doctor -o json").json(),
+        "warning",
+        "cluster a",
+        "anyone may change its entry",
+    );
+}
+
+#[test]
+fn no_listing_prints_a_password_that_another_tool_has_stored() {
+    let operator = Operator::new();
+    let secrets = r#"{"sasl.jaas.config":"Plain required password=hunter2;","sasl.password":"hunter2"}"#;
+    let bootstrap = Shared::get().a().bootstrap();
+    operator.create_nodes(&[
+        ("/zms/cluster/x", &format!(r#"{{"schema":1,"bootstrap":"{bootstrap}","properties":{secrets}}}"#)),
+        ("/zms/topic/x", &format!(r#"{{"schema":1,"cluster":"x","producer":{secrets}}}"#)),
+        (
+            "/zms/consumergroup/x",
+            &format!(r#"{{"schema":1,"cluster":"x","topic":"x","consumer":{secrets}}}"#),
+        ),
+    ]);
+    for kind in ["cluster", "topic", "group"] {
+        for command in ["show x", "list -o json"] {
+            let shown = operator.run_line(&format!("{kind} {command}")).stdout;
+            assert!(shown.contains("(hidden)") && !shown.contains("hunter2"), "{kind} {command}: {shown}");
+        }
+    }
+}

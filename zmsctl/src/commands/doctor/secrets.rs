@@ -1,0 +1,38 @@
+//! Reports cluster entries that refer to local secrets, and that anyone may change.
+
+use zms_core::metadata::path;
+use zms_sdk::spi::{Registry, RegistryError, Right};
+
+use super::{finding::Finding, snapshot::RegistrySnapshot};
+
+pub(super) async fn check(registry: &dyn Registry, snapshot: &RegistrySnapshot) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for name in &snapshot.scope.clusters {
+        let mut values = snapshot.cluster(name).into_iter().flat_map(|meta| meta.properties.values());
+        if !values.any(|value| value.contains("${env:") || value.contains("${file:")) {
+            continue;
+        }
+        let path = format!("{}/{name}", path::CLUSTERS);
+        let found = match is_open(registry, &path).await {
+            Ok(false) => continue,
+            Ok(true) => "refers to a local secret, and anyone may change its entry".to_owned(),
+            Err(error) => format!("refers to a local secret, and its ACL cannot be read: {error}"),
+        };
+        findings.push(
+            Finding::warning(format!("cluster {name}"), found)
+                .means("whoever changes it can make a client without local limits send any file to any address")
+                .action(format!(
+                    "set ZMS_SECRETS_ALLOW and ZMS_SECRETS_HOSTS for every client, and restrict {path} and its \
+                     parent with setAcl in zkCli.sh"
+                )),
+        );
+    }
+    findings
+}
+
+/// Returns whether a client without credentials may write the entry, or delete it and create another.
+async fn is_open(registry: &dyn Registry, entry: &str) -> Result<bool, RegistryError> {
+    let own = registry.anonymous_rights(entry).await?.unwrap_or_default().granted;
+    let parent = registry.anonymous_rights(path::CLUSTERS).await?.unwrap_or_default().granted;
+    Ok(own.contains(&Right::Write) || (parent.contains(&Right::Create) && parent.contains(&Right::Delete)))
+}
