@@ -24,6 +24,8 @@ Environment:
 
   ZMS_SECRETS_ALLOW  the directories and variables that entries may refer to, such as /run/secrets,KAFKA_*
   ZMS_SECRETS_HOSTS  the servers that may get credentials, such as *.kafka.example.com
+  ZMS_TOKEN_FILE     the file with the OAUTHBEARER token; {cluster} stands for the cluster's name
+  ZMS_TOKEN_COMMAND  a shell command that prints the token for the cluster $ZMS_CLUSTER
 
 Examples:
   export ZMS_ZK=zk1:2181,zk2:2181/prod

@@ -41,6 +41,7 @@ use crate::engine::{
     migration::{HistoryCopier, MigrationClient, MigrationEngine},
 };
 
+pub(crate) use self::tokens::LocalTokens;
 pub use self::tokens::Token;
 
 /// The engine for Kafka clusters. Its clients are independent of one another.
@@ -50,7 +51,7 @@ pub struct KafkaEngine {
 }
 
 impl KafkaEngine {
-    /// Creates an engine without a token source.
+    /// Creates an engine that takes `OAUTHBEARER` tokens from `ZMS_TOKEN_COMMAND` or `ZMS_TOKEN_FILE`.
     pub fn new() -> Self {
         Self::default()
     }

@@ -1,6 +1,6 @@
 //! Reads a handle's settings from a file and the environment.
 
-use std::{env, net::IpAddr, path::Path, time::Duration};
+use std::{env, net::IpAddr, path::Path, sync::Arc, time::Duration};
 
 use zms_core::metadata::input;
 
@@ -9,6 +9,7 @@ use crate::{
     config::{ConfigError, ConfigSource, Key, secret_policy, user_file},
     consumer::Configured,
     engine::{Engine, Engines},
+    kafka::{KafkaEngine, LocalTokens},
     producer, registry,
 };
 
@@ -81,6 +82,13 @@ impl ZmsBuilder {
             source.reject_section(&["zookeeper"], fault);
         }
         source.fill(&["secrets"], secret_policy::KEYS, &mut self.secrets);
+        let mut tokens = LocalTokens::None;
+        source.fill(&["token"], LocalTokens::KEYS, &mut tokens);
+        if !matches!(tokens, LocalTokens::None) {
+            *self = self
+                .clone()
+                .engine(Arc::new(KafkaEngine::new().tokens(move |cluster| tokens.fetch(cluster))));
+        }
         source.fill(&["producer"], producer::KEYS, &mut self.producer);
         for (name, value) in
             source.properties(&["producer"], |name, value| engine.missing_feature(name, value))

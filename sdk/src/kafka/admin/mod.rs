@@ -142,6 +142,13 @@ impl KafkaAdmin {
         send: impl FnOnce(&Client, Duration) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
         let poll = || self.native().errors().for_each(|error| drop(self.monitor.record(&error)));
+        if needs_token(&self.cluster) && ffi::cluster_id(self.native().client(), Duration::ZERO).is_none() {
+            // Without a token the client does not connect, which would look like an outage.
+            self.tokens
+                .of(&self.cluster.name)
+                .token()
+                .map_err(|reason| failure(FailureKind::Denied, reason))?;
+        }
         let client = self.client();
         let result = self.monitor.await_handshake(client, timeout, poll).and_then(|left| send(client, left));
         poll();

@@ -1,7 +1,6 @@
 //! The client context of a consumer, which handles rebalances.
 
 use std::{
-    error::Error,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc,
@@ -9,14 +8,14 @@ use std::{
     },
 };
 
-use rdkafka::{ClientContext, TopicPartitionList, client::OAuthToken, config::RDKafkaLogLevel};
+use rdkafka::{ClientContext, TopicPartitionList, client::Client, config::RDKafkaLogLevel};
 
 use super::{control::Control, partition_queues::PartitionQueues, session::Session};
 use crate::{
     engine::{AssignmentListener, ConsumerControl, ConsumerSpec, Membership, Start},
     kafka::{
         config::ClientSettings,
-        ffi::{self, Consumer, ErrorCode, Rebalance, RebalanceHandler},
+        ffi::{self, Consumer, ErrorCode, EventHandler, Rebalance, RebalanceHandler},
         logging::ClientLog,
         metadata::TopicIdLookup,
         offsets::offset_of,
@@ -147,14 +146,14 @@ impl ConsumerContext {
 }
 
 impl ClientContext for ConsumerContext {
-    const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
-
     fn log(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
         self.log.line(level, facility, text);
     }
+}
 
-    fn generate_oauth_token(&self, _: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
-        self.token_source.token()
+impl EventHandler for ConsumerContext {
+    fn refresh_token(&self, client: &Client<Self>) {
+        self.token_source.provide(client);
     }
 }
 

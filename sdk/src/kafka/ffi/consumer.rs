@@ -5,12 +5,13 @@ use std::{iter, ptr, sync::Arc, time::Duration};
 use parking_lot::{Mutex, MutexGuard};
 use rdkafka::{
     ClientConfig, Offset, TopicPartitionList,
-    client::{Client, ClientContext, DefaultClientContext},
+    client::{Client, DefaultClientContext},
     error::{KafkaError, KafkaResult},
     types::RDKafkaType,
 };
 
 use super::{
+    EventHandler,
     client::{Open, create},
     code::ErrorCode,
     commit::CommitQueue,
@@ -34,7 +35,7 @@ pub(crate) struct Consumer<C: RebalanceHandler> {
 }
 
 /// The context of a [`Consumer`].
-pub(crate) trait RebalanceHandler: ClientContext + Sized {
+pub(crate) trait RebalanceHandler: EventHandler {
     /// Must assign or unassign the partitions. Called while the consumer is polled or dropped.
     fn rebalance(&self, consumer: &Consumer<Self>, event: Rebalance, list: &mut TopicPartitionList);
 }

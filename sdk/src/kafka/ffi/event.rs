@@ -3,7 +3,7 @@
 use std::ptr;
 
 use rdkafka::{
-    client::{Client, ClientContext},
+    client::{Client, ClientContext, DefaultClientContext},
     config::RDKafkaLogLevel,
 };
 
@@ -11,7 +11,6 @@ use super::{
     code::ErrorCode,
     raw::{succeeded, text},
     sys,
-    token::set_token,
 };
 
 /// An error code with librdkafka's or the broker's description, which may be empty.
@@ -27,6 +26,17 @@ impl From<ErrorCode> for ClientError {
     fn from(code: ErrorCode) -> Self {
         Self { code, text: String::new(), is_fatal: false }
     }
+}
+
+/// Handles the events for which [`ClientContext`] has no suitable method.
+pub(crate) trait EventHandler: ClientContext + Sized {
+    /// Sets a new token. That of `ClientContext` cannot have extensions.
+    fn refresh_token(&self, client: &Client<Self>);
+}
+
+impl EventHandler for DefaultClientContext {
+    /// The client's owner sets the token before each request.
+    fn refresh_token(&self, _: &Client<Self>) {}
 }
 
 /// An owned event. Must be dropped before its client.
@@ -60,12 +70,10 @@ impl Event {
     }
 
     /// Handles the events that all clients get: passes log lines and token requests to the context, and returns errors.
-    pub(super) fn serve<C: ClientContext>(&self, client: &Client<C>) -> Result<(), ClientError> {
+    pub(super) fn serve<C: EventHandler>(&self, client: &Client<C>) -> Result<(), ClientError> {
         match self.kind() {
             sys::RD_KAFKA_EVENT_LOG => self.log(client.context().as_ref()),
-            sys::RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH if C::ENABLE_REFRESH_OAUTH_TOKEN => {
-                set_token(client, client.context().generate_oauth_token(None));
-            }
+            sys::RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH => client.context().refresh_token(client),
             sys::RD_KAFKA_EVENT_ERROR if self.code() != ErrorCode::NO_ERROR => {
                 // SAFETY: this is a live error event, and its text lives as long.
                 let (text, fatal) = unsafe {

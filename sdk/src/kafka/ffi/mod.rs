@@ -54,7 +54,7 @@ pub(super) use self::{
     configs::{ConfigEntry, Resource, describe_configs, set_topic_settings, validate_topic_settings},
     consumer::{Consumer, Fetched, Rebalance, RebalanceHandler},
     create::create_topic,
-    event::ClientError,
+    event::{ClientError, EventHandler},
     fence_acls::FenceAcl,
     group_offsets::{alter_group_offsets, fetch_group_offsets},
     groups::{describe_group, describe_protocol, is_member},

@@ -15,6 +15,7 @@ use rdkafka::{
 use zms_core::metadata::name::TopicName;
 
 use super::{
+    EventHandler,
     blocks::{Blocks, OldestBlock},
     client::{Open, native_config},
     code::ErrorCode,
@@ -107,7 +108,7 @@ pub(crate) struct NativeProducer<C: ClientContext> {
     partition_counts: Mutex<HashMap<TopicName, i32>>,
 }
 
-impl<C: ClientContext + PartitionerContext> Open<C> for NativeProducer<C> {
+impl<C: EventHandler + PartitionerContext> Open<C> for NativeProducer<C> {
     fn open(config: &ClientConfig, interceptors: &[Arc<dyn Interceptor>], context: C) -> KafkaResult<Self> {
         let native = native_config(config, interceptors, sys::RD_KAFKA_EVENT_DR)?;
         if context.partitioner().is_some() || context.rotation().is_some() {
@@ -125,7 +126,7 @@ impl<C: ClientContext + PartitionerContext> Open<C> for NativeProducer<C> {
     }
 }
 
-impl<C: ClientContext + PartitionerContext> NativeProducer<C> {
+impl<C: EventHandler + PartitionerContext> NativeProducer<C> {
     pub(crate) fn client(&self) -> &Client<C> {
         &self.client
     }

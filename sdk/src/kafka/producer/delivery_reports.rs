@@ -1,7 +1,6 @@
 //! Converts librdkafka's delivery reports to outcomes and passes them to their blocks.
 
 use std::{
-    error::Error,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc,
@@ -9,7 +8,7 @@ use std::{
     },
 };
 
-use rdkafka::{ClientContext, client::OAuthToken, config::RDKafkaLogLevel};
+use rdkafka::{ClientContext, client::Client, config::RDKafkaLogLevel};
 
 use super::{Native, rejected_batch::mark_retryable};
 use crate::{
@@ -18,8 +17,8 @@ use crate::{
         connection::ConnectionMonitor,
         error::{failure, from_code},
         ffi::{
-            BatchLimits, DeliveryReport, ErrorCode, NativePartitioner, PartitionerContext, Persistence,
-            RecordId,
+            BatchLimits, DeliveryReport, ErrorCode, EventHandler, NativePartitioner, PartitionerContext,
+            Persistence, RecordId,
         },
         logging::ClientLog,
         tokens::ClusterTokenSource,
@@ -61,14 +60,14 @@ impl PartitionerContext for ProducerContext {
 }
 
 impl ClientContext for ProducerContext {
-    const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
-
     fn log(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
         self.log.line(level, facility, text);
     }
+}
 
-    fn generate_oauth_token(&self, _: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
-        self.token_source.token()
+impl EventHandler for ProducerContext {
+    fn refresh_token(&self, client: &Client<Self>) {
+        self.token_source.provide(client);
     }
 }
 

@@ -1,32 +1,46 @@
 //! Fetches and caches `OAUTHBEARER` tokens.
 
+mod local;
+
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     error::Error,
     fmt,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    sync::{Arc, LazyLock},
+    time::{Duration, Instant, SystemTime},
 };
 
 use parking_lot::Mutex;
-use rdkafka::client::{Client, ClientContext, OAuthToken};
+use rdkafka::client::{Client, ClientContext};
 use zms_core::metadata::{ClusterSpec, name::ClusterName};
 
+pub(crate) use self::local::LocalTokens;
 use super::ffi;
+
+/// How long a failure of the source stands. Every admin request asks for the token.
+const FAILURE_BACKOFF: Duration = Duration::from_secs(1);
 
 /// An `OAUTHBEARER` token. Its value never appears in logs or errors.
 #[derive(Clone)]
 pub struct Token {
-    value: String,
-    principal: String,
-    expires: SystemTime,
+    pub(super) value: String,
+    pub(super) principal: String,
+    pub(super) expires: SystemTime,
+    pub(super) extensions: BTreeMap<String, String>,
 }
 
 impl Token {
     /// Creates a token from its wire value (for a JWT, all three parts), its principal and its expiry time.
     pub fn new(value: impl Into<String>, principal: impl Into<String>, expires: SystemTime) -> Self {
-        Self { value: value.into(), principal: principal.into(), expires }
+        Self { value: value.into(), principal: principal.into(), expires, extensions: BTreeMap::new() }
+    }
+
+    /// Adds a SASL extension, such as Confluent Cloud's `logicalCluster`. Its name may have only letters.
+    #[must_use]
+    pub fn extension(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.extensions.insert(name.into(), value.into());
+        self
     }
 }
 
@@ -43,10 +57,25 @@ type SourceError = Box<dyn Error + Send + Sync>;
 type Source = dyn Fn(&ClusterName) -> Result<Token, SourceError> + Send + Sync;
 
 /// The application's token source, with the latest token of each cluster.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(super) struct TokenCache {
-    source: Option<Arc<Source>>,
-    cached: Arc<Mutex<HashMap<ClusterName, CachedToken>>>,
+    source: Arc<Source>,
+    cached: Arc<Mutex<HashMap<ClusterName, Arc<Mutex<LastFetch>>>>>,
+}
+
+/// Uses the file or the command that the environment names. All engines of a process share its tokens.
+impl Default for TokenCache {
+    fn default() -> Self {
+        static SHARED: LazyLock<TokenCache> =
+            LazyLock::new(|| TokenCache::from(|cluster| LocalTokens::from_environment().fetch(cluster)));
+        SHARED.clone()
+    }
+}
+
+#[derive(Default)]
+struct LastFetch {
+    success: Option<CachedToken>,
+    failure: Option<(String, Instant)>,
 }
 
 struct CachedToken {
@@ -59,7 +88,7 @@ impl TokenCache {
     pub(super) fn from(
         source: impl Fn(&ClusterName) -> Result<Token, SourceError> + Send + Sync + 'static,
     ) -> Self {
-        Self { source: Some(Arc::new(source)), cached: Arc::default() }
+        Self { source: Arc::new(source), cached: Arc::default() }
     }
 
     /// Returns the token source of one cluster.
@@ -70,7 +99,7 @@ impl TokenCache {
 
 impl fmt::Debug for TokenCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tokens").field("has_source", &self.source.is_some()).finish_non_exhaustive()
+        f.debug_struct("Tokens").finish_non_exhaustive()
     }
 }
 
@@ -82,41 +111,33 @@ pub(super) struct ClusterTokenSource {
 }
 
 impl ClusterTokenSource {
-    /// Returns the cached token, or a new one if that is due for a refresh.
-    pub(super) fn token(&self) -> Result<OAuthToken, Box<dyn Error>> {
+    /// Returns the cached token, or a new one if that is due for a refresh. While the source fails, the cached
+    /// token serves until it expires. Concurrent callers wait for one call of the source.
+    pub(super) fn token(&self) -> Result<Token, String> {
+        let last = Arc::clone(self.tokens.cached.lock().entry(self.cluster.clone()).or_default());
+        let mut last = last.lock();
         let now = SystemTime::now();
-        let cached = self
-            .tokens
-            .cached
-            .lock()
-            .get(&self.cluster)
-            // Both are checked because the clock may have been set back.
-            .filter(|cached| cached.refresh_at > now && cached.token.expires > now)
-            .map(|cached| cached.token.clone());
-        let token = match cached {
-            Some(token) => token,
-            None => self.fetch(now).map_err(|error| error as Box<dyn Error>)?,
-        };
-        let lifetime_ms = token.expires.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-        let lifetime_ms = i64::try_from(lifetime_ms).unwrap_or(i64::MAX);
-        Ok(OAuthToken { token: token.value, principal_name: token.principal, lifetime_ms })
+        last.success.take_if(|cached| cached.token.expires <= now);
+        last.failure.take_if(|(_, at)| at.elapsed() >= FAILURE_BACKOFF);
+        if last.failure.is_none() && last.success.as_ref().is_none_or(|cached| cached.refresh_at <= now) {
+            match self.fetch(now) {
+                Ok(cached) => last.success = Some(cached),
+                Err(error) => last.failure = Some((error.to_string(), Instant::now())),
+            }
+        }
+        let token = last.success.as_ref().map(|cached| cached.token.clone());
+        token.ok_or_else(|| last.failure.as_ref().map(|(reason, _)| reason.clone()).unwrap_or_default())
     }
 
-    /// Calls the application, which may be slow, without holding the lock.
-    fn fetch(&self, now: SystemTime) -> Result<Token, SourceError> {
+    fn fetch(&self, now: SystemTime) -> Result<CachedToken, SourceError> {
         let cluster = &self.cluster;
-        let Some(source) = &self.tokens.source else {
-            return Err(format!("cluster {cluster} needs a token: see KafkaEngine::tokens").into());
-        };
-        let fetched = catch_unwind(AssertUnwindSafe(|| source(cluster)));
+        let fetched = catch_unwind(AssertUnwindSafe(|| (self.tokens.source)(cluster)));
         let token = fetched.map_err(|_| format!("the token source panicked for cluster {cluster}"))??;
         let lifetime = token.expires.duration_since(now).unwrap_or(Duration::ZERO);
-        let cached = CachedToken { token: token.clone(), refresh_at: now + lifetime * 3 / 4 };
-        self.tokens.cached.lock().insert(cluster.clone(), cached);
-        Ok(token)
+        Ok(CachedToken { token, refresh_at: now + lifetime / 4 * 3 })
     }
 
-    /// Sets the token of a client that is not polled for refresh events.
+    /// Gives a client the current token.
     pub(super) fn provide(&self, client: &Client<impl ClientContext>) {
         ffi::set_token(client, self.token());
     }
@@ -149,18 +170,16 @@ mod tests {
     #[test]
     fn clients_share_a_token_until_its_refresh_is_due() {
         let young = token_source(Duration::from_secs(3600));
-        assert_eq!(young.token().unwrap().token, "a-0");
-        assert_eq!(young.clone().token().unwrap().token, "a-0");
+        assert_eq!(young.token().unwrap().value, "a-0");
+        assert_eq!(young.clone().token().unwrap().value, "a-0");
         let old = token_source(Duration::ZERO);
-        assert_eq!(old.token().unwrap().token, "a-0");
-        assert_eq!(old.token().unwrap().token, "a-1");
+        assert_eq!(old.token().unwrap().value, "a-0");
+        assert_eq!(old.token().unwrap().value, "a-1");
     }
 
     #[test]
     fn a_missing_or_failing_source_is_an_error() {
-        let of = |tokens: TokenCache| {
-            tokens.of(&ClusterName::new("a").unwrap()).token().map(drop).unwrap_err().to_string()
-        };
+        let of = |tokens: TokenCache| tokens.of(&ClusterName::new("a").unwrap()).token().unwrap_err();
         assert!(of(TokenCache::default()).contains("KafkaEngine::tokens"));
         assert_eq!(of(TokenCache::from(|_| Err("no login".into()))), "no login");
         assert!(of(TokenCache::from(|_| panic!("expected in this test"))).contains("panicked"));
