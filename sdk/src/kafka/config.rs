@@ -8,7 +8,7 @@ use zms_core::metadata::{ClusterSpec, property::combination::FETCH_OVERHEAD};
 use super::{
     connection::ConnectionMonitor,
     features,
-    ffi::{Interceptor, Open, base_config},
+    ffi::{Interceptor, Open, base_config, lacks_default_authorities},
 };
 use crate::{
     config::secret,
@@ -202,6 +202,10 @@ impl ClientSettings {
             self.put_resolved(property, value)?;
         }
         self.default_reconnect();
+        if self.get("ssl.ca.location").or(self.get("ssl.ca.pem")).is_none() && lacks_default_authorities() {
+            // librdkafka then searches the places where operating systems keep their CAs.
+            self.put("ssl.ca.location", "probe");
+        }
         if self.config.get("debug").is_some() {
             self.config.set_log_level(RDKafkaLogLevel::Debug);
         }

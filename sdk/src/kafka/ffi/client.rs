@@ -118,6 +118,22 @@ pub(crate) fn base_config() -> ClientConfig {
     config
 }
 
+/// Returns whether the linked OpenSSL has no CA file where it looks by default. A vendored one looks in
+/// `/usr/local/ssl`, which few systems have.
+pub(crate) fn lacks_default_authorities() -> bool {
+    #[cfg(feature = "ssl")]
+    if ["SSL_CERT_FILE", "SSL_CERT_DIR"].iter().all(|name| std::env::var_os(name).is_none()) {
+        // SAFETY: both calls return static strings.
+        let paths = unsafe {
+            [text(openssl_sys::X509_get_default_cert_file()), text(openssl_sys::X509_get_default_cert_dir())]
+        };
+        return cfg!(unix)
+            && !std::path::Path::new(&paths[0]).exists()
+            && !std::fs::read_dir(&paths[1]).is_ok_and(|mut files| files.next().is_some());
+    }
+    false
+}
+
 /// Drops clients on a new thread, because destroying one joins its threads.
 pub(crate) fn drop_in_background(clients: impl Send + 'static) {
     // If no thread can be started they are dropped here, which is only slower.

@@ -50,7 +50,10 @@ pub(super) use self::record::send_foreign;
 pub(super) use self::{
     acls::{ClusterRight, group_acls, has_acls, topic_acls},
     blocks::OldestBlock,
-    client::{AdminClient, Open, base_config, cluster_id, drop_in_background, fatal_error},
+    client::{
+        AdminClient, Open, base_config, cluster_id, drop_in_background, fatal_error,
+        lacks_default_authorities,
+    },
     configs::{ConfigEntry, Resource, describe_configs, set_topic_settings, validate_topic_settings},
     consumer::{Consumer, Fetched, Rebalance, RebalanceHandler},
     create::create_topic,
