@@ -71,6 +71,14 @@ impl ClientLog {
         self.warn(&kind, &error.text);
     }
 
+    /// Reports that a broker delays the client.
+    pub(super) fn throttled(&self, time: Duration) {
+        if self.admit("throttle").is_some() {
+            let Self { cluster, client, .. } = self;
+            tracing::warn!(target: "zms_sdk::throttle", "a quota of cluster {cluster} throttles {client}: it waits {time:.1?}");
+        }
+    }
+
     /// Logs a throttled warning from the adapter.
     pub(super) fn warn(&self, kind: &str, text: &str) {
         let (cluster, client) = (self.cluster.as_str(), self.client.as_str());

@@ -71,7 +71,7 @@ impl KafkaAdmin {
             }
             result
         };
-        self.request(timeout, |_, left| {
+        self.request_once(timeout, |_, left| {
             let deadline = deadline(left);
             if left > 2 * FIRST_GROUP_ATTEMPT {
                 let result = attempt(FIRST_GROUP_ATTEMPT);

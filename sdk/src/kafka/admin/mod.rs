@@ -5,6 +5,7 @@ mod group_requests;
 pub(super) mod identity;
 pub(super) mod migration;
 mod survey;
+mod throttle;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,7 +28,10 @@ use zms_core::{
     migration::TopicAccess,
 };
 
-use self::group_requests::GroupClient;
+use self::{
+    group_requests::GroupClient,
+    throttle::{CreationClient, Throttle, Waiting},
+};
 use super::{
     config::ClientSettings,
     connection::ConnectionMonitor,
@@ -59,6 +63,8 @@ pub(super) struct KafkaAdmin {
     brokers: Mutex<BTreeSet<i32>>,
     /// Opened for the first group request.
     group_client: Mutex<Option<GroupClient>>,
+    creations: Mutex<CreationClient>,
+    throttle: Throttle,
     tokens: TokenCache,
 }
 
@@ -76,6 +82,8 @@ impl KafkaAdmin {
             monitor,
             brokers: Mutex::default(),
             group_client: Mutex::default(),
+            creations: Mutex::default(),
+            throttle: Throttle::new(cluster.name.as_str(), "zms-admin"),
             tokens: tokens.clone(),
         })
     }
@@ -107,9 +115,23 @@ impl KafkaAdmin {
         client
     }
 
+    /// Runs a request that changes nothing, and repeats it if a throttle makes it time out.
+    pub(super) fn request<T>(
+        &self,
+        timeout: Duration,
+        mut send: impl FnMut(&Client, Duration) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        self.read_despite_throttle(timeout, |timeout| self.request_once(timeout, &mut send))
+    }
+
+    fn poll_events(&self) {
+        self.native().errors().for_each(|error| drop(self.monitor.record(&error)));
+        self.throttle.update();
+    }
+
     /// Runs a request with the time that is left after connecting. Fails early when authentication fails, and
     /// adds the last connection error to a timeout. A response of another cluster counts as none.
-    pub(super) fn request<T>(
+    fn request_once<T>(
         &self,
         timeout: Duration,
         send: impl FnOnce(&Client, Duration) -> Result<T, EngineError>,
@@ -141,7 +163,7 @@ impl KafkaAdmin {
         timeout: Duration,
         send: impl FnOnce(&Client, Duration) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
-        let poll = || self.native().errors().for_each(|error| drop(self.monitor.record(&error)));
+        let poll = || self.poll_events();
         if needs_token(&self.cluster) && ffi::cluster_id(self.native().client(), Duration::ZERO).is_none() {
             // Without a token the client does not connect, which would look like an outage.
             self.tokens
@@ -168,7 +190,9 @@ impl KafkaAdmin {
 
     /// Returns whether this client may list ACLs and all groups. True if there is no authorizer.
     fn may_describe_cluster(&self, timeout: Duration) -> Result<bool, EngineError> {
-        Ok(ClusterRight::Describe.is_granted(self.client(), timeout).map_err(from_code)? == Some(true))
+        self.request(timeout, |client, left| {
+            Ok(ClusterRight::Describe.is_granted(client, left).map_err(from_code)? == Some(true))
+        })
     }
 
     fn partitions(
@@ -190,6 +214,27 @@ impl KafkaAdmin {
         let mut list = TopicPartitionList::new();
         list.add_partition_range(topic.as_str(), 0, self.existing_topic(topic, timeout)?.partitions - 1);
         Ok(list)
+    }
+
+    fn describe_brokers(&self, timeout: Duration) -> Result<Vec<BrokerSettings>, EngineError> {
+        let deadline = deadline(timeout);
+        let brokers =
+            self.request(timeout, |client, left| ffi::broker_ids(client, left).map_err(from_code))?;
+        // Each broker describes only itself, so all requests are sent before the first response is awaited.
+        let left = remaining(deadline);
+        let ask = |id| (id, describe_configs(self.client(), Resource::Broker(id), None, left));
+        let responses: Vec<_> = brokers.into_iter().map(ask).collect();
+        let (mut reported, mut last_error) = (Vec::new(), None);
+        for (broker, pending) in responses {
+            match described(pending.map_err(from_code)?.response()) {
+                Ok(settings) => reported.push(BrokerSettings { broker, settings }),
+                Err(error) => last_error = Some(error),
+            }
+        }
+        match last_error {
+            Some(error) if reported.is_empty() => Err(error),
+            _ => Ok(reported),
+        }
     }
 
     /// Reads `default.replication.factor`; the highest value if the brokers disagree.
@@ -227,7 +272,7 @@ impl ClusterAdmin for KafkaAdmin {
     fn create_topic(&self, topic: &NewTopic, timeout: Duration) -> Result<(), EngineError> {
         let deadline = deadline(timeout);
         let create = |topic: &NewTopic| {
-            self.request(remaining(deadline), |client, left| {
+            self.request_creation(remaining(deadline), Waiting::Before, |client, left| {
                 ffi::create_topic(client, topic, false, left).map_err(|error| {
                     let error = from_client_error(&error);
                     failure(error.kind, format!("topic {}: {error}", topic.topic))
@@ -269,24 +314,7 @@ impl ClusterAdmin for KafkaAdmin {
     }
 
     fn broker_settings(&self, timeout: Duration) -> Result<Vec<BrokerSettings>, EngineError> {
-        let deadline = deadline(timeout);
-        let brokers =
-            self.request(timeout, |client, left| ffi::broker_ids(client, left).map_err(from_code))?;
-        // Each broker describes only itself, so all requests are sent before the first response is awaited.
-        let left = remaining(deadline);
-        let ask = |id| (id, describe_configs(self.client(), Resource::Broker(id), None, left));
-        let responses: Vec<_> = brokers.into_iter().map(ask).collect();
-        let (mut reported, mut last_error) = (Vec::new(), None);
-        for (broker, pending) in responses {
-            match described(pending.map_err(from_code)?.response()) {
-                Ok(settings) => reported.push(BrokerSettings { broker, settings }),
-                Err(error) => last_error = Some(error),
-            }
-        }
-        match last_error {
-            Some(error) if reported.is_empty() => Err(error),
-            _ => Ok(reported),
-        }
+        self.read_despite_throttle(timeout, |timeout| self.describe_brokers(timeout))
     }
 
     fn access(&self, topic: &TopicName, timeout: Duration) -> Result<TopicAccess, EngineError> {
@@ -309,8 +337,9 @@ impl ClusterAdmin for KafkaAdmin {
     fn log_ranges(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<LogRange>, EngineError> {
         let deadline = deadline(timeout);
         let partitions: Vec<i32> = (0..self.existing_topic(topic, timeout)?.partitions).collect();
-        let left = remaining(deadline);
-        log_ranges(self.client(), topic.as_str(), &partitions, left)
+        self.request(remaining(deadline), |client, left| {
+            log_ranges(client, topic.as_str(), &partitions, left)
+        })
     }
 
     fn end_offsets(&self, topics: &[TopicName], timeout: Duration) -> Vec<Result<Vec<i64>, EngineError>> {

@@ -155,6 +155,10 @@ impl EventHandler for ConsumerContext {
     fn refresh_token(&self, client: &Client<Self>) {
         self.token_source.provide(client);
     }
+
+    fn throttled(&self, time: std::time::Duration) {
+        self.log.throttled(time);
+    }
 }
 
 impl RebalanceHandler for ConsumerContext {

@@ -5,18 +5,18 @@ use std::{iter, sync::Arc, time::Duration};
 use rdkafka::{
     ClientConfig,
     client::{Client, ClientContext, DefaultClientContext},
-    config::NativeClientConfig,
+    config::{NativeClientConfig, RDKafkaLogLevel},
     error::KafkaResult,
     types::RDKafkaType,
 };
 
 use super::{
     code::ErrorCode,
-    event::ClientError,
+    event::{ClientError, EventHandler},
     interceptor::{Interceptor, install},
     raw::text,
     request::Queue,
-    sys,
+    sys, throttle,
     timeout::milliseconds,
 };
 
@@ -57,14 +57,20 @@ impl Open<DefaultClientContext> for AdminClient {
 }
 
 /// Creates a client that queues `events` in addition to errors, statistics and token requests.
-pub(super) fn create<C: ClientContext>(
+pub(super) fn create<C: EventHandler>(
     config: &ClientConfig,
     interceptors: &[Arc<dyn Interceptor>],
     kind: RDKafkaType,
     events: i32,
     context: C,
 ) -> KafkaResult<Client<C>> {
-    Client::new(config, native_config(config, interceptors, events)?, kind, context)
+    let native = native_config(config, interceptors, events)?;
+    // A consumer without logs may never be polled.
+    if kind == RDKafkaType::RD_KAFKA_PRODUCER || !matches!(config.log_level, RDKafkaLogLevel::Emerg) {
+        // SAFETY: the context is a `C`.
+        unsafe { throttle::report_to::<C>(&native) };
+    }
+    Client::new(config, native, kind, context)
 }
 
 /// Returns the configuration that [`create`] uses.

@@ -1,6 +1,6 @@
 //! Events taken from a librdkafka queue.
 
-use std::ptr;
+use std::{ptr, time::Duration};
 
 use rdkafka::{
     client::{Client, ClientContext, DefaultClientContext},
@@ -32,11 +32,18 @@ impl From<ErrorCode> for ClientError {
 pub(crate) trait EventHandler: ClientContext + Sized {
     /// Sets a new token. That of `ClientContext` cannot have extensions.
     fn refresh_token(&self, client: &Client<Self>);
+
+    /// A broker reads no further request of a connection for this time, because the client exceeds a quota.
+    fn throttled(&self, time: Duration);
 }
 
 impl EventHandler for DefaultClientContext {
     /// The client's owner sets the token before each request.
     fn refresh_token(&self, _: &Client<Self>) {}
+
+    fn throttled(&self, time: Duration) {
+        super::throttle::keep(time);
+    }
 }
 
 /// An owned event. Must be dropped before its client.

@@ -36,6 +36,7 @@ mod request;
 mod rotation;
 mod survey;
 mod sys;
+mod throttle;
 mod timeout;
 mod token;
 mod topic_handles;
@@ -75,6 +76,7 @@ pub(super) use self::{
     record::{MessageRef, Persistence, flush_slice},
     rotation::BatchLimits,
     survey::{ClusterDescription, ClusterRequests, placements},
+    throttle::take_throttle_time,
     timeout::{deadline, remaining},
     token::set_token,
     topic_id::{TopicIdRequest, may_write},

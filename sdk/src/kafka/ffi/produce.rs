@@ -115,6 +115,8 @@ impl<C: EventHandler + PartitionerContext> Open<C> for NativeProducer<C> {
             // SAFETY: the configuration is ours. `Client` drops its context after it has destroyed librdkafka's client.
             unsafe { set_partitioner(native.ptr(), context.partitioner()) };
         }
+        // SAFETY: the context is a `C`.
+        unsafe { super::throttle::report_to::<C>(&native) };
         let client = Client::new(config, native, RDKafkaType::RD_KAFKA_PRODUCER, context)?;
         Ok(Self {
             topics: TopicHandles::default(),

@@ -69,6 +69,10 @@ impl EventHandler for ProducerContext {
     fn refresh_token(&self, client: &Client<Self>) {
         self.token_source.provide(client);
     }
+
+    fn throttled(&self, time: std::time::Duration) {
+        self.log.throttled(time);
+    }
 }
 
 /// Completes reported records.

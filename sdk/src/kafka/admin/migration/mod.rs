@@ -73,9 +73,11 @@ impl MigrationClient for KafkaAdmin {
             BrokerQuery::Topic { .. } => topic_facts(self, topic, timeout).map(BrokerResponse::Topic),
             BrokerQuery::Access { .. } => self.access(topic, timeout).map(BrokerResponse::Access),
             BrokerQuery::Ends { .. } => partition_ends(self, topic, timeout).map(BrokerResponse::Ends),
-            BrokerQuery::Writes { .. } => {
-                write_state(self, topic, &WriteFence::default(), timeout).map(BrokerResponse::Writes)
-            }
+            BrokerQuery::Writes { .. } => self
+                .read_despite_throttle(timeout, |timeout| {
+                    write_state(self, topic, &WriteFence::default(), timeout)
+                })
+                .map(BrokerResponse::Writes),
             BrokerQuery::Committed { group, .. } => {
                 committed_offsets(self, topic, group, timeout).map(BrokerResponse::Committed)
             }
@@ -138,7 +140,7 @@ impl MigrationClient for KafkaAdmin {
         topic: &TopicName,
         timeout: Duration,
     ) -> Result<Option<BrokerVersion>, EngineError> {
-        oldest_broker_version(self, topic, timeout).map(Some)
+        self.read_despite_throttle(timeout, |timeout| oldest_broker_version(self, topic, timeout)).map(Some)
     }
 
     fn fence_support(
@@ -156,7 +158,7 @@ impl MigrationClient for KafkaAdmin {
         fence: &WriteFence,
         timeout: Duration,
     ) -> Result<Option<WriteState>, EngineError> {
-        write_state(self, topic, fence, timeout).map(Some)
+        self.read_despite_throttle(timeout, |timeout| write_state(self, topic, fence, timeout)).map(Some)
     }
 
     fn set_fence(

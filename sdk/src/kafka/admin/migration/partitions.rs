@@ -7,7 +7,11 @@ use zms_core::metadata::name::TopicName;
 
 use crate::{
     engine::{EngineError, FailureKind},
-    kafka::{admin::KafkaAdmin, error::from_client_error, ffi},
+    kafka::{
+        admin::{KafkaAdmin, throttle::Waiting},
+        error::from_client_error,
+        ffi,
+    },
 };
 
 /// How controllers describe a count that the topic has reached, with `ZooKeeper` and with `KRaft`.
@@ -20,7 +24,9 @@ pub(super) fn ensure_partitions(
     validate_only: bool,
     timeout: Duration,
 ) -> Result<(), EngineError> {
-    admin.request(timeout, |client, left| {
+    // Clients are paused while the partitions are added.
+    let waiting = if validate_only { Waiting::BeforeAndAfter } else { Waiting::WithinTimeout };
+    admin.request_creation(timeout, waiting, |client, left| {
         let Err(error) = ffi::create_partitions(client, topic.as_str(), total, validate_only, left) else {
             return Ok(());
         };

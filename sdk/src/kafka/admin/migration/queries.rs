@@ -12,7 +12,7 @@ use crate::{
     engine::{ClusterAdmin, CommittedOffset, EngineError, NewTopic, TopicInfo},
     kafka::{
         admin::KafkaAdmin,
-        ffi::{self, End, deadline, remaining},
+        ffi::{self, End},
         offsets::{log_ends, parse_committed},
     },
 };
@@ -46,7 +46,8 @@ pub(super) fn partition_ends(
 ) -> Result<Vec<PartitionEnds>, EngineError> {
     let partitions: Vec<i32> = (0..admin.existing_topic(topic, timeout)?.partitions).collect();
     let ends = [End::Low, End::High, End::Stable];
-    let [start, high, stable] = log_ends(admin.client(), topic.as_str(), &partitions, ends, timeout)?;
+    let [start, high, stable] =
+        admin.request(timeout, |client, left| log_ends(client, topic.as_str(), &partitions, ends, left))?;
     let ends = start.into_iter().zip(high).zip(stable);
     Ok(ends.map(|((start, high), stable)| PartitionEnds { start, high, stable }).collect())
 }
@@ -103,12 +104,12 @@ pub(super) fn ensure_topic(
     new_topic: &NewTopic,
     timeout: Duration,
 ) -> Result<(), EngineError> {
-    let deadline = deadline(timeout);
-    let exists = || admin.topic(&new_topic.topic, remaining(deadline)).map(|found| found.is_some());
+    // Each request has its own timeout, because a quota may delay the one before it.
+    let exists = || admin.topic(&new_topic.topic, timeout).map(|found| found.is_some());
     if exists()? {
         return Ok(());
     }
-    match admin.create_topic(new_topic, remaining(deadline)) {
+    match admin.create_topic(new_topic, timeout) {
         Err(error) if exists().unwrap_or(false) => {
             tracing::debug!(topic = %new_topic.topic, %error, "another client has created the topic");
             Ok(())

@@ -8,7 +8,7 @@ use zms_core::{metadata::name::TopicName, migration::ConfigFence};
 use crate::{
     engine::{EngineError, FailureKind, NewTopic, migration::TopicConfig},
     kafka::{
-        admin::KafkaAdmin,
+        admin::{KafkaAdmin, throttle::Waiting},
         error::{failure, from_client_error, from_code},
         ffi::{self, ConfigEntry, Resource},
     },
@@ -35,7 +35,7 @@ pub(super) fn validate_topic(
     topic: &NewTopic,
     timeout: Duration,
 ) -> Result<(), EngineError> {
-    admin.request(timeout, |client, left| {
+    admin.request_creation(timeout, Waiting::Before, |client, left| {
         let Err(error) = ffi::create_topic(client, topic, true, left) else { return Ok(()) };
         match error.code.known() {
             Some(Code::InvalidConfig | Code::PolicyViolation) if !error.text.is_empty() => {

@@ -1,0 +1,148 @@
+//! Lets admin requests wait out the brokers' quotas.
+//!
+//! A broker responds to a client that exceeds a quota, and then ignores its connection for the throttle time.
+//! The quota on request time does so for about a second after each request, and the quota on new partitions
+//! for minutes.
+
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use rdkafka::client::Client;
+
+use super::KafkaAdmin;
+use crate::{
+    engine::{EngineError, FailureKind},
+    kafka::{
+        error::{failure, other},
+        ffi::{self, deadline, remaining},
+        logging::ClientLog,
+    },
+};
+
+/// The longest wait for the quota on new partitions.
+const MAX_WAIT: Duration = Duration::from_secs(600);
+/// The timeouts of a read whose previous attempt a throttle has used up.
+const LONGER_TIMEOUTS: [Duration; 2] = [Duration::from_secs(30), Duration::from_secs(120)];
+
+/// The throttle times of one client.
+pub(super) struct Throttle {
+    log: ClientLog,
+    total: Mutex<Duration>,
+    ends_at: Mutex<Instant>,
+}
+
+impl Throttle {
+    pub(super) fn new(cluster: &str, client: &str) -> Self {
+        Self {
+            log: ClientLog::new(cluster, client),
+            total: Mutex::default(),
+            ends_at: Mutex::new(Instant::now()),
+        }
+    }
+
+    /// Records what the client has reported in this thread's last poll.
+    pub(super) fn update(&self) {
+        let time = ffi::take_throttle_time();
+        if !time.is_zero() {
+            self.log.throttled(time);
+            *self.total.lock() += time;
+            *self.ends_at.lock() = deadline(time);
+        }
+    }
+
+    pub(super) fn remaining(&self) -> Duration {
+        remaining(*self.ends_at.lock())
+    }
+}
+
+/// The client that creates topics and partitions. It has its own connection, so that its throttle delays no
+/// other request. It sends one request at a time, because each response tells how long the next has to wait.
+#[derive(Default)]
+pub(super) struct CreationClient {
+    admin: Option<Box<KafkaAdmin>>,
+    /// The last timeout, which also ends the requests that were waiting for their turn.
+    timeout: Option<(Instant, EngineError)>,
+}
+
+/// How a request that creates something treats a throttle.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Waiting {
+    /// The timeout starts when the throttle ends.
+    Before,
+    /// The request also waits out the throttle that it causes, because the next one cannot wait.
+    BeforeAndAfter,
+    /// The request must not start after its timeout.
+    WithinTimeout,
+}
+
+impl KafkaAdmin {
+    /// Runs `read`, and repeats it with a longer timeout if throttles have taken half of its time.
+    pub(super) fn read_despite_throttle<T>(
+        &self,
+        mut timeout: Duration,
+        mut read: impl FnMut(Duration) -> Result<T, EngineError>,
+    ) -> Result<T, EngineError> {
+        let mut longer = LONGER_TIMEOUTS.into_iter();
+        loop {
+            let before = self.throttle.total.lock().saturating_sub(self.throttle.remaining());
+            let error = match read(timeout) {
+                Err(error) if error.kind == FailureKind::Unreachable => error,
+                result => return result,
+            };
+            self.poll_events();
+            let throttled = self.throttle.total.lock().saturating_sub(before);
+            if throttled <= timeout / 2 {
+                return Err(error);
+            }
+            timeout = longer.next().ok_or_else(|| self.throttle_error(throttled))?.max(timeout);
+        }
+    }
+
+    /// Sends a request that counts against the quota on new partitions, as a dry run does too.
+    pub(super) fn request_creation(
+        &self,
+        timeout: Duration,
+        waiting: Waiting,
+        send: impl FnOnce(&Client, Duration) -> Result<(), EngineError>,
+    ) -> Result<(), EngineError> {
+        let started = Instant::now();
+        let mut guard = self.creations.lock();
+        let creations = &mut *guard;
+        if let Some((_, error)) = creations.timeout.as_ref().filter(|(at, _)| *at > started) {
+            return Err(error.clone());
+        }
+        let admin = match &mut creations.admin {
+            Some(admin) => admin,
+            none => none.insert(Box::new(Self::open(&self.cluster, &self.tokens).map_err(other)?)),
+        };
+        let left = || timeout.saturating_sub(started.elapsed());
+        let is_limited = waiting == Waiting::WithinTimeout;
+        admin.wait_out_throttle(if is_limited { left() } else { MAX_WAIT })?;
+        let result = admin.request_once(if is_limited { left() } else { timeout }, send);
+        match &result {
+            Ok(()) if waiting == Waiting::BeforeAndAfter => admin.wait_out_throttle(MAX_WAIT)?,
+            Err(error) if error.kind == FailureKind::Unreachable => {
+                creations.timeout = Some((Instant::now(), error.clone()));
+            }
+            _ => {}
+        }
+        result
+    }
+
+    fn wait_out_throttle(&self, limit: Duration) -> Result<(), EngineError> {
+        let time = self.throttle.remaining();
+        if time > limit {
+            return Err(self.throttle_error(time));
+        }
+        thread::sleep(time);
+        Ok(())
+    }
+
+    fn throttle_error(&self, time: Duration) -> EngineError {
+        let reason = format!("a quota of cluster {} delays requests by {time:.0?}", self.cluster.name);
+        failure(FailureKind::Unreachable, reason)
+    }
+}

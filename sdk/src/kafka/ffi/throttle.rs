@@ -1,0 +1,50 @@
+//! Passes on the throttle times in the brokers' responses. librdkafka has a callback for them, but no event.
+
+use std::{
+    cell::Cell,
+    ffi::{c_char, c_int, c_void},
+    panic::{AssertUnwindSafe, catch_unwind},
+    time::Duration,
+};
+
+use rdkafka::config::NativeClientConfig;
+
+use super::{EventHandler, sys};
+
+thread_local! {
+    static REPORTED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// Keeps a throttle time for a client whose context has no state.
+pub(super) fn keep(time: Duration) {
+    REPORTED.set(REPORTED.get() + time);
+}
+
+/// Returns the throttle time that such clients have reported while this thread polled them.
+pub(crate) fn take_throttle_time() -> Duration {
+    REPORTED.take()
+}
+
+/// The client must be polled, because the reports accumulate in its queue.
+///
+/// # Safety
+/// The client that is created from `config` must have a context of type `C`.
+pub(super) unsafe fn report_to<C: EventHandler>(config: &NativeClientConfig) {
+    // SAFETY: the configuration is alive.
+    unsafe { sys::rd_kafka_conf_set_throttle_cb(config.ptr(), Some(on_throttle::<C>)) }
+}
+
+unsafe extern "C" fn on_throttle<C: EventHandler>(
+    _client: *mut sys::rd_kafka_t,
+    _broker: *const c_char,
+    _broker_id: i32,
+    milliseconds: c_int,
+    opaque: *mut c_void,
+) {
+    // SAFETY: `Client::new` sets the opaque value to its context, which outlives librdkafka's client.
+    let context = unsafe { &*opaque.cast::<C>() };
+    if let Ok(milliseconds @ 1..) = u64::try_from(milliseconds) {
+        // A panic must not unwind into librdkafka. The panic hook has reported it.
+        let _ = catch_unwind(AssertUnwindSafe(|| context.throttled(Duration::from_millis(milliseconds))));
+    }
+}
