@@ -25,6 +25,7 @@ mod producer;
 #[cfg(test)]
 #[cfg(feature = "testing")]
 mod tests;
+mod tiered;
 mod tokens;
 
 use std::{error::Error, sync::Arc, time::Duration};

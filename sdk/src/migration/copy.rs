@@ -27,6 +27,8 @@ const TRANSACTIONS_PER_SECOND: u64 = 2;
 /// A migration that waits for something else for this long passes its slot on.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
+/// The copy stops after this many failed transactions in a row. Each leaves aborted records on the target.
+const MAX_FAILED_TRANSACTIONS: u32 = 5;
 const FENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -65,6 +67,9 @@ pub(super) struct CopyDriver {
     slot: Option<OwnedSemaphorePermit>,
     /// The last time that the migration waited for this copier.
     needed_at: Instant,
+    /// The source offsets of the last commit.
+    copied: Vec<i64>,
+    failed_transactions: u32,
     pub(super) warnings: Vec<Warning>,
 }
 
@@ -76,6 +81,8 @@ impl CopyDriver {
             copier: None,
             slot: None,
             needed_at: Instant::now(),
+            copied: Vec::new(),
+            failed_transactions: 0,
             warnings: Vec::new(),
         }
     }
@@ -152,10 +159,31 @@ impl CopyDriver {
                 if rate.is_some() && !self.shared.copies.throttle().await {
                     return Ok(None);
                 }
-                self.transact(record, until, rate).await.map(Some)
+                let result = self.transact(record, until, rate).await;
+                self.count_failures(result).map(Some)
             }
             order => Err(CopyError::Refused(format!("this version cannot execute {order:?}"))),
         }
+    }
+
+    fn count_failures(&mut self, result: Result<CopyOutcome, CopyError>) -> Result<CopyOutcome, CopyError> {
+        match &result {
+            // A transaction without records is no progress.
+            Ok(CopyOutcome::Copied(offsets, _)) if offsets.source != self.copied => {
+                self.copied.clone_from(&offsets.source);
+                self.failed_transactions = 0;
+            }
+            Err(CopyError::Interrupted(reason)) => {
+                self.failed_transactions += 1;
+                if self.failed_transactions >= MAX_FAILED_TRANSACTIONS {
+                    return Err(CopyError::Refused(format!(
+                        "{MAX_FAILED_TRANSACTIONS} transactions have failed without progress: {reason}"
+                    )));
+                }
+            }
+            _ => {}
+        }
+        result
     }
 
     async fn transact(

@@ -53,8 +53,7 @@ impl IdentityCheck {
         tokens: &TokenCache,
     ) -> Result<Option<Self>, OpenError> {
         let Some(stated) = cluster.kafka_id.clone() else { return Ok(None) };
-        let mut cluster = cluster.clone();
-        cluster.properties.extend(properties.iter().filter(|(name, _)| is_for_security(name)).cloned());
+        let cluster = with_own_security(cluster, properties);
         let verified_at = match KafkaAdmin::open(&cluster, tokens)?.cluster_id(OPEN_TIMEOUT) {
             Ok(found) if found == stated => Some(Instant::now()),
             Ok(found) => {
@@ -109,6 +108,13 @@ impl IdentityCheck {
 pub(super) fn other_cluster(cluster: &ClusterSpec, stated: &str, found: String) -> String {
     OpenError::OtherCluster { cluster: cluster.name.to_string(), stated: stated.to_owned(), found }
         .to_string()
+}
+
+/// Adds a client's own security properties, so that an admin client logs in as that client does.
+pub(crate) fn with_own_security(cluster: &ClusterSpec, properties: &[(String, String)]) -> ClusterSpec {
+    let mut cluster = cluster.clone();
+    cluster.properties.extend(properties.iter().filter(|(name, _)| is_for_security(name)).cloned());
+    cluster
 }
 
 fn is_for_security(property: &str) -> bool {

@@ -38,6 +38,7 @@ use super::{
     ffi::{self, ClientError, Consumer, WatchedQueue, deadline},
     metadata::topic_info,
     offsets::{commit_result, offset_list, offset_of, partition_list},
+    tiered,
     tokens::TokenCache,
 };
 use crate::engine::{
@@ -73,6 +74,9 @@ impl KafkaConsumer {
         let monitor = Arc::new(settings.monitor());
         if let Some(check) = IdentityCheck::begin(&spec.cluster, &spec.properties, tokens)? {
             check.install(&mut settings, &monitor);
+        }
+        if tiered::needs_longer_wait(spec, tokens) {
+            settings.put(tiered::FETCH_WAIT, &tiered::FETCH_WAIT_MS.to_string());
         }
         let topic = spec.topic.to_string();
         let context = ConsumerContext::new(spec, &settings, listener, tokens);

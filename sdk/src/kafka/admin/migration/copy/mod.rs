@@ -3,6 +3,7 @@
 mod partition;
 mod reader;
 mod session;
+mod window;
 mod writer;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -32,6 +33,7 @@ use crate::{
 /// The timeout of one request.
 const TIMEOUT: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(50);
+const MAX_TIMEOUTS: u32 = 4;
 
 pub(crate) struct KafkaCopier {
     source: Endpoint,
@@ -49,8 +51,11 @@ impl KafkaCopier {
         tokens: &TokenCache,
     ) -> Result<Self, OpenError> {
         let endpoint = |cluster| {
-            KafkaAdmin::open(cluster, tokens)
-                .map(|admin| Endpoint { admin: Arc::new(admin), topic: topic.clone() })
+            KafkaAdmin::open(cluster, tokens).map(|admin| Endpoint {
+                admin: Arc::new(admin),
+                topic: topic.clone(),
+                timeouts: 0,
+            })
         };
         Ok(Self { source: endpoint(source)?, target: endpoint(target)?, codec: 0, session: None })
     }
@@ -63,7 +68,11 @@ impl KafkaCopier {
         let session =
             self.session.as_mut().ok_or_else(|| CopyError::Interrupted("the copier is closed".to_owned()))?;
         let mut result = call(session);
-        if let Some((codec, _)) = CODECS.get(self.codec + 1).filter(|_| session.writer.was_too_large) {
+        let failed_with = |kind| session.writer.failure == Some(kind);
+        self.source.timeouts = MAX_TIMEOUTS.min(self.source.timeouts + u32::from(session.has_stalled()));
+        self.target.timeouts =
+            MAX_TIMEOUTS.min(self.target.timeouts + u32::from(failed_with(FailureKind::Unreachable)));
+        if let Some((codec, _)) = CODECS.get(self.codec + 1).filter(|_| failed_with(FailureKind::TooLarge)) {
             self.codec += 1;
             result = Err(CopyError::Interrupted(format!(
                 "a record is too large; switching to {codec} compression"
@@ -79,7 +88,7 @@ impl KafkaCopier {
 impl HistoryCopier for KafkaCopier {
     fn check(&mut self) -> Result<(), CopyError> {
         let end = self.source.ends()?.first().map_or(0, |log| log.stable);
-        LogReader::open(&self.source)?.find_record([(0, end)].into())?;
+        LogReader::open(&self.source, &[])?.find_record([(0, end)].into())?;
         self.fence()
     }
 
@@ -112,6 +121,8 @@ impl HistoryCopier for KafkaCopier {
 struct Endpoint {
     admin: Arc<KafkaAdmin>,
     topic: TopicName,
+    /// The number of sessions that this cluster was too slow for, up to [`MAX_TIMEOUTS`].
+    timeouts: u32,
 }
 
 impl Endpoint {
@@ -159,4 +170,8 @@ impl Endpoint {
             _ => CopyError::Interrupted(reason),
         }
     }
+}
+
+fn unexpected_offsets(partition: i32) -> CopyError {
+    CopyError::Interrupted(format!("partition {partition} of the target has unexpected offsets"))
 }

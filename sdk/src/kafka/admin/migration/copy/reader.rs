@@ -2,13 +2,14 @@
 
 use std::{
     collections::BTreeMap,
+    ops::Range,
     time::{Duration, Instant},
 };
 
 use rdkafka::{client::DefaultClientContext, error::RDKafkaErrorCode};
 use zms_core::migration::{CopyError, HistoryCopy};
 
-use super::{Endpoint, POLL, TIMEOUT};
+use super::{Endpoint, POLL, TIMEOUT, unexpected_offsets};
 use crate::{
     engine::FailureKind,
     kafka::{
@@ -16,10 +17,11 @@ use crate::{
         error::kind_of,
         ffi::{ClientError, Consumer, ErrorCode, Fetched, ListEntry},
         offsets::{partition_list, position_list},
+        tiered,
     },
 };
 
-const PROPERTIES: [(&str, &str); 8] = [
+const PROPERTIES: [(&str, &str); 7] = [
     ("client.id", "zms-copy"),
     ("auto.offset.reset", "error"),
     ("enable.auto.offset.store", "false"),
@@ -28,8 +30,12 @@ const PROPERTIES: [(&str, &str); 8] = [
     ("queued.max.messages.kbytes", "16384"),
     ("queued.min.messages", "50000"),
     ("fetch.queue.backoff.ms", "5"),
-    ("fetch.wait.max.ms", "20"),
 ];
+/// For a reader that needs one record of each partition, whatever its transaction's state.
+pub(super) const FIRST_RECORDS: &[(&str, &str)] =
+    &[("isolation.level", "read_uncommitted"), ("queued.min.messages", "1")];
+/// How long a broker may hold an empty fetch. Paused producers wait for the last one.
+const FETCH_WAIT_MS: u32 = 20;
 
 pub(super) struct LogReader {
     consumer: Consumer<DefaultClientContext>,
@@ -37,10 +43,16 @@ pub(super) struct LogReader {
 }
 
 impl LogReader {
-    pub(super) fn open(endpoint: &Endpoint) -> Result<Self, CopyError> {
+    pub(super) fn open(endpoint: &Endpoint, properties: &[(&str, &str)]) -> Result<Self, CopyError> {
+        let fetch_wait = if tiered::is_tiered(&endpoint.settings()?) {
+            tiered::FETCH_WAIT_MS << endpoint.timeouts
+        } else {
+            FETCH_WAIT_MS
+        };
         let consumer = ClientSettings::admin(&endpoint.admin.cluster).and_then(|settings| {
             let mut settings = settings.read_committed();
-            settings.put_all(PROPERTIES);
+            settings.put_all(PROPERTIES.iter().chain(properties).copied());
+            settings.put(tiered::FETCH_WAIT, &fetch_wait.to_string());
             settings.for_group(HistoryCopy::group(&endpoint.topic).as_str()).open(DefaultClientContext)
         });
         let consumer = consumer.map_err(|error| CopyError::Refused(error.to_string()))?;
@@ -80,6 +92,29 @@ impl LogReader {
             Err(error) if is_harmless(&error) => Ok(None),
             result => result.map_err(|error| self.endpoint.client_error("reading", &error)),
         }
+    }
+
+    /// Verifies that each range holds only control batches, and that a record follows it. Redpanda writes such
+    /// a batch when a transaction begins. The reader needs [`FIRST_RECORDS`].
+    pub(super) fn check_gaps(&self, mut gaps: BTreeMap<i32, Range<i64>>) -> Result<(), CopyError> {
+        self.refresh_token();
+        self.assign(&gaps.iter().map(|(partition, gap)| (*partition, gap.start)).collect())?;
+        let deadline = Instant::now() + TIMEOUT;
+        while !gaps.is_empty() {
+            if Instant::now() >= deadline {
+                return Err(self.endpoint.client_error("reading", &ErrorCode::OPERATION_TIMED_OUT.into()));
+            }
+            let record = self.poll(POLL, |fetched| match fetched {
+                Fetched::Record(record) => Some((record.partition(), record.offset())),
+                Fetched::End { .. } => None,
+            })?;
+            if let Some((partition, offset)) = record.flatten()
+                && gaps.remove(&partition).is_some_and(|gap| offset < gap.end)
+            {
+                return Err(unexpected_offsets(partition));
+            }
+        }
+        self.assign(&BTreeMap::new())
     }
 
     /// Returns the partition and offset of any committed record at or above `offsets`.

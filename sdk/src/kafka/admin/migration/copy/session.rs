@@ -11,14 +11,22 @@ use zms_core::migration::{CopyError, CopyOffsets};
 use super::{
     Endpoint, POLL,
     partition::PartitionProgress,
-    reader::LogReader,
+    reader::{FIRST_RECORDS, LogReader},
     writer::{Codec, LogWriter},
 };
 use crate::kafka::ffi::{Fetched, drop_in_background};
 
+/// How long the source may return nothing although it has records to copy.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+
 pub(super) struct CopySession {
     pub(super) writer: LogWriter,
     reader: LogReader,
+    /// The time spent waiting for the source since it last returned something.
+    stalled_for: Duration,
+    target: Endpoint,
+    /// Opened for the first transaction that does not directly follow the previous one.
+    gap_reader: Option<LogReader>,
     migration: String,
     partitions: Vec<PartitionProgress>,
     /// The source's `delete.retention.ms`, if it is compacted.
@@ -42,7 +50,8 @@ impl CopySession {
         let number = |settings: &BTreeMap<String, String>, name: &str| settings.get(name)?.parse().ok();
         let is_compacted =
             source_settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
-        let (reader, target_reader) = (LogReader::open(source)?, LogReader::open(target)?);
+        let reader = LogReader::open(source, &[])?;
+        let target_reader = LogReader::open(target, &[])?;
         let writer = LogWriter::open(target, codec, number(&target_settings, "max.message.bytes"))?;
         let mut partitions = load_checkpoint(target, &target_reader, migration)?;
         drop_in_background(target_reader);
@@ -55,6 +64,9 @@ impl CopySession {
         Ok(Self {
             writer,
             reader,
+            stalled_for: Duration::ZERO,
+            target: target.clone(),
+            gap_reader: None,
             migration: migration.to_owned(),
             partitions,
             tombstone_retention_ms,
@@ -101,8 +113,27 @@ impl CopySession {
         for progress in &mut self.partitions {
             progress.end(self.tombstone_retention_ms, now_ms())?;
         }
-        self.writer.flush(&self.partitions)?;
+        self.flush()?;
         Ok(bytes)
+    }
+
+    pub(super) fn has_stalled(&self) -> bool {
+        self.stalled_for >= STALL_TIMEOUT
+    }
+
+    /// Waits for the acknowledgements, and verifies that no other client has written to the target.
+    fn flush(&mut self) -> Result<(), CopyError> {
+        let gaps = self.writer.flush(&self.partitions)?;
+        if gaps.is_empty() {
+            return Ok(());
+        }
+        for (partition, progress) in (0..).zip(&mut self.partitions) {
+            progress.target = gaps.get(&partition).map_or(progress.target, |gap| gap.end);
+        }
+        match &mut self.gap_reader {
+            Some(reader) => reader.check_gaps(gaps),
+            none => none.insert(LogReader::open(&self.target, FIRST_RECORDS)?).check_gaps(gaps),
+        }
     }
 
     pub(super) fn commit(&mut self) -> Result<CopyOffsets, CopyError> {
@@ -123,8 +154,14 @@ impl CopySession {
                 self.partitions[index(partition)].skip_to(offset);
                 Ok(0)
             }
-        });
-        copied?.unwrap_or(Ok(0))
+        })?;
+        self.stalled_for = if copied.is_some() { Duration::ZERO } else { self.stalled_for + POLL };
+        if self.has_stalled() {
+            let reason =
+                format!("the source has returned none of its remaining records for {STALL_TIMEOUT:?}");
+            return Err(CopyError::Interrupted(reason));
+        }
+        copied.unwrap_or(Ok(0))
     }
 }
 

@@ -1,22 +1,25 @@
 //! Writes copied records to the target in transactions.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    time::{Duration, Instant},
+};
 
 use rdkafka::{Offset, TopicPartitionList, client::DefaultClientContext, error::RDKafkaErrorCode};
 use zms_core::migration::{CopyError, HistoryCopy};
 
-use super::{Endpoint, POLL, TIMEOUT, partition::PartitionProgress};
+use super::{Endpoint, POLL, TIMEOUT, partition::PartitionProgress, unexpected_offsets, window::SendWindow};
 use crate::{
     engine::FailureKind,
     kafka::{
+        admin::throttle::Throttle,
         config::ClientSettings,
         error::kind_of,
         ffi::{self, ClientError, MessageRef, TransactionalProducer},
     },
 };
 
-/// The memory of unacknowledged records. One record may exceed it.
-const BUFFER_BYTES: usize = 16 << 20;
 /// librdkafka's approximate memory for a record, without its data.
 const RECORD_OVERHEAD: usize = 256;
 const MAX_BATCH_BYTES: u64 = 1 << 20;
@@ -27,7 +30,7 @@ const PROPERTIES: [(&str, &str); 9] = [
     ("linger.ms", "10"),
     ("transaction.timeout.ms", "60000"),
     ("message.timeout.ms", "30000"),
-    // The broker limits the size of a record, after compression, and `BUFFER_BYTES` limits the queue.
+    // The broker limits the size of a record, after compression, and the send window limits the queue.
     ("message.max.bytes", "1000000000"),
     ("queue.buffering.max.kbytes", "2097151"),
     ("queue.buffering.max.messages", "0"),
@@ -48,12 +51,14 @@ pub(super) struct LogWriter {
     producer: TransactionalProducer,
     endpoint: Endpoint,
     buffered: usize,
-    /// The highest acknowledged offset of each partition in the open transaction.
-    acknowledged: BTreeMap<i32, i64>,
+    window: SendWindow,
+    throttle: Throttle,
+    /// The acknowledged offsets of each partition in the open transaction.
+    acknowledged: BTreeMap<i32, Range<i64>>,
     in_transaction: bool,
     pub(super) has_changed_timestamp: bool,
-    /// The target refused a record because of its size.
-    pub(super) was_too_large: bool,
+    /// Why the transaction has failed.
+    pub(super) failure: Option<FailureKind>,
 }
 
 impl LogWriter {
@@ -88,10 +93,12 @@ impl LogWriter {
             producer,
             endpoint: endpoint.clone(),
             buffered: 0,
+            window: SendWindow::new(endpoint.timeouts),
+            throttle: Throttle::new(endpoint.admin.cluster.name.as_str(), "zms-copy"),
             acknowledged: BTreeMap::new(),
             in_transaction: false,
             has_changed_timestamp: false,
-            was_too_large: false,
+            failure: None,
         })
     }
 
@@ -113,23 +120,31 @@ impl LogWriter {
         match self.producer.forward(record, timestamp) {
             Ok(size) => {
                 self.buffered += size + RECORD_OVERHEAD;
-                self.drain_to(BUFFER_BYTES).map(|()| size)
+                self.drain_to(self.window.limit()).map(|()| size)
             }
             // If the transaction has failed, a delivery report has the cause.
             Err(code) => self.drain_to(0).and_then(|()| Err(self.error(code.into()))),
         }
     }
 
-    /// Waits for all acknowledgements, and verifies that the records directly follow the previous transaction.
-    pub(super) fn flush(&mut self, partitions: &[PartitionProgress]) -> Result<(), CopyError> {
+    /// Waits for all acknowledgements, and verifies that each partition's records are adjacent. Returns the
+    /// offsets between the previous transaction and these records, for the partitions that have any.
+    pub(super) fn flush(
+        &mut self,
+        partitions: &[PartitionProgress],
+    ) -> Result<BTreeMap<i32, Range<i64>>, CopyError> {
         self.drain_to(0)?;
+        let mut gaps = BTreeMap::new();
         for (partition, progress) in (0..).zip(partitions).filter(|(_, progress)| progress.uncommitted > 0) {
-            if self.acknowledged.get(&partition) != Some(&(progress.target + progress.uncommitted - 1)) {
-                let reason = format!("partition {partition} of the target has unexpected offsets");
-                return Err(CopyError::Interrupted(reason));
+            let written = self.acknowledged.get(&partition).cloned().unwrap_or_default();
+            if written.start < progress.target || written.end - written.start != progress.uncommitted {
+                return Err(unexpected_offsets(partition));
+            }
+            if written.start > progress.target {
+                gaps.insert(partition, progress.target..written.start);
             }
         }
-        Ok(())
+        Ok(gaps)
     }
 
     pub(super) fn commit(
@@ -146,7 +161,8 @@ impl LogWriter {
                 .map_err(|error| CopyError::Interrupted(error.to_string()))?;
         }
         let group = HistoryCopy::group(&self.endpoint.topic);
-        self.producer.send_offsets(group.as_str(), &offsets, TIMEOUT).map_err(|error| self.error(error))?;
+        let timeout = TIMEOUT + self.throttle.remaining();
+        self.producer.send_offsets(group.as_str(), &offsets, timeout).map_err(|error| self.error(error))?;
         // The commit waits for an empty event queue.
         while self.producer.poll(Duration::ZERO, |_, _| ()) {}
         self.producer.commit_transaction(TIMEOUT).map_err(|error| self.error(error))?;
@@ -157,14 +173,25 @@ impl LogWriter {
     /// Ends within `message.timeout.ms`.
     fn drain_to(&mut self, bytes: usize) -> Result<(), CopyError> {
         while self.buffered > bytes {
-            let (mut failure, mut last) = (None, None);
+            let before = self.buffered;
+            let mut failure = None;
+            let mut first = None;
+            let mut end = 0;
             self.producer.poll(POLL, |report, size| {
                 self.buffered -= size + RECORD_OVERHEAD;
                 failure = failure.or(report.error());
-                last = Some((report.partition(), report.offset()));
+                first.get_or_insert((report.partition(), report.offset()));
+                end = report.offset() + 1;
             });
+            self.throttle.update();
+            self.window.acknowledged(before - self.buffered, Instant::now());
             // A successful event reports one batch of one partition.
-            self.acknowledged.extend(last);
+            if let Some((partition, start)) = first {
+                self.acknowledged.entry(partition).or_insert(start..end).end = end;
+            } else {
+                // A throttle can outlast the token.
+                self.endpoint.admin.provide_token(self.producer.client());
+            }
             if let Some(code) = failure {
                 return Err(self.error(code.into()));
             }
@@ -181,8 +208,15 @@ impl LogWriter {
             // A failed transaction cannot begin again, and the attempt returns the cause of the failure.
             error = self.producer.begin_transaction().err().unwrap_or(error);
         }
-        self.was_too_large = kind_of(error.code) == FailureKind::TooLarge;
-        self.endpoint.client_error("writing", &error)
+        self.failure = Some(kind_of(error.code));
+        match self.endpoint.client_error("writing", &error) {
+            CopyError::Interrupted(reason) if self.failure == Some(FailureKind::Unreachable) => {
+                CopyError::Interrupted(format!(
+                    "{reason}; if the target has a quota, set a lower --copy-rate"
+                ))
+            }
+            error => error,
+        }
     }
 }
 
