@@ -134,6 +134,12 @@ impl Comparison<'_> {
             return None;
         }
         let detail = format!("{name} is {before} on the source and {after} on the target");
+        let minimum = min_in_sync(&self.target.settings);
+        if name == MIN_IN_SYNC
+            && (min_in_sync(&self.source.settings)..self.target.replication).contains(&minimum)
+        {
+            return Some(Check::pass(SETTINGS, format!("{detail}, which is safer")));
+        }
         let remedy = format!("set {name}={before} on the topic on {cluster}");
         Some(match self.risk(name) {
             Some((risk, effect)) => {

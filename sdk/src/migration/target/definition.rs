@@ -2,7 +2,7 @@
 
 use zms_core::{metadata::name::ClusterName, migration::Check};
 
-use super::{SETTINGS, TOPIC, TopicSettings, cleans_up_by, number};
+use super::{MIN_IN_SYNC, SETTINGS, TOPIC, TopicSettings, cleans_up_by, number};
 use crate::engine::{EngineError, FailureKind, NewTopic, migration::TopicConfig};
 
 /// Settings that keep their effective value even if the source inherits it. The target must accept them.
@@ -39,9 +39,25 @@ pub(super) fn overrides(source: &TopicConfig, defaults: &TopicSettings) -> Topic
     settings.retain(|name, value| {
         let is_preserved =
             PRESERVED.contains(&name.as_str()) || (is_compacted && COMPACTION.contains(&name.as_str()));
-        source.overrides.contains(name) || (is_preserved && defaults.get(name) != Some(value))
+        // A minimum that reaches the replication factor would stop writes as soon as one broker is down.
+        let keeps_default = name == MIN_IN_SYNC
+            && is_default_as_safe(name, &source.settings, defaults)
+            && number(defaults, name).is_some_and(|minimum| minimum < source.replication.into());
+        source.overrides.contains(name)
+            || (is_preserved && !keeps_default && defaults.get(name) != Some(value))
     });
     settings
+}
+
+/// Returns whether the target's default keeps and accepts at least what the source's value does.
+fn is_default_as_safe(name: &str, source: &TopicSettings, defaults: &TopicSettings) -> bool {
+    // A negative retention is unlimited.
+    let limit = |settings| number(settings, name).map(|value| if value < 0 { i64::MAX } else { value });
+    match limit(source) {
+        Some(1) if name == MIN_IN_SYNC => true,
+        Some(value) => limit(defaults) >= Some(value),
+        None => source.get(name) == defaults.get(name),
+    }
 }
 
 /// A topic that the target accepts.
@@ -53,10 +69,41 @@ pub(super) struct Definition {
 }
 
 impl Definition {
-    /// Reduces `topic` to the settings that the target accepts. `source` holds the source's effective settings.
+    /// Like [`Self::negotiate`], but also tries more replicas. Services commonly require three, or an odd number.
+    pub(super) fn negotiate_replicas(
+        topic: &NewTopic,
+        brokers: Option<i32>,
+        source: &TopicSettings,
+        defaults: &TopicSettings,
+        validate: Validate<'_>,
+    ) -> Result<Self, EngineError> {
+        let wanted = topic.replication.unwrap_or(1);
+        let brokers = brokers.unwrap_or(wanted);
+        let with_factor = |factor| {
+            Self::negotiate(
+                NewTopic { replication: Some(factor), ..topic.clone() },
+                source,
+                defaults,
+                validate,
+            )
+        };
+        let is_rejected = |result: &Result<Self, EngineError>| {
+            result.as_ref().is_err_and(|error| error.kind == FailureKind::Rejected)
+        };
+        let first = with_factor(wanted.min(brokers));
+        if !is_rejected(&first) {
+            return first;
+        }
+        let higher = wanted + 1..=brokers.min(wanted + 2);
+        higher.map(with_factor).find(|result| !is_rejected(result)).unwrap_or(first)
+    }
+
+    /// Reduces `topic` to the settings that the target accepts. `source` holds the source's effective settings,
+    /// and `defaults` those that the topic would inherit on the target.
     pub(super) fn negotiate(
         topic: NewTopic,
         source: &TopicSettings,
+        defaults: &TopicSettings,
         validate: Validate<'_>,
     ) -> Result<Self, EngineError> {
         let mut definition = Self { topic, omitted: Vec::new() };
@@ -77,7 +124,7 @@ impl Definition {
         let (required, optional): (TopicSettings, TopicSettings) =
             std::mem::take(&mut definition.topic.settings)
                 .into_iter()
-                .partition(|(name, _)| is_required(name));
+                .partition(|(name, _)| is_required(name) && !is_default_as_safe(name, source, defaults));
         definition.try_add(required, validate)??;
         for (name, value) in optional {
             let Err(rejection) = definition.try_add([(name.clone(), value.clone())].into(), validate)? else {
@@ -128,6 +175,31 @@ impl Definition {
             list(&self.topic.settings)
         };
         Check::pass(TOPIC, format!("{cluster} accepts the new topic, with {settings}"))
+    }
+
+    /// Warns about replicas that the source does not have, and about a minimum below the target's default.
+    pub(super) fn durability_changes(
+        &self,
+        source: &TopicConfig,
+        defaults: &TopicSettings,
+        cluster: &ClusterName,
+    ) -> Vec<Check> {
+        let mut details = Vec::new();
+        if let Some(factor) = self.topic.replication.filter(|factor| *factor > source.replication) {
+            details.push(format!(
+                "{cluster} refuses the replication factor {}, so the topic gets {factor}",
+                source.replication
+            ));
+        }
+        if let Some(own) = number(&self.topic.settings, MIN_IN_SYNC)
+            && let Some(default) = number(defaults, MIN_IN_SYNC).filter(|default| *default > own)
+        {
+            details.push(format!(
+                "the topic gets {MIN_IN_SYNC}={own}, which lowers the default of {default} on {cluster}"
+            ));
+        }
+        let remedy = format!("if the topic needs another value, create it on {cluster} first");
+        details.into_iter().map(|detail| Check::warn(super::REPLICATION, detail, &remedy)).collect()
     }
 
     pub(super) fn omissions(&self, cluster: &ClusterName) -> impl Iterator<Item = Check> {

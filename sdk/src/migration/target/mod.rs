@@ -164,12 +164,12 @@ impl TargetTopic<'_> {
             },
         };
         let (effective, rule) = (source.settings.clone(), defaults.rule);
+        let inherited = defaults.settings.clone();
         let negotiated = self.clusters.query(self.target, move |client, timeout| {
             let brokers = client.broker_count(timeout)?.and_then(|count| i32::try_from(count).ok());
-            let replication = wanted.replication.map(|factor| factor.min(brokers.unwrap_or(factor)));
             let validate = |topic: &NewTopic| client.create_topic(topic, true, timeout).map(drop);
             let definition =
-                Definition::negotiate(NewTopic { replication, ..wanted }, &effective, &validate)?;
+                Definition::negotiate_replicas(&wanted, brokers, &effective, &inherited, &validate)?;
             let rule = rule.or_probe(&definition.topic, &validate);
             Ok((definition, rule))
         });
@@ -182,6 +182,7 @@ impl TargetTopic<'_> {
         let mut checks = vec![definition.summary(self.target)];
         checks.extend(comparison.replication(rule, "start more brokers", &lower));
         checks.extend(definition.omissions(self.target));
+        checks.extend(definition.durability_changes(&source, &defaults.settings, self.target));
         checks.extend(match defaults.error {
             None => self.compare_settings(&comparison).await,
             Some(error) => vec![Check::unknown(

@@ -48,7 +48,9 @@ fn only_a_definite_rejection_of_an_optional_setting_omits_it() {
                 Ok(())
             }
         };
-        Definition::negotiate(topic, &source, &validate).ok().map(|definition| definition.topic.settings)
+        Definition::negotiate(topic, &source, &settings("retention.ms=9"), &validate)
+            .ok()
+            .map(|definition| definition.topic.settings)
     };
     assert_eq!(negotiate("segment.ms", FailureKind::Rejected), Some(settings("retention.ms=-1")));
     assert_eq!(negotiate("segment.ms", FailureKind::Unreachable), None);
@@ -95,4 +97,12 @@ fn fence_settings_are_replaced_by_the_saved_ones_or_count_as_unknown() {
     assert_eq!(definition::overrides(&fenced, &TopicSettings::new()), TopicSettings::new());
     let checks = Comparison { source: &closed, target: &fenced, cluster: &cluster() }.settings();
     assert_eq!(checks[0].status, CheckStatus::Unknown);
+}
+
+#[test]
+fn a_safer_default_is_kept_unless_one_lost_broker_would_stop_writes() {
+    let defaults = settings("min.insync.replicas=2");
+    let created = |factor| definition::overrides(&config(factor, "", "min.insync.replicas=1"), &defaults);
+    assert_eq!(created(3), TopicSettings::new());
+    assert_eq!(created(2), settings("min.insync.replicas=1"));
 }
