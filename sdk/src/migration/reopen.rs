@@ -40,6 +40,19 @@ impl Migrator {
         Ok(!matches!(answer, BrokerResponse::Writes(WriteState::Open { .. })))
     }
 
+    /// Returns whether every leader on `cluster` enforces the topic's whole write fence. Cancel safe.
+    ///
+    /// # Errors
+    /// [`MigrationError::Refused`] if the brokers or the topic's record cannot be read.
+    pub async fn is_fully_fenced(
+        &self,
+        topic: &TopicName,
+        cluster: &ClusterName,
+    ) -> Result<bool, MigrationError> {
+        let answer = self.required_answer(topic, BrokerQuery::writes(cluster)).await?;
+        Ok(answer == BrokerResponse::Writes(WriteState::Closed))
+    }
+
     /// Removes the topic's write fence on `cluster` and restores the settings that it replaced. The topic's route stays as
     /// it is. If the future is dropped, part of the fence may remain; call this again.
     ///

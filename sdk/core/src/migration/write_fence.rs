@@ -355,3 +355,11 @@ impl Record {
 fn flag(object: &Value, name: &str) -> bool {
     object.get(name).and_then(Value::as_bool).unwrap_or_default()
 }
+
+impl Record {
+    /// Returns whether a migration has set a write fence on `cluster` that no command has removed.
+    pub fn has_fenced(&self, cluster: &ClusterName) -> bool {
+        let recorded = self.write_fence(cluster).map(|fence| fence != WriteFence::default());
+        recorded.unwrap_or_else(|| self.closed.previous.contains_key(cluster))
+    }
+}

@@ -5,16 +5,15 @@ use zms_core::{
     migration::{BrokerQuery, BrokerResponse, Check, GroupKind, GroupState, Risk},
 };
 
-use super::Migration;
+use super::{Migration, source_fence::is_deleted};
 
 const NAME: &str = "late-records";
 
 pub(super) async fn check(migration: &Migration<'_>, group: &GroupName) -> Option<Check> {
     let Migration { topic, source, record, state, .. } = *migration;
     let offsets = &state.marks.content()?.value;
-    let rejects_all = record.write_fence(source).map_or(record.closed.from, |fence| fence.config.is_some());
-    if rejects_all
-        || offsets.id != record.id
+    // A fence that is in place now may have been away in between.
+    if offsets.id != record.id
         || offsets.final_to.is_empty()
         || migration.group_record(group)?.value.kind == GroupKind::Broadcast
         || migration.group_record(group)?.value.state == GroupState::Skipped
@@ -25,7 +24,8 @@ pub(super) async fn check(migration: &Migration<'_>, group: &GroupName) -> Optio
     let ends = migration.ask(BrokerQuery::ends(source)).await;
     let commits = migration.ask(BrokerQuery::committed(source, group)).await;
     let (BrokerResponse::Ends(ends), BrokerResponse::Committed(commits)) = (ends, commits) else {
-        return Some(Check::unknown(NAME, format!("cannot check {source} for late records"), remedy));
+        let unknown = Check::unknown(NAME, format!("cannot check {source} for late records"), remedy);
+        return (!is_deleted(migration).await).then_some(unknown);
     };
     for (partition, (ends, commit)) in ends.iter().zip(commits).enumerate() {
         let consumed = commit.map(|commit| commit.offset).max(offsets.final_to.get(partition).copied());

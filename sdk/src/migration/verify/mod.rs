@@ -4,12 +4,13 @@ mod consumers;
 mod history;
 mod late_records;
 mod observer;
+mod source_fence;
 mod unregistered;
 mod writes;
 
 use std::time::Duration;
 
-use futures_util::future::{join_all, join3};
+use futures_util::future::{join_all, join4};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -296,15 +297,19 @@ impl<'a> Migration<'a> {
                 .keys()
                 .map(|group| async move { (group, consumers::checks(self, group).await) }),
         );
-        let (mut checks, groups, unregistered) =
-            join3(writes::checks(self), groups, unregistered::checks(self)).await;
+        let (mut checks, groups, unregistered, fence) =
+            join4(writes::checks(self), groups, unregistered::checks(self), source_fence::check(self)).await;
+        let is_source_readable = fence.as_ref().is_none_or(|check| check.status != CheckStatus::Unknown);
+        checks.extend(fence);
         let mut missing = Vec::new();
         for (group, results) in groups {
             if results.iter().any(|check| matches!(check.status, CheckStatus::Block | CheckStatus::Warn)) {
                 missing.push(group.clone());
             }
             checks.extend(results);
-            checks.extend(late_records::check(self, group).await);
+            if is_source_readable {
+                checks.extend(late_records::check(self, group).await);
+            }
         }
         checks.extend(unregistered);
         checks.extend(history::check(self).await);

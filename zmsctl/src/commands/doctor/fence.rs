@@ -1,4 +1,5 @@
-//! Reports an ACL fence or a seal on a topic's own cluster, and writes to a cluster that a topic has left.
+//! Reports an ACL fence or a seal on a topic's own cluster. On a cluster that a topic has left, it reports
+//! writes and a missing fence.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -6,6 +7,7 @@ use futures_util::future::join_all;
 use zms_core::migration::{ConfigFence, History, Record};
 use zms_sdk::{
     ClusterName, TopicName,
+    migration::Migrator,
     producer::FailureKind,
     spi::{ClusterAdmin, EngineError},
 };
@@ -28,6 +30,8 @@ struct FormerTopic {
     ends: Vec<i64>,
     /// It was closed without a recorded fence, as version 0.1.0 does.
     may_have_zero_limit: bool,
+    /// The record says that it has a fence there.
+    was_fenced: bool,
 }
 
 /// Filters by `args` because the snapshot's scope holds only the clusters that routes name.
@@ -59,6 +63,7 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: 
                     name: topic.clone(),
                     ends: ends.clone(),
                     may_have_zero_limit,
+                    was_fenced: record.has_fenced(cluster),
                 });
             }
         }
@@ -120,11 +125,16 @@ async fn former_cluster(
     let client =
         context.cluster_admin(&cluster, &context.admin().await?.connectable_cluster(&cluster).await?)?;
     let timeout = context.timeout();
-    run_blocking(move || {
+    let name = cluster.clone();
+    let (mut findings, fenced) = run_blocking(move || {
         let mut findings = Vec::new();
+        let mut fenced = Vec::new();
         for topic in topics {
             match topic.check(&*client, &cluster, timeout) {
-                Ok(finding) => findings.extend(finding),
+                Ok(finding) => {
+                    findings.extend(finding);
+                    fenced.extend(topic.was_fenced.then_some(topic.name));
+                }
                 Err(error) if error.kind == FailureKind::UnknownTopic => {}
                 // A dead cluster costs one timeout.
                 Err(error) if error.kind == FailureKind::Unreachable => {
@@ -134,9 +144,27 @@ async fn former_cluster(
                 Err(error) => findings.push(unchecked(format!("topic {}", topic.name), &cluster, &error)),
             }
         }
-        Ok(findings)
+        Ok((findings, fenced))
     })
-    .await
+    .await?;
+    let migrator = context.migrator().await?;
+    let missing = join_all(fenced.iter().map(|topic| missing_fence(&migrator, topic, &name))).await;
+    findings.extend(missing.into_iter().flatten());
+    Ok(findings)
+}
+
+async fn missing_fence(migrator: &Migrator, topic: &TopicName, cluster: &ClusterName) -> Option<Finding> {
+    let found = match migrator.is_fully_fenced(topic, cluster).await {
+        Ok(true) => return None,
+        Ok(false) => format!("has lost its write fence on its former cluster {cluster}"),
+        Err(error) => return Some(unchecked(format!("topic {topic}"), cluster, &error)),
+    };
+    Some(Finding::warning(format!("topic {topic}"), found)
+        .means("a producer that did not follow can write records there that no group reads")
+        .action(format!(
+            "pause the tool that manages the topic and restore the fence, or give it up once no producer uses \
+             {cluster}: `zmsctl topic reopen {topic} --cluster {cluster}`"
+        )))
 }
 
 impl FormerTopic {
