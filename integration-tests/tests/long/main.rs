@@ -6,6 +6,7 @@ mod broker_failures;
 mod cluster_outage;
 mod failover;
 mod harness;
+mod many_registrations;
 mod migration;
 mod producer;
 mod rebalances;

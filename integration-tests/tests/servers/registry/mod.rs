@@ -5,5 +5,6 @@ mod outage;
 mod properties_interop;
 mod registration;
 mod routing;
+mod sessions;
 mod support;
 mod zookeeper;

@@ -5,6 +5,9 @@
 //! reconnection because it sleeps for as long as the outage has lasted, loses persistent watches, and queues requests
 //! without bound. Watches end with their connection, which is safe because callers re-read everything when
 //! [`Session::connection`] changes.
+//!
+//! A client with thousands of [ephemeral nodes](ephemerals) has several sessions. They reconnect and expire
+//! together, so callers see one.
 
 mod acl;
 mod capture;
@@ -12,6 +15,7 @@ mod config_keys;
 mod connection;
 mod credentials;
 mod detection;
+mod ephemerals;
 mod error;
 #[cfg(feature = "zookeeper-tls")]
 mod handshake;
@@ -40,6 +44,7 @@ pub(crate) use self::config_keys::KEYS;
 pub use self::options::ZooKeeperOptions;
 pub use self::tls::ZooKeeperTls;
 use self::{
+    ephemerals::Ephemerals,
     error::unavailable,
     request_size::RequestLimit,
     requests::RequestSender,
@@ -132,16 +137,21 @@ impl ZooKeeper {
     }
 
     fn sender(&self) -> Result<Arc<RequestSender>, RegistryError> {
-        if let Some(sender) = self.shared.sender.load_full() {
-            return Ok(sender);
-        }
+        self.shared.sender.load_full().ok_or_else(|| self.not_connected())
+    }
+
+    fn ephemerals(&self) -> Result<Arc<Ephemerals>, RegistryError> {
+        self.shared.ephemerals.load_full().ok_or_else(|| self.not_connected())
+    }
+
+    fn not_connected(&self) -> RegistryError {
         if self.shared.session.borrow().state == SessionState::Closed || *self.stop.borrow() {
-            return Err(RegistryError::Closed);
+            return RegistryError::Closed;
         }
-        Err(match &*self.shared.failure.borrow() {
+        match &*self.shared.failure.borrow() {
             Some(failure) => unavailable(format!("not connected: {failure}")),
             None => unavailable(format!("not connected to {}", self.servers)),
-        })
+        }
     }
 
     /// Applies the request timeout. The library has none of its own.
@@ -214,11 +224,11 @@ impl Registry for ZooKeeper {
     }
 
     fn register<'a>(&'a self, path: &'a str, data: Bytes) -> BoxFuture<'a, Result<u64, RegistryError>> {
-        Box::pin(async move { self.with_timeout(self.sender()?.register(path, &data)).await })
+        Box::pin(async move { self.with_timeout(self.ephemerals()?.register(path, &data)).await })
     }
 
     fn unregister<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), RegistryError>> {
-        Box::pin(async move { self.with_timeout(self.sender()?.unregister(path)).await })
+        Box::pin(async move { self.with_timeout(self.ephemerals()?.unregister(path)).await })
     }
 
     fn anonymous_rights<'a>(
