@@ -4,7 +4,8 @@ use std::{net::TcpListener, time::Duration};
 
 use zms_integration_tests::{
     child,
-    cli::{Exited, Operator, assert_contains},
+    cli::{Deployment, Exited, Operator, QUICK, assert_contains, check},
+    services::Shared,
     wait::retry,
 };
 
@@ -154,4 +155,61 @@ fn source_of_a_running_migration_is_not_reported() {
         r#"{"schema":1,"id":"m1","phase":"closing","mode":"ordered","from":"a","to":"b","tail":"a"}"#;
     operator.create_nodes(&[(&format!("/zms/migration/{name}"), record)]);
     assert_nothing_unread(&operator);
+}
+
+#[test]
+fn printed_commands_recover_every_record_of_a_skipped_group() {
+    for (committed, unread) in [(Some(5), 95), (None, 100)] {
+        let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+        fixture.done("group add $T --topic $T");
+        fixture.done("produce $T old --partition 0 --count 10");
+        fixture.done("produce $T old --partition 1 --count 90");
+        if let Some(offset) = committed {
+            fixture.done(&format!("group reset-offsets $T --partition 0 --to {offset}"));
+        }
+        let plan = fixture.migrate("--plan --accept-stranded-consumers -o json").expect(0).json();
+        let backlog = check(&plan, "warn", &format!("up to {unread} unread records on a"));
+        let running = fixture.start("--accept-stranded-consumers");
+        fixture.await_status(|status| status["phase"] == "drain");
+        assert_contains(&fixture.done("migrate status"), &format!("has {unread} messages to consume on a"));
+        drop(running);
+        fixture.paste(&format!("{} {QUICK}", backlog["remedy"].as_str().unwrap())).expect(0);
+
+        let report = fixture.done("doctor --topic $T");
+        assert_contains(&report, &format!("has {unread} unread records"));
+        let steps = &report[report.find("  do: run `").unwrap()..];
+        for command in advice(steps).0 {
+            if command.starts_with("group lag") {
+                assert_eq!(
+                    fixture.done(&format!("consume $T --max {unread}")).matches("old").count(),
+                    unread
+                );
+                wait_for_no_lag(&fixture.operator, command);
+            } else {
+                fixture.done(command);
+            }
+        }
+        assert_nothing_unread(&fixture.operator);
+    }
+}
+
+#[test]
+fn a_consumer_that_stops_with_nothing_to_read_causes_only_a_warning() {
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    fixture.done("group add $T --topic $T");
+    fixture.produce("one\n");
+    let mut consumer = fixture.consume("$T");
+    wait_for_no_lag(&fixture.operator, &fixture.expand("group lag $T"));
+    // A producer that never answers keeps the migration in `prepare`.
+    let producer = "/zms/topic/$T/127.0.0.1||silent||0.1.1||2026-01-01T00:00:00.000||1";
+    fixture.register(producer, r#"{"schema":1,"role":"producer","proto":3}"#);
+    let running = fixture.start("");
+    fixture.await_status(|status| status["phase"] == "prepare");
+    consumer.signal(rustix::process::Signal::TERM);
+    consumer.wait();
+    fixture.unregister(producer);
+    assert_contains(&running.wait().expect(0).stderr, "where no record waits");
+
+    fixture.produce("two\n");
+    fixture.run("migrate verify $T --verify-timeout 1s").expect(33);
 }

@@ -1,4 +1,4 @@
-//! Finds stopped consumers whose unread records the migration does not wait for.
+//! Finds stopped consumers with unread records, which either hold up the migration or stay behind.
 
 use futures_util::future::{join, join_all};
 use zms_core::{
@@ -34,25 +34,53 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         group.is_simple && group.offsets.contains_key(topic) && is_sdk && !is_registered
     });
     let readers: Vec<_> = readers.map(|(name, _)| reader(context, name, &ends)).collect();
-    let groups = context.state.groups.keys().map(|group| never_started(context, group));
+    let groups = context.state.groups.keys().map(|group| stopped_group(context, group, &ends));
     let (groups, readers) = join(join_all(groups), join_all(readers)).await;
     groups.into_iter().chain(readers).flatten().collect()
 }
 
-/// The coordinator goes by the registry's `latest`, but a consumer that has never run may start elsewhere.
-async fn never_started(context: &Context<'_>, group: &GroupName) -> Option<Check> {
-    let (source, entry) = (context.source, &context.state.groups.get(group)?.value);
-    if entry.consume_from != ConsumeFrom::Latest || entry.broadcast || context.is_running(group) {
+async fn stopped_group(context: &Context<'_>, group: &GroupName, ends: &[PartitionEnds]) -> Option<Check> {
+    let Context { topic, source, .. } = *context;
+    let entry = &context.state.groups.get(group)?.value;
+    if entry.broadcast || (context.is_running(group) && !entry.suspend) {
         return None;
     }
-    let commits = context.ask(BrokerQuery::committed(source, group)).await;
+    let commits = match context.ask(BrokerQuery::committed(source, group)).await {
+        BrokerResponse::Committed(commits) => commits,
+        BrokerResponse::Unreadable(reason) => {
+            return Some(unreadable(NAME, &format!("the backlog of group {group}"), source, &reason));
+        }
+        _ => return None,
+    };
+    let name = shell_quoted(group);
+    // The coordinator goes by the registry's `latest`, but a consumer that has never run may start elsewhere.
+    if entry.consume_from == ConsumeFrom::Latest && commits.iter().all(Option::is_none) {
+        let detail = format!(
+            "group {group} has no offsets and starts at latest, so it will not receive the records on {source}"
+        );
+        let remedy = format!("if it needs them: zmsctl group set {name} --consume-from earliest");
+        return Some(Check::warn(NAME, detail, remedy));
+    }
+    let mut unread = 0;
+    for (partition, (commit, ends)) in commits.iter().zip(ends).enumerate() {
+        let from = commit.as_ref().map_or(ends.start, |commit| commit.offset.max(ends.start));
+        // The range may hold only transaction markers.
+        let remainder = BrokerQuery::Remainder { cluster: source.clone(), partition, from, to: ends.stable };
+        if from < ends.stable
+            && (unread > 0 || context.ask(remainder).await != BrokerResponse::Remainder(false))
+        {
+            unread += ends.stable - from;
+        }
+    }
+    let (state, fix) =
+        if entry.suspend { ("is suspended", "resume it") } else { ("has no running consumer", "start one") };
     let detail = format!(
-        "group {group} has no offsets and starts at latest, so it will not receive the records on {source}"
+        "group {group} {state}, and has up to {unread} unread records on {source}; the migration will cut over, but \
+         will not end until it has read them"
     );
     let remedy =
-        format!("if it needs them: zmsctl group set {} --consume-from earliest", shell_quoted(group));
-    matches!(commits, BrokerResponse::Committed(commits) if commits.iter().all(Option::is_none))
-        .then(|| Check::warn(NAME, detail, remedy))
+        format!("{fix}, or leave them unread after the cutover: zmsctl migrate skip-group {topic} {name}");
+    (unread > 0).then(|| Check::warn(NAME, detail, remedy))
 }
 
 /// A broadcast instance or standalone reader that stores its offsets under `name` finishes the source only if it is running.

@@ -130,6 +130,13 @@ impl<'a> Group<'a> {
         self.before_cutover.is_some() || !self.registered.is_empty()
     }
 
+    /// The switch restarts a Java consumer, so one that has gone has probably died of it.
+    fn had_java(&self) -> bool {
+        let mut names = self.before_cutover.iter().flat_map(|before_cutover| &before_cutover.names);
+        self.migration.group_record(self.name).is_some_and(|stored| stored.value.kind == GroupKind::Java)
+            || names.any(|name| name.starts_with(JAVA_INSTANCE))
+    }
+
     /// A Java consumer whose registry session has expired is recognized by its `client.id`.
     fn has_java(&self, members: &[GroupMember]) -> bool {
         !self.java.is_empty() || members.iter().any(|member| java_address(member).is_some())
@@ -190,6 +197,14 @@ impl<'a> Group<'a> {
         let has_joined = before_cutover.reached_target
             || commits.as_ref().is_some_and(|commits| self.has_advanced(commits, |_| true));
         let detail = match commits {
+            Some(commits)
+                if !has_joined && !self.had_java() && !self.may_have_unread(&commits, |_| true).await =>
+            {
+                let detail = format!(
+                    "the consumers of group {group} stopped before they joined {target}, where no record waits"
+                );
+                return Check::warn(NAME, detail, "start them again, unless they were stopped on purpose");
+            }
             _ if !has_joined => format!("group {group} had members, but none has joined {target}"),
             Some(commits) if !self.may_have_unread(&commits, |_| true).await => {
                 return Check::pass(

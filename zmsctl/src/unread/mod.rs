@@ -1,5 +1,7 @@
 //! Finds records that a group has not read on a cluster that its route does not name.
 
+mod migrated;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
@@ -16,6 +18,7 @@ use zms_sdk::{
     spi::{ClusterAdmin, EngineError},
 };
 
+use self::migrated::{MigratedEnds, migrated_ends};
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
@@ -134,8 +137,11 @@ pub(crate) async fn search(context: &Context, queries: Vec<Query>, timeout: Dura
         match &histories[&query.meta.topic] {
             Ok(None) => {}
             Ok(Some(ends)) => {
-                let ends = ends.get(&query.cluster).cloned().unwrap_or(MigratedEnds::Offsets(Vec::new()));
-                by_cluster.entry(query.cluster.clone()).or_default().push((query, ends));
+                let ends = ends.get(&query.cluster).cloned().unwrap_or(MigratedEnds::None);
+                match ends.for_group(context, &query).await {
+                    Ok(ends) => by_cluster.entry(query.cluster.clone()).or_default().push((query, ends)),
+                    Err(failure) => report.add_unknown(&query, &failure),
+                }
             }
             Err(failure) => report.add_unknown(&query, failure),
         }
@@ -175,14 +181,14 @@ impl Query {
 
 impl Report {
     fn add_unknown(&mut self, query: &Query, error: &dyn std::fmt::Display) {
-        let first = || Unknown { groups: Vec::new(), first_error: error.to_string() };
-        self.unknown.entry(query.cluster.clone()).or_insert_with(first).groups.push(query.group.clone());
+        let first = || Unknown { groups: BTreeSet::new(), first_error: error.to_string() };
+        self.unknown.entry(query.cluster.clone()).or_insert_with(first).groups.insert(query.group.clone());
     }
 }
 
 /// The groups that could not be checked on one cluster.
 pub(crate) struct Unknown {
-    groups: Vec<GroupName>,
+    groups: BTreeSet<GroupName>,
     first_error: String,
 }
 
@@ -274,39 +280,6 @@ impl Unread {
     }
 }
 
-/// The end of the records that a completed migration left on its source. Groups added later are not meant to read them.
-#[derive(Clone)]
-enum MigratedEnds {
-    Offsets(Vec<i64>),
-    /// The migration's end offsets are not recorded.
-    WholeLog,
-}
-
-/// Returns `None` while a migration is running.
-async fn migrated_ends(
-    context: &Context,
-    topic: &TopicName,
-) -> Result<Option<BTreeMap<ClusterName, MigratedEnds>>, CommandError> {
-    let Some(record) = context.admin().await?.migration(topic).await? else {
-        return Ok(Some(BTreeMap::new()));
-    };
-    if record.is_running() {
-        return Ok(None);
-    }
-    let history = context.migration_history(topic).await?;
-    // The records of an aborted history copy are duplicates.
-    let aborted_copy =
-        record.history_copy().and(record.to.clone()).filter(|_| record.was_aborted(&record.id));
-    let closed = record.closed.previous.into_keys().map(|cluster| (cluster, MigratedEnds::WholeLog));
-    let mut ends: BTreeMap<_, _> = closed.collect();
-    for past in history.moves {
-        let offsets = [past.final_to, past.drain_to].into_iter().find(|offsets| !offsets.is_empty());
-        ends.extend(offsets.map(|offsets| (past.from, MigratedEnds::Offsets(offsets))));
-    }
-    ends.extend(aborted_copy.map(|target| (target, MigratedEnds::WholeLog)));
-    Ok(Some(ends))
-}
-
 /// Returns one result for each query.
 async fn search_cluster(
     context: &Context,
@@ -355,10 +328,7 @@ impl Probe {
         let (mut records, mut has_records) = (0, false);
         for (index, (partition, log)) in (0..).zip(&offsets.logs).enumerate() {
             let committed = offsets.committed.get(&partition).copied();
-            let start = committed.or(match migrated {
-                MigratedEnds::Offsets(ends) => ends.get(index).copied(),
-                MigratedEnds::WholeLog => Some(log.high),
-            });
+            let start = committed.or(migrated.start(index, log.high, !offsets.committed.is_empty()));
             // Like a consumer, fall back to the log start if the offset is out of range.
             let start = start.filter(|start| (log.low..=log.high).contains(start)).unwrap_or(log.low);
             if committed.is_none() {
