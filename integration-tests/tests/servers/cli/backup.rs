@@ -144,3 +144,20 @@ fn topics_of_a_silent_cluster_are_restored_only_on_request() {
     assert_eq!(fixture.node("/zms/topic/t"), None);
     assert_contains(&fixture.apply(&file, &["--no-broker-checks"]).expect(0).stdout, "1 added");
 }
+
+#[test]
+fn an_empty_registry_is_no_backup() {
+    assert_eq!(Operator::new().run_line("export").expect(3).stdout, "");
+}
+
+#[test]
+fn apply_refuses_endless_input_and_counts_the_entries_of_a_large_file() {
+    let operator = Operator::with_clusters();
+    assert_contains(
+        &operator.paste("zmsctl apply - --plan < /dev/zero").expect(21).stderr,
+        "limit of 256 MiB",
+    );
+    let topics: Vec<_> = (0..300).map(|number| format!("[topics.t{number}]\ncluster = \"a\"\n")).collect();
+    let applied = operator.feed(&["apply", "-", "--no-broker-checks"], &topics.concat()).expect(0);
+    assert_contains(&applied.stderr, "processed 250 of 300 entries");
+}

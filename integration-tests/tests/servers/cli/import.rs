@@ -229,3 +229,24 @@ fn a_thousand_topics_are_imported_and_restored() {
     let documented = scripts("docs/import-and-backup.md").remove(0);
     assert_contains(&operator.paste(&documented).expect(0).stdout, "0 topics added, 1000 already registered");
 }
+
+#[test]
+fn a_topic_that_the_live_members_have_left_is_not_imported_for_their_group() {
+    let cluster = Shared::get().a();
+    let fixture = Deployment::on(Operator::with_clusters());
+    let topics = ["$T.v1", "$T.v2"].map(|name| fixture.expand(name));
+    for topic in &topics {
+        cluster.create_topic(topic, 1).unwrap();
+    }
+    commit(cluster, &fixture.topic, &[&topics[0]]);
+    let member = consumer(cluster, &fixture.topic);
+    member.subscribe(&[&topics[1]]).unwrap();
+    await_that("the member has its partition", || {
+        member.poll(Duration::from_millis(50));
+        member.assignment().unwrap().count() == 1
+    });
+    let warning = fixture.run("cluster import a --match $T.*").expect(0).stderr;
+    assert!(!fixture.done("group show $T").contains(&topics[0]));
+    fixture.paste(&warning).expect(0);
+    assert_contains(&fixture.done("group show $T"), &topics[0]);
+}

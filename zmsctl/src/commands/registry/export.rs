@@ -27,6 +27,7 @@ use crate::{
 pub(crate) const HELP: &str = "\
 The file has every cluster, topic and group, and the records of past migrations, in a stable order. It has no plain-text
 secrets and no znode ACLs. If an entry cannot be parsed, the file lists it under `unreadable` and the exit code is 7.
+An empty registry has exit code 3, so that a script keeps its last backup.
 
 Examples:
   zmsctl export > registry.toml
@@ -38,6 +39,12 @@ const HEADER: &str = "# A ZMS registry, written by `zmsctl export`. `zmsctl appl
 pub(crate) async fn run(context: &Context) -> Result<View, CommandError> {
     let registry = context.registry().await?;
     let snapshot = Snapshot::read(&registry).await?;
+    if snapshot.clusters.0.is_empty() && snapshot.topics.0.is_empty() && snapshot.groups.0.is_empty() {
+        return Err(CommandError::Missing(format!(
+            "the registry at {} has no entries, so nothing was exported; check the chroot of --zk",
+            context.registry_name()
+        )));
+    }
     let mut export = Export {
         text: format!("{HEADER}schema = {SCHEMA}\n"),
         value: json!({ "schema": SCHEMA }),

@@ -3,6 +3,7 @@
 //! [`plan`] compares the file with the registry, and [`routes`] checks new routes against migration records and brokers.
 //! Nothing is written before both have found the whole file valid.
 
+mod counter;
 mod entries;
 pub(super) mod plan;
 mod report;
@@ -12,7 +13,11 @@ mod step;
 #[cfg(test)]
 mod tests;
 
-use std::{io::Read, path::PathBuf};
+use std::{
+    fs::File,
+    io::{self, Read},
+    path::PathBuf,
+};
 
 use clap::Args;
 
@@ -25,10 +30,13 @@ use crate::{
     output::view::View,
 };
 
+/// Enough for several hundred thousand entries with their migration records.
+const MAX_FILE_BYTES: u64 = 256 << 20;
+
 pub(crate) const HELP: &str = "\
 Entries that are not in the file are left alone. An invalid file changes nothing (exit code 21). A difference that this
 command does not make, such as another cluster or partition count for an existing topic, is reported with exit code 5,
-and the other entries are applied.
+and the other entries are applied. The file may have up to 256 MiB.
 
 A request for a new topic and its group:
   [topics.orders]
@@ -96,15 +104,22 @@ impl ApplyArgs {
     async fn read(&self) -> Result<Vec<u8>, CommandError> {
         let path = self.file.clone();
         run_blocking(move || {
-            let mut data = Vec::new();
             let read = if path.as_os_str() == "-" {
-                std::io::stdin().read_to_end(&mut data).map(|_| data)
+                read_limited(io::stdin())
             } else {
-                std::fs::read(&path)
+                File::open(&path).and_then(read_limited)
             };
             let message = |error| format!("cannot read {}: {error}", path.display());
             read.map_err(|error| CommandError::WithCode { message: message(error), code: report::INVALID })
         })
         .await
     }
+}
+
+fn read_limited(input: impl Read) -> io::Result<Vec<u8>> {
+    let mut data = Vec::new();
+    if input.take(MAX_FILE_BYTES + 1).read_to_end(&mut data)? as u64 > MAX_FILE_BYTES {
+        return Err(io::Error::other(format!("it is larger than the limit of {} MiB", MAX_FILE_BYTES >> 20)));
+    }
+    Ok(data)
 }

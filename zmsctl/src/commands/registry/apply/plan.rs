@@ -9,6 +9,7 @@ use zms_sdk::{
 };
 
 use super::{
+    counter::Counter,
     entries::Comparison,
     step::{Change, Edit, Step, explained},
 };
@@ -109,6 +110,8 @@ impl<'a> Plan<'a> {
         let (registry, breaker) = (&self.registry.clone(), &CircuitBreaker::default());
         let mut kinds: Vec<_> = self.steps.iter().map(|step| step.place.kind).collect();
         kinds.dedup();
+        let total = self.steps.iter().filter(|it| it.problem.is_none() && it.has_writes()).count();
+        let counter = &Counter::new(context.output(), total);
         for kind in kinds {
             let steps = self
                 .steps
@@ -117,6 +120,7 @@ impl<'a> Plan<'a> {
             let writes = stream::iter(steps).for_each_concurrent(CONCURRENCY, |step| async move {
                 let result = breaker.call(step.carry_out(registry)).await;
                 step.check(result);
+                counter.advance();
             });
             writes.await;
             self.refuse_dependents();

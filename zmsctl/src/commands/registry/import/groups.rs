@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, stream};
-use zms_core::{migration::HistoryCopy, stats::statistics};
+use zms_core::{metadata::name::shell_quoted, migration::HistoryCopy, stats::statistics};
 use zms_sdk::{
     GroupName, TopicName,
     admin::{Format, GroupMeta},
@@ -31,16 +31,22 @@ impl Import<'_> {
         }
         let imported = &report.topics;
         let outcomes = stream::iter(&listing.names).map(|name| async move {
+            let mut warning = None;
             let outcome = match self.brokers.group(name).await {
-                Ok(group) => self.group(name, &group, topics, imported).await,
+                Ok(mut group) => {
+                    warning = remove_former_topics(name, &mut group, topics);
+                    self.group(name, &group, topics, imported).await
+                }
                 Err(problem) => Err(problem),
             };
-            outcome
-                .unwrap_or_else(|problem| Some(Outcome::Failed(problem)))
-                .map(|outcome| (name.clone(), outcome))
+            let outcome = outcome.unwrap_or_else(|problem| Some(Outcome::Failed(problem)))?;
+            Some((name.clone(), outcome, warning))
         });
-        let outcomes: Vec<_> = outcomes.buffer_unordered(CONCURRENCY).collect().await;
-        report.groups.0.extend(outcomes.into_iter().flatten());
+        let outcomes: Vec<_> = outcomes.buffered(CONCURRENCY).collect().await;
+        for (name, outcome, warning) in outcomes.into_iter().flatten() {
+            report.warnings.extend(warning.filter(|_| matches!(outcome, Outcome::Added(_))));
+            report.groups.0.insert(name, outcome);
+        }
         match self.brokers.other_groups().await {
             Ok(others) => {
                 for (name, protocol) in others.into_iter().filter(|(name, _)| self.matches(name)) {
@@ -165,4 +171,27 @@ impl Import<'_> {
             others => left_out(format!("registered without {}, which it also consumes", first_few(others))),
         }
     }
+}
+
+/// Removes the offsets on topics that none of the group's live members has, and returns a warning about them.
+/// The assignments are incomplete during a rebalance, so the offsets stay then.
+fn remove_former_topics(name: &str, group: &mut BrokerGroup, existing: &Listing) -> Option<String> {
+    let assigned: BTreeSet<_> =
+        group.members.iter().flat_map(|member| member.assignment.keys()).cloned().collect();
+    let former =
+        group.offsets.keys().filter(|topic| !assigned.contains(*topic) && existing.names.contains(*topic));
+    let former = former.cloned().collect::<Vec<_>>().join(",");
+    if group.members.is_empty() || former.is_empty() {
+        return None;
+    }
+    if group.is_rebalancing || assigned.is_empty() {
+        return Some(format!("group {name} is rebalancing; confirm that it still consumes {former}"));
+    }
+    group.offsets.retain(|topic, _| assigned.contains(topic));
+    Some(format!(
+        "group {name} has offsets on {former}, which is left out because none of its members consumes it; if a \
+         stopped one does: zmsctl group set {} --topic {},{former}",
+        shell_quoted(name),
+        Vec::from_iter(assigned).join(",")
+    ))
 }
