@@ -231,3 +231,24 @@ fn a_replay_needs_no_group_acl_but_then_cannot_rule_out_other_groups() {
     assert_eq!(payloads(&read_records(guarded, topic, 0)), ["1"]);
     assert_contains(&fixture.done("topic tail dlq.$T --from earliest --max 1"), "no such customer");
 }
+
+#[test]
+fn a_replay_warns_if_keys_change_their_partition() {
+    let fixture = deployment("");
+    let topic = &fixture.topic;
+    let letters: Vec<_> = (0..30).map(|key| letter(topic, topic, &format!("key-{key}"), "failed")).collect();
+    write_records(fixture.source(), &format!("dlq.{topic}"), 0, &letters);
+    let original = listed(&fixture, "")[0]["deadLetter"]["origin"]["partition"].as_i64().unwrap();
+    let stored = |partition: i64| read_records(fixture.source(), topic, partition.try_into().unwrap()).len();
+    let predicted = fixture.run("dlq replay $T --dry-run").expect(0).stderr;
+
+    let kept = fixture.run("dlq replay $T --keep-partition").expect(0).stderr;
+    assert!(!kept.contains("another partition"), "{kept}");
+    assert_eq!(stored(original), 30);
+
+    assert_contains(
+        &fixture.run("dlq replay $T --include-replayed").expect(0).stderr,
+        "needs --keep-partition",
+    );
+    assert_contains(&predicted, &format!("{} keys of {topic} would go to another", stored(1 - original)));
+}

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use clap::Args;
 use serde_json::json;
 use tokio::sync::oneshot;
-use zms_sdk::{Producer, Receipt, SendError, TopicName, Zms, producer::SendOutcome};
+use zms_sdk::{Producer, Receipt, SendError, TopicName, Zms, admin::BrokerKind, producer::SendOutcome};
 
 use super::{
     audience,
@@ -40,6 +40,9 @@ Examples:
   zmsctl dlq replay billing --error timeout --max 100 --force
 ";
 
+const KEEP_PARTITION: &str = "unless the topic has grown, its producers use another partitioner, and a replay needs \
+                              --keep-partition";
+
 #[derive(Debug, Args)]
 pub(crate) struct ReplayArgs {
     #[command(flatten)]
@@ -50,7 +53,8 @@ pub(crate) struct ReplayArgs {
     /// Replay even if other groups receive the letters too, or cannot be listed.
     #[arg(long)]
     force: bool,
-    /// Send each letter to its original partition instead of partitioning by key, for topics with a custom partitioner.
+    /// Send each letter to its original partition instead of partitioning by key, for producers with another
+    /// partitioner, such as plain librdkafka's.
     /// If the partition count has changed since, that may no longer be the key's partition.
     #[arg(long)]
     keep_partition: bool,
@@ -97,7 +101,19 @@ impl ReplayArgs {
         let needs_force = audience::announce(context, group, &scan.origins).await? && !self.force;
         let mut partitions = BTreeMap::new();
         for topic in scan.origins.keys() {
-            partitions.insert(topic.clone(), check_destination(context, topic).await?);
+            let count = check_destination(context, topic).await?;
+            partitions.insert(topic.clone(), count);
+            let moving = scan.moving_keys(topic, count);
+            if self.dry_run
+                && !self.keep_partition
+                && moving > 0
+                && has_default_partitioner(context, topic).await?
+            {
+                note(&format!(
+                    "warning: {} of {topic} would go to another partition; {KEEP_PARTITION}",
+                    plural(moving, "key")
+                ));
+            }
         }
         if self.dry_run {
             let remark = if needs_force { "; the replay needs --force" } else { "" };
@@ -142,6 +158,7 @@ impl ReplayArgs {
             in_flight: Vec::new(),
             keys: HashSet::new(),
             replayed: 0,
+            has_moved_a_key: false,
             write_error: None,
         };
         let (total, reader) = (selected.len(), LetterReader::start(&source, context.timeout()));
@@ -156,6 +173,13 @@ impl ReplayArgs {
         note(&format!("replayed {replayed}"));
         sender.write_error.as_ref().map_or(Ok(()), StdoutError::outcome)
     }
+}
+
+async fn has_default_partitioner(context: &Context, topic: &TopicName) -> Result<bool, CommandError> {
+    let admin = context.admin().await?;
+    let entry = admin.topic(topic).await?;
+    Ok(admin.cluster(&entry.cluster).await?.broker == BrokerKind::Kafka
+        && entry.producer.get("partitioner").is_none_or(|name| name.starts_with("murmur2")))
 }
 
 /// Checks that a topic can receive letters, and returns its partition count.
@@ -195,6 +219,7 @@ struct Sender {
     /// The keys in flight. A key occurs once in a batch, so that no letter can overtake one that fails.
     keys: HashSet<Vec<u8>>,
     replayed: u64,
+    has_moved_a_key: bool,
     /// Set once stdout has failed. Sending continues.
     write_error: Option<StdoutError>,
 }
@@ -260,6 +285,11 @@ impl Sender {
         let recorded = self.progress.record(&ids).await;
         self.replayed += ids.len() as u64;
         for (id, origin, receipt) in &acknowledged {
+            if receipt.partition != origin.partition && !std::mem::replace(&mut self.has_moved_a_key, true) {
+                note(&format!(
+                    "warning: letter {id} went to another partition than its original; {KEEP_PARTITION}"
+                ));
+            }
             let text = || format!("{id}\t{origin}\t{}", location(receipt));
             let value =
                 || json!({ "id": id.to_string(), "origin": origin.json(), "sent": receipt_json(receipt) });

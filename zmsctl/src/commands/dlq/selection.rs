@@ -64,6 +64,8 @@ pub(super) struct Scan {
     pub(super) selected: HashSet<LetterId>,
     /// The number of selected letters from each topic.
     pub(super) origins: BTreeMap<TopicName, u64>,
+    /// For each topic, the hash of each selected key as Kafka's Java client computes it, with its partition.
+    keys: BTreeMap<TopicName, HashSet<(u32, i32)>>,
     replayed: usize,
     has_other_groups: bool,
 }
@@ -97,6 +99,13 @@ impl SelectionArgs {
                 return error.outcome().map(|()| None);
             }
             scan.selected.insert(letter.id);
+            if let Some(key) = letter.message.key_bytes() {
+                let hash = murmur2::murmur2(key, murmur2::KAFKA_SEED) & (u32::MAX >> 1);
+                scan.keys
+                    .entry(letter.origin.topic.clone())
+                    .or_default()
+                    .insert((hash, letter.origin.partition));
+            }
             *scan.origins.entry(letter.origin.topic).or_default() += 1;
         }
         let (foreign, Source { group, topic, .. }) = (reader.finish().await?, source);
@@ -128,6 +137,12 @@ impl SelectionArgs {
 }
 
 impl Scan {
+    /// Counts the selected keys that the default partitioner for Kafka sends to another partition than before.
+    pub(super) fn moving_keys(&self, topic: &TopicName, partitions: i32) -> u64 {
+        let keys = self.keys.get(topic).into_iter().flatten();
+        keys.filter(|(hash, before)| hash.cast_signed() % partitions.max(1) != *before).count() as u64
+    }
+
     fn summary(&self, source: &Source) -> String {
         let clusters: Vec<_> = source.logs.iter().map(|log| log.cluster.name.as_str()).collect();
         let others = if self.has_other_groups { "; the topic also has letters of other groups" } else { "" };
