@@ -37,7 +37,7 @@ fn verdict(cluster: &ClusterName, partitions: &[Replicas], min_in_sync: i32) -> 
     };
     let remedy = format!("restore the brokers of {cluster}, and wait until their replicas are in sync");
     if let Some(list) = find(&|it| !it.has_leader) {
-        Check::block(NAME, format!("partitions without a leader on {cluster}: {list}"), remedy)
+        Check::block(NAME, format!("{cluster} has no leader for partition {list}"), remedy)
     } else if let Some(list) = find(&|it| it.in_sync < min_in_sync.min(it.assigned)) {
         Check::block(
             NAME,

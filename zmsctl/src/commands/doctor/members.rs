@@ -1,6 +1,11 @@
-//! Reports consumers that are registered but are not members of their group at the brokers.
+//! Reports consumers that are registered but are not members of their group at the brokers, and partitions
+//! that no member has.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use tokio::{
@@ -15,7 +20,7 @@ use zms_sdk::{
     spi::{ClusterAdmin, EngineError},
 };
 
-use super::{assignor, finding::Finding, snapshot::RegistrySnapshot};
+use super::{assignor, finding::Finding, snapshot::RegistrySnapshot, topic::partition_list};
 use crate::{
     context::{open_cluster, run_blocking},
     error::CommandError,
@@ -31,6 +36,7 @@ pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot, timeout: D
         let topics = snapshot.group_per_topic(name);
         let mut findings = join_all(topics.iter().map(|meta| comparison.group(name, meta))).await;
         findings.dedup();
+        findings.extend(join_all(topics.iter().map(|meta| comparison.unowned(name, meta))).await);
         findings.push(comparison.rejected_name(name).await);
         findings.push(comparison.assignor(name).await);
         findings
@@ -84,6 +90,37 @@ impl Comparison<'_> {
                 }
             }
         }
+    }
+
+    /// Repeats the request until the timeout, because a rebalance leaves partitions without an owner too.
+    /// [`Self::group`] reports a group that cannot be read.
+    async fn unowned(&self, name: &str, meta: &GroupMeta) -> Option<Finding> {
+        let group = GroupName::new(name).ok()?;
+        self.registered(&group, meta).await.ok()?.first()?;
+        let started = Instant::now();
+        let mut partitions = self.unowned_partitions(&group, meta).await?;
+        while started.elapsed() < self.timeout {
+            sleep(POLL_INTERVAL).await;
+            partitions = self.unowned_partitions(&group, meta).await?;
+        }
+        let found = format!("has no owner for {} of topic {}", partition_list(&partitions), meta.topic);
+        Some(Finding::warning(format!("group {name}"), found)
+        .means("their messages wait; a Java consumer finds added partitions only after its metadata.max.age.ms")
+        .action("wait for up to 5 minutes, or restart the group's consumers"))
+    }
+
+    /// Returns `None` unless the members have some partitions, but not all.
+    async fn unowned_partitions(&self, group: &GroupName, meta: &GroupMeta) -> Option<Vec<i32>> {
+        let group = group.clone();
+        let topic = meta.topic.clone();
+        let timeout = self.timeout;
+        let unowned = self.request(&meta.cluster, move |client| {
+            let count = client.topic(&topic, timeout)?.map_or(0, |info| info.partitions);
+            let members = client.members(&group, &topic, timeout)?;
+            let owned: BTreeSet<_> = members.into_iter().flat_map(|member| member.partitions).collect();
+            Ok((0..count).filter(|it| !owned.is_empty() && !owned.contains(it)).collect::<Vec<_>>())
+        });
+        unowned.await.ok().filter(|partitions| !partitions.is_empty())
     }
 
     /// Kafka accepts every name that the registry does, but other brokers may not.

@@ -31,12 +31,9 @@ pub(super) fn check(
     let mut findings = Vec::new();
     if !info.leaderless.is_empty() {
         findings.push(
-            Finding::error(
-                &subject,
-                format!("partitions without a leader: {}", partition_list(&info.leaderless)),
-            )
-            .means("these partitions are unavailable to producers and consumers")
-            .action(format!("bring back the brokers of cluster {cluster} that hold their replicas")),
+            Finding::error(&subject, format!("has no leader for {}", partition_list(&info.leaderless)))
+                .means("these partitions are unavailable to producers and consumers")
+                .action(format!("bring back the brokers of cluster {cluster} that hold their replicas")),
         );
     }
     if settings.is_empty() {
@@ -129,11 +126,11 @@ fn sizes(subject: &str, cluster: &str, client: u64, topic: Option<u64>) -> Optio
     }
 }
 
-fn partition_list(partitions: &[i32]) -> String {
+pub(super) fn partition_list(partitions: &[i32]) -> String {
     const SHOWN: usize = 10;
     let shown: Vec<String> = partitions.iter().take(SHOWN).map(ToString::to_string).collect();
     let more = if partitions.len() > SHOWN { ", …" } else { "" };
-    format!("{}{more}", shown.join(", "))
+    format!("partition{} {}{more}", if partitions.len() == 1 { "" } else { "s" }, shown.join(", "))
 }
 
 #[cfg(test)]

@@ -180,7 +180,13 @@ pub(super) fn report(report: &MigrationReport, is_expected: bool) -> View {
         lines.extend((report.rounds > 0).then(|| format!("  clients paused  {}", pauses(report))));
     }
     if let MigrationOutcome::Moved(_) = report.ending {
-        lines.push("Each group handles its earlier messages before any newer one.".to_owned());
+        lines.push(
+            "Each group of SDK consumers handles its earlier messages before any newer one.".to_owned(),
+        );
+        lines.push(
+            "A group with Java consumers does not, and reads the new partitions only after up to 5 minutes."
+                .to_owned(),
+        );
     }
     let all = json!(report);
     let value = json!({
