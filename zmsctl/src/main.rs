@@ -53,6 +53,7 @@ fn main() -> ExitCode {
         }
         Err(help) => help.exit(),
     };
+    output::details::set_verbose(cli.verbose || cli.output == Output::Json);
     print::init_logging(cli.output);
     let output = cli.output;
     let result = match &cli.command {

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use rdkafka::client::{Client, ClientContext};
 
 use super::{
-    error::failure,
+    error::{failure, with_details},
     ffi::{self, ClientError, ErrorCode, deadline, remaining},
 };
 use crate::engine::{EngineError, FailureKind};
@@ -58,7 +58,7 @@ impl ConnectionMonitor {
                     | ErrorCode::AUTHENTICATION
                     | ErrorCode::SSL
             ) {
-                errors.other = Some((error.text.clone(), now));
+                errors.other = Some((describe_failure(error), now));
             }
             return None;
         };
@@ -121,7 +121,7 @@ impl ConnectionMonitor {
             .into_iter()
             .find_map(|it| recent(it.as_ref()))
         {
-            Some(cause) => failure(error.kind, format!("{error}; last connection error: {cause}")),
+            Some(cause) => failure(error.kind, format!("{error}: {cause}")),
             None => error,
         }
     }
@@ -144,6 +144,19 @@ impl ConnectionMonitor {
             if self.password_is_padded { "; sasl.password begins or ends with whitespace" } else { "" };
         (*code == ErrorCode::AUTHENTICATION).then(|| format!("authentication failed: {text}{hint}"))
     }
+}
+
+fn describe_failure(ClientError { code, text, .. }: &ClientError) -> String {
+    let sentence = match *code {
+        ErrorCode::AUTHENTICATION | ErrorCode::SSL => return text.clone(),
+        ErrorCode::RESOLVE => "a broker's host name cannot be resolved",
+        _ if text.contains("Connection refused") => "the connection was refused",
+        _ if text.contains("security.protocol") => {
+            "a broker closed the connection, as it does for a wrong security.protocol"
+        }
+        _ => "the connection failed",
+    };
+    with_details(sentence, text)
 }
 
 fn recent(error: Option<&(String, Instant)>) -> Option<&str> {

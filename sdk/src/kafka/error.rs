@@ -76,7 +76,26 @@ pub(super) fn is_coordinator_change(code: ErrorCode) -> bool {
 }
 
 pub(super) fn from_code(code: ErrorCode) -> EngineError {
-    EngineError { kind: kind_of(code), reason: code.to_string() }
+    EngineError { kind: kind_of(code), reason: describe(code, "") }
+}
+
+/// The reason of every timeout and lost connection. The admin client replaces it with the cluster and the time.
+pub(super) const NO_RESPONSE: &str = "the brokers did not respond";
+
+/// librdkafka has many codes and texts for an outage. They follow one sentence, as [details](with_details).
+fn describe(code: ErrorCode, text: &str) -> String {
+    let original = if text.is_empty() { code.to_string() } else { format!("{code}: {text}") };
+    match code.known() {
+        Some(Code::MessageTimedOut) => with_details("the brokers did not acknowledge it in time", &original),
+        Some(Code::Resolve) => with_details("a broker's host name cannot be resolved", &original),
+        _ if kind_of(code) == FailureKind::Unreachable => with_details(NO_RESPONSE, &original),
+        _ => original,
+    }
+}
+
+/// Appends librdkafka's text in the form that `zmsctl` and its web page hide by default.
+pub(super) fn with_details(sentence: &str, details: &str) -> String {
+    format!("{sentence} [librdkafka: {}]", details.replace('[', "(").replace(']', ")"))
 }
 
 /// Converts the cause of a fatal client error.
@@ -88,13 +107,12 @@ pub(super) fn fatal(code: ErrorCode, text: &str) -> EngineError {
 /// An error event or a failed request, with librdkafka's description.
 pub(super) fn from_client_error(error: &ClientError) -> EngineError {
     let kind = if error.is_fatal { FailureKind::Fatal } else { kind_of(error.code) };
-    let ClientError { code, text, .. } = error;
-    failure(kind, if text.is_empty() { code.to_string() } else { format!("{code}: {text}") })
+    failure(kind, describe(error.code, &error.text))
 }
 
 /// Converts a code, and names the operation or the right that it concerns.
 pub(super) fn in_context(code: ErrorCode, context: &str) -> EngineError {
-    failure(kind_of(code), format!("{context}: {code}"))
+    failure(kind_of(code), format!("{context}: {}", describe(code, "")))
 }
 
 /// Converts a local error, such as an invalid offset in a partition list.

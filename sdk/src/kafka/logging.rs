@@ -61,6 +61,10 @@ impl ClientLog {
             RDKafkaLogLevel::Notice | RDKafkaLogLevel::Info => {
                 tracing::info!(target: "zms_sdk::kafka", cluster, client, facility, left_out, "{text}");
             }
+            _ if facility == "FAIL" && text.contains("Connect to ") => {
+                let text = super::error::with_details("cannot connect to a broker", text);
+                tracing::error!(target: "zms_sdk::kafka", cluster, client, facility, left_out, "{text}");
+            }
             _ => tracing::error!(target: "zms_sdk::kafka", cluster, client, facility, left_out, "{text}"),
         }
     }

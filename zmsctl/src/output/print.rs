@@ -9,7 +9,10 @@ use std::{
 use serde_json::Value;
 use tracing_subscriber::{EnvFilter, field::MakeExt, fmt::format::debug_fn};
 
-use crate::{error::CommandError, output::view::Output};
+use crate::{
+    error::CommandError,
+    output::{details, view::Output},
+};
 
 /// A write to stdout failed, for example because the pipe is closed or the disk is full.
 #[derive(Debug)]
@@ -47,7 +50,7 @@ pub(crate) fn write(text: &str) -> Result<(), StdoutError> {
 
 /// Writes a line to stderr.
 pub(crate) fn note(text: &str) {
-    let _ = writeln!(io::stderr(), "{}", escape(text));
+    let _ = writeln!(io::stderr(), "{}", escape(&details::shown(text)));
 }
 
 /// Sends log lines to stderr, in colour only on a terminal.
@@ -59,7 +62,7 @@ pub(crate) fn init_logging(output: Output) {
     let colour =
         io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let fields = debug_fn(|writer, field, value| {
-        let value = escape(&format!("{value:?}"));
+        let value = escape(&details::shown(&format!("{value:?}")));
         if field.name() == "message" { write!(writer, "{value}") } else { write!(writer, "{field}={value}") }
     });
     let logs = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(colour);

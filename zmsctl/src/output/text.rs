@@ -4,14 +4,19 @@ use std::fmt::Write as _;
 
 use serde_json::{Map, Value};
 
-/// Replaces control characters, newlines and tabs included, so that a value stays within its line and column.
+/// Prepares a name or a message for one line of output.
 pub(crate) fn sanitize(text: &str) -> String {
+    on_one_line(&super::details::shown(text))
+}
+
+/// Replaces control characters, newlines and tabs included, so that a value stays within its line and column.
+fn on_one_line(text: &str) -> String {
     text.chars().map(|char| if char.is_control() { '\u{FFFD}' } else { char }).collect()
 }
 
 /// Formats bytes as lossy UTF-8, and absent bytes as `(null)`.
 pub(crate) fn display_bytes(bytes: Option<&[u8]>) -> String {
-    bytes.map_or_else(|| "(null)".to_owned(), |bytes| sanitize(&String::from_utf8_lossy(bytes)))
+    bytes.map_or_else(|| "(null)".to_owned(), |bytes| on_one_line(&String::from_utf8_lossy(bytes)))
 }
 
 /// Inserts bytes into a JSON object as a string, or as hex under `<name>Hex` if they are not UTF-8.

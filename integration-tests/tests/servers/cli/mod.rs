@@ -12,6 +12,7 @@ mod group_names;
 mod import;
 mod inspection;
 mod messages;
+mod outage_messages;
 mod output;
 mod secrets;
 mod secured;

@@ -35,7 +35,7 @@ use self::{
 use super::{
     config::ClientSettings,
     connection::ConnectionMonitor,
-    error::{failure, from_client_error, from_code, in_context, is_coordinator_change, other},
+    error::{NO_RESPONSE, failure, from_client_error, from_code, in_context, is_coordinator_change, other},
     ffi::{
         self, AdminClient, ClusterRight, ConfigEntry, Consumer, ErrorCode, PartitionMetadata, Resource,
         alter_group_offsets, deadline, describe_configs, drop_in_background, fetch_group_offsets, remaining,
@@ -174,7 +174,14 @@ impl KafkaAdmin {
         let client = self.client();
         let result = self.monitor.await_handshake(client, timeout, poll).and_then(|left| send(client, left));
         poll();
-        result.map_err(|error| self.monitor.explain(error))
+        result.map_err(|error| {
+            let sentence = format!(
+                "cluster {} did not respond within {:.0} s",
+                self.cluster.name,
+                timeout.as_secs_f32().ceil()
+            );
+            self.monitor.explain(failure(error.kind, error.reason.replace(NO_RESPONSE, &sentence)))
+        })
     }
 
     pub(super) fn existing_topic(
@@ -258,10 +265,7 @@ impl KafkaAdmin {
 impl ClusterAdmin for KafkaAdmin {
     fn cluster_id(&self, timeout: Duration) -> Result<String, EngineError> {
         self.request_any_cluster(timeout, |client, left| {
-            ffi::cluster_id(client, left).ok_or_else(|| {
-                let reason = format!("cluster {} did not report its id in time", self.cluster.name);
-                failure(FailureKind::Unreachable, reason)
-            })
+            ffi::cluster_id(client, left).ok_or_else(|| from_code(ErrorCode::OPERATION_TIMED_OUT))
         })
     }
 

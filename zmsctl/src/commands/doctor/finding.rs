@@ -120,7 +120,8 @@ fn merge(findings: &[Finding]) -> Vec<(&Finding, Vec<&str>)> {
     let mut merged: Vec<(&Finding, Vec<&str>)> = Vec::new();
     let mut indexes = BTreeMap::new();
     for finding in findings {
-        let key = (finding.severity, kind_and_name(&finding.subject).0, &finding.found, &finding.meaning);
+        let key =
+            (finding.severity, kind_and_name(&finding.subject).0, sanitize(&finding.found), &finding.meaning);
         let index = *indexes.entry(key).or_insert_with(|| {
             merged.push((finding, Vec::new()));
             merged.len() - 1

@@ -215,7 +215,13 @@ fn unreachable(subject: &str, check: &ClusterCheck, error: &EngineError, timeout
             .means(format!("its brokers respond, but clients with these settings cannot connect; it hosts {topics}"))
             .action("correct the cluster's sasl.* and ssl.* properties, or the files and variables that they refer to");
     }
-    Finding::error(subject, format!("did not respond within {timeout:?} at {bootstrap}: {error}"))
+    // The Kafka engine's reason begins with the same statement.
+    let cause = error
+        .reason
+        .strip_prefix(&format!("{subject} did not respond"))
+        .and_then(|rest| rest.split_once(" s"));
+    let cause = cause.map_or_else(|| format!(": {error}"), |(_, cause)| cause.to_owned());
+    Finding::error(subject, format!("did not respond within {timeout:?} at {bootstrap}{cause}"))
         .means(format!("clients on this host cannot produce to it or consume from it; it hosts {topics}"))
         .action("check that its brokers are up and reachable from here, and that security.protocol and the credentials are correct")
 }

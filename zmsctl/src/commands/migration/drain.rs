@@ -17,7 +17,7 @@ use super::{
     drain_display::TopicCounts,
     options::{MigrationArgs, TimingArgs},
     plan::Plan,
-    preflight::Checklist,
+    preflight::{Checklist, without_repeated_outages},
     report,
 };
 use crate::{
@@ -147,7 +147,7 @@ impl DrainArgs {
             plural(plans.len() as u64, "registered topic")
         );
         let lines: Vec<_> = plans.iter().map(Plan::brief).chain(remainder).chain([total]).collect();
-        Ok(View::Report { value, text: lines.join("\n"), failure })
+        Ok(View::Report { value, text: without_repeated_outages(&lines.join("\n")), failure })
     }
 
     fn plan(&self, TopicPlan { topic, resumes, .. }: TopicPlan, preflight: Preflight) -> Plan {

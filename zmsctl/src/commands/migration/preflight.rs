@@ -1,5 +1,7 @@
 //! Prints the results of the preflight checks.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde_json::{Value, json};
 use zms_sdk::{
     TopicName,
@@ -7,7 +9,7 @@ use zms_sdk::{
 };
 
 use super::{messages, options::override_flag};
-use crate::output::text::sanitize;
+use crate::output::{details::is_verbose, text::sanitize};
 
 /// The results of one migration's checks, with remedies for the command line.
 pub(crate) struct Checklist(pub(crate) Vec<Check>);
@@ -42,7 +44,7 @@ impl Checklist {
     pub(super) fn lines(&self) -> Vec<String> {
         let width = self.0.iter().map(|check| check.name.len()).max().unwrap_or(0);
         let mut lines = Vec::new();
-        for check in &self.0 {
+        for check in &self.with_each_outage_once() {
             let accepted = check.risk.and_then(override_flag).filter(|_| check.status == CheckStatus::Warn);
             let accepted = accepted.map(|flag| format!(" (accepted with {flag})")).unwrap_or_default();
             lines.push(format!(
@@ -56,6 +58,28 @@ impl Checklist {
             );
         }
         lines
+    }
+
+    /// Replaces the checks that one cluster's silence has affected with the most severe of them.
+    fn with_each_outage_once(&self) -> Vec<Check> {
+        let mut checks: Vec<Check> = Vec::new();
+        let mut places = BTreeMap::new();
+        for check in &self.0 {
+            let Some((cluster, sentence)) = outage(&check.detail).filter(|_| !is_verbose()) else {
+                checks.push(check.clone());
+                continue;
+            };
+            let place = *places.entry(cluster).or_insert(checks.len());
+            let Some(first) = checks.get_mut(place) else {
+                checks.push(check.clone());
+                continue;
+            };
+            if check.status > first.status {
+                first.clone_from(check);
+            }
+            first.detail = format!("{sentence}; --verbose lists the checks that this affects");
+        }
+        checks
     }
 
     pub(super) fn text(&self) -> String {
@@ -101,4 +125,24 @@ pub(crate) fn remedy(check: &Check) -> Option<String> {
         Some(flag) => format!("accept this with {flag}, or {remedy}"),
         None => remedy,
     })
+}
+
+/// Finds the SDK's sentence about a cluster that did not respond. Returns the cluster and that sentence.
+fn outage(detail: &str) -> Option<(&str, &str)> {
+    let end = detail.find(" did not respond within ")?;
+    let start = detail[..end].rfind("cluster ")?;
+    Some((&detail[start..end], &detail[start..]))
+}
+
+/// Keeps the first line about each silent cluster in the plans of many topics, and drops the others' remedies.
+pub(super) fn without_repeated_outages(text: &str) -> String {
+    let mut clusters = BTreeSet::new();
+    let mut is_repeated = false;
+    let is_shown = |line: &&'_ str| {
+        if !line.trim_start().starts_with("do: ") {
+            is_repeated = outage(line).is_some_and(|(cluster, _)| !clusters.insert(cluster.to_owned()));
+        }
+        !is_repeated || is_verbose()
+    };
+    text.split_inclusive('\n').filter(is_shown).collect()
 }

@@ -72,7 +72,10 @@ async function get(path, params) {
   const response = await fetch(`api/${path}?${new URLSearchParams(params)}`, {
     signal: AbortSignal.timeout(TIMEOUT_MS),
   });
-  const body = await response.json();
+  // The page shows the same sentences as the commands, without the client library's text.
+  const body = JSON.parse(await response.text(), (_, value) =>
+    typeof value === 'string' ? value.replaceAll(/ \[librdkafka: [^\]]*\]/g, '') : value,
+  );
   if (!response.ok) throw new Refused(body.error);
   return body;
 }
