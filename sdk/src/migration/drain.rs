@@ -17,7 +17,8 @@ use zms_core::{
         name::{ClusterName, TopicName},
         path,
     },
-    migration::{Blocker, Check, MigrationPlan, Phase, Record, SafetyOverrides},
+    migration::{Blocker, Check, MigrationPlan, Mode, Phase, Record, SafetyOverrides},
+    stats::statistics::is_internal,
 };
 
 use super::{
@@ -122,6 +123,17 @@ pub(super) enum Selection {
 }
 
 impl Selection {
+    /// Returns the options for one topic. The producers of statistics topics cannot be paused, and their order
+    /// does not matter, so the drain of a cluster moves them in fast mode.
+    fn options_for(&self, topic: &TopicName, each: &MigrationOptions) -> MigrationOptions {
+        let mut options = each.clone();
+        if matches!(self, Self::Cluster(_)) && each.mode == Mode::Ordered && is_internal(topic.as_str()) {
+            options.mode = Mode::Fast;
+            options.copies_history = false;
+        }
+        options
+    }
+
     /// Returns `true` if `topic` is selected while it is on `cluster`.
     fn includes(&self, topic: &TopicName, cluster: Option<&ClusterName>) -> bool {
         match self {
@@ -195,6 +207,7 @@ async fn drain(
         .map(|(place, (topic, action))| async move {
             let publish = |state| progress.send_modify(|progress| progress.topics[place].state = state);
             let Ok(slot) = slots.acquire().await else { return };
+            let each = &from.options_for(&topic, each);
             let mut run = match action {
                 TopicAction::Move => match preflight_linked(migrator, &topic, each, batch).await {
                     Ok(Some(blocked)) if !blocked.can_begin() => {
@@ -257,6 +270,7 @@ pub(super) async fn plan(
     let topics = topics_of(migrator, from, each).await?;
     let batch = &DrainCache::of(topics.iter().map(|(topic, _)| topic));
     let plan = |(topic, action)| async move {
+        let each = &from.options_for(&topic, each);
         let (resumes, preflight) = match action {
             TopicAction::Move => match preflight_linked(migrator, &topic, each, batch).await? {
                 Some(preflight) => (None, preflight),
@@ -267,7 +281,7 @@ pub(super) async fn plan(
                 let refusal = Blocker::Unreadable { path, reason: error.to_string() };
                 let checks = vec![Check::block("registry", refusal.to_string(), "zmsctl doctor")];
                 let survey = MigrationPlan { refusals: vec![refusal], ..MigrationPlan::default() };
-                (None, Preflight { fence: None, checks, survey })
+                (None, Preflight { checks, survey, ..Preflight::default() })
             }
         };
         Ok((TopicPlan { topic, resumes, survey: preflight.survey.clone() }, preflight))
@@ -329,6 +343,7 @@ async fn topics_of(
             tracing::warn!(topic = entry.name, "skipping a topic whose name no client can use");
             continue;
         };
+        let each = &from.options_for(&topic, each);
         let is_named = from.includes(&topic, None);
         if matches!(from, Selection::Topics(_)) && !is_named {
             continue;

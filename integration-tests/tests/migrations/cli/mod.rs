@@ -2,5 +2,6 @@
 
 mod grow;
 mod migration;
+mod reports;
 mod several_topics;
 mod unread;

@@ -24,7 +24,7 @@ pub struct Barrier {
     /// The new partition count.
     pub partitions: usize,
     /// When the increase ended, in milliseconds since the Unix epoch, by the coordinator's clock.
-    pub(super) ended_at_ms: u64,
+    pub ended_at_ms: u64,
 }
 
 impl Barrier {

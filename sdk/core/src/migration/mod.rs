@@ -54,6 +54,7 @@ mod member;
 #[cfg(test)]
 #[cfg(not(loom))]
 mod model;
+mod origins;
 mod phase;
 mod producer;
 mod record;

@@ -278,7 +278,7 @@ impl Rounds {
         let unreadable = unreadable.into_iter().map(|(topic, error)| (topic, format!("is ignored: {error}")));
         let problems: BTreeMap<_, _> = problems.chain(unreadable).collect();
         for (topic, text) in problems.iter().filter(|(topic, text)| self.reported.get(*topic) != Some(text)) {
-            self.events.push(Some(topic), text.clone());
+            self.events.warn(topic, text.clone());
         }
         self.reported = problems;
     }

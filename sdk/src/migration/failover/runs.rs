@@ -9,10 +9,13 @@ use zms_core::{
 };
 
 use super::{status::Events, topics::Topic};
-use crate::migration::{
-    MigrationHandle, MigrationOptions, MigrationOutcome, Migrator,
-    options::{Precondition, PreflightScope},
-    text::first_few,
+use crate::{
+    migration::{
+        MigrationHandle, MigrationOptions, MigrationOutcome, Migrator,
+        options::{Precondition, PreflightScope},
+        text::first_few,
+    },
+    util::clock::unix_ms,
 };
 
 /// The number of topics that may be between the decision to migrate and their cutover.
@@ -66,8 +69,15 @@ impl Runs {
         let ended = self.running.iter().filter(|(_, run)| run.handle.is_finished());
         for topic in ended.map(|(topic, _)| topic.clone()).collect::<Vec<_>>() {
             let Some(run) = self.running.remove(&topic) else { continue };
+            let started_at_ms = run.handle.progress().started_at_ms;
             match run.handle.end().await {
-                Ok(report) => {
+                Ok(mut report) => {
+                    // Another controller may have begun the migration.
+                    if started_at_ms > 0 {
+                        report.took =
+                            report.took.max(Duration::from_millis(unix_ms().saturating_sub(started_at_ms)));
+                    }
+
                     self.failures.remove(&topic);
                     if report.ending != MigrationOutcome::NothingToDo {
                         events.push(Some(&topic), format!("the migration has ended: {report}"));
@@ -81,7 +91,7 @@ impl Runs {
     fn failed(&mut self, topic: TopicName, decision: Decision, reason: String, events: &mut Events) {
         let last = self.failures.get(&topic);
         if last.is_none_or(|last| last.reason != reason) {
-            events.push(Some(&topic), format!("the migration failed: {reason}"));
+            events.warn(&topic, format!("the migration failed: {reason}"));
         }
         let delay = last.map_or(FIRST_RETRY, |last| (last.delay * 2).min(MAX_RETRY));
         self.failures.insert(topic, Failure { decision, reason, retry_at: Instant::now() + delay, delay });
@@ -97,6 +107,16 @@ impl Runs {
                 events.push(
                     Some(&topic.name),
                     format!("producers send to {to}; draining the previous cluster"),
+                );
+            }
+        }
+        for (topic, _) in decisions.iter().filter(|(_, decision)| !needs_run(decision)) {
+            let running = self.running.get(&topic.name).map(|run| &run.decision);
+            let last = running.or(self.failures.get(&topic.name).map(|failure| &failure.decision));
+            if matches!(last, Some(Decision::FailOver(to)) if to != topic.cluster()) {
+                events.warn(
+                    &topic.name,
+                    format!("the failover is given up; the topic stays on {}", topic.cluster()),
                 );
             }
         }
@@ -123,7 +143,12 @@ impl Runs {
             }
             let Some(handle) = self.start(topic, decision) else { continue };
             if !self.failures.contains_key(&topic.name) {
-                events.push(Some(&topic.name), describe(topic, decision));
+                match decision {
+                    Decision::Resume | Decision::FailBack(_) => {
+                        events.push(Some(&topic.name), describe(topic, decision));
+                    }
+                    _ => events.warn(&topic.name, describe(topic, decision)),
+                }
             }
             starting += usize::from(!has_cut_over);
             let run = Run { handle, decision: decision.clone(), began: Instant::now(), has_cut_over };

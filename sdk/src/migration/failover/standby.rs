@@ -137,6 +137,12 @@ impl Migrator {
     ) -> Result<Vec<Check>, MigrationError> {
         let options = MigrationOptions::to(standby.clone()).accept_legacy().checks(scope);
         let mut checks = Box::pin(self.preflight_in(topic, &options, batch)).await?.checks;
+        // These results describe a migration that starts now.
+        checks.retain(|check| match check.name {
+            "history" | "backlog" => false,
+            "write-fence" | "producers" => check.status != CheckStatus::Warn,
+            _ => true,
+        });
         if checks.iter().all(|check| check.status != CheckStatus::Block) {
             return Ok(checks);
         }

@@ -159,6 +159,16 @@ impl Events {
     pub(super) fn push(&mut self, topic: Option<&TopicName>, text: String) {
         let subject = topic.map(|topic| format!("topic {topic}: ")).unwrap_or_default();
         tracing::info!(target: "zms_sdk::controller", "{subject}{text}");
+        self.keep(topic, text);
+    }
+
+    /// Like [`Self::push`], for an event that needs an operator's attention.
+    pub(super) fn warn(&mut self, topic: &TopicName, text: String) {
+        tracing::warn!(target: "zms_sdk::controller", "topic {topic}: {text}");
+        self.keep(Some(topic), text);
+    }
+
+    fn keep(&mut self, topic: Option<&TopicName>, text: String) {
         if self.0.len() == MAX_EVENTS {
             self.0.pop_front();
         }

@@ -42,8 +42,11 @@ pub(in crate::migration) async fn run(
     let cluster = state.topic.as_ref().map(|entry| &entry.value.cluster);
     let found = cluster.and_then(|cluster| Some((cluster, state.known_topic(cluster)?.partitions)));
     let refusals = checks.iter().map(|check| Blocker::Check(Box::new(check.clone()))).collect();
-    let mut preflight =
-        Preflight { checks, survey: MigrationPlan { refusals, ..Default::default() }, fence: None };
+    let mut preflight = Preflight {
+        checks,
+        survey: MigrationPlan { refusals, ..Default::default() },
+        ..Preflight::default()
+    };
     let Some((cluster, current)) = found else { return preflight };
     if current >= grow.partitions {
         if preflight.can_begin() {

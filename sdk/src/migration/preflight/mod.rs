@@ -26,7 +26,9 @@ use futures_util::future::{BoxFuture, join_all, join3};
 use tokio::sync::{OnceCell, watch};
 use zms_core::{
     metadata::name::TopicName,
-    migration::{Blocker, Check, CheckStatus, Coordinator, FenceKind, MigrationPlan, ObservedState, Warning},
+    migration::{
+        Blocker, Check, CheckStatus, Coordinator, FenceKind, MigrationPlan, Mode, ObservedState, Warning,
+    },
 };
 
 use self::context::Context;
@@ -111,6 +113,8 @@ pub struct Preflight {
     pub survey: MigrationPlan,
     /// The write fence that the source will get; `None` if it cannot be chosen yet.
     pub fence: Option<FenceKind>,
+    /// The mode that was checked. A cluster drain chooses its own for the statistics topics.
+    pub mode: Option<Mode>,
 }
 
 impl Preflight {
@@ -150,7 +154,12 @@ pub(super) async fn run(
 ) -> Preflight {
     let survey = survey(shared, topic, coordinator, state).await;
     let is_checkable = !survey.refusals.iter().any(plan::prevents_checks);
-    let mut preflight = Preflight { checks: plan::results(topic, &survey), survey, fence: None };
+    let mut preflight = Preflight {
+        checks: plan::results(topic, &survey),
+        survey,
+        fence: None,
+        mode: Some(options.mode.clone()),
+    };
     let Some(entry) = state.topic.as_ref().filter(|_| is_checkable) else { return preflight };
     let (source, target) = (&entry.value.cluster, &options.to);
     let context = Context {

@@ -151,7 +151,8 @@ impl DrainArgs {
     }
 
     fn plan(&self, TopicPlan { topic, resumes, .. }: TopicPlan, preflight: Preflight) -> Plan {
-        let mode = resumes.as_ref().map_or_else(|| self.options.mode(), |progress| progress.mode.clone());
+        let mode = resumes.as_ref().map(|progress| &progress.mode).or(preflight.mode.as_ref());
+        let mode = mode.cloned().unwrap_or_else(|| self.options.mode());
         let resumes = resumes.map(|progress| progress.phase);
         Plan { topic, from: self.name.clone(), to: self.options.to.clone(), mode, resumes, preflight }
     }

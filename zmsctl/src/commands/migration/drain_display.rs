@@ -137,6 +137,10 @@ fn print_changes(output: Output, printed: &mut BTreeMap<TopicName, String>, prog
     for topic in &progress.topics {
         let state = match &topic.state {
             TopicState::Waiting => continue,
+            // The migration is being checked or verified.
+            TopicState::Moving(progress) if progress.phase == Phase::Idle && output == Output::Table => {
+                continue;
+            }
             TopicState::Moving(progress) => progress.phase.to_string(),
             TopicState::Ended(report) => report::summary(report),
             TopicState::Failed(error) => format!("failed: {error}"),

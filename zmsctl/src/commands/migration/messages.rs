@@ -193,7 +193,9 @@ pub(super) fn remedy(topic: &TopicName, blocker: &Blocker) -> Option<String> {
         | Blocker::MemberNotReady { .. }
         | Blocker::MemberSilent { .. }
         | Blocker::ProducerNotQuiet { .. }
-        | Blocker::ProducerNotLeft { .. } => "check the log of that instance, or restart it".to_owned(),
+        | Blocker::ProducerNotLeft { .. } => {
+            "if this lasts a minute, check the log of that instance, or restart it".to_owned()
+        }
         Blocker::SlowProducer { .. } => {
             "check the brokers that it sends to, or start again with a longer --hold-limit".to_owned()
         }

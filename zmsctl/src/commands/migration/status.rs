@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use zms_sdk::{
     TopicName,
-    migration::{MigrationProgress, PastMigration, PastOutcome, Phase},
+    migration::{Blocker, MigrationProgress, PastMigration, PastOutcome, Phase},
 };
 
 use super::{messages::rollback_command, progress};
@@ -11,21 +11,43 @@ use crate::{
     context::Context,
     error::CommandError,
     output::{
-        text::sanitize,
-        view::{View, table},
+        text::{first_few, plural, sanitize},
+        view::{Output, View, table},
     },
     time::utc,
 };
 
 const RUNNING: &[&str] = &["topic", "from", "to", "mode", "phase", "startedAt", "begunBy", "waitsFor"];
-const PAST: &[&str] = &["endedAt", "from", "to", "outcome", "id"];
+const PAST: &[&str] = &["endedAt", "from", "to", "outcome", "id", "mode", "begunBy"];
 const CLIENTS: &[&str] = &["client", "role", "status"];
 
 /// Lists the running migrations.
 pub(super) async fn all(context: &Context) -> Result<View, CommandError> {
     let migrator = context.migrator().await?;
     let running = migrator.running().await?;
-    Ok(View::Many { columns: RUNNING, rows: running.iter().map(value).collect() })
+    let row = |progress| {
+        let mut row = value(progress);
+        if context.output() == Output::Table {
+            row["waitsFor"] = json!(short_blockers(progress));
+        }
+        row
+    };
+    Ok(View::Many { columns: RUNNING, rows: running.iter().map(row).collect() })
+}
+
+/// Lists the first blockers, with one for all partitions of a group.
+fn short_blockers(progress: &MigrationProgress) -> String {
+    let describe = |blocker: &Blocker| {
+        if let Blocker::GroupBehind { group, cluster, .. } = blocker
+            && let Some(behind) = progress.groups.iter().find(|it| it.name == *group).and_then(|it| it.behind)
+        {
+            return format!("group {group} has {} to consume on {cluster}", plural(behind, "message"));
+        }
+        blocker.to_string()
+    };
+    let mut blockers: Vec<_> = progress.waits_for.iter().map(describe).collect();
+    blockers.dedup();
+    first_few(&blockers.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
 /// Shows one topic's migration in detail.
@@ -43,22 +65,37 @@ pub(super) async fn one(context: &Context, topic: &TopicName) -> Result<View, Co
     Ok(View::Report { value: value(&progress), text: text(&progress), failure: None })
 }
 
-/// Lists the outcomes of a topic's recent migrations.
+/// Lists the outcomes of a topic's recent migrations and partition increases.
 pub(super) async fn history(context: &Context, topic: &TopicName) -> Result<View, CommandError> {
     let migrator = context.migrator().await?;
     let past = migrator.history(topic).await?;
     if past.is_empty() {
         context.admin().await?.topic(topic).await?;
     }
+    let record = context.admin().await?.migration(topic).await?.unwrap_or_default();
     let row = |past: &PastMigration| {
         let outcome = match past.outcome {
             PastOutcome::Moved => "moved",
             PastOutcome::Aborted => "aborted",
         };
         let [from, to] = [&past.from, &past.to].map(|cluster| cluster.as_ref().map(ToString::to_string));
-        json!({ "endedAt": utc(past.ended_at_ms), "from": from, "to": to, "outcome": outcome, "id": past.id })
+        let (mode, begun_by) = record.origin_of(&past.id).unzip();
+        let row = json!({
+            "endedAt": utc(past.ended_at_ms), "from": from, "to": to, "outcome": outcome, "id": past.id,
+            "mode": mode, "begunBy": begun_by,
+        });
+        (past.ended_at_ms, row)
     };
-    Ok(View::Many { columns: PAST, rows: past.iter().map(row).collect() })
+    let mut rows: Vec<_> = past.iter().map(row).collect();
+    for barrier in record.barriers().iter().filter(|barrier| barrier.id != record.id) {
+        let cluster = barrier.cluster.as_str();
+        let row = json!({
+            "endedAt": utc(barrier.ended_at_ms), "from": cluster, "to": cluster, "outcome": "grown",
+            "id": barrier.id, "mode": "grow", "begunBy": null,
+        });
+        rows.insert(rows.partition_point(|(at, _)| *at <= barrier.ended_at_ms), (barrier.ended_at_ms, row));
+    }
+    Ok(View::Many { columns: PAST, rows: rows.into_iter().map(|(_, row)| row).collect() })
 }
 
 fn value(progress: &MigrationProgress) -> Value {

@@ -57,8 +57,8 @@ fn a_pending_client_is_listed_with_its_remedy() {
         [
             "orders  a -> b  ordered  prepare (2 of 5): clients connect to b, and keep using a",
             "  clients  1 of 2 are ready",
-            "  waiting: producer p2\u{FFFD}[31m is not ready for the target yet; do: check the log of that instance, \
-             or restart it",
+            "  waiting: producer p2\u{FFFD}[31m is not ready for the target yet; do: if this lasts a minute, \
+             check the log of that instance, or restart it",
         ]
     );
 }
