@@ -52,6 +52,18 @@ struct State {
     connections: HashMap<u64, Connection>,
     /// The ids of the processes that get no response.
     refused: Vec<u32>,
+    observer: Option<Observer>,
+}
+
+type Observe = dyn Fn(&[u8]) + Send + Sync;
+
+#[derive(Clone)]
+struct Observer(Arc<Observe>);
+
+impl std::fmt::Debug for Observer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Observer")
+    }
 }
 
 #[derive(Debug)]
@@ -89,6 +101,7 @@ impl Proxy {
             next_id: 0,
             connections: HashMap::new(),
             refused: Vec::new(),
+            observer: None,
         };
         let shared = Arc::new(Shared {
             server: loopback(target),
@@ -119,6 +132,11 @@ impl Proxy {
     /// Returns whether an open connection has lost a response.
     pub fn has_lost_reply(&self) -> bool {
         self.shared.lock().connections.values().any(|connection| connection.is_corrupt)
+    }
+
+    /// Passes the bytes of each read from a client to `observe`, and forwards them when that returns.
+    pub fn before_requests(&self, observe: impl Fn(&[u8]) + Send + Sync + 'static) {
+        self.shared.lock().observer = Some(Observer(Arc::new(observe)));
     }
 
     /// Closes all connections and refuses new ones.
@@ -330,6 +348,10 @@ impl Shared {
             let length = from.read(&mut buffer)?;
             if length == 0 || !self.await_open(id) {
                 return Ok(());
+            }
+            let observer = self.lock().observer.clone().filter(|_| direction == Direction::ToServer);
+            if let Some(Observer(observe)) = observer {
+                observe(&buffer[..length]);
             }
             if !self.discards(id, direction) {
                 forward(&buffer[..length])?;

@@ -50,7 +50,7 @@ fn command_with_jars(jars: &str, class: &str, properties: &[String]) -> Command 
 }
 
 /// Returns the directory of the compiled classes, which test processes share until a source changes.
-fn compile(class: &str, jars: &str) -> io::Result<PathBuf> {
+pub(crate) fn compile(class: &str, jars: &str) -> io::Result<PathBuf> {
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("java");
     let source = sources.join(class.replace('.', "/")).with_extension("java");
     let mut hasher = DefaultHasher::new();

@@ -234,6 +234,9 @@ impl Drop for Jvm {
     }
 }
 
+/// The subdirectory with a server's additional classes, if it has any.
+pub(super) const PLUGINS: &str = "plugins";
+
 /// Tests need servers that start quickly. Benchmarks, which are release builds, need fully optimised ones.
 const COMPILERS: &str =
     if cfg!(debug_assertions) { "-XX:TieredStopAtLevel=1" } else { "-XX:+TieredCompilation" };
@@ -263,7 +266,7 @@ impl Launch {
             .args(["-XX:+UseSerialGC", COMPILERS, "-XX:-UsePerfData"])
             .args(["-Djava.net.preferIPv4Stack=true", "-Dorg.slf4j.simpleLogger.showDateTime=true"])
             .args(["-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS", "-cp"])
-            .arg(self.release.class_path()?)
+            .arg(format!("{}:{}", self.release.class_path()?, self.directory.join(PLUGINS).display()))
             .arg(self.main_class)
             .args(&self.arguments)
             .stdin(Stdio::piped())

@@ -11,6 +11,7 @@ use super::super::certificates::{self, Authority};
 use super::super::error::{IoContext, ServiceError};
 use super::super::install;
 use super::super::port::PortLease;
+use super::super::process::PLUGINS;
 use super::super::zookeeper::ZooKeeperServer;
 use super::broker::{Broker, Ports, Storage};
 use super::{Inner, KafkaCluster, KafkaVersion, admin};
@@ -27,6 +28,7 @@ pub struct KafkaBuilder {
     has_own_sessions: bool,
     properties: Vec<(String, String)>,
     users: Vec<String>,
+    plugin: Option<&'static str>,
     location: Option<FixedLocation>,
 }
 
@@ -47,6 +49,7 @@ impl Default for KafkaBuilder {
             has_own_sessions: false,
             properties: Vec::new(),
             users: Vec::new(),
+            plugin: None,
             location: None,
         }
     }
@@ -128,6 +131,37 @@ impl KafkaBuilder {
             .property("listener.name.client.scram-sha-256.sasl.jaas.config", login)
     }
 
+    /// Puts a class of `integration-tests/java` on the brokers' class path.
+    #[must_use]
+    pub fn plugin(mut self, class: &'static str) -> Self {
+        self.plugin = Some(class);
+        self
+    }
+
+    /// Refuses most topic settings, and every replication factor but `default.replication.factor`.
+    #[must_use]
+    pub fn topic_policy(self) -> Self {
+        self.plugin("plugins.ManagedService")
+            .property("create.topic.policy.class.name", "plugins.ManagedService$TopicPolicy")
+    }
+
+    /// Requires TLS, an unsigned JWT and the SASL extension `logicalCluster=lkc-1` on the client listener. A
+    /// connection ends when its token expires.
+    #[must_use]
+    pub fn oauth(self, authority: &Authority) -> Self {
+        let prefix = "listener.name.client.oauthbearer";
+        let module = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
+        self.sasl_ssl(authority)
+            .plugin("plugins.ManagedService")
+            .property("listener.name.client.sasl.enabled.mechanisms", "OAUTHBEARER")
+            .property(
+                format!("{prefix}.sasl.jaas.config"),
+                format!("{module} required unsecuredLoginStringClaim_sub=\"broker\";"),
+            )
+            .property(format!("{prefix}.sasl.server.callback.handler.class"), "plugins.ManagedService$Login")
+            .property("connections.max.reauth.ms", "3600000")
+    }
+
     /// Adds a user who may authenticate by SCRAM-SHA-256, on listeners that have that mechanism.
     #[must_use]
     pub fn scram_user(mut self, name: &str, password: &str) -> Self {
@@ -186,6 +220,11 @@ impl KafkaBuilder {
             None => install::run_directory(&format!("kafka-{id}"))?,
         };
         std::fs::create_dir_all(&directory).context(format_args!("create {}", directory.display()))?;
+        if let Some(class) = self.plugin {
+            let classes =
+                crate::java::compile(class, &self.version.class_path()?).context("compile a plug-in")?;
+            std::os::unix::fs::symlink(classes, directory.join(PLUGINS)).context("link a plug-in")?;
+        }
         let log_directory = directory.join("data");
         let properties = self.server_properties(id, &ports, quorum, &log_directory);
         let storage = Storage {

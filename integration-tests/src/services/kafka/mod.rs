@@ -5,7 +5,9 @@ mod admin;
 mod broker;
 mod builder;
 mod quota;
+mod transactions;
 mod version;
+mod wire;
 
 use std::sync::{Arc, OnceLock};
 use std::thread;
@@ -212,8 +214,20 @@ impl KafkaCluster {
     /// # Errors
     /// When the cluster rejects the request or does not respond.
     pub fn set_quota(&self, client_id: &str, quota: Quota) -> Result<(), ServiceError> {
+        self.set_quota_of("client-id", client_id, quota)
+    }
+
+    /// Like [`set_quota`](Self::set_quota), for all clients of a user together.
+    ///
+    /// # Errors
+    /// As [`set_quota`](Self::set_quota).
+    pub fn set_user_quota(&self, user: &str, quota: Quota) -> Result<(), ServiceError> {
+        self.set_quota_of("user", user, quota)
+    }
+
+    fn set_quota_of(&self, kind: &str, name: &str, quota: Quota) -> Result<(), ServiceError> {
         let running = self.brokers().iter().filter(|broker| broker.pid().is_some());
-        quota::set(&running.map(Broker::direct_address).collect::<Vec<_>>(), client_id, quota)
+        quota::set(&running.map(Broker::direct_address).collect::<Vec<_>>(), kind, name, quota)
     }
 
     fn addresses(&self, address: impl Fn(&Broker) -> String) -> String {

@@ -1,10 +1,8 @@
 //! Sets client quotas. librdkafka has no call for them, so this module writes version 0 of the requests itself.
 
-use std::io::{self, Read, Write};
-use std::net::TcpStream;
-
 use super::super::error::{IoContext, ServiceError};
-use crate::wait::{TIMEOUT, await_that};
+use super::wire::{request, string};
+use crate::wait::await_that;
 
 const DESCRIBE_CLIENT_QUOTAS: i16 = 48;
 const ALTER_CLIENT_QUOTAS: i16 = 49;
@@ -22,6 +20,8 @@ pub enum Quota {
     ConsumerByteRate(u32),
     /// The percentage of one broker thread's time that the client's requests may take.
     RequestPercentage(f64),
+    /// The partitions that the client may create in a second.
+    ControllerMutationRate(f64),
 }
 
 impl Quota {
@@ -31,19 +31,20 @@ impl Quota {
             Self::ProducerByteRate(rate) => ("producer_byte_rate", rate.into()),
             Self::ConsumerByteRate(rate) => ("consumer_byte_rate", rate.into()),
             Self::RequestPercentage(percentage) => ("request_percentage", percentage),
+            Self::ControllerMutationRate(rate) => ("controller_mutation_rate", rate),
         };
         [&string(name)[..], &value.to_be_bytes()].concat()
     }
 }
 
-pub(super) fn set(brokers: &[String], client_id: &str, quota: Quota) -> Result<(), ServiceError> {
+pub(super) fn set(brokers: &[String], kind: &str, name: &str, quota: Quota) -> Result<(), ServiceError> {
     let first = brokers.first().ok_or_else(|| ServiceError::NotRunning("the Kafka cluster".to_owned()))?;
-    let kind = string("client-id");
-    let name = string(client_id);
+    let kind = string(kind);
+    let name = string(name);
     let limit = quota.encode();
     // The request has one entry, with one entity and one change. The flags are `remove` and `validate_only`.
     let change = [ONE, ONE, &kind, &name, ONE, &limit, FALSE, FALSE].concat();
-    let response = request(first, ALTER_CLIENT_QUOTAS, &change).context("set a quota")?;
+    let response = request(first, ALTER_CLIENT_QUOTAS, 0, &change).context("set a quota")?;
     // The entry's error code follows the correlation id, the throttle time and the number of entries.
     if response.get(12..14) != Some(&[0, 0]) {
         let problem = format!("setting {quota:?}: {}", response.escape_ascii());
@@ -52,28 +53,9 @@ pub(super) fn set(brokers: &[String], client_id: &str, quota: Quota) -> Result<(
     let filter = [ONE, &kind, MATCH_EXACTLY, &name, FALSE].concat();
     for broker in brokers {
         await_that("the broker reports the quota", || {
-            let response = request(broker, DESCRIBE_CLIENT_QUOTAS, &filter);
+            let response = request(broker, DESCRIBE_CLIENT_QUOTAS, 0, &filter);
             response.is_ok_and(|response| response.windows(limit.len()).any(|bytes| bytes == limit))
         });
     }
     Ok(())
-}
-
-fn request(address: &str, api_key: i16, body: &[u8]) -> io::Result<Vec<u8>> {
-    let version = 0_i16.to_be_bytes();
-    let correlation_id = 1_i32.to_be_bytes();
-    let request = [&api_key.to_be_bytes()[..], &version, &correlation_id, &string("harness"), body].concat();
-    let mut length = u32::try_from(request.len()).map_err(io::Error::other)?.to_be_bytes();
-    let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.write_all(&[&length[..], &request].concat())?;
-    stream.read_exact(&mut length)?;
-    let mut response = vec![0; u32::from_be_bytes(length) as usize];
-    stream.read_exact(&mut response)?;
-    Ok(response)
-}
-
-fn string(text: &str) -> Vec<u8> {
-    let length = i16::try_from(text.len()).expect("a name is shorter than 32 KiB");
-    [&length.to_be_bytes()[..], text.as_bytes()].concat()
 }

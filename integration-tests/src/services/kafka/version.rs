@@ -13,6 +13,8 @@ pub enum KafkaVersion {
     V2_5,
     /// 2.8.2.
     V2_8,
+    /// 3.7.2, the last release that gives a read from tiered storage only the wait time of its fetch.
+    V3_7,
     /// 3.9.1.
     V3_9,
     /// 4.1.2.
@@ -31,6 +33,7 @@ impl KafkaVersion {
             Self::V2_2 => ("2.2.1", "2.12", "3.4.10"),
             Self::V2_5 => ("2.5.1", "2.12", "3.5.9"),
             Self::V2_8 => ("2.8.2", "2.13", "3.5.9"),
+            Self::V3_7 => ("3.7.2", "2.13", "3.8.4"),
             Self::V3_9 => ("3.9.1", "2.13", "3.8.4"),
             Self::V4_1 => return install::java_class_path(),
         };
@@ -46,7 +49,7 @@ impl KafkaVersion {
     pub(super) fn authorizer_class(self) -> &'static str {
         match self {
             Self::V2_2 => "kafka.security.auth.SimpleAclAuthorizer",
-            Self::V2_5 | Self::V2_8 | Self::V3_9 => "kafka.security.authorizer.AclAuthorizer",
+            Self::V2_5 | Self::V2_8 | Self::V3_7 | Self::V3_9 => "kafka.security.authorizer.AclAuthorizer",
             Self::V4_1 => "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         }
     }
