@@ -11,6 +11,7 @@ mod fence;
 mod history;
 mod java_kafka_interop;
 mod java_zms;
+mod managed;
 mod manual_switch;
 mod preflight;
 mod preflight_access;

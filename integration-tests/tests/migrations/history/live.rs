@@ -14,7 +14,7 @@ use zms_integration_tests::{
     guarantees::Check,
     wait::{TIMEOUT, await_that, within},
 };
-use zms_sdk::{Delivery, Message, Subscriber, Subscription, Zms};
+use zms_sdk::{Delivery, Message, Subscriber, Subscription, Zms, ZmsBuilder};
 
 use super::HistorySteps as _;
 use super::faults::MigrateAtOnce as _;
@@ -52,7 +52,11 @@ fn live_message(partition: u16, number: u64) -> Message {
 
 impl Service {
     pub(super) fn connect(fixture: &Deployment<'_>) -> Self {
-        let zms = block_on(Zms::connect(&fixture.operator.registry)).unwrap();
+        Self::connect_with(fixture, Zms::builder())
+    }
+
+    pub(super) fn connect_with(fixture: &Deployment<'_>, builder: ZmsBuilder) -> Self {
+        let zms = block_on(builder.zookeeper(&fixture.operator.registry).connect()).unwrap();
         Self { zms, topic: fixture.topic.clone(), consumers: Vec::new(), producer: None }
     }
 

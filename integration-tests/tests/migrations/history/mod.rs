@@ -2,6 +2,7 @@
 
 mod faults;
 mod live;
+mod managed;
 mod plan;
 mod records;
 
