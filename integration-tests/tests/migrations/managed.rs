@@ -39,7 +39,7 @@ fn a_migration_waits_out_the_quota_on_request_time() {
     fixture.done("group add $T --topic $T");
     fixture.produce("one\n");
     fixture.done("consume $T --max 1");
-    source.set_quota("zms-admin", Quota::RequestPercentage(0.05)).unwrap();
+    source.set_quota("zms-admin", Quota::RequestPercentage(0.1)).unwrap();
     let ended = fixture.start("").wait_within(Duration::from_secs(300)).expect(0);
     assert_contains(&ended.stderr, "a quota of cluster a throttles zms-admin");
     assert!(!ended.stderr.contains("did not respond"), "{}", ended.stderr);

@@ -79,7 +79,7 @@ impl ClientLog {
     pub(super) fn throttled(&self, time: Duration) {
         if self.admit("throttle").is_some() {
             let Self { cluster, client, .. } = self;
-            tracing::warn!(target: "zms_sdk::throttle", "a quota of cluster {cluster} throttles {client}: it waits {time:.1?}");
+            tracing::warn!(target: "zms_sdk::throttle", "a quota of cluster {cluster} throttles {client} for {time:.1?}");
         }
     }
 

@@ -23,9 +23,22 @@ const COORDINATOR_BACKOFF: Duration = Duration::from_millis(100);
 pub(super) type GroupClient = Arc<Consumer<DefaultClientContext>>;
 
 impl KafkaAdmin {
+    /// Like [`Self::group_request_within`], for a request that changes nothing and so may take longer.
+    pub(in crate::kafka) fn group_request<T>(
+        &self,
+        timeout: Duration,
+        send: impl Fn(&Client, Duration) -> Result<T, ErrorCode>,
+    ) -> Result<T, EngineError> {
+        self.read_despite_throttle(timeout, |timeout| {
+            // Each waiting request asks for its coordinator once a second, which a throttled connection cannot serve.
+            let _turn = self.latency.recent_throttle().map(|_| self.group_turn.lock());
+            self.group_request_within(timeout, &send)
+        })
+    }
+
     /// Runs a request to a group's coordinator. Retries while the coordinator moves or loads, as it does
     /// after a broker's restart and after the first group request to a new cluster.
-    pub(in crate::kafka) fn group_request<T>(
+    pub(super) fn group_request_within<T>(
         &self,
         timeout: Duration,
         send: impl Fn(&Client, Duration) -> Result<T, ErrorCode>,
@@ -73,8 +86,9 @@ impl KafkaAdmin {
         };
         self.request_once(timeout, |_, left| {
             let deadline = deadline(left);
-            if left > 2 * FIRST_GROUP_ATTEMPT {
-                let result = attempt(FIRST_GROUP_ATTEMPT);
+            let first = FIRST_GROUP_ATTEMPT + self.latency.allowance();
+            if left > 2 * first {
+                let result = attempt(first);
                 if !is_unanswered(&result) {
                     return result;
                 }

@@ -3,6 +3,7 @@
 mod end_offsets;
 mod group_requests;
 pub(super) mod identity;
+mod latency;
 pub(super) mod migration;
 mod survey;
 mod throttle;
@@ -30,6 +31,7 @@ use zms_core::{
 
 use self::{
     group_requests::GroupClient,
+    latency::Latency,
     throttle::{CreationClient, Throttle, Waiting},
 };
 use super::{
@@ -63,8 +65,10 @@ pub(super) struct KafkaAdmin {
     brokers: Mutex<BTreeSet<i32>>,
     /// Opened for the first group request.
     group_client: Mutex<Option<GroupClient>>,
+    group_turn: Mutex<()>,
     creations: Mutex<CreationClient>,
     throttle: Throttle,
+    latency: Arc<Latency>,
     tokens: TokenCache,
 }
 
@@ -75,6 +79,8 @@ impl KafkaAdmin {
         if let Some(check) = identity::IdentityCheck::of_later_connections(cluster, tokens) {
             check.install(&mut settings, &monitor);
         }
+        let latency = Arc::<Latency>::default();
+        settings.intercept(Arc::clone(&latency) as _);
         let native: AdminClient = settings.open(DefaultClientContext)?;
         Ok(Self {
             cluster: cluster.clone(),
@@ -82,7 +88,9 @@ impl KafkaAdmin {
             monitor,
             brokers: Mutex::default(),
             group_client: Mutex::default(),
+            group_turn: Mutex::default(),
             creations: Mutex::default(),
+            latency,
             throttle: Throttle::new(cluster.name.as_str(), "zms-admin"),
             tokens: tokens.clone(),
         })
@@ -126,7 +134,7 @@ impl KafkaAdmin {
 
     fn poll_events(&self) {
         self.native().errors().for_each(|error| drop(self.monitor.record(&error)));
-        self.throttle.update();
+        self.latency.throttled(self.throttle.update());
     }
 
     /// Runs a request with the time that is left after connecting. Fails early when authentication fails, and
@@ -174,14 +182,17 @@ impl KafkaAdmin {
         let client = self.client();
         let result = self.monitor.await_handshake(client, timeout, poll).and_then(|left| send(client, left));
         poll();
-        result.map_err(|error| {
-            let sentence = format!(
-                "cluster {} did not respond within {:.0} s",
-                self.cluster.name,
-                timeout.as_secs_f32().ceil()
-            );
-            self.monitor.explain(failure(error.kind, error.reason.replace(NO_RESPONSE, &sentence)))
-        })
+        result.map_err(|error| self.monitor.explain(self.name_cluster(&error, timeout)))
+    }
+
+    /// Names the cluster and the time in the reason of a timeout.
+    fn name_cluster(&self, error: &EngineError, timeout: Duration) -> EngineError {
+        let sentence = format!(
+            "cluster {} did not respond within {:.0} s",
+            self.cluster.name,
+            timeout.as_secs_f32().ceil()
+        );
+        failure(error.kind, error.reason.replace(NO_RESPONSE, &sentence))
     }
 
     pub(super) fn existing_topic(
@@ -302,7 +313,9 @@ impl ClusterAdmin for KafkaAdmin {
         if partition < 0 {
             return Err(failure(FailureKind::UnknownTopic, "the partition is negative"));
         }
-        migration::log_scan::has_records(self, topic, partition, offsets, timeout)
+        self.read_despite_throttle(timeout, |timeout| {
+            migration::log_scan::has_records(self, topic, partition, offsets.clone(), timeout)
+        })
     }
 
     fn topic_settings(
@@ -370,10 +383,11 @@ impl ClusterAdmin for KafkaAdmin {
         timestamp_ms: i64,
         timeout: Duration,
     ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
-        let deadline = deadline(timeout);
-        let list = self.partition_list(topic, timeout)?;
-        let left = remaining(deadline);
-        offsets_for_times(&*self.open_group_client()?, list, timestamp_ms, left)
+        self.read_despite_throttle(timeout, |timeout| {
+            let deadline = deadline(timeout);
+            let list = self.partition_list(topic, timeout)?;
+            offsets_for_times(&*self.open_group_client()?, list, timestamp_ms, remaining(deadline))
+        })
     }
 
     fn set_positions(
@@ -384,7 +398,7 @@ impl ClusterAdmin for KafkaAdmin {
         timeout: Duration,
     ) -> Result<(), EngineError> {
         let list = offset_list(topic.as_str(), offsets)?;
-        let entries = self.group_request(timeout, |client, left| {
+        let entries = self.group_request_within(timeout, |client, left| {
             let entries = alter_group_offsets(client, group.as_str(), &list, left)?;
             // A commit's response has an error for each partition, and none for the group.
             let change = entries.iter().map(|entry| entry.error).find(|code| is_coordinator_change(*code));

@@ -35,7 +35,7 @@ impl KafkaAdmin {
     ) -> Result<Survey, EngineError> {
         // After a failure the brokers are looked up again.
         let mut known = std::mem::take(&mut *self.brokers.lock());
-        let survey = self.request(timeout, |client, left| {
+        let survey = self.request_once(timeout, |client, left| {
             let deadline = deadline(left);
             if known.is_empty() {
                 known.extend(ffi::ping(client, PROBE_TOPIC, left).map_err(from_code)?);

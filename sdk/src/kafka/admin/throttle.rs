@@ -24,8 +24,8 @@ use crate::{
 
 /// The longest wait for the quota on new partitions.
 const MAX_WAIT: Duration = Duration::from_secs(600);
-/// The timeouts of a read whose previous attempt a throttle has used up.
-const LONGER_TIMEOUTS: [Duration; 2] = [Duration::from_secs(30), Duration::from_secs(120)];
+/// The timeout of a read whose first attempt a throttle has used up.
+const THROTTLED_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The throttle times of one client.
 pub(super) struct Throttle {
@@ -43,14 +43,15 @@ impl Throttle {
         }
     }
 
-    /// Records what the client has reported in this thread's last poll.
-    pub(super) fn update(&self) {
+    /// Records and returns the time that the client has reported in this thread's last poll.
+    pub(super) fn update(&self) -> Duration {
         let time = ffi::take_throttle_time();
         if !time.is_zero() {
             self.log.throttled(time);
             *self.total.lock() += time;
             *self.ends_at.lock() = deadline(time);
         }
+        time
     }
 
     pub(super) fn remaining(&self) -> Duration {
@@ -79,25 +80,29 @@ pub(super) enum Waiting {
 }
 
 impl KafkaAdmin {
-    /// Runs `read`, and repeats it with a longer timeout if throttles have taken half of its time.
+    /// Runs `read` with a timeout that allows for the cluster's [latency](super::latency). Repeats it once if
+    /// throttles have taken half of that time, or if only this attempt has revealed the latency.
     pub(super) fn read_despite_throttle<T>(
         &self,
-        mut timeout: Duration,
+        timeout: Duration,
         mut read: impl FnMut(Duration) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
-        let mut longer = LONGER_TIMEOUTS.into_iter();
-        loop {
-            let before = self.throttle.total.lock().saturating_sub(self.throttle.remaining());
-            let error = match read(timeout) {
-                Err(error) if error.kind == FailureKind::Unreachable => error,
-                result => return result,
-            };
-            self.poll_events();
-            let throttled = self.throttle.total.lock().saturating_sub(before);
-            if throttled <= timeout / 2 {
-                return Err(error);
-            }
-            timeout = longer.next().ok_or_else(|| self.throttle_error(throttled))?.max(timeout);
+        let mut attempt = |timeout| read(timeout).map_err(|error| self.name_cluster(&error, timeout));
+        let allowance = self.latency.allowance();
+        let first = timeout.saturating_add(allowance);
+        let before = *self.throttle.total.lock();
+        let result = attempt(first);
+        if !result.as_ref().is_err_and(|error| error.kind == FailureKind::Unreachable) {
+            return result;
+        }
+        self.poll_events();
+        let throttled = self.throttle.total.lock().saturating_sub(before);
+        if throttled > first / 2 {
+            attempt(THROTTLED_TIMEOUT.max(first))
+        } else if self.latency.allowance() > allowance * 2 {
+            attempt(timeout.saturating_add(self.latency.allowance()))
+        } else {
+            result
         }
     }
 
@@ -121,7 +126,10 @@ impl KafkaAdmin {
         let left = || timeout.saturating_sub(started.elapsed());
         let is_limited = waiting == Waiting::WithinTimeout;
         admin.wait_out_throttle(if is_limited { left() } else { MAX_WAIT })?;
-        let result = admin.request_once(if is_limited { left() } else { timeout }, send);
+        let result = admin.request_once(
+            if is_limited { left() } else { timeout.saturating_add(self.latency.allowance()) },
+            send,
+        );
         match &result {
             Ok(()) if waiting == Waiting::BeforeAndAfter => admin.wait_out_throttle(MAX_WAIT)?,
             Err(error) if error.kind == FailureKind::Unreachable => {

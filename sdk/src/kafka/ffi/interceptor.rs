@@ -7,6 +7,7 @@ use std::{
     net::{Shutdown, TcpStream},
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
+    time::Duration,
 };
 
 use super::{broker_threads::BrokerThreads, code::ErrorCode, raw::text, sys};
@@ -40,6 +41,7 @@ pub(crate) struct Response<'a> {
     pub(crate) api: ApiKey,
     /// The version of the request.
     pub(crate) version: i16,
+    pub(crate) round_trip: Duration,
     broker: &'a CStr,
 }
 
@@ -204,7 +206,7 @@ unsafe extern "C" fn on_response(
     version: i16,
     _correlation_id: i32,
     _size: usize,
-    _round_trip: i64,
+    round_trip_us: i64,
     error: ErrorCode,
     opaque: *mut c_void,
 ) -> ErrorCode {
@@ -212,7 +214,8 @@ unsafe extern "C" fn on_response(
     if error == ErrorCode::NO_ERROR && !broker.is_null() {
         // SAFETY: the client is alive, and so is the name during the call.
         let (state, broker) = unsafe { (state(opaque), CStr::from_ptr(broker)) };
-        let response = Response { api: ApiKey(api), version, broker };
+        let round_trip = Duration::from_micros(round_trip_us.try_into().unwrap_or(u64::MAX));
+        let response = Response { api: ApiKey(api), version, round_trip, broker };
         state.each(|interceptor| interceptor.on_response(&response));
     }
     ErrorCode::NO_ERROR

@@ -134,6 +134,7 @@ impl Inspector for KafkaAdmin {
         ranges: &BTreeMap<i32, Range<i64>>,
         timeout: Duration,
     ) -> Result<bool, EngineError> {
+        let timeout = timeout.saturating_add(self.latency.allowance());
         let deadline = deadline(timeout);
         let starts = ranges.iter().map(|(partition, range)| (*partition, range.start));
         let reader = open_reader(self, topic, ClientSettings::read_committed, starts)?;
@@ -141,7 +142,7 @@ impl Inspector for KafkaAdmin {
         while unread.values().any(|range| !range.is_empty()) {
             let left = remaining(deadline);
             if left.is_zero() {
-                return Err(from_code(ErrorCode::OPERATION_TIMED_OUT));
+                return Err(self.name_cluster(&from_code(ErrorCode::OPERATION_TIMED_OUT), timeout));
             }
             match reader.poll(left, |record| (record.partition(), record.offset())) {
                 Some(Ok((partition, offset))) => {

@@ -96,7 +96,7 @@ pub(super) fn logs_end_at(
     offsets: &[i64],
     timeout: Duration,
 ) -> Result<bool, EngineError> {
-    let deadline = deadline(timeout);
+    let deadline = deadline(timeout.saturating_add(admin.latency.allowance()));
     let above = (0..).zip(offsets.iter().map(|offset| offset + 1));
     let reader = open_reader(admin, topic, ClientSettings::without_offset_reset, above)?;
     // librdkafka reports the error once per partition, and only from the leader.

@@ -25,7 +25,6 @@ use zms_core::{
 
 use self::{
     fence_support::available_fences,
-    log_scan::has_records,
     member::{StartOffsets, commit_as_member, standby::join_as_standby},
     partitions::ensure_partitions,
     queries::{committed_offsets, ensure_topic, group_consumers, partition_ends, topic_facts},
@@ -87,7 +86,7 @@ impl MigrationClient for KafkaAdmin {
             BrokerQuery::Remainder { partition, from, to, .. } => {
                 let partition = i32::try_from(*partition)
                     .map_err(|_| failure(FailureKind::UnknownTopic, "the partition is out of range"))?;
-                has_records(self, topic, partition, *from..*to, timeout).map(BrokerResponse::Remainder)
+                self.has_messages(topic, (partition, *from..*to), timeout).map(BrokerResponse::Remainder)
             }
         }
     }
