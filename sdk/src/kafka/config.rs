@@ -3,12 +3,13 @@
 use std::{str::FromStr, sync::Arc};
 
 use rdkafka::{ClientConfig, config::RDKafkaLogLevel, error::KafkaError};
-use zms_core::metadata::{ClusterSpec, property::combination::FETCH_OVERHEAD};
+use zms_core::metadata::{ClusterSpec, name::ClusterName, property::combination::FETCH_OVERHEAD};
 
 use super::{
     connection::ConnectionMonitor,
     features,
     ffi::{Interceptor, Open, base_config, lacks_default_authorities},
+    tokens::TokenCache,
 };
 use crate::{
     config::secret,
@@ -100,7 +101,7 @@ impl ClientSettings {
     }
 
     /// Whether the application has to supply an `OAUTHBEARER` token.
-    pub(super) fn needs_token(&self) -> bool {
+    fn needs_token(&self) -> bool {
         let is = |property, value| self.value(property).is_some_and(|found: String| found == value);
         is("sasl.mechanisms", "OAUTHBEARER") && !is("sasl.oauthbearer.method", "oidc")
     }
@@ -131,9 +132,14 @@ impl ClientSettings {
         self.interceptors.push(interceptor);
     }
 
-    pub(super) fn open<C, T: Open<C>>(&self, context: C) -> Result<T, OpenError> {
-        T::open(&self.config, &self.interceptors, context)
-            .map_err(|error| self.unusable(&self.reason(&error)))
+    pub(super) fn open<C, T: Open<C>>(&self, tokens: &TokenCache, context: C) -> Result<T, OpenError> {
+        let mut interceptors = self.interceptors.clone();
+        if self.needs_token()
+            && let Ok(cluster) = ClusterName::new(&self.cluster)
+        {
+            interceptors.push(Arc::new(tokens.of(&cluster)));
+        }
+        T::open(&self.config, &interceptors, context).map_err(|error| self.unusable(&self.reason(&error)))
     }
 
     /// Returns a property's effective value, which may be librdkafka's default.

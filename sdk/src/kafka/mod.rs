@@ -59,9 +59,9 @@ impl KafkaEngine {
 
     /// Sets the token source for clusters whose `sasl.mechanism` is `OAUTHBEARER`. Needs the feature `ssl`.
     ///
-    /// All clients of a cluster share a token for three quarters of its lifetime. `source` runs on a client's thread and
-    /// blocks it, so it may call another service but should return within seconds. An error is logged as an authentication
-    /// failure, and `source` is called again after ten seconds.
+    /// All clients of a cluster share a token for three quarters of its lifetime. `source` runs on a background
+    /// thread, so it may call another service but should return within seconds. After an error the clients keep
+    /// a token that is still valid. Without one they log an authentication failure, and ask again after 10 s.
     ///
     /// ```
     /// use std::{sync::Arc, time::{Duration, SystemTime}};

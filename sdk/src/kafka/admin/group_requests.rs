@@ -105,14 +105,11 @@ impl KafkaAdmin {
     /// Returns the client for group requests, and opens it if necessary.
     pub(in crate::kafka) fn open_group_client(&self) -> Result<GroupClient, EngineError> {
         let mut cached = self.group_client.lock();
-        let client = match &*cached {
-            Some(client) => Arc::clone(client),
+        match &*cached {
+            Some(client) => Ok(Arc::clone(client)),
             None => {
-                Arc::clone(cached.insert(Arc::new(self.open_consumer("zms-admin", |settings| settings)?)))
+                Ok(Arc::clone(cached.insert(Arc::new(self.open_consumer("zms-admin", |settings| settings)?))))
             }
-        };
-        drop(cached);
-        self.provide_token(client.client());
-        Ok(client)
+        }
     }
 }

@@ -81,7 +81,7 @@ impl KafkaAdmin {
         }
         let latency = Arc::<Latency>::default();
         settings.intercept(Arc::clone(&latency) as _);
-        let native: AdminClient = settings.open(DefaultClientContext)?;
+        let native: AdminClient = settings.open(tokens, DefaultClientContext)?;
         Ok(Self {
             cluster: cluster.clone(),
             native: Some(native),
@@ -102,15 +102,10 @@ impl KafkaAdmin {
         configure: fn(ClientSettings) -> ClientSettings,
     ) -> Result<Consumer<DefaultClientContext>, EngineError> {
         ClientSettings::admin(&self.cluster)
-            .and_then(|settings| configure(settings.for_group(group)).open(DefaultClientContext))
+            .and_then(|settings| {
+                configure(settings.for_group(group)).open(&self.tokens, DefaultClientContext)
+            })
             .map_err(other)
-    }
-
-    /// These clients are not polled for refresh events, so they get a token before each request.
-    fn provide_token(&self, client: &Client) {
-        if needs_token(&self.cluster) {
-            self.tokens.of(&self.cluster.name).provide(client);
-        }
     }
 
     fn native(&self) -> &AdminClient {
@@ -118,9 +113,7 @@ impl KafkaAdmin {
     }
 
     pub(super) fn client(&self) -> &Client {
-        let client = self.native().client();
-        self.provide_token(client);
-        client
+        self.native().client()
     }
 
     /// Runs a request that changes nothing, and repeats it if a throttle makes it time out.

@@ -8,18 +8,17 @@ use std::{
     },
 };
 
-use rdkafka::{ClientContext, TopicPartitionList, client::Client, config::RDKafkaLogLevel};
+use rdkafka::{ClientContext, TopicPartitionList, config::RDKafkaLogLevel};
 
 use super::{control::Control, partition_queues::PartitionQueues, session::Session};
 use crate::{
     engine::{AssignmentListener, ConsumerControl, ConsumerSpec, Membership, Start},
     kafka::{
         config::ClientSettings,
-        ffi::{self, Consumer, ErrorCode, EventHandler, Rebalance, RebalanceHandler},
+        ffi::{self, Consumer, ErrorCode, Rebalance, RebalanceHandler, ThrottleHandler},
         logging::ClientLog,
         metadata::TopicIdLookup,
         offsets::offset_of,
-        tokens::{ClusterTokenSource, TokenCache},
     },
 };
 
@@ -39,7 +38,6 @@ pub(super) struct ConsumerContext {
     /// Whether closing must leave the group explicitly. A static member stays in its group, and in the consumer protocol
     /// librdkafka always leaves by itself.
     pub(super) leaves_on_close: bool,
-    token_source: ClusterTokenSource,
 }
 
 impl ConsumerContext {
@@ -47,7 +45,6 @@ impl ConsumerContext {
         spec: &ConsumerSpec,
         settings: &ClientSettings,
         listener: Arc<dyn AssignmentListener>,
-        tokens: &TokenCache,
     ) -> Self {
         let keeps_membership = spec.properties.iter().any(|(name, value)| {
             name == "group.instance.id" || name == "group.protocol" && value.eq_ignore_ascii_case("consumer")
@@ -63,7 +60,6 @@ impl ConsumerContext {
             session: Session::new(settings).filter(|_| leaves_on_close).map(Arc::new),
             closing: AtomicBool::new(false),
             leaves_on_close,
-            token_source: tokens.of(&spec.cluster.name),
         }
     }
 
@@ -151,11 +147,7 @@ impl ClientContext for ConsumerContext {
     }
 }
 
-impl EventHandler for ConsumerContext {
-    fn refresh_token(&self, client: &Client<Self>) {
-        self.token_source.provide(client);
-    }
-
+impl ThrottleHandler for ConsumerContext {
     fn throttled(&self, time: std::time::Duration) {
         self.log.throttled(time);
     }

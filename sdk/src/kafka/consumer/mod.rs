@@ -79,12 +79,12 @@ impl KafkaConsumer {
             settings.put(tiered::FETCH_WAIT, &tiered::FETCH_WAIT_MS.to_string());
         }
         let topic = spec.topic.to_string();
-        let context = ConsumerContext::new(spec, &settings, listener, tokens);
+        let context = ConsumerContext::new(spec, &settings, listener);
         if let Some(session) = &context.session {
             settings.intercept(Arc::clone(session) as _);
         }
         let poll_waker = Arc::clone(&context.queues.poll_waker);
-        let native: Consumer<ConsumerContext> = settings.open(context)?;
+        let native: Consumer<ConsumerContext> = settings.open(tokens, context)?;
         let events = WatchedQueue::of_events(native.client(), poll_waker)
             .ok_or_else(|| settings.unusable("the client has no group"))?;
         if spec.membership == Membership::Group {

@@ -63,10 +63,7 @@ fn open(
     tokens: &TokenCache,
 ) -> Result<(ClientSettings, Consumer<DefaultClientContext>), OpenError> {
     let settings = ClientSettings::consumer(spec)?.without_logs();
-    let consumer: Consumer<_> = settings.open(DefaultClientContext)?;
-    if settings.needs_token() {
-        tokens.of(&spec.cluster.name).provide(consumer.client());
-    }
+    let consumer: Consumer<_> = settings.open(tokens, DefaultClientContext)?;
     Ok((settings, consumer))
 }
 

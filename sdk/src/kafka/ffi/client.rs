@@ -12,12 +12,14 @@ use rdkafka::{
 
 use super::{
     code::ErrorCode,
-    event::{ClientError, EventHandler},
+    event::ClientError,
     interceptor::{Interceptor, install},
     raw::text,
     request::Queue,
-    sys, throttle,
+    sys,
+    throttle::{self, ThrottleHandler},
     timeout::milliseconds,
+    token,
 };
 
 /// A kind of client with the context `C`.
@@ -56,8 +58,8 @@ impl Open<DefaultClientContext> for AdminClient {
     }
 }
 
-/// Creates a client that queues `events` in addition to errors, statistics and token requests.
-pub(super) fn create<C: EventHandler>(
+/// Creates a client that queues `events` in addition to errors and statistics.
+pub(super) fn create<C: ThrottleHandler>(
     config: &ClientConfig,
     interceptors: &[Arc<dyn Interceptor>],
     kind: RDKafkaType,
@@ -70,7 +72,7 @@ pub(super) fn create<C: EventHandler>(
         // SAFETY: the context is a `C`.
         unsafe { throttle::report_to::<C>(&native) };
     }
-    Client::new(config, native, kind, context)
+    Client::new(config, native, kind, context).inspect(token::start_refresh)
 }
 
 /// Returns the configuration that [`create`] uses.
@@ -79,9 +81,11 @@ pub(super) fn native_config(
     interceptors: &[Arc<dyn Interceptor>],
     events: i32,
 ) -> KafkaResult<NativeClientConfig> {
-    let common =
-        sys::RD_KAFKA_EVENT_ERROR | sys::RD_KAFKA_EVENT_STATS | sys::RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH;
+    let common = sys::RD_KAFKA_EVENT_ERROR | sys::RD_KAFKA_EVENT_STATS;
     let native = config.create_native_config()?;
+    if interceptors.iter().any(|it| it.token_source().is_some()) {
+        token::configure_refresh(&native);
+    }
     // SAFETY: the configuration is alive and not shared, and a client takes it over without a copy.
     unsafe {
         sys::rd_kafka_conf_set_events(native.ptr(), events | common);

@@ -11,7 +11,7 @@ use rdkafka::{
 };
 
 use super::{
-    EventHandler,
+    ThrottleHandler,
     client::{Open, create},
     code::ErrorCode,
     commit::CommitQueue,
@@ -35,7 +35,7 @@ pub(crate) struct Consumer<C: RebalanceHandler> {
 }
 
 /// The context of a [`Consumer`].
-pub(crate) trait RebalanceHandler: EventHandler {
+pub(crate) trait RebalanceHandler: ThrottleHandler {
     /// Must assign or unassign the partitions. Called while the consumer is polled or dropped.
     fn rebalance(&self, consumer: &Consumer<Self>, event: Rebalance, list: &mut TopicPartitionList);
 }

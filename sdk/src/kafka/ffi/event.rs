@@ -1,9 +1,9 @@
 //! Events taken from a librdkafka queue.
 
-use std::{ptr, time::Duration};
+use std::ptr;
 
 use rdkafka::{
-    client::{Client, ClientContext, DefaultClientContext},
+    client::{Client, ClientContext},
     config::RDKafkaLogLevel,
 };
 
@@ -25,24 +25,6 @@ pub(crate) struct ClientError {
 impl From<ErrorCode> for ClientError {
     fn from(code: ErrorCode) -> Self {
         Self { code, text: String::new(), is_fatal: false }
-    }
-}
-
-/// Handles the events for which [`ClientContext`] has no suitable method.
-pub(crate) trait EventHandler: ClientContext + Sized {
-    /// Sets a new token. That of `ClientContext` cannot have extensions.
-    fn refresh_token(&self, client: &Client<Self>);
-
-    /// A broker reads no further request of a connection for this time, because the client exceeds a quota.
-    fn throttled(&self, time: Duration);
-}
-
-impl EventHandler for DefaultClientContext {
-    /// The client's owner sets the token before each request.
-    fn refresh_token(&self, _: &Client<Self>) {}
-
-    fn throttled(&self, time: Duration) {
-        super::throttle::keep(time);
     }
 }
 
@@ -76,11 +58,10 @@ impl Event {
         (!message.is_null()).then_some(message.cast_mut())
     }
 
-    /// Handles the events that all clients get: passes log lines and token requests to the context, and returns errors.
-    pub(super) fn serve<C: EventHandler>(&self, client: &Client<C>) -> Result<(), ClientError> {
+    /// Handles the events that all clients get: passes log lines to the context, and returns errors.
+    pub(super) fn serve<C: ClientContext>(&self, client: &Client<C>) -> Result<(), ClientError> {
         match self.kind() {
             sys::RD_KAFKA_EVENT_LOG => self.log(client.context().as_ref()),
-            sys::RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH => client.context().refresh_token(client),
             sys::RD_KAFKA_EVENT_ERROR if self.code() != ErrorCode::NO_ERROR => {
                 // SAFETY: this is a live error event, and its text lives as long.
                 let (text, fatal) = unsafe {

@@ -11,6 +11,7 @@ use std::{
 };
 
 use super::{broker_threads::BrokerThreads, code::ErrorCode, raw::text, sys};
+use crate::kafka::tokens::ClusterTokenSource;
 
 const NAME: &CStr = c"zms";
 
@@ -21,8 +22,13 @@ pub(crate) trait Interceptor: Send + Sync {
 
     fn on_request(&self, _api: ApiKey) {}
 
+    /// Returns the source of the client's `OAUTHBEARER` tokens, if this is it.
+    fn token_source(&self) -> Option<&ClusterTokenSource> {
+        None
+    }
+
     /// A broker has responded. The client has not read the response yet, which may hold an error.
-    fn on_response(&self, response: &Response<'_>);
+    fn on_response(&self, _response: &Response<'_>) {}
 }
 
 /// The type of a request.
@@ -156,6 +162,8 @@ unsafe extern "C" fn on_thread_start(
     if is_broker(&name) {
         state.threads.on_start();
         state.each(|interceptor| interceptor.on_broker(&name));
+    } else if let Some(source) = state.interceptors.iter().find_map(|it| it.token_source()) {
+        super::token::use_on_this_thread(source.clone());
     }
     ErrorCode::NO_ERROR
 }

@@ -15,7 +15,7 @@ use rdkafka::{
 use zms_core::metadata::name::TopicName;
 
 use super::{
-    EventHandler,
+    ThrottleHandler,
     blocks::{Blocks, OldestBlock},
     client::{Open, native_config},
     code::ErrorCode,
@@ -108,7 +108,7 @@ pub(crate) struct NativeProducer<C: ClientContext> {
     partition_counts: Mutex<HashMap<TopicName, i32>>,
 }
 
-impl<C: EventHandler + PartitionerContext> Open<C> for NativeProducer<C> {
+impl<C: ThrottleHandler + PartitionerContext> Open<C> for NativeProducer<C> {
     fn open(config: &ClientConfig, interceptors: &[Arc<dyn Interceptor>], context: C) -> KafkaResult<Self> {
         let native = native_config(config, interceptors, sys::RD_KAFKA_EVENT_DR)?;
         if context.partitioner().is_some() || context.rotation().is_some() {
@@ -118,6 +118,7 @@ impl<C: EventHandler + PartitionerContext> Open<C> for NativeProducer<C> {
         // SAFETY: the context is a `C`.
         unsafe { super::throttle::report_to::<C>(&native) };
         let client = Client::new(config, native, RDKafkaType::RD_KAFKA_PRODUCER, context)?;
+        super::token::start_refresh(&client);
         Ok(Self {
             topics: TopicHandles::default(),
             queue: Queue::main(&client),
@@ -128,7 +129,7 @@ impl<C: EventHandler + PartitionerContext> Open<C> for NativeProducer<C> {
     }
 }
 
-impl<C: EventHandler + PartitionerContext> NativeProducer<C> {
+impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
     pub(crate) fn client(&self) -> &Client<C> {
         &self.client
     }

@@ -7,20 +7,30 @@ use std::{
     time::Duration,
 };
 
-use rdkafka::config::NativeClientConfig;
+use rdkafka::{
+    client::{ClientContext, DefaultClientContext},
+    config::NativeClientConfig,
+};
 
-use super::{EventHandler, sys};
+use super::sys;
 
 thread_local! {
     static REPORTED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
-/// Keeps a throttle time for a client whose context has no state.
-pub(super) fn keep(time: Duration) {
-    REPORTED.set(REPORTED.get() + time);
+/// The context of a client that learns of its throttles.
+pub(crate) trait ThrottleHandler: ClientContext + Sized {
+    /// A broker reads no further request of a connection for this time, because the client exceeds a quota.
+    fn throttled(&self, time: Duration);
 }
 
-/// Returns the throttle time that such clients have reported while this thread polled them.
+impl ThrottleHandler for DefaultClientContext {
+    fn throttled(&self, time: Duration) {
+        REPORTED.set(REPORTED.get() + time);
+    }
+}
+
+/// Returns the throttle time that clients with the default context have reported while this thread polled them.
 pub(crate) fn take_throttle_time() -> Duration {
     REPORTED.take()
 }
@@ -29,12 +39,12 @@ pub(crate) fn take_throttle_time() -> Duration {
 ///
 /// # Safety
 /// The client that is created from `config` must have a context of type `C`.
-pub(super) unsafe fn report_to<C: EventHandler>(config: &NativeClientConfig) {
+pub(super) unsafe fn report_to<C: ThrottleHandler>(config: &NativeClientConfig) {
     // SAFETY: the configuration is alive.
     unsafe { sys::rd_kafka_conf_set_throttle_cb(config.ptr(), Some(on_throttle::<C>)) }
 }
 
-unsafe extern "C" fn on_throttle<C: EventHandler>(
+unsafe extern "C" fn on_throttle<C: ThrottleHandler>(
     _client: *mut sys::rd_kafka_t,
     _broker: *const c_char,
     _broker_id: i32,

@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use rdkafka::{ClientContext, client::Client, config::RDKafkaLogLevel};
+use rdkafka::{ClientContext, config::RDKafkaLogLevel};
 
 use super::{Native, rejected_batch::mark_retryable};
 use crate::{
@@ -17,11 +17,10 @@ use crate::{
         connection::ConnectionMonitor,
         error::{failure, from_code},
         ffi::{
-            BatchLimits, DeliveryReport, ErrorCode, EventHandler, NativePartitioner, PartitionerContext,
-            Persistence, RecordId,
+            BatchLimits, DeliveryReport, ErrorCode, NativePartitioner, PartitionerContext, Persistence,
+            RecordId, ThrottleHandler,
         },
         logging::ClientLog,
-        tokens::ClusterTokenSource,
     },
 };
 
@@ -36,7 +35,6 @@ pub(super) struct Counters {
 /// Receives librdkafka's log lines and token requests.
 pub(super) struct ProducerContext {
     pub(super) log: Arc<ClientLog>,
-    pub(super) token_source: ClusterTokenSource,
     /// Boxed because librdkafka keeps its address.
     pub(super) partitioner: Option<Box<NativePartitioner>>,
     pub(super) rotation: Option<BatchLimits>,
@@ -65,11 +63,7 @@ impl ClientContext for ProducerContext {
     }
 }
 
-impl EventHandler for ProducerContext {
-    fn refresh_token(&self, client: &Client<Self>) {
-        self.token_source.provide(client);
-    }
-
+impl ThrottleHandler for ProducerContext {
     fn throttled(&self, time: std::time::Duration) {
         self.log.throttled(time);
     }

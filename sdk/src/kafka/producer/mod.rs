@@ -99,14 +99,13 @@ impl KafkaProducer {
         let context = ProducerContext {
             rotation: linger.and_then(|linger| enable_rotation(&mut settings, linger, partitioner.is_some())),
             log: Arc::clone(&log),
-            token_source: tokens.of(&spec.cluster.name),
             partitioner: partitioner.map(NativePartitioner::new).map(Box::new),
         };
         let monitor = Arc::new(settings.monitor());
         if let Some(check) = IdentityCheck::begin(&spec.cluster, &spec.properties, tokens)? {
             check.install(&mut settings, &monitor);
         }
-        let native: Arc<Native> = Arc::new(settings.open(context)?);
+        let native: Arc<Native> = Arc::new(settings.open(tokens, context)?);
         let close_signal = Arc::new(CloseSignal::default());
         let handler = DeliveryReportHandler {
             counters: Arc::clone(&counters),

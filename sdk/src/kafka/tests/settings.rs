@@ -4,7 +4,7 @@ use rdkafka::client::DefaultClientContext;
 use zms_core::metadata::property::{self, Scope, combination::check_cluster};
 
 use super::{super::config::ClientSettings, *};
-use crate::{consumer::check_overrides_on, kafka::ffi::Consumer};
+use crate::{consumer::check_overrides_on, kafka::ffi::Consumer, kafka::tokens::TokenCache};
 
 fn scoped(scope: Scope, settings: &str) -> BTreeMap<String, String> {
     let all = settings.split(' ').filter_map(|setting| setting.split_once('='));
@@ -18,7 +18,9 @@ fn create(mock: &MockCluster, settings: &str) -> Result<(), OpenError> {
         Arc::new(ClusterSpec { properties: scoped(Scope::Cluster, settings), ..(*spec(mock)).clone() });
     let own = |scope| scoped(scope, settings).into_iter().collect();
     KafkaEngine::new().open_producer(&producer_spec(Arc::clone(&cluster), own(Scope::Producer)))?;
-    ClientSettings::admin(&cluster)?.for_group("g").open::<_, Consumer<_>>(DefaultClientContext)?;
+    ClientSettings::admin(&cluster)?
+        .for_group("g")
+        .open::<_, Consumer<_>>(&TokenCache::default(), DefaultClientContext)?;
     let consumer = ConsumerSpec {
         membership: Membership::Alone,
         ..consumer_spec(cluster, "orders", own(Scope::Consumer))

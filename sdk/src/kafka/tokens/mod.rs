@@ -12,13 +12,12 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rdkafka::client::{Client, ClientContext};
 use zms_core::metadata::{ClusterSpec, name::ClusterName};
 
 pub(crate) use self::local::LocalTokens;
-use super::ffi;
+use super::ffi::Interceptor;
 
-/// How long a failure of the source stands. Every admin request asks for the token.
+/// How long a failure of the source stands. Many clients may ask at once.
 const FAILURE_BACKOFF: Duration = Duration::from_secs(1);
 
 /// An `OAUTHBEARER` token. Its value never appears in logs or errors.
@@ -105,7 +104,7 @@ impl fmt::Debug for TokenCache {
 
 /// Supplies the tokens of one cluster.
 #[derive(Debug, Clone)]
-pub(super) struct ClusterTokenSource {
+pub(crate) struct ClusterTokenSource {
     tokens: TokenCache,
     cluster: ClusterName,
 }
@@ -136,10 +135,11 @@ impl ClusterTokenSource {
         let lifetime = token.expires.duration_since(now).unwrap_or(Duration::ZERO);
         Ok(CachedToken { token, refresh_at: now + lifetime / 4 * 3 })
     }
+}
 
-    /// Gives a client the current token.
-    pub(super) fn provide(&self, client: &Client<impl ClientContext>) {
-        ffi::set_token(client, self.token());
+impl Interceptor for ClusterTokenSource {
+    fn token_source(&self) -> Option<&Self> {
+        Some(self)
     }
 }
 

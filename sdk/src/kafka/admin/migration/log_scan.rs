@@ -81,7 +81,6 @@ pub(super) fn open_reader(
 ) -> Result<Consumer<DefaultClientContext>, EngineError> {
     // librdkafka requires a `group.id`. The reader never joins the group.
     let reader = admin.open_consumer(&format!("zms-remainder-{topic}"), configure)?;
-    admin.provide_token(reader.client());
     reader.assign(&position_list(topic.as_str(), offsets)?).map_err(from_code)?;
     Ok(reader)
 }

@@ -53,16 +53,12 @@ impl LogReader {
             let mut settings = settings.read_committed();
             settings.put_all(PROPERTIES.iter().chain(properties).copied());
             settings.put(tiered::FETCH_WAIT, &fetch_wait.to_string());
-            settings.for_group(HistoryCopy::group(&endpoint.topic).as_str()).open(DefaultClientContext)
+            settings
+                .for_group(HistoryCopy::group(&endpoint.topic).as_str())
+                .open(&endpoint.admin.tokens, DefaultClientContext)
         });
         let consumer = consumer.map_err(|error| CopyError::Refused(error.to_string()))?;
-        let reader = Self { consumer, endpoint: endpoint.clone() };
-        reader.refresh_token();
-        Ok(reader)
-    }
-
-    pub(super) fn refresh_token(&self) {
-        self.endpoint.admin.provide_token(self.consumer.client());
+        Ok(Self { consumer, endpoint: endpoint.clone() })
     }
 
     /// Returns the offsets of the copier's group.
@@ -97,7 +93,6 @@ impl LogReader {
     /// Verifies that each range holds only control batches, and that a record follows it. Redpanda writes such
     /// a batch when a transaction begins. The reader needs [`FIRST_RECORDS`].
     pub(super) fn check_gaps(&self, mut gaps: BTreeMap<i32, Range<i64>>) -> Result<(), CopyError> {
-        self.refresh_token();
         self.assign(&gaps.iter().map(|(partition, gap)| (*partition, gap.start)).collect())?;
         let deadline = Instant::now() + TIMEOUT;
         while !gaps.is_empty() {

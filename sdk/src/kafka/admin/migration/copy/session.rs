@@ -95,7 +95,6 @@ impl CopySession {
         max_time: Duration,
     ) -> Result<u64, CopyError> {
         let deadline = Instant::now() + max_time;
-        self.reader.refresh_token();
         self.writer.begin()?;
         for (progress, end) in self.partitions.iter_mut().zip(until) {
             progress.begin(*end, now_ms());

@@ -77,11 +77,10 @@ impl LogWriter {
             settings.put("batch.size", &batch_bytes.to_string());
             settings.put("compression.type", codec.0);
             settings.put("compression.level", codec.1);
-            settings.open(DefaultClientContext)
+            settings.open(&endpoint.admin.tokens, DefaultClientContext)
         });
         let mut producer: TransactionalProducer =
             producer.map_err(|error| CopyError::Refused(error.to_string()))?;
-        endpoint.admin.provide_token(producer.client());
         let failed = |error: ClientError| endpoint.client_error("initializing transactions", &error);
         producer.set_topic(endpoint.topic.as_str()).map_err(|code| failed(code.into()))?;
         // Without a connection, `init_transactions` sleeps for 500 ms before its next attempt.
@@ -103,7 +102,6 @@ impl LogWriter {
     }
 
     pub(super) fn begin(&mut self) -> Result<(), CopyError> {
-        self.endpoint.admin.provide_token(self.producer.client());
         self.producer.begin_transaction().map_err(|error| self.error(error))?;
         self.in_transaction = true;
         self.acknowledged.clear();
@@ -188,9 +186,6 @@ impl LogWriter {
             // A successful event reports one batch of one partition.
             if let Some((partition, start)) = first {
                 self.acknowledged.entry(partition).or_insert(start..end).end = end;
-            } else {
-                // A throttle can outlast the token.
-                self.endpoint.admin.provide_token(self.producer.client());
             }
             if let Some(code) = failure {
                 return Err(self.error(code.into()));
