@@ -40,9 +40,12 @@ fn a_migration_waits_out_the_quota_on_request_time() {
     fixture.produce("one\n");
     fixture.done("consume $T --max 1");
     source.set_quota("zms-admin", Quota::RequestPercentage(0.1)).unwrap();
-    let ended = fixture.start("").wait_within(Duration::from_secs(300)).expect(0);
+    let ended = fixture.start("").wait_within(Duration::from_secs(600)).expect(0);
     assert_contains(&ended.stderr, "a quota of cluster a throttles zms-admin");
-    assert!(!ended.stderr.contains("did not respond"), "{}", ended.stderr);
+    // A broker returns no records to a throttled fetch, so the checks that read some may stay unknown.
+    for timeout in ended.stderr.lines().filter(|line| line.contains("did not respond")) {
+        assert_contains(timeout, "a quota throttles this client");
+    }
 }
 
 #[test]

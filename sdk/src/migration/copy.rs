@@ -26,6 +26,9 @@ const SLICE: Duration = Duration::from_secs(2);
 const TRANSACTIONS_PER_SECOND: u64 = 2;
 /// A migration that waits for something else for this long passes its slot on.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// librdkafka applies no timeout while it waits for the coordinator that gets a transaction's offsets. The next
+/// copier fences the one that is given up.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(45);
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// The copy stops after this many failed transactions in a row. Each leaves aborted records on the target.
 const MAX_FAILED_TRANSACTIONS: u32 = 5;
@@ -211,7 +214,10 @@ impl CopyDriver {
             self.close();
             return Ok(CopyOutcome::Closed);
         }
-        Ok(CopyOutcome::Copied(self.call(record, |copier| copier.commit()).await?, started.elapsed()))
+        let committed = timeout(COMMIT_TIMEOUT, self.call(record, |copier| copier.commit())).await;
+        let timed_out =
+            |_| CopyError::Interrupted(format!("the commit did not end within {COMMIT_TIMEOUT:?}"));
+        Ok(CopyOutcome::Copied(committed.map_err(timed_out)??, started.elapsed()))
     }
 
     /// Ends a killed copier's transaction early. Otherwise it delays the target's consumers until it times out.

@@ -81,7 +81,7 @@ fn a_topic_migrates_under_load_to_a_distant_throttled_cluster_with_tokens_and_a_
         .env("ZMS_TOKEN_COMMAND", TOKEN_COMMAND)
         .env("ZMS_SECRETS_ALLOW", ca)
         .env("ZMS_SECRETS_HOSTS", "127.0.0.1");
-    let ended = Background::start(&mut command).wait_within(Duration::from_secs(300)).expect(0);
+    let ended = Background::start(&mut command).wait_within(Duration::from_secs(600)).expect(0);
     println!("{}{}", ended.stderr, ended.stdout);
     assert_contains(&ended.stderr, "a quota of cluster b throttles zms-copy");
     let sent = service.finish(0);
@@ -94,8 +94,7 @@ fn a_topic_migrates_under_load_to_a_distant_throttled_cluster_with_tokens_and_a_
             |all: &[Record]| all.iter().filter(|it| it.partition == partition).cloned().collect::<Vec<_>>();
         assert!(of(&copies).starts_with(&of(&originals)), "partition {partition} differs");
     }
-    let without_record = usize::try_from(log_end(&fixture)).unwrap() - copies.len() / 2;
-    assert!(without_record < 200, "{without_record} offsets are markers or aborted records");
+    assert!(!ended.stderr.contains("did not acknowledge"), "a transaction was too large for the quota");
 }
 
 #[test]

@@ -29,11 +29,7 @@ impl KafkaAdmin {
         timeout: Duration,
         send: impl Fn(&Client, Duration) -> Result<T, ErrorCode>,
     ) -> Result<T, EngineError> {
-        self.read_despite_throttle(timeout, |timeout| {
-            // Each waiting request asks for its coordinator once a second, which a throttled connection cannot serve.
-            let _turn = self.latency.recent_throttle().map(|_| self.group_turn.lock());
-            self.group_request_within(timeout, &send)
-        })
+        self.read_despite_throttle(timeout, |timeout| self.group_request_within(timeout, &send))
     }
 
     /// Runs a request to a group's coordinator. Retries while the coordinator moves or loads, as it does

@@ -65,7 +65,7 @@ pub(super) struct KafkaAdmin {
     brokers: Mutex<BTreeSet<i32>>,
     /// Opened for the first group request.
     group_client: Mutex<Option<GroupClient>>,
-    group_turn: Mutex<()>,
+
     creations: Mutex<CreationClient>,
     throttle: Throttle,
     latency: Arc<Latency>,
@@ -88,7 +88,7 @@ impl KafkaAdmin {
             monitor,
             brokers: Mutex::default(),
             group_client: Mutex::default(),
-            group_turn: Mutex::default(),
+
             creations: Mutex::default(),
             latency,
             throttle: Throttle::new(cluster.name.as_str(), "zms-admin"),
@@ -180,11 +180,13 @@ impl KafkaAdmin {
 
     /// Names the cluster and the time in the reason of a timeout.
     fn name_cluster(&self, error: &EngineError, timeout: Duration) -> EngineError {
-        let sentence = format!(
-            "cluster {} did not respond within {:.0} s",
-            self.cluster.name,
-            timeout.as_secs_f32().ceil()
-        );
+        let cause = if self.latency.recent_throttle().is_some() {
+            ", while a quota throttles this client"
+        } else {
+            ""
+        };
+        let seconds = timeout.as_secs_f32().ceil();
+        let sentence = format!("cluster {} did not respond within {seconds:.0} s{cause}", self.cluster.name);
         failure(error.kind, error.reason.replace(NO_RESPONSE, &sentence))
     }
 
