@@ -243,8 +243,8 @@ impl ZmsBuilder {
         self
     }
 
-    /// Lists the bootstrap servers and token endpoints that may get credentials. Each is a host or `*.domain`,
-    /// with an optional port. Default: `ZMS_SECRETS_HOSTS`, or else no limit.
+    /// Lists the bootstrap servers and token endpoints that may get credentials. Each is a host or
+    /// `*.domain`, with an optional port. Default: `ZMS_SECRETS_HOSTS`, or else no limit.
     #[must_use]
     pub fn secret_hosts(mut self, hosts: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.secrets.hosts = Some(hosts.into_iter().map(Into::into).collect());

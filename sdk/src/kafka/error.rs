@@ -79,7 +79,8 @@ pub(super) fn from_code(code: ErrorCode) -> EngineError {
     EngineError { kind: kind_of(code), reason: describe(code, "") }
 }
 
-/// The reason of every timeout and lost connection. The admin client replaces it with the cluster and the time.
+/// The reason of every timeout and lost connection. The admin client replaces it with the cluster and the
+/// time.
 pub(super) const NO_RESPONSE: &str = "the brokers did not respond";
 
 /// librdkafka has many codes and texts for an outage. They follow one sentence, as [details](with_details).

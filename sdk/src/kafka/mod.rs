@@ -59,9 +59,10 @@ impl KafkaEngine {
 
     /// Sets the token source for clusters whose `sasl.mechanism` is `OAUTHBEARER`. Needs the feature `ssl`.
     ///
-    /// All clients of a cluster share a token for three quarters of its lifetime. `source` runs on a background
-    /// thread, so it may call another service but should return within seconds. After an error the clients keep
-    /// a token that is still valid. Without one they log an authentication failure, and ask again after 10 s.
+    /// All clients of a cluster share a token for three quarters of its lifetime. `source` runs on a
+    /// background thread, so it may call another service but should return within seconds. After an error the
+    /// clients keep a token that is still valid. Without one they log an authentication failure, and ask
+    /// again after 10 s.
     ///
     /// ```
     /// use std::{sync::Arc, time::{Duration, SystemTime}};

@@ -22,7 +22,8 @@ pub(super) fn is_tiered(topic_settings: &BTreeMap<String, String>) -> bool {
     topic_settings.get("remote.storage.enable").is_some_and(|value| value == "true")
 }
 
-/// Returns whether a consumer needs [`FETCH_WAIT_MS`], as it does if the topic's settings cannot be read. Blocks.
+/// Returns whether a consumer needs [`FETCH_WAIT_MS`], as it does if the topic's settings cannot be read.
+/// Blocks.
 pub(super) fn needs_longer_wait(spec: &ConsumerSpec, tokens: &TokenCache) -> bool {
     if spec.client_id == MIGRATION_CLIENT_ID || spec.properties.iter().any(|(name, _)| name == FETCH_WAIT) {
         return false;

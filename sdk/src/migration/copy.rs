@@ -26,8 +26,8 @@ const SLICE: Duration = Duration::from_secs(2);
 const TRANSACTIONS_PER_SECOND: u64 = 2;
 /// A migration that waits for something else for this long passes its slot on.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// librdkafka applies no timeout while it waits for the coordinator that gets a transaction's offsets. The next
-/// copier fences the one that is given up.
+/// librdkafka applies no timeout while it waits for the coordinator that gets a transaction's offsets. The
+/// next copier fences the one that is given up.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(45);
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// The copy stops after this many failed transactions in a row. Each leaves aborted records on the target.

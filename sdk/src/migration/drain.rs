@@ -123,8 +123,8 @@ pub(super) enum Selection {
 }
 
 impl Selection {
-    /// Returns the options for one topic. The producers of statistics topics cannot be paused, and their order
-    /// does not matter, so the drain of a cluster moves them in fast mode.
+    /// Returns the options for one topic. The producers of statistics topics cannot be paused, and their
+    /// order does not matter, so the drain of a cluster moves them in fast mode.
     fn options_for(&self, topic: &TopicName, each: &MigrationOptions) -> MigrationOptions {
         let mut options = each.clone();
         if matches!(self, Self::Cluster(_)) && each.mode == Mode::Ordered && is_internal(topic.as_str()) {

@@ -40,8 +40,8 @@ impl MigratedEnds {
         Ok(skipped.map_or(self, |record| Self::Skipped(record.from_at)))
     }
 
-    /// Returns `None` for the start of the log. A group with offsets in other partitions has used the cluster,
-    /// and would have committed in this one too if it had read it.
+    /// Returns `None` for the start of the log. A group with offsets in other partitions has used the
+    /// cluster, and would have committed in this one too if it had read it.
     pub(super) fn start(&self, partition: usize, log_end: i64, has_other_offsets: bool) -> Option<i64> {
         match self {
             Self::None => None,

@@ -149,8 +149,8 @@ async fn a_failover_with_a_buffer_that_one_thread_keeps_full_stays_within_it() {
     }
 }
 
-/// With `changes_thread`, one thread fills the buffer and another continues, as when tokio moves a task. glibc
-/// does not usually give the second thread the memory of the first.
+/// With `changes_thread`, one thread fills the buffer and another continues, as when tokio moves a task.
+/// glibc does not usually give the second thread the memory of the first.
 async fn fail_over_with_a_full_buffer(batch: usize, changes_thread: bool) {
     const BUFFER: usize = 64 << 20;
     const TOTAL: usize = 300_000;

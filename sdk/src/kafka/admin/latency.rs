@@ -1,7 +1,7 @@
 //! Extends the timeouts of admin requests for a distant or throttled cluster.
 //!
-//! Many requests first open a client, which takes two connections, each of eight round trips with TLS and SASL.
-//! A client that times out is discarded, so every attempt with a fixed timeout would fail.
+//! Many requests first open a client, which takes two connections, each of eight round trips with TLS and
+//! SASL. A client that times out is discarded, so every attempt with a fixed timeout would fail.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 
 use crate::kafka::ffi::{Interceptor, Response};
 
-/// The round trips of the longest request: a new client's connections, a coordinator's lookup and the request.
+/// The round trips of the longest request: a new client's connections, a coordinator's lookup and the
+/// request.
 const ROUND_TRIPS: u32 = 30;
 /// The callers' timeouts suffice below this round trip time.
 const NEAR: Duration = Duration::from_millis(50);

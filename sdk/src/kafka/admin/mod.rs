@@ -65,7 +65,6 @@ pub(super) struct KafkaAdmin {
     brokers: Mutex<BTreeSet<i32>>,
     /// Opened for the first group request.
     group_client: Mutex<Option<GroupClient>>,
-
     creations: Mutex<CreationClient>,
     throttle: Throttle,
     latency: Arc<Latency>,
@@ -88,7 +87,6 @@ impl KafkaAdmin {
             monitor,
             brokers: Mutex::default(),
             group_client: Mutex::default(),
-
             creations: Mutex::default(),
             latency,
             throttle: Throttle::new(cluster.name.as_str(), "zms-admin"),

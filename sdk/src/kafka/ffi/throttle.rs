@@ -30,7 +30,8 @@ impl ThrottleHandler for DefaultClientContext {
     }
 }
 
-/// Returns the throttle time that clients with the default context have reported while this thread polled them.
+/// Returns the throttle time that clients with the default context have reported while this thread polled
+/// them.
 pub(crate) fn take_throttle_time() -> Duration {
     REPORTED.take()
 }

@@ -17,7 +17,8 @@ use super::{raw::succeeded, sys};
 use crate::kafka::tokens::{ClusterTokenSource, Token};
 
 thread_local! {
-    /// The source of the client that owns this thread. The callback's opaque value belongs to the rdkafka crate.
+    /// The source of the client that owns this thread. The callback's opaque value belongs to the rdkafka
+    /// crate.
     static SOURCE: RefCell<Option<ClusterTokenSource>> = const { RefCell::new(None) };
 }
 

@@ -32,7 +32,7 @@ pub(super) struct Counters {
     pub(super) purged: AtomicUsize,
 }
 
-/// Receives librdkafka's log lines and token requests.
+/// Receives librdkafka's log lines and throttle times.
 pub(super) struct ProducerContext {
     pub(super) log: Arc<ClientLog>,
     /// Boxed because librdkafka keeps its address.

@@ -110,8 +110,8 @@ pub(crate) struct ClusterTokenSource {
 }
 
 impl ClusterTokenSource {
-    /// Returns the cached token, or a new one if that is due for a refresh. While the source fails, the cached
-    /// token serves until it expires. Concurrent callers wait for one call of the source.
+    /// Returns the cached token, or a new one if that is due for a refresh. While the source fails, the
+    /// cached token serves until it expires. Concurrent callers wait for one call of the source.
     pub(super) fn token(&self) -> Result<Token, String> {
         let last = Arc::clone(self.tokens.cached.lock().entry(self.cluster.clone()).or_default());
         let mut last = last.lock();

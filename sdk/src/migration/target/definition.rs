@@ -69,7 +69,8 @@ pub(super) struct Definition {
 }
 
 impl Definition {
-    /// Like [`Self::negotiate`], but also tries more replicas. Services commonly require three, or an odd number.
+    /// Like [`Self::negotiate`], but also tries more replicas. Services commonly require three, or an odd
+    /// number.
     pub(super) fn negotiate_replicas(
         topic: &NewTopic,
         brokers: Option<i32>,
@@ -98,8 +99,8 @@ impl Definition {
         higher.map(with_factor).find(|result| !is_rejected(result)).unwrap_or(first)
     }
 
-    /// Reduces `topic` to the settings that the target accepts. `source` holds the source's effective settings,
-    /// and `defaults` those that the topic would inherit on the target.
+    /// Reduces `topic` to the settings that the target accepts. `source` holds the source's effective
+    /// settings, and `defaults` those that the topic would inherit on the target.
     pub(super) fn negotiate(
         topic: NewTopic,
         source: &TopicSettings,

@@ -1,7 +1,7 @@
 //! Spreads ephemeral nodes over several sessions.
 //!
-//! The end of a session is one transaction that lists the paths of all its nodes. Servers write it whatever its
-//! size, but cannot read more than 2 MiB back, and then neither serve nor start (ZOOKEEPER-4306).
+//! The end of a session is one transaction that lists the paths of all its nodes. Servers write it whatever
+//! its size, but cannot read more than 2 MiB back, and then neither serve nor start (ZOOKEEPER-4306).
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -63,8 +63,8 @@ impl Ephemerals {
         self.demand.notify_one();
         let epoch = self.sender(session).await?.register(path, data).await?;
         if session > 0 {
-            // A client must read what was written before it registered, but its first session may use a server
-            // that lags.
+            // A client must read what was written before it registered, but its first session may use a
+            // server that lags.
             first.client.sync("/").await.map_err(|error| translate(path, error))?;
         }
         Ok(epoch)

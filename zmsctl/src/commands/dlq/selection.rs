@@ -137,7 +137,8 @@ impl SelectionArgs {
 }
 
 impl Scan {
-    /// Counts the selected keys that the default partitioner for Kafka sends to another partition than before.
+    /// Counts the selected keys that the default partitioner for Kafka sends to another partition than
+    /// before.
     pub(super) fn moving_keys(&self, topic: &TopicName, partitions: i32) -> u64 {
         let keys = self.keys.get(topic).into_iter().flatten();
         keys.filter(|(hash, before)| hash.cast_signed() % partitions.max(1) != *before).count() as u64

@@ -134,7 +134,8 @@ fn outage(detail: &str) -> Option<(&str, &str)> {
     Some((&detail[start..end], &detail[start..]))
 }
 
-/// Keeps the first line about each silent cluster in the plans of many topics, and drops the others' remedies.
+/// Keeps the first line about each silent cluster in the plans of many topics, and drops the others'
+/// remedies.
 pub(super) fn without_repeated_outages(text: &str) -> String {
     let mut clusters = BTreeSet::new();
     let mut is_repeated = false;

@@ -166,7 +166,8 @@ pub fn is_secret(name: &str) -> bool {
     SECRETS.contains(&name)
 }
 
-/// Returns whether a property must not be shown. Other tools can store properties that this SDK does not know.
+/// Returns whether a property must not be shown. Other tools can store properties that this SDK does not
+/// know.
 pub fn is_plain_secret(name: &str, value: &str) -> bool {
     (is_secret(name) || suggests_secret(name)) && !is_reference(value)
 }

@@ -148,7 +148,7 @@ impl MigrationClient for KafkaAdmin {
         query: &FenceQuery,
         timeout: Duration,
     ) -> Result<Option<FenceSupport>, EngineError> {
-        available_fences(self, topic, query, timeout).map(Some)
+        self.read_despite_throttle(timeout, |timeout| available_fences(self, topic, query, timeout)).map(Some)
     }
 
     fn fence_state(

@@ -26,7 +26,8 @@ const MAX_EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The least and the most time between two attempts to find memory for a recalled record.
 const RESERVE_PAUSE: Duration = Duration::from_millis(1);
 const RESERVE_TIMEOUT: Duration = Duration::from_millis(50);
-/// The [release window](TopicPipeline::release_window) is this part of the buffer, and at least so many records.
+/// The [release window](TopicPipeline::release_window) is this part of the buffer, and at least so many
+/// records.
 const WINDOW_DIVISOR: usize = 16;
 const MIN_WINDOW: usize = 256;
 
@@ -80,15 +81,16 @@ impl TopicPipeline {
         }
     }
 
-    /// Returns how many released records may be in flight although the buffer has no room for their second charge.
+    /// Returns how many released records may be in flight although the buffer has no room for their second
+    /// charge.
     fn release_window(&self) -> usize {
         (self.shared.config.options.buffer / WINDOW_DIVISOR / RECORD_OVERHEAD).max(MIN_WINDOW)
     }
 
     /// Charges records that were held behind a large resend for the memory that their release has allocated.
     ///
-    /// They lie in the gaps among the recalled records, and keep all of those pages resident. glibc does not let
-    /// this thread use the rest of those pages, so the client's memory for the records comes on top.
+    /// They lie in the gaps among the recalled records, and keep all of those pages resident. glibc does not
+    /// let this thread use the rest of those pages, so the client's memory for the records comes on top.
     async fn charge_again(&self, records: usize) -> Option<BufferPermit> {
         while self.in_flight() > self.release_window() {
             match self.quota.acquire(records * RECORD_OVERHEAD, || Instant::now() + RESERVE_TIMEOUT).await {

@@ -90,8 +90,8 @@ impl LogReader {
         }
     }
 
-    /// Verifies that each range holds only control batches, and that a record follows it. Redpanda writes such
-    /// a batch when a transaction begins. The reader needs [`FIRST_RECORDS`].
+    /// Verifies that each range holds only control batches, and that a record follows it. Redpanda writes
+    /// such a batch when a transaction begins. The reader needs [`FIRST_RECORDS`].
     pub(super) fn check_gaps(&self, mut gaps: BTreeMap<i32, Range<i64>>) -> Result<(), CopyError> {
         self.assign(&gaps.iter().map(|(partition, gap)| (*partition, gap.start)).collect())?;
         let deadline = Instant::now() + TIMEOUT;
