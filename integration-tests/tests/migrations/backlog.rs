@@ -164,5 +164,6 @@ fn the_plan_names_backlogs_that_the_migration_would_not_wait_for() {
     fixture.paste(check(&plan, "warn", "starts at latest")["remedy"].as_str().unwrap()).expect(0);
     commit(&fixture, Shared::get().a(), "cache.pod-1", 0, 1);
     let plan = fixture.migrate("--plan -o json").expect(0).json();
-    assert!(plan["checks"].as_array().unwrap().iter().all(|check| check["name"] != "backlog"), "{plan}");
+    let backlogs = plan["checks"].as_array().unwrap().iter().filter(|check| check["name"] == "backlog");
+    assert_eq!(backlogs.collect::<Vec<_>>(), [check(&plan, "warn", "latest has no running consumer")]);
 }

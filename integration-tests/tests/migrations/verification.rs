@@ -91,6 +91,9 @@ fn a_group_that_never_joins_the_target_is_remembered_after_a_coordinator_kill() 
     consumer.signal(rustix::process::Signal::STOP);
     kill_in(&fixture, "prepare");
     drop(consumer);
+    let warnings = resume(&fixture).expect(0).stderr;
+    assert!(warnings.contains("where no record waits"), "{warnings}");
+    fixture.produce("waits\n");
     let error = assert_unverified(resume(&fixture), "had members, but none has joined b");
     assert!(error.contains("restart zmsctl"), "{error}");
 

@@ -258,7 +258,7 @@ fn a_killed_increase_is_resumed_and_the_topic_then_migrates() {
     for field in ["id", "phase", "mode", "from", "to", "closed", "fences"] {
         assert_eq!(after[field], before[field], "{field}");
     }
-    assert_eq!(fixture.done("migrate history $T"), history);
+    assert!(fixture.done("migrate history $T").strip_prefix(&history).unwrap().contains("grown"));
 }
 
 /// The group has one member for each topic, so its leader does not subscribe to one of the two.
