@@ -3,6 +3,9 @@
 
 #[path = "../../../zmsctl/src/commands/watch/alert.rs"]
 mod alert;
+#[expect(dead_code, reason = "rules need only `sanitize`")]
+#[path = "../../../zmsctl/src/output/details.rs"]
+pub(crate) mod details;
 #[path = "../../../zmsctl/src/pattern.rs"]
 mod pattern;
 #[path = "../../../zmsctl/src/commands/watch/rule.rs"]
