@@ -8,11 +8,11 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rdkafka::client::{Client, ClientContext};
+use rdkafka::client::ClientContext;
 
 use super::{
     error::{failure, with_details},
-    ffi::{self, ClientError, ErrorCode, deadline, remaining},
+    ffi::{self, Client, ClientError, ErrorCode, deadline, remaining},
 };
 use crate::engine::{EngineError, FailureKind};
 

@@ -3,12 +3,12 @@
 use std::{collections::VecDeque, task::Waker, time::Duration};
 
 use parking_lot::Mutex;
-use rdkafka::{ClientContext, client::Client};
+use rdkafka::ClientContext;
 
 use super::{
     error::in_context,
     ffi::{
-        self, ErrorCode, PartitionMetadata, TopicIdRequest, TopicOverview, deadline, remaining,
+        self, Client, ErrorCode, PartitionMetadata, TopicIdRequest, TopicOverview, deadline, remaining,
         topic_overview,
     },
 };

@@ -2,14 +2,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use rdkafka::{
-    Offset, TopicPartitionList,
-    client::{Client, ClientContext},
-};
+use rdkafka::{Offset, TopicPartitionList, client::ClientContext};
 
 use super::{
     error::{failure, from_code, in_context, other},
-    ffi::{self, Consumer, End, ErrorCode, ListEntry, LogEnds, RebalanceHandler},
+    ffi::{self, Client, Consumer, End, ErrorCode, ListEntry, LogEnds, RebalanceHandler},
 };
 use crate::engine::{CommittedOffset, EngineError, FailureKind, LogRange, Start};
 

@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use rdkafka::{TopicPartitionList, client::Client};
+use rdkafka::TopicPartitionList;
 use zms_core::metadata::name::TopicName;
 
 use crate::{
     engine::{EngineError, FailureKind},
     kafka::{
         error::{failure, from_code},
-        ffi::{self, End, ErrorCode},
+        ffi::{self, Client, End, ErrorCode},
     },
 };
 

@@ -2,14 +2,14 @@
 
 use std::{sync::Arc, thread, time::Duration};
 
-use rdkafka::client::{Client, DefaultClientContext};
+use rdkafka::client::DefaultClientContext;
 
 use super::KafkaAdmin;
 use crate::{
     engine::{EngineError, FailureKind},
     kafka::{
         error::{from_code, is_coordinator_change},
-        ffi::{Consumer, ErrorCode, deadline, drop_in_background, remaining},
+        ffi::{Client, Consumer, ErrorCode, deadline, drop_in_background, remaining},
     },
 };
 

@@ -17,10 +17,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rdkafka::{
-    TopicPartitionList,
-    client::{Client, DefaultClientContext},
-};
+use rdkafka::{TopicPartitionList, client::DefaultClientContext};
 use zms_core::{
     metadata::{
         ClusterSpec,
@@ -39,9 +36,9 @@ use super::{
     connection::ConnectionMonitor,
     error::{NO_RESPONSE, failure, from_client_error, from_code, in_context, is_coordinator_change, other},
     ffi::{
-        self, AdminClient, ClusterRight, ConfigEntry, Consumer, ErrorCode, PartitionMetadata, Resource,
-        alter_group_offsets, deadline, describe_configs, drop_in_background, fetch_group_offsets, remaining,
-        topic_acls,
+        self, AdminClient, Client, ClusterRight, ConfigEntry, Consumer, ErrorCode, PartitionMetadata,
+        Resource, alter_group_offsets, deadline, describe_configs, drop_in_background, fetch_group_offsets,
+        remaining, topic_acls,
     },
     metadata::topic_info,
     offsets::{commit_result, log_ranges, offset_list, offsets_for_times, parse_committed},

@@ -8,7 +8,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rdkafka::client::Client;
 use zms_core::migration::failover::{Brokers, Writes};
 
 use super::{KafkaAdmin, PROBE_TOPIC, identity::other_cluster};
@@ -19,7 +18,7 @@ use crate::{
     },
     kafka::{
         error::{failure, from_code},
-        ffi::{self, ClusterDescription, ClusterRequests, ErrorCode, deadline, remaining},
+        ffi::{self, Client, ClusterDescription, ClusterRequests, ErrorCode, deadline, remaining},
     },
 };
 

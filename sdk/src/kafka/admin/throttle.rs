@@ -10,14 +10,13 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rdkafka::client::Client;
 
 use super::KafkaAdmin;
 use crate::{
     engine::{EngineError, FailureKind},
     kafka::{
         error::{failure, other},
-        ffi::{self, deadline, remaining},
+        ffi::{self, Client, deadline, remaining},
         logging::ClientLog,
     },
 };

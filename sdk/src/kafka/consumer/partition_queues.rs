@@ -18,12 +18,12 @@ use std::{
 };
 
 use parking_lot::{Condvar, Mutex};
-use rdkafka::client::{Client, ClientContext};
+use rdkafka::client::ClientContext;
 
 use super::{fetch_error::FetchError, records::next_records};
 use crate::{
     engine::{Records, Start},
-    kafka::ffi::{Messages, Wake, WatchedQueue},
+    kafka::ffi::{Client, Messages, Wake, WatchedQueue},
 };
 
 /// How long a paused partition keeps its prefetched records. Fast handlers catch up sooner, and for slow ones the cost of a

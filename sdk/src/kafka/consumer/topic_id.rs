@@ -9,12 +9,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rdkafka::client::{Client, ClientContext};
+use rdkafka::client::ClientContext;
 use zms_core::consumer::commit_metadata::TopicId;
 
 use super::partition_queues::PartitionQueues;
 use crate::kafka::{
-    ffi::{TopicIdRequest, watermarks},
+    ffi::{Client, TopicIdRequest, watermarks},
     metadata::TopicIdLookup,
 };
 

@@ -2,7 +2,7 @@
 
 use std::{ffi::CString, ptr, slice, time::Duration};
 
-use rdkafka::client::{Client, ClientContext};
+use rdkafka::client::ClientContext;
 use sys::{
     rd_kafka_AclOperation_t as RawOperation, rd_kafka_AclPermissionType_t as Permission,
     rd_kafka_ResourceType_t::{RD_KAFKA_RESOURCE_GROUP as GROUP, RD_KAFKA_RESOURCE_TOPIC as TOPIC},
@@ -12,6 +12,7 @@ use zms_core::migration::{Acl, AclGrant, AclOperation};
 
 use super::{
     code::ErrorCode,
+    handle::Client,
     raw::{array, text},
     request::{Options, Queue},
     sys,

@@ -4,7 +4,7 @@ use std::{iter, sync::Arc, time::Duration};
 
 use rdkafka::{
     ClientConfig,
-    client::{Client, ClientContext, DefaultClientContext},
+    client::{ClientContext, DefaultClientContext},
     config::{NativeClientConfig, RDKafkaLogLevel},
     error::KafkaResult,
     types::RDKafkaType,
@@ -13,6 +13,7 @@ use rdkafka::{
 use super::{
     code::ErrorCode,
     event::ClientError,
+    handle::Client,
     interceptor::{Interceptor, install},
     raw::text,
     request::Queue,
@@ -72,7 +73,7 @@ pub(super) fn create<C: ThrottleHandler>(
         // SAFETY: the context is a `C`.
         unsafe { throttle::report_to::<C>(&native) };
     }
-    Client::new(config, native, kind, context).inspect(token::start_refresh)
+    Client::new(native, config.log_level, kind, context).inspect(token::start_refresh)
 }
 
 /// Returns the configuration that [`create`] uses.

@@ -5,13 +5,11 @@
 
 use std::{ptr, sync::Arc, task::Waker, time::Duration};
 
-use rdkafka::{
-    TopicPartitionList,
-    client::{Client, ClientContext},
-};
+use rdkafka::{TopicPartitionList, client::ClientContext};
 
 use super::{
     code::ErrorCode,
+    handle::Client,
     list::{ListEntry, raw_entries},
     queue::WatchedQueue,
     raw::succeeded,

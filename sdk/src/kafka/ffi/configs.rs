@@ -2,11 +2,12 @@
 
 use std::{ffi::CString, ptr, time::Duration};
 
-use rdkafka::client::{Client, ClientContext};
+use rdkafka::client::ClientContext;
 
 use super::{
     code::ErrorCode,
     event::Event,
+    handle::Client,
     raw::{first, succeeded, take_error, text},
     request::{Options, Queue},
     sys,

@@ -5,7 +5,7 @@ use std::{iter, ptr, sync::Arc, time::Duration};
 use parking_lot::{Mutex, MutexGuard};
 use rdkafka::{
     ClientConfig, Offset, TopicPartitionList,
-    client::{Client, DefaultClientContext},
+    client::DefaultClientContext,
     error::{KafkaError, KafkaResult},
     types::RDKafkaType,
 };
@@ -16,6 +16,7 @@ use super::{
     code::ErrorCode,
     commit::CommitQueue,
     event::{ClientError, Event},
+    handle::Client,
     interceptor::Interceptor,
     list::{ListEntry, entries},
     raw::{succeeded, take_error, text},

@@ -2,13 +2,11 @@
 
 use std::ptr;
 
-use rdkafka::{
-    client::{Client, ClientContext},
-    config::RDKafkaLogLevel,
-};
+use rdkafka::{client::ClientContext, config::RDKafkaLogLevel};
 
 use super::{
     code::ErrorCode,
+    handle::Client,
     raw::{succeeded, text},
     sys,
 };

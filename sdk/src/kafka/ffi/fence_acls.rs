@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use rdkafka::client::{Client, ClientContext};
+use rdkafka::client::ClientContext;
 use sys::{
     rd_kafka_AclOperation_t::{RD_KAFKA_ACL_OPERATION_ALL, RD_KAFKA_ACL_OPERATION_WRITE},
     rd_kafka_AclPermissionType_t::{RD_KAFKA_ACL_PERMISSION_TYPE_ALLOW, RD_KAFKA_ACL_PERMISSION_TYPE_DENY},
@@ -17,6 +17,7 @@ use sys::{
 
 use super::{
     code::ErrorCode,
+    handle::Client,
     raw::{error, first},
     request::{Options, Queue},
     sys,

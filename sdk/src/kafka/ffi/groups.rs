@@ -2,10 +2,11 @@
 
 use std::{ffi::CString, time::Duration};
 
-use rdkafka::client::{Client, ClientContext};
+use rdkafka::client::ClientContext;
 
 use super::{
     code::ErrorCode,
+    handle::Client,
     list::elements,
     raw::{error, first, text},
     request::{Options, Queue},

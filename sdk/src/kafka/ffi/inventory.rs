@@ -6,13 +6,14 @@ use std::{
     time::Duration,
 };
 
-use rdkafka::client::{Client, ClientContext};
+use rdkafka::client::ClientContext;
 use zms_core::consumer::commit_metadata::CommitMetadata;
 
 use super::{
     code::ErrorCode,
     group_offsets::with_offsets,
     groups::with_description,
+    handle::Client,
     list::{elements, entry},
     raw::{array, error, pointers, succeeded, text},
     request::{Options, Queue},

@@ -2,13 +2,11 @@
 
 use std::{ffi::CString, time::Duration};
 
-use rdkafka::{
-    Offset, TopicPartitionList,
-    client::{Client, ClientContext},
-};
+use rdkafka::{Offset, TopicPartitionList, client::ClientContext};
 
 use super::{
     code::ErrorCode,
+    handle::Client,
     main_thread::with_main_thread_paused,
     raw::{array, bytes_at, pointers, text},
     request::{Options, Queue},

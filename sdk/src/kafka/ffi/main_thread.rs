@@ -3,10 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::{Condvar, Mutex};
-use rdkafka::client::{Client, ClientContext};
+use rdkafka::client::ClientContext;
 
 use super::{
     code::ErrorCode,
+    handle::Client,
     queue::{Wake, WatchedQueue},
     request::Options,
     sys,

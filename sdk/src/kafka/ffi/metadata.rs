@@ -2,10 +2,11 @@
 
 use std::{collections::BTreeMap, ptr, time::Duration};
 
-use rdkafka::client::{Client, ClientContext};
+use rdkafka::client::ClientContext;
 
 use super::{
     code::ErrorCode,
+    handle::Client,
     raw::{pointers, succeeded, text},
     sys,
     timeout::milliseconds,

@@ -2,10 +2,11 @@
 
 use std::ffi::{CString, c_int};
 
-use rdkafka::producer::{BaseProducer, DefaultProducerContext, Producer};
+use rdkafka::{client::DefaultClientContext, types::RDKafkaType};
 
 use super::{
     code::ErrorCode,
+    handle::Client,
     raw::{succeeded as done, text},
     sys,
 };
@@ -14,7 +15,7 @@ use super::{
 pub(crate) struct MockHandle {
     cluster: *mut sys::rd_kafka_mock_cluster_t,
     /// The client that owns the cluster, and so must be dropped after it. It sends nothing.
-    _owner: BaseProducer<DefaultProducerContext>,
+    _owner: Client,
 }
 
 // SAFETY: the mock's functions are thread-safe: each either takes the cluster's own lock or hands an operation to
@@ -31,9 +32,13 @@ fn c_string(text: &str) -> Result<CString, ErrorCode> {
 
 impl MockHandle {
     pub(crate) fn new(brokers: i32) -> Result<Self, ErrorCode> {
-        let owner: BaseProducer = super::client::base_config().create().map_err(|_| ErrorCode::FAIL)?;
+        let config = super::client::base_config();
+        let open = |native| {
+            Client::new(native, config.log_level, RDKafkaType::RD_KAFKA_PRODUCER, DefaultClientContext)
+        };
+        let owner = config.create_native_config().and_then(open).map_err(|_| ErrorCode::FAIL)?;
         // SAFETY: the owner's handle is alive, and stays so longer than the cluster.
-        let cluster = unsafe { sys::rd_kafka_mock_cluster_new(owner.client().native_ptr(), brokers) };
+        let cluster = unsafe { sys::rd_kafka_mock_cluster_new(owner.native_ptr(), brokers) };
         if cluster.is_null() {
             return Err(ErrorCode::FAIL);
         }

@@ -1,8 +1,8 @@
 //! Safe wrappers for the parts of librdkafka that the `rdkafka` crate lacks, or exposes with a panic. All of the adapter's
 //! unsafe code is here.
 //!
-//! rdkafka's consumer, producer and admin clients read error codes as an enum, also in their destructors, so the adapter
-//! uses only its bare `Client` and makes every request here. See [`ErrorCode`].
+//! rdkafka's consumer, producer and admin clients read error codes as an enum, also in their destructors, so
+//! the adapter has its own [`Client`] and makes every request here. See [`ErrorCode`].
 #![allow(unsafe_code)]
 
 mod acls;
@@ -19,6 +19,7 @@ mod event;
 mod fence_acls;
 mod group_offsets;
 mod groups;
+mod handle;
 mod interceptor;
 mod inventory;
 mod list;
@@ -62,6 +63,7 @@ pub(super) use self::{
     fence_acls::FenceAcl,
     group_offsets::{alter_group_offsets, fetch_group_offsets},
     groups::{describe_group, describe_protocol, is_member},
+    handle::Client,
     interceptor::{ApiKey, Interceptor, Response},
     inventory::{group_names, inspect_group, protocol_types},
     list::{End, ListEntry, LogEnds, entries, position, request_log_ends, watermarks},

@@ -2,11 +2,12 @@
 
 use std::{ffi::CString, time::Duration};
 
-use rdkafka::client::{Client, ClientContext};
+use rdkafka::client::ClientContext;
 
 use super::{
     code::ErrorCode,
     event::ClientError,
+    handle::Client,
     raw::{first, succeeded, text},
     request::{Options, Queue},
     sys,

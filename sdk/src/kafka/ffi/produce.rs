@@ -7,10 +7,7 @@ use std::{collections::HashMap, ffi::c_void, ops::Range, ptr, sync::Arc, time::D
 
 use parking_lot::Mutex;
 use rdkafka::{
-    ClientConfig, TopicPartitionList,
-    client::{Client, ClientContext},
-    error::KafkaResult,
-    types::RDKafkaType,
+    ClientConfig, TopicPartitionList, client::ClientContext, error::KafkaResult, types::RDKafkaType,
 };
 use zms_core::metadata::name::TopicName;
 
@@ -21,6 +18,7 @@ use super::{
     code::ErrorCode,
     enqueue::enqueue,
     event::{ClientError, Event},
+    handle::Client,
     interceptor::Interceptor,
     partitioner::{PartitionerContext, set_partitioner},
     record::{self, Persistence},
@@ -117,7 +115,7 @@ impl<C: ThrottleHandler + PartitionerContext> Open<C> for NativeProducer<C> {
         }
         // SAFETY: the context is a `C`.
         unsafe { super::throttle::report_to::<C>(&native) };
-        let client = Client::new(config, native, RDKafkaType::RD_KAFKA_PRODUCER, context)?;
+        let client = Client::new(native, config.log_level, RDKafkaType::RD_KAFKA_PRODUCER, context)?;
         super::token::start_refresh(&client);
         Ok(Self {
             topics: TopicHandles::default(),

@@ -9,9 +9,9 @@ use std::{
     time::Duration,
 };
 
-use rdkafka::client::{Client, ClientContext};
+use rdkafka::client::ClientContext;
 
-use super::{event::Event, record::MessageRef, request::Queue, sys};
+use super::{event::Event, handle::Client, record::MessageRef, request::Queue, sys};
 
 /// The callback for a queue that becomes non-empty.
 pub(crate) trait Wake: Send + Sync {

@@ -2,9 +2,9 @@
 
 use std::{ffi::CStr, marker::PhantomData, ptr, time::Duration};
 
-use rdkafka::client::{Client, ClientContext};
+use rdkafka::client::ClientContext;
 
-use super::{code::ErrorCode, raw::bytes_at, sys, timeout::milliseconds};
+use super::{code::ErrorCode, handle::Client, raw::bytes_at, sys, timeout::milliseconds};
 
 /// Whether a record was written, according to its delivery report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -131,7 +131,11 @@ pub(crate) fn flush_slice(client: &Client<impl ClientContext>, slice: Duration) 
 
 /// Sends a record whose header name need not be UTF-8, as a client in another language can.
 #[cfg(all(test, feature = "testing"))]
-pub(crate) fn send_foreign(client: &Client<impl ClientContext>, topic: &CStr, name: &[u8; 2]) -> bool {
+pub(crate) fn send_foreign(
+    client: &rdkafka::client::Client<impl ClientContext>,
+    topic: &CStr,
+    name: &[u8; 2],
+) -> bool {
     use sys::rd_kafka_vtype_t as Tag;
     // SAFETY: the handle is alive; strings live through the call and are copied; the list of tagged arguments ends with
     // END; headers given over belong to the client when the call succeeds.

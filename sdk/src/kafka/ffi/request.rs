@@ -2,11 +2,12 @@
 
 use std::{ptr, time::Duration};
 
-use rdkafka::client::{Client, ClientContext};
+use rdkafka::client::ClientContext;
 
 use super::{
     code::ErrorCode,
     event::Event,
+    handle::Client,
     raw::succeeded,
     sys,
     timeout::{deadline, milliseconds, remaining},

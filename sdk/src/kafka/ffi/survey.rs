@@ -7,12 +7,12 @@ use std::{
     time::Duration,
 };
 
-use rdkafka::client::Client;
 use zms_core::migration::failover::Placement;
 
 use super::{
     code::ErrorCode,
     event::Event,
+    handle::Client,
     raw::{array, error, text},
     request::{Options, Queue},
     sys::{

@@ -8,17 +8,13 @@ use std::{
     time::UNIX_EPOCH,
 };
 
-use rdkafka::{
-    client::{Client, ClientContext},
-    config::NativeClientConfig,
-};
+use rdkafka::{client::ClientContext, config::NativeClientConfig};
 
-use super::{raw::succeeded, sys};
+use super::{handle::Client, raw::succeeded, sys};
 use crate::kafka::tokens::{ClusterTokenSource, Token};
 
 thread_local! {
-    /// The source of the client that owns this thread. The callback's opaque value belongs to the rdkafka
-    /// crate.
+    /// The source of the client that owns this thread. The callback's opaque value is the client's context.
     static SOURCE: RefCell<Option<ClusterTokenSource>> = const { RefCell::new(None) };
 }
 

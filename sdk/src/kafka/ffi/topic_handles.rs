@@ -10,10 +10,10 @@ use std::{
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use rdkafka::client::{Client, ClientContext};
+use rdkafka::client::ClientContext;
 use zms_core::metadata::name::TopicName;
 
-use super::{code::ErrorCode, rotation::Rotation, sys};
+use super::{code::ErrorCode, handle::Client, rotation::Rotation, sys};
 
 /// The handles of one client. Must be dropped before it.
 #[derive(Default)]

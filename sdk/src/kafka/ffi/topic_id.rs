@@ -2,12 +2,13 @@
 
 use std::{ffi::CString, sync::Arc, task::Waker, time::Duration};
 
-use rdkafka::client::{Client, ClientContext};
+use rdkafka::client::ClientContext;
 use zms_core::consumer::commit_metadata::TopicId;
 
 use super::{
     code::ErrorCode,
     event::Event,
+    handle::Client,
     metadata::topic_overview,
     queue::WatchedQueue,
     raw::{array, error, first},

@@ -8,16 +8,14 @@ use std::{
 };
 
 use rdkafka::{
-    ClientConfig, TopicPartitionList,
-    client::{Client, DefaultClientContext},
-    error::KafkaResult,
-    types::RDKafkaType,
+    ClientConfig, TopicPartitionList, client::DefaultClientContext, error::KafkaResult, types::RDKafkaType,
 };
 
 use super::{
     client::{Open, create},
     code::ErrorCode,
     event::ClientError,
+    handle::Client,
     interceptor::Interceptor,
     raw::{succeeded, text},
     record::MessageRef,

@@ -2,15 +2,10 @@
 
 use std::thread;
 
-use rdkafka::{
-    ClientConfig,
-    producer::{BaseProducer, Producer},
-};
-
 use super::*;
 use crate::{
     engine::{LogRange, NewTopic, TopicInfo},
-    kafka::offsets::known_log_ranges,
+    kafka::{admin::KafkaAdmin, offsets::known_log_ranges, tokens::TokenCache},
 };
 
 #[test]
@@ -99,9 +94,8 @@ fn log_ranges_fails_if_the_leader_is_unreachable() {
 fn concurrent_offset_requests_with_unknown_leaders_are_safe() {
     const THREADS: usize = 4;
     let cluster = cluster_with("orders", 1);
-    let client: BaseProducer =
-        ClientConfig::new().set("bootstrap.servers", cluster.bootstrap()).create().unwrap();
-    let client = client.client();
+    let admin = KafkaAdmin::open(&spec(&cluster), &TokenCache::default()).unwrap();
+    let client = admin.client();
     thread::scope(|scope| {
         for asker in 0..THREADS {
             scope.spawn(move || {
