@@ -5,6 +5,7 @@
 //! for minutes.
 
 use std::{
+    cell::Cell,
     thread,
     time::{Duration, Instant},
 };
@@ -25,6 +26,26 @@ use crate::{
 const MAX_WAIT: Duration = Duration::from_secs(600);
 /// The timeout of a read whose first attempt a throttle has used up.
 const THROTTLED_TIMEOUT: Duration = Duration::from_secs(120);
+
+thread_local! {
+    static IS_READING: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Marks a thread while it runs a read, which may consist of further reads.
+struct OuterRead;
+
+impl OuterRead {
+    /// Returns `None` within another read.
+    fn begin() -> Option<Self> {
+        if IS_READING.replace(true) { None } else { Some(Self) }
+    }
+}
+
+impl Drop for OuterRead {
+    fn drop(&mut self) {
+        IS_READING.set(false);
+    }
+}
 
 /// The throttle times of one client.
 pub(super) struct Throttle {
@@ -80,12 +101,14 @@ pub(super) enum Waiting {
 
 impl KafkaAdmin {
     /// Runs `read` with a timeout that allows for the cluster's [latency](super::latency). Repeats it once if
-    /// throttles have taken half of that time, or if only this attempt has revealed the latency.
+    /// throttles have taken half of that time, or if only this attempt has revealed the latency. The reads
+    /// within `read` share its time.
     pub(super) fn read_despite_throttle<T>(
         &self,
         timeout: Duration,
         mut read: impl FnMut(Duration) -> Result<T, EngineError>,
     ) -> Result<T, EngineError> {
+        let Some(_outer) = OuterRead::begin() else { return read(timeout) };
         let mut attempt = |timeout| read(timeout).map_err(|error| self.name_cluster(&error, timeout));
         let allowance = self.latency.allowance();
         let first = timeout.saturating_add(allowance);
@@ -113,7 +136,14 @@ impl KafkaAdmin {
         send: impl FnOnce(&Client, Duration) -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
         let started = Instant::now();
-        let mut guard = self.creations.lock();
+        let is_limited = waiting == Waiting::WithinTimeout;
+        let guard =
+            if is_limited { self.creations.try_lock_for(timeout) } else { Some(self.creations.lock()) };
+        let mut guard = guard.ok_or_else(|| {
+            let reason =
+                format!("an earlier request for partitions still waits for cluster {}", self.cluster.name);
+            failure(FailureKind::Unreachable, reason)
+        })?;
         let creations = &mut *guard;
         if let Some((_, error)) = creations.timeout.as_ref().filter(|(at, _)| *at > started) {
             return Err(error.clone());
@@ -123,7 +153,6 @@ impl KafkaAdmin {
             none => none.insert(Box::new(Self::open(&self.cluster, &self.tokens).map_err(other)?)),
         };
         let left = || timeout.saturating_sub(started.elapsed());
-        let is_limited = waiting == Waiting::WithinTimeout;
         admin.wait_out_throttle(if is_limited { left() } else { MAX_WAIT })?;
         let result = admin.request_once(
             if is_limited { left() } else { timeout.saturating_add(self.latency.allowance()) },
@@ -151,5 +180,36 @@ impl KafkaAdmin {
     fn throttle_error(&self, time: Duration) -> EngineError {
         let reason = format!("a quota of cluster {} delays requests by {time:.0?}", self.cluster.name);
         failure(FailureKind::Unreachable, reason)
+    }
+}
+
+#[cfg(all(test, feature = "testing"))]
+mod tests {
+    use super::*;
+    use crate::{
+        kafka::{tests::spec, tokens::TokenCache},
+        testing::MockCluster,
+    };
+
+    const TIMEOUT: Duration = Duration::from_millis(10);
+
+    #[test]
+    fn a_read_within_another_gets_no_further_time() {
+        let mock = MockCluster::start(1).unwrap();
+        let admin = KafkaAdmin::open(&spec(&mock), &TokenCache::default()).unwrap();
+        admin.latency.throttled(Duration::from_secs(1));
+        let nested =
+            admin.read_despite_throttle(TIMEOUT, |left| admin.read_despite_throttle(left, Ok)).unwrap();
+        assert!(nested > TIMEOUT);
+        assert_eq!(admin.read_despite_throttle(TIMEOUT, Ok).unwrap(), nested);
+    }
+
+    #[test]
+    fn a_limited_creation_does_not_wait_behind_a_throttled_one() {
+        let mock = MockCluster::start(1).unwrap();
+        let admin = KafkaAdmin::open(&spec(&mock), &TokenCache::default()).unwrap();
+        let _earlier = admin.creations.lock();
+        let result = admin.request_creation(TIMEOUT, Waiting::WithinTimeout, |_, _| Ok(()));
+        assert_eq!(result.unwrap_err().kind, FailureKind::Unreachable);
     }
 }

@@ -81,7 +81,7 @@ fn fast_and(more: &[(&'static str, &'static str)]) -> Vec<(&'static str, &'stati
     [&FAST_GROUP_PROPERTIES[..], more].concat()
 }
 
-fn spec(cluster: &MockCluster) -> Arc<ClusterSpec> {
+pub(super) fn spec(cluster: &MockCluster) -> Arc<ClusterSpec> {
     Arc::new(ClusterSpec {
         name: ClusterName::new("mock").unwrap(),
         bootstrap: cluster.bootstrap().to_owned(),
