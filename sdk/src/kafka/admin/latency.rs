@@ -21,7 +21,7 @@ const THROTTLE_VALIDITY: Duration = Duration::from_secs(60);
 
 /// The time that one client's requests take.
 #[derive(Default)]
-pub(super) struct Latency {
+pub(in crate::kafka) struct Latency {
     /// The fastest response shows the distance, whereas a slow one may come from a broker that is failing.
     fastest: Mutex<Option<Duration>>,
     throttle: Mutex<Option<(Duration, Instant)>>,
@@ -40,7 +40,7 @@ impl Latency {
     }
 
     /// Returns the time to add to a timeout.
-    pub(super) fn allowance(&self) -> Duration {
+    pub(in crate::kafka) fn allowance(&self) -> Duration {
         let round_trip = self.fastest.lock().unwrap_or_default() + self.recent_throttle().unwrap_or_default();
         if round_trip < NEAR { Duration::ZERO } else { round_trip.min(MAX_ROUND_TRIP) * ROUND_TRIPS }
     }

@@ -3,7 +3,7 @@
 mod end_offsets;
 mod group_requests;
 pub(super) mod identity;
-mod latency;
+pub(super) mod latency;
 pub(super) mod migration;
 mod survey;
 mod throttle;

@@ -1,6 +1,9 @@
 //! Uses a consumer's settings without joining its group: to try them on the cluster, and to describe the group.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use rdkafka::client::DefaultClientContext;
 
@@ -9,6 +12,7 @@ use crate::{
         ConsumerSpec, EngineError, FailureKind, GroupDescription, Membership, OpenError, inspect::Committer,
     },
     kafka::{
+        admin::latency::Latency,
         config::ClientSettings,
         error::{failure, from_client_error, from_code},
         ffi::{self, Consumer, ErrorCode, deadline, drop_in_background, remaining},
@@ -23,11 +27,12 @@ pub(crate) fn probe_consumer(
     tokens: &TokenCache,
     timeout: Duration,
 ) -> Result<(), EngineError> {
-    let (settings, consumer) = open(spec, tokens).map_err(OpenError::into_unsuited)?;
+    let latency = Arc::default();
+    let (settings, consumer) = open(spec, tokens, &latency).map_err(OpenError::into_unsuited)?;
     let monitor = settings.monitor();
     let poll = || consumer.errors().for_each(|error| drop(monitor.record(&error)));
     let left = monitor.await_handshake(consumer.client(), timeout, poll)?;
-    let result = check_cluster(&consumer, spec, deadline(left));
+    let result = check_cluster(&consumer, spec, deadline(left.saturating_add(latency.allowance())));
     poll();
     result.map_err(|error| monitor.explain(error))
 }
@@ -61,8 +66,10 @@ fn check_cluster(
 fn open(
     spec: &ConsumerSpec,
     tokens: &TokenCache,
+    latency: &Arc<Latency>,
 ) -> Result<(ClientSettings, Consumer<DefaultClientContext>), OpenError> {
-    let settings = ClientSettings::consumer(spec)?.without_logs();
+    let mut settings = ClientSettings::consumer(spec)?.without_logs();
+    settings.intercept(Arc::clone(latency) as _);
     let consumer: Consumer<_> = settings.open(tokens, DefaultClientContext)?;
     Ok((settings, consumer))
 }
@@ -74,8 +81,9 @@ pub(crate) fn describe_group(
     tokens: &TokenCache,
     timeout: Duration,
 ) -> Result<GroupDescription, EngineError> {
-    let (_, consumer) = open(spec, tokens).map_err(OpenError::into_unsuited)?;
-    let description = request(&consumer, spec.group.as_str(), timeout);
+    let latency = Arc::default();
+    let (_, consumer) = open(spec, tokens, &latency).map_err(OpenError::into_unsuited)?;
+    let description = request(&consumer, spec.group.as_str(), &latency, timeout);
     drop_in_background(consumer);
     description
 }
@@ -83,6 +91,7 @@ pub(crate) fn describe_group(
 fn request(
     consumer: &Consumer<DefaultClientContext>,
     group: &str,
+    latency: &Latency,
     timeout: Duration,
 ) -> Result<GroupDescription, EngineError> {
     let (client, deadline) = (consumer.client(), deadline(timeout));
@@ -92,6 +101,7 @@ fn request(
             return Err(from_client_error(&error));
         }
     }
+    let deadline = deadline + latency.allowance();
     let mut description = ffi::describe_protocol(client, group, remaining(deadline)).map_err(from_code)?;
     if description.consumers() == 0
         && let Ok(group) = ffi::inspect_group(client, group, remaining(deadline))
