@@ -4,6 +4,7 @@
 //! and must not run on an async worker thread.
 
 mod admin;
+pub(crate) mod admin_spec;
 mod block;
 mod capabilities;
 pub(crate) mod client_id;

@@ -12,7 +12,7 @@ use zms_integration_tests::{
     cli::{Deployment, block_on},
     deployment::{LoadProducer, Pace, Workload},
     guarantees::Check,
-    wait::{TIMEOUT, await_that, within},
+    wait::{TIMEOUT, await_that, eventually_drained, within},
 };
 use zms_sdk::{Delivery, Message, Subscriber, Subscription, Zms, ZmsBuilder};
 
@@ -145,7 +145,9 @@ fn a_million_compacted_records_migrate_under_load_although_the_coordinator_is_ki
     });
     let new_group = block_on(new_group).unwrap();
     block_on(within("the first assignment", new_group.ready())).unwrap();
-    await_that("the new group reaches the end", || live_seen.load(SeqCst) == sent);
+    block_on(eventually_drained("the new group reaches the end", || {
+        (expected.len() - table.lock().unwrap().len() + sent - live_seen.load(SeqCst)) as u64
+    }));
     assert!(*table.lock().unwrap() == expected, "the new group did not read the whole history");
 }
 

@@ -16,11 +16,8 @@ use zms_core::{
 
 use super::client::ClientDriver;
 use crate::{
-    consumer::{
-        options::client_spec::admin_spec, partition::assigned::AssignedPartitions,
-        status::inspection::DrainLag,
-    },
-    engine::{Engine, EngineError, FailureKind},
+    consumer::{partition::assigned::AssignedPartitions, status::inspection::DrainLag},
+    engine::{Engine, EngineError, FailureKind, admin_spec::admin_spec},
     util::background::BackgroundQuery,
 };
 

@@ -21,11 +21,8 @@ use zms_core::{
 
 use super::client::{ClientDriver, ClientState};
 use crate::{
-    consumer::{
-        options::{client_spec::admin_spec, mode::Mode},
-        partition::assigned::AssignedPartitions,
-    },
-    engine::{ClusterAdmin, Engine, EngineError},
+    consumer::{options::mode::Mode, partition::assigned::AssignedPartitions},
+    engine::{ClusterAdmin, Engine, EngineError, admin_spec::admin_spec},
     util::background::BackgroundQuery,
 };
 

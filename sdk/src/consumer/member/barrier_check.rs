@@ -13,11 +13,8 @@ use zms_core::migration::Barrier;
 
 use super::start_offset_lookup::LookupClientFactory;
 use crate::{
-    consumer::{
-        options::{client_spec::admin_spec, mode::Mode},
-        partition::assigned::AssignedPartitions,
-    },
-    engine::{ClusterAdmin, EngineError, FailureKind, LogRange},
+    consumer::{options::mode::Mode, partition::assigned::AssignedPartitions},
+    engine::{ClusterAdmin, EngineError, FailureKind, LogRange, admin_spec::admin_spec},
     util::background::{BackgroundQuery, ResultSender},
 };
 

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use zms_core::{
     consumer::assignor::{ASSIGNOR_PROPERTY, Assignor},
-    metadata::{ClusterSpec, property::is_security},
     routing::route::GroupRoute,
 };
 
@@ -43,19 +42,6 @@ pub(crate) fn consumer_spec(
         }
     }
     Ok(spec)
-}
-
-/// Returns the settings for an admin client that queries `cluster` on behalf of a consumer with these own properties. It must
-/// authenticate as the consumer does.
-pub(crate) fn admin_spec(cluster: &ClusterSpec, own: &[(String, String)]) -> ClusterSpec {
-    const MECHANISM: &str = "sasl.mechanism";
-    let mut spec = cluster.clone();
-    for (name, value) in own.iter().filter(|(name, _)| is_security(name)) {
-        // This property has two spellings.
-        spec.properties.retain(|known, _| !(known.starts_with(MECHANISM) && name.starts_with(MECHANISM)));
-        spec.properties.insert(name.clone(), value.clone());
-    }
-    spec
 }
 
 /// Applies a negotiated assignor. Engines default to the cooperative one.

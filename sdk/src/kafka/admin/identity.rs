@@ -14,7 +14,7 @@ use zms_core::metadata::ClusterSpec;
 
 use super::KafkaAdmin;
 use crate::{
-    engine::{ClusterAdmin, FailureKind, OpenError},
+    engine::{ClusterAdmin, FailureKind, OpenError, admin_spec::admin_spec},
     kafka::{
         config::ClientSettings,
         connection::ConnectionMonitor,
@@ -40,6 +40,8 @@ pub(crate) struct IdentityCheck {
     stated: String,
     tokens: TokenCache,
     verified_at: Option<Instant>,
+    /// The client that has verified the id, until the check is installed.
+    admin: Option<KafkaAdmin>,
 }
 
 impl IdentityCheck {
@@ -53,8 +55,9 @@ impl IdentityCheck {
         tokens: &TokenCache,
     ) -> Result<Option<Self>, OpenError> {
         let Some(stated) = cluster.kafka_id.clone() else { return Ok(None) };
-        let cluster = with_own_security(cluster, properties);
-        let verified_at = match KafkaAdmin::open(&cluster, tokens)?.cluster_id(OPEN_TIMEOUT) {
+        let cluster = admin_spec(cluster, properties);
+        let admin = KafkaAdmin::open(&cluster, tokens)?;
+        let verified_at = match admin.cluster_id(OPEN_TIMEOUT) {
             Ok(found) if found == stated => Some(Instant::now()),
             Ok(found) => {
                 return Err(OpenError::OtherCluster { cluster: cluster.name.to_string(), stated, found });
@@ -64,7 +67,18 @@ impl IdentityCheck {
                 None
             }
         };
-        Ok(Some(Self { cluster, stated, tokens: tokens.clone(), verified_at }))
+        Ok(Some(Self {
+            cluster,
+            stated,
+            tokens: tokens.clone(),
+            verified_at,
+            admin: verified_at.and(Some(admin)),
+        }))
+    }
+
+    /// Returns a connected admin client, unless the cluster did not respond.
+    pub(in crate::kafka) fn admin(&self) -> Option<&KafkaAdmin> {
+        self.admin.as_ref()
     }
 
     /// For a client that compares the id in its responses by itself, which misses only a change of cluster.
@@ -75,6 +89,7 @@ impl IdentityCheck {
             stated,
             tokens: tokens.clone(),
             verified_at: Some(Instant::now()),
+            admin: None,
         })
     }
 
@@ -83,7 +98,7 @@ impl IdentityCheck {
         let log = ClientLog::new(self.cluster.name.as_str(), settings.get("client.id").unwrap_or_default());
         let monitor = Arc::clone(monitor);
         settings.intercept(Arc::new(ConnectionCheck {
-            check: self,
+            check: Self { admin: None, ..self },
             monitor,
             log,
             brokers: Mutex::default(),
@@ -108,17 +123,6 @@ impl IdentityCheck {
 pub(super) fn other_cluster(cluster: &ClusterSpec, stated: &str, found: String) -> String {
     OpenError::OtherCluster { cluster: cluster.name.to_string(), stated: stated.to_owned(), found }
         .to_string()
-}
-
-/// Adds a client's own security properties, so that an admin client logs in as that client does.
-pub(crate) fn with_own_security(cluster: &ClusterSpec, properties: &[(String, String)]) -> ClusterSpec {
-    let mut cluster = cluster.clone();
-    cluster.properties.extend(properties.iter().filter(|(name, _)| is_for_security(name)).cloned());
-    cluster
-}
-
-fn is_for_security(property: &str) -> bool {
-    ["security.", "sasl.", "ssl.", "enable.sasl.", "enable.ssl."].iter().any(|it| property.starts_with(it))
 }
 
 struct ConnectionCheck {

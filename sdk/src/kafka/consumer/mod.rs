@@ -72,11 +72,12 @@ impl KafkaConsumer {
     ) -> Result<Self, OpenError> {
         let mut settings = ClientSettings::consumer(spec)?;
         let monitor = Arc::new(settings.monitor());
-        if let Some(check) = IdentityCheck::begin(&spec.cluster, &spec.properties, tokens)? {
-            check.install(&mut settings, &monitor);
-        }
-        if tiered::needs_longer_wait(spec, tokens) {
+        let identity = IdentityCheck::begin(&spec.cluster, &spec.properties, tokens)?;
+        if tiered::needs_longer_wait(spec, identity.as_ref(), tokens) {
             settings.put(tiered::FETCH_WAIT, &tiered::FETCH_WAIT_MS.to_string());
+        }
+        if let Some(check) = identity {
+            check.install(&mut settings, &monitor);
         }
         let topic = spec.topic.to_string();
         let context = ConsumerContext::new(spec, &settings, listener);
