@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use zms_core::metadata::{ClusterSpec, name::ClusterName};
 
 pub(crate) use self::local::LocalTokens;
@@ -19,6 +19,8 @@ use super::ffi::Interceptor;
 
 /// How long a failure of the source stands. Many clients may ask at once.
 const FAILURE_BACKOFF: Duration = Duration::from_secs(1);
+/// How long a client waits for the call of another, before it calls the source itself.
+const SHARED_CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An `OAUTHBEARER` token. Its value never appears in logs or errors.
 #[derive(Clone)]
@@ -59,7 +61,7 @@ type Source = dyn Fn(&ClusterName) -> Result<Token, SourceError> + Send + Sync;
 #[derive(Clone)]
 pub(super) struct TokenCache {
     source: Arc<Source>,
-    cached: Arc<Mutex<HashMap<ClusterName, Arc<Mutex<LastFetch>>>>>,
+    cached: Arc<Mutex<HashMap<ClusterName, Arc<Fetches>>>>,
 }
 
 /// Uses the file or the command that the environment names. All engines of a process share its tokens.
@@ -72,9 +74,31 @@ impl Default for TokenCache {
 }
 
 #[derive(Default)]
+struct Fetches {
+    last: Mutex<LastFetch>,
+    /// Held during a call of the source, which may never return.
+    call: Mutex<()>,
+}
+
+#[derive(Default)]
 struct LastFetch {
     success: Option<CachedToken>,
     failure: Option<(String, Instant)>,
+}
+
+impl LastFetch {
+    /// Discards the results that have expired, and returns whether the source has to be called.
+    fn is_due(&mut self) -> bool {
+        let now = SystemTime::now();
+        self.success.take_if(|cached| cached.token.expires <= now);
+        self.failure.take_if(|(_, at)| at.elapsed() >= FAILURE_BACKOFF);
+        self.failure.is_none() && self.success.as_ref().is_none_or(|cached| cached.refresh_at <= now)
+    }
+
+    fn result(&self) -> Result<Token, String> {
+        let token = self.success.as_ref().map(|cached| cached.token.clone());
+        token.ok_or_else(|| self.failure.as_ref().map(|(reason, _)| reason.clone()).unwrap_or_default())
+    }
 }
 
 struct CachedToken {
@@ -111,21 +135,21 @@ pub(crate) struct ClusterTokenSource {
 
 impl ClusterTokenSource {
     /// Returns the cached token, or a new one if that is due for a refresh. While the source fails, the
-    /// cached token serves until it expires. Concurrent callers wait for one call of the source.
+    /// cached token serves until it expires. Concurrent callers share one call of the source.
     pub(super) fn token(&self) -> Result<Token, String> {
-        let last = Arc::clone(self.tokens.cached.lock().entry(self.cluster.clone()).or_default());
-        let mut last = last.lock();
-        let now = SystemTime::now();
-        last.success.take_if(|cached| cached.token.expires <= now);
-        last.failure.take_if(|(_, at)| at.elapsed() >= FAILURE_BACKOFF);
-        if last.failure.is_none() && last.success.as_ref().is_none_or(|cached| cached.refresh_at <= now) {
-            match self.fetch(now) {
+        let fetches = Arc::clone(self.tokens.cached.lock().entry(self.cluster.clone()).or_default());
+        let mut last = fetches.last.lock();
+        if !last.is_due() {
+            return last.result();
+        }
+        let _call = MutexGuard::unlocked(&mut last, || fetches.call.try_lock_for(SHARED_CALL_TIMEOUT));
+        if last.is_due() {
+            match MutexGuard::unlocked(&mut last, || self.fetch(SystemTime::now())) {
                 Ok(cached) => last.success = Some(cached),
                 Err(error) => last.failure = Some((error.to_string(), Instant::now())),
             }
         }
-        let token = last.success.as_ref().map(|cached| cached.token.clone());
-        token.ok_or_else(|| last.failure.as_ref().map(|(reason, _)| reason.clone()).unwrap_or_default())
+        last.result()
     }
 
     fn fetch(&self, now: SystemTime) -> Result<CachedToken, SourceError> {
@@ -154,7 +178,10 @@ pub(super) fn needs_token(cluster: &ClusterSpec) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU32, Ordering};
+    use std::sync::{
+        Barrier,
+        atomic::{AtomicU32, Ordering},
+    };
 
     use super::*;
 
@@ -175,6 +202,28 @@ mod tests {
         let old = token_source(Duration::ZERO);
         assert_eq!(old.token().unwrap().value, "a-0");
         assert_eq!(old.token().unwrap().value, "a-1");
+    }
+
+    #[test]
+    fn a_call_that_hangs_does_not_stop_other_clients() {
+        let barrier = Arc::new(Barrier::new(2));
+        let first_call = Mutex::new(Some(Arc::clone(&barrier)));
+        let tokens = TokenCache::from(move |_| {
+            let barrier = first_call.lock().take();
+            if let Some(barrier) = barrier {
+                barrier.wait();
+                barrier.wait();
+            }
+            Ok(Token::new("valid", "svc", SystemTime::now() + Duration::from_secs(3600)))
+        });
+        let source = tokens.of(&ClusterName::new("a").unwrap());
+        std::thread::scope(|scope| {
+            scope.spawn(|| source.token());
+            barrier.wait();
+            let token = source.token();
+            barrier.wait();
+            assert_eq!(token.unwrap().value, "valid");
+        });
     }
 
     #[test]
