@@ -156,6 +156,7 @@ fn a_gap_that_cannot_be_checked_is_shown_with_its_cause() {
 fn the_plan_names_backlogs_that_the_migration_would_not_wait_for() {
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     fixture.done("group add $T-latest --topic $T --consume-from latest");
+    fixture.done("group add $T-later --topic $T --consume-from 2100-01-01T00:00:00Z");
     fixture.done("group add $T-cache --topic $T --broadcast");
     fixture.done("produce $T --partition 0 unread");
     commit(&fixture, Shared::get().a(), "cache.pod-1", 0, 0);

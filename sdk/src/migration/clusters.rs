@@ -20,7 +20,7 @@ use zms_core::{
 
 use crate::{
     engine::{
-        Capabilities, ClusterAdmin, EngineError, Engines, FailureKind,
+        Capabilities, ClusterAdmin, EngineError, Engines, FailureKind, OpenError,
         inspect::{BrokerGroup, Inspector},
         migration::{CopyError, HistoryCopier, MigrationClient, MigrationEngine},
         standby::StandbyMember,
@@ -49,6 +49,8 @@ pub(super) struct Clusters {
     pub(super) registry: SharedRegistry,
     pub(super) engines: Engines,
     known: Mutex<HashMap<ClusterName, Known>>,
+    /// Held while a client opens, so that concurrent queries share it.
+    opening: tokio::sync::Mutex<()>,
     secrets: Secrets,
     security: SecurityGuard,
     query_permits: Mutex<HashMap<ClusterName, Arc<Semaphore>>>,
@@ -71,6 +73,7 @@ impl Clusters {
             secrets: Secrets::new(engines.secrets.clone()),
             engines,
             known: Mutex::default(),
+            opening: tokio::sync::Mutex::default(),
             security: SecurityGuard::default(),
             query_permits: Mutex::default(),
             actions: Semaphore::new(MAX_ACTIONS),
@@ -149,6 +152,22 @@ impl Clusters {
         self.inspect(cluster, move |brokers, timeout| brokers.group(&name, timeout)).await
     }
 
+    /// Returns no partition for an engine without an admin client.
+    pub(super) async fn offsets_for_times(
+        &self,
+        cluster: &ClusterName,
+        topic: &TopicName,
+        timestamp_ms: i64,
+    ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
+        let topic = topic.clone();
+        self.query(cluster, move |client, timeout| {
+            client
+                .admin()
+                .map_or(Ok(Vec::new()), |admin| admin.offsets_for_times(&topic, timestamp_ms, timeout))
+        })
+        .await
+    }
+
     /// Waits for a permit to perform a broker action.
     pub(super) async fn turn(&self) -> ActionPermit<'_> {
         ActionPermit { clusters: self, _permit: self.actions.acquire().await.ok() }
@@ -162,7 +181,8 @@ impl Clusters {
         call: impl FnOnce(&dyn MigrationClient) -> Result<T, EngineError> + Send + 'static,
     ) -> Result<T, EngineError> {
         let failed = |reason| EngineError { kind: FailureKind::Other, reason };
-        let client = self.spec(cluster).await.and_then(|spec| self.client(spec, max_age)).map_err(failed)?;
+        let spec = self.spec(cluster).await.map_err(failed)?;
+        let client = self.client(spec, max_age).await.map_err(failed)?;
         let result = tokio::task::spawn_blocking(move || call(&*client)).await;
         let result = result.map_err(|error| failed(format!("the request was interrupted: {error}")))?;
         if result.as_ref().is_err_and(|error| error.kind == FailureKind::Unreachable) {
@@ -179,10 +199,9 @@ impl Clusters {
     ) -> Result<Box<dyn HistoryCopier>, CopyError> {
         let (source, target) =
             tokio::try_join!(self.spec(source), self.spec(target)).map_err(CopyError::Interrupted)?;
-        let copier = self
-            .engines
-            .history_copier(topic, &source, &target)
-            .map_err(|error| CopyError::Refused(error.to_string()))?;
+        let topic = topic.clone();
+        let copier = self.open(move |engines| engines.history_copier(&topic, &source, &target));
+        let copier = copier.await.map_err(CopyError::Refused)?;
         copier.ok_or_else(|| CopyError::Refused("this engine cannot copy history".to_owned()))
     }
 
@@ -206,19 +225,37 @@ impl Clusters {
     }
 
     /// Returns the cached client, or creates one without waiting for a connection.
-    fn client(&self, spec: ClusterSpec, age: Duration) -> Result<Arc<dyn MigrationClient>, String> {
-        let mut known = self.known.lock();
+    async fn client(&self, spec: ClusterSpec, age: Duration) -> Result<Arc<dyn MigrationClient>, String> {
+        if let Some(client) = self.cached_client(&spec, age) {
+            return Ok(client);
+        }
+        let _opening = self.opening.lock().await;
+        if let Some(client) = self.cached_client(&spec, age) {
+            return Ok(client);
+        }
+        let opened = spec.clone();
+        let client = self.open(move |engines| engines.open_for_moves(&opened)).await?;
+        let known = Known { spec, client: Arc::clone(&client), since: Instant::now(), has_failed: false };
+        self.known.lock().insert(known.spec.name.clone(), known);
+        Ok(client)
+    }
+
+    fn cached_client(&self, spec: &ClusterSpec, age: Duration) -> Option<Arc<dyn MigrationClient>> {
         let fits = |known: &&Known| {
             let age = if known.has_failed { age.min(MAX_FAILED_AGE) } else { age };
-            known.spec.same_client(&spec) && known.since.elapsed() <= age
+            known.spec.same_client(spec) && known.since.elapsed() <= age
         };
-        if let Some(known) = known.get(&spec.name).filter(fits) {
-            return Ok(Arc::clone(&known.client));
-        }
-        let client = self.engines.open_for_moves(&spec).map_err(|error| error.to_string())?;
-        let (name, since) = (spec.name.clone(), Instant::now());
-        known.insert(name, Known { spec, client: Arc::clone(&client), since, has_failed: false });
-        Ok(client)
+        self.known.lock().get(&spec.name).filter(fits).map(|known| Arc::clone(&known.client))
+    }
+
+    /// Opens a client off the async threads, because it reads secrets and certificates from files.
+    async fn open<T: Send + 'static>(
+        &self,
+        open: impl FnOnce(&Engines) -> Result<T, OpenError> + Send + 'static,
+    ) -> Result<T, String> {
+        let engines = self.engines.clone();
+        let opened = tokio::task::spawn_blocking(move || open(&engines)).await;
+        opened.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 }
 

@@ -43,14 +43,8 @@ pub(super) async fn look_up(
     }
     let Some(source) = state.migration().and_then(|record| record.from.as_ref()) else { return };
     for timestamp_ms in timestamps {
-        let name = topic.clone();
-        let lookup = clusters.query(source, move |client, timeout| {
-            client.admin().map(|admin| admin.offsets_for_times(&name, timestamp_ms, timeout)).transpose()
-        });
-        match lookup.await {
-            Ok(offsets) => {
-                coordinator.found_time_offsets(state, timestamp_ms, &offsets.unwrap_or_default());
-            }
+        match clusters.offsets_for_times(source, topic, timestamp_ms).await {
+            Ok(offsets) => coordinator.found_time_offsets(state, timestamp_ms, &offsets),
             Err(error) => {
                 tracing::warn!(%topic, %error, "cannot resolve a group's consumeFrom; older records count as unread");
             }

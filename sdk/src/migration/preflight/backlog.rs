@@ -1,5 +1,7 @@
 //! Finds stopped consumers with unread records, which either hold up the migration or stay behind.
 
+use std::collections::HashMap;
+
 use futures_util::future::{join, join_all};
 use zms_core::{
     metadata::{
@@ -61,9 +63,16 @@ async fn stopped_group(context: &Context<'_>, group: &GroupName, ends: &[Partiti
         let remedy = format!("if it needs them: zmsctl group set {name} --consume-from earliest");
         return Some(Check::warn(NAME, detail, remedy));
     }
+    let starts = match entry.consume_from {
+        ConsumeFrom::Timestamp(time) if commits.iter().all(Option::is_none) => {
+            offsets_at(context, time).await
+        }
+        _ => HashMap::new(),
+    };
     let mut unread = 0;
     for (partition, (commit, ends)) in commits.iter().zip(ends).enumerate() {
-        let from = commit.as_ref().map_or(ends.start, |commit| commit.offset.max(ends.start));
+        let start = starts.get(&partition).map_or(0, |offset| offset.unwrap_or(ends.stable));
+        let from = commit.as_ref().map_or(start, |commit| commit.offset).max(ends.start);
         // The range may hold only transaction markers.
         let remainder = BrokerQuery::Remainder { cluster: source.clone(), partition, from, to: ends.stable };
         if from < ends.stable
@@ -81,6 +90,15 @@ async fn stopped_group(context: &Context<'_>, group: &GroupName, ends: &[Partiti
     let remedy =
         format!("{fix}, or leave them unread after the cutover: zmsctl migrate skip-group {topic} {name}");
     (unread > 0).then(|| Check::warn(NAME, detail, remedy))
+}
+
+/// Returns each partition's first offset from that time on. If the lookup fails, all records count as unread,
+/// as they do for the coordinator.
+async fn offsets_at(context: &Context<'_>, timestamp_ms: i64) -> HashMap<usize, Option<i64>> {
+    let offsets =
+        context.shared.clusters.offsets_for_times(context.source, context.topic, timestamp_ms).await;
+    let indexed = |(partition, offset)| Some((usize::try_from(partition).ok()?, offset));
+    offsets.into_iter().flatten().filter_map(indexed).collect()
 }
 
 /// A broadcast instance or standalone reader that stores its offsets under `name` finishes the source only if it is running.

@@ -150,12 +150,12 @@ fn registered_clients(context: &Context<'_>) -> Vec<Check> {
     }
     let with_java = context.state.members.iter().filter(|(_, members)| members.values().any(Option::is_none));
     checks.extend(with_java.map(|(group, _)| {
-    let detail = format!(
-        "group {group} has Java consumers, so its new partitions stay unread until their metadata.max.age.ms has \
-         passed, 5 minutes by default"
-    );
-    Check::warn(CLIENTS, detail, "to end that wait, restart its Java consumers after the increase")
-}));
+        let detail = format!(
+            "group {group} has Java consumers, so its new partitions stay unread until their \
+             metadata.max.age.ms has passed, 5 minutes by default"
+        );
+        Check::warn(CLIENTS, detail, "to end that wait, restart its Java consumers after the increase")
+    }));
     checks.extend(context.state.groups.keys().filter(|group| !context.is_running(group)).map(|group| {
         let detail =
             format!("group {group} has no running consumer; it keeps order if it starts with this SDK");
