@@ -140,6 +140,10 @@ impl Comparison<'_> {
         {
             return Some(Check::pass(SETTINGS, format!("{detail}, which is safer")));
         }
+        if name == MIN_IN_SYNC && minimum > self.target.replication {
+            // `replication` reports it, with a remedy that the target accepts.
+            return None;
+        }
         let remedy = format!("set {name}={before} on the topic on {cluster}");
         Some(match self.risk(name) {
             Some((risk, effect)) => {

@@ -203,6 +203,11 @@ impl Definition {
         details.into_iter().map(|detail| Check::warn(super::REPLICATION, detail, &remedy)).collect()
     }
 
+    /// Returns whether the target has refused the setting.
+    pub(super) fn omits(&self, name: &str) -> bool {
+        self.omitted.iter().any(|(setting, _)| setting.split('=').next() == Some(name))
+    }
+
     pub(super) fn omissions(&self, cluster: &ClusterName) -> impl Iterator<Item = Check> {
         self.omitted.iter().map(move |(setting, reason)| {
             let remedy = format!("if the topic needs another value, create it on {cluster} first");

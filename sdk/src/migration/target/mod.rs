@@ -177,7 +177,11 @@ impl TargetTopic<'_> {
         let target = definition.config(&source, &defaults.settings);
         let mut lowered = definition.topic.clone();
         lowered.settings.insert(MIN_IN_SYNC.to_owned(), target.replication.to_string());
-        let lower = format!("create the topic with a lower minimum: {}", self.create_command(&lowered));
+        let lower = if definition.omits(MIN_IN_SYNC) {
+            format!("{} refuses a lower minimum, so create the topic there with more replicas", self.target)
+        } else {
+            format!("create the topic with a lower minimum: {}", self.create_command(&lowered))
+        };
         let comparison = Comparison { source: &source, target: &target, cluster: self.target };
         let mut checks = vec![definition.summary(self.target)];
         checks.extend(comparison.replication(rule, "start more brokers", &lower));
