@@ -5,6 +5,7 @@ use std::time::Duration;
 use zms_integration_tests::{
     cli::{Deployment, assert_contains, assert_found, check},
     kafka::{PlainRecord, write_records},
+    proxy::Proxy,
     services::{KafkaCluster, Quota, Shared},
 };
 
@@ -20,6 +21,16 @@ fn a_target_keeps_its_safer_defaults_and_the_replicas_that_it_requires() {
     fixture.migrate("").expect(0);
     assert_eq!(fixture.replicas(&target), [2, 2]);
     assert_eq!(fixture.overrides(&target), ["retention.ms=-1"]);
+}
+
+#[test]
+fn the_plan_does_not_advise_a_minimum_that_the_target_has_refused() {
+    let target = KafkaCluster::builder().topic_policy().property("min.insync.replicas", "2").start().unwrap();
+    let fixture = Deployment::new(Shared::get().a(), &target, "");
+    let plan = fixture.migrate("--plan").stdout;
+    assert_contains(&plan, "b refuses a lower minimum");
+    assert!(!plan.contains("--config min.insync.replicas=1"), "{plan}");
+    assert!(!plan.contains("set min.insync.replicas=1"), "{plan}");
 }
 
 #[test]
@@ -69,4 +80,22 @@ fn verify_and_doctor_report_a_reverted_fence_and_the_records_behind_it() {
     assert!(report.contains("has 5 unread records") && !report.contains("write fence"), "{report}");
     fixture.source().delete_topic(&fixture.topic).unwrap();
     verify(0);
+}
+
+#[test]
+fn verify_fails_while_the_source_cannot_be_read() {
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    fixture.done("group add $T --topic $T");
+    fixture.migrate("--mode strict").expect(0);
+    let dead = Proxy::start(Shared::get().zookeeper().port()).unwrap();
+    dead.cut();
+    fixture.done(&format!("cluster set a --bootstrap {}", dead.address()));
+    let verify = |code| fixture.run("migrate verify $T --verify-timeout 1s -o json").expect(code).json();
+    let failed = verify(33);
+    assert_eq!(failed["verified"], false);
+    check(&failed, "block", "cannot read the write fence on a");
+    check(&failed, "block", "cannot check a for late records");
+
+    fixture.done("cluster remove a --force");
+    check(&verify(0), "unknown", "cannot check a for late records");
 }

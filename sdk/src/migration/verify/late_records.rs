@@ -2,40 +2,67 @@
 
 use zms_core::{
     metadata::name::GroupName,
-    migration::{BrokerQuery, BrokerResponse, Check, GroupKind, GroupState, Risk},
+    migration::{BrokerQuery, BrokerResponse, Check, GroupKind, GroupState, PartitionEnds, Risk},
 };
 
 use super::{Migration, source_fence::is_deleted};
 
-const NAME: &str = "late-records";
+pub(super) const NAME: &str = "late-records";
 
-pub(super) async fn check(migration: &Migration<'_>, group: &GroupName) -> Option<Check> {
-    let Migration { topic, source, record, state, .. } = *migration;
-    let offsets = &state.marks.content()?.value;
-    // A fence that is in place now may have been away in between.
-    if offsets.id != record.id
-        || offsets.final_to.is_empty()
-        || migration.group_record(group)?.value.kind == GroupKind::Broadcast
-        || migration.group_record(group)?.value.state == GroupState::Skipped
-    {
-        return None;
+/// Checks a fenced source too, because its fence may have been away in between.
+pub(super) async fn checks(migration: &Migration<'_>) -> Vec<Check> {
+    let Migration { source, record, state, .. } = *migration;
+    let Some(offsets) = state.marks.content().map(|stored| &stored.value) else { return Vec::new() };
+    let has_drained = |group: &&GroupName| {
+        migration.group_record(group).is_some_and(|stored| {
+            stored.value.kind != GroupKind::Broadcast && stored.value.state != GroupState::Skipped
+        })
+    };
+    let groups: Vec<_> = state.groups.keys().filter(has_drained).collect();
+    if offsets.id != record.id || offsets.final_to.is_empty() || groups.is_empty() {
+        return Vec::new();
     }
-    let remedy = format!("zmsctl doctor --topic {topic}");
-    let ends = migration.ask(BrokerQuery::ends(source)).await;
-    let commits = migration.ask(BrokerQuery::committed(source, group)).await;
-    let (BrokerResponse::Ends(ends), BrokerResponse::Committed(commits)) = (ends, commits) else {
-        let unknown = Check::unknown(NAME, format!("cannot check {source} for late records"), remedy);
-        return (!is_deleted(migration).await).then_some(unknown);
+    let BrokerResponse::Ends(ends) = migration.ask(BrokerQuery::ends(source)).await else {
+        return if is_deleted(migration).await { Vec::new() } else { vec![unknown(migration)] };
+    };
+    let mut checks = Vec::new();
+    for group in groups {
+        checks.extend(check_group(migration, group, &offsets.final_to, &ends).await);
+    }
+    checks.dedup();
+    checks
+}
+
+async fn check_group(
+    migration: &Migration<'_>,
+    group: &GroupName,
+    drained_to: &[i64],
+    ends: &[PartitionEnds],
+) -> Option<Check> {
+    let Migration { topic, source, .. } = *migration;
+    let BrokerResponse::Committed(commits) = migration.ask(BrokerQuery::committed(source, group)).await
+    else {
+        return Some(unknown(migration));
     };
     for (partition, (ends, commit)) in ends.iter().zip(commits).enumerate() {
-        let consumed = commit.map(|commit| commit.offset).max(offsets.final_to.get(partition).copied());
+        let consumed = commit.map(|commit| commit.offset).max(drained_to.get(partition).copied());
         let from = consumed.unwrap_or(0).max(ends.start);
         let unread = BrokerQuery::Remainder { cluster: source.clone(), partition, from, to: ends.high };
         if from < ends.high && migration.ask(unread).await != BrokerResponse::Remainder(false) {
             let detail = format!("records have reached {source} since group {group} left it");
-            let remedy = format!("stop their producer, then run the commands from: {remedy}");
+            let remedy =
+                format!("stop their producer, then run the commands from: zmsctl doctor --topic {topic}");
             return Some(Check::block(NAME, detail, remedy).unless_accepted(Risk::StrandedProducers));
         }
     }
     None
+}
+
+fn unknown(migration: &Migration<'_>) -> Check {
+    let Migration { topic, source, .. } = *migration;
+    Check::unknown(
+        NAME,
+        format!("cannot check {source} for late records"),
+        format!("zmsctl doctor --topic {topic}"),
+    )
 }

@@ -10,13 +10,16 @@ mod writes;
 
 use std::time::Duration;
 
-use futures_util::future::{join_all, join4};
+use futures_util::future::{join, join_all, join4};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
 };
 use zms_core::{
-    metadata::name::{ClusterName, GroupName, TopicName},
+    metadata::{
+        name::{ClusterName, GroupName, TopicName},
+        path,
+    },
     migration::{
         Blocker, Check, CheckStatus, GroupRecord, Mode, ObservedState, PastOutcome, Record, Risk,
         TaskOutcome, Versioned, Warning,
@@ -59,6 +62,7 @@ impl Migrator {
         Ok(verification.map(|mut verification| {
             verification.require_complete_history();
             verification.require_strict_order();
+            verification.require_readable_source();
             verification.checks
         }))
     }
@@ -173,7 +177,10 @@ async fn poll(
                 was_on_target = true;
                 consumers.update(shared, topic, &mut state).await;
                 let Some(migration) = Migration::new(shared, topic, &state) else { return Ok(None) };
-                let verification = migration.verify().await;
+                let mut verification = migration.verify().await;
+                if has_just_ended {
+                    verification.require_readable_source();
+                }
                 let awaits_restarts = has_just_ended && !migration.record.accepts(Risk::StrandedConsumers);
                 let is_pending = verification.with(CheckStatus::Block).next().is_some()
                     || (awaits_restarts && verification.pending_restarts().next().is_some());
@@ -197,6 +204,8 @@ struct Verification {
     checks: Vec<Check>,
     /// The groups that have not fully followed, even if the operator accepts that.
     missing: Vec<GroupName>,
+    /// Whether the result is unverified while the source cannot be read.
+    needs_source: bool,
     is_downgraded: bool,
 }
 
@@ -212,6 +221,15 @@ impl Verification {
     fn require_complete_history(&mut self) {
         for check in &mut self.checks {
             if check.name == history::NAME && check.status == CheckStatus::Warn {
+                check.status = CheckStatus::Block;
+            }
+        }
+    }
+
+    fn require_readable_source(&mut self) {
+        for check in &mut self.checks {
+            let is_of_source = [source_fence::NAME, late_records::NAME].contains(&check.name);
+            if self.needs_source && is_of_source && check.status == CheckStatus::Unknown {
                 check.status = CheckStatus::Block;
             }
         }
@@ -278,12 +296,21 @@ impl<'a> Migration<'a> {
             target: target.clone(),
             checks: vec![Check::block(TOPIC_ENTRY, detail, remedy)],
             missing: self.state.groups.keys().cloned().collect(),
+            needs_source: false,
             is_downgraded: self.record.is_downgraded(),
         })
     }
 
     fn is_forced(&self) -> bool {
         self.record.mode == Mode::Forced
+    }
+
+    /// An operator gives the source up by forcing the migration, by accepting stranded producers, or by
+    /// removing the cluster.
+    async fn needs_source(&self) -> bool {
+        !self.is_forced()
+            && !self.record.accepts(Risk::StrandedProducers)
+            && !matches!(self.shared.registry.read(&path::cluster(self.source)).await, Ok(None))
     }
 
     fn group_record(&self, group: &GroupName) -> Option<&'a Versioned<GroupRecord>> {
@@ -297,9 +324,9 @@ impl<'a> Migration<'a> {
                 .keys()
                 .map(|group| async move { (group, consumers::checks(self, group).await) }),
         );
-        let (mut checks, groups, unregistered, fence) =
-            join4(writes::checks(self), groups, unregistered::checks(self), source_fence::check(self)).await;
-        let is_source_readable = fence.as_ref().is_none_or(|check| check.status != CheckStatus::Unknown);
+        let source = join(source_fence::check(self), late_records::checks(self));
+        let (mut checks, groups, unregistered, (fence, late)) =
+            join4(writes::checks(self), groups, unregistered::checks(self), source).await;
         checks.extend(fence);
         let mut missing = Vec::new();
         for (group, results) in groups {
@@ -307,10 +334,8 @@ impl<'a> Migration<'a> {
                 missing.push(group.clone());
             }
             checks.extend(results);
-            if is_source_readable {
-                checks.extend(late_records::check(self, group).await);
-            }
         }
+        checks.extend(late);
         checks.extend(unregistered);
         checks.extend(history::check(self).await);
         for check in &mut checks {
@@ -323,6 +348,7 @@ impl<'a> Migration<'a> {
             target: self.target.clone(),
             checks,
             missing,
+            needs_source: self.needs_source().await,
             is_downgraded: self.record.is_downgraded(),
         }
     }

@@ -5,7 +5,7 @@ use zms_core::migration::{BrokerQuery, BrokerResponse, Check, WriteState};
 use super::Migration;
 use crate::migration::text::unreadable;
 
-const NAME: &str = "write-fence";
+pub(super) const NAME: &str = "write-fence";
 
 /// Returns `None` if the migration has set no fence, or an operator has reopened the topic.
 pub(super) async fn check(migration: &Migration<'_>) -> Option<Check> {
