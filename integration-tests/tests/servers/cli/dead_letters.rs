@@ -246,9 +246,9 @@ fn a_replay_warns_if_keys_change_their_partition() {
     assert!(!kept.contains("another partition"), "{kept}");
     assert_eq!(stored(original), 30);
 
-    assert_contains(
-        &fixture.run("dlq replay $T --include-replayed").expect(0).stderr,
-        "needs --keep-partition",
-    );
-    assert_contains(&predicted, &format!("{} keys of {topic} would go to another", stored(1 - original)));
+    let replayed = fixture.run("dlq replay $T --include-replayed").expect(0).stderr;
+    for warnings in [predicted, replayed] {
+        assert_contains(&warnings, &format!("{} keys of {topic} would go to another", stored(1 - original)));
+        assert_eq!(warnings.matches("needs --keep-partition").count(), 1, "{warnings}");
+    }
 }

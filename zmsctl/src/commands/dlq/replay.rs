@@ -69,6 +69,8 @@ struct Plan {
     /// The partition count of each original topic.
     partitions: BTreeMap<TopicName, i32>,
     progress: Progress,
+    /// Whether the operator knows that keys change their partition.
+    has_warned: bool,
 }
 
 impl ReplayArgs {
@@ -100,15 +102,13 @@ impl ReplayArgs {
         };
         let needs_force = audience::announce(context, group, &scan.origins).await? && !self.force;
         let mut partitions = BTreeMap::new();
+        let mut has_warned = false;
         for topic in scan.origins.keys() {
             let count = check_destination(context, topic).await?;
             partitions.insert(topic.clone(), count);
             let moving = scan.moving_keys(topic, count);
-            if self.dry_run
-                && !self.keep_partition
-                && moving > 0
-                && has_default_partitioner(context, topic).await?
-            {
+            if !self.keep_partition && moving > 0 && has_default_partitioner(context, topic).await? {
+                has_warned = true;
                 note(&format!(
                     "warning: {} of {topic} would go to another partition; {KEEP_PARTITION}",
                     plural(moving, "key")
@@ -134,7 +134,7 @@ impl ReplayArgs {
             note("nothing to replay");
             return Ok(None);
         }
-        Ok(Some(Plan { source, selected: scan.selected, partitions, progress }))
+        Ok(Some(Plan { source, selected: scan.selected, partitions, progress, has_warned }))
     }
 
     async fn send(
@@ -144,7 +144,7 @@ impl ReplayArgs {
         plan: Plan,
         interrupt: &mut Interrupt,
     ) -> Result<(), CommandError> {
-        let Plan { source, selected, partitions, progress } = plan;
+        let Plan { source, selected, partitions, progress, has_warned } = plan;
         let mut destinations = BTreeMap::new();
         for (topic, partitions) in partitions {
             let producer = zms.producer(topic.as_str()).await?;
@@ -158,7 +158,7 @@ impl ReplayArgs {
             in_flight: Vec::new(),
             keys: HashSet::new(),
             replayed: 0,
-            has_moved_a_key: false,
+            has_warned,
             write_error: None,
         };
         let (total, reader) = (selected.len(), LetterReader::start(&source, context.timeout()));
@@ -219,7 +219,7 @@ struct Sender {
     /// The keys in flight. A key occurs once in a batch, so that no letter can overtake one that fails.
     keys: HashSet<Vec<u8>>,
     replayed: u64,
-    has_moved_a_key: bool,
+    has_warned: bool,
     /// Set once stdout has failed. Sending continues.
     write_error: Option<StdoutError>,
 }
@@ -285,7 +285,7 @@ impl Sender {
         let recorded = self.progress.record(&ids).await;
         self.replayed += ids.len() as u64;
         for (id, origin, receipt) in &acknowledged {
-            if receipt.partition != origin.partition && !std::mem::replace(&mut self.has_moved_a_key, true) {
+            if receipt.partition != origin.partition && !std::mem::replace(&mut self.has_warned, true) {
                 note(&format!(
                     "warning: letter {id} went to another partition than its original; {KEEP_PARTITION}"
                 ));
