@@ -23,3 +23,16 @@ fn a_cluster_that_does_not_respond_is_named_once() {
         }
     }
 }
+
+#[test]
+fn doctor_lists_an_outage_in_place_of_the_checks_that_it_prevents() {
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    fixture.done("group add $T --topic $T");
+    let _consumer = fixture.consume("$T");
+    let dead = Proxy::start(Shared::get().zookeeper().port()).unwrap();
+    dead.cut();
+    fixture.done(&format!("cluster set a --bootstrap {}", dead.address()));
+    let report = fixture.run("doctor --wait 1s --cluster a").expect(20).stdout;
+    assert_eq!(report.matches("did not respond").count(), 1, "{report}");
+    assert_contains(&fixture.run("doctor --wait 1s -o json").expect(20).stdout, "its members cannot be read");
+}

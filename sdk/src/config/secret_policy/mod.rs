@@ -133,8 +133,8 @@ impl SecretPolicy {
             WARNING.call_once(|| {
                 tracing::warn!(
                     target: "zms_sdk::secrets",
-                    "whoever can write to the registry can make this process send its secrets; set both {ALLOW} \
-                     and {HOSTS}"
+                    "a user with write access to the registry can make this process send its secrets; set \
+                     both {ALLOW} and {HOSTS}"
                 );
             });
         }

@@ -218,6 +218,7 @@ impl FormerTopic {
 
 fn unchecked(subject: String, cluster: &ClusterName, error: &dyn std::fmt::Display) -> Finding {
     Finding::warning(subject, format!("writes to {cluster} after a migration are unknown: {error}"))
+        .without_reading(cluster.as_str())
         .means("a producer that did not follow may have left records there")
         .action("fix the cause and run this again, or remove a cluster that is no longer used")
 }

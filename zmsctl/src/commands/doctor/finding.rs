@@ -35,6 +35,8 @@ pub(super) struct Finding {
     pub(super) found: String,
     pub(super) meaning: String,
     pub(super) action: String,
+    /// The cluster that the check could not read.
+    unread_cluster: Option<String>,
 }
 
 impl Finding {
@@ -52,7 +54,7 @@ impl Finding {
 
     fn new(severity: Severity, subject: impl Into<String>, found: impl Into<String>) -> Self {
         let (meaning, action) = (String::new(), String::new());
-        Self { severity, subject: subject.into(), found: found.into(), meaning, action }
+        Self { severity, subject: subject.into(), found: found.into(), meaning, action, unread_cluster: None }
     }
 
     pub(super) fn means(mut self, meaning: impl Into<String>) -> Self {
@@ -62,6 +64,12 @@ impl Finding {
 
     pub(super) fn action(mut self, action: impl Into<String>) -> Self {
         self.action = action.into();
+        self
+    }
+
+    /// Names the cluster that the check could not read. If an error names it, people see no such warning.
+    pub(super) fn without_reading(mut self, cluster: &str) -> Self {
+        self.unread_cluster = Some(cluster.to_owned());
         self
     }
 
@@ -119,7 +127,13 @@ pub(super) fn count_listed(findings: &[Finding], severity: Severity) -> u64 {
 fn merge(findings: &[Finding]) -> Vec<(&Finding, Vec<&str>)> {
     let mut merged: Vec<(&Finding, Vec<&str>)> = Vec::new();
     let mut indexes = BTreeMap::new();
-    for finding in findings {
+    let errors = findings.iter().filter(|finding| finding.severity == Severity::Error);
+    let down: Vec<_> = errors.filter_map(|finding| finding.unread_cluster.as_ref()).collect();
+    let repeats_outage = |finding: &Finding| {
+        finding.severity != Severity::Error
+            && finding.unread_cluster.as_ref().is_some_and(|it| down.contains(&it))
+    };
+    for finding in findings.iter().filter(|finding| !repeats_outage(finding)) {
         let key =
             (finding.severity, kind_and_name(&finding.subject).0, sanitize(&finding.found), &finding.meaning);
         let index = *indexes.entry(key).or_insert_with(|| {

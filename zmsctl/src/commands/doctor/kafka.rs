@@ -222,7 +222,8 @@ fn unreachable(subject: &str, check: &ClusterCheck, error: &EngineError, timeout
         .and_then(|rest| rest.split_once(" s"));
     let cause = cause.map_or_else(|| format!(": {error}"), |(_, cause)| cause.to_owned());
     Finding::error(subject, format!("did not respond within {timeout:?} at {bootstrap}{cause}"))
-        .means(format!("clients on this host cannot produce to it or consume from it; it hosts {topics}"))
+        .without_reading(check.name.as_str())
+        .means(format!("clients on this host cannot use it, and nothing on it was checked; it hosts {topics}"))
         .action("check that its brokers are up and reachable from here, and that security.protocol and the credentials are correct")
 }
 

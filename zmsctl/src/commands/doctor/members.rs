@@ -35,8 +35,9 @@ pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot, timeout: D
     let groups = snapshot.scope.groups.iter().map(async |name| {
         let topics = snapshot.group_per_topic(name);
         let mut findings = join_all(topics.iter().map(|meta| comparison.group(name, meta))).await;
-        findings.dedup();
         findings.extend(join_all(topics.iter().map(|meta| comparison.unowned(name, meta))).await);
+        findings.retain(Option::is_some);
+        findings.dedup();
         findings.push(comparison.rejected_name(name).await);
         findings.push(comparison.assignor(name).await);
         findings
@@ -81,36 +82,40 @@ impl Comparison<'_> {
                             .action(format!("read the log of {absent}, and restart it")),
                     );
                 }
-                Err(failure) => {
-                    return Some(
-                        Finding::warning(subject, format!("its members cannot be read: {failure}"))
-                            .means("its registered consumers may not be receiving messages")
-                            .action("check that the cluster responds and that this identity may describe the group"),
-                    );
-                }
+                Err(failure) => return Some(unreadable(name, meta, &failure)),
             }
         }
     }
 
     /// Repeats the request until the timeout, because a rebalance leaves partitions without an owner too.
-    /// [`Self::group`] reports a group that cannot be read.
     async fn unowned(&self, name: &str, meta: &GroupMeta) -> Option<Finding> {
         let group = GroupName::new(name).ok()?;
-        self.registered(&group, meta).await.ok()?.first()?;
         let started = Instant::now();
-        let mut partitions = self.unowned_partitions(&group, meta).await?;
-        while started.elapsed() < self.timeout {
-            sleep(POLL_INTERVAL).await;
-            partitions = self.unowned_partitions(&group, meta).await?;
-        }
-        let found = format!("has no owner for {} of topic {}", partition_list(&partitions), meta.topic);
-        Some(Finding::warning(format!("group {name}"), found)
-        .means("their messages wait; a Java consumer finds added partitions only after its metadata.max.age.ms")
-        .action("wait for up to 5 minutes, or restart the group's consumers"))
+        let partitions = loop {
+            match self.unowned_partitions(&group, meta).await {
+                Ok(partitions) if partitions.is_empty() => return None,
+                Ok(_) if started.elapsed() < self.timeout => sleep(POLL_INTERVAL).await,
+                Ok(partitions) => break partition_list(&partitions),
+                Err(failure) => return Some(unreadable(name, meta, &failure)),
+            }
+        };
+        let found = format!("has no owner for {partitions} of topic {}", meta.topic);
+        Some(
+            Finding::warning(format!("group {name}"), found)
+                .means("their messages wait; a Java consumer finds new partitions after metadata.max.age.ms")
+                .action("wait for up to 5 minutes, or restart the group's consumers"),
+        )
     }
 
-    /// Returns `None` unless the members have some partitions, but not all.
-    async fn unowned_partitions(&self, group: &GroupName, meta: &GroupMeta) -> Option<Vec<i32>> {
+    /// Returns no partition unless the members have some.
+    async fn unowned_partitions(
+        &self,
+        group: &GroupName,
+        meta: &GroupMeta,
+    ) -> Result<Vec<i32>, CommandError> {
+        if self.registered(group, meta).await?.is_empty() {
+            return Ok(Vec::new());
+        }
         let group = group.clone();
         let topic = meta.topic.clone();
         let timeout = self.timeout;
@@ -120,7 +125,7 @@ impl Comparison<'_> {
             let owned: BTreeSet<_> = members.into_iter().flat_map(|member| member.partitions).collect();
             Ok((0..count).filter(|it| !owned.is_empty() && !owned.contains(it)).collect::<Vec<_>>())
         });
-        unowned.await.ok().filter(|partitions| !partitions.is_empty())
+        unowned.await
     }
 
     /// Kafka accepts every name that the registry does, but other brokers may not.
@@ -209,4 +214,11 @@ impl Comparison<'_> {
         }
         Err(CommandError::Unavailable(format!("cluster {cluster} did not respond")))
     }
+}
+
+fn unreadable(group: &str, meta: &GroupMeta, failure: &CommandError) -> Finding {
+    Finding::warning(format!("group {group}"), format!("its members cannot be read: {failure}"))
+        .without_reading(meta.cluster.as_str())
+        .means("its registered consumers may not be receiving messages")
+        .action("check that the cluster responds and that this identity may describe the group")
 }

@@ -20,7 +20,7 @@ pub(super) async fn check(registry: &dyn Registry, snapshot: &RegistrySnapshot) 
         };
         findings.push(
             Finding::warning(format!("cluster {name}"), found)
-                .means("whoever changes it can make a client without local limits send any file to any address")
+                .means("a changed entry can make a client without local limits send any file to any address")
                 .action(format!(
                     "set ZMS_SECRETS_ALLOW and ZMS_SECRETS_HOSTS for every client, and restrict {path} and its \
                      parent with setAcl in zkCli.sh"

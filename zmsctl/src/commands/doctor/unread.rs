@@ -35,6 +35,7 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: 
     });
     let unknown = report.unknown.iter().map(|(cluster, unknown)| {
         Finding::warning(format!("cluster {cluster}"), unknown.summary())
+            .without_reading(cluster.as_str())
             .means("a manual switch may have left records there")
             .action("fix the cause and run this again; after a timeout, use a longer --wait or one --topic")
     });
