@@ -6,8 +6,9 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use zms_integration_tests::{
     cli::{Deployment, Exited, QUICK, REQUEST_TIMEOUT, assert_found, check, client},
     services::{KafkaCluster, Shared},
-    wait::await_that,
+    wait::{await_that, block_on},
 };
+use zms_sdk::spi::Registry;
 
 const BRIEFLY: &str = "--verify-timeout 1s";
 
@@ -86,11 +87,16 @@ fn a_dead_java_consumer_is_named_until_it_consumes_on_the_target() {
 #[test]
 fn a_group_that_never_joins_the_target_is_remembered_after_a_coordinator_kill() {
     let fixture = deployment();
-    let mut consumer = fixture.consume("$T");
-    // The suspended process stays registered, and keeps the migration in `prepare`.
-    consumer.signal(rustix::process::Signal::STOP);
+    let consumer = fixture.consume("$T");
+    let group = fixture.expand("/zms/consumergroup/$T");
+    let nodes = block_on(fixture.registry().children(&group)).unwrap().unwrap();
+    let registration = format!("{group}/{}", nodes[0]);
+    let data = fixture.node(&registration).unwrap();
+    consumer.stop();
+    // A registration whose process does not respond keeps the migration in `prepare`.
+    fixture.register(&registration, &data);
     kill_in(&fixture, "prepare");
-    drop(consumer);
+    fixture.unregister(&registration);
     let warnings = resume(&fixture).expect(0).stderr;
     assert!(warnings.contains("where no record waits"), "{warnings}");
     fixture.produce("waits\n");
