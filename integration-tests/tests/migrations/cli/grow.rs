@@ -249,7 +249,8 @@ fn a_killed_increase_is_resumed_and_the_topic_then_migrates() {
     migration.wait().expect(0);
     assert_eq!(fixture.replicas(fixture.target()).len(), 5);
 
-    let (before, history) = (record(&fixture), fixture.done("migrate history $T"));
+    let before = record(&fixture);
+    let history = fixture.done("migrate history $T -o json");
     fixture.done("topic grow $T --partitions 7");
     load.await_more_rounds();
     load.stop();
@@ -258,7 +259,8 @@ fn a_killed_increase_is_resumed_and_the_topic_then_migrates() {
     for field in ["id", "phase", "mode", "from", "to", "closed", "fences"] {
         assert_eq!(after[field], before[field], "{field}");
     }
-    assert!(fixture.done("migrate history $T").strip_prefix(&history).unwrap().contains("grown"));
+    assert_eq!(fixture.done("migrate history $T -o json"), history);
+    assert_contains(fixture.done("migrate history $T").lines().last().unwrap(), "grown");
 }
 
 /// The group has one member for each topic, so its leader does not subscribe to one of the two.

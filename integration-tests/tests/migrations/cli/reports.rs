@@ -28,10 +28,8 @@ fn the_history_has_modes_initiators_and_partition_increases() {
     fixture.done("topic grow $T --partitions 3");
     let history = fixture.run("migrate history $T -o json").expect(0).json();
     let rows = history.as_array().unwrap().iter().map(|row| json!([row["mode"], row["begunBy"].is_string()]));
-    assert_eq!(
-        json!(rows.collect::<Vec<_>>()),
-        json!([["strict", true], ["ordered", true], ["grow", false]])
-    );
+    assert_eq!(json!(rows.collect::<Vec<_>>()), json!([["strict", true], ["ordered", true]]));
+    assert!(fixture.done("migrate history $T").lines().last().unwrap().contains("grown"));
 }
 
 #[test]
@@ -55,7 +53,7 @@ fn partitions_that_a_member_with_old_metadata_leaves_unread_are_reported() {
     let member = join(2);
     let grow = "topic grow $T --partitions 4 --accept-unordered-clients";
     check(&fixture.run(&format!("{grow} --plan -o json")).json(), "warn", "new partitions stay unread");
-    fixture.done(grow);
+    assert!(fixture.run(grow).expect(0).stderr.contains("new partitions stay unread"));
     let report = fixture.run("doctor --wait 5s -o json").json();
     assert_found(&report, "warning", &fixture.expand("group $T"), "has no owner for partitions 2, 3");
 

@@ -183,10 +183,6 @@ pub(super) fn report(report: &MigrationReport, is_expected: bool) -> View {
         lines.push(
             "Each group of SDK consumers handles its earlier messages before any newer one.".to_owned(),
         );
-        lines.push(
-            "A group with Java consumers does not, and reads the new partitions only after up to 5 minutes."
-                .to_owned(),
-        );
     }
     let all = json!(report);
     let value = json!({
