@@ -131,11 +131,7 @@ pub(crate) fn flush_slice(client: &Client<impl ClientContext>, slice: Duration) 
 
 /// Sends a record whose header name need not be UTF-8, as a client in another language can.
 #[cfg(all(test, feature = "testing"))]
-pub(crate) fn send_foreign(
-    client: &rdkafka::client::Client<impl ClientContext>,
-    topic: &CStr,
-    name: &[u8; 2],
-) -> bool {
+pub(crate) fn send_foreign(client: &Client<impl ClientContext>, topic: &CStr, name: &[u8; 2]) -> bool {
     use sys::rd_kafka_vtype_t as Tag;
     // SAFETY: the handle is alive; strings live through the call and are copied; the list of tagged arguments ends with
     // END; headers given over belong to the client when the call succeeds.

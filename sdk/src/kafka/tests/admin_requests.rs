@@ -133,6 +133,17 @@ fn a_refused_configuration_says_why() {
     assert!(range.contains("linger.ms"), "{range}");
 }
 
+/// librdkafka finds these after it has copied the configuration, which the SDK then has to release.
+#[test]
+#[cfg(feature = "ssl")]
+fn an_unusable_certificate_is_refused() {
+    for property in ["ssl.ca.location", "ssl.certificate.location", "ssl.key.pem"] {
+        let security = [("security.protocol", "SASL_SSL"), ("sasl.mechanism", "OAUTHBEARER")];
+        let error = refused(&[security[0], security[1], (property, "/dev/null")]);
+        assert!(error.to_string().contains(property), "{error}");
+    }
+}
+
 #[test]
 fn no_value_that_may_be_secret_is_shown() {
     let mut file = tempfile::NamedTempFile::new().unwrap();

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::*;
-use crate::kafka::ffi;
+use crate::kafka::{admin::KafkaAdmin, ffi, tokens::TokenCache};
 use crate::message::Header;
 
 #[test]
@@ -150,13 +150,9 @@ fn what_the_client_would_change_silently_is_refused() {
 
 #[test]
 fn a_header_name_that_is_not_text_does_no_harm() {
-    use rdkafka::producer::{BaseProducer, Producer};
-
     let cluster = cluster_with("orders", 1);
-    let foreign: BaseProducer =
-        rdkafka::ClientConfig::new().set("bootstrap.servers", cluster.bootstrap()).create().unwrap();
+    let foreign = KafkaAdmin::open(&spec(&cluster), &TokenCache::default()).unwrap();
     assert!(ffi::send_foreign(foreign.client(), c"orders", b"\xff\xfe"));
-    foreign.flush(TIMEOUT).unwrap();
 
     let member = Member::receiving(&cluster, 1);
     let expected = Header { name: "\u{fffd}\u{fffd}".to_owned(), value: Some(Bytes::from_static(b"v")) };
