@@ -47,8 +47,16 @@ pub(super) fn name_missing_right(topic: &TopicName, refusal: &mut Blocker) {
 
 pub(super) fn results(topic: &TopicName, survey: &MigrationPlan) -> Vec<Check> {
     let refusals = survey.refusals.iter().map(|refusal| from_refusal(topic, refusal));
-    // The `history` check covers compaction in more detail.
-    let warnings = survey.warnings.iter().filter(|it| !matches!(it, Warning::Compacted));
+    let warnings = survey.warnings.iter().filter(|warning| match warning {
+        // The `history` check covers compaction in more detail.
+        Warning::Compacted => false,
+        // The refusal has the cause, and no right would remedy it.
+        Warning::UnknownAccess { cluster, .. } | Warning::UnknownIdentity { cluster } => !survey
+            .refusals
+            .iter()
+            .any(|it| matches!(it, Blocker::NoAnswer { fact, .. } if fact.cluster() == cluster)),
+        _ => true,
+    });
     let mut checks: Vec<Check> = refusals.chain(warnings.map(from_warning)).collect();
     if survey.refusals.iter().any(prevents_checks) {
         let remedy = "resolve the blocks above, then run the command again";

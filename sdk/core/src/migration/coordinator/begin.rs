@@ -247,9 +247,13 @@ impl StartContext<'_> {
         );
         match (source, self.state.known_topic(to)) {
             (Some(source), Some(target)) => found.extend(differences(source, target)),
-            (Some(source), None) => {
-                let (cluster, partitions) = (to.clone(), source.partitions);
-                found.push(Warning::WillBeCreated { cluster, partitions });
+            (Some(source), None)
+                if matches!(
+                    self.state.facts.get(&BrokerQuery::topic(to)),
+                    Some(BrokerResponse::Topic(None))
+                ) =>
+            {
+                found.push(Warning::WillBeCreated { cluster: to.clone(), partitions: source.partitions });
             }
             _ => {}
         }
