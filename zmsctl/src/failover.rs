@@ -7,7 +7,7 @@ use zms_sdk::{
     migration::{Check, CheckStatus, FailoverState, TopicStatus},
 };
 
-use crate::{context::Context, error::CommandError};
+use crate::{commands::migration::preflight::Checklist, context::Context, error::CommandError};
 
 /// Replaces the standby of a topic that has failed over with the cluster that it would fail over to now. The
 /// entry keeps naming the cluster that the topic is on.
@@ -47,8 +47,9 @@ pub(crate) fn refusal<'a>(
         let remedy = check.remedy.as_ref().map(|remedy| format!(" (do: {remedy})")).unwrap_or_default();
         format!("{}{remedy}", check.detail)
     };
-    let blocks: Vec<_> =
-        checks.into_iter().filter(|check| check.status == CheckStatus::Block).map(describe).collect();
+    let blocks = checks.into_iter().filter(|check| check.status == CheckStatus::Block);
+    let blocks = Checklist(blocks.cloned().collect()).with_each_outage_once();
+    let blocks: Vec<_> = blocks.iter().map(describe).collect();
     (!blocks.is_empty())
         .then(|| format!("{standby} would not work as the standby of {topic}: {}", blocks.join("; ")))
 }

@@ -10,6 +10,7 @@ use super::Operator;
 use crate::{
     child::{Background, Exited},
     kafka::{REQUEST_TIMEOUT, admin},
+    proxy::Proxy,
     services::{KafkaCluster, Shared},
     wait::{await_that, block_on},
 };
@@ -104,6 +105,14 @@ impl<'a> Deployment<'a> {
     /// Removes a registration that [`register`](Self::register) has made.
     pub fn unregister(&self, path: &str) {
         block_on(self.registry().unregister(&self.expand(path))).unwrap();
+    }
+
+    /// Points a cluster's entry at an address that refuses connections while the result lives.
+    pub fn disconnect(&self, cluster: &str) -> Proxy {
+        let dead = Proxy::start(Shared::get().zookeeper().port()).unwrap();
+        dead.cut();
+        self.done(&format!("cluster set {cluster} --bootstrap {}", dead.address()));
+        dead
     }
 
     /// Creates the topic with two partitions.

@@ -5,7 +5,6 @@ use std::time::Duration;
 use zms_integration_tests::{
     cli::{Deployment, assert_contains, assert_found, check},
     kafka::{PlainRecord, write_records},
-    proxy::Proxy,
     services::{KafkaCluster, Quota, Shared},
 };
 
@@ -87,9 +86,7 @@ fn verify_fails_while_the_source_cannot_be_read() {
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     fixture.done("group add $T --topic $T");
     fixture.migrate("--mode strict").expect(0);
-    let dead = Proxy::start(Shared::get().zookeeper().port()).unwrap();
-    dead.cut();
-    fixture.done(&format!("cluster set a --bootstrap {}", dead.address()));
+    let _dead = fixture.disconnect("a");
     let verify = |code| fixture.run("migrate verify $T --verify-timeout 1s -o json").expect(code).json();
     let failed = verify(33);
     assert_eq!(failed["verified"], false);

@@ -169,7 +169,7 @@ impl AddArgs {
                     note(&format!("warning: the cluster was added, but cannot be used from here: {failure}"));
                 }
                 Err(failure) => note(&format!(
-                    "added without a Kafka id ({failure}); clients cannot detect a different cluster at this address. Once it is reachable, run: zmsctl doctor --cluster {}",
+                    "added without a Kafka id ({failure}); clients cannot detect a different cluster at this address. Once that is resolved, run: zmsctl doctor --cluster {}",
                     self.name
                 )),
             }

@@ -211,9 +211,18 @@ fn unreachable(subject: &str, check: &ClusterCheck, error: &EngineError, timeout
     let bootstrap = &check.meta.bootstrap;
     let topics = plural(check.topics.len() as u64, "topic");
     if error.kind == FailureKind::Denied {
+        let uses_tokens = check.meta.properties.values().any(|it| it.eq_ignore_ascii_case("OAUTHBEARER"));
+        let first = if uses_tokens {
+            "check ZMS_TOKEN_FILE or ZMS_TOKEN_COMMAND on this host; otherwise "
+        } else {
+            ""
+        };
         return Finding::error(subject, error.to_string())
-            .means(format!("its brokers respond, but clients with these settings cannot connect; it hosts {topics}"))
-            .action("correct the cluster's sasl.* and ssl.* properties, or the files and variables that they refer to");
+            .means(format!("clients with these settings cannot log in; it hosts {topics}"))
+            .action(format!(
+                "{first}correct the cluster's sasl.* and ssl.* properties, or the files and variables that \
+                 they refer to"
+            ));
     }
     // The Kafka engine's reason begins with the same statement.
     let cause = error
@@ -223,7 +232,7 @@ fn unreachable(subject: &str, check: &ClusterCheck, error: &EngineError, timeout
     let cause = cause.map_or_else(|| format!(": {error}"), |(_, cause)| cause.to_owned());
     Finding::error(subject, format!("did not respond within {timeout:?} at {bootstrap}{cause}"))
         .without_reading(check.name.as_str())
-        .means(format!("clients on this host cannot use it, and nothing on it was checked; it hosts {topics}"))
+        .means(format!("clients here cannot use it, and nothing on it was checked; it hosts {topics}"))
         .action("check that its brokers are up and reachable from here, and that security.protocol and the credentials are correct")
 }
 

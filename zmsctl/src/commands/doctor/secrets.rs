@@ -23,7 +23,7 @@ pub(super) async fn check(registry: &dyn Registry, snapshot: &RegistrySnapshot) 
                 .means("a changed entry can make a client without local limits send any file to any address")
                 .action(format!(
                     "set ZMS_SECRETS_ALLOW and ZMS_SECRETS_HOSTS for every client, and restrict {path} and its \
-                     parent with setAcl in zkCli.sh"
+                     parent with setAcl in zkCli.sh, with the value of --zk as its -server"
                 )),
         );
     }

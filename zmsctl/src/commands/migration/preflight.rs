@@ -61,7 +61,7 @@ impl Checklist {
     }
 
     /// Replaces the checks that one cluster's silence has affected with the most severe of them.
-    fn with_each_outage_once(&self) -> Vec<Check> {
+    pub(crate) fn with_each_outage_once(&self) -> Vec<Check> {
         let mut checks: Vec<Check> = Vec::new();
         let mut places = BTreeMap::new();
         for check in &self.0 {
@@ -104,9 +104,10 @@ impl Checklist {
     }
 
     fn summary_for(&self, subject: &str) -> String {
+        let shown = self.with_each_outage_once();
         let [pass, warn, unknown, block] =
             [CheckStatus::Pass, CheckStatus::Warn, CheckStatus::Unknown, CheckStatus::Block]
-                .map(|status| self.0.iter().filter(|check| check.status == status).count());
+                .map(|status| shown.iter().filter(|check| check.status == status).count());
         let verdict = match (block, unknown, warn) {
             (1.., _, _) => "cannot start",
             (0, 1.., _) => "can start, but the unknown risks have not been ruled out",

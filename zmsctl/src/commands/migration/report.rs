@@ -45,7 +45,7 @@ pub(super) fn text(report: &MigrationReport) -> String {
         if report.rounds > 0 {
             line("producers paused", pauses(report));
         }
-        for followed in &report.followed {
+        for followed in report.followed.iter().filter(|it| !report.skipped.contains(&it.group)) {
             let after = seconds(followed.after);
             line(
                 "group followed",

@@ -102,6 +102,8 @@ fn the_page_follows_a_failover() {
     browser.await_text(".events", topic);
     browser.await_text("article", "forced");
     browser.await_text("tbody td:nth-child(2)", "b");
+    browser.await_text("body", "cluster a did not respond");
+    assert_eq!(browser.evaluate("/librdkafka|Local: /.test(document.body.innerText)"), false);
     browser.assert_no_errors();
     let state = format!(r#"zmsctl_topic_failover{{topic="{topic}",cluster="b","#);
     await_that("the metrics have the state", || server.get("/metrics").body.contains(&state));
