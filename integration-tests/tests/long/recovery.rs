@@ -4,24 +4,29 @@ use std::time::{Duration, Instant};
 
 use tokio::task::block_in_place;
 use zms_integration_tests::{
+    cli,
     deployment::{Deployment, Workload},
     guarantees::Check,
     kafka::{PlainRecord, read_records, write_records},
     recorder::Recorder,
     services::{KafkaCluster, Shared},
-    wait::{eventually, eventually_async},
+    wait::{TIMEOUT, await_that, block_on, eventually, eventually_async},
 };
 use zms_sdk::{
-    ClusterName, Message, Subscriber,
+    ClusterName, GroupName, Message, Subscriber, Zms,
     admin::ClusterMeta,
     consumer::Health,
     migration::{MigrationOptions, Migrator},
     producer::ProducerOptions,
+    spi::{CommittedOffset, Engine as _, EngineError, Engines},
+    status::PauseReason,
 };
 
 /// A rebalance that waits for a member's old id takes this long.
 const SESSION: Duration = Duration::from_secs(20);
 const RESUME_LIMIT: Duration = Duration::from_secs(10);
+/// Long enough for the controller to fence a broker.
+const STALL: Duration = Duration::from_secs(7);
 
 /// Registers `own` as the cluster `a`, with its id, beside the shared cluster `b`.
 async fn deployment_on(own: &KafkaCluster) -> Deployment {
@@ -84,7 +89,6 @@ async fn groups_resume_soon_after_an_outage_that_outlasts_their_sessions() {
 /// The controller fences a broker that has stalled, which then lists no brokers for a moment.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_client_works_after_stalls_of_the_only_broker() {
-    const STALL: Duration = Duration::from_secs(7);
     let cluster = block_in_place(|| KafkaCluster::start(1).unwrap());
     let deployment = deployment_on(&cluster).await;
     let workload = Workload::start(&deployment, 4, &[Check::NoLoss, Check::PartitionOrder]).await;
@@ -110,6 +114,89 @@ async fn every_client_works_after_stalls_of_the_only_broker() {
     assert_eq!(producer.finish().await.failed, [""; 0]);
     workload.until_all_handled().await;
     workload.assert_holds();
+}
+
+/// Each of these lookups keeps an admin client of its own.
+#[test]
+fn barriers_manual_switches_and_alerts_continue_after_a_stall() {
+    let cluster = KafkaCluster::start(1).unwrap();
+    let fixture = cli::Deployment::new(&cluster, Shared::get().b(), "");
+    fixture.done("topic create $T-moved --partitions 1 --cluster a --register");
+    fixture.done("topic create $T-moved --partitions 1 --cluster b");
+    let builder = Zms::builder().zookeeper(&fixture.operator.registry).without_snapshot();
+    let zms = block_on(builder.connect()).unwrap();
+    let [grown, moved] = ["$T", "$T-moved"].map(|name| {
+        fixture.done(&format!("group add {name} --topic {name}"));
+        let recorder = Recorder::new();
+        let member = block_on(recorder.join(zms.subscribe(&fixture.expand(name))));
+        member.pause_partitions(&[0]);
+        await_that("the first partition is paused", || {
+            member.inspect().partitions.iter().any(|it| it.paused == Some(PauseReason::Requested))
+        });
+        fixture.done(&format!("produce {name} 0 --partition 0"));
+        (member, recorder)
+    });
+    fixture.done("topic grow $T --partitions 3");
+    fixture.done("produce $T 1 --partition 2");
+    await_that("the new partition waits at the barrier", || {
+        grown.0.inspect().partitions.iter().any(|it| it.paused == Some(PauseReason::Barrier))
+    });
+    fixture.done("topic set $T-moved --cluster b --force");
+    fixture.done("group set $T-moved --cluster b");
+    fixture.done("produce $T-moved 1");
+    let mut watch = fixture.background("watch --every 500ms --rule lag($T)>0 -o json");
+    let mut alerts = watch.stdout_lines();
+    alerts.await_containing("firing");
+
+    cluster.pause().unwrap();
+    let began = Instant::now();
+    await_that("the broker has stalled", || began.elapsed() > STALL);
+    cluster.resume().unwrap();
+    for (member, recorder) in [&grown, &moved] {
+        member.resume_partitions(&[0]);
+        await_that("both messages are handled", || recorder.count() >= 2);
+        assert_eq!(recorder.numbers(), [0, 1]);
+    }
+    alerts.await_containing("resolved");
+    block_on(zms.close(TIMEOUT)).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_admin_client_neither_reads_nor_changes_another_cluster_at_its_address() {
+    const SHORT: Duration = Duration::from_secs(5);
+    let cluster = block_in_place(|| KafkaCluster::builder().proxied().start().unwrap());
+    let deployment = deployment_on(&cluster).await;
+    let other = Shared::get().b();
+    let topic = deployment.topic("reused", 1).await;
+    let group = GroupName::new(Shared::unique("group")).unwrap();
+    let engines = Engines::default();
+    let open = async |name: &str| {
+        let name = ClusterName::new(name).unwrap();
+        let spec = engines.resolve(&name, &deployment.admin().cluster(&name).await.unwrap()).unwrap();
+        engines.open_admin(&spec).unwrap()
+    };
+    let [own, foreign] = [open("a").await, open("b").await];
+    block_in_place(|| {
+        write_records(other, topic.as_str(), 0, &[PlainRecord::text("key", "foreign")]);
+        assert_eq!(foreign.committed(&group, &topic, TIMEOUT).unwrap(), []);
+        own.topic(&topic, TIMEOUT).unwrap();
+
+        let proxy = cluster.broker(0).proxy().unwrap();
+        proxy.redirect(&other.direct_bootstrap());
+        let offsets = [CommittedOffset { partition: 0, offset: 1, metadata: String::new() }];
+        let results = [
+            own.set_positions(&group, &topic, &offsets, SHORT),
+            own.members(&group, &topic, SHORT).map(drop),
+            own.has_messages(&topic, (0, 0..1), SHORT).map(drop),
+        ];
+        let names_cause = |error: &EngineError| error.reason.contains(other.id());
+        assert!(results.iter().all(|result| result.as_ref().is_err_and(names_cause)), "{results:?}");
+        assert_eq!(foreign.committed(&group, &topic, TIMEOUT).unwrap(), []);
+
+        proxy.redirect_back();
+        own.set_positions(&group, &topic, &offsets, TIMEOUT).unwrap();
+        assert_eq!(own.committed(&group, &topic, TIMEOUT).unwrap(), offsets);
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

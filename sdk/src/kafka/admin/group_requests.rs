@@ -66,12 +66,9 @@ impl KafkaAdmin {
             result.as_ref().is_err_and(|error| error.kind == FailureKind::Unreachable)
         };
         let attempt = |timeout| {
-            let mut group_client = self.open_group_client()?;
-            if group_client.errors().any(|error| error.code == ErrorCode::ALL_BROKERS_DOWN) {
-                self.discard(group_client);
-                group_client = self.open_group_client()?;
-            }
-            let result = match send(group_client.client(), timeout) {
+            let deadline = deadline(timeout);
+            let group_client = self.confirmed_group_client(timeout)?;
+            let result = match send(group_client.client(), remaining(deadline)) {
                 Err(code) if !is_coordinator_change(code) => Err(from_code(code)),
                 response => Ok(response),
             };
@@ -91,6 +88,22 @@ impl KafkaAdmin {
             }
             attempt(remaining(deadline))
         })
+    }
+
+    /// Returns a client for group requests that has had no outage, and has connected to the right cluster.
+    pub(super) fn confirmed_group_client(&self, timeout: Duration) -> Result<GroupClient, EngineError> {
+        let mut group_client = self.open_group_client()?;
+        if group_client.errors().any(|error| error.code == ErrorCode::ALL_BROKERS_DOWN) {
+            self.discard(group_client);
+            group_client = self.open_group_client()?;
+        }
+        match self.confirm_identity(group_client.client(), timeout) {
+            Ok(()) => Ok(group_client),
+            Err(error) => {
+                self.discard(group_client);
+                Err(error)
+            }
+        }
     }
 
     fn discard(&self, group_client: GroupClient) {

@@ -14,11 +14,12 @@ use zms_core::metadata::ClusterSpec;
 
 use super::KafkaAdmin;
 use crate::{
-    engine::{ClusterAdmin, FailureKind, OpenError, admin_spec::admin_spec},
+    engine::{ClusterAdmin, EngineError, FailureKind, OpenError, admin_spec::admin_spec},
     kafka::{
         config::ClientSettings,
         connection::ConnectionMonitor,
-        ffi::{ApiKey, Interceptor, Response},
+        error::{failure, from_code},
+        ffi::{self, ApiKey, Client, ErrorCode, Interceptor, Response},
         logging::ClientLog,
         tokens::TokenCache,
     },
@@ -115,6 +116,31 @@ impl IdentityCheck {
             // The broker rejects the same credentials on the connection, and the client reports that.
             Err(error) if error.kind == FailureKind::Denied => Ok(()),
             Err(error) => Err(format!("cannot verify the cluster id at {address}: {error}")),
+        }
+    }
+}
+
+impl KafkaAdmin {
+    /// Returns the settings for a further client of this cluster, such as a reader of its logs. That client
+    /// verifies its later connections, and [`Self::confirm_identity`] verifies the first one.
+    pub(super) fn helper_settings(&self) -> Result<ClientSettings, OpenError> {
+        let mut settings = ClientSettings::admin(&self.cluster)?;
+        if let Some(check) = IdentityCheck::of_later_connections(&self.cluster, &self.tokens) {
+            check.install(&mut settings, &self.monitor);
+        }
+        Ok(settings)
+    }
+
+    /// Waits until `helper` has connected, and fails unless it has found the cluster that the registry names.
+    /// This client's own connections prove nothing about it, because they may be older than a change of address.
+    pub(super) fn confirm_identity(&self, helper: &Client, timeout: Duration) -> Result<(), EngineError> {
+        let Some(stated) = &self.cluster.kafka_id else { return Ok(()) };
+        match ffi::cluster_id(helper, timeout) {
+            Some(found) if found == *stated => Ok(()),
+            Some(found) => {
+                Err(failure(FailureKind::Unreachable, other_cluster(&self.cluster, stated, found)))
+            }
+            None => Err(self.name_cluster(&from_code(ErrorCode::OPERATION_TIMED_OUT), timeout)),
         }
     }
 }

@@ -91,12 +91,13 @@ impl KafkaAdmin {
         })
     }
 
+    /// Opens a consumer, which must pass [`Self::confirm_identity`] before it is used.
     fn open_consumer(
         &self,
         group: &str,
         configure: fn(ClientSettings) -> ClientSettings,
     ) -> Result<Consumer<DefaultClientContext>, EngineError> {
-        ClientSettings::admin(&self.cluster)
+        self.helper_settings()
             .and_then(|settings| {
                 configure(settings.for_group(group)).open(&self.tokens, DefaultClientContext)
             })
@@ -376,7 +377,8 @@ impl ClusterAdmin for KafkaAdmin {
         self.read_despite_throttle(timeout, |timeout| {
             let deadline = deadline(timeout);
             let list = self.partition_list(topic, timeout)?;
-            offsets_for_times(&*self.open_group_client()?, list, timestamp_ms, remaining(deadline))
+            let client = self.confirmed_group_client(remaining(deadline))?;
+            offsets_for_times(&client, list, timestamp_ms, remaining(deadline))
         })
     }
 

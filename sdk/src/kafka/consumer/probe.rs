@@ -44,13 +44,7 @@ fn check_cluster(
 ) -> Result<(), EngineError> {
     let ConsumerSpec { cluster, topic, .. } = spec;
     let info = topic_info(consumer.client(), topic.as_str(), remaining(deadline))?;
-    if let Some(stated) = cluster.kafka_id.clone()
-        && let Some(found) =
-            ffi::cluster_id(consumer.client(), remaining(deadline)).filter(|found| *found != stated)
-    {
-        let cluster = cluster.name.to_string();
-        return Err(OpenError::OtherCluster { cluster, stated, found }.into_unsuited());
-    }
+    check_identity(consumer, spec, remaining(deadline))?;
     if info.is_none() {
         let reason = format!("topic {topic} does not exist at {}", cluster.bootstrap);
         return Err(failure(FailureKind::UnknownTopic, reason));
@@ -59,6 +53,20 @@ fn check_cluster(
         // Fails for a principal that has no access to the group.
         let mut list = partition_list(topic.as_str(), &[0]);
         parse_committed(consumer.committed(&mut list, remaining(deadline)).map_err(from_code)?)?;
+    }
+    Ok(())
+}
+
+fn check_identity(
+    consumer: &Consumer<DefaultClientContext>,
+    spec: &ConsumerSpec,
+    timeout: Duration,
+) -> Result<(), EngineError> {
+    if let Some(stated) = spec.cluster.kafka_id.clone()
+        && let Some(found) = ffi::cluster_id(consumer.client(), timeout).filter(|found| *found != stated)
+    {
+        let cluster = spec.cluster.name.to_string();
+        return Err(OpenError::OtherCluster { cluster, stated, found }.into_unsuited());
     }
     Ok(())
 }
@@ -84,8 +92,9 @@ pub(crate) fn describe_group(
     let latency = Arc::default();
     let (_, consumer) = open(spec, tokens, &latency).map_err(OpenError::into_unsuited)?;
     let description = request(&consumer, spec.group.as_str(), &latency, timeout);
+    let identity = check_identity(&consumer, spec, Duration::ZERO);
     drop_in_background(consumer);
-    description
+    identity.and(description)
 }
 
 fn request(

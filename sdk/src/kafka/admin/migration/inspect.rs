@@ -137,7 +137,7 @@ impl Inspector for KafkaAdmin {
         let timeout = timeout.saturating_add(self.latency.allowance());
         let deadline = deadline(timeout);
         let starts = ranges.iter().map(|(partition, range)| (*partition, range.start));
-        let reader = open_reader(self, topic, ClientSettings::read_committed, starts)?;
+        let reader = open_reader(self, topic, ClientSettings::read_committed, starts, timeout)?;
         let mut unread = ranges.clone();
         while unread.values().any(|range| !range.is_empty()) {
             let left = remaining(deadline);

@@ -33,7 +33,7 @@ pub(crate) fn has_records(
 ) -> Result<bool, EngineError> {
     let deadline = deadline(timeout);
     let Range { start: from, end: to } = offsets;
-    let reader = open_reader(admin, topic, ClientSettings::read_committed, [(partition, from)])?;
+    let reader = open_reader(admin, topic, ClientSettings::read_committed, [(partition, from)], timeout)?;
     loop {
         let left = remaining(deadline);
         if left.is_zero() {
@@ -78,10 +78,12 @@ pub(super) fn open_reader(
     topic: &TopicName,
     configure: fn(ClientSettings) -> ClientSettings,
     offsets: impl IntoIterator<Item = (i32, i64)>,
+    timeout: Duration,
 ) -> Result<Consumer<DefaultClientContext>, EngineError> {
     // librdkafka requires a `group.id`. The reader never joins the group.
     let reader = admin.open_consumer(&format!("zms-remainder-{topic}"), configure)?;
     reader.assign(&position_list(topic.as_str(), offsets)?).map_err(from_code)?;
+    admin.confirm_identity(reader.client(), timeout)?;
     Ok(reader)
 }
 
@@ -97,7 +99,7 @@ pub(super) fn logs_end_at(
 ) -> Result<bool, EngineError> {
     let deadline = deadline(timeout.saturating_add(admin.latency.allowance()));
     let above = (0..).zip(offsets.iter().map(|offset| offset + 1));
-    let reader = open_reader(admin, topic, ClientSettings::without_offset_reset, above)?;
+    let reader = open_reader(admin, topic, ClientSettings::without_offset_reset, above, remaining(deadline))?;
     // librdkafka reports the error once per partition, and only from the leader.
     let mut unconfirmed = offsets.len();
     while unconfirmed > 0 {

@@ -25,7 +25,7 @@ use crate::{
     kafka::{
         admin::KafkaAdmin,
         error::{from_client_error, kind_of},
-        ffi::{ClientError, drop_in_background},
+        ffi::{Client, ClientError, drop_in_background},
         tokens::TokenCache,
     },
 };
@@ -134,6 +134,10 @@ impl Endpoint {
     fn settings(&self) -> Result<BTreeMap<String, String>, CopyError> {
         let settings = self.admin.topic_settings(&self.topic, TIMEOUT);
         settings.map_err(|error| self.error("describing the topic", &error))
+    }
+
+    fn confirm_identity(&self, client: &Client) -> Result<(), CopyError> {
+        self.admin.confirm_identity(client, TIMEOUT).map_err(|error| self.error("connecting", &error))
     }
 
     /// Classifies an error and appends the fix, where one is known.

@@ -13,7 +13,6 @@ use super::{Endpoint, POLL, TIMEOUT, unexpected_offsets};
 use crate::{
     engine::FailureKind,
     kafka::{
-        config::ClientSettings,
         error::kind_of,
         ffi::{ClientError, Consumer, ErrorCode, Fetched, ListEntry},
         offsets::{partition_list, position_list},
@@ -49,7 +48,7 @@ impl LogReader {
         } else {
             FETCH_WAIT_MS
         };
-        let consumer = ClientSettings::admin(&endpoint.admin.cluster).and_then(|settings| {
+        let consumer = endpoint.admin.helper_settings().and_then(|settings| {
             let mut settings = settings.read_committed();
             settings.put_all(PROPERTIES.iter().chain(properties).copied());
             settings.put(tiered::FETCH_WAIT, &fetch_wait.to_string());
@@ -57,7 +56,8 @@ impl LogReader {
                 .for_group(HistoryCopy::group(&endpoint.topic).as_str())
                 .open(&endpoint.admin.tokens, DefaultClientContext)
         });
-        let consumer = consumer.map_err(|error| CopyError::Refused(error.to_string()))?;
+        let consumer: Consumer<_> = consumer.map_err(|error| CopyError::Refused(error.to_string()))?;
+        endpoint.confirm_identity(consumer.client())?;
         Ok(Self { consumer, endpoint: endpoint.clone() })
     }
 

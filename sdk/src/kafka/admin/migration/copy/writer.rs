@@ -14,7 +14,6 @@ use crate::{
     engine::FailureKind,
     kafka::{
         admin::throttle::Throttle,
-        config::ClientSettings,
         error::kind_of,
         ffi::{self, ClientError, MessageRef, TransactionalProducer},
     },
@@ -71,7 +70,7 @@ impl LogWriter {
         // Leaves room for recompression by the broker.
         let batch_bytes =
             size_limit.map_or(MAX_BATCH_BYTES, |limit| (limit / 10 * 9).clamp(1, MAX_BATCH_BYTES));
-        let producer = ClientSettings::admin(&endpoint.admin.cluster).and_then(|mut settings| {
+        let producer = endpoint.admin.helper_settings().and_then(|mut settings| {
             settings.put_all(PROPERTIES);
             settings.put("transactional.id", HistoryCopy::group(&endpoint.topic).as_str());
             settings.put("batch.size", &batch_bytes.to_string());
@@ -85,6 +84,7 @@ impl LogWriter {
         producer.set_topic(endpoint.topic.as_str()).map_err(|code| failed(code.into()))?;
         // Without a connection, `init_transactions` sleeps for 500 ms before its next attempt.
         ffi::broker_ids(producer.client(), TIMEOUT).map_err(|code| failed(code.into()))?;
+        endpoint.confirm_identity(producer.client())?;
         // The first response replaces the bootstrap connection. A missing topic matters only when records are written.
         let _ = ffi::topic_partitions(producer.client(), endpoint.topic.as_str(), TIMEOUT);
         producer.init_transactions(TIMEOUT).map_err(failed)?;
