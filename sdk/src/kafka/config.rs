@@ -208,10 +208,7 @@ impl ClientSettings {
             self.put_resolved(property, value)?;
         }
         self.default_reconnect();
-        if self.get("ssl.ca.location").or(self.get("ssl.ca.pem")).is_none() && lacks_default_authorities() {
-            // librdkafka then searches the places where operating systems keep their CAs.
-            self.put("ssl.ca.location", "probe");
-        }
+        self.default_authorities(lacks_default_authorities);
         if self.config.get("debug").is_some() {
             self.config.set_log_level(RDKafkaLogLevel::Debug);
         }
@@ -231,6 +228,13 @@ impl ClientSettings {
         }
         self.put(property, &plain);
         Ok(())
+    }
+
+    /// Makes librdkafka search the places where operating systems keep their CAs, if OpenSSL would find none.
+    pub(super) fn default_authorities(&mut self, are_missing: impl FnOnce() -> bool) {
+        if self.get("ssl.ca.location").or(self.get("ssl.ca.pem")).is_none() && are_missing() {
+            self.put("ssl.ca.location", "probe");
+        }
     }
 
     /// librdkafka rejects a maximum below the initial backoff, so the default applies only if neither is set.

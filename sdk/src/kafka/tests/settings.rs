@@ -84,3 +84,16 @@ fn each_feature_that_this_build_lacks_is_named() {
         }
     }
 }
+
+#[test]
+fn a_client_whose_openssl_lacks_authorities_uses_those_of_the_system_unless_it_has_its_own() {
+    let mock = MockCluster::start(1).unwrap();
+    let location = |own: &[(&str, &str)]| {
+        let mut settings = ClientSettings::admin(&spec(&mock)).unwrap();
+        settings.put_all(own.iter().copied());
+        settings.default_authorities(|| true);
+        settings.get("ssl.ca.location").map(str::to_owned)
+    };
+    assert_eq!(location(&[]).as_deref(), Some("probe"));
+    assert_eq!(location(&[("ssl.ca.location", "ca.pem")]).as_deref(), Some("ca.pem"));
+}
