@@ -5,13 +5,11 @@ use zms_core::{
     stats::statistics::is_internal,
 };
 
-use super::block_if;
+use super::{ACCESS, block_if};
 use crate::{
     admin::{Admin, entry_name::EntryName, error::AdminError},
     registry::port::{RegistryError, Right},
 };
-
-const ACCESS: &str = "java-access";
 
 impl Admin {
     /// Extends an entry's ACL so that every client may read it, and create and delete registrations under it.

@@ -13,6 +13,7 @@ use zms_core::{
 use super::{Admin, entry_name::EntryName, error::AdminError, store::clusters_of};
 
 pub(crate) const FORMAT: &str = "java-format";
+pub(crate) const ACCESS: &str = "java-access";
 
 /// The part of a topic or group entry that Java clients depend on. They restart when it changes.
 #[derive(Debug, PartialEq)]

@@ -11,13 +11,14 @@ use zms_core::{
     },
 };
 
-use crate::admin::Admin;
+use crate::admin::{Admin, AdminError, java};
 use crate::migration::{
     MigrationError, MigrationOptions, Migrator,
     grow::request_partitions,
     options::PreflightScope,
-    preflight::{CLIENT_ACCESS, DrainCache, OTHER_CHECKS},
+    preflight::{CLIENT_ACCESS, DrainCache, ENGINES, OTHER_CHECKS},
     target::{self, TargetTopic},
+    verify::accepts_writes,
 };
 
 const NAME: &str = "standby";
@@ -99,6 +100,9 @@ impl Migrator {
         };
         if checks.iter().all(|check| check.status != CheckStatus::Block) {
             checks.extend(self.missing_topic(topic, standby).await);
+            checks.extend(self.unusable_dead_letter_topic(topic).await.unwrap_or_else(|error| {
+                Some(Check::unknown(NAME, format!("the dead-letter topics cannot be read: {error}"), RETRY))
+            }));
         }
         // Settings that cannot be compared do not keep the standby from accepting writes.
         checks.retain(|check| check.status == CheckStatus::Block || check.name != target::SETTINGS);
@@ -107,6 +111,28 @@ impl Migrator {
             None => check.detail.clone(),
         });
         (problem, self.min_in_sync(topic, standby).await)
+    }
+
+    /// Finds a dead-letter topic that is on another cluster than `topic`, and does not accept writes there.
+    /// The monitor judges the others by whether they would fail over too.
+    async fn unusable_dead_letter_topic(&self, topic: &TopicName) -> Result<Option<Check>, AdminError> {
+        let names = self.read_dead_letter_topics(topic).await?;
+        let admin = Admin::new(Arc::clone(&self.shared.registry));
+        for name in names {
+            let cluster = match admin.topic(&name).await {
+                Err(AdminError::Missing { .. }) => continue,
+                entry => entry?.cluster,
+            };
+            if cluster == admin.topic(topic).await?.cluster {
+                continue;
+            }
+            let mut check = accepts_writes(&self.shared.clusters, &name, &cluster).await;
+            if check.status != CheckStatus::Pass {
+                check.detail = format!("the dead-letter topic {name} is not usable: {}", check.detail);
+                return Ok(Some(check));
+            }
+        }
+        Ok(None)
     }
 
     async fn min_in_sync(&self, topic: &TopicName, standby: &ClusterName) -> BTreeMap<ClusterName, usize> {
@@ -253,9 +279,10 @@ impl Migrator {
     }
 }
 
-/// Returns whether a block means that sends or fetches would fail on the standby.
+/// Returns whether a block means that clients could not follow to the standby, or could not use it. The plan
+/// of a forced migration does not show that while the standby lacks the topic.
 fn affects_clients(check: &Check) -> bool {
-    [target::TOPIC, CLIENT_ACCESS].contains(&check.name)
+    [target::TOPIC, CLIENT_ACCESS, ENGINES, java::FORMAT, java::ACCESS].contains(&check.name)
         || matches!(check.risk, Some(Risk::SmallerMessageLimit | Risk::UnderMinIsr))
 }
 

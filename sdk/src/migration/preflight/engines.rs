@@ -13,7 +13,7 @@ use crate::{
     migration::{reader::Reader, text::first_few, write_fence::java_producers},
 };
 
-const NAME: &str = "engines";
+pub(in crate::migration) const NAME: &str = "engines";
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let Context { clusters, source, target, .. } = *context;

@@ -33,8 +33,8 @@ use zms_core::{
 
 use self::context::Context;
 pub(super) use self::{
-    client_access::NAME as CLIENT_ACCESS, java_entries::recheck_java_entries, linked::preflight_linked,
-    plan::OTHERS as OTHER_CHECKS,
+    client_access::NAME as CLIENT_ACCESS, engines::NAME as ENGINES, java_entries::recheck_java_entries,
+    linked::preflight_linked, plan::OTHERS as OTHER_CHECKS,
 };
 use super::{
     error::MigrationError,

@@ -26,7 +26,7 @@ use zms_core::{
     },
 };
 
-pub(super) use self::observer::ConsumerObserver;
+pub(super) use self::{observer::ConsumerObserver, writes::accepts_writes};
 use super::{
     error::MigrationError,
     migrator::Migrator,
@@ -62,7 +62,6 @@ impl Migrator {
         Ok(verification.map(|mut verification| {
             verification.require_complete_history();
             verification.require_strict_order();
-            verification.require_readable_source();
             verification.checks
         }))
     }
@@ -178,9 +177,7 @@ async fn poll(
                 consumers.update(shared, topic, &mut state).await;
                 let Some(migration) = Migration::new(shared, topic, &state) else { return Ok(None) };
                 let mut verification = migration.verify().await;
-                if has_just_ended {
-                    verification.require_readable_source();
-                }
+                verification.require_readable_source();
                 let awaits_restarts = has_just_ended && !migration.record.accepts(Risk::StrandedConsumers);
                 let is_pending = verification.with(CheckStatus::Block).next().is_some()
                     || (awaits_restarts && verification.pending_restarts().next().is_some());

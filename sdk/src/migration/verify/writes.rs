@@ -1,14 +1,16 @@
 //! Checks that the target accepts writes. It sends no record, because consumers would receive it.
 
 use futures_util::future::join;
-use zms_core::migration::{
-    AclGrant, AclOperation, BrokerQuery, BrokerResponse, Check, Risk, TopicAccess, WriteState,
+use zms_core::{
+    metadata::name::{ClusterName, TopicName},
+    migration::{AclGrant, AclOperation, BrokerQuery, BrokerResponse, Check, Risk, TopicAccess, WriteState},
 };
 
 use super::Migration;
 use crate::{
     engine::EngineError,
     migration::{
+        clusters::Clusters,
         target::{MinInSyncRule, min_in_sync},
         text::first_few,
     },
@@ -18,12 +20,17 @@ const WRITES: &str = "target-writes";
 const ACCESS: &str = "client-access";
 
 pub(super) async fn checks(migration: &Migration<'_>) -> Vec<Check> {
-    let (partitions, access) = join(partitions(migration), access(migration)).await;
+    let Migration { shared, topic, target, .. } = *migration;
+    let (partitions, access) = join(accepts_writes(&shared.clusters, topic, target), access(migration)).await;
     vec![partitions, access]
 }
 
-async fn partitions(migration: &Migration<'_>) -> Check {
-    let Migration { topic, target, .. } = *migration;
+/// Passes if every partition of `topic` on `target` has a leader, enough replicas in sync and no write fence.
+pub(in crate::migration) async fn accepts_writes(
+    clusters: &Clusters,
+    topic: &TopicName,
+    target: &ClusterName,
+) -> Check {
     let unreadable = |reason: &str| {
         Check::block(
             WRITES,
@@ -32,9 +39,9 @@ async fn partitions(migration: &Migration<'_>) -> Check {
         )
     };
     // Every leader responds for itself, so this also fails for a partition without one.
-    match migration.ask(BrokerQuery::writes(target)).await {
+    match clusters.answer(topic, BrokerQuery::writes(target)).await {
         BrokerResponse::Writes(WriteState::Open { .. }) => {
-            replicas(migration).await.unwrap_or_else(|error| unreadable(&error.reason))
+            replicas(clusters, topic, target).await.unwrap_or_else(|error| unreadable(&error.reason))
         }
         BrokerResponse::Unreadable(reason) => unreadable(&reason),
         _ => Check::block(
@@ -45,9 +52,13 @@ async fn partitions(migration: &Migration<'_>) -> Check {
     }
 }
 
-async fn replicas(migration: &Migration<'_>) -> Result<Check, EngineError> {
-    let (topic, target) = (migration.topic.clone(), migration.target);
-    let state = migration.shared.clusters.query(target, move |client, timeout| {
+async fn replicas(
+    clusters: &Clusters,
+    topic: &TopicName,
+    target: &ClusterName,
+) -> Result<Check, EngineError> {
+    let topic = topic.clone();
+    let state = clusters.query(target, move |client, timeout| {
         let replicas = client.inspector().map(|brokers| brokers.replicas(&topic, timeout)).transpose()?;
         Ok(replicas.zip(client.topic_config(&topic, timeout)?))
     });
