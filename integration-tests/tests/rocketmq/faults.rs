@@ -4,7 +4,9 @@ use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::join_all;
 use rustix::process::Signal;
+use zms_core::migration::failover::Writes;
 use zms_integration_tests::{
+    cli::{assert_contains, check},
     deployment::{Pace, Workload},
     guarantees::Check,
     recorder::Recorder,
@@ -17,7 +19,7 @@ use zms_sdk::{
     spi::MigrationEngine,
 };
 
-use crate::site::{Site, join, numbered, on_each_version, prepare, shared, spec_of};
+use crate::site::{Site, add_rocketmq, join, numbered, on_each_version, prepare, shared, spec_of};
 
 #[test]
 fn nothing_acknowledged_is_lost_when_a_broker_or_the_name_server_is_killed() {
@@ -126,6 +128,44 @@ fn a_cluster_is_up_while_a_master_responds() {
     assert_eq!(client.ping(TIMEOUT).unwrap(), Some(()));
     cluster.brokers()[1].kill();
     assert_eq!(client.ping(TIMEOUT).unwrap_err().kind, FailureKind::Unreachable);
+}
+
+#[test]
+fn a_topic_accepts_writes_only_while_each_of_its_masters_responds() {
+    prepare();
+    let cluster = RocketMqCluster::builder(RocketMqVersion::tested()[0]).brokers(2).start().unwrap();
+    let site = Site::on(&cluster);
+    let (engines, spec) = spec_of(&site.operator, "r");
+    let client = engines.open_for_moves(&spec).unwrap();
+    let writes = || {
+        let survey = client.survey(&[(site.topic(), 1)].into(), TIMEOUT).unwrap().unwrap();
+        survey.writes.get(&site.topic()).copied()
+    };
+    await_that("both masters accept writes", || writes() == Some(Writes::Accepted));
+    cluster.brokers()[1].pause().unwrap();
+    assert_ne!(writes(), Some(Writes::Accepted));
+    await_that("the writes are interrupted", || writes() == Some(Writes::Interrupted));
+    cluster.brokers()[1].resume().unwrap();
+    await_that("both masters accept writes again", || writes() == Some(Writes::Accepted));
+}
+
+#[test]
+fn a_standby_is_refused_while_a_client_without_the_engine_is_registered() {
+    prepare();
+    // A standby must accept messages as large as the source does.
+    let source = KafkaCluster::builder().property("message.max.bytes", "65536").start().unwrap();
+    let site = Site::new("kafka", &source.bootstrap());
+    let operator = &site.operator;
+    let name = &site.name;
+    add_rocketmq(operator, "s", shared(RocketMqVersion::tested()[0]));
+    let producer = format!("/zms/topic/{name}/10.0.0.7||checkout||0.1.0||2024-05-01T12:00:00.000||1");
+    operator.create_nodes(&[(&producer, r#"{"schema":1,"role":"producer","proto":1}"#)]);
+
+    let refused = operator.run_line(&format!("topic set {name} --standby s --wait 60s")).expect(5);
+    assert_contains(&refused.stderr, "producers of version 0.1.0 (checkout");
+    operator.run_line(&format!("topic create {name} --cluster s --partitions 6 --wait 60s")).expect(0);
+    let plan = operator.run_line(&format!("topic migrate {name} --to s --mode forced --plan -o json"));
+    check(&plan.json(), "block", "producers of version 0.1.0 (checkout");
 }
 
 #[test]

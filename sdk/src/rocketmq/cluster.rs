@@ -1,7 +1,7 @@
 //! One client's connections to the name servers and the brokers.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     pin::pin,
     sync::{
         Arc,
@@ -176,9 +176,22 @@ impl Cluster {
         if names.is_empty() {
             return Err(self.no_broker());
         }
+        select_ok(names.iter().map(|name| Box::pin(self.ping_master(name)))).await.map(drop)
+    }
+
+    /// Returns the known masters that respond within `patience`.
+    pub(super) async fn responding_masters(&self, patience: Duration) -> BTreeSet<String> {
+        let names: Vec<_> = self.masters.lock().keys().cloned().collect();
+        let ask = async |name: String| {
+            timeout(patience, self.ping_master(&name)).await.ok()?.ok()?;
+            Some(name)
+        };
+        join_all(names.into_iter().map(ask)).await.into_iter().flatten().collect()
+    }
+
+    async fn ping_master(&self, name: &str) -> Result<(), EngineError> {
         // Any topic will do. Brokers report an empty log for one that they lack.
-        let ask = async |name: &String| self.broker(name).await?.log_range("TBW102", 0).await;
-        select_ok(names.iter().map(|name| Box::pin(ask(name)))).await.map(drop)
+        self.broker(name).await?.log_range("TBW102", 0).await.map(drop)
     }
 
     pub(super) fn no_broker(&self) -> EngineError {

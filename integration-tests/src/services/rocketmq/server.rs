@@ -98,6 +98,22 @@ impl RocketMqServer {
         self.jvm.kill();
     }
 
+    /// Pauses the process with SIGSTOP. Its connections stay open, so the name server keeps listing a broker.
+    ///
+    /// # Errors
+    /// When it is not running.
+    pub fn pause(&self) -> Result<(), ServiceError> {
+        self.jvm.pause()
+    }
+
+    /// Resumes a paused process with SIGCONT.
+    ///
+    /// # Errors
+    /// When it is not running.
+    pub fn resume(&self) -> Result<(), ServiceError> {
+        self.jvm.resume()
+    }
+
     /// Starts the process unless it is running, and waits until it serves and its name server lists it.
     ///
     /// # Errors
