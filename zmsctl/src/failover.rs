@@ -2,12 +2,17 @@
 
 use zms_core::migration::failover::standby_of;
 use zms_sdk::{
-    ClusterName, TopicName,
-    admin::{Admin, TopicMeta},
+    ClusterName, GroupName, TopicName,
+    admin::{Admin, AdminError, TopicMeta},
     migration::{Check, CheckStatus, FailoverState, TopicStatus},
 };
 
-use crate::{commands::migration::preflight::Checklist, context::Context, error::CommandError};
+use crate::{
+    commands::migration::preflight::Checklist,
+    context::Context,
+    error::CommandError,
+    output::{print::note, text::sanitize},
+};
 
 /// Replaces the standby of a topic that has failed over with the cluster that it would fail over to now. The
 /// entry keeps naming the cluster that the topic is on.
@@ -52,4 +57,48 @@ pub(crate) fn refusal<'a>(
     let blocks: Vec<_> = blocks.iter().map(describe).collect();
     (!blocks.is_empty())
         .then(|| format!("{standby} would not work as the standby of {topic}: {}", blocks.join("; ")))
+}
+
+/// Says which topics are not protected, if `name` is the default dead-letter topic of their group and has no
+/// standby. Such a topic ends their protection as soon as it is registered beside them.
+pub(crate) async fn dead_letter_warnings(context: &Context, name: &TopicName) -> Vec<String> {
+    let Some(group) = name.as_str().strip_prefix("dlq.").and_then(|group| GroupName::new(group).ok()) else {
+        return Vec::new();
+    };
+    let warning =
+        |status: &TopicStatus| Some(format!("topic {} {}", status.name, lack_of_protection(status)?));
+    let found = async { statuses(context, &topics_that_would_leave(context, name, &group).await?).await };
+    match found.await {
+        Ok(statuses) => statuses.iter().filter_map(warning).collect(),
+        Err(error) => {
+            vec![format!("cannot check whether the topics of group {group} are protected: {error}")]
+        }
+    }
+}
+
+/// Prints the [`dead_letter_warnings`] for a topic that has just been registered.
+pub(crate) async fn warn_of_dead_letters(context: &Context, name: &TopicName) {
+    for warning in dead_letter_warnings(context, name).await {
+        note(&format!("warning: {}", sanitize(&warning)));
+    }
+}
+
+/// Returns the topics of `group` that would fail over without its dead-letter topic.
+async fn topics_that_would_leave(
+    context: &Context,
+    dead_letters: &TopicName,
+    group: &GroupName,
+) -> Result<Vec<TopicName>, CommandError> {
+    let admin = context.admin().await?;
+    let entry = admin.topic(dead_letters).await?;
+    let topics = match admin.group_entry(group).await {
+        Err(AdminError::Missing { .. }) => return Ok(Vec::new()),
+        group => group?.topic_names(),
+    };
+    let mut found = Vec::new();
+    for name in topics.into_iter().filter(|_| entry.standby.is_none()) {
+        let topic = admin.topic(&name).await?;
+        found.extend((topic.standby.is_some() && topic.cluster == entry.cluster).then_some(name));
+    }
+    Ok(found)
 }

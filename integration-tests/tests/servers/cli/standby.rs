@@ -1,7 +1,11 @@
 //! `topic set --standby`, and what other commands do with a standby.
 
 use serde_json::Value;
-use zms_integration_tests::{cli::Deployment, services::Shared, wait::await_that};
+use zms_integration_tests::{
+    cli::{Deployment, assert_contains},
+    services::Shared,
+    wait::await_that,
+};
 
 const REPORTING: &str =
     r#"{"proto":3,"role":"producer","probe":{"cluster":"a","reachable":true},"sends":"idle"}"#;
@@ -35,7 +39,9 @@ fn a_standby_is_created_checked_exported_and_removed() {
     assert!(deployment.run("topic set $T --standby a").stderr.contains("would not work"));
     assert_eq!(standby(), Value::Null);
 
-    deployment.done("topic set $T --standby b");
+    deployment.produce("retained\n");
+    let warnings = deployment.run("topic set $T --standby b").expect(0).stderr;
+    assert!(!warnings.contains("fence") && !warnings.contains("history"), "{warnings}");
     assert_eq!(standby(), "b");
     assert_eq!(deployment.replicas(shared.b()).len(), 2);
     assert!(deployment.overrides(shared.b()).contains(&"retention.ms=86400000".to_owned()));
@@ -78,6 +84,8 @@ fn a_topic_is_protected_only_while_everything_that_a_failover_needs_is_there() {
     await_obstacle("no producer is running");
     deployment.register("/zms/topic/$T/java", "");
     await_obstacle("0 of 1 producers");
+    let warnings = deployment.run("topic set $T --standby b").expect(0).stderr;
+    assert_contains(&warnings, "their sends fail from the start of an outage");
     deployment.unregister("/zms/topic/$T/java");
     deployment.register("/zms/topic/$T/current", REPORTING);
     await_obstacle("no controller runs");
@@ -85,13 +93,36 @@ fn a_topic_is_protected_only_while_everything_that_a_failover_needs_is_there() {
     await_that("the topic is protected", || obstacle(&deployment).is_none());
 
     deployment.done("group add $T --topic $T");
-    deployment.done("topic create dlq.$T --cluster a --partitions 1 --register");
+    let created = deployment.run("topic create dlq.$T --cluster a --partitions 1 --register --wait 60s");
+    assert_contains(&created.expect(0).stderr, "has no standby");
     await_obstacle("has no standby");
     deployment.done("topic set $T --standby b");
     await_that("the dead letters are protected", || obstacle(&deployment).is_none());
 
     shared.b().delete_topic(&deployment.topic).unwrap();
     await_obstacle("the topic does not exist on b");
+}
+
+#[test]
+fn a_dead_letter_topic_must_follow_or_accept_writes_on_another_cluster() {
+    let shared = Shared::get();
+    let deployment = Deployment::new(shared.a(), shared.b(), "");
+    let dead_letters = deployment.expand("dlq.$T");
+    deployment.done("group add $T --topic $T");
+    deployment.done("topic set $T --standby b");
+    deployment.register("/zms/topic/$T/current", REPORTING);
+    let _controller = deployment.background("serve --listen 127.0.0.1:0");
+    await_that("the topic is protected", || obstacle(&deployment).is_none());
+
+    let file = format!("[topics.\"{dead_letters}\"]\ncluster = \"a\"\npartitions = 1\n");
+    let applied = deployment.operator.feed(&["apply", "-", "--wait", "60s"], &file).expect(0);
+    assert_contains(&applied.stdout, &format!("{dead_letters} has no standby"));
+
+    deployment.done("topic set dlq.$T --cluster b --force");
+    let reason = obstacle(&deployment).expect("the brokers of b lack the dead-letter topic");
+    assert_contains(&reason, &dead_letters);
+    deployment.done("topic create dlq.$T --cluster b --partitions 1");
+    await_that("the dead letters have somewhere to go", || obstacle(&deployment).is_none());
 }
 
 #[test]

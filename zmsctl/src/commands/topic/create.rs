@@ -18,7 +18,7 @@ use crate::{
     args::{NewEntryArgs, parse_key_value},
     context::{Context, connect_cluster, run_blocking},
     error::CommandError,
-    java_entries,
+    failover, java_entries,
     output::view::{View, fields},
 };
 
@@ -69,6 +69,7 @@ impl CreateArgs {
             let replicas = self.create(&admin, &cluster, context.timeout()).await?;
             self.register(&admin, &cluster, format).await?;
             java_entries::warn(&admin, [EntryName::Topic(self.name.clone())]).await;
+            failover::warn_of_dead_letters(context, &self.name).await;
             replicas
         } else {
             self.create(&admin, &cluster, context.timeout()).await?

@@ -29,7 +29,7 @@ use crate::{
     },
     context::Context,
     error::CommandError,
-    failover::show_effective_standby,
+    failover::{show_effective_standby, warn_of_dead_letters},
     java_entries,
     output::{
         print::note,
@@ -200,6 +200,7 @@ impl AddArgs {
         let topic = admin.add_topic(&self.name, format, &self.cluster, fill).await?;
         java_entries::warn(admin, [EntryName::Topic(self.name.clone())]).await;
         presence::warn(context, &self.cluster, [&self.name]).await;
+        warn_of_dead_letters(context, &self.name).await;
         Ok(View::One(json(self.name.as_str(), &topic)))
     }
 }

@@ -96,6 +96,7 @@ impl ApplyArgs {
             plan.carry_out(context).await;
             if !self.no_broker_checks {
                 Box::pin(plan.prepare_standbys(context)).await?;
+                Box::pin(plan.check_dead_letters(context)).await;
             }
         }
         Ok(report::outcome(&name, &plan.steps, self.plan))

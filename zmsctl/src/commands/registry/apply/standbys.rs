@@ -95,4 +95,13 @@ impl<'a> Plan<'a> {
         }
         Ok(())
     }
+
+    /// Warns of each dead-letter topic that has been written, and would stay behind in a failover.
+    pub(super) async fn check_dead_letters(&mut self, context: &Context) {
+        for step in self.steps.iter_mut().filter(|step| step.problem.is_none()) {
+            if let Some(Edit::Topic(name, _)) = &step.edit {
+                step.warnings.extend(failover::dead_letter_warnings(context, name).await);
+            }
+        }
+    }
 }
