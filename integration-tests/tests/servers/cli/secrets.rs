@@ -49,6 +49,23 @@ fn a_client_logs_in_only_with_a_listed_secret_at_a_listed_host() {
 }
 
 #[test]
+fn doctor_reports_the_references_in_open_entries_of_topics_and_groups() {
+    let operator = Operator::with_clusters();
+    let settings = r#"{"client.rack":"${env:RACK}"}"#;
+    operator.create_nodes(&[
+        ("/zms/topic/x", &format!(r#"{{"schema":1,"cluster":"a","producer":{settings}}}"#)),
+        (
+            "/zms/consumergroup/y",
+            &format!(r#"{{"schema":1,"cluster":"a","topic":"x","consumer":{settings}}}"#),
+        ),
+    ]);
+    let report = operator.run_line("doctor -o json").json();
+    for subject in ["topic x", "group y"] {
+        assert_found(&report, "warning", subject, "anyone may change its entry");
+    }
+}
+
+#[test]
 fn no_listing_prints_a_password_that_another_tool_has_stored() {
     let operator = Operator::new();
     let secrets = r#"{"sasl.jaas.config":"Plain required password=hunter2;","sasl.password":"hunter2"}"#;
