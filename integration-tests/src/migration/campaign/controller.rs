@@ -8,9 +8,10 @@ use zms_core::migration::Record;
 use super::failover::Load;
 use super::faults::cut_off;
 use super::plan::ServerFault;
-use super::serve::{await_protection, await_up, leader, start_controller};
-use super::site::{Programs, Site};
-use super::{PATIENCE, ensure, fail, until};
+use super::serve::{await_protection, await_up, leader, protected_on, start_controller};
+use super::site::{CLUSTERS, Programs, Site, Topic};
+use super::{PATIENCE, POLL, ensure, fail, until};
+use crate::multiprocess::journal::now;
 use crate::multiprocess::{Process, Traffic};
 use crate::services::KafkaCluster;
 
@@ -31,8 +32,9 @@ pub fn controller(programs: Programs) {
     let mut controllers = vec![start_controller(site, &[]), start_controller(site, &[])];
     let pids: Vec<_> = controllers.iter().map(Process::pid).collect();
 
+    let topics = load.topics.clone();
     let observe = || thread::sleep(OBSERVATION);
-    let faults: [(&str, &dyn Fn()); 6] = [
+    let faults: [(&str, &dyn Fn()); 7] = [
         ("one broker of three is killed", &|| site.inject(ServerFault::KillBroker, 0, 0, observe)),
         ("one broker of three is paused", &|| site.inject(ServerFault::PauseBroker, 0, 1, observe)),
         ("the brokers restart one by one", &|| {
@@ -49,6 +51,7 @@ pub fn controller(programs: Programs) {
                 await_up(site, &controllers, 0);
             });
         }),
+        ("the standby is rebuilt", &|| rebuild_standby(site, &controllers, &topics)),
     ];
     for (name, fault) in faults {
         await_protection(site, &controllers, &load.topics);
@@ -82,4 +85,27 @@ pub fn controller(programs: Programs) {
         "the second controller has finished the failover; {} sends acknowledged and handled, {stranded} of them stranded meanwhile",
         totals.acknowledged
     );
+}
+
+/// Replaces the standby with an empty cluster at its addresses, and repairs it as an operator does. No topic
+/// may be protected before the last step.
+fn rebuild_standby(site: &Site, controllers: &[Process], topics: &[Topic]) {
+    let observe_unprotected = |reason: &str| {
+        let end = now() + OBSERVATION;
+        while now() < end {
+            for controller in controllers {
+                let protected = until(PATIENCE, || protected_on(site, controller.name(), topics, 0));
+                if let Some(topic) = protected.first() {
+                    fail(format!("{} is protected, although {reason}", topic.name));
+                }
+            }
+            thread::sleep(POLL);
+        }
+    };
+    let id = site.cluster(1).rebuild().expect("Kafka starts");
+    observe_unprotected("its standby has another id");
+    site.set_up(&["cluster", "set", CLUSTERS[1], &format!("--kafka-id={id}")]);
+    await_up(site, controllers, 1);
+    observe_unprotected("its standby is empty");
+    site.set_standby(topics.iter().map(|topic| topic.name.as_str()), 1);
 }

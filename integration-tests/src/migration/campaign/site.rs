@@ -196,13 +196,18 @@ impl Site {
         Topic { name: topic.name.clone(), group }
     }
 
-    fn set_standby<'a>(&self, topics: impl Iterator<Item = &'a str>, standby: usize) {
+    pub(super) fn set_standby<'a>(&self, topics: impl Iterator<Item = &'a str>, standby: usize) {
         let mut arguments = vec!["topic", "set", "--standby", CLUSTERS[standby]];
         arguments.extend(topics);
+        self.set_up(&arguments);
+    }
+
+    /// Repeats a command of `zmsctl` until it succeeds.
+    pub(super) fn set_up(&self, arguments: &[&str]) {
         until(PATIENCE, || {
-            let status = Self::wait(&mut self.zmsctl("set-up", &arguments));
+            let status = Self::wait(&mut self.zmsctl("set-up", arguments));
             ensure(status.success(), || {
-                format!("`zmsctl topic set --standby` fails: {}", self.last_lines("set-up"))
+                format!("`zmsctl {}` fails: {}", arguments.join(" "), self.last_lines("set-up"))
             })
         });
     }

@@ -146,6 +146,19 @@ impl Broker {
         })
     }
 
+    /// Deletes the data of a stopped broker, and formats its storage for the cluster `cluster_id`.
+    pub(super) fn reformat(&self, cluster_id: &str) -> Result<(), ServiceError> {
+        fs::remove_dir_all(&self.log_directory).context("delete the log directory")?;
+        let storage = Storage {
+            version: KafkaVersion::default(),
+            cluster_id,
+            properties: "",
+            log_directory: &self.log_directory,
+            users: &[],
+        };
+        storage.format_from_cache(self.id)
+    }
+
     pub(crate) fn detach(&self) {
         self.jvm.detach();
     }

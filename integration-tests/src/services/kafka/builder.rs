@@ -296,6 +296,6 @@ fn voters(ports: &[Ports]) -> String {
 }
 
 /// Returns a random UUID in Kafka's format: 22 base64 characters, the last of which carries only two bits.
-fn random_cluster_id() -> String {
+pub(super) fn random_cluster_id() -> String {
     std::iter::repeat_with(fastrand::alphanumeric).take(21).chain(['A']).collect()
 }

@@ -60,7 +60,7 @@ impl KafkaCluster {
         KafkaBuilder::default()
     }
 
-    /// Returns the cluster id, which survives restarts.
+    /// Returns the id that the cluster started with. Only [`rebuild`](Self::rebuild) gives it another.
     pub fn id(&self) -> &str {
         &self.inner.id
     }
@@ -133,6 +133,17 @@ impl KafkaCluster {
     /// As [`start`](Self::start).
     pub fn restart(&self) -> Result<(), ServiceError> {
         self.each(Broker::restart)
+    }
+
+    /// Replaces a cluster of the default version with an empty one on the same ports, and returns its new id.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub fn rebuild(&self) -> Result<String, ServiceError> {
+        let id = builder::random_cluster_id();
+        self.kill();
+        self.each(|broker| broker.reformat(&id))?;
+        self.restart().map(|()| id)
     }
 
     /// Creates a topic with a replica on every broker, up to three, and waits until every live broker knows its leaders.
