@@ -83,6 +83,22 @@ async fn transient_error_degrades_health_without_a_report() {
 }
 
 #[tokio::test]
+async fn a_member_that_has_lost_its_assignment_is_not_healthy_until_the_next_one() {
+    let (fixture, cluster) = Fixture::new(1);
+    let cluster = cluster.manual_assignment();
+    let sub = Recorder::new().subscribe(fixture.subscriber());
+    eventually("the member has joined", || !cluster.state().members.is_empty()).await;
+    cluster.push_event(0, Event::Assign(vec![0]));
+    eventually("health is good", || sub.health() == Health::Healthy).await;
+    cluster.push_event(0, Event::Lose(vec![0]));
+    eventually("the member waits for the group", || matches!(causes(&sub)[..], [Cause::Joining { .. }]))
+        .await;
+    cluster.push_event(0, Event::Assign(vec![0]));
+    eventually("health recovers", || sub.health() == Health::Healthy).await;
+    sub.shutdown(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
 async fn error_persists_until_the_cluster_responds() {
     let (fixture, cluster) = Fixture::new(1);
     let script = Recorder::new();

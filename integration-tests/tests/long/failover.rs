@@ -142,6 +142,7 @@ fn dead_letters_new_groups_and_backups_work_while_the_source_is_gone() {
     await_that("the new group handles messages", || late.count() > 0);
 
     assert_eq!(topic.shown()["standby"], "a");
+    assert_eq!(deployment.run("topic list -o json").expect(0).json()[1]["standby"], "a");
     let export = deployment.run("export").expect(0);
     assert!(export.stdout.contains("standby = \"a\"") && !export.stderr.contains("warning"), "{export:?}");
     let plan =

@@ -92,6 +92,10 @@ fn verify_fails_while_the_source_cannot_be_read() {
     assert_eq!(failed["verified"], false);
     check(&failed, "block", "cannot read the write fence on a");
     check(&failed, "block", "cannot check a for late records");
+    for line in ["migrate resume $T", "cluster drain a --to b --accept-unregistered-topics"] {
+        let repeated = fixture.run(&format!("{line} --verify-timeout 1s")).expect(33);
+        assert_contains(&(repeated.stdout + &repeated.stderr), "cannot read the write fence on a");
+    }
 
     fixture.done("cluster remove a --force");
     check(&verify(0), "unknown", "cannot check a for late records");

@@ -3,7 +3,7 @@
 use serde_json::json;
 use zms_integration_tests::{
     cli::{Deployment, QUICK, assert_found, check},
-    kafka::consumer,
+    kafka::client_with,
     services::{KafkaCluster, Shared},
     wait::await_that,
 };
@@ -34,7 +34,10 @@ fn the_history_has_modes_initiators_and_partition_increases() {
 
 #[test]
 fn partitions_that_a_member_with_old_metadata_leaves_unread_are_reported() {
-    use rdkafka::consumer::Consumer as _;
+    use rdkafka::{
+        Message as _,
+        consumer::{BaseConsumer, Consumer as _},
+    };
 
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     fixture.done("group add $T --topic $T");
@@ -42,7 +45,8 @@ fn partitions_that_a_member_with_old_metadata_leaves_unread_are_reported() {
     fixture
         .register("/zms/consumergroup/$T/127.0.0.1||DEFAULT_CONSUMER||1.0||2026-01-01T00:00:00.000||1", "");
     let join = |partitions| {
-        let member = consumer(fixture.source(), &fixture.topic);
+        let properties = [("group.id", fixture.topic.as_str()), ("auto.offset.reset", "earliest")];
+        let member: BaseConsumer = client_with(fixture.source(), &properties).create().unwrap();
         member.subscribe(&[&fixture.topic]).unwrap();
         await_that("the member has every partition", || {
             member.poll(std::time::Duration::from_millis(50));
@@ -58,6 +62,17 @@ fn partitions_that_a_member_with_old_metadata_leaves_unread_are_reported() {
     assert_found(&report, "warning", &fixture.expand("group $T"), "has no owner for partitions 2, 3");
 
     drop(member);
-    let _restarted = join(4);
+    let restarted = join(4);
     assert!(!fixture.run("doctor --wait 5s").stdout.contains("has no owner"));
+    for partition in [2, 3] {
+        fixture.done(&format!("produce $T new --partition {partition} --count 5"));
+    }
+    let mut received = Vec::new();
+    await_that("the member receives the messages of the new partitions", || {
+        let message = restarted.poll(std::time::Duration::from_millis(50)).and_then(Result::ok);
+        received.extend(message.map(|it| it.partition()));
+        received.len() == 10
+    });
+    received.sort_unstable();
+    assert_eq!(received, [[2; 5], [3; 5]].concat());
 }

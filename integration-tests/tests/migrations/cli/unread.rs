@@ -5,6 +5,7 @@ use std::{net::TcpListener, time::Duration};
 use zms_integration_tests::{
     child,
     cli::{Deployment, Exited, Operator, QUICK, assert_contains, check},
+    kafka::{PlainRecord, write_records},
     services::Shared,
     wait::retry,
 };
@@ -44,7 +45,9 @@ fn advice(stderr: &str) -> (Vec<&str>, &str) {
 #[track_caller]
 fn assert_nothing_unread(operator: &Operator) {
     let report = run(operator, "doctor").stdout;
-    assert!(!report.contains("unread record"), "{report}");
+    for finding in ["unread record of", "unread records of", "unread records are unknown"] {
+        assert!(!report.contains(finding), "{report}");
+    }
 }
 
 #[test]
@@ -115,11 +118,14 @@ fn records_of_a_removed_gray_release_are_reported_until_skipped() {
 fn unreachable_cluster_is_reported_as_unknown() {
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
+    run(&operator, &format!("topic create {name}-other --cluster a --partitions 1 --register"));
+    run(&operator, &format!("group set {name} --topic {name} --topic {name}-other"));
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     run(&operator, &format!("cluster add c --bootstrap {} --no-kafka-id", silent.local_addr().unwrap()));
-    run(&operator, &format!("topic set {name} --cluster c --force"));
-    let expected = "cluster c: unread records are unknown for 1 group";
-    assert_contains(&run(&operator, &format!("topic set {name} --cluster a --force")).stderr, expected);
+    let switch = |to| run(&operator, &format!("topic set {name} {name}-other --cluster {to} --force"));
+    switch("c");
+    let expected = &format!("cluster c: unread records are unknown for 1 group ({name}):");
+    assert_contains(&switch("a").stderr, expected);
     assert_contains(&run(&operator, &format!("doctor --topic {name} --wait 5s")).stdout, expected);
 }
 
@@ -177,20 +183,39 @@ fn printed_commands_recover_every_record_of_a_skipped_group() {
 
         let report = fixture.done("doctor --topic $T");
         assert_contains(&report, &format!("has {unread} unread records"));
-        let steps = &report[report.find("  do: run `").unwrap()..];
-        for command in advice(steps).0 {
-            if command.starts_with("group lag") {
-                assert_eq!(
-                    fixture.done(&format!("consume $T --max {unread}")).matches("old").count(),
-                    unread
-                );
-                wait_for_no_lag(&fixture.operator, command);
-            } else {
-                fixture.done(command);
-            }
-        }
-        assert_nothing_unread(&fixture.operator);
+        recover(&fixture, &report, "old", unread);
     }
+}
+
+#[test]
+fn printed_commands_recover_the_records_behind_a_reverted_fence() {
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    fixture.done("group add $T --topic $T");
+    fixture.migrate("--mode strict").expect(0);
+    fixture.configure(fixture.source(), "retention.ms", "-1");
+    write_records(fixture.source(), &fixture.topic, 0, &vec![PlainRecord::text("key", "late"); 5]);
+    let failed = fixture.run("migrate verify $T --verify-timeout 1s -o json").expect(33).json();
+    fixture.paste(check(&failed, "block", "write fence")["remedy"].as_str().unwrap()).expect(0);
+
+    recover(&fixture, &fixture.done("doctor --topic $T"), "late", 5);
+    fixture.done("migrate verify $T");
+}
+
+/// Runs the commands in a report of `doctor`, and expects the group to receive `count` messages with `payload`.
+#[track_caller]
+fn recover(fixture: &Deployment<'_>, report: &str, payload: &str, count: usize) {
+    let steps = &report[report.find("  do: run `").expect(report)..];
+    let mut handled = String::new();
+    for command in advice(steps).0 {
+        if command.starts_with("group lag") {
+            handled = fixture.done(&format!("consume $T --max {count}"));
+            wait_for_no_lag(&fixture.operator, command);
+        } else {
+            fixture.done(command);
+        }
+    }
+    assert_eq!(handled.matches(payload).count(), count, "{report}");
+    assert_nothing_unread(&fixture.operator);
 }
 
 #[test]
@@ -211,5 +236,8 @@ fn a_consumer_that_stops_with_nothing_to_read_causes_only_a_warning() {
     assert_contains(&running.wait().expect(0).stderr, "where no record waits");
 
     fixture.produce("two\n");
-    fixture.run("migrate verify $T --verify-timeout 1s").expect(33);
+    assert_contains(&fixture.run("migrate verify $T --verify-timeout 1s").expect(33).stdout, "restart");
+    let handled = fixture.done("consume $T --max 1");
+    assert!(handled.contains("two") && !handled.contains("one"), "{handled}");
+    fixture.done("migrate verify $T");
 }

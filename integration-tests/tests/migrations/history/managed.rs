@@ -4,6 +4,7 @@ use std::{fs, time::Duration};
 
 use rdkafka::consumer::Consumer as _;
 use zms_integration_tests::{
+    child,
     cli::{Background, Deployment, Operator, assert_contains},
     kafka::{PlainRecord, consumer, write_records},
     services::{KafkaCluster, KafkaVersion, Quota, Shared, certificates::Authority},
@@ -66,6 +67,10 @@ fn a_topic_migrates_under_load_to_a_distant_throttled_cluster_with_tokens_and_a_
          --property ssl.ca.location={ca}"
     ));
     assert_fails_with(&fixture.migrate("--plan"), "set ZMS_TOKEN_FILE or ZMS_TOKEN_COMMAND");
+    let token = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&token, fixture.operator.paste(TOKEN_COMMAND).expect(0).stdout).unwrap();
+    let mut plan = fixture.operator.command(&["topic", "migrate", &fixture.topic, "--to", "b", "--plan"]);
+    child::run(plan.env("ZMS_TOKEN_FILE", token.path())).expect(0);
     fill(&fixture, 2, 12_000);
     let config = tempfile::NamedTempFile::new().unwrap();
     let settings =

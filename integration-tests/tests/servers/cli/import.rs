@@ -246,7 +246,13 @@ fn a_topic_that_the_live_members_have_left_is_not_imported_for_their_group() {
         member.assignment().unwrap().count() == 1
     });
     let warning = fixture.run("cluster import a --match $T.*").expect(0).stderr;
+    drop(member);
+    // The group has committed the offset after the first of these.
+    fixture.done("produce $T.v1 left --count 51");
+    fixture.done("produce $T.v2 current");
     assert!(!fixture.done("group show $T").contains(&topics[0]));
+    assert_contains(&fixture.done("consume $T --max 1"), "current");
+
     fixture.paste(&warning).expect(0);
-    assert_contains(&fixture.done("group show $T"), &topics[0]);
+    assert_eq!(fixture.done("consume $T --max 50").matches("left").count(), 50);
 }

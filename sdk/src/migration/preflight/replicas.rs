@@ -64,7 +64,9 @@ mod tests {
             [(true, 3, Pass), (true, 2, Warn), (true, 1, Block), (false, 3, Block)]
         {
             let partition = Replicas { partition: 0, has_leader, assigned: 3, in_sync };
-            assert_eq!(verdict(&ClusterName::new("b").unwrap(), &[partition], 2).status, expected);
+            let check = verdict(&ClusterName::new("b").unwrap(), &[partition], 2);
+            assert_eq!(check.status, expected);
+            assert_eq!(check.detail == "b has no leader for partition 0", !has_leader);
         }
     }
 }

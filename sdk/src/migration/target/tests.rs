@@ -106,3 +106,22 @@ fn a_safer_default_is_kept_unless_one_lost_broker_would_stop_writes() {
     assert_eq!(created(3), TopicSettings::new());
     assert_eq!(created(2), settings("min.insync.replicas=1"));
 }
+
+#[test]
+fn a_minimum_below_the_default_of_the_target_is_a_warning() {
+    let defaults = settings("min.insync.replicas=2");
+    let warnings = |factor| {
+        let source = config(factor, "", "min.insync.replicas=1");
+        let topic = NewTopic {
+            topic: TopicName::new("orders").unwrap(),
+            partitions: 1,
+            replication: Some(factor),
+            settings: definition::overrides(&source, &defaults),
+        };
+        let definition = Definition::negotiate(topic, &source.settings, &defaults, &|_| Ok(())).unwrap();
+        let checks = definition.durability_changes(&source, &defaults, &cluster());
+        checks.into_iter().map(|check| check.detail).collect::<Vec<_>>()
+    };
+    assert_eq!(warnings(3), [""; 0]);
+    assert_eq!(warnings(2), ["the topic gets min.insync.replicas=1, which lowers the default of 2 on b"]);
+}

@@ -164,6 +164,24 @@ async fn nothing_fails_over_without_agreement_or_without_a_standby() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_failover_that_is_given_up_has_a_closing_event() {
+    let deployment = Deployment::with_standby().await;
+    let controller = deployment.controller(|options| options);
+    controller.until_topic("a", FailoverState::Protected).await;
+    // The failover cannot begin while a group is on another cluster than its topic.
+    deployment
+        .admin()
+        .set_group(&group("billing"), Safety::Forced, |it| it.cluster = cluster("b"))
+        .await
+        .unwrap();
+    deployment.set_up("a", false).await;
+    controller.until(|status| status.events.iter().any(|it| it.text.contains("the migration failed"))).await;
+    deployment.set_up("a", true).await;
+    let closing = "the failover is given up; the topic stays on a";
+    controller.until(|status| status.events.iter().any(|it| it.text == closing)).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_dry_run_writes_nothing_and_is_not_elected() {
     let deployment = Deployment::with_standby().await;
     let controller = deployment.controller(|options| options.dry_run(true));
