@@ -1,6 +1,8 @@
 //! Queues records while the topic is held, and sends them or lets them expire.
 
 use std::{
+    convert::Infallible,
+    future::pending,
     mem,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -14,6 +16,7 @@ use crate::{
     producer::buffer::{BufferPermit, RECORD_OVERHEAD},
     producer::pipeline::{
         failed::FailedSends,
+        heap_trim::pace_release,
         hold::{CloseState, HoldReason, HoldState},
         record::PendingRecord,
     },
@@ -30,6 +33,8 @@ const RESERVE_TIMEOUT: Duration = Duration::from_millis(50);
 /// records.
 const WINDOW_DIVISOR: usize = 16;
 const MIN_WINDOW: usize = 256;
+/// New sends cannot use this part of the memory of a large resend until it has ended.
+const WITHHELD_DIVISOR: usize = 8;
 
 /// The end of the hold queue at which a record is added.
 #[derive(Clone, Copy)]
@@ -54,8 +59,25 @@ impl TopicPipeline {
     async fn send_held(self: &Arc<Self>, with_retries: bool) {
         let _completing = CompletionGuard::new(&**self);
         self.state.lock().retries.begin_release();
-        let follows_large_resend =
-            with_retries && self.state.lock().retries.recalled.len() > self.release_window();
+        let recalled = if with_retries { self.state.lock().retries.recalled.len() } else { 0 };
+        let follows_large_resend = recalled > self.release_window();
+        tokio::select! {
+            biased;
+            never = self.withhold_memory(recalled), if follows_large_resend => match never {},
+            () = self.send_chunks(with_retries, follows_large_resend) => {}
+        }
+    }
+
+    /// Takes the first memory that `recalled` records return to the buffer, and keeps it until it is dropped.
+    ///
+    /// The buffer does not know of the queue of recalled blocks, nor of the pages that are only partly freed.
+    async fn withhold_memory(&self, recalled: usize) -> Infallible {
+        let bytes = (recalled * RECORD_OVERHEAD).min(self.shared.config.options.buffer) / WITHHELD_DIVISOR;
+        let _permit = self.quota.acquire(bytes, || Instant::now() + bounded(Duration::MAX)).await;
+        pending().await
+    }
+
+    async fn send_chunks(self: &Arc<Self>, with_retries: bool, follows_large_resend: bool) {
         let mut second_charges = Vec::new();
         while !self.hold_if_denied() {
             let Some(records) = self.dequeue_or_open(with_retries) else {
@@ -68,6 +90,7 @@ impl TopicPipeline {
                 return;
             }
             let count = records.len();
+            let bytes = records.iter().map(|record| record.context.permit.bytes()).sum();
             let has_client_failed = !self.send_dequeued(records);
             // Not earlier: `close` waits for this count to reach zero, and then closes the clients.
             self.shared.uncount_held(count);
@@ -77,6 +100,7 @@ impl TopicPipeline {
             if follows_large_resend && self.state.lock().retries.recalled.len() == 0 {
                 second_charges.extend(self.charge_again(count).await);
             }
+            pace_release(&self.shared, bytes).await;
             tokio::task::yield_now().await;
         }
     }
