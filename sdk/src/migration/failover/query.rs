@@ -3,12 +3,17 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use zms_core::{metadata::name::TopicName, migration::failover::FailoverPolicy};
+use zms_core::{
+    metadata::name::TopicName,
+    migration::failover::{Decision, FailoverPolicy, Leader, Obstacle},
+};
 
-use super::{election::Candidates, monitor::Monitor, status::TopicStatus};
+use super::{election::Candidates, monitor::Monitor, status::TopicStatus, topics::Topic};
 use crate::migration::{MigrationError, Migrator};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The status of a topic whose cluster has failed while no controller runs.
+static UNATTENDED: Decision = Decision::Wait(Obstacle::NoLeader);
 
 impl Migrator {
     /// Returns the status that a [`Controller`](super::Controller) would report for each of `topics` that has
@@ -30,11 +35,17 @@ impl Migrator {
             let assessment = monitor.assess(policy, candidates.leader(), Some(topics)).await?;
             if assessment.is_complete || began.elapsed() >= timeout {
                 let wanted = assessment.decisions.iter().filter(|(topic, _)| topics.contains(&topic.name));
-                return Ok(wanted
-                    .filter_map(|(topic, decision)| TopicStatus::new(topic, decision))
-                    .collect());
+                let status = |(topic, decision): &(Topic, Decision)| {
+                    let is_unattended = candidates.leader() == Leader::None && awaits_failover(decision);
+                    TopicStatus::new(topic, if is_unattended { &UNATTENDED } else { decision })
+                };
+                return Ok(wanted.filter_map(status).collect());
             }
             sleep(POLL_INTERVAL).await;
         }
     }
+}
+
+fn awaits_failover(decision: &Decision) -> bool {
+    matches!(decision, Decision::Wait(_) | Decision::CountVotes | Decision::FailOver(_) | Decision::Force)
 }

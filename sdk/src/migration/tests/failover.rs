@@ -182,6 +182,17 @@ async fn a_failover_that_is_given_up_has_a_closing_event() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_status_promises_no_failover_of_a_dead_cluster_without_a_controller() {
+    let deployment = Deployment::with_standby().await;
+    deployment.set_up("a", false).await;
+    let status = deployment.migrator().failover_status(&[topic("orders")], A_WHILE).await.unwrap().remove(0);
+    assert_eq!(
+        (status.state, status.reason.as_deref()),
+        (FailoverState::Waiting, Some("no controller runs"))
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_dry_run_writes_nothing_and_is_not_elected() {
     let deployment = Deployment::with_standby().await;
     let controller = deployment.controller(|options| options.dry_run(true));
