@@ -66,6 +66,17 @@ fn doctor_reports_the_references_in_open_entries_of_topics_and_groups() {
 }
 
 #[test]
+fn doctor_says_once_why_it_cannot_use_a_cluster() {
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    fixture.done("group add $T --topic $T");
+    fixture.done("cluster set b --property sasl.password=${env:OTHER}");
+    let mut doctor = fixture.operator.command(&["doctor"]);
+    let report = child::run(doctor.env("ZMS_SECRETS_ALLOW", "KAFKA_*").env("OTHER", "secret")).stdout;
+    assert_eq!(report.matches("which ZMS_SECRETS_ALLOW does not list").count(), 1, "{report}");
+    assert!(!report.contains("cluster b: cluster b"), "{report}");
+}
+
+#[test]
 fn no_listing_prints_a_password_that_another_tool_has_stored() {
     let operator = Operator::new();
     let secrets = r#"{"sasl.jaas.config":"Plain required password=hunter2;","sasl.password":"hunter2"}"#;

@@ -20,6 +20,7 @@ use super::{Key, secret, user_file::expand_home};
 
 const ALLOW: &str = "ZMS_SECRETS_ALLOW";
 const HOSTS: &str = "ZMS_SECRETS_HOSTS";
+const AFTER_LINKS: &str = " once links and `..` are resolved";
 const ALLOW_FORM: &str = "absolute paths and variable names, which may end with *, separated by commas";
 const HOSTS_FORM: &str = "hosts or *.domain, each with an optional port, separated by commas";
 
@@ -93,7 +94,8 @@ impl SecretPolicy {
                 _ => self.allows_file(&expand_home(Path::new(target)).unwrap_or_default()),
             };
             if !is_allowed {
-                return Err(format!("refers to ${{{kind}:{target}}}, which {ALLOW} does not list"));
+                let links = if kind == "env" { "" } else { AFTER_LINKS };
+                return Err(format!("refers to ${{{kind}:{target}}}, which {ALLOW} does not list{links}"));
             }
         }
         let suffix = name.rsplit('.').next().unwrap_or_default();
@@ -108,7 +110,7 @@ impl SecretPolicy {
         if is_kerberos && !is_shell_safe(&resolved, is_file) {
             Err("has characters that the shell would interpret in the kinit command".to_owned())
         } else if is_file && !is_system_store && !self.allows_file(Path::new(resolved.trim_start())) {
-            Err(format!("names the file {value}, which {ALLOW} does not list"))
+            Err(format!("names the file {value}, which {ALLOW} does not list{AFTER_LINKS}"))
         } else if suffix == "url" && self.hosts.as_ref().is_some_and(|it| !hosts::has_url(it, &resolved)) {
             Err(format!("names a server that would get credentials, but {HOSTS} does not list it"))
         } else {

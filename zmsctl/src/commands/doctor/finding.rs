@@ -37,6 +37,8 @@ pub(super) struct Finding {
     pub(super) action: String,
     /// The cluster that the check could not read.
     unread_cluster: Option<String>,
+    /// Whether this finding says why that cluster cannot be read.
+    is_cause: bool,
 }
 
 impl Finding {
@@ -54,7 +56,15 @@ impl Finding {
 
     fn new(severity: Severity, subject: impl Into<String>, found: impl Into<String>) -> Self {
         let (meaning, action) = (String::new(), String::new());
-        Self { severity, subject: subject.into(), found: found.into(), meaning, action, unread_cluster: None }
+        Self {
+            severity,
+            subject: subject.into(),
+            found: found.into(),
+            meaning,
+            action,
+            unread_cluster: None,
+            is_cause: false,
+        }
     }
 
     pub(super) fn means(mut self, meaning: impl Into<String>) -> Self {
@@ -67,10 +77,16 @@ impl Finding {
         self
     }
 
-    /// Names the cluster that the check could not read. If an error names it, people see no such warning.
+    /// Names the cluster that the check could not read. If another finding gives the cause, people see no such
+    /// warning.
     pub(super) fn without_reading(mut self, cluster: &str) -> Self {
         self.unread_cluster = Some(cluster.to_owned());
         self
+    }
+
+    /// Marks this finding as the reason why no check can read `cluster`.
+    pub(super) fn cause_for(self, cluster: &str) -> Self {
+        Self { is_cause: true, ..self.without_reading(cluster) }
     }
 
     pub(super) fn json(&self) -> Value {
@@ -89,6 +105,7 @@ impl Finding {
         let [subject, found, meaning, action] = shown;
         let severity = self.severity.as_str();
         if subjects.len() == 1 {
+            let found = found.strip_prefix(&format!("{subject}: ")).unwrap_or(&found);
             return format!("{severity:<8} {subject}: {found}\n         {meaning}\n         do: {action}\n");
         }
         let (kind, _) = kind_and_name(&subject);
@@ -127,10 +144,11 @@ pub(super) fn count_listed(findings: &[Finding], severity: Severity) -> u64 {
 fn merge(findings: &[Finding]) -> Vec<(&Finding, Vec<&str>)> {
     let mut merged: Vec<(&Finding, Vec<&str>)> = Vec::new();
     let mut indexes = BTreeMap::new();
-    let errors = findings.iter().filter(|finding| finding.severity == Severity::Error);
-    let down: Vec<_> = errors.filter_map(|finding| finding.unread_cluster.as_ref()).collect();
+    let causes = findings.iter().filter(|finding| finding.is_cause);
+    let down: Vec<_> = causes.filter_map(|finding| finding.unread_cluster.as_ref()).collect();
     let repeats_outage = |finding: &Finding| {
         finding.severity != Severity::Error
+            && !finding.is_cause
             && finding.unread_cluster.as_ref().is_some_and(|it| down.contains(&it))
     };
     for finding in findings.iter().filter(|finding| !repeats_outage(finding)) {

@@ -107,6 +107,7 @@ impl ClusterCheck {
                 };
                 checked.findings.push(
                     Finding::warning(&subject, failure.to_string())
+                        .cause_for(&self.name)
                         .means("the cluster could not be checked from here; services elsewhere may be able to use it")
                         .action(action),
                 );
@@ -218,6 +219,7 @@ fn unreachable(subject: &str, check: &ClusterCheck, error: &EngineError, timeout
             ""
         };
         return Finding::error(subject, error.to_string())
+            .cause_for(&check.name)
             .means(format!("clients with these settings cannot log in; it hosts {topics}"))
             .action(format!(
                 "{first}correct the cluster's sasl.* and ssl.* properties, or the files and variables that \
@@ -231,7 +233,7 @@ fn unreachable(subject: &str, check: &ClusterCheck, error: &EngineError, timeout
         .and_then(|rest| rest.split_once(" s"));
     let cause = cause.map_or_else(|| format!(": {error}"), |(_, cause)| cause.to_owned());
     Finding::error(subject, format!("did not respond within {timeout:?} at {bootstrap}{cause}"))
-        .without_reading(check.name.as_str())
+        .cause_for(&check.name)
         .means(format!("clients here cannot use it, and nothing on it was checked; it hosts {topics}"))
         .action("check that its brokers are up and reachable from here, and that security.protocol and the credentials are correct")
 }
