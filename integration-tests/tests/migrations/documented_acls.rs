@@ -22,7 +22,7 @@ zmsctl() {
     esac
     [ "$1 ${2:-}" != "cluster add" ] || set -- "$@" --property security.protocol=SASL_PLAINTEXT --property sasl.mechanism=PLAIN \
         --property 'sasl.username=${env:KAFKA_USER}' --property 'sasl.password=${env:ZMSCTL_TEST_PASSWORD}'
-    env KAFKA_USER=$user zmsctl "$@"
+    env KAFKA_USER=$user ZMS_SECRETS_ALLOW=KAFKA_USER,ZMSCTL_TEST_PASSWORD zmsctl "$@"
 }
 "#;
 
