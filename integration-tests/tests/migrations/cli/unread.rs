@@ -201,7 +201,7 @@ fn printed_commands_recover_the_records_behind_a_reverted_fence() {
     fixture.done("migrate verify $T");
 }
 
-/// Runs the commands in a report of `doctor`, and expects the group to receive `count` messages with `payload`.
+/// Runs the commands in a report of `doctor`, and expects the group to receive `payload` `count` times.
 #[track_caller]
 fn recover(fixture: &Deployment<'_>, report: &str, payload: &str, count: usize) {
     let steps = &report[report.find("  do: run `").expect(report)..];

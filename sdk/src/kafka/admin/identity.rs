@@ -132,7 +132,7 @@ impl KafkaAdmin {
     }
 
     /// Waits until `helper` has connected, and fails unless it has found the cluster that the registry names.
-    /// This client's own connections prove nothing about it, because they may be older than a change of address.
+    /// This client's own connections prove nothing, because they may be older than a change of address.
     pub(super) fn confirm_identity(&self, helper: &Client, timeout: Duration) -> Result<(), EngineError> {
         let Some(stated) = &self.cluster.kafka_id else { return Ok(()) };
         match ffi::cluster_id(helper, timeout) {
