@@ -43,8 +43,8 @@ pub(crate) fn trim_heap_during_resend(shared: &Arc<ProducerShared>, recalled: us
 
 /// Counts `bytes` of released records, and waits for a trim after each step of a large resend.
 ///
-/// A resent record frees its old copy and that charge at once. Between two trims of the timer, the release and
-/// new sends could therefore allocate any part of the buffer a second time.
+/// A resent record frees its old copy and that charge at once. Between two trims of the timer, the release
+/// and new sends could therefore allocate any part of the buffer a second time.
 pub(super) async fn pace_release(shared: &ProducerShared, bytes: usize) {
     let HeapTrim { end, released } = &shared.heap_trim;
     if end.lock().is_none() || !has_large_backlog(shared) {
