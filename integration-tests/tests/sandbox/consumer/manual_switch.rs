@@ -26,7 +26,8 @@ async fn members_drain_the_old_cluster_and_start_the_new_one_at_its_beginning() 
     let handler = Recorder::new();
     let [first, second] = [(); 2].map(|()| {
         let (name, value) = STEADY_SESSION;
-        handler.subscribe(subscriber(&sender).property(name, value).switch_limit(NEVER))
+        // Each partition has its own worker, so that the stuck message delays no other partition.
+        handler.subscribe(subscriber(&sender).workers(4).property(name, value).switch_limit(NEVER))
     });
     let held = |n: usize| [&first, &second].iter().all(|sub| sub.inspect().partitions.len() == n);
     eventually("both have partitions", || held(2)).await;
