@@ -20,7 +20,7 @@ import org.apache.rocketmq.common.message.MessageExt;
 /**
  * RocketMQ's Java client, used as ZMS uses it. Its output lines start with "peer" and have tab-separated fields.
  *
- * <p>Arguments: NAME_SERVER TOPIC produce COUNT, or NAME_SERVER TOPIC consume GROUP orderly|failing.
+ * <p>Arguments: NAME_SERVER TOPIC produce COUNT, or NAME_SERVER TOPIC consume GROUP orderly|concurrent|failing.
  */
 public final class Peer {
     private static final PrintStream OUT = new PrintStream(System.out, true, StandardCharsets.UTF_8);
@@ -38,7 +38,7 @@ public final class Peer {
         if (arguments[2].equals("produce")) {
             produce(arguments[0], arguments[1], Integer.parseInt(arguments[3]));
         } else {
-            consume(arguments[0], arguments[1], arguments[3], arguments[4].equals("orderly"));
+            consume(arguments[0], arguments[1], arguments[3], arguments[4]);
         }
         System.exit(0);
     }
@@ -85,20 +85,20 @@ public final class Peer {
     }
 
     /** Runs until standard input ends. A failing consumer returns every new message to the broker for a retry. */
-    private static void consume(String nameServer, String topic, String group, boolean orderly) throws Exception {
+    private static void consume(String nameServer, String topic, String group, String listener) throws Exception {
         DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group);
         configure(consumer, nameServer);
         consumer.setPollNameServerInterval(1000);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe(topic, "paid");
-        if (orderly) {
+        if (listener.equals("orderly")) {
             consumer.registerMessageListener((MessageListenerOrderly) (messages, context) -> {
                 print(messages);
                 return ConsumeOrderlyStatus.SUCCESS;
             });
         } else {
             consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
-                if (messages.get(0).getReconsumeTimes() == 0) {
+                if (listener.equals("failing") && messages.get(0).getReconsumeTimes() == 0) {
                     context.setDelayLevelWhenNextConsume(1);
                     return ConsumeConcurrentlyStatus.RECONSUME_LATER;
                 }
@@ -115,7 +115,8 @@ public final class Peer {
         for (MessageExt message : messages) {
             String body = new String(message.getBody(), StandardCharsets.UTF_8);
             String trace = message.getUserProperty("trace");
-            OUT.println(String.join("\t", "peer", body, message.getKeys(), message.getTags(), trace));
+            String now = Long.toString(System.currentTimeMillis());
+            OUT.println(String.join("\t", "peer", body, message.getKeys(), message.getTags(), trace, now));
         }
     }
 }

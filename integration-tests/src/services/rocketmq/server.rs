@@ -36,8 +36,10 @@ const LOGBACK: &str = r#"<configuration>
 pub struct RocketMqServer {
     jvm: Jvm,
     port: u16,
-    /// The port of a broker's name server.
-    name_server: Option<u16>,
+    directory: PathBuf,
+    /// The ports of a broker's name servers.
+    name_servers: Vec<u16>,
+    requires_tls: bool,
     _ports: Vec<PortLease>,
 }
 
@@ -47,13 +49,14 @@ impl RocketMqServer {
         directory: PathBuf,
         version: RocketMqVersion,
         ports: Vec<PortLease>,
-        name_server: Option<u16>,
+        name_servers: &[u16],
         settings: &[(&str, String)],
     ) -> Result<Self, ServiceError> {
         let port = ports[0].port();
         let mut text = format!("{VERSION_KEY}={version}\nlistenPort={port}\nbindAddress=127.0.0.1\n");
-        let name_server_address = name_server.map(|port| ("namesrvAddr", loopback(port).to_string()));
-        for (name, value) in settings.iter().chain(&name_server_address) {
+        let addresses: Vec<_> = name_servers.iter().map(|port| loopback(*port).to_string()).collect();
+        let addresses = (!addresses.is_empty()).then(|| ("namesrvAddr", addresses.join(";")));
+        for (name, value) in settings.iter().chain(&addresses) {
             let _ = writeln!(text, "{name}={value}");
         }
         fs::create_dir_all(directory.join("conf")).context("create a server's directory")?;
@@ -61,10 +64,15 @@ impl RocketMqServer {
         for name in ["conf/logback_namesrv.xml", "conf/logback_broker.xml"] {
             fs::write(directory.join(name), LOGBACK).context("write a log's configuration")?;
         }
+        // The servers read these only from system properties.
+        let tls = settings.iter().filter(|(name, _)| name.starts_with("tls."));
+        let tls: Vec<_> = tls.map(|(name, value)| format!("-D{name}={value}")).collect();
         Ok(Self {
-            jvm: jvm(directory, version, port, name_server.is_some()),
+            requires_tls: !tls.is_empty(),
+            jvm: jvm(directory.clone(), version, port, !name_servers.is_empty(), tls),
             port,
-            name_server,
+            directory,
+            name_servers: name_servers.to_vec(),
             _ports: ports,
         })
     }
@@ -78,9 +86,10 @@ impl RocketMqServer {
             name: directory.display().to_string(),
             problem: "cannot determine how it was started".to_owned(),
         })?;
-        let name_server = value("namesrvAddr").and_then(|address| address.rsplit_once(':')?.1.parse().ok());
-        let jvm = jvm(directory.to_owned(), version, port, name_server.is_some());
-        jvm.restart_detached(port, || is_ready(port, name_server))
+        let addresses = value("namesrvAddr").unwrap_or_default().split(';');
+        let name_servers: Vec<u16> = addresses.filter_map(|it| it.rsplit_once(':')?.1.parse().ok()).collect();
+        let jvm = jvm(directory.to_owned(), version, port, !name_servers.is_empty(), Vec::new());
+        jvm.restart_detached(port, || is_ready(port, &name_servers))
     }
 
     /// Returns `127.0.0.1:<port>`.
@@ -114,12 +123,53 @@ impl RocketMqServer {
         self.jvm.resume()
     }
 
-    /// Starts the process unless it is running, and waits until it serves and its name server lists it.
+    /// Kills the process and deletes its data, as if its machine were replaced.
+    ///
+    /// # Errors
+    /// When the files cannot be deleted.
+    pub fn erase(&self) -> Result<(), ServiceError> {
+        self.kill();
+        let data = ["store", "namesrv"].map(|name| self.directory.join(name));
+        data.iter()
+            .filter(|it| it.exists())
+            .try_for_each(fs::remove_dir_all)
+            .context("delete a server's data")
+    }
+
+    /// Overrides settings from the next start on.
+    ///
+    /// # Errors
+    /// When the configuration cannot be written.
+    pub fn reconfigure(&self, settings: &[(&str, &str)]) -> Result<(), ServiceError> {
+        let append = || {
+            let mut file = fs::OpenOptions::new().append(true).open(self.directory.join(CONFIG))?;
+            settings.iter().try_for_each(|(name, value)| writeln!(file, "{name}={value}"))
+        };
+        append().context("change a server's configuration")
+    }
+
+    /// Restarts a broker with another `brokerRole`, as an operator does to promote a slave.
+    ///
+    /// # Errors
+    /// As for [`restart`](Self::restart).
+    pub fn restart_as(&self, role: &str) -> Result<(), ServiceError> {
+        self.kill();
+        self.reconfigure(&[
+            ("brokerRole", role),
+            ("brokerId", if role == super::SLAVE { "1" } else { "0" }),
+        ])?;
+        self.restart()
+    }
+
+    /// Starts the process unless it is running, and waits until it serves and the running name servers list
+    /// it. If it requires TLS, this waits only until it listens.
     ///
     /// # Errors
     /// When the server does not come up within two minutes: the error shows its log.
     pub fn restart(&self) -> Result<(), ServiceError> {
-        self.jvm.start(|| is_ready(self.port, self.name_server))
+        self.jvm.start(|| {
+            if self.requires_tls { accepts(self.port) } else { is_ready(self.port, &self.name_servers) }
+        })
     }
 
     /// Sends a request without using the SDK, and returns the response's header and body.
@@ -130,18 +180,36 @@ impl RocketMqServer {
         request(self.port, code, fields, body).context(format_args!("send request {code}"))
     }
 
+    /// Returns whether this name server has `broker` under the broker id 0.
+    pub fn lists_as_master(&self, broker: &Self) -> bool {
+        // Only some versions quote the id.
+        let listed = self.request(CLUSTER_INFO, &json!({}), &[]).map(|(_, body)| body.replace('"', ""));
+        listed.is_ok_and(|body| body.contains(&format!("{{0:{}", broker.address())))
+    }
+
+    /// Returns whether this name server has `broker` as a master or a slave.
+    pub fn lists(&self, broker: &Self) -> bool {
+        lists(self.port, broker.port)
+    }
+
     pub(crate) fn detach(&self) {
         self.jvm.detach();
     }
 }
 
-fn jvm(directory: PathBuf, version: RocketMqVersion, port: u16, is_broker: bool) -> Jvm {
+fn jvm(
+    directory: PathBuf,
+    version: RocketMqVersion,
+    port: u16,
+    is_broker: bool,
+    mut jvm_options: Vec<String>,
+) -> Jvm {
     let (role, heap, main_class) = if is_broker {
         ("broker", "-Xmx768m", "org.apache.rocketmq.broker.BrokerStartup")
     } else {
         ("name server", "-Xmx128m", "org.apache.rocketmq.namesrv.NamesrvStartup")
     };
-    let mut jvm_options = vec![heap.to_owned()];
+    jvm_options.push(heap.to_owned());
     jvm_options
         .extend(["user.home", "rocketmq.home.dir"].map(|key| format!("-D{key}={}", directory.display())));
     // The store unmaps its files by reflection.
@@ -158,10 +226,17 @@ fn jvm(directory: PathBuf, version: RocketMqVersion, port: u16, is_broker: bool)
     })
 }
 
-fn is_ready(port: u16, name_server: Option<u16>) -> bool {
-    let brokers = request(name_server.unwrap_or(port), CLUSTER_INFO, &json!({}), &[]);
-    let own = format!("\"{}\"", loopback(port));
-    brokers.is_ok_and(|(_, brokers)| name_server.is_none() || (brokers.contains(&own) && accepts(port)))
+fn is_ready(port: u16, name_servers: &[u16]) -> bool {
+    if name_servers.is_empty() {
+        return request(port, CLUSTER_INFO, &json!({}), &[]).is_ok();
+    }
+    let mut running = name_servers.iter().filter(|it| accepts(**it)).peekable();
+    running.peek().is_some() && running.all(|it| lists(*it, port)) && accepts(port)
+}
+
+fn lists(name_server: u16, broker: u16) -> bool {
+    let brokers = request(name_server, CLUSTER_INFO, &json!({}), &[]);
+    brokers.is_ok_and(|(_, brokers)| brokers.contains(&format!("\"{}\"", loopback(broker))))
 }
 
 fn request(port: u16, code: i32, fields: &Value, body: &[u8]) -> io::Result<(Value, String)> {

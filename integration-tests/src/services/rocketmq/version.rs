@@ -11,6 +11,8 @@ pub enum RocketMqVersion {
     V4_1,
     /// 4.9.7.
     V4_9,
+    /// 5.1.4, whose controller mode hides acknowledged messages until the slaves have them.
+    V5_1,
     /// 5.3.3.
     #[default]
     V5_3,
@@ -44,6 +46,7 @@ impl fmt::Display for RocketMqVersion {
         f.write_str(match self {
             Self::V4_1 => "4.1.0",
             Self::V4_9 => "4.9.7",
+            Self::V5_1 => "5.1.4",
             Self::V5_3 => "5.3.3",
         })
     }
