@@ -20,20 +20,26 @@ use zms_integration_tests::{
 };
 use zms_sdk::Message;
 
-use crate::site::{Site, join, on_each_version, shared};
+use crate::site::{Site, join, on_each_version, send_with_properties, shared};
 
 const PEER: &str = "rocketmq.Peer";
 
-struct JavaConsumer {
+pub(crate) struct JavaConsumer {
     process: Background,
-    /// The body, key, tag and `trace` header of each handled message.
-    handled: Arc<Mutex<Vec<Vec<String>>>>,
+    /// The body, key, tag and `trace` header of each handled message, and the time of the call.
+    pub(crate) handled: Arc<Mutex<Vec<Vec<String>>>>,
 }
 
 impl JavaConsumer {
-    fn start(cluster: &RocketMqCluster, site: &Site, listener: &str) -> Self {
+    pub(crate) fn start(cluster: &RocketMqCluster, site: &Site, listener: &str) -> Self {
         // This creates the group, as ZMS's console would.
         site.admin.set_positions(&site.group(), &site.topic(), &[], TIMEOUT).unwrap();
+        let consumer = Self::spawn(cluster, site, listener);
+        await_that("the Java consumer joins", || site.shares() == [6]);
+        consumer
+    }
+
+    pub(crate) fn spawn(cluster: &RocketMqCluster, site: &Site, listener: &str) -> Self {
         let mut command = rocketmq_command(cluster.version(), PEER);
         command.args([&cluster.bootstrap(), &site.name, "consume", &site.name, listener]);
         let mut process = Background::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
@@ -48,15 +54,14 @@ impl JavaConsumer {
                 );
             }
         });
-        await_that("the Java consumer joins", || site.shares() == [6]);
         Self { process, handled }
     }
 
-    fn numbers(&self) -> Vec<usize> {
+    pub(crate) fn numbers(&self) -> Vec<usize> {
         self.handled.lock().iter().map(|fields| fields[0].parse().unwrap()).collect()
     }
 
-    fn stop(self) {
+    pub(crate) fn stop(self) {
         self.process.wait().expect(0);
     }
 }
@@ -93,6 +98,22 @@ fn java_messages_are_read_and_keys_get_the_same_queue() {
 }
 
 #[test]
+fn user_properties_that_resemble_those_of_rocketmq_reach_the_handler() {
+    on_each_version(|version| {
+        let site = Site::on(shared(version));
+        let names = ["INNER_CODE", "TIMER_ID", "__TypeId__"];
+        let properties = names.map(|name| format!("{name}\u{1}value\u{2}")).concat();
+        assert_eq!(send_with_properties(shared(version), &site.name, 0, &properties)["code"], 0);
+        site.serve(async |zms| {
+            let handled = Recorder::new();
+            let _subscription = join(&handled, zms.subscribe(&site.name)).await;
+            let delivery = handled.at_least(1).await.remove(0);
+            assert_eq!(delivery.headers().iter().map(|header| header.name).collect::<Vec<_>>(), names);
+        });
+    });
+}
+
+#[test]
 fn an_orderly_java_member_shares_the_group_and_reads_our_messages() {
     on_each_version(|version| {
         let site = Site::on(shared(version));
@@ -113,7 +134,7 @@ fn an_orderly_java_member_shares_the_group_and_reads_our_messages() {
         assert!(!handled.numbers().is_empty());
         for fields in java.handled.lock().iter() {
             let key = format!("key-{}", fields[0].parse::<usize>().unwrap() % 16);
-            assert_eq!(fields[1..], [&key, "paid", "7f"]);
+            assert_eq!(fields[1..4], [&key, "paid", "7f"]);
         }
         java.stop();
     });

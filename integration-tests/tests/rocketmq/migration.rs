@@ -9,19 +9,13 @@ use zms_integration_tests::{
 };
 use zms_sdk::migration::Mode;
 
-use crate::site::{Site, add_rocketmq, join, migrate, migrate_in, numbered, prepare, shared};
+use crate::site::{
+    Site, add_rocketmq, join, migrate, migrate_in, numbered, prepare, send_with_properties, shared,
+};
 
 /// Sends to the first queue as a client does that ignores both the registry and the topic's permission.
 fn send_directly(cluster: &RocketMqCluster, topic: &str, number: usize) -> Value {
     send_with_properties(cluster, topic, number, "")
-}
-
-fn send_with_properties(cluster: &RocketMqCluster, topic: &str, number: usize, properties: &str) -> Value {
-    const SEND: i32 = 310;
-    let fields = json!({
-        "a": "stray", "b": topic, "c": topic, "d": "1", "e": "0", "f": "0", "g": "1", "h": "0", "i": properties,
-    });
-    cluster.brokers()[0].request(SEND, &fields, number.to_string().as_bytes()).unwrap().0
 }
 
 #[test]

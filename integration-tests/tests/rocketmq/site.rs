@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use serde_json::{Value, json};
 use zms_integration_tests::{
     cli::{Operator, block_on},
     recorder::Recorder,
@@ -21,12 +22,15 @@ use zms_sdk::{
 
 /// Moves this process into its network namespace. Every test calls this first.
 pub(crate) fn prepare() {
-    confine_to_loopback(&RocketMqVersion::tested());
+    let mut versions = RocketMqVersion::tested();
+    // One test of the slow target needs this release.
+    versions.extend((env!("CARGO_CRATE_NAME") == "rocketmq").then_some(RocketMqVersion::V5_1));
+    confine_to_loopback(&versions);
 }
 
 /// Returns the cluster that the tests share. That of 4.1 has two brokers with ZMS's size limit.
 pub(crate) fn shared(version: RocketMqVersion) -> &'static RocketMqCluster {
-    static CLUSTERS: [OnceLock<RocketMqCluster>; 3] = [const { OnceLock::new() }; 3];
+    static CLUSTERS: [OnceLock<RocketMqCluster>; 4] = [const { OnceLock::new() }; 4];
     CLUSTERS[version as usize].get_or_init(|| {
         match version {
             RocketMqVersion::V4_1 => {
@@ -118,6 +122,17 @@ impl Site {
             .collect()
     }
 
+    /// Sends these numbers to one partition, and expects each to be acknowledged.
+    pub(crate) async fn fill(&self, zms: &Zms, partition: i32, numbers: std::ops::Range<usize>) {
+        let messages = numbers.map(|number| numbered(number).partition(partition)).collect();
+        zms.send_batch(&self.name, messages).await.into_iter().for_each(|sent| drop(sent.unwrap()));
+    }
+
+    /// Returns the sum of the group's offsets.
+    pub(crate) fn committed(&self) -> i64 {
+        self.admin.committed(&self.group(), &self.topic(), TIMEOUT).unwrap().iter().map(|it| it.offset).sum()
+    }
+
     /// Returns the number of partitions of each member, according to the brokers.
     pub(crate) fn shares(&self) -> Vec<usize> {
         let members = self.admin.members(&self.group(), &self.topic(), TIMEOUT).unwrap();
@@ -157,6 +172,20 @@ pub(crate) fn spec_of(operator: &Operator, cluster: &str) -> (Engines, ClusterSp
     let entry = block_on(Admin::new(Arc::new(operator.connect())).cluster(&name)).unwrap();
     let spec = engines.resolve(&name, &entry).unwrap();
     (engines, spec)
+}
+
+/// Sends to the first queue of the first broker without the SDK, and returns the header of the response.
+pub(crate) fn send_with_properties(
+    cluster: &RocketMqCluster,
+    topic: &str,
+    number: usize,
+    properties: &str,
+) -> Value {
+    const SEND: i32 = 310;
+    let fields = json!({
+        "a": "stray", "b": topic, "c": topic, "d": "1", "e": "0", "f": "0", "g": "1", "h": "0", "i": properties,
+    });
+    cluster.brokers()[0].request(SEND, &fields, number.to_string().as_bytes()).unwrap().0
 }
 
 pub(crate) fn numbered(number: usize) -> Message {

@@ -19,6 +19,9 @@ const ENVELOPE: &str = "ZMS_ENVELOPE";
 /// Names the original topic of a message in a group's retry topic. Handlers see it as a header.
 const RETRY_TOPIC: &str = "RETRY_TOPIC";
 
+/// Version 0.1.1 hides every property that begins with one of these, so such headers go into the envelope.
+const RESERVED_PREFIXES: [&str; 5] = ["__", "DLQ_ORIGIN_", "INNER_", "POP_CK", "TIMER_"];
+
 const ASSIGN: char = '\u{1}';
 const SEPARATOR: char = '\u{2}';
 
@@ -103,7 +106,9 @@ impl<'a> Attributes<'a> {
     /// Of several headers with one name, only the last can be a property.
     fn plain_value(&self, index: usize) -> Option<&str> {
         let (name, value) = &self.headers[index];
-        let is_free = !matches!(&**name, KEYS | ENVELOPE | RETRY_TOPIC) && !is_internal(name.as_bytes());
+        let is_free = !matches!(&**name, KEYS | ENVELOPE | RETRY_TOPIC)
+            && !is_internal(name.as_bytes())
+            && !RESERVED_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         let is_last = || self.headers[index + 1..].iter().all(|(later, _)| later != name);
         plain(name.as_bytes()).filter(|_| is_free && is_last()).and(plain(value.as_deref()?))
     }
@@ -169,7 +174,6 @@ fn plain(bytes: &[u8]) -> Option<&str> {
 
 /// Returns whether brokers or the Java client set or interpret this property.
 fn is_internal(name: &[u8]) -> bool {
-    const PREFIXES: [&[u8]; 5] = [b"__", b"DLQ_ORIGIN_", b"INNER_", b"POP_CK", b"TIMER_"];
     matches!(
         name,
         b"1ST_POP_TIME"
@@ -179,8 +183,14 @@ fn is_internal(name: &[u8]) -> bool {
             | b"CONSUME_START_TIME"
             | b"CORRECTION_FLAG"
             | b"DELAY"
+            | b"DLQ_ORIGIN_MESSAGE_ID"
+            | b"DLQ_ORIGIN_TOPIC"
             | b"DUP_INFO"
             | b"EXTEND_UNIQ_INFO"
+            | b"INNER_BASE"
+            | b"INNER_MULTI_DISPATCH"
+            | b"INNER_MULTI_QUEUE_OFFSET"
+            | b"INNER_NUM"
             | b"INSTANCE_ID"
             | b"MAX_OFFSET"
             | b"MAX_RECONSUME_TIMES"
@@ -189,10 +199,21 @@ fn is_internal(name: &[u8]) -> bool {
             | b"MSG_REGION"
             | b"ORIGIN_MESSAGE_ID"
             | b"PGROUP"
+            | b"POP_CK"
+            | b"POP_CK_OFFSET"
             | b"PUSH_REPLY_TIME"
             | b"REAL_QID"
             | b"REAL_TOPIC"
             | b"RECONSUME_TIME"
+            | b"TIMER_DELAY_LEVEL"
+            | b"TIMER_DELAY_MS"
+            | b"TIMER_DELAY_SEC"
+            | b"TIMER_DELIVER_MS"
+            | b"TIMER_DEL_UNIQKEY"
+            | b"TIMER_DEQUEUE_MS"
+            | b"TIMER_ENQUEUE_MS"
+            | b"TIMER_OUT_MS"
+            | b"TIMER_ROLL_TIMES"
             | b"TRACE_ON"
             | b"TRANSACTION_CHECK_TIMES"
             | b"TRANSFER_FLAG"
@@ -200,7 +221,11 @@ fn is_internal(name: &[u8]) -> bool {
             | b"TRAN_PREPARED_QUEUE_OFFSET"
             | b"UNIQ_KEY"
             | b"WAIT"
-    ) || PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+            | b"__BORNHOST"
+            | b"__CRC32#"
+            | b"__SHARDINGKEY"
+            | b"__transactionId__"
+    ) || name.starts_with(b"__RMQ.TRANSIENT.")
 }
 
 #[cfg(test)]
@@ -239,6 +264,12 @@ mod tests {
         let headers = vec![header("a", b"x\x02DELAY\x0118"), header("b\u{1}", b"x"), header("", b"")];
         let text = encoded(&Attributes { key: Some(b"\x02".into()), headers, ..Attributes::default() });
         assert_eq!(text.matches(';').count(), 1, "{text}");
+    }
+
+    #[test]
+    fn a_header_that_an_earlier_release_would_hide_as_a_property_stays_in_the_envelope() {
+        let attributes = Attributes { headers: vec![header("__TypeId__", b"1")], ..Attributes::default() };
+        assert_eq!(encoded(&attributes), r#"ZMS_ENVELOPE={"headers":[["__TypeId__","MQ=="]]};"#);
     }
 
     #[test]
