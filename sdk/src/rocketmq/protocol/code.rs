@@ -39,6 +39,9 @@ pub(crate) mod response {
     pub(crate) const SYSTEM_ERROR: i32 = 1;
     pub(crate) const BUSY: i32 = 2;
     pub(crate) const NOT_SUPPORTED: i32 = 3;
+    pub(crate) const FLUSH_TIMEOUT: i32 = 10;
+    pub(crate) const NO_SLAVE: i32 = 11;
+    pub(crate) const SLAVE_TIMEOUT: i32 = 12;
     pub(crate) const MESSAGE_ILLEGAL: i32 = 13;
     pub(crate) const UNAVAILABLE: i32 = 14;
     pub(crate) const NO_PERMISSION: i32 = 16;
