@@ -31,6 +31,8 @@ const MAX_BATCH_RECORDS: usize = 2048;
 const MIN_COMPRESSED: usize = 4096;
 /// The approximate bytes of a record besides its key, payload and headers.
 const OVERHEAD: usize = 80;
+/// The number of release 4.5.0 in a response.
+const FIRST_WITH_DLEDGER: i32 = 313;
 const NO_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The producer's properties, with librdkafka's defaults.
@@ -282,6 +284,13 @@ impl SendResult {
         };
         let error = from_response(broker, &response);
         match (response.code, error.kind) {
+            // A DLedger leader also says this after it has stored the records and has not found a quorum, or
+            // has lost its role in the middle of a batch.
+            _ if response.version >= FIRST_WITH_DLEDGER
+                && response.remark().contains("[PC_SYNCHRONIZED]") =>
+            {
+                Self::Unknown(error)
+            }
             (response::BUSY | response::UNAVAILABLE, _) => Self::Retriable(error),
             // Version 4.1 reports a busy page cache this way.
             (response::SYSTEM_ERROR, _) if response.remark().contains("broker busy") => {
