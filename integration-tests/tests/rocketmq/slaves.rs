@@ -2,11 +2,13 @@
 
 use serde_json::json;
 use zms_integration_tests::{
-    services::{Replication, RocketMqCluster, RocketMqServer},
-    wait::await_that,
+    cli::assert_contains,
+    services::{Replication, RocketMqCluster, RocketMqServer, RocketMqVersion},
+    wait::{TIMEOUT, await_that},
 };
+use zms_sdk::producer::SendOutcome;
 
-use crate::site::{Site, on_each_version};
+use crate::site::{Site, numbered, on_each_version};
 
 const GET_BROKER_CONFIG: i32 = 26;
 const GET_MAX_OFFSET: i32 = 30;
@@ -42,5 +44,63 @@ fn assert_replicates(replication: Replication, role: &str) {
             let copied = end(&cluster.slaves()[0]);
             copied >= 3 && copied == end(master)
         });
+        assert_reports_durability(&cluster, &site);
+    });
+}
+
+#[test]
+fn a_master_of_version_5_waits_for_its_slave_if_its_in_sync_replicas_say_so() {
+    on_each_version(|version| {
+        if version == RocketMqVersion::V5_3 {
+            let builder = RocketMqCluster::builder(version).slaves(Replication::Sync);
+            let cluster = builder.setting("inSyncReplicas", "2").start().unwrap();
+            assert_eq!(assert_reports_durability(&cluster, &Site::on(&cluster)), "2");
+        }
+    });
+}
+
+/// Kills the slave, expects the master to acknowledge exactly if its reported minimum is 1, and returns that.
+fn assert_reports_durability(cluster: &RocketMqCluster, site: &Site) -> String {
+    let doctor = || site.operator.run(&["doctor", "--topic", &site.name]).stdout;
+    let minimum =
+        site.admin.topic_settings(&site.topic(), TIMEOUT).unwrap().remove("min.insync.replicas").unwrap();
+    let report = doctor();
+    cluster.slaves()[0].kill();
+    await_that("the name server drops the slave", || {
+        site.admin.topic(&site.topic(), TIMEOUT).unwrap().unwrap().replication == 1
+    });
+    let sent = site.operator.run(&["produce", &site.name, "alone"]);
+    assert_eq!(sent.code == 0, minimum == "1", "{minimum}: {sent:?}");
+    assert!(!report.contains("min.insync.replicas"), "RocketMQ has no such setting: {report}");
+    if minimum == "1" {
+        assert_contains(&report, "acknowledges messages before a slave has them");
+    } else {
+        assert_contains(&sent.stderr, "the master has stored the message");
+        assert_contains(&doctor(), "needs 2 replicas");
+    }
+    minimum
+}
+
+#[test]
+fn a_send_that_waits_in_vain_for_a_dledger_quorum_is_unknown_and_stored_once() {
+    on_each_version(|version| {
+        if version == RocketMqVersion::V4_1 {
+            return;
+        }
+        let cluster = RocketMqCluster::builder(version).slaves(Replication::DLedger).start().unwrap();
+        let site = Site::on(&cluster);
+        site.serve(async |zms| {
+            site.send(zms, 0..1).await;
+            cluster.slaves()[0].pause().unwrap();
+            let sent = tokio::time::timeout(TIMEOUT / 4, zms.send(&site.name, numbered(0))).await;
+            cluster.slaves()[0].resume().unwrap();
+            assert_eq!(sent.expect("the send is not repeated").unwrap_err().outcome(), SendOutcome::Unknown);
+            site.send(zms, 0..1).await;
+        });
+        let stored =
+            || site.admin.log_ranges(&site.topic(), TIMEOUT).unwrap().iter().map(|log| log.high).sum::<i64>();
+        await_that("the queue shows the acknowledged messages", || stored() >= 2);
+        assert!(stored() <= 3);
+        assert_eq!(site.admin.topic_settings(&site.topic(), TIMEOUT).unwrap()["min.insync.replicas"], "2");
     });
 }

@@ -91,6 +91,8 @@ pub(super) struct TopicConfig {
     topic_filter_type: String,
     topic_sys_flag: i32,
     order: bool,
+    /// Version 5 has these. An update that names none keeps them.
+    attributes: BTreeMap<String, String>,
 }
 
 impl Default for TopicConfig {
@@ -103,6 +105,7 @@ impl Default for TopicConfig {
             topic_filter_type,
             topic_sys_flag: 0,
             order: false,
+            attributes: BTreeMap::new(),
         }
     }
 }
@@ -110,6 +113,10 @@ impl Default for TopicConfig {
 impl TopicConfig {
     pub(super) fn counts(&self) -> QueueCounts {
         QueueCounts::new(self.read_queue_nums, self.write_queue_nums, self.perm)
+    }
+
+    pub(super) fn is_compacted(&self) -> bool {
+        self.attributes.get("cleanup.policy").is_some_and(|policy| policy == "COMPACTION")
     }
 }
 

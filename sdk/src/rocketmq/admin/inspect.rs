@@ -10,7 +10,7 @@ use std::{
 use futures_util::future::try_join_all;
 use zms_core::{metadata::name::TopicName, migration::Acl};
 
-use super::{OffsetTables, RocketMqAdmin};
+use super::{OffsetTables, RocketMqAdmin, limits::Limits};
 use crate::{
     engine::{
         ClusterAdmin, EngineError, FailureKind,
@@ -162,15 +162,21 @@ impl Inspector for RocketMqAdmin {
         self.io.wait(timeout, self.describe(&names::group(group)?))
     }
 
-    /// Name servers list the slaves that are up, but not whether they are in sync.
+    /// Name servers list the slaves that are up, but not whether they are in sync. A master that waits for more
+    /// replicas than are up shows that some are missing.
     fn replicas(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<Replicas>, EngineError> {
-        let route =
-            self.with_topic(topic, timeout, async |topic| self.cluster.existing_route(topic).await)?;
-        let describe = |(partition, queue)| {
-            let up = route.replicas(queue);
-            Replicas { partition, has_leader: up > 0, assigned: up.max(1), in_sync: up }
-        };
-        Ok(route.partitions().map(describe).collect())
+        self.with_topic(topic, timeout, async |topic| {
+            let route = self.cluster.existing_route(topic).await?;
+            let read = async |name: &String| Limits::read(&self.cluster.broker(name).await?).await;
+            let limits = try_join_all(route.live.keys().map(read)).await?;
+            let limits: BTreeMap<_, _> = route.live.keys().zip(limits).collect();
+            let describe = |(partition, queue): (i32, &Queue)| {
+                let up = route.replicas(queue);
+                let needed = limits.get(&queue.broker).map_or(1, |limits| limits.min_in_sync);
+                Replicas { partition, has_leader: up > 0, assigned: up.max(needed), in_sync: up }
+            };
+            Ok(route.partitions().map(describe).collect())
+        })
     }
 
     fn is_replicated(
@@ -192,6 +198,7 @@ impl Inspector for RocketMqAdmin {
         Ok(offsets.into_iter().filter_map(|(partition, offset)| Some((partition, offset?))).collect())
     }
 
+    /// A log holds no transaction markers.
     fn has_gaps(
         &self,
         _: &TopicName,
@@ -214,11 +221,13 @@ impl Inspector for RocketMqAdmin {
         let group = names::group(group)?;
         self.with_topic(topic, timeout, async |topic| {
             // Brokers check the access key before they reject this queue.
-            let broker = &self.cluster.all_brokers().await?[0];
-            let probe = broker.pull_one(Pull { group: &group, topic, queue: -1 }, 0).await?;
-            let is_denied =
-                probe.code != response::SUCCESS && broker.error(&probe).kind == FailureKind::Denied;
-            Ok(if is_denied { ReadAccess::GroupDenied } else { ReadAccess::Allowed })
+            for broker in self.cluster.all_brokers().await? {
+                let probe = broker.pull_one(Pull { group: &group, topic, queue: -1 }, 0).await?;
+                if probe.code != response::SUCCESS && broker.error(&probe).kind == FailureKind::Denied {
+                    return Ok(ReadAccess::GroupDenied);
+                }
+            }
+            Ok(ReadAccess::Allowed)
         })
     }
 

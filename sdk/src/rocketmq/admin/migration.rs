@@ -99,7 +99,7 @@ impl MigrationClient for RocketMqAdmin {
     fn topic_config(&self, topic: &TopicName, timeout: Duration) -> Result<Option<TopicConfig>, EngineError> {
         self.with_topic(topic, timeout, async |topic| {
             let route = self.cluster.existing_route(topic).await?;
-            let (replication, settings) = (route.info().replication, self.settings_of(&route).await?);
+            let (replication, settings) = (route.info().replication, self.settings_of(topic, &route).await?);
             Ok(Some(TopicConfig { replication, settings, ..TopicConfig::default() }))
         })
     }

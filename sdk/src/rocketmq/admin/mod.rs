@@ -2,6 +2,7 @@
 
 mod groups;
 mod inspect;
+mod limits;
 mod migration;
 mod pending;
 mod seal;
@@ -89,7 +90,7 @@ impl ClusterAdmin for RocketMqAdmin {
         timeout: Duration,
     ) -> Result<BTreeMap<String, String>, EngineError> {
         self.with_topic(topic, timeout, async |topic| {
-            self.settings_of(&self.cluster.existing_route(topic).await?).await
+            self.settings_of(topic, &self.cluster.existing_route(topic).await?).await
         })
     }
 
@@ -135,7 +136,7 @@ impl ClusterAdmin for RocketMqAdmin {
         self.commit_for_empty_group(group, topic, &offsets, groups::Direction::Any, timeout)
     }
 
-    /// A log has no gaps.
+    /// Counts the gaps of a compacted log as messages.
     fn has_messages(
         &self,
         topic: &TopicName,

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::try_join_all;
 
-use super::RocketMqAdmin;
+use super::{RocketMqAdmin, limits::Limits};
 use crate::{
     engine::{BrokerSettings, EngineError, FailureKind, LogRange, NewTopic},
     rocketmq::{
@@ -17,40 +17,6 @@ use crate::{
 };
 
 const REGISTRATION_POLL: Duration = Duration::from_millis(20);
-
-/// The settings of a broker that a migration compares with those of a Kafka topic.
-#[derive(Clone, Copy)]
-struct Limits {
-    max_message_bytes: i64,
-    retention_hours: i64,
-    min_in_sync: i64,
-}
-
-impl Limits {
-    async fn read(broker: &Broker) -> Result<Self, EngineError> {
-        let [size, hours, role] =
-            broker.settings(["maxMessageSize", "fileReservedTime", "brokerRole"]).await?;
-        let number = |value: Option<String>| {
-            let invalid =
-                || failure(FailureKind::Other, format!("{} does not report its limits", broker.name));
-            value.and_then(|value| value.parse().ok()).ok_or_else(invalid)
-        };
-        let min_in_sync = if role.as_deref() == Some("SYNC_MASTER") { 2 } else { 1 };
-        Ok(Self { max_message_bytes: number(size)?, retention_hours: number(hours)?, min_in_sync })
-    }
-
-    /// Returns each setting with its names on a Kafka topic and on a Kafka broker.
-    fn as_kafka(self) -> [(&'static str, &'static str, String); 6] {
-        [
-            ("cleanup.policy", "log.cleanup.policy", "delete".to_owned()),
-            ("max.message.bytes", "message.max.bytes", self.max_message_bytes.to_string()),
-            ("message.timestamp.type", "log.message.timestamp.type", "CreateTime".to_owned()),
-            ("min.insync.replicas", "min.insync.replicas", self.min_in_sync.to_string()),
-            ("retention.bytes", "log.retention.bytes", "-1".to_owned()),
-            ("retention.ms", "log.retention.ms", self.retention_hours.saturating_mul(3_600_000).to_string()),
-        ]
-    }
-}
 
 impl RocketMqAdmin {
     /// Returns the number of queues that each broker would get. Together they have exactly the requested partitions.
@@ -123,16 +89,15 @@ impl RocketMqAdmin {
         Ok(())
     }
 
-    /// A topic has the settings of its brokers. If those differ, the strictest apply.
-    pub(super) async fn settings_of(&self, route: &Route) -> Result<BTreeMap<String, String>, EngineError> {
-        let read = async |name: &String| Limits::read(&self.cluster.broker(name).await?).await;
-        let strictest =
-            try_join_all(route.live.keys().map(read)).await?.into_iter().reduce(|one, other| Limits {
-                max_message_bytes: one.max_message_bytes.min(other.max_message_bytes),
-                retention_hours: one.retention_hours.min(other.retention_hours),
-                min_in_sync: one.min_in_sync.max(other.min_in_sync),
-            });
-        let settings = strictest.ok_or_else(|| self.cluster.no_broker())?.as_kafka();
+    /// A topic has the settings of its brokers. If those differ, the lowest of each applies.
+    pub(super) async fn settings_of(
+        &self,
+        topic: &str,
+        route: &Route,
+    ) -> Result<BTreeMap<String, String>, EngineError> {
+        let read = async |name: &String| Limits::of_topic(&self.cluster.broker(name).await?, topic).await;
+        let lowest = try_join_all(route.live.keys().map(read)).await?.into_iter().reduce(Limits::lowest);
+        let settings = lowest.ok_or_else(|| self.cluster.no_broker())?.as_kafka();
         Ok(settings.into_iter().map(|(name, _, value)| (name.to_owned(), value)).collect())
     }
 

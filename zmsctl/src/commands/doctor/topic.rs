@@ -40,12 +40,12 @@ pub(super) fn check(
         findings.push(unreadable_config(&subject, cluster));
         return findings;
     }
-    findings.extend(replicas(
-        &subject,
-        info.replication,
-        number(settings, "min.insync.replicas"),
-        &meta.broker,
-    ));
+    let replicas = u64::try_from(info.replication).unwrap_or_default();
+    let in_sync = number(settings, "min.insync.replicas").unwrap_or(1);
+    findings.extend(match meta.broker {
+        BrokerKind::RocketMq => rocketmq_replicas(&subject, replicas, in_sync),
+        _ => kafka_replicas(&subject, replicas, in_sync),
+    });
     let client = number(&meta.properties, "message.max.bytes").unwrap_or(CLIENT_LIMIT);
     findings.extend(match number(settings, "max.message.bytes") {
         Some(limit) if zms_core::migration::is_fence_config(settings) => {
@@ -70,9 +70,36 @@ fn unreadable_config(subject: &str, cluster: &str) -> Finding {
         .action("grant this principal DescribeConfigs on the topic, and run this again")
 }
 
-fn replicas(subject: &str, replicas: i32, in_sync: Option<u64>, broker: &BrokerKind) -> Option<Finding> {
-    let replicas = u64::try_from(replicas).unwrap_or_default();
-    let in_sync = in_sync.unwrap_or(1);
+fn single_replica(subject: &str, action: &str) -> Finding {
+    Finding::note(subject, "has a single replica")
+        .means("it is unavailable while its broker is down, and a disk failure loses its messages")
+        .action(action)
+}
+
+/// `replicas` counts those that are up, and `in_sync` those that a master waits for.
+fn rocketmq_replicas(subject: &str, replicas: u64, in_sync: u64) -> Option<Finding> {
+    const SYNC: &str = "set brokerRole=SYNC_MASTER on its masters, and on version 5 also inSyncReplicas=2";
+    if in_sync > replicas {
+        return Some(
+            Finding::error(
+                subject,
+                format!("has a master that needs {in_sync} replicas, with {replicas} up"),
+            )
+            .means("that master acknowledges no send, although it may store the message")
+            .action("start its slaves"),
+        );
+    }
+    if replicas == 1 {
+        return Some(single_replica(subject, &format!("in production, give each broker a slave; {SYNC}")));
+    }
+    (in_sync == 1).then(|| {
+        Finding::note(subject, "has a master that acknowledges messages before a slave has them")
+            .means("the loss of that master can lose acknowledged messages")
+            .action(SYNC)
+    })
+}
+
+fn kafka_replicas(subject: &str, replicas: u64, in_sync: u64) -> Option<Finding> {
     let factor = plural(replicas, "replica");
     if in_sync > replicas {
         return Some(
@@ -82,16 +109,10 @@ fn replicas(subject: &str, replicas: i32, in_sync: Option<u64>, broker: &BrokerK
         );
     }
     if replicas == 1 {
-        return Some(
-            Finding::note(subject, "has a single replica")
-                .means("it is unavailable while its broker is down, and a disk failure loses its messages")
-                .action(match broker {
-                    BrokerKind::RocketMq => {
-                        "give each of its brokers a slave and brokerRole=SYNC_MASTER in production"
-                    }
-                    _ => "give it three replicas and min.insync.replicas=2 in production",
-                }),
-        );
+        return Some(single_replica(
+            subject,
+            "give it three replicas and min.insync.replicas=2 in production",
+        ));
     }
     if in_sync == replicas {
         return Some(
