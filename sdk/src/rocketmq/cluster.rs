@@ -3,16 +3,12 @@
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+    sync::Arc,
     time::Duration,
 };
 
 use futures_util::future::{Either, join_all, select, select_ok, try_join_all};
 use parking_lot::Mutex;
-use serde::Deserialize;
 use tokio::time::timeout;
 use zms_core::metadata::name::ClusterName;
 
@@ -21,14 +17,12 @@ use super::{
     config::{AccessKey, Settings},
     connection::{Connection, NoticeHandler},
     error::failure,
-    protocol::{code::request, frame::Request, json},
+    name_server::{BrokerData, NameServer},
 };
 use crate::engine::{EngineError, FailureKind, OpenError};
 
-/// The time after which another name server is tried.
-const NAME_SERVER_TIMEOUT: Duration = Duration::from_secs(3);
-/// The time that a name server may take while others have responded.
-const BROADCAST_TIMEOUT: Duration = Duration::from_secs(1);
+/// The wait for another caller that is opening the same connection.
+const SLOT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time after which a ping also asks the name servers for new masters.
 const KNOWN_MASTER_TIMEOUT: Duration = Duration::from_millis(250);
 
@@ -37,9 +31,7 @@ type Slot = tokio::sync::Mutex<Option<Arc<Connection>>>;
 
 pub(super) struct Cluster {
     pub(super) name: ClusterName,
-    name_servers: Vec<String>,
-    /// The name server to try first.
-    preferred: AtomicUsize,
+    pub(super) name_servers: Vec<NameServer>,
     access_key: Option<AccessKey>,
     notices: Option<NoticeHandler>,
     connections: Mutex<HashMap<String, Arc<Slot>>>,
@@ -47,29 +39,11 @@ pub(super) struct Cluster {
     masters: Mutex<HashMap<String, String>>,
 }
 
-/// A master and its slaves, as a name server lists them.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct BrokerData {
-    pub(super) broker_name: String,
-    #[serde(default)]
-    pub(super) cluster: String,
-    /// By broker id. The master's is 0.
-    pub(super) broker_addrs: BTreeMap<String, String>,
-}
-
-impl BrokerData {
-    pub(super) fn master(&self) -> Option<&String> {
-        self.broker_addrs.get("0")
-    }
-}
-
 impl Cluster {
     pub(super) fn new(settings: &Settings<'_>) -> Result<Self, OpenError> {
         Ok(Self {
             name: settings.cluster.name.clone(),
-            name_servers: settings.name_servers()?,
-            preferred: AtomicUsize::new(0),
+            name_servers: settings.name_servers()?.into_iter().map(NameServer::new).collect(),
             access_key: settings.access_key()?,
             notices: None,
             connections: Mutex::default(),
@@ -81,63 +55,9 @@ impl Cluster {
         Self { notices: Some(handler), ..self }
     }
 
-    /// Runs `requests` against one name server after another, until one responds.
-    pub(super) async fn on_name_server<T, F: Future<Output = Result<T, EngineError>>>(
-        &self,
-        requests: impl Fn(Arc<Connection>) -> F,
-    ) -> Result<T, EngineError> {
-        let (first, count) = (self.preferred.load(Relaxed), self.name_servers.len());
-        let mut index = first;
-        loop {
-            // Advanced beforehand, because the caller's timeout may cancel this attempt.
-            self.preferred.store((index + 1) % count, Relaxed);
-            let result = self.on_server(&self.name_servers[index], NAME_SERVER_TIMEOUT, &requests).await;
-            if result.is_ok() {
-                self.preferred.store(index, Relaxed);
-            }
-            index = (index + 1) % count;
-            if result.is_ok() || index == first {
-                return result;
-            }
-        }
-    }
-
-    /// Runs `requests` against all name servers, which do not replicate to one another. Fails if none responds.
-    pub(super) async fn on_name_servers<T, F: Future<Output = Result<T, EngineError>>>(
-        &self,
-        requests: impl Fn(Arc<Connection>) -> F,
-    ) -> Result<Vec<T>, EngineError> {
-        let each =
-            self.name_servers.iter().map(|server| self.on_server(server, BROADCAST_TIMEOUT, &requests));
-        let responses: Vec<T> = join_all(each).await.into_iter().flatten().collect();
-        if responses.is_empty() { Ok(vec![self.on_name_server(requests).await?]) } else { Ok(responses) }
-    }
-
-    async fn on_server<T, F: Future<Output = Result<T, EngineError>>>(
-        &self,
-        address: &str,
-        limit: Duration,
-        requests: &impl Fn(Arc<Connection>) -> F,
-    ) -> Result<T, EngineError> {
-        timeout(limit, async { requests(self.connection(address).await?).await }).await.unwrap_or_else(|_| {
-            Err(failure(
-                FailureKind::Unreachable,
-                format!("no response from name server {address} within {limit:?}"),
-            ))
-        })
-    }
-
     /// Returns the brokers that have a master, by name.
     pub(super) async fn live_brokers(&self) -> Result<BTreeMap<String, BrokerData>, EngineError> {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "camelCase")]
-        struct ClusterInfo {
-            broker_addr_table: BTreeMap<String, BrokerData>,
-        }
-        let list =
-            |server: Arc<Connection>| async move { server.call(Request::new(request::CLUSTER_INFO)).await };
-        let mut brokers =
-            json::parse::<ClusterInfo>(&self.on_name_server(list).await?.body)?.broker_addr_table;
+        let mut brokers = self.listed_brokers().await?;
         brokers.retain(|_, broker| broker.master().is_some());
         self.remember(brokers.values());
         Ok(brokers)
@@ -218,10 +138,18 @@ impl Cluster {
         )
     }
 
-    async fn connection(&self, address: &str) -> Result<Arc<Connection>, EngineError> {
+    /// Returns whether this client has an open connection on which the server has responded.
+    pub(super) fn is_responsive(&self, address: &str) -> bool {
+        let slot = self.connections.lock().get(address).cloned();
+        slot.is_some_and(|slot| {
+            slot.try_lock().is_ok_and(|it| it.as_deref().is_some_and(Connection::is_responsive))
+        })
+    }
+
+    pub(super) async fn connection(&self, address: &str) -> Result<Arc<Connection>, EngineError> {
         let slot = Arc::clone(self.connections.lock().entry(address.to_owned()).or_default());
         // Without the timeout, each waiter in turn would spend its own on a dead host.
-        let mut slot = timeout(NAME_SERVER_TIMEOUT, slot.lock()).await.map_err(|_| {
+        let mut slot = timeout(SLOT_TIMEOUT, slot.lock()).await.map_err(|_| {
             failure(FailureKind::Unreachable, format!("cannot connect to {address}: timed out"))
         })?;
         if let Some(open) = slot.as_ref().filter(|connection| connection.is_open()) {

@@ -71,6 +71,7 @@ pub(super) struct Connection {
 
 struct State {
     waiting: HashMap<i32, oneshot::Sender<Frame>>,
+    has_responded: bool,
     last_received: Instant,
     /// The time of the first request since then.
     silent_since: Option<Instant>,
@@ -102,6 +103,7 @@ impl Connection {
         let (outgoing, frames) = mpsc::channel(WRITE_QUEUE);
         let state = State {
             waiting: HashMap::new(),
+            has_responded: false,
             last_received: Instant::now(),
             silent_since: None,
             closed: None,
@@ -131,6 +133,11 @@ impl Connection {
             state.close("the server does not respond".to_owned());
         }
         state.closed.is_none()
+    }
+
+    /// The kernel accepts connections for a process that hangs, so being open does not suffice.
+    pub(super) fn is_responsive(&self) -> bool {
+        self.is_open() && self.state.lock().has_responded
     }
 
     /// Sends a request, and fails unless the response reports success.
@@ -235,6 +242,7 @@ async fn read(
         if frame.is_response() {
             let mut state = state.lock();
             (state.last_received, state.silent_since) = (Instant::now(), None);
+            state.has_responded = true;
             // Version 4.1 responds to a batch twice.
             if let Some(waiting) = state.waiting.remove(&frame.opaque) {
                 let _ = waiting.send(frame);

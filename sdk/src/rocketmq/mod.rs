@@ -19,6 +19,7 @@ mod error;
 mod group;
 mod io_thread;
 mod layout;
+mod name_server;
 mod names;
 mod producer;
 mod protocol;

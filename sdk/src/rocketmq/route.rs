@@ -3,20 +3,15 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::future::{try_join, try_join_all};
-use serde::Deserialize;
 
 use super::{
     broker::{Broker, QueueCounts, TopicConfig},
-    cluster::{BrokerData, Cluster},
+    cluster::Cluster,
     connection::Connection,
     error::failure,
     layout::{Layout, MAX_QUEUES, Queue},
+    name_server::{ListedBroker, Listing, list_topic},
     names,
-    protocol::{
-        code::{request, response},
-        frame::Request,
-        json,
-    },
 };
 use crate::engine::{EngineError, FailureKind, TopicInfo};
 
@@ -24,16 +19,8 @@ use crate::engine::{EngineError, FailureKind, TopicInfo};
 pub(super) struct Route {
     /// The queue of each partition.
     pub(super) queues: Vec<Queue>,
-    /// The brokers that are up, by name.
-    pub(super) live: BTreeMap<String, LiveBroker>,
+    pub(super) listed: Listing,
     layout: Layout,
-}
-
-#[derive(Debug, Clone)]
-pub(super) struct LiveBroker {
-    pub(super) counts: QueueCounts,
-    /// The master and its slaves.
-    replicas: usize,
 }
 
 impl Route {
@@ -43,6 +30,15 @@ impl Route {
 
     pub(super) fn queue(&self, partition: i32) -> Option<&Queue> {
         self.queues.get(usize::try_from(partition).ok()?)
+    }
+
+    /// Returns the brokers that have a master.
+    pub(super) fn masters(&self) -> impl Iterator<Item = &String> {
+        self.listed.keys().filter(|name| self.has_master(name))
+    }
+
+    pub(super) fn has_master(&self, broker: &str) -> bool {
+        self.listed.get(broker).is_some_and(|it| it.replicas.master().is_some())
     }
 
     /// Returns the number of queues of every broker, whether it is up or not.
@@ -58,7 +54,7 @@ impl Route {
     /// Returns the partitions that a group divides, in the Java client's order. A seal does not start a rebalance.
     pub(super) fn readable(&self) -> Vec<i32> {
         self.sorted(|queue| {
-            let counts = self.live.get(&queue.broker).map(|broker| broker.counts);
+            let counts = self.listed.get(&queue.broker).map(|broker| broker.counts);
             counts.is_some_and(|counts| counts.is_sealed() || queue.id < counts.readable())
         })
     }
@@ -70,11 +66,12 @@ impl Route {
     }
 
     pub(super) fn replicas(&self, queue: &Queue) -> i32 {
-        self.live.get(&queue.broker).map_or(0, |broker| i32::try_from(broker.replicas).unwrap_or(i32::MAX))
+        let listed = self.listed.get(&queue.broker).filter(|it| it.replicas.master().is_some());
+        listed.map_or(0, |it| i32::try_from(it.replicas.slaves().count() + 1).unwrap_or(i32::MAX))
     }
 
     pub(super) fn info(&self) -> TopicInfo {
-        let leaderless = self.partitions().filter(|(_, queue)| !self.live.contains_key(&queue.broker));
+        let leaderless = self.partitions().filter(|(_, queue)| !self.has_master(&queue.broker));
         TopicInfo {
             partitions: i32::try_from(self.queues.len()).unwrap_or(i32::MAX),
             leaderless: leaderless.map(|(partition, _)| partition).collect(),
@@ -87,23 +84,23 @@ impl Cluster {
     /// Looks up a topic by its name on the brokers. Returns `None` if it does not exist.
     pub(super) async fn route(&self, topic: &str) -> Result<Option<Route>, EngineError> {
         let look_up = |server: Arc<Connection>| async move {
-            try_join(self.live_route(&server, topic), Layout::read(&server, topic)).await
+            try_join(list_topic(&server, topic), Layout::read(&server, topic)).await
         };
-        let (live, stored) = self.on_name_server(look_up).await?;
-        let mut layout = self.reconcile(topic, &live, stored.clone()).await?;
-        if layout != stored {
-            // This name server may have missed a revision.
-            let latest = self.latest_layout(topic).await?;
-            layout = self.reconcile(topic, &live, latest.clone()).await?;
-            layout.revision += u64::from(layout != latest);
+        let (listings, copies): (Vec<_>, Vec<_>) = self.on_name_servers(look_up).await?.into_iter().unzip();
+        let listed = self.merge(listings);
+        self.remember(listed.values().map(|broker| &broker.replicas));
+        let latest = copies.iter().max_by_key(|layout| layout.revision).cloned().unwrap_or_default();
+        let mut layout = self.reconcile(topic, &listed, latest.clone()).await?;
+        layout.revision += u64::from(layout != latest);
+        if copies.iter().any(|copy| *copy != layout) {
             self.store_layout(topic, &layout).await?;
         }
         let queues = layout.queues();
-        if queues.is_empty() && live.is_empty() {
+        if queues.is_empty() && listed.is_empty() {
             // Without a broker, the name server cannot tell.
             return if self.live_brokers().await?.is_empty() { Err(self.no_broker()) } else { Ok(None) };
         }
-        Ok(Some(Route { queues, live, layout }))
+        Ok(Some(Route { queues, listed, layout }))
     }
 
     pub(super) async fn existing_route(&self, topic: &str) -> Result<Route, EngineError> {
@@ -117,30 +114,21 @@ impl Cluster {
 
     /// Returns the readable queues of a topic that has no layout, in the Java client's order.
     pub(super) async fn live_queues(&self, topic: &str) -> Result<Vec<Queue>, EngineError> {
-        let live = self.live_counts(topic).await?;
-        let of = |(broker, counts): (String, QueueCounts)| {
+        let listed = self.merge(self.listings(topic).await?);
+        let of = |(broker, ListedBroker { counts, .. }): (String, ListedBroker)| {
             (0..counts.readable()).map(move |id| Queue { broker: broker.clone(), id })
         };
-        Ok(live.into_iter().flat_map(of).take(MAX_QUEUES as usize).collect())
-    }
-
-    /// Returns the name servers' view of the topic on each broker that is up.
-    pub(super) async fn live_counts(
-        &self,
-        topic: &str,
-    ) -> Result<BTreeMap<String, QueueCounts>, EngineError> {
-        let live = self.on_name_server(|server| async move { self.live_route(&server, topic).await }).await?;
-        Ok(live.into_iter().map(|(name, broker)| (name, broker.counts)).collect())
+        Ok(listed.into_iter().flat_map(of).take(MAX_QUEUES as usize).collect())
     }
 
     /// Connects to every broker of a topic. Fails if one is down.
     pub(super) async fn brokers_of(&self, route: &Route) -> Result<Vec<Broker>, EngineError> {
-        if let Some(queue) = route.queues.iter().find(|queue| !route.live.contains_key(&queue.broker)) {
+        if let Some(queue) = route.queues.iter().find(|queue| !route.has_master(&queue.broker)) {
             let mut error = self.broker_is_down(&queue.broker);
             error.reason += "; if it was removed for good, delete the topic's key in the name servers' namespace ZMS_PARTITIONS";
             return Err(error);
         }
-        try_join_all(route.live.keys().map(|name| self.broker(name))).await
+        try_join_all(route.masters().map(|name| self.broker(name))).await
     }
 
     /// Replaces the layout of a topic that was just created with these numbers of queues.
@@ -158,45 +146,11 @@ impl Cluster {
         self.store_layout(topic, &layout).await
     }
 
-    async fn live_route(
-        &self,
-        name_server: &Connection,
-        topic: &str,
-    ) -> Result<BTreeMap<String, LiveBroker>, EngineError> {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "camelCase")]
-        struct RouteData {
-            broker_datas: Vec<BrokerData>,
-            queue_datas: Vec<QueueData>,
-        }
-        #[derive(Deserialize)]
-        #[serde(rename_all = "camelCase")]
-        struct QueueData {
-            broker_name: String,
-            read_queue_nums: i32,
-            write_queue_nums: i32,
-            perm: i32,
-        }
-        let response = name_server.request(Request::new(request::ROUTE).field("topic", topic)).await?;
-        if response.code == response::NO_TOPIC {
-            return Ok(BTreeMap::new());
-        }
-        let route: RouteData = json::parse(&name_server.successful(response)?.body)?;
-        self.remember(&route.broker_datas);
-        let live = route.queue_datas.into_iter().filter_map(|data| {
-            let broker = route.broker_datas.iter().find(|it| it.broker_name == data.broker_name)?;
-            broker.master()?;
-            let counts = QueueCounts::new(data.read_queue_nums, data.write_queue_nums, data.perm);
-            Some((data.broker_name, LiveBroker { counts, replicas: broker.broker_addrs.len() }))
-        });
-        Ok(live.collect())
-    }
-
     /// Adds the new queues to `layout`, and removes those whose broker confirms that they are gone.
     async fn reconcile(
         &self,
         topic: &str,
-        live: &BTreeMap<String, LiveBroker>,
+        live: &Listing,
         mut layout: Layout,
     ) -> Result<Layout, EngineError> {
         let known = layout.counts();
@@ -208,7 +162,7 @@ impl Cluster {
                 }
             }
         }
-        for (name, LiveBroker { counts, .. }) in live {
+        for (name, ListedBroker { counts, .. }) in live {
             let is_shrunk = known.get(name).is_some_and(|known| counts.total() < *known);
             if !counts.is_sealed()
                 && (!is_shrunk || self.confirmed_counts(name, topic).await == Some(Some(*counts)))

@@ -168,8 +168,8 @@ impl Inspector for RocketMqAdmin {
         self.with_topic(topic, timeout, async |topic| {
             let route = self.cluster.existing_route(topic).await?;
             let read = async |name: &String| Limits::read(&self.cluster.broker(name).await?).await;
-            let limits = try_join_all(route.live.keys().map(read)).await?;
-            let limits: BTreeMap<_, _> = route.live.keys().zip(limits).collect();
+            let limits = try_join_all(route.masters().map(read)).await?;
+            let limits: BTreeMap<_, _> = route.masters().zip(limits).collect();
             let describe = |(partition, queue): (i32, &Queue)| {
                 let up = route.replicas(queue);
                 let needed = limits.get(&queue.broker).map_or(1, |limits| limits.min_in_sync);

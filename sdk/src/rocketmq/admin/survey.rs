@@ -48,8 +48,9 @@ impl RocketMqAdmin {
 fn writes(route: &Route, responding: &BTreeSet<String>) -> Writes {
     let accepts = |broker: &String| {
         responding.contains(broker)
+            && route.has_master(broker)
             && route
-                .live
+                .listed
                 .get(broker)
                 .is_some_and(|live| live.counts.is_sealed() || live.counts.writable() > 0)
     };

@@ -83,10 +83,18 @@ impl RocketMqAdmin {
         topic: &str,
         expected: &BTreeMap<String, QueueCounts>,
     ) -> Result<(), EngineError> {
-        while self.cluster.live_counts(topic).await? != *expected {
+        loop {
+            let listings = self.cluster.listings(topic).await?;
+            // A name server that has just started gets the change with the broker's registration.
+            let is_shown = |(name, counts): (&String, &QueueCounts)| {
+                let mut listed = listings.iter().filter_map(|listing| listing.get(name)).peekable();
+                listed.peek().is_some() && listed.all(|it| it.counts == *counts)
+            };
+            if expected.iter().all(is_shown) {
+                return Ok(());
+            }
             tokio::time::sleep(REGISTRATION_POLL).await;
         }
-        Ok(())
     }
 
     /// A topic has the settings of its brokers. If those differ, the lowest of each applies.
@@ -96,7 +104,7 @@ impl RocketMqAdmin {
         route: &Route,
     ) -> Result<BTreeMap<String, String>, EngineError> {
         let read = async |name: &String| Limits::of_topic(&self.cluster.broker(name).await?, topic).await;
-        let lowest = try_join_all(route.live.keys().map(read)).await?.into_iter().reduce(Limits::lowest);
+        let lowest = try_join_all(route.masters().map(read)).await?.into_iter().reduce(Limits::lowest);
         let settings = lowest.ok_or_else(|| self.cluster.no_broker())?.as_kafka();
         Ok(settings.into_iter().map(|(name, _, value)| (name.to_owned(), value)).collect())
     }

@@ -53,8 +53,8 @@ impl Shared {
             let response = server.request(self.start_request(request::GET_VALUE)).await?;
             Ok(response.field::<String>("value").unwrap_or_default())
         };
-        let found = timeout(TIMEOUT, self.cluster.on_name_server(read)).await;
-        let metadata = found.ok().and_then(Result::ok).unwrap_or_default();
+        let found = timeout(TIMEOUT, self.cluster.on_name_servers(read)).await;
+        let metadata = found.into_iter().flatten().flatten().find(|it| !it.is_empty()).unwrap_or_default();
         if let Some(start) = CommitContext::decode(0, &metadata).group_start {
             *self.group_start.known.lock() = Some(start);
         }

@@ -119,7 +119,7 @@ impl Member {
         let is_held =
             |partition: &i32| self.shared.leases.lock().get(partition).is_some_and(|lease| lease.is_valid());
         let stays = |(partition, it): &(i32, TopicQueue)| {
-            (!route.live.contains_key(&it.queue.broker) && is_held(partition))
+            (!route.has_master(&it.queue.broker) && is_held(partition))
                 || (retries.is_err() && *partition >= FIRST_RETRY_PARTITION)
         };
         share.extend(std::mem::take(&mut self.share).into_iter().filter(stays));

@@ -58,7 +58,7 @@ pub(super) fn probe(spec: &ConsumerSpec, timeout: Duration) -> Result<(), Engine
     let (shared, io) = Shared::open(spec).map_err(OpenError::into_unsuited)?;
     io.wait(timeout, async {
         let route = shared.refresh_route().await?;
-        let name = route.live.keys().next().ok_or_else(|| shared.cluster.no_broker())?;
+        let name = route.masters().next().ok_or_else(|| shared.cluster.no_broker())?;
         shared.cluster.broker(name).await?.log_range(&shared.topic, 0).await.map(drop)
     })
 }

@@ -122,7 +122,7 @@ impl Shared {
         }
         let known = self.route.lock().clone();
         let is_usable = |route: &Arc<Route>| {
-            self.queue(route, partition).is_some_and(|it| route.live.contains_key(&it.queue.broker))
+            self.queue(route, partition).is_some_and(|it| route.has_master(&it.queue.broker))
         };
         let route = match known.filter(is_usable) {
             Some(route) => route,

@@ -112,7 +112,7 @@ impl ProducerClient for RocketMqProducer {
 
     fn meet(&self, topic: &TopicName, timeout: Duration) {
         let Ok(route) = self.route(topic, timeout) else { return };
-        let brokers = join_all(route.live.keys().map(|name| self.cluster.broker(name)));
+        let brokers = join_all(route.masters().map(|name| self.cluster.broker(name)));
         let _ = self.io.wait(timeout, async { Ok(brokers.await) });
     }
 
@@ -123,7 +123,7 @@ impl ProducerClient for RocketMqProducer {
             return Err(read_only(topic));
         }
         self.io.wait(timeout, async {
-            for broker in route.live.keys() {
+            for broker in route.masters() {
                 self.cluster.broker(broker).await?.log_range(&name, 0).await?;
             }
             Ok(())

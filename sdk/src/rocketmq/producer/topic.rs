@@ -202,7 +202,7 @@ impl Topic {
                 self.queues.len() - 1
             });
             (self.queues[index].partition, self.queues[index].is_live) =
-                (partition, route.live.contains_key(&queue.broker));
+                (partition, route.has_master(&queue.broker));
             self.by_partition.push(index);
         }
         let index = |partition| self.by_partition.get(usize::try_from(partition).ok()?).copied();
