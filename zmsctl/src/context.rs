@@ -148,11 +148,12 @@ impl Context {
     /// Opens an admin client for one of the registry's clusters.
     pub(crate) fn cluster_admin(
         &self,
+        admin: &Admin,
         name: &ClusterName,
         meta: &ClusterMeta,
     ) -> Result<Arc<dyn ClusterAdmin>, CommandError> {
         match &self.source {
-            RegistrySource::ZooKeeper(_) => open_cluster(name, meta),
+            RegistrySource::ZooKeeper(_) => open_cluster(admin, name, meta),
             #[cfg(test)]
             RegistrySource::Memory(_) => {
                 Err(CommandError::Other("an in-memory registry has no brokers".to_owned()))
@@ -167,7 +168,7 @@ impl Context {
         name: &ClusterName,
     ) -> Result<Arc<dyn MigrationClient>, CommandError> {
         let spec = self.cluster_spec(admin, name).await?;
-        Engines::default().open_for_moves(&spec).map_err(|error| CommandError::Refused(error.to_string()))
+        engines(admin).open_for_moves(&spec).map_err(|error| CommandError::Refused(error.to_string()))
     }
 
     /// Resolves a cluster's entry for opening clients.
@@ -279,12 +280,18 @@ pub(crate) fn has_engine(name: &ClusterName, meta: &ClusterMeta) -> bool {
     !matches!(Engines::default().resolve(name, meta), Err(ClusterFault::UnsupportedBroker { .. }))
 }
 
+/// Returns the engines for opening clients of the registry's clusters.
+pub(crate) fn engines(admin: &Admin) -> Engines {
+    Engines::default().using(admin.registry())
+}
+
 /// Opens an admin client for a cluster entry. Read `meta` with [`Admin::connectable_cluster`].
 pub(crate) fn open_cluster(
+    admin: &Admin,
     name: &ClusterName,
     meta: &ClusterMeta,
 ) -> Result<Arc<dyn ClusterAdmin>, CommandError> {
-    let engines = Engines::default();
+    let engines = engines(admin);
     let spec = engines.resolve(name, meta).map_err(|fault| CommandError::Refused(fault.to_string()))?;
     engines.open_admin(&spec).map_err(|error| CommandError::Refused(error.to_string()))
 }
@@ -294,7 +301,7 @@ pub(crate) async fn connect_cluster(
     admin: &Admin,
     name: &ClusterName,
 ) -> Result<Arc<dyn ClusterAdmin>, CommandError> {
-    open_cluster(name, &admin.connectable_cluster(name).await?)
+    open_cluster(admin, name, &admin.connectable_cluster(name).await?)
 }
 
 /// Runs blocking Kafka requests on tokio's blocking pool.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use zms_core::metadata::{
     BrokerKind, ClusterMeta, Format, GroupMeta, TopicMeta,
     name::ClusterName,
+    path::LAYOUTS,
     property::{self, Scope, combination::check_cluster},
 };
 
@@ -14,7 +15,7 @@ use super::{
     store::{ATTEMPTS, EntryKind, RoutedEntry, contended},
     validate::{ensure_unused, refused_settings},
 };
-use crate::config::address;
+use crate::{config::address, registry::port::RegistryError};
 
 impl Admin {
     /// Adds a cluster. `fill` sets its fields, and must set `bootstrap`.
@@ -104,10 +105,26 @@ impl Admin {
                 self.refuse_if_used(name).await?;
             }
             if self.store.remove::<ClusterMeta>(name.as_str(), Vec::new()).await? {
+                if let Err(error) = self.remove_layouts(name).await {
+                    tracing::warn!(cluster = %name, %error, "cannot delete the cluster's nodes under {LAYOUTS}");
+                }
                 return Ok(());
             }
         }
         Err(contended::<ClusterMeta>(name.as_str()))
+    }
+
+    /// A later entry of this name may describe other brokers.
+    async fn remove_layouts(&self, name: &ClusterName) -> Result<(), RegistryError> {
+        let registry = &self.store.registry;
+        let parent = format!("{LAYOUTS}/{name}");
+        let topics = registry.children(&parent).await?.unwrap_or_default();
+        for path in topics.iter().map(|topic| format!("{parent}/{topic}")).chain([parent.clone()]) {
+            if let Some(node) = registry.read(&path).await? {
+                registry.delete(&path, node.version).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Refuses size limits that conflict with the settings of a group on the cluster.

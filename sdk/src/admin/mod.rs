@@ -76,6 +76,12 @@ impl Admin {
     pub fn new(registry: SharedRegistry) -> Self {
         Self { store: Store { registry } }
     }
+
+    /// Returns the registry.
+    #[doc(hidden)]
+    pub fn registry(&self) -> &SharedRegistry {
+        &self.store.registry
+    }
 }
 
 /// Whether to refuse operations that could disrupt running services.

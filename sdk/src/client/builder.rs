@@ -290,8 +290,7 @@ impl ZmsBuilder {
         let instance = self.instance.or_else(program_name).unwrap_or_else(|| "zms".to_owned());
         let producer = self.producer.or_client_id(&instance).build()?;
         let broker_kinds = self.engines.kinds();
-        let engine: Arc<dyn Engine> = Arc::new(self.engines);
-        producer.check_with(&*engine)?;
+        producer.check_with(&self.engines)?;
         let mut routing = routing_config(connect.to_owned(), instance.clone()).await;
         routing.broker_kinds = broker_kinds;
         routing.secrets = self.secrets;
@@ -316,6 +315,7 @@ impl ZmsBuilder {
             Some(registry) => registry,
             None => open(self.zookeeper, &mut routing).await?,
         };
+        let engine: Arc<dyn Engine> = Arc::new(self.engines.using(&registry));
         let producers = Producers::start(Arc::clone(&engine), producer);
         let router = Router::start(Arc::clone(&registry), routing);
         let resolver = producers.resolver(Arc::clone(&router));

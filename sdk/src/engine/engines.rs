@@ -20,7 +20,7 @@ use super::{
     partitioner::Partitioner,
     producer::ProducerClient,
 };
-use crate::config::secret_policy::SecretPolicy;
+use crate::{config::secret_policy::SecretPolicy, registry::port::SharedRegistry};
 
 /// The engine for each kind of broker. The default supports Kafka, and `RocketMQ` with the feature `rocketmq`.
 ///
@@ -68,6 +68,19 @@ impl Engines {
     #[must_use]
     pub fn with_migration(mut self, kind: BrokerKind, engine: Arc<dyn MigrationEngine>) -> Self {
         self.migrations.insert(kind, engine);
+        self
+    }
+
+    /// Lets the engines keep state in `registry`, as that of `RocketMQ` does with the layout of each topic.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn using(mut self, registry: &SharedRegistry) -> Self {
+        for (_, engine) in &mut self.clients.0 {
+            *engine = engine.with_registry(registry).unwrap_or_else(|| Arc::clone(engine));
+        }
+        for (_, engine) in &mut self.migrations.0 {
+            *engine = engine.with_registry(registry).unwrap_or_else(|| Arc::clone(engine));
+        }
         self
     }
 

@@ -25,6 +25,7 @@ use super::{
     open::OpenError,
     survey::{Survey, WatchedTopics},
 };
+use crate::registry::port::SharedRegistry;
 
 pub use super::copy::{CopyError, CopyOffsets, HistoryCopier};
 
@@ -84,6 +85,12 @@ pub trait MigrationEngine: Send + Sync + fmt::Debug + 'static {
         _target: &ClusterSpec,
     ) -> Result<Option<Box<dyn HistoryCopier>>, OpenError> {
         Ok(None)
+    }
+
+    /// Returns an engine whose clients keep their state in `registry`, or `None` if they have none.
+    #[doc(hidden)]
+    fn with_registry(&self, _registry: &SharedRegistry) -> Option<Arc<dyn MigrationEngine>> {
+        None
     }
 }
 

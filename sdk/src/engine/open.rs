@@ -17,6 +17,7 @@ use super::{
     partitioner::Partitioner,
     producer::ProducerClient,
 };
+use crate::registry::port::SharedRegistry;
 
 /// Opens the clients for one kind of broker. [`Engines`](super::Engines) selects the engine of each cluster.
 pub trait Engine: Send + Sync + fmt::Debug + 'static {
@@ -98,6 +99,12 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// # Errors
     /// [`OpenError`] if the configuration is invalid.
     fn open_admin(&self, cluster: &ClusterSpec) -> Result<Arc<dyn ClusterAdmin>, OpenError>;
+
+    /// Returns an engine whose clients keep their state in `registry`, or `None` if they have none.
+    #[doc(hidden)]
+    fn with_registry(&self, _registry: &SharedRegistry) -> Option<Arc<dyn Engine>> {
+        None
+    }
 }
 
 /// The settings of a producer client.

@@ -29,7 +29,7 @@ pub(super) struct Shared {
 impl Shared {
     pub(super) fn new(registry: SharedRegistry, engines: Engines, settings: CoordinatorConfig) -> Self {
         Self {
-            clusters: Clusters::new(Arc::clone(&registry), engines),
+            clusters: Clusters::new(Arc::clone(&registry), engines.using(&registry)),
             groups: Groups::new(Arc::clone(&registry)),
             registry,
             scans: ScanCache::default(),

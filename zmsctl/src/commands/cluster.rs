@@ -159,7 +159,7 @@ impl AddArgs {
         let mut cluster = admin.add_cluster(&self.name, self.entry.format(admin, None).await?, fill).await?;
         java_entries::warn(admin, [EntryName::Cluster(self.name.clone())]).await;
         if self.settings.kafka_id.is_none() && !self.no_kafka_id {
-            match self.kafka_id(&cluster, timeout.min(ID_TIMEOUT)).await {
+            match self.kafka_id(admin, &cluster, timeout.min(ID_TIMEOUT)).await {
                 Ok(None) => {}
                 Ok(Some(id)) => {
                     cluster =
@@ -180,10 +180,11 @@ impl AddArgs {
     /// Returns `None` for brokers without a stable id.
     async fn kafka_id(
         &self,
+        admin: &Admin,
         cluster: &ClusterMeta,
         timeout: Duration,
     ) -> Result<Option<String>, CommandError> {
-        let client = open_cluster(&self.name, cluster)?;
+        let client = open_cluster(admin, &self.name, cluster)?;
         run_blocking(move || {
             let id = client.cluster_id(timeout).map_err(|error| CommandError::Other(error.to_string()))?;
             Ok(client.capabilities().stable_cluster_id.then_some(id))

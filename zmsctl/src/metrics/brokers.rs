@@ -180,7 +180,7 @@ impl Brokers {
         if let Some((_, client)) = clients.get(cluster).filter(|(known, _)| *known == meta) {
             return Ok(Arc::clone(client));
         }
-        let client = open_cluster(cluster, &meta)?;
+        let client = open_cluster(&self.admin, cluster, &meta)?;
         clients.insert(cluster.clone(), (meta, Arc::clone(&client)));
         Ok(client)
     }

@@ -289,7 +289,7 @@ async fn search_cluster(
 ) -> Result<Vec<Result<Option<Unread>, EngineError>>, CommandError> {
     let admin = context.admin().await?;
     let (meta, clusters) = (admin.connectable_cluster(cluster).await?, admin.clusters().await?);
-    let client = context.cluster_admin(cluster, &meta)?;
+    let client = context.cluster_admin(&admin, cluster, &meta)?;
     let probe = Probe { client, timeout, deadline: Instant::now() + timeout * TIMEOUTS_PER_CLUSTER };
     run_blocking(move || {
         let id = probe.client.cluster_id(timeout).map_err(|error| CommandError::Other(error.to_string()))?;

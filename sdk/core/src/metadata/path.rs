@@ -14,6 +14,9 @@ pub const MIGRATIONS: &str = "/zms/migration";
 pub const CONTROLLERS: &str = "/zms/controller";
 /// The root of the backups of settings. ZMS neither writes nor lists it.
 pub const SETTINGS: &str = "/zms/settings";
+/// The parent of the clusters whose brokers do not number partitions. Each has a child for each topic.
+#[doc(hidden)]
+pub const LAYOUTS: &str = "/zms/layout";
 
 /// Returns the path of a cluster.
 pub fn cluster(name: &ClusterName) -> String {

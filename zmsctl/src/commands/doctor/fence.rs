@@ -122,8 +122,8 @@ async fn former_cluster(
     cluster: ClusterName,
     topics: Vec<FormerTopic>,
 ) -> Result<Vec<Finding>, CommandError> {
-    let client =
-        context.cluster_admin(&cluster, &context.admin().await?.connectable_cluster(&cluster).await?)?;
+    let admin = context.admin().await?;
+    let client = context.cluster_admin(&admin, &cluster, &admin.connectable_cluster(&cluster).await?)?;
     let timeout = context.timeout();
     let name = cluster.clone();
     let (mut findings, fenced) = run_blocking(move || {

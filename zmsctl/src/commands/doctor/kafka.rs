@@ -9,7 +9,7 @@ use std::{
 use zms_sdk::spi::Engines;
 use zms_sdk::{
     ClusterName, TopicName,
-    admin::ClusterMeta,
+    admin::{Admin, ClusterMeta},
     producer::{self, FailureKind},
     spi::{BrokerSettings, ClusterAdmin, EngineError, TopicInfo},
 };
@@ -43,6 +43,7 @@ pub(super) struct TopicDescription {
 
 /// Checks the clusters in scope in parallel. Also returns those that responded with the expected id.
 pub(super) async fn check(
+    admin: &Admin,
     snapshot: &RegistrySnapshot,
     timeout: Duration,
 ) -> (Vec<Finding>, Vec<ClusterName>) {
@@ -51,7 +52,11 @@ pub(super) async fn check(
         .clusters
         .iter()
         .filter_map(|name| Some(cluster_check(name, snapshot.connectable_cluster(name)?, snapshot)));
-    let tasks: Vec<_> = tasks.map(|check| tokio::task::spawn_blocking(move || check.run(timeout))).collect();
+    let start = |check: ClusterCheck| {
+        let admin = admin.clone();
+        tokio::task::spawn_blocking(move || check.run(&admin, timeout))
+    };
+    let tasks: Vec<_> = tasks.map(start).collect();
     let mut checked = Vec::new();
     for task in tasks {
         checked.extend(task.await.ok());
@@ -87,7 +92,7 @@ fn cluster_check(name: &str, meta: &ClusterMeta, snapshot: &RegistrySnapshot) ->
 
 impl ClusterCheck {
     /// Runs the check. Blocks.
-    fn run(self, timeout: Duration) -> ClusterResult {
+    fn run(self, admin: &Admin, timeout: Duration) -> ClusterResult {
         let subject = format!("cluster {}", self.name);
         let mut checked = ClusterResult { cluster: self.name.clone(), id: None, findings: Vec::new() };
         let Ok(name) = ClusterName::new(&self.name) else { return checked };
@@ -95,7 +100,7 @@ impl ClusterCheck {
         if Engines::default().resolve(&name, &self.meta).is_err() {
             return checked;
         }
-        let client = match open_cluster(&name, &self.meta) {
+        let client = match open_cluster(admin, &name, &self.meta) {
             Ok(client) => client,
             Err(failure) => {
                 let action = if failure.to_string().contains("cargo feature") {

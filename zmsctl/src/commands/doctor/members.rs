@@ -200,7 +200,7 @@ impl Comparison<'_> {
             known.ok_or_else(|| CommandError::Missing(format!("cluster {cluster} has no usable entry")))?;
         let mut connection = connection.lock().await;
         if let Connection::Unopened = *connection {
-            *connection = Connection::Open(open_cluster(cluster, entry)?);
+            *connection = Connection::Open(open_cluster(self.admin, cluster, entry)?);
         }
         if let Connection::Open(client) = &*connection {
             let client = Arc::clone(client);

@@ -94,7 +94,7 @@ impl DoctorArgs {
         findings.extend(secrets::check(&*context.registry().await?, &snapshot).await);
         findings.extend(settings::check(&admin, &snapshot).await?);
         let ((clusters, responding), unread, members, fences) = futures_util::future::join4(
-            kafka::check(&snapshot, context.timeout()),
+            kafka::check(&admin, &snapshot, context.timeout()),
             unread::check(context, &snapshot, self),
             members::check(&admin, &snapshot, context.timeout()),
             fence::check(context, &snapshot, self),
