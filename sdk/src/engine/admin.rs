@@ -167,6 +167,13 @@ pub trait ClusterAdmin: Send + Sync + fmt::Debug {
     ) -> Result<Vec<GroupMember>, EngineError> {
         Ok(Vec::new())
     }
+
+    /// Removes the partitions of a broker that is gone for good, and returns the topics that had some.
+    /// Returns `None` if the brokers keep track of partitions themselves.
+    #[doc(hidden)]
+    fn forget_broker(&self, _broker: &str, _timeout: Duration) -> Result<Option<Vec<String>>, EngineError> {
+        Ok(None)
+    }
 }
 
 /// A member of a consumer group, as the coordinator reports it.

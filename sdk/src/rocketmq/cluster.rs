@@ -13,10 +13,12 @@ use tokio::time::timeout;
 use zms_core::metadata::name::ClusterName;
 
 use super::{
+    RocketMqEngine,
     broker::Broker,
     config::{AccessKey, Settings},
     connection::{Connection, NoticeHandler},
     error::failure,
+    layout_store::LayoutStore,
     name_server::{BrokerData, NameServer},
 };
 use crate::engine::{EngineError, FailureKind, OpenError};
@@ -32,6 +34,7 @@ type Slot = tokio::sync::Mutex<Option<Arc<Connection>>>;
 pub(super) struct Cluster {
     pub(super) name: ClusterName,
     pub(super) name_servers: Vec<NameServer>,
+    pub(super) layouts: LayoutStore,
     access_key: Option<AccessKey>,
     notices: Option<NoticeHandler>,
     connections: Mutex<HashMap<String, Arc<Slot>>>,
@@ -40,10 +43,11 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub(super) fn new(settings: &Settings<'_>) -> Result<Self, OpenError> {
+    pub(super) fn new(engine: &RocketMqEngine, settings: &Settings<'_>) -> Result<Self, OpenError> {
         Ok(Self {
             name: settings.cluster.name.clone(),
             name_servers: settings.name_servers()?.into_iter().map(NameServer::new).collect(),
+            layouts: LayoutStore::new(engine.registry.clone(), &settings.cluster.name),
             access_key: settings.access_key()?,
             notices: None,
             connections: Mutex::default(),
@@ -55,9 +59,17 @@ impl Cluster {
         Self { notices: Some(handler), ..self }
     }
 
-    /// Returns the brokers that have a master, by name.
+    /// Returns the cluster's brokers that have a master, by name.
+    ///
+    /// Name servers may serve several clusters. An entry that has the name of one, as in ZMS's registry,
+    /// stands for its brokers and for those of the topics that this client has looked up.
     pub(super) async fn live_brokers(&self) -> Result<BTreeMap<String, BrokerData>, EngineError> {
         let mut brokers = self.listed_brokers().await?;
+        let is_own = |broker: &BrokerData| broker.cluster == self.name.as_str();
+        if self.layouts.is_named(brokers.values().any(is_own)).await? {
+            let known = self.masters.lock();
+            brokers.retain(|name, broker| is_own(broker) || known.contains_key(name));
+        }
         brokers.retain(|_, broker| broker.master().is_some());
         self.remember(brokers.values());
         Ok(brokers)

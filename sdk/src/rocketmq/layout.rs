@@ -1,7 +1,8 @@
 //! Numbers a topic's queues as partitions.
 //!
-//! A route lists only the brokers that are up, and a broker's queues can be added later, so neither gives stable numbers.
-//! The layout does: it grows at its end, and is stored in the name servers' key-value store.
+//! A route lists only the brokers that are up, and a broker's queues can be added later, so neither gives
+//! stable numbers. The layout does, because it grows at its end. The registry holds it, and each name server
+//! has a copy for version 0.1.1 and for clients that cannot reach the registry.
 
 use std::collections::BTreeMap;
 
@@ -68,6 +69,20 @@ impl Layout {
         }
     }
 
+    /// Returns whether version 0.1.1 finds the same queues in both layouts.
+    pub(super) fn agrees_with(&self, other: &Self) -> bool {
+        self.queues == other.queues && self.writable == other.writable
+    }
+
+    /// Adds the queues that `copy` has after those of this layout. A copy that lacks some is ignored, because
+    /// version 0.1.1 writes one to an empty name server while a broker is down.
+    pub(super) fn extend_by(&mut self, copy: &Self) {
+        if copy.revision > self.revision && copy.queues().starts_with(&self.queues()) {
+            self.queues.clone_from(&copy.queues);
+            self.writable.extend(copy.writable.clone());
+        }
+    }
+
     /// Returns the default if the name server has no layout for the topic.
     pub(super) async fn read(name_server: &Connection, topic: &str) -> Result<Self, EngineError> {
         let request = Request::new(request::GET_VALUE).field("namespace", NAMESPACE).field("key", topic);
@@ -111,5 +126,19 @@ mod tests {
         layout.resize("b", 1);
         layout.resize("c", 0);
         assert_eq!(names(&layout), ["b0", "a0"]);
+    }
+
+    #[test]
+    fn a_copy_can_add_queues_but_can_neither_remove_nor_renumber_them() {
+        let layout = |revision, brokers: &str| {
+            let mut layout = Layout { revision, ..Layout::default() };
+            brokers.split(' ').for_each(|broker| layout.resize(broker, 1));
+            layout
+        };
+        for (revision, copy, expected) in [(3, "a b c", 3), (2, "a b c", 2), (3, "b", 2), (3, "b a c", 2)] {
+            let mut stored = layout(2, "a b");
+            stored.extend_by(&layout(revision, copy));
+            assert_eq!(names(&stored), ["a0", "b0", "c0"][..expected], "{copy}");
+        }
     }
 }

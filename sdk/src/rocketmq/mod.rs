@@ -19,13 +19,18 @@ mod error;
 mod group;
 mod io_thread;
 mod layout;
+mod layout_store;
+mod lookup;
 mod name_server;
 mod names;
 mod producer;
 mod protocol;
 mod route;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use zms_core::metadata::ClusterSpec;
 
@@ -35,6 +40,7 @@ use crate::engine::{
     OpenError, Partitioner, ProducerClient, ProducerSpec,
     migration::{MigrationClient, MigrationEngine},
 };
+use crate::registry::port::{Registry, SharedRegistry};
 
 const CAPABILITIES: Capabilities = Capabilities {
     delay_levels: true,
@@ -47,18 +53,20 @@ const CAPABILITIES: Capabilities = Capabilities {
 /// The engine for `RocketMQ` clusters. [`Engines::default`](crate::spi::Engines) includes it.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
-pub struct RocketMqEngine;
+pub struct RocketMqEngine {
+    registry: Option<Weak<dyn Registry>>,
+}
 
 impl RocketMqEngine {
     /// Creates the engine.
     pub fn new() -> Self {
-        Self
+        Self::default()
     }
 }
 
 impl Engine for RocketMqEngine {
     fn open_producer(&self, spec: &ProducerSpec) -> Result<Arc<dyn ProducerClient>, OpenError> {
-        Ok(Arc::new(RocketMqProducer::open(spec, None)?))
+        Ok(Arc::new(RocketMqProducer::open(self, spec, None)?))
     }
 
     fn open_producer_with_partitioner(
@@ -66,7 +74,7 @@ impl Engine for RocketMqEngine {
         spec: &ProducerSpec,
         partitioner: Partitioner,
     ) -> Result<Arc<dyn ProducerClient>, OpenError> {
-        Ok(Arc::new(RocketMqProducer::open(spec, Some(partitioner))?))
+        Ok(Arc::new(RocketMqProducer::open(self, spec, Some(partitioner))?))
     }
 
     fn open_consumer(
@@ -74,20 +82,28 @@ impl Engine for RocketMqEngine {
         spec: &ConsumerSpec,
         listener: Arc<dyn AssignmentListener>,
     ) -> Result<Box<dyn ConsumerClient>, OpenError> {
-        Ok(Box::new(RocketMqConsumer::open(spec, listener)?))
+        Ok(Box::new(RocketMqConsumer::open(self, spec, listener)?))
     }
 
     fn probe_consumer(&self, spec: &ConsumerSpec, timeout: Duration) -> Result<(), EngineError> {
-        consumer::probe(spec, timeout)
+        consumer::probe(self, spec, timeout)
     }
 
     fn open_admin(&self, cluster: &ClusterSpec) -> Result<Arc<dyn ClusterAdmin>, OpenError> {
-        Ok(Arc::new(RocketMqAdmin::open(cluster)?))
+        Ok(Arc::new(RocketMqAdmin::open(self, cluster)?))
+    }
+
+    fn with_registry(&self, registry: &SharedRegistry) -> Option<Arc<dyn Engine>> {
+        Some(Arc::new(Self { registry: Some(Arc::downgrade(registry)) }))
     }
 }
 
 impl MigrationEngine for RocketMqEngine {
     fn open_for_moves(&self, cluster: &ClusterSpec) -> Result<Arc<dyn MigrationClient>, OpenError> {
-        Ok(Arc::new(RocketMqAdmin::open(cluster)?))
+        Ok(Arc::new(RocketMqAdmin::open(self, cluster)?))
+    }
+
+    fn with_registry(&self, registry: &SharedRegistry) -> Option<Arc<dyn MigrationEngine>> {
+        Some(Arc::new(Self { registry: Some(Arc::downgrade(registry)) }))
     }
 }

@@ -1,19 +1,12 @@
 //! A topic's queues and brokers: the name servers' route, combined with the topic's [`Layout`].
 
-use std::{collections::BTreeMap, sync::Arc};
-
-use futures_util::future::{try_join, try_join_all};
+use std::collections::BTreeMap;
 
 use super::{
-    broker::{Broker, QueueCounts, TopicConfig},
-    cluster::Cluster,
-    connection::Connection,
-    error::failure,
-    layout::{Layout, MAX_QUEUES, Queue},
-    name_server::{ListedBroker, Listing, list_topic},
-    names,
+    layout::{Layout, Queue},
+    name_server::Listing,
 };
-use crate::engine::{EngineError, FailureKind, TopicInfo};
+use crate::engine::TopicInfo;
 
 #[derive(Debug, Default)]
 pub(super) struct Route {
@@ -24,6 +17,10 @@ pub(super) struct Route {
 }
 
 impl Route {
+    pub(super) fn new(listed: Listing, layout: Layout) -> Self {
+        Self { queues: layout.queues(), listed, layout }
+    }
+
     pub(super) fn partitions(&self) -> impl Iterator<Item = (i32, &Queue)> {
         (0..).zip(&self.queues)
     }
@@ -77,116 +74,5 @@ impl Route {
             leaderless: leaderless.map(|(partition, _)| partition).collect(),
             replication: self.queues.iter().map(|queue| self.replicas(queue).max(1)).min().unwrap_or(1),
         }
-    }
-}
-
-impl Cluster {
-    /// Looks up a topic by its name on the brokers. Returns `None` if it does not exist.
-    pub(super) async fn route(&self, topic: &str) -> Result<Option<Route>, EngineError> {
-        let look_up = |server: Arc<Connection>| async move {
-            try_join(list_topic(&server, topic), Layout::read(&server, topic)).await
-        };
-        let (listings, copies): (Vec<_>, Vec<_>) = self.on_name_servers(look_up).await?.into_iter().unzip();
-        let listed = self.merge(listings);
-        self.remember(listed.values().map(|broker| &broker.replicas));
-        let latest = copies.iter().max_by_key(|layout| layout.revision).cloned().unwrap_or_default();
-        let mut layout = self.reconcile(topic, &listed, latest.clone()).await?;
-        layout.revision += u64::from(layout != latest);
-        if copies.iter().any(|copy| *copy != layout) {
-            self.store_layout(topic, &layout).await?;
-        }
-        let queues = layout.queues();
-        if queues.is_empty() && listed.is_empty() {
-            // Without a broker, the name server cannot tell.
-            return if self.live_brokers().await?.is_empty() { Err(self.no_broker()) } else { Ok(None) };
-        }
-        Ok(Some(Route { queues, listed, layout }))
-    }
-
-    pub(super) async fn existing_route(&self, topic: &str) -> Result<Route, EngineError> {
-        self.route(topic).await?.ok_or_else(|| self.no_topic(topic))
-    }
-
-    pub(super) fn no_topic(&self, topic: &str) -> EngineError {
-        let reason = format!("topic {} does not exist on cluster {}", names::decode(topic), self.name);
-        failure(FailureKind::UnknownTopic, reason)
-    }
-
-    /// Returns the readable queues of a topic that has no layout, in the Java client's order.
-    pub(super) async fn live_queues(&self, topic: &str) -> Result<Vec<Queue>, EngineError> {
-        let listed = self.merge(self.listings(topic).await?);
-        let of = |(broker, ListedBroker { counts, .. }): (String, ListedBroker)| {
-            (0..counts.readable()).map(move |id| Queue { broker: broker.clone(), id })
-        };
-        Ok(listed.into_iter().flat_map(of).take(MAX_QUEUES as usize).collect())
-    }
-
-    /// Connects to every broker of a topic. Fails if one is down.
-    pub(super) async fn brokers_of(&self, route: &Route) -> Result<Vec<Broker>, EngineError> {
-        if let Some(queue) = route.queues.iter().find(|queue| !route.has_master(&queue.broker)) {
-            let mut error = self.broker_is_down(&queue.broker);
-            error.reason += "; if it was removed for good, delete the topic's key in the name servers' namespace ZMS_PARTITIONS";
-            return Err(error);
-        }
-        try_join_all(route.masters().map(|name| self.broker(name))).await
-    }
-
-    /// Replaces the layout of a topic that was just created with these numbers of queues.
-    pub(super) async fn reset_layout(
-        &self,
-        topic: &str,
-        counts: &BTreeMap<String, i32>,
-    ) -> Result<(), EngineError> {
-        let mut layout = Layout::default();
-        layout.revision = self.latest_layout(topic).await?.revision + 1;
-        layout.writable.clone_from(counts);
-        for (broker, count) in counts {
-            layout.resize(broker, *count);
-        }
-        self.store_layout(topic, &layout).await
-    }
-
-    /// Adds the new queues to `layout`, and removes those whose broker confirms that they are gone.
-    async fn reconcile(
-        &self,
-        topic: &str,
-        live: &Listing,
-        mut layout: Layout,
-    ) -> Result<Layout, EngineError> {
-        let known = layout.counts();
-        if known.keys().any(|broker| !live.contains_key(broker)) {
-            let up = self.live_brokers().await?;
-            for name in known.keys().filter(|name| !live.contains_key(*name) && up.contains_key(*name)) {
-                if let Some(None) = self.confirmed_counts(name, topic).await {
-                    layout.resize(name, 0);
-                }
-            }
-        }
-        for (name, ListedBroker { counts, .. }) in live {
-            let is_shrunk = known.get(name).is_some_and(|known| counts.total() < *known);
-            if !counts.is_sealed()
-                && (!is_shrunk || self.confirmed_counts(name, topic).await == Some(Some(*counts)))
-            {
-                layout.resize(name, counts.total());
-            }
-            layout.writable.insert(name.clone(), counts.writable());
-        }
-        Ok(layout)
-    }
-
-    /// Asks the broker itself, because a name server may be behind. Returns `None` if it does not respond, and `Some(None)`
-    /// if it lacks the topic.
-    async fn confirmed_counts(&self, broker: &str, topic: &str) -> Option<Option<QueueCounts>> {
-        let topics = self.broker(broker).await.ok()?.topics().await.ok()?;
-        Some(topics.get(topic).map(TopicConfig::counts))
-    }
-
-    async fn latest_layout(&self, topic: &str) -> Result<Layout, EngineError> {
-        let all = self.on_name_servers(|server| async move { Layout::read(&server, topic).await }).await?;
-        Ok(all.into_iter().max_by_key(|layout| layout.revision).unwrap_or_default())
-    }
-
-    async fn store_layout(&self, topic: &str, layout: &Layout) -> Result<(), EngineError> {
-        self.on_name_servers(|server| async move { layout.write(&server, topic).await }).await.map(drop)
     }
 }

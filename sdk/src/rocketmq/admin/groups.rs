@@ -80,12 +80,8 @@ impl RocketMqAdmin {
         group: &str,
         topic: &TopicName,
     ) -> Result<Vec<GroupMember>, EngineError> {
-        let members = self.all_members(group).await?;
-        if members.hosts.is_empty() {
-            return Ok(Vec::new());
-        }
         let route = self.cluster.route(&names::topic(topic.as_str())?).await?.unwrap_or_default();
-        Ok(members.of_topic(topic.as_str(), &route))
+        Ok(self.all_members(group).await?.of_topic(topic.as_str(), &route))
     }
 
     /// Returns the committed offset of each partition.

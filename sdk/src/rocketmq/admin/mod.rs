@@ -24,7 +24,8 @@ use zms_core::metadata::{
 };
 
 use super::{
-    CAPABILITIES, cluster::Cluster, config::Settings, group::OffsetTable, io_thread::IoThread, names,
+    CAPABILITIES, RocketMqEngine, cluster::Cluster, config::Settings, group::OffsetTable,
+    io_thread::IoThread, names,
 };
 use crate::engine::{
     BrokerSettings, Capabilities, ClusterAdmin, CommittedOffset, EngineError, GroupMember, LogRange,
@@ -42,11 +43,13 @@ pub(super) struct RocketMqAdmin {
 }
 
 impl RocketMqAdmin {
-    pub(super) fn open(cluster: &ClusterSpec) -> Result<Self, OpenError> {
+    pub(super) fn open(engine: &RocketMqEngine, cluster: &ClusterSpec) -> Result<Self, OpenError> {
         let settings = Settings::new(cluster, &[]);
         let io = IoThread::shared()
             .map_err(|error| settings.invalid(&format!("cannot start a thread: {error}")))?;
-        Ok(Self { cluster: Cluster::new(&settings)?, io, offset_tables: Mutex::default() })
+        let mut cluster = Cluster::new(engine, &settings)?;
+        cluster.layouts.is_strict = true;
+        Ok(Self { cluster, io, offset_tables: Mutex::default() })
     }
 
     /// Runs requests about a topic, which get its name on the brokers.
@@ -65,12 +68,13 @@ impl ClusterAdmin for RocketMqAdmin {
         CAPABILITIES
     }
 
-    /// A cluster has no id, so this returns the addresses of its masters. It also checks that they accept the access key.
+    /// A cluster has no id, so this returns the addresses of the masters. It includes other clusters of the
+    /// same name servers, since clients cannot tell their topics apart. It also checks the access key.
     fn cluster_id(&self, timeout: Duration) -> Result<String, EngineError> {
         self.io.wait(timeout, async {
-            let brokers = self.cluster.all_brokers().await?;
-            brokers[0].statistics().await?;
-            Ok(brokers.iter().map(|broker| broker.connection.address.as_str()).collect::<Vec<_>>().join(","))
+            self.cluster.all_brokers().await?[0].statistics().await?;
+            let listed = self.cluster.listed_brokers().await?;
+            Ok(listed.values().filter_map(|broker| broker.master().cloned()).collect::<Vec<_>>().join(","))
         })
     }
 
@@ -155,6 +159,10 @@ impl ClusterAdmin for RocketMqAdmin {
         timeout: Duration,
     ) -> Result<Vec<GroupMember>, EngineError> {
         self.io.wait(timeout, self.members_of(&names::group(group.as_str())?, topic))
+    }
+
+    fn forget_broker(&self, broker: &str, timeout: Duration) -> Result<Option<Vec<String>>, EngineError> {
+        self.io.wait(timeout, self.remove_from_layouts(broker)).map(Some)
     }
 }
 

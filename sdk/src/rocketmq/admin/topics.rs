@@ -10,7 +10,7 @@ use crate::{
     rocketmq::{
         broker::{Broker, Pull, QueueCounts, TopicConfig},
         error::failure,
-        layout::{MAX_QUEUES, Queue},
+        layout::{Layout, MAX_QUEUES, Queue},
         names::{self, READER_GROUP},
         route::Route,
     },
@@ -32,8 +32,7 @@ impl RocketMqAdmin {
             return rejected(format!("a topic needs 1 to {MAX_QUEUES} partitions"));
         }
         let mut brokers = self.cluster.live_brokers().await?;
-        // Name servers may serve several clusters. In ZMS's registry, an entry has the name of one.
-        if brokers.values().any(|broker| broker.cluster == self.cluster.name.as_str()) {
+        if self.cluster.layouts.is_named(false).await? {
             brokers.retain(|_, broker| broker.cluster == self.cluster.name.as_str());
         }
         let first = brokers.values().next().ok_or_else(|| self.cluster.no_broker())?;
@@ -63,9 +62,12 @@ impl RocketMqAdmin {
         // The request would replace an existing topic's settings, and the name servers may not list it yet.
         let brokers = try_join_all(queues.keys().map(|name| self.cluster.broker(name))).await?;
         let known = try_join_all(brokers.iter().map(Broker::topics)).await?;
-        if known.iter().any(|topics| topics.contains_key(&topic))
-            || self.cluster.route(&topic).await?.is_some()
-        {
+        let route = self.cluster.route(&topic).await?;
+        if known.iter().any(|topics| topics.contains_key(&topic)) || route.is_some() {
+            // If the topic is known only from a broker that is gone, this error names the remedy.
+            if let Some(route) = route.filter(|route| route.listed.is_empty()) {
+                self.cluster.brokers_of(&route).await?;
+            }
             return Err(failure(FailureKind::Rejected, format!("topic {} already exists", new.topic)));
         }
         let (config, mut expected) = (TopicConfig::default(), BTreeMap::new());
@@ -74,7 +76,32 @@ impl RocketMqAdmin {
             expected.insert(broker.name.clone(), QueueCounts::open(*count));
         }
         self.await_registration(&topic, &expected).await?;
-        self.cluster.reset_layout(&topic, &queues).await
+        // A deleted topic of this name may have left its layout, and a client may have seen only some brokers.
+        let reset = |layout: &mut Layout| {
+            *layout = Layout::default();
+            layout.writable.clone_from(&queues);
+            for (broker, count) in &queues {
+                layout.resize(broker, *count);
+            }
+        };
+        self.cluster.change_layout(&topic, reset).await
+    }
+
+    /// Removes a broker from every layout, and returns the topics that had it.
+    pub(super) async fn remove_from_layouts(&self, broker: &str) -> Result<Vec<String>, EngineError> {
+        if self.cluster.listed_brokers().await?.contains_key(broker) {
+            let reason =
+                format!("{broker} is still listed by the name servers; stop it and its slaves first");
+            return Err(failure(FailureKind::Rejected, reason));
+        }
+        let mut changed = Vec::new();
+        for topic in self.cluster.layouts.topics().await? {
+            if self.cluster.layouts.read(&topic, Duration::ZERO).await?.layout.counts().contains_key(broker) {
+                self.cluster.change_layout(&topic, |layout| layout.resize(broker, 0)).await?;
+                changed.push(names::decode(&topic));
+            }
+        }
+        Ok(changed)
     }
 
     /// Waits until the name servers show a change of the topic, so that clients find it.

@@ -28,7 +28,7 @@ use self::{
     partition::Partition,
     shared::Shared,
 };
-use super::{error::failure, io_thread::IoThread};
+use super::{RocketMqEngine, error::failure, io_thread::IoThread};
 use crate::{
     engine::{
         AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, EngineError, FailureKind,
@@ -54,8 +54,12 @@ pub(super) struct RocketMqConsumer {
 }
 
 /// Checks that a consumer finds its topic, and that the brokers accept its access key.
-pub(super) fn probe(spec: &ConsumerSpec, timeout: Duration) -> Result<(), EngineError> {
-    let (shared, io) = Shared::open(spec).map_err(OpenError::into_unsuited)?;
+pub(super) fn probe(
+    engine: &RocketMqEngine,
+    spec: &ConsumerSpec,
+    timeout: Duration,
+) -> Result<(), EngineError> {
+    let (shared, io) = Shared::open(engine, spec).map_err(OpenError::into_unsuited)?;
     io.wait(timeout, async {
         let route = shared.refresh_route().await?;
         let name = route.masters().next().ok_or_else(|| shared.cluster.no_broker())?;
@@ -65,10 +69,11 @@ pub(super) fn probe(spec: &ConsumerSpec, timeout: Duration) -> Result<(), Engine
 
 impl RocketMqConsumer {
     pub(super) fn open(
+        engine: &RocketMqEngine,
         spec: &ConsumerSpec,
         listener: Arc<dyn AssignmentListener>,
     ) -> Result<Self, OpenError> {
-        let (shared, io) = Shared::open(spec)?;
+        let (shared, io) = Shared::open(engine, spec)?;
         let membership = (spec.membership == Membership::Group).then(|| {
             // The thread outlives a dropped consumer until it has left the group.
             let (shared, thread) = (Arc::clone(&shared), Arc::clone(&io));

@@ -25,7 +25,7 @@ use super::{
 use crate::{
     engine::{ConsumerSpec, EngineError, FailureKind, OpenError},
     rocketmq::{
-        assignor,
+        RocketMqEngine, assignor,
         broker::Broker,
         cluster::Cluster,
         config::Settings,
@@ -60,14 +60,17 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn open(spec: &ConsumerSpec) -> Result<(Arc<Self>, Arc<IoThread>), OpenError> {
+    pub(super) fn open(
+        engine: &RocketMqEngine,
+        spec: &ConsumerSpec,
+    ) -> Result<(Arc<Self>, Arc<IoThread>), OpenError> {
         let settings = Settings::new(&spec.cluster, &spec.properties);
         let invalid = |error: EngineError| settings.invalid(&error.reason);
         let topic = names::topic(spec.topic.as_str()).map_err(invalid)?;
         let group = names::group(spec.group.as_str()).map_err(invalid)?;
         let io = IoThread::shared()
             .map_err(|error| settings.invalid(&format!("cannot start a thread: {error}")))?;
-        let cluster = Cluster::new(&settings)?;
+        let cluster = Cluster::new(engine, &settings)?;
         let shared = Arc::new_cyclic(|shared: &Weak<Self>| Self {
             cluster: cluster.with_notices(notice_handler(shared.clone())),
             topic_name: spec.topic.clone(),

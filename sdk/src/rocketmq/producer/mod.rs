@@ -16,8 +16,8 @@ use zms_core::metadata::name::TopicName;
 
 use self::{batch::Limits, inbox::Inbox, sender::Sender};
 use super::{
-    CAPABILITIES, cluster::Cluster, config::Settings, error::failure, io_thread::IoThread, names,
-    route::Route,
+    CAPABILITIES, RocketMqEngine, cluster::Cluster, config::Settings, error::failure, io_thread::IoThread,
+    names, route::Route,
 };
 use crate::{
     engine::{
@@ -39,9 +39,13 @@ pub(super) struct RocketMqProducer {
 }
 
 impl RocketMqProducer {
-    pub(super) fn open(spec: &ProducerSpec, partitioner: Option<Partitioner>) -> Result<Self, OpenError> {
+    pub(super) fn open(
+        engine: &RocketMqEngine,
+        spec: &ProducerSpec,
+        partitioner: Option<Partitioner>,
+    ) -> Result<Self, OpenError> {
         let settings = Settings::new(&spec.cluster, &spec.properties);
-        let (cluster, limits) = (Arc::new(Cluster::new(&settings)?), Limits::read(&settings)?);
+        let (cluster, limits) = (Arc::new(Cluster::new(engine, &settings)?), Limits::read(&settings)?);
         let io = IoThread::start("zms-producer")
             .map_err(|error| settings.invalid(&format!("cannot start the producer's thread: {error}")))?;
         let inbox = Arc::new(Inbox::default());

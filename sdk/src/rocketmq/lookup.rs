@@ -1,0 +1,164 @@
+//! Looks up a topic's route, and keeps its layout current in the registry and on the name servers.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::future::{try_join, try_join_all};
+use tracing::warn;
+
+use super::{
+    broker::{Broker, QueueCounts, TopicConfig},
+    cluster::Cluster,
+    connection::Connection,
+    error::failure,
+    layout::{Layout, MAX_QUEUES, Queue},
+    layout_store::MAX_AGE,
+    name_server::{ListedBroker, Listing, list_topic},
+    names,
+    route::Route,
+};
+use crate::engine::{EngineError, FailureKind};
+
+impl Cluster {
+    /// Looks up a topic by its name on the brokers. Returns `None` if it does not exist.
+    pub(super) async fn route(&self, topic: &str) -> Result<Option<Route>, EngineError> {
+        let look_up = |server: Arc<Connection>| async move {
+            try_join(list_topic(&server, topic), Layout::read(&server, topic)).await
+        };
+        let (listings, copies): (Vec<_>, Vec<_>) = self.on_name_servers(look_up).await?.into_iter().unzip();
+        let listed = self.merge(listings);
+        self.remember(listed.values().map(|broker| &broker.replicas));
+        let layout = self.current_layout(topic, &listed, &copies).await?;
+        let route = Route::new(listed, layout);
+        if route.queues.is_empty() && route.listed.is_empty() {
+            // Without a broker, the name servers cannot tell.
+            return if self.live_brokers().await?.is_empty() { Err(self.no_broker()) } else { Ok(None) };
+        }
+        Ok(Some(route))
+    }
+
+    pub(super) async fn existing_route(&self, topic: &str) -> Result<Route, EngineError> {
+        self.route(topic).await?.ok_or_else(|| self.no_topic(topic))
+    }
+
+    pub(super) fn no_topic(&self, topic: &str) -> EngineError {
+        let reason = format!("topic {} does not exist on cluster {}", names::decode(topic), self.name);
+        failure(FailureKind::UnknownTopic, reason)
+    }
+
+    /// Returns the readable queues of a topic that has no layout, in the Java client's order.
+    pub(super) async fn live_queues(&self, topic: &str) -> Result<Vec<Queue>, EngineError> {
+        let listed = self.merge(self.listings(topic).await?);
+        let of = |(broker, ListedBroker { counts, .. }): (String, ListedBroker)| {
+            (0..counts.readable()).map(move |id| Queue { broker: broker.clone(), id })
+        };
+        Ok(listed.into_iter().flat_map(of).take(MAX_QUEUES as usize).collect())
+    }
+
+    /// Connects to every master of a topic. Fails if one is down.
+    pub(super) async fn brokers_of(&self, route: &Route) -> Result<Vec<Broker>, EngineError> {
+        if let Some(Queue { broker, .. }) = route.queues.iter().find(|queue| !route.has_master(&queue.broker))
+        {
+            let EngineError { kind, reason } = self.broker_is_down(broker);
+            let command = format!("zmsctl cluster forget-broker {} {broker}", self.name);
+            return Err(failure(kind, format!("{reason}; if it was removed for good, run `{command}`")));
+        }
+        try_join_all(route.masters().map(|name| self.broker(name))).await
+    }
+
+    /// Changes a topic's layout. Unlike a lookup, this fails unless the registry stores the result.
+    pub(super) async fn change_layout(
+        &self,
+        topic: &str,
+        change: impl Fn(&mut Layout),
+    ) -> Result<(), EngineError> {
+        let copies = self.on_name_servers(|server| async move { Layout::read(&server, topic).await }).await?;
+        loop {
+            let stored = self.layouts.read(topic, Duration::ZERO).await?;
+            let mut layout = stored.updated_by(&copies);
+            change(&mut layout);
+            layout.revision = last_revision(&stored.layout, &copies).saturating_add(1);
+            if self.layouts.write(topic, &stored, &layout).await? {
+                return self.copy_layout(topic, &layout).await;
+            }
+        }
+    }
+
+    /// Returns the layout that includes `listed`, and stores it wherever it is missing.
+    async fn current_layout(
+        &self,
+        topic: &str,
+        listed: &Listing,
+        copies: &[Layout],
+    ) -> Result<Layout, EngineError> {
+        let mut max_age = MAX_AGE;
+        loop {
+            let stored = self.layouts.read(topic, max_age).await?;
+            let mut layout = stored.updated_by(copies);
+            self.reconcile(topic, listed, &mut layout).await;
+            let is_copied = copies.iter().all(|copy| copy.agrees_with(&layout));
+            let is_unsaved = layout != Layout::default() && self.layouts.is_unsaved(&stored);
+            if is_copied && layout == stored.layout && !is_unsaved {
+                return Ok(layout);
+            }
+            // Another client may have stored the change already.
+            if !std::mem::take(&mut max_age).is_zero() {
+                continue;
+            }
+            layout.revision = last_revision(&stored.layout, copies).saturating_add(u64::from(!is_copied));
+            match self.layouts.write(topic, &stored, &layout).await {
+                Ok(false) => continue,
+                Err(error) if self.layouts.is_first_failure() => {
+                    warn!(cluster = %self.name, topic, %error, "only the name servers have the topic's layout");
+                }
+                Ok(true) | Err(_) => {}
+            }
+            if !is_copied {
+                self.copy_layout(topic, &layout).await?;
+            }
+            return Ok(layout);
+        }
+    }
+
+    /// Adds the new queues to `layout`, and removes those whose master confirms that they are gone.
+    async fn reconcile(&self, topic: &str, listed: &Listing, layout: &mut Layout) {
+        let known = layout.counts();
+        if known.keys().any(|broker| !listed.contains_key(broker)) {
+            let up = self.listed_brokers().await.unwrap_or_default();
+            let unlisted = up.values().filter(|it| !listed.contains_key(&it.broker_name));
+            for broker in unlisted.filter(|it| known.contains_key(&it.broker_name) && it.master().is_some()) {
+                self.remember([broker]);
+                if let Some(None) = self.confirmed_counts(&broker.broker_name, topic).await {
+                    layout.resize(&broker.broker_name, 0);
+                }
+            }
+        }
+        for (name, ListedBroker { counts, replicas }) in listed {
+            let has_master = replicas.master().is_some();
+            let is_shrunk = known.get(name).is_some_and(|known| counts.total() < *known);
+            if !counts.is_sealed()
+                && (!is_shrunk
+                    || has_master && self.confirmed_counts(name, topic).await == Some(Some(*counts)))
+            {
+                layout.resize(name, counts.total());
+            }
+            if has_master || !layout.writable.contains_key(name) {
+                layout.writable.insert(name.clone(), counts.writable());
+            }
+        }
+    }
+
+    /// Asks the broker itself, because a name server may be behind. Returns `None` if it does not respond,
+    /// and `Some(None)` if it lacks the topic.
+    async fn confirmed_counts(&self, broker: &str, topic: &str) -> Option<Option<QueueCounts>> {
+        let topics = self.broker(broker).await.ok()?.topics().await.ok()?;
+        Some(topics.get(topic).map(TopicConfig::counts))
+    }
+
+    async fn copy_layout(&self, topic: &str, layout: &Layout) -> Result<(), EngineError> {
+        self.on_name_servers(|server| async move { layout.write(&server, topic).await }).await.map(drop)
+    }
+}
+
+fn last_revision(stored: &Layout, copies: &[Layout]) -> u64 {
+    copies.iter().map(|copy| copy.revision).fold(stored.revision, u64::max)
+}
