@@ -9,6 +9,7 @@ mod conformance;
 mod faults;
 mod java;
 mod migration;
+mod name_servers;
 mod round_trip;
 mod site;
 mod slaves;

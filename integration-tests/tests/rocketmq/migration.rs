@@ -92,7 +92,6 @@ fn timer_messages_are_awaited_until_the_operator_leaves_them_behind() {
 
 #[test]
 fn doctor_finds_the_records_of_a_broker_that_returns_after_its_removal() {
-    const DELETE_VALUE: i32 = 102;
     prepare();
     let source = RocketMqCluster::builder(RocketMqVersion::tested()[0]).brokers(2).start().unwrap();
     let site = Site::on(&source);
@@ -109,9 +108,7 @@ fn doctor_finds_the_records_of_a_broker_that_returns_after_its_removal() {
         operator.run_line(&format!("topic tail {name} --timeout 3s")).code == 8
     });
 
-    // The request of `mqadmin deleteKvConfig`.
-    let key = json!({ "namespace": "ZMS_PARTITIONS", "key": name });
-    assert_eq!(source.name_server().request(DELETE_VALUE, &key, &[]).unwrap().0["code"], 0);
+    operator.done(&["cluster", "forget-broker", "r", "broker-b"]);
     migrate(operator, &site.topic(), "a");
 
     source.brokers()[1].restart().unwrap();

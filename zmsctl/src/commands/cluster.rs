@@ -15,7 +15,7 @@ use crate::{
         migration::drain::{self, DrainArgs},
         registry::import::{self, ImportArgs},
     },
-    context::{Context, open_cluster, run_blocking},
+    context::{Context, connect_cluster, open_cluster, run_blocking},
     error::CommandError,
     java_entries,
     output::{print::note, view::View},
@@ -58,6 +58,15 @@ pub(crate) enum Command {
     /// Migrate all topics of a cluster to another one, several at a time, while services keep running.
     #[command(after_help = drain::EXAMPLES)]
     Drain(DrainArgs),
+    /// Remove a RocketMQ broker that is gone for good from all topics, and give up its unread messages.
+    ///
+    /// Keys move to other queues, and consumers whose partitions get new numbers need a restart.
+    ForgetBroker {
+        /// The cluster name.
+        name: ClusterName,
+        /// The broker's brokerName.
+        broker: String,
+    },
     /// Remove a cluster that no topic or group uses.
     Remove {
         /// The cluster name.
@@ -138,12 +147,41 @@ impl Command {
                 Ok(View::One(json(name.as_str(), &cluster)))
             }
             Self::List => Ok(View::entries(COLUMNS, &admin.await?.clusters().await?, json)),
+            Self::ForgetBroker { name, broker } => forget_broker(context, name, broker).await,
             Self::Remove { name, force } => {
                 admin.await?.remove_cluster(&name, force.safety()).await?;
                 Ok(View::removed("cluster", name.as_str()))
             }
         }
     }
+}
+
+async fn forget_broker(
+    context: &Context,
+    cluster: ClusterName,
+    broker: String,
+) -> Result<View, CommandError> {
+    let client = connect_cluster(&context.admin().await?, &cluster).await?;
+    let timeout = context.timeout();
+    run_blocking(move || {
+        let what = format!("cannot forget {broker} in all topics (the command is safe to repeat)");
+        let topics = match client.forget_broker(&broker, timeout) {
+            Err(error) => return Err(CommandError::Cluster { cluster, what, error }),
+            Ok(None) => {
+                return Err(CommandError::Refused(format!("cluster {cluster} is not a RocketMQ cluster")));
+            }
+            Ok(Some(topics)) if topics.is_empty() => {
+                return Err(CommandError::Missing(format!(
+                    "no topic of cluster {cluster} has queues on {broker}"
+                )));
+            }
+            Ok(Some(topics)) => topics,
+        };
+        let text = format!("removed the queues of {broker} from: {}\n", topics.join(", "));
+        let value = serde_json::json!({ "cluster": cluster.as_str(), "broker": broker, "topics": topics });
+        Ok(View::Report { text, value, failure: None })
+    })
+    .await
 }
 
 impl AddArgs {
