@@ -8,6 +8,7 @@ mod commands;
 mod conformance;
 mod faults;
 mod java;
+mod maintenance;
 mod migration;
 mod name_servers;
 mod round_trip;

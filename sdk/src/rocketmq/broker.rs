@@ -67,6 +67,15 @@ impl QueueCounts {
         if self.perm & WRITE == 0 { 0 } else { self.write }
     }
 
+    /// Returns the number of queues for writes, whatever the permission.
+    pub(super) fn write_queues(self) -> i32 {
+        self.write
+    }
+
+    pub(super) fn has_same_queues(self, other: Self) -> bool {
+        (self.read, self.write) == (other.read, other.write)
+    }
+
     /// Without queues, a broker rejects both sends and pulls. It keeps the messages and the offsets.
     pub(super) fn is_sealed(self) -> bool {
         self.total() == 0

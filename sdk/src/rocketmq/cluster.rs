@@ -20,6 +20,7 @@ use super::{
     error::failure,
     layout_store::LayoutStore,
     name_server::{BrokerData, NameServer},
+    protocol::{code::request, frame::Request},
 };
 use crate::engine::{EngineError, FailureKind, OpenError};
 
@@ -121,9 +122,15 @@ impl Cluster {
         join_all(names.into_iter().map(ask)).await.into_iter().flatten().collect()
     }
 
-    async fn ping_master(&self, name: &str) -> Result<(), EngineError> {
-        // Any topic will do. Brokers report an empty log for one that they lack.
-        self.broker(name).await?.log_range("TBW102", 0).await.map(drop)
+    /// Sends a heartbeat without a group, which needs a valid access key but no right.
+    pub(super) async fn ping_master(&self, name: &str) -> Result<(), EngineError> {
+        let heartbeat = r#"{"clientID":"zms","consumerDataSet":[],"producerDataSet":[]}"#;
+        self.broker(name)
+            .await?
+            .connection
+            .call(Request::new(request::HEARTBEAT).body(heartbeat))
+            .await
+            .map(drop)
     }
 
     pub(super) fn no_broker(&self) -> EngineError {

@@ -38,8 +38,12 @@ pub(super) struct Layout {
     pub(super) revision: u64,
     /// The queues in the order of their partitions, as a broker, a first id and an end id.
     queues: Vec<(String, i32, i32)>,
-    /// The last known number of writable queues of each broker, so that keys keep their queue while a broker is down.
+    /// The number of each broker's queues that accepted writes when it was last listed.
     pub(super) writable: BTreeMap<String, i32>,
+    /// The number of each broker's queues that keys map to. It stays while the broker is read-only. Version
+    /// 0.1.1 drops this field from the name servers' copies, and maps keys to the writable queues.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) keyed: BTreeMap<String, i32>,
 }
 
 impl Layout {
@@ -66,7 +70,15 @@ impl Layout {
         }
         if count == 0 {
             self.writable.remove(broker);
+            self.keyed.remove(broker);
         }
+    }
+
+    pub(super) fn has_keys(&self, queue: &Queue) -> bool {
+        self.keyed
+            .get(&queue.broker)
+            .or(self.writable.get(&queue.broker))
+            .is_some_and(|count| queue.id < *count)
     }
 
     /// Returns whether version 0.1.1 finds the same queues in both layouts.

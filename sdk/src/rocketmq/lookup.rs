@@ -12,7 +12,7 @@ use super::{
     error::failure,
     layout::{Layout, MAX_QUEUES, Queue},
     layout_store::MAX_AGE,
-    name_server::{ListedBroker, Listing, list_topic},
+    name_server::{ListedBroker, Listing, Restriction, list_topic},
     names,
     route::Route,
 };
@@ -25,7 +25,8 @@ impl Cluster {
             try_join(list_topic(&server, topic), Layout::read(&server, topic)).await
         };
         let (listings, copies): (Vec<_>, Vec<_>) = self.on_name_servers(look_up).await?.into_iter().unzip();
-        let listed = self.merge(listings);
+        let mut listed = self.merge(listings);
+        self.add_restrictions(&mut listed).await?;
         self.remember(listed.values().map(|broker| &broker.replicas));
         let layout = self.current_layout(topic, &listed, &copies).await?;
         let route = Route::new(listed, layout);
@@ -132,16 +133,24 @@ impl Cluster {
                 }
             }
         }
-        for (name, ListedBroker { counts, replicas }) in listed {
-            let has_master = replicas.master().is_some();
-            let is_shrunk = known.get(name).is_some_and(|known| counts.total() < *known);
+        for (name, broker) in listed {
+            let counts = broker.counts;
+            let has_master = broker.replicas.master().is_some();
+            let is_below = |count, known: Option<&i32>| known.is_some_and(|known| count < *known);
+            let is_shrunk = is_below(counts.total(), known.get(name))
+                || is_below(counts.write_queues(), layout.keyed.get(name));
+            let confirms = |own: Option<QueueCounts>| own.is_some_and(|it| it.has_same_queues(counts));
             if !counts.is_sealed()
-                && (!is_shrunk
-                    || has_master && self.confirmed_counts(name, topic).await == Some(Some(*counts)))
+                && (!is_shrunk || has_master && confirms(self.confirmed_counts(name, topic).await.flatten()))
             {
                 layout.resize(name, counts.total());
+                update_keyed(layout, name, broker);
             }
-            if has_master || !layout.writable.contains_key(name) {
+            // Version 0.1.1 takes an acting master for a master, and would change any other value back.
+            if has_master
+                || broker.restriction == Some(Restriction::ActingMaster)
+                || !layout.writable.contains_key(name)
+            {
                 layout.writable.insert(name.clone(), counts.writable());
             }
         }
@@ -157,6 +166,19 @@ impl Cluster {
     async fn copy_layout(&self, topic: &str, layout: &Layout) -> Result<(), EngineError> {
         self.on_name_servers(|server| async move { layout.write(&server, topic).await }).await.map(drop)
     }
+}
+
+/// A change of the write permission moves no key. A broker has none only if the topic has been read-only on
+/// it since a client first saw it, or if it has no write queue.
+fn update_keyed(layout: &mut Layout, name: &str, broker: &ListedBroker) {
+    let queues = broker.counts.write_queues();
+    let keyed = match layout.keyed.get(name) {
+        _ if broker.counts.writable() > 0 => queues,
+        Some(keyed) => queues.min(*keyed),
+        None if broker.restriction.is_some() => queues,
+        None => layout.writable.get(name).map_or(0, |writable| queues.min(*writable)),
+    };
+    layout.keyed.insert(name.to_owned(), keyed);
 }
 
 fn last_revision(stored: &Layout, copies: &[Layout]) -> u64 {

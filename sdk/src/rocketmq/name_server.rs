@@ -32,6 +32,8 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 const GRACE: Duration = Duration::from_millis(500);
 /// Requests do not wait for a name server for this long after it has missed the grace period.
 const SLOW_FOR: Duration = Duration::from_secs(10);
+/// Every broker has this topic, so it lacks the write permission only if the whole broker does.
+const UNIVERSAL_TOPIC: &str = "SELF_TEST_TOPIC";
 const MASTER_ID: &str = "0";
 
 pub(super) struct NameServer {
@@ -75,6 +77,16 @@ impl BrokerData {
 pub(super) struct ListedBroker {
     pub(super) counts: QueueCounts,
     pub(super) replicas: BrokerData,
+    pub(super) restriction: Option<Restriction>,
+}
+
+/// Why a broker accepts no writes for any topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Restriction {
+    /// An operator has wiped its write permission, or set its `brokerPermission`.
+    ReadOnly,
+    /// The master is down, and routes list a slave in its place.
+    ActingMaster,
 }
 
 /// A topic's brokers, by name. Some may have only slaves.
@@ -154,6 +166,36 @@ impl Cluster {
         self.on_name_servers(|server| async move { list_topic(&server, topic).await }).await
     }
 
+    /// Returns the brokers that accept writes for no topic.
+    pub(super) async fn read_only_brokers(&self) -> Result<BTreeSet<String>, EngineError> {
+        let listed = self.merge(self.listings(UNIVERSAL_TOPIC).await?).into_iter();
+        Ok(listed.filter(|(_, broker)| broker.counts.writable() == 0).map(|(name, _)| name).collect())
+    }
+
+    /// Finds out why brokers accept no writes. An acting master is then listed as the slave that it is.
+    pub(super) async fn add_restrictions(&self, listed: &mut Listing) -> Result<(), EngineError> {
+        if listed.values().all(|broker| broker.counts.writable() > 0) {
+            return Ok(());
+        }
+        let mut read_only = self.read_only_brokers().await?;
+        read_only.retain(|name| listed.get(name).is_some_and(|broker| broker.counts.writable() == 0));
+        if read_only.is_empty() {
+            return Ok(());
+        }
+        // Unlike a route, this list has the real broker ids.
+        let mut actual = self.listed_brokers().await?;
+        for (name, broker) in listed.iter_mut().filter(|(name, _)| read_only.contains(*name)) {
+            let slaves =
+                actual.remove(name).filter(|it| it.master().is_none() && broker.replicas.master().is_some());
+            broker.restriction =
+                Some(if slaves.is_some() { Restriction::ActingMaster } else { Restriction::ReadOnly });
+            if let Some(slaves) = slaves {
+                broker.replicas = slaves;
+            }
+        }
+        Ok(())
+    }
+
     /// Combines the listings of one topic. Where they differ, the one with a master and more queues applies.
     pub(super) fn merge(&self, listings: impl IntoIterator<Item = Listing>) -> Listing {
         let rank =
@@ -212,7 +254,7 @@ pub(super) async fn list_topic(name_server: &Connection, topic: &str) -> Result<
     let listed = route.queue_datas.into_iter().filter_map(|data| {
         let replicas = route.broker_datas.iter().find(|it| it.broker_name == data.broker_name)?.clone();
         let counts = QueueCounts::new(data.read_queue_nums, data.write_queue_nums, data.perm);
-        Some((data.broker_name, ListedBroker { counts, replicas }))
+        Some((data.broker_name, ListedBroker { counts, replicas, restriction: None }))
     });
     Ok(listed.collect())
 }

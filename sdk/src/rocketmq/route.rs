@@ -43,9 +43,17 @@ impl Route {
         self.layout.counts()
     }
 
-    /// Returns the partitions to send to, in the order in which the Java client maps keys to them.
-    pub(super) fn writable(&self) -> Vec<i32> {
-        self.sorted(|queue| self.layout.writable.get(&queue.broker).is_some_and(|count| queue.id < *count))
+    /// Returns the partitions to send to, in the order in which the Java client maps keys to them. Some may
+    /// not accept writes now. There are none if the topic itself is closed, as a migration leaves it.
+    pub(super) fn keyed(&self) -> Vec<i32> {
+        let is_closed = self.layout.writable.values().all(|count| *count == 0)
+            && self.masters().any(|name| self.listed[name].restriction.is_none());
+        self.sorted(|queue| !is_closed && self.layout.has_keys(queue))
+    }
+
+    /// Returns whether the queue had the write permission when its broker was last listed.
+    pub(super) fn is_writable(&self, queue: &Queue) -> bool {
+        self.layout.writable.get(&queue.broker).is_some_and(|count| queue.id < *count)
     }
 
     /// Returns the partitions that a group divides, in the Java client's order. A seal does not start a rebalance.

@@ -42,6 +42,11 @@ impl RocketMqAdmin {
                 "the name servers list the clusters {one} and {other}; name the entry after one"
             ));
         }
+        let read_only = self.cluster.read_only_brokers().await?;
+        brokers.retain(|name, _| !read_only.contains(name));
+        if brokers.is_empty() {
+            return rejected("every master is read-only".to_owned());
+        }
         let replicas = brokers.values().map(|broker| broker.broker_addrs.len()).min().unwrap_or(1);
         if topic
             .replication
@@ -80,6 +85,7 @@ impl RocketMqAdmin {
         let reset = |layout: &mut Layout| {
             *layout = Layout::default();
             layout.writable.clone_from(&queues);
+            layout.keyed.clone_from(&queues);
             for (broker, count) in &queues {
                 layout.resize(broker, *count);
             }
@@ -112,10 +118,15 @@ impl RocketMqAdmin {
     ) -> Result<(), EngineError> {
         loop {
             let listings = self.cluster.listings(topic).await?;
+            // A broker that is read-only as a whole registers its own permission in place of the topic's.
+            let read_only = self.cluster.read_only_brokers().await?;
             // A name server that has just started gets the change with the broker's registration.
             let is_shown = |(name, counts): (&String, &QueueCounts)| {
                 let mut listed = listings.iter().filter_map(|listing| listing.get(name)).peekable();
-                listed.peek().is_some() && listed.all(|it| it.counts == *counts)
+                listed.peek().is_some()
+                    && listed.all(|it| {
+                        it.counts == *counts || read_only.contains(name) && it.counts.has_same_queues(*counts)
+                    })
             };
             if expected.iter().all(is_shown) {
                 return Ok(());

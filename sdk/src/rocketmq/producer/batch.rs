@@ -291,7 +291,11 @@ impl SendResult {
             {
                 Self::Unknown(error)
             }
-            (response::BUSY | response::UNAVAILABLE, _) => Self::Retriable(error),
+            // A master that has become a slave responds this way, so the route is looked up again.
+            (response::UNAVAILABLE, _) => {
+                Self::Retriable(EngineError { kind: FailureKind::Unreachable, ..error })
+            }
+            (response::BUSY, _) => Self::Retriable(error),
             // Version 4.1 reports a busy page cache this way.
             (response::SYSTEM_ERROR, _) if response.remark().contains("broker busy") => {
                 Self::Retriable(error)

@@ -11,7 +11,7 @@ mod topic;
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use zms_core::metadata::name::TopicName;
 
 use self::{batch::Limits, inbox::Inbox, sender::Sender};
@@ -122,16 +122,18 @@ impl ProducerClient for RocketMqProducer {
 
     /// Brokers check a key's permission for a topic only when it sends, so this checks that they accept the key at all.
     fn check_write_access(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
-        let (route, name) = (self.route(topic, timeout)?, names::topic(topic.as_str())?);
-        if route.writable().is_empty() {
+        let route = self.route(topic, timeout)?;
+        let keyed = route.keyed();
+        if keyed.is_empty() {
             return Err(read_only(topic));
         }
-        self.io.wait(timeout, async {
-            for broker in route.masters() {
-                self.cluster.broker(broker).await?.log_range(&name, 0).await?;
-            }
-            Ok(())
-        })
+        let mut queues = keyed.into_iter().filter_map(|partition| route.queue(partition));
+        if let Some(queue) = queues.find(|it| !route.is_writable(it) || !route.has_master(&it.broker)) {
+            return Err(not_writable(&queue.broker));
+        }
+        self.io
+            .wait(timeout, try_join_all(route.masters().map(|name| self.cluster.ping_master(name))))
+            .map(drop)
     }
 
     fn outstanding(&self) -> usize {
@@ -174,4 +176,8 @@ fn closed() -> EngineError {
 
 fn read_only(topic: &TopicName) -> EngineError {
     failure(FailureKind::Rejected, format!("topic {topic} has no writable queue"))
+}
+
+fn not_writable(broker: &str) -> EngineError {
+    failure(FailureKind::Unreachable, format!("{broker} is read-only or has no master"))
 }

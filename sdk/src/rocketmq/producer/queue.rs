@@ -17,6 +17,8 @@ pub(super) struct SendQueue {
     pub(super) partition: i32,
     /// Whether the name servers list the broker.
     pub(super) is_live: bool,
+    /// Whether records wait for the write permission. Brokers would accept them without it.
+    pub(super) is_read_only: bool,
     pub(super) records: VecDeque<Pending>,
     pub(super) in_flight: Option<Batch>,
     /// The size of `records`.
@@ -36,6 +38,7 @@ impl SendQueue {
             queue,
             partition: 0,
             is_live: true,
+            is_read_only: false,
             records: VecDeque::new(),
             in_flight: None,
             bytes: 0,
@@ -75,7 +78,9 @@ impl SendQueue {
     }
 
     pub(super) fn is_healthy(&self, now: Instant) -> bool {
-        self.is_live && self.failure.as_ref().is_none_or(|failure| now > failure.retry_at + AVOID_FOR)
+        self.is_live
+            && !self.is_read_only
+            && self.failure.as_ref().is_none_or(|failure| now > failure.retry_at + AVOID_FOR)
     }
 
     /// Returns when the next request is due, if one can be sent.

@@ -11,7 +11,7 @@ use zms_core::metadata::name::TopicName;
 
 use super::{
     batch::{Batch, Encoder, Limits, Pending, Reporter, SendResult, address},
-    closed,
+    closed, not_writable,
     queue::SendQueue,
     read_only,
 };
@@ -35,7 +35,7 @@ pub(super) struct Topic {
     partitioner: Option<Partitioner>,
     /// Only grows, so that a request in flight can refer to its queue by index.
     queues: Vec<SendQueue>,
-    /// Indices into `queues`, by partition and in the order of [`Route::writable`].
+    /// Indices into `queues`, by partition and in the order of [`Route::keyed`].
     by_partition: Vec<usize>,
     writable: Vec<usize>,
     /// The position in `writable` for records without a key.
@@ -195,18 +195,23 @@ impl Topic {
     fn index_queues(&mut self, route: &Route) {
         let known: HashMap<_, _> =
             self.queues.iter().enumerate().map(|(index, it)| (it.queue.clone(), index)).collect();
+        let keyed = route.keyed();
         self.by_partition.clear();
         for (partition, queue) in route.partitions() {
             let index = known.get(queue).copied().unwrap_or_else(|| {
                 self.queues.push(SendQueue::new(queue.clone()));
                 self.queues.len() - 1
             });
+            if self.queues[index].is_read_only && route.is_writable(queue) {
+                self.queues[index].failure = None;
+            }
             (self.queues[index].partition, self.queues[index].is_live) =
                 (partition, route.has_master(&queue.broker));
+            self.queues[index].is_read_only = !keyed.is_empty() && !route.is_writable(queue);
             self.by_partition.push(index);
         }
         let index = |partition| self.by_partition.get(usize::try_from(partition).ok()?).copied();
-        self.writable = route.writable().into_iter().filter_map(index).collect();
+        self.writable = keyed.into_iter().filter_map(index).collect();
     }
 
     /// Fails the records whose delivery timeout has passed, and those that have been recalled.
@@ -235,6 +240,10 @@ impl Topic {
         let (mut requests, limits) = (Vec::new(), (self.batch_bytes, self.limits.batch_records));
         for index in 0..self.queues.len() {
             if self.due(&self.queues[index], is_flushing).is_none_or(|due| due > now) {
+                continue;
+            }
+            if self.queues[index].is_read_only {
+                self.handle_failure(index, not_writable(&self.queues[index].queue.broker), now);
                 continue;
             }
             let (queue, before) = (&mut self.queues[index], reporter.reported);
