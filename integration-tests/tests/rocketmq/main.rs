@@ -6,6 +6,7 @@
 
 mod commands;
 mod conformance;
+mod elections;
 mod faults;
 mod java;
 mod maintenance;

@@ -3,7 +3,7 @@
 use serde_json::json;
 use zms_integration_tests::{
     cli::assert_contains,
-    services::{Replication, RocketMqCluster, RocketMqServer, RocketMqVersion},
+    services::{Replication, RocketMqCluster, RocketMqServer, RocketMqVersion, Shared},
     wait::{TIMEOUT, await_that},
 };
 use zms_sdk::producer::SendOutcome;
@@ -65,6 +65,10 @@ fn assert_reports_durability(cluster: &RocketMqCluster, site: &Site) -> String {
     let minimum =
         site.admin.topic_settings(&site.topic(), TIMEOUT).unwrap().remove("min.insync.replicas").unwrap();
     let report = doctor();
+    cluster.slaves()[0].pause().unwrap();
+    site.operator.done(&["cluster", "add", "a", "--bootstrap", &Shared::get().a().bootstrap()]);
+    let plan = site.operator.run_line(&format!("topic migrate {} --to a --plan --wait 60s", site.name));
+    assert_contains(&plan.stdout, "under-replicated partitions on r");
     cluster.slaves()[0].kill();
     await_that("the name server drops the slave", || {
         site.admin.topic(&site.topic(), TIMEOUT).unwrap().unwrap().replication == 1

@@ -10,7 +10,6 @@ use super::{
     error::from_response,
     layout::MAX_QUEUES,
     protocol::{
-        Malformed,
         code::{request, response},
         frame::{Frame, Request},
         json,
@@ -28,9 +27,8 @@ const PULL_TIMEOUT: Duration = Duration::from_secs(25);
 /// Brokers return at most 32 records unless `maxTransferCountOnMessageInMemory` is raised.
 const PULL_RECORDS: i32 = 256;
 const SAMPLE_POLL: Duration = Duration::from_millis(100);
-const DISPATCH_POLL: Duration = Duration::from_millis(2);
 
-/// A connection to a master.
+/// A connection to a master, or to one of its slaves.
 #[derive(Clone)]
 pub(super) struct Broker {
     pub(super) name: String,
@@ -186,26 +184,6 @@ impl Broker {
         };
         let (low, high) = try_join(offset(request::LOG_START), offset(request::LOG_END)).await?;
         Ok(LogRange { low: low.min(high), high })
-    }
-
-    /// Waits until the queues show every record that the broker has acknowledged so far.
-    pub(super) async fn await_dispatch(&self) -> Result<(), EngineError> {
-        let mut first_end = None;
-        loop {
-            let statistics = self.statistics().await?;
-            let number = |name: &str| {
-                let value = statistics.get(name).and_then(|value| value.parse::<i64>().ok());
-                value.ok_or_else(|| Malformed(format!("the statistics lack {name}")))
-            };
-            // With synchronous flushes, version 5 does not count unflushed bytes as behind. The difference is then too high
-            // by those, so a first reading suffices only if nothing is behind.
-            let (end, behind) = (number("commitLogMaxOffset")?, number("dispatchBehindBytes")?);
-            if behind <= 0 || first_end.is_some_and(|first| end.saturating_sub(behind) >= first) {
-                return Ok(());
-            }
-            first_end.get_or_insert(end);
-            tokio::time::sleep(DISPATCH_POLL).await;
-        }
     }
 
     pub(super) async fn statistics(&self) -> Result<BTreeMap<String, String>, EngineError> {

@@ -147,7 +147,11 @@ impl Cluster {
     pub(super) async fn broker(&self, name: &str) -> Result<Broker, EngineError> {
         let address = self.masters.lock().get(name).cloned();
         let address = address.ok_or_else(|| self.broker_is_down(name))?;
-        Ok(Broker { name: name.to_owned(), connection: self.connection(&address).await? })
+        self.replica(name, &address).await
+    }
+
+    pub(super) async fn replica(&self, name: &str, address: &str) -> Result<Broker, EngineError> {
+        Ok(Broker { name: name.to_owned(), connection: self.connection(address).await? })
     }
 
     pub(super) fn broker_is_down(&self, name: &str) -> EngineError {

@@ -25,6 +25,7 @@ mod name_server;
 mod names;
 mod producer;
 mod protocol;
+mod replication;
 mod route;
 
 use std::{

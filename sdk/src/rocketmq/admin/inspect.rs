@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join, try_join_all};
 use zms_core::{metadata::name::TopicName, migration::Acl};
 
 use super::{OffsetTables, RocketMqAdmin, limits::Limits};
@@ -22,6 +22,7 @@ use crate::{
         assignor,
         broker::{Broker, Pull},
         layout::Queue,
+        name_server::BrokerData,
         names,
         protocol::code::response,
     },
@@ -73,6 +74,18 @@ impl RocketMqAdmin {
         let tables = Arc::new(brokers.into_iter().map(|broker| broker.name).zip(tables).collect());
         *self.offset_tables.lock() = Some((Instant::now(), Arc::clone(&tables)));
         Ok(tables)
+    }
+
+    /// Returns how many replicas the master waits for, and how many are in sync.
+    async fn replication(&self, replicas: &BrokerData) -> Result<(i32, i32), EngineError> {
+        let master = self.cluster.broker(&replicas.broker_name).await?;
+        let (limits, position) = try_join(Limits::read(&master), master.log_position()).await?;
+        let is_in_sync = async |address: &String| match self.cluster.replica(&master.name, address).await {
+            Ok(slave) => slave.catches_up(position).await,
+            Err(_) => false,
+        };
+        let slaves = join_all(replicas.slaves().map(is_in_sync)).await;
+        Ok((limits.min_in_sync, 1 + slaves.into_iter().map(i32::from).sum::<i32>()))
     }
 
     async fn describe(&self, group: &str) -> Result<BrokerGroup, EngineError> {
@@ -162,18 +175,18 @@ impl Inspector for RocketMqAdmin {
         self.io.wait(timeout, self.describe(&names::group(group)?))
     }
 
-    /// Name servers list the slaves that are up, but not whether they are in sync. A master that waits for more
-    /// replicas than are up shows that some are missing.
+    /// Name servers list only the slaves that are up. A master that waits for more shows that some are missing.
     fn replicas(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<Replicas>, EngineError> {
         self.with_topic(topic, timeout, async |topic| {
             let route = self.cluster.existing_route(topic).await?;
-            let read = async |name: &String| Limits::read(&self.cluster.broker(name).await?).await;
-            let limits = try_join_all(route.masters().map(read)).await?;
-            let limits: BTreeMap<_, _> = route.masters().zip(limits).collect();
+            let found =
+                try_join_all(route.masters().map(|name| self.replication(&route.listed[name].replicas)))
+                    .await?;
+            let found: BTreeMap<_, _> = route.masters().zip(found).collect();
             let describe = |(partition, queue): (i32, &Queue)| {
                 let up = route.replicas(queue);
-                let needed = limits.get(&queue.broker).map_or(1, |limits| limits.min_in_sync);
-                Replicas { partition, has_leader: up > 0, assigned: up.max(needed), in_sync: up }
+                let (needed, in_sync) = found.get(&queue.broker).copied().unwrap_or((1, 0));
+                Replicas { partition, has_leader: up > 0, assigned: up.max(needed), in_sync }
             };
             Ok(route.partitions().map(describe).collect())
         })

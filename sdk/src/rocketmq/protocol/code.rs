@@ -27,6 +27,7 @@ pub(crate) mod request {
     pub(crate) const MEMBER_CONNECTIONS: i32 = 203;
     pub(crate) const SEND: i32 = 310;
     pub(crate) const SEND_BATCH: i32 = 320;
+    pub(crate) const REPLICATION_STATUS: i32 = 907;
 
     /// Sent by a broker.
     pub(crate) const MEMBERS_CHANGED: i32 = 40;
