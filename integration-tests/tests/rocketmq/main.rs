@@ -12,6 +12,7 @@ mod java;
 mod maintenance;
 mod migration;
 mod name_servers;
+mod promotion;
 mod round_trip;
 mod site;
 mod slaves;

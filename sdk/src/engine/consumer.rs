@@ -117,6 +117,18 @@ pub trait ConsumerControl {
     fn topic_metadata(&self, _timeout: Duration) -> Result<Option<TopicMetadata>, EngineError> {
         Ok(None)
     }
+
+    /// Blocking: returns where the log was truncated, for an `offset` beyond its end. With `None`, the
+    /// partition restarts at the log start.
+    #[doc(hidden)]
+    fn truncation(
+        &self,
+        _partition: i32,
+        _offset: i64,
+        _timeout: Duration,
+    ) -> Result<Option<i64>, EngineError> {
+        Ok(None)
+    }
 }
 
 /// A consumer of one topic on one cluster, as a group member or with manual assignment. Used by one thread at a time, which

@@ -13,10 +13,9 @@ use super::{
         code::{request, response},
         frame::{Frame, Request},
         json,
-        record::StoredRecord,
     },
 };
-use crate::engine::{EngineError, LogRange};
+use crate::engine::{EngineError, FailureKind, LogRange};
 
 const READ: i32 = 4;
 const WRITE: i32 = 2;
@@ -186,6 +185,20 @@ impl Broker {
         Ok(LogRange { low: low.min(high), high })
     }
 
+    /// Like [`log_range`](Self::log_range). If the access key lacks `Get`, this learns the range from a pull.
+    pub(super) async fn consumed_range(&self, pull: Pull<'_>) -> Result<LogRange, EngineError> {
+        match self.log_range(pull.topic, pull.queue).await {
+            Err(denied) if denied.kind == FailureKind::Denied => {
+                let response = self.pull_one(pull, 0).await?;
+                match (response.field("minOffset"), response.field("maxOffset")) {
+                    (Ok(low), Ok(high)) => Ok(LogRange { low, high }),
+                    _ => Err(self.error(&response)),
+                }
+            }
+            range => range,
+        }
+    }
+
     pub(super) async fn statistics(&self) -> Result<BTreeMap<String, String>, EngineError> {
         #[derive(Deserialize)]
         struct Statistics {
@@ -202,31 +215,6 @@ impl Broker {
                 _ => return Err(self.error(&response)),
             }
         }
-    }
-
-    /// Returns the first offset that was stored at or after a time.
-    ///
-    /// The brokers' own search returns the nearest record instead, and any one of those with the same time.
-    pub(super) async fn offset_for_time(
-        &self,
-        pull: Pull<'_>,
-        unix_ms: i64,
-    ) -> Result<Option<i64>, EngineError> {
-        let log = self.log_range(pull.topic, pull.queue).await?;
-        let (mut low, mut high) = (log.low, log.high);
-        while low < high {
-            let middle = low + (high - low) / 2;
-            let response = self.pull_one(pull, middle).await?;
-            let is_earlier = match response.code {
-                response::SUCCESS => StoredRecord::parse(&response.body)?.0.stored_ms < unix_ms,
-                _ if response.remark().contains("OFFSET_RESET") => continue,
-                // Retention has deleted the record meanwhile.
-                response::OFFSET_MOVED | response::PULL_AGAIN => true,
-                _ => return Err(self.error(&response)),
-            };
-            (low, high) = if is_earlier { (middle + 1, high) } else { (low, middle) };
-        }
-        Ok((low < log.high).then_some(low))
     }
 
     /// Returns every topic, because version 4 has no request for one.

@@ -21,6 +21,7 @@ use super::{
     layout_store::LayoutStore,
     name_server::{BrokerData, NameServer},
     protocol::{code::request, frame::Request},
+    route::Route,
 };
 use crate::engine::{EngineError, FailureKind, OpenError};
 
@@ -148,6 +149,17 @@ impl Cluster {
         let address = self.masters.lock().get(name).cloned();
         let address = address.ok_or_else(|| self.broker_is_down(name))?;
         self.replica(name, &address).await
+    }
+
+    /// Connects to the replica that consumers read: the master, or else the first slave, as in the Java client.
+    pub(super) async fn reader(&self, route: &Route, name: &str) -> Result<Broker, EngineError> {
+        // A name server that has just started may list the slave before its master.
+        let known = self.masters.lock().get(name).cloned();
+        let has_master = route.has_master(name) || known.is_some_and(|address| self.is_responsive(&address));
+        match route.listed.get(name).and_then(|broker| broker.replicas.slaves().next()) {
+            Some(slave) if !has_master => self.replica(name, slave).await,
+            _ => self.broker(name).await,
+        }
     }
 
     pub(super) async fn replica(&self, name: &str, address: &str) -> Result<Broker, EngineError> {

@@ -49,6 +49,12 @@ fn explanation(frame: &Frame, kind: FailureKind) -> Option<&'static str> {
         response::NO_PERMISSION if says("message is forbidden") => {
             "the topic's perm or the broker's brokerPermission forbids that"
         }
+        response::NO_PERMISSION if says("has no permission to access") => {
+            "sending needs Pub, consuming needs Sub on the topic and the group, and reading their state needs Get"
+        }
+        response::BUSY if says("[REJECTREQUEST]") => {
+            "the broker is overloaded, or is a slave that serves no such request"
+        }
         _ if kind == FailureKind::Denied => "the access key is sasl.username, and its secret sasl.password",
         _ => return None,
     })

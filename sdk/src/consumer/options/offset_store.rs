@@ -76,6 +76,10 @@ impl ConsumerControl for StoreControl<'_> {
         self.control.log_ranges(partitions, timeout)
     }
 
+    fn truncation(&self, partition: i32, offset: i64, timeout: Duration) -> Result<Option<i64>, EngineError> {
+        self.control.truncation(partition, offset, timeout)
+    }
+
     fn topic_metadata(&self, timeout: Duration) -> Result<Option<TopicMetadata>, EngineError> {
         self.control.topic_metadata(timeout)
     }

@@ -8,7 +8,7 @@ use std::{
 use zms_core::{
     consumer::{
         commit_metadata::{CommitContext, GroupStart, TopicId},
-        start_offset::{GroupHistory, ObservedCommit, StartOffset, StartQuery, StartRule},
+        start_offset::{GroupHistory, ObservedCommit, StartNotice, StartOffset, StartQuery, StartRule},
     },
     metadata::ConsumeFrom,
 };
@@ -120,7 +120,21 @@ fn look_up(
         Ok(timed) => complete.extend(timed),
         Err(error) => assigned.store_error(Some(error)),
     }
-    Ok(complete.iter().map(|query| (query.partition, query.decide())).collect())
+    let mut starts = BTreeMap::new();
+    for query in complete {
+        let mut start = query.decide();
+        if let Some(StartNotice::BeyondLogEnd(offset)) = start.notice {
+            match control.truncation(query.partition, offset, remaining()) {
+                Ok(truncation) => start.offset = truncation.unwrap_or(start.offset),
+                Err(error) => {
+                    assigned.store_error(Some(error));
+                    continue;
+                }
+            }
+        }
+        starts.insert(query.partition, start);
+    }
+    Ok(starts)
 }
 
 /// Derives the history from the group's commits, and passes the group's start on to this client's commits.

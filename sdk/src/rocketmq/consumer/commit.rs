@@ -67,7 +67,9 @@ impl Commit {
                 return Err(not_owned(partition));
             }
             let (queue, broker) = shared.locate(partition, lease.as_deref()).await?;
-            broker.group(&shared.group).commit(&queue.topic, queue.queue.id, offset).await
+            broker.group(&shared.group).commit(&queue.topic, queue.queue.id, offset).await?;
+            shared.progress.record_commit(partition, &broker, offset);
+            Ok(())
         };
         join_all(self.offsets.into_iter().map(commit)).await.into_iter().collect()
     }

@@ -76,7 +76,12 @@ impl RocketMqConsumer {
         for ((partition, id), mut offset) in queues.into_iter().zip(offsets) {
             // `consumeFrom` must not skip retries.
             if offset.is_none() && partition >= FIRST_RETRY_PARTITION {
-                offset = Some(broker.log_range(&topic, id).await?.low);
+                offset = Some(
+                    broker
+                        .consumed_range(Pull { group: &self.shared.group, topic: &topic, queue: id })
+                        .await?
+                        .low,
+                );
             }
             commits.extend(offset.map(|offset| CommittedOffset {
                 partition,
@@ -147,7 +152,7 @@ impl ConsumerControl for RocketMqConsumer {
 
     fn log_ranges(&self, partitions: &[i32], timeout: Duration) -> Result<Vec<(i32, LogRange)>, EngineError> {
         self.query_each(partitions, timeout, async |it, broker| {
-            broker.log_range(&it.topic, it.queue.id).await
+            broker.consumed_range(self.shared.pull(&it)).await
         })
     }
 
@@ -160,6 +165,15 @@ impl ConsumerControl for RocketMqConsumer {
         let group = if self.membership.is_some() { &self.shared.group } else { READER_GROUP };
         self.query_each(partitions, timeout, async |it, broker| {
             broker.offset_for_time(Pull { group, topic: &it.topic, queue: it.queue.id }, timestamp_ms).await
+        })
+    }
+
+    fn truncation(&self, partition: i32, offset: i64, timeout: Duration) -> Result<Option<i64>, EngineError> {
+        self.io.wait(timeout, async {
+            let (queue, broker) = self.locate(partition).await?;
+            let group = if self.membership.is_some() { &self.shared.group } else { READER_GROUP };
+            let pull = Pull { group, ..self.shared.pull(&queue) };
+            self.shared.progress.truncation(partition, &broker, pull, offset).await.map(Some)
         })
     }
 

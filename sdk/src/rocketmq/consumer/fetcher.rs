@@ -1,6 +1,10 @@
 //! The task that pulls one queue ahead of the polls, up to a limit.
 
-use std::{ops::Range, sync::Arc, time::Duration};
+use std::{
+    ops::Range,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -16,6 +20,7 @@ use crate::{
     engine::{EngineError, FailureKind, LogRange, Start},
     rocketmq::{
         broker::{Broker, Pull},
+        connection::Connection,
         error::{failure, is_missing_queue},
         io_thread::IoThread,
         names::READER_GROUP,
@@ -65,6 +70,7 @@ impl Fetcher {
             chunks: sender,
             memory: Arc::new(Semaphore::new(PREFETCH_BYTES as usize)),
             log: Arc::clone(&log),
+            checked: Weak::new(),
             sealed_since: None,
         };
         Self { chunks, log, task: io.spawn(task.run()).abort_handle() }
@@ -94,6 +100,8 @@ struct Task {
     chunks: mpsc::Sender<Chunk>,
     memory: Arc<Semaphore>,
     log: Arc<Mutex<Option<LogRange>>>,
+    /// The connection whose log is known to continue the one that was read before.
+    checked: Weak<Connection>,
     sealed_since: Option<Instant>,
 }
 
@@ -118,27 +126,38 @@ impl Task {
 
     async fn fetch(&mut self) -> Result<(), EngineError> {
         let (queue, broker) = self.shared.locate(self.partition, self.lease.as_deref()).await?;
-        let (topic, queue) = (queue.topic.as_str(), queue.queue.id);
+        let group = self.group.clone();
+        let pull = Pull { group: &group, topic: &queue.topic, queue: queue.queue.id };
         let offset = match self.next {
             Start::At(offset) => offset,
-            Start::Earliest => broker.log_range(topic, queue).await?.low,
-            Start::Latest => broker.log_range(topic, queue).await?.high,
+            Start::Earliest => broker.consumed_range(pull).await?.low,
+            Start::Latest => broker.consumed_range(pull).await?.high,
         };
         self.next = Start::At(offset);
-        let pull = Pull { group: &self.group, topic, queue };
-        // The first pull does not wait, so that the log's range is known at once.
-        let is_first = self.log.lock().is_none();
+        // The first pull on a connection does not wait, so that the log's range is known at once.
+        let is_first = !self.checked.ptr_eq(&Arc::downgrade(&broker.connection));
         let response =
             if is_first { broker.pull_one(pull, offset).await? } else { broker.pull(pull, offset).await? };
         if is_missing_queue(&response) {
-            return self.await_unsealing(&broker, topic, queue, offset).await;
+            return self.await_unsealing(&broker, pull, offset).await;
         }
         self.sealed_since = None;
+        if is_first
+            && matches!(response.code, response::SUCCESS | response::NO_NEW_MESSAGE | response::PULL_AGAIN)
+        {
+            let divergence = self.shared.progress.divergence(self.partition, &broker, pull, offset).await?;
+            self.checked = Arc::downgrade(&broker.connection);
+            if let Some(end) = divergence {
+                self.send(end..end, Bytes::new()).await;
+                return Ok(());
+            }
+        }
         match response.code {
             response::SUCCESS | response::NO_NEW_MESSAGE | response::PULL_AGAIN => {
+                self.shared.progress.record_fetch(self.partition, &broker, &response.body);
                 self.accept(offset, response).await
             }
-            response::OFFSET_MOVED => self.reposition(&broker, (topic, queue), offset, &response).await,
+            response::OFFSET_MOVED => self.reposition(&broker, pull, offset, &response).await,
             // A reader without a group needs none of its own.
             response::NO_GROUP if self.lease.is_none() && self.group != READER_GROUP => {
                 READER_GROUP.clone_into(&mut self.group);
@@ -165,11 +184,11 @@ impl Task {
         Ok(())
     }
 
-    /// Continues at the log start if the offset is outside the log. The broker's own suggestion varies by version.
+    /// Continues inside the log. The broker's own suggestion varies by version.
     async fn reposition(
         &mut self,
         broker: &Broker,
-        (topic, queue): (&str, i32),
+        pull: Pull<'_>,
         offset: i64,
         response: &Frame,
     ) -> Result<(), EngineError> {
@@ -179,16 +198,20 @@ impl Task {
             self.lease.iter().for_each(|lease| self.shared.reset(lease, offset));
             return Ok(());
         }
-        let mut log = broker.log_range(topic, queue).await?;
+        let mut log = broker.consumed_range(pull).await?;
         if offset > log.high {
-            broker.await_dispatch().await?;
-            log = broker.log_range(topic, queue).await?;
+            // A key without Get cannot wait, and at worst repeats records.
+            broker.await_dispatch().await.or_else(ignore_denial)?;
+            log = broker.consumed_range(pull).await?;
         }
         *self.log.lock() = Some(log);
-        if (log.low..=log.high).contains(&offset) {
-            sleep(BLOCKED_INTERVAL).await;
-        } else {
+        if offset > log.high {
+            let end = self.shared.progress.truncation(self.partition, broker, pull, offset).await?;
+            self.send(end..end, Bytes::new()).await;
+        } else if offset < log.low {
             self.send(log.low..log.low, Bytes::new()).await;
+        } else {
+            sleep(BLOCKED_INTERVAL).await;
         }
         Ok(())
     }
@@ -197,12 +220,14 @@ impl Task {
     async fn await_unsealing(
         &mut self,
         broker: &Broker,
-        topic: &str,
-        queue: i32,
+        pull: Pull<'_>,
         offset: i64,
     ) -> Result<(), EngineError> {
         sleep(BLOCKED_INTERVAL).await;
-        let log = broker.log_range(topic, queue).await?;
+        let log = match broker.log_range(pull.topic, pull.queue).await {
+            Ok(log) => log,
+            Err(error) => return ignore_denial(error),
+        };
         *self.log.lock() = Some(log);
         self.sealed_since = (offset < log.high).then(|| self.sealed_since.unwrap_or_else(Instant::now));
         if self.sealed_since.is_none_or(|since| since.elapsed() < MAX_SEALED) {
@@ -225,4 +250,8 @@ impl Task {
         let _ = self.chunks.send(Chunk { records, offsets, _memory: memory }).await;
         self.shared.signal.notify();
     }
+}
+
+fn ignore_denial(error: EngineError) -> Result<(), EngineError> {
+    if error.kind == FailureKind::Denied { Ok(()) } else { Err(error) }
 }

@@ -11,7 +11,10 @@ use std::{
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep, timeout},
+};
 use tracing::{debug, info, warn};
 use zms_core::backoff::Backoff;
 
@@ -45,6 +48,8 @@ struct Member {
     route: Option<Arc<Route>>,
     /// The connection and the time of each broker's last heartbeat.
     heartbeats: Mutex<HashMap<String, (Weak<Connection>, Instant)>>,
+    slaves_joined_at: Option<Instant>,
+    slave_heartbeats: JoinSet<Result<(), EngineError>>,
     /// Another topic of the group, and the members of other clients at the time when it was seen.
     foreign_topic: Option<(String, Vec<String>)>,
     share: Share,
@@ -57,6 +62,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
         shared: Arc::clone(&shared),
         route: None,
         heartbeats: Mutex::default(),
+        slaves_joined_at: None,
+        slave_heartbeats: JoinSet::new(),
         foreign_topic: None,
         share: Share::new(),
         waiting_since: None,
@@ -92,7 +99,7 @@ impl Member {
         self.unlock_released().await;
         let brokers: BTreeSet<String> =
             self.queues_to_lock().into_values().map(|it| it.queue.broker).collect();
-        let locked = join_all(brokers.iter().map(|broker| step(self.lock(broker)))).await;
+        let locked = join_all(brokers.iter().map(|broker| self.lock(broker))).await;
         locked.into_iter().filter_map(Result::err).for_each(|error| self.shared.report(error));
         self.holds_share() && updated.is_ok()
     }
@@ -106,6 +113,7 @@ impl Member {
             Err(error) => return Err(error),
         }
         let Some(route) = self.route.clone() else { return Ok(()) };
+        self.join_on_slaves(&route);
         let (broker, members) = self.join(&route).await?;
         let name = self.shared.topic_name.clone();
         let (id, topic) = (self.shared.member_id.as_str(), name.as_str());
@@ -119,7 +127,7 @@ impl Member {
         let is_held =
             |partition: &i32| self.shared.leases.lock().get(partition).is_some_and(|lease| lease.is_valid());
         let stays = |(partition, it): &(i32, TopicQueue)| {
-            (!route.has_master(&it.queue.broker) && is_held(partition))
+            (!route.listed.contains_key(&it.queue.broker) && is_held(partition))
                 || (retries.is_err() && *partition >= FIRST_RETRY_PARTITION)
         };
         share.extend(std::mem::take(&mut self.share).into_iter().filter(stays));
@@ -138,7 +146,8 @@ impl Member {
     /// Sends the heartbeats that are due, and returns the first broker that lists this member, with its list.
     async fn join(&self, route: &Route) -> Result<(Broker, BTreeSet<String>), EngineError> {
         let names = route.counts().into_keys();
-        let joined = join_all(names.map(|name| async move { step(self.heartbeat(&name)).await })).await;
+        let mut joined = join_all(names.map(|name| async move { step(self.heartbeat(&name)).await })).await;
+        joined.sort_by_key(|broker| !broker.as_ref().is_ok_and(|it| route.has_master(&it.name)));
         let mut last_error = self.shared.cluster.no_broker();
         for broker in joined {
             let members = match broker {
@@ -162,9 +171,36 @@ impl Member {
         members.inspect_err(|_| drop(self.heartbeats.lock().remove(&broker.name)))
     }
 
+    /// Joins the group on the slaves, which Java members ask for the members as soon as a master is down. A
+    /// slave that hangs must not delay the round, so this does not wait.
+    fn join_on_slaves(&mut self, route: &Route) {
+        let slaves =
+            route.listed.iter().flat_map(|(name, it)| it.replicas.slaves().map(move |slave| (name, slave)));
+        if self.slaves_joined_at.is_some_and(|at| at.elapsed() < ROUND_INTERVAL) {
+            return;
+        }
+        self.slaves_joined_at = Some(Instant::now());
+        self.slave_heartbeats = JoinSet::new();
+        for (name, address) in slaves.map(|(name, address)| (name.clone(), address.clone())) {
+            let shared = Arc::clone(&self.shared);
+            self.slave_heartbeats.spawn(async move {
+                let slave = shared.cluster.replica(&name, &address).await?;
+                slave.group(&shared.group).heartbeat(&shared.member_id, &shared.topic).await
+            });
+        }
+    }
+
+    /// Connects to the replica that serves a broker's queues.
+    async fn reader(&self, name: &str) -> Result<Broker, EngineError> {
+        match &self.route {
+            Some(route) => self.shared.cluster.reader(route, name).await,
+            None => self.shared.cluster.broker(name).await,
+        }
+    }
+
     async fn heartbeat(&self, name: &str) -> Result<Broker, EngineError> {
-        let Shared { cluster, group, topic, member_id, .. } = &*self.shared;
-        let broker = cluster.broker(name).await?;
+        let Shared { group, topic, member_id, .. } = &*self.shared;
+        let broker = self.reader(name).await?;
         let connection = Arc::downgrade(&broker.connection);
         // A broker removes a member when its connection closes.
         let last =
@@ -181,17 +217,24 @@ impl Member {
 
     /// Returns this member's part of the queues to which Java consumers send their failed messages. A queue that has never had
     /// a record is left out, so that a group without Java consumers sees only its topic's partitions.
-    async fn retry_share(&mut self, route: &Route, members: &BTreeSet<String>) -> Result<Share, EngineError> {
+    async fn retry_share(&self, route: &Route, members: &BTreeSet<String>) -> Result<Share, EngineError> {
         let Shared { cluster, retry_topic: topic, member_id, .. } = &*self.shared;
         let queues = cluster.live_queues(topic).await?;
         let members: Vec<_> = members.iter().map(String::as_str).collect();
         let mut share = Share::new();
         for queue in assignor::share(&queues, &members, member_id) {
             let Some(partition) = retry_queue::partition(route, queue) else { continue };
+            let queue = TopicQueue { topic: topic.clone(), queue: queue.clone() };
             if self.share.contains_key(&partition)
-                || cluster.broker(&queue.broker).await?.log_range(topic, queue.id).await?.high > 0
+                || self
+                    .reader(&queue.queue.broker)
+                    .await?
+                    .consumed_range(self.shared.pull(&queue))
+                    .await?
+                    .high
+                    > 0
             {
-                share.insert(partition, TopicQueue { topic: topic.clone(), queue: queue.clone() });
+                share.insert(partition, queue);
             }
         }
         Ok(share)
@@ -243,11 +286,17 @@ impl Member {
     }
 
     async fn end_lease(&self, lease: &Lease) -> Result<(), EngineError> {
-        let Shared { cluster, group, member_id, commit_order, .. } = &*self.shared;
+        let Shared { cluster, group, member_id, commit_order, progress, .. } = &*self.shared;
         let TopicQueue { topic, queue } = &lease.queue;
         drop(commit_order.turn(lease.partition).await);
-        let broker = cluster.broker(&queue.broker).await?;
         let queues = std::slice::from_ref(&lease.queue);
+        if lease.pending_reset().is_some() || lease.is_valid() && !self.share.contains_key(&lease.partition) {
+            progress.forget(lease.partition);
+        }
+        let broker = match lease.pending_reset() {
+            Some(_) => self.reader(&queue.broker).await?,
+            None => cluster.replica(&queue.broker, &lease.broker.connection.address).await?,
+        };
         if let Some(offset) = lease.pending_reset() {
             if broker.group(group).lock(member_id, queues).await?.is_empty() {
                 let partition = lease.partition;
@@ -279,30 +328,40 @@ impl Member {
     }
 
     async fn lock(&self, name: &str) -> Result<(), EngineError> {
-        let broker = self.shared.cluster.broker(name).await?;
+        let broker = step(self.reader(name)).await?;
         let mut wanted = self.queues_to_lock();
         wanted.retain(|_, it| it.queue.broker == name);
         let (queues, requested_at) = (wanted.values().cloned().collect::<Vec<_>>(), Instant::now());
-        let locked = broker.group(&self.shared.group).lock(&self.shared.member_id, &queues).await?;
-        let mut leases = self.shared.leases.lock();
+        let locked = step(broker.group(&self.shared.group).lock(&self.shared.member_id, &queues)).await?;
+        let mut new = Vec::new();
         for (partition, queue) in wanted {
             let is_locked = locked.contains(&queue);
-            match leases.get(&partition) {
-                // The broker has a new master.
-                Some(lease) if !Arc::ptr_eq(&lease.broker.connection, &broker.connection) => {
-                    lease.renew(None);
+            match self.shared.leases.lock().get(&partition) {
+                Some(lease) if !is_locked => lease.renew(None),
+                Some(lease) if Arc::ptr_eq(&lease.broker.connection, &broker.connection) => {
+                    lease.renew(Some(requested_at));
                 }
-                Some(lease) => lease.renew(is_locked.then_some(requested_at)),
-                None if is_locked => {
-                    leases.insert(
-                        partition,
-                        Arc::new(Lease::new(partition, queue, broker.clone(), requested_at)),
-                    );
-                }
+                // Another replica serves the queue now. The member commits on the previous one first.
+                Some(lease) => lease.withdraw(),
+                None if is_locked => new.push(Lease::new(partition, queue, broker.clone(), requested_at)),
                 None => {}
             }
         }
+        let offered = join_all(new.into_iter().map(|lease| self.offer(lease))).await;
         self.shared.signal.notify();
+        offered.into_iter().collect()
+    }
+
+    /// Passes a new lease to the polling thread. A refused commit only causes repetitions, so it is not awaited.
+    async fn offer(&self, lease: Lease) -> Result<(), EngineError> {
+        let Shared { progress, leases, group, .. } = &*self.shared;
+        match step(progress.carry_over(lease.partition, &lease.broker, self.shared.pull(&lease.queue))).await
+        {
+            Err(error) if error.kind == FailureKind::Unreachable => return Err(error),
+            Err(error) => debug!(group, %error, "cannot repeat the last commit on another replica"),
+            Ok(()) => {}
+        }
+        leases.lock().insert(lease.partition, Arc::new(lease));
         Ok(())
     }
 
@@ -323,16 +382,25 @@ impl Member {
     }
 
     /// Unlocks first, so that the members that the broker notifies can take over at once.
-    async fn leave(self) {
+    async fn leave(mut self) {
+        self.slave_heartbeats.abort_all();
         let Shared { cluster, group, member_id, .. } = &*self.shared;
         let leases = std::mem::take(&mut *self.shared.leases.lock());
         for lease in leases.values() {
             lease.renew(None);
         }
         join_all(leases.values().map(|lease| step(self.end_lease(lease)))).await;
-        let brokers = self.heartbeats.into_inner().into_keys();
-        join_all(brokers.map(|name| {
-            step(async move { cluster.broker(&name).await?.group(group).leave(member_id).await })
+        let slaves = self.route.iter().flat_map(|route| route.listed.values());
+        let slaves = slaves.flat_map(|it| {
+            it.replicas.slaves().map(|slave| (it.replicas.broker_name.clone(), slave.clone()))
+        });
+        let joined = self.heartbeats.into_inner().into_iter();
+        let joined =
+            joined.filter_map(|(name, (connection, _))| Some((name, connection.upgrade()?.address.clone())));
+        let replicas: BTreeSet<_> =
+            joined.chain(slaves).filter(|(_, address)| cluster.is_responsive(address)).collect();
+        join_all(replicas.into_iter().map(|(name, address)| {
+            step(async move { cluster.replica(&name, &address).await?.group(group).leave(member_id).await })
         }))
         .await;
     }

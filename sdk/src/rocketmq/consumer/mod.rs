@@ -10,6 +10,7 @@ pub(super) mod group_start;
 mod lease;
 mod membership;
 mod partition;
+mod progress;
 mod retry_queue;
 mod shared;
 
@@ -28,7 +29,7 @@ use self::{
     partition::Partition,
     shared::Shared,
 };
-use super::{RocketMqEngine, error::failure, io_thread::IoThread};
+use super::{RocketMqEngine, broker::Pull, error::failure, io_thread::IoThread};
 use crate::{
     engine::{
         AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, EngineError, FailureKind,
@@ -63,7 +64,8 @@ pub(super) fn probe(
     io.wait(timeout, async {
         let route = shared.refresh_route().await?;
         let name = route.masters().next().ok_or_else(|| shared.cluster.no_broker())?;
-        shared.cluster.broker(name).await?.log_range(&shared.topic, 0).await.map(drop)
+        let pull = Pull { group: &shared.group, topic: &shared.topic, queue: 0 };
+        shared.cluster.broker(name).await?.consumed_range(pull).await.map(drop)
     })
 }
 

@@ -20,13 +20,14 @@ use super::{
     commit::CommitOrder,
     group_start::GroupStartStore,
     lease::{Lease, Stage},
+    progress::Progress,
     retry_queue,
 };
 use crate::{
     engine::{ConsumerSpec, EngineError, FailureKind, OpenError},
     rocketmq::{
         RocketMqEngine, assignor,
-        broker::Broker,
+        broker::{Broker, Pull},
         cluster::Cluster,
         config::Settings,
         connection::NoticeHandler,
@@ -50,6 +51,7 @@ pub(super) struct Shared {
     pub(super) signal: Signal,
     pub(super) leases: Mutex<BTreeMap<i32, Arc<Lease>>>,
     pub(super) commit_order: CommitOrder,
+    pub(super) progress: Progress,
     pub(super) group_start: GroupStartStore,
     /// Set while the group has more members than queues, and this member gets none.
     has_no_share: AtomicBool,
@@ -81,6 +83,7 @@ impl Shared {
             signal: Signal::default(),
             leases: Mutex::default(),
             commit_order: CommitOrder::default(),
+            progress: Progress::default(),
             group_start: GroupStartStore::default(),
             has_no_share: AtomicBool::new(false),
             rebalance: Notify::new(),
@@ -125,7 +128,7 @@ impl Shared {
         }
         let known = self.route.lock().clone();
         let is_usable = |route: &Arc<Route>| {
-            self.queue(route, partition).is_some_and(|it| route.has_master(&it.queue.broker))
+            self.queue(route, partition).is_some_and(|it| route.listed.contains_key(&it.queue.broker))
         };
         let route = match known.filter(is_usable) {
             Some(route) => route,
@@ -133,7 +136,7 @@ impl Shared {
         };
         let missing = || failure(FailureKind::UnknownTopic, format!("partition {partition} does not exist"));
         let queue = self.queue(&route, partition).ok_or_else(missing)?;
-        let broker = self.cluster.broker(&queue.queue.broker).await?;
+        let broker = self.cluster.reader(&route, &queue.queue.broker).await?;
         Ok((queue, broker))
     }
 
@@ -142,6 +145,10 @@ impl Shared {
             Some(queue) => TopicQueue { topic: self.retry_topic.clone(), queue },
             None => TopicQueue { topic: self.topic.clone(), queue: route.queue(partition)?.clone() },
         })
+    }
+
+    pub(super) fn pull<'a>(&'a self, queue: &'a TopicQueue) -> Pull<'a> {
+        Pull { group: &self.group, topic: &queue.topic, queue: queue.queue.id }
     }
 
     /// Takes over the leases that the membership task has acquired.

@@ -3,6 +3,7 @@
 use std::{
     borrow::Cow,
     io::{Read, Write},
+    net::{IpAddr, SocketAddr},
 };
 
 use bytes::BufMut;
@@ -31,6 +32,8 @@ pub(crate) struct StoredRecord<'a> {
     pub(crate) born_ms: i64,
     /// The broker's time.
     pub(crate) stored_ms: i64,
+    /// The master that stored the record. A slave keeps it.
+    pub(crate) store_host: SocketAddr,
     pub(crate) properties: &'a [u8],
     flags: i32,
     body: &'a [u8],
@@ -45,9 +48,15 @@ impl<'a> StoredRecord<'a> {
         let magic = reader.array()?;
         let _checksum_queue_and_flag = reader.bytes(12)?;
         let (offset, _log_position, flags) = (reader.i64()?, reader.i64()?, reader.i32()?);
-        let host = |flag| if flags & flag == 0 { 8 } else { 20 };
-        let (born_ms, _) = (reader.i64()?, reader.bytes(host(BORN_HOST_V6))?);
-        let (stored_ms, _) = (reader.i64()?, reader.bytes(host(STORE_HOST_V6))?);
+        let born_ms = reader.i64()?;
+        let _born_host = reader.bytes(if flags & BORN_HOST_V6 == 0 { 8 } else { 20 })?;
+        let stored_ms = reader.i64()?;
+        let ip = if flags & STORE_HOST_V6 == 0 {
+            IpAddr::from(reader.array::<4>()?)
+        } else {
+            IpAddr::from(reader.array::<16>()?)
+        };
+        let store_host = SocketAddr::new(ip, u16::try_from(reader.i32()?).unwrap_or(0));
         let _attempts_and_transaction = reader.bytes(12)?;
         let body = reader.prefixed::<4>()?;
         let _topic = match magic {
@@ -59,7 +68,18 @@ impl<'a> StoredRecord<'a> {
             return Err(Malformed(format!("invalid offset {offset}")));
         }
         let properties = reader.prefixed::<2>()?;
-        Ok((Self { offset, born_ms, stored_ms, properties, flags, body }, all.0))
+        Ok((Self { offset, born_ms, stored_ms, store_host, properties, flags, body }, all.0))
+    }
+
+    /// Parses only the last record of `data`.
+    pub(crate) fn last(mut data: &'a [u8]) -> Option<Self> {
+        loop {
+            let length = usize::try_from(Reader(data).i32().ok()?).ok().filter(|length| *length > 0)?;
+            match data.get(length..)? {
+                [] => return Some(Self::parse(data).ok()?.0),
+                rest => data = rest,
+            }
+        }
     }
 
     /// Returns the body, decompressed.

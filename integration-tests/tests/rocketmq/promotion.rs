@@ -1,0 +1,163 @@
+//! Consumers whose master is replaced by its slave, for a while or for good.
+
+use rustix::process::Signal;
+use serde_json::json;
+use tokio::task::block_in_place;
+use zms_integration_tests::{
+    recorder::Recorder,
+    services::{Replication, RocketMqBuilder, RocketMqCluster, RocketMqServer},
+    wait::{await_that, eventually},
+};
+
+use crate::{
+    java::JavaConsumer,
+    site::{Site, join, on_each_version},
+};
+
+const GET_OFFSET: i32 = 14;
+const COMMIT: i32 = 15;
+const ALL_TOPICS: i32 = 21;
+const LOG_END: i32 = 30;
+const MEMBER_IDS: i32 = 38;
+const UPDATE_GROUP: i32 = 200;
+const ALL_GROUPS: i32 = 201;
+
+/// Returns the offset that a request about the first queue reports.
+fn offset(server: &RocketMqServer, code: i32, site: &Site) -> Option<i64> {
+    let queue = json!({ "consumerGroup": site.name, "topic": site.name, "queueId": "0" });
+    server.request(code, &queue, &[]).unwrap().0["extFields"]["offset"].as_str()?.parse().ok()
+}
+
+/// A slave copies its master's topics and groups once a minute on version 4.1, and its log at once.
+fn await_copy(slave: &RocketMqServer, site: &Site, end: i64) {
+    let has = |code| slave.request(code, &json!({}), &[]).unwrap().1.contains(&format!("\"{}\"", site.name));
+    block_in_place(|| {
+        let copy = || has(ALL_TOPICS) && has(ALL_GROUPS) && offset(slave, LOG_END, site) == Some(end);
+        if !copy() {
+            // It also copies them soon after its start.
+            slave.kill();
+            slave.restart().unwrap();
+        }
+        await_that("the slave has the topic, the group and the messages", copy);
+    });
+}
+
+fn with_readable_slaves(builder: RocketMqBuilder) -> RocketMqCluster {
+    builder.slaves(Replication::Async).setting("slaveReadEnable", "true").start().unwrap()
+}
+
+#[test]
+fn a_backlog_is_read_from_the_slave_and_is_not_repeated_when_the_master_returns() {
+    on_each_version(|version| {
+        let cluster = with_readable_slaves(RocketMqCluster::builder(version));
+        let master = &cluster.brokers()[0];
+        let slave = &cluster.slaves()[0];
+        let site = Site::on(&cluster);
+        let handled = Recorder::new();
+        site.serve(async |zms| {
+            let subscription = join(&handled, zms.subscribe(&site.name)).await;
+            site.fill(zms, 0, 0..100).await;
+            await_copy(slave, &site, 100);
+            site.fill(zms, 0, 100..150).await;
+            eventually("all is committed", || site.committed() == 150).await;
+            subscription.pause();
+            site.fill(zms, 0, 150..200).await;
+            eventually("the slave has the backlog", || offset(slave, LOG_END, &site) == Some(200)).await;
+            master.kill();
+            eventually("the member has lost its locks", || subscription.inspect().counts.losses > 0).await;
+            subscription.resume();
+            eventually("the backlog is committed", || {
+                subscription.inspect().partitions.iter().any(|it| it.committed == Some(200))
+            })
+            .await;
+
+            block_in_place(|| master.restart().unwrap());
+            site.fill(zms, 0, 200..300).await;
+            eventually("the master has the offset", || offset(master, GET_OFFSET, &site) == Some(300)).await;
+            handled.assert_once(0..300);
+        });
+    });
+}
+
+#[test]
+fn java_and_sdk_members_agree_on_the_queues_while_a_master_is_down() {
+    on_each_version(|version| {
+        let cluster = with_readable_slaves(RocketMqCluster::builder(version).brokers(2));
+        let site = Site::on(&cluster);
+        let java = JavaConsumer::start(&cluster, &site, "concurrent");
+        await_copy(&cluster.slaves()[0], &site, 0);
+        cluster.brokers()[0].kill();
+        await_that("the name server drops the master", || {
+            !cluster.name_server().lists(&cluster.brokers()[0])
+        });
+        let handled = Recorder::new();
+        site.serve(async |zms| {
+            // This id sorts after the Java client's, so Java leaves the second half of all six queues to it.
+            let subscription = join(&handled, zms.subscribe(&site.name).client_id("z")).await;
+            eventually("the SDK member has the queues of the other master", || {
+                subscription.inspect().partitions.iter().map(|it| it.partition).eq(3..6)
+            })
+            .await;
+            eventually("the slave, which Java may ask, lists the SDK member", || {
+                let group = json!({ "consumerGroup": site.name });
+                cluster.slaves()[0].request(MEMBER_IDS, &group, &[]).unwrap().1.contains("z@zms-")
+            })
+            .await;
+            for partition in 3..6 {
+                let first = usize::try_from(partition).unwrap() * 10;
+                site.fill(zms, partition, first..first + 10).await;
+            }
+            handled.at_least(30).await;
+            handled.assert_once(30..60);
+        });
+        java.stop();
+    });
+}
+
+#[test]
+fn after_a_promotion_consumers_continue_where_the_slaves_copy_ended() {
+    on_each_version(|version| {
+        let cluster = RocketMqCluster::builder(version).slaves(Replication::Async).start().unwrap();
+        let slave = &cluster.slaves()[0];
+        let site = Site::on(&cluster);
+        let stopped = format!("{}-stopped", site.name);
+        site.operator.done(&["group", "add", &stopped, "--topic", &site.name]);
+        let mut running = site.operator.background(&["consume", &site.name]);
+        site.serve(async |zms| {
+            site.fill(zms, 0, 0..100).await;
+            eventually("the member has started", || site.committed() == 100).await;
+            await_copy(slave, &site, 100);
+            slave.kill();
+            site.fill(zms, 0, 100..105).await;
+            eventually("the member is ahead of the slave", || site.committed() == 105).await;
+        });
+        running.signal(Signal::STOP);
+        cluster.brokers()[0].kill();
+        slave.restart_as("ASYNC_MASTER").unwrap();
+        // A slave copies the offsets separately, so they can be ahead of its log.
+        for group in [&site.name, &stopped] {
+            let body = json!({ "groupName": group }).to_string();
+            assert_eq!(slave.request(UPDATE_GROUP, &json!({}), body.as_bytes()).unwrap().0["code"], 0);
+            let commit =
+                json!({ "consumerGroup": group, "topic": site.name, "queueId": "0", "commitOffset": "105" });
+            assert_eq!(slave.request(COMMIT, &commit, &[]).unwrap().0["code"], 0);
+        }
+
+        let handled = Recorder::new();
+        site.serve(async |zms| {
+            site.fill(zms, 0, 105..108).await;
+            let subscription = join(&handled, zms.subscribe(&stopped)).await;
+            // The log now passes the offset that the running member has reached.
+            site.fill(zms, 0, 108..115).await;
+            eventually("the last message is handled", || handled.numbers().contains(&114)).await;
+            handled.assert_once(105..115);
+            assert_eq!(subscription.inspect().counts.offset_resets, 1);
+        });
+        running.signal(Signal::CONT);
+        await_that("the running member reaches the end", || offset(slave, GET_OFFSET, &site) == Some(110));
+        let output = running.stop().stdout;
+        let numbers: Vec<usize> =
+            output.lines().map(|it| it.rsplit('\t').next().unwrap().parse().unwrap()).collect();
+        assert_eq!(numbers, Vec::from_iter(0..115));
+    });
+}

@@ -1,0 +1,87 @@
+//! Searches a queue by the time and the master that stored each record.
+
+use std::{net::SocketAddr, ops::Range};
+
+use super::{
+    broker::{Broker, Pull},
+    protocol::{code::response, record::StoredRecord},
+};
+use crate::engine::EngineError;
+
+impl Broker {
+    /// Returns the first offset that was stored at or after a time.
+    ///
+    /// The brokers' own search returns the nearest record instead, and any one of those with the same time.
+    pub(super) async fn offset_for_time(
+        &self,
+        pull: Pull<'_>,
+        unix_ms: i64,
+    ) -> Result<Option<i64>, EngineError> {
+        let log = self.consumed_range(pull).await?;
+        let offset = self.first_match(pull, log.low..log.high, |record| record.stored_ms >= unix_ms).await?;
+        Ok((offset < log.high).then_some(offset))
+    }
+
+    /// Returns the offset after the last record that was stored by `unix_ms`.
+    pub(super) async fn end_at(&self, pull: Pull<'_>, unix_ms: i64) -> Result<i64, EngineError> {
+        let log = self.consumed_range(pull).await?;
+        self.first_match(pull, log.low..log.high, |record| record.stored_ms > unix_ms).await
+    }
+
+    /// Returns the offset after the last record that another master stored, which is where this broker's copy
+    /// of that master's log ends. Returns the log start if there is none, or if this broker's address is a
+    /// host name, since records name their master by its IP address.
+    pub(super) async fn end_of_copy(&self, pull: Pull<'_>) -> Result<i64, EngineError> {
+        let log = self.consumed_range(pull).await?;
+        let Ok(own) = self.connection.address.parse::<SocketAddr>() else { return Ok(log.low) };
+        let is_own = |record: &StoredRecord<'_>| record.store_host == own;
+        // The search starts at the end, because this broker may have been the master earlier too.
+        let mut newer = log.high;
+        let mut step = 1_i64;
+        while newer > log.low {
+            let older = newer.saturating_sub(step).max(log.low);
+            if !self.matches(pull, older, is_own).await? {
+                return self.first_match(pull, older + 1..newer, is_own).await;
+            }
+            newer = older;
+            step = step.saturating_mul(2);
+        }
+        Ok(log.low)
+    }
+
+    /// Returns the first of `offsets` from which all records match, or the end of `offsets`.
+    async fn first_match(
+        &self,
+        pull: Pull<'_>,
+        mut offsets: Range<i64>,
+        test: impl Fn(&StoredRecord<'_>) -> bool + Copy,
+    ) -> Result<i64, EngineError> {
+        while !offsets.is_empty() {
+            let middle = offsets.start + (offsets.end - offsets.start) / 2;
+            offsets = if self.matches(pull, middle, test).await? {
+                offsets.start..middle
+            } else {
+                middle + 1..offsets.end
+            };
+        }
+        Ok(offsets.start)
+    }
+
+    /// A record that retention has deleted meanwhile does not match.
+    async fn matches(
+        &self,
+        pull: Pull<'_>,
+        offset: i64,
+        test: impl Fn(&StoredRecord<'_>) -> bool,
+    ) -> Result<bool, EngineError> {
+        loop {
+            let response = self.pull_one(pull, offset).await?;
+            return match response.code {
+                response::SUCCESS => Ok(test(&StoredRecord::parse(&response.body)?.0)),
+                _ if response.remark().contains("OFFSET_RESET") => continue,
+                response::OFFSET_MOVED | response::PULL_AGAIN => Ok(false),
+                _ => Err(self.error(&response)),
+            };
+        }
+    }
+}
