@@ -102,11 +102,9 @@ fn bad_input_gets_a_clear_error() {
     fails("topic create t --cluster r --partitions 1 --replication 3", "slaves determine");
     fails(&format!("topic create {} --cluster r --partitions 1", "t".repeat(128)), "at most 127");
     fails(&format!("produce {} x --header h={}", site.name, "v".repeat(40_000)), "headers exceed");
-    fails(&format!("topic grow {} --partitions 9", site.name), "partitions");
+    fails(&format!("topic grow {} --partitions 3", site.name), "partitions");
     site.operator.done(&["group", "add", &"g".repeat(121), "--topic", &site.name]);
     assert_contains(&site.operator.run_line("doctor").expect(20).stdout, "at most 120");
-    site.operator.run_line("cluster set r --property security.protocol=SSL").expect(0);
-    fails(&format!("produce {} x", site.name), "has no TLS");
 
     let servers = format!("{0},{0}", cluster.bootstrap());
     let added = site

@@ -14,5 +14,6 @@ mod migration;
 mod name_servers;
 mod promotion;
 mod round_trip;
+mod security;
 mod site;
 mod slaves;

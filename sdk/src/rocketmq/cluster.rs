@@ -15,7 +15,7 @@ use zms_core::metadata::name::ClusterName;
 use super::{
     RocketMqEngine,
     broker::Broker,
-    config::{AccessKey, Settings},
+    config::{Security, Settings},
     connection::{Connection, NoticeHandler},
     error::failure,
     layout_store::LayoutStore,
@@ -37,7 +37,7 @@ pub(super) struct Cluster {
     pub(super) name: ClusterName,
     pub(super) name_servers: Vec<NameServer>,
     pub(super) layouts: LayoutStore,
-    access_key: Option<AccessKey>,
+    security: Security,
     notices: Option<NoticeHandler>,
     connections: Mutex<HashMap<String, Arc<Slot>>>,
     /// The last known address of each master. A restarted name server lists no broker for up to 30 s.
@@ -50,7 +50,7 @@ impl Cluster {
             name: settings.cluster.name.clone(),
             name_servers: settings.name_servers()?.into_iter().map(NameServer::new).collect(),
             layouts: LayoutStore::new(engine.registry.clone(), &settings.cluster.name),
-            access_key: settings.access_key()?,
+            security: settings.security()?,
             notices: None,
             connections: Mutex::default(),
             masters: Mutex::default(),
@@ -190,7 +190,7 @@ impl Cluster {
         if let Some(open) = slot.as_ref().filter(|connection| connection.is_open()) {
             return Ok(Arc::clone(open));
         }
-        let opened = Connection::open(address, self.access_key.clone(), self.notices.clone()).await?;
+        let opened = Connection::open(address, &self.security, self.notices.clone()).await?;
         Ok(Arc::clone(slot.insert(Arc::new(opened))))
     }
 }

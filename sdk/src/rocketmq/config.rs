@@ -29,12 +29,24 @@ impl<'a> Settings<'a> {
         if servers.is_empty() { Err(self.invalid("it has no name server")) } else { Ok(servers) }
     }
 
-    /// Fails if the properties ask for a protection that this engine lacks, rather than connect without it.
-    pub(super) fn access_key(&self) -> Result<Option<AccessKey>, OpenError> {
+    pub(super) fn security(&self) -> Result<Security, OpenError> {
         let protocol = self.text("security.protocol")?.unwrap_or_default().to_ascii_uppercase();
-        if !matches!(protocol.as_str(), "" | "PLAINTEXT" | "SASL_PLAINTEXT") {
-            return Err(self.invalid("the RocketMQ engine has no TLS, which security.protocol requires"));
+        let has_tls = match protocol.as_str() {
+            "" | "PLAINTEXT" | "SASL_PLAINTEXT" => false,
+            "SSL" | "SASL_SSL" => true,
+            _ => return Err(self.invalid("property security.protocol has an invalid value")),
+        };
+        if has_tls && cfg!(not(feature = "ssl")) {
+            return Err(self.invalid("security.protocol requires TLS, which needs the cargo feature `ssl`"));
         }
+        Ok(Security {
+            access_key: self.access_key()?,
+            #[cfg(feature = "ssl")]
+            tls: has_tls.then(|| super::tls::Tls::new(self)).transpose()?,
+        })
+    }
+
+    fn access_key(&self) -> Result<Option<AccessKey>, OpenError> {
         match (self.text("sasl.username")?, self.text("sasl.password")?) {
             (Some(name), Some(secret)) => Ok(Some(AccessKey { name, secret })),
             (None, None) => Ok(None),
@@ -55,7 +67,7 @@ impl<'a> Settings<'a> {
         OpenError::Config { cluster: self.cluster.name.to_string(), reason: reason.to_owned() }
     }
 
-    fn text(&self, property: &str) -> Result<Option<String>, OpenError> {
+    pub(super) fn text(&self, property: &str) -> Result<Option<String>, OpenError> {
         let resolved = self.properties.get(property).map(|value| secret::resolve(value)).transpose();
         resolved.map_err(|error| OpenError::Secret {
             cluster: self.cluster.name.to_string(),
@@ -63,6 +75,14 @@ impl<'a> Settings<'a> {
             reference: error.annotated_reference(),
         })
     }
+}
+
+/// How a client protects its connections.
+#[derive(Default)]
+pub(super) struct Security {
+    pub(super) access_key: Option<AccessKey>,
+    #[cfg(feature = "ssl")]
+    pub(super) tls: Option<super::tls::Tls>,
 }
 
 /// The credentials that sign every request. Not `Debug`.

@@ -13,11 +13,8 @@ use bytes::{Buf, Bytes};
 use futures_util::StreamExt;
 use parking_lot::Mutex;
 use tokio::{
-    io::AsyncWriteExt,
-    net::{
-        TcpStream,
-        tcp::{OwnedReadHalf, OwnedWriteHalf},
-    },
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt},
+    net::TcpStream,
     sync::{mpsc, oneshot},
     task::AbortHandle,
     time::{Instant, timeout, timeout_at},
@@ -25,7 +22,7 @@ use tokio::{
 use tokio_util::codec::LengthDelimitedCodec;
 
 use super::{
-    config::AccessKey,
+    config::{AccessKey, Security},
     error::{failure, from_response},
     protocol::{
         code::response,
@@ -89,7 +86,7 @@ impl State {
 impl Connection {
     pub(super) async fn open(
         address: &str,
-        access_key: Option<AccessKey>,
+        security: &Security,
         notices: Option<NoticeHandler>,
     ) -> Result<Self, EngineError> {
         let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
@@ -99,7 +96,25 @@ impl Connection {
             .map_err(|error| {
                 failure(FailureKind::Unreachable, format!("cannot connect to {address}: {error}"))
             })?;
-        let (reader, writer) = stream.into_split();
+        let access_key = security.access_key.clone();
+        #[cfg(feature = "ssl")]
+        if let Some(tls) = &security.tls {
+            let timed_out = || {
+                failure(FailureKind::Unreachable, format!("TLS handshake failed with {address}: timed out"))
+            };
+            let stream =
+                timeout(REQUEST_TIMEOUT, tls.connect(address, stream)).await.map_err(|_| timed_out())??;
+            return Ok(Self::start(address, tokio::io::split(stream), access_key, notices));
+        }
+        Ok(Self::start(address, stream.into_split(), access_key, notices))
+    }
+
+    fn start(
+        address: &str,
+        (reader, writer): (impl AsyncRead + Unpin + Send + 'static, impl AsyncWrite + Unpin + Send + 'static),
+        access_key: Option<AccessKey>,
+        notices: Option<NoticeHandler>,
+    ) -> Self {
         let (outgoing, frames) = mpsc::channel(WRITE_QUEUE);
         let state = State {
             waiting: HashMap::new(),
@@ -118,7 +133,7 @@ impl Connection {
             shared.lock().close(reason);
         });
         let (address, task) = (address.to_owned(), task.abort_handle());
-        Ok(Self { address, access_key, outgoing, state, next_opaque: AtomicI32::new(0), task })
+        Self { address, access_key, outgoing, state, next_opaque: AtomicI32::new(0), task }
     }
 
     /// Returns whether requests can be sent. Closes the connection if it has been silent or idle for too long.
@@ -199,7 +214,13 @@ impl Connection {
     }
 
     fn unanswered(&self, limit: Duration, is_in_doubt: bool) -> Unanswered {
-        let reason = match &self.state.lock().closed {
+        let state = self.state.lock();
+        let reason = match &state.closed {
+            // With TLS 1.3, a server rejects the client's certificate only after the handshake.
+            Some(reason) if !state.has_responded && reason.contains(" alert ") => {
+                let reason = format!("TLS handshake failed with {}: {reason}", self.address);
+                return Unanswered { error: failure(FailureKind::Denied, reason), is_in_doubt };
+            }
             Some(reason) => format!("the connection to {} was closed: {reason}", self.address),
             None => format!("no response from {} within {limit:?}", self.address),
         };
@@ -227,7 +248,7 @@ impl Drop for Registration<'_> {
 
 /// Dispatches frames, and returns the reason why the connection has ended.
 async fn read(
-    socket: OwnedReadHalf,
+    socket: impl AsyncRead + Unpin,
     state: &Mutex<State>,
     responses: &mpsc::Sender<[Bytes; 2]>,
     notices: Option<NoticeHandler>,
@@ -255,10 +276,10 @@ async fn read(
             handler(&frame);
         }
     }
-    "the server has closed it, or is not a RocketMQ server".to_owned()
+    "the server has closed it, requires TLS, or is not a RocketMQ server".to_owned()
 }
 
-async fn write(mut socket: OwnedWriteHalf, mut frames: mpsc::Receiver<[Bytes; 2]>) -> String {
+async fn write(mut socket: impl AsyncWrite + Unpin, mut frames: mpsc::Receiver<[Bytes; 2]>) -> String {
     while let Some([head, body]) = frames.recv().await {
         if let Err(error) = socket.write_all_buf(&mut head.chain(body)).await {
             return error.to_string();
@@ -277,7 +298,9 @@ mod tests {
     async fn an_oversized_frame_closes_the_connection_and_leaves_the_request_in_doubt() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let connection =
-            Connection::open(&listener.local_addr().unwrap().to_string(), None, None).await.unwrap();
+            Connection::open(&listener.local_addr().unwrap().to_string(), &Security::default(), None)
+                .await
+                .unwrap();
         let (mut server, _) = listener.accept().await.unwrap();
         let respond = async {
             server.read_u32().await.unwrap();

@@ -3,8 +3,9 @@
 //! It has its own client for the remoting protocol. The published crates need a 5.x proxy, lack queue locks or require a newer
 //! Rust, and a full client would hide the ordering, retries and rebalances that the SDK must control.
 //!
-//! A partition is one queue of one broker. `sasl.username` and `sasl.password` are the access key and its secret. Properties
-//! without an equivalent are ignored, except a `security.protocol` that requires TLS.
+//! A partition is one queue of one broker. `sasl.username` and `sasl.password` are the access key and its
+//! secret. TLS has the properties of Kafka, and needs the feature `ssl`. Other properties without an
+//! equivalent are ignored.
 
 mod admin;
 mod assignor;
@@ -28,6 +29,8 @@ mod producer;
 mod protocol;
 mod replication;
 mod route;
+#[cfg(feature = "ssl")]
+mod tls;
 
 use std::{
     sync::{Arc, Weak},
