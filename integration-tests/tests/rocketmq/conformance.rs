@@ -317,3 +317,26 @@ fn the_second_member_of_a_new_group_skips_the_backlog_too() {
         });
     });
 }
+
+#[test]
+fn keys_keep_their_order_when_a_topic_with_a_backlog_grows() {
+    on_each_engine(|site| {
+        site.serve(async |zms| {
+            let handled = Recorder::new();
+            let _subscription = join(&handled, zms.subscribe(&site.name).workers(9)).await;
+            let before = site.send(zms, 0..1).await[0].partition;
+            handled.hold(before, 1);
+            site.send(zms, 1..1000).await;
+            let grow = || site.operator.done(&["topic", "grow", &site.name, "--partitions", "9"]);
+            tokio::task::block_in_place(grow);
+            let receipts = site.send(zms, 1000..2000).await;
+            assert!(receipts.iter().any(|receipt| receipt.partition >= 6));
+            handled.release_all();
+            handled.at_least(2000).await;
+            handled.assert_once(0..2000);
+            handled.assert_ordered();
+            let later = site.send(zms, 1000..2000).await;
+            assert!(later.iter().zip(&receipts).all(|(one, other)| one.partition == other.partition));
+        });
+    });
+}

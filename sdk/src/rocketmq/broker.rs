@@ -78,6 +78,10 @@ impl QueueCounts {
         self.total() == 0
     }
 
+    pub(super) fn resized(self, count: i32) -> Self {
+        Self::new(count, count, self.perm)
+    }
+
     pub(super) fn sealed(self) -> Self {
         Self { read: 0, write: 0, ..self.with_writes(false) }
     }

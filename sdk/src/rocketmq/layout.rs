@@ -44,6 +44,10 @@ pub(super) struct Layout {
     /// 0.1.1 drops this field from the name servers' copies, and maps keys to the writable queues.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) keyed: BTreeMap<String, i32>,
+    /// The numbers of queues that an increase has requested. Brokers add theirs one after another, and keys
+    /// move only once all have, so that an increase that stops halfway moves none.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) planned: BTreeMap<String, i32>,
 }
 
 impl Layout {
@@ -71,6 +75,21 @@ impl Layout {
         if count == 0 {
             self.writable.remove(broker);
             self.keyed.remove(broker);
+            self.planned.remove(broker);
+        }
+    }
+
+    /// Sets the number of a broker's queues that keys map to. An unfinished increase prevents a higher one.
+    pub(super) fn set_keyed(&mut self, broker: &str, count: i32) {
+        let limit = self.keyed.get(broker).filter(|_| self.planned.contains_key(broker));
+        self.keyed.insert(broker.to_owned(), limit.map_or(count, |limit| count.min(*limit)));
+    }
+
+    /// Maps keys to the planned queues if all of them exist.
+    pub(super) fn complete_plan(&mut self) {
+        let counts = self.counts();
+        if self.planned.iter().all(|(broker, planned)| counts.get(broker) >= Some(planned)) {
+            self.keyed.append(&mut self.planned);
         }
     }
 
@@ -138,6 +157,20 @@ mod tests {
         layout.resize("b", 1);
         layout.resize("c", 0);
         assert_eq!(names(&layout), ["b0", "a0"]);
+    }
+
+    #[test]
+    fn keys_move_only_once_every_broker_has_its_planned_queues() {
+        let mut layout = Layout::default();
+        let observe = |layout: &mut Layout, broker, count| {
+            layout.resize(broker, count);
+            layout.set_keyed(broker, count);
+            layout.complete_plan();
+            layout.queues().iter().filter(|queue| layout.has_keys(queue)).count()
+        };
+        assert_eq!([observe(&mut layout, "a", 1), observe(&mut layout, "b", 1)], [1, 2]);
+        layout.planned = [("a".to_owned(), 3), ("b".to_owned(), 2)].into();
+        assert_eq!([observe(&mut layout, "a", 3), observe(&mut layout, "b", 2)], [2, 5]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{try_join, try_join_all};
+use tokio::time::Instant;
 use tracing::warn;
 
 use super::{
@@ -21,6 +22,7 @@ use crate::engine::{EngineError, FailureKind};
 impl Cluster {
     /// Looks up a topic by its name on the brokers. Returns `None` if it does not exist.
     pub(super) async fn route(&self, topic: &str) -> Result<Option<Route>, EngineError> {
+        let read_at = Instant::now();
         let look_up = |server: Arc<Connection>| async move {
             try_join(list_topic(&server, topic), Layout::read(&server, topic)).await
         };
@@ -29,7 +31,7 @@ impl Cluster {
         self.add_restrictions(&mut listed).await?;
         self.remember(listed.values().map(|broker| &broker.replicas));
         let layout = self.current_layout(topic, &listed, &copies).await?;
-        let route = Route::new(listed, layout);
+        let route = Route::new(listed, layout, read_at);
         if route.queues.is_empty() && route.listed.is_empty() {
             // Without a broker, the name servers cannot tell.
             return if self.live_brokers().await?.is_empty() { Err(self.no_broker()) } else { Ok(None) };
@@ -154,6 +156,7 @@ impl Cluster {
                 layout.writable.insert(name.clone(), counts.writable());
             }
         }
+        layout.complete_plan();
     }
 
     /// Asks the broker itself, because a name server may be behind. Returns `None` if it does not respond,
@@ -178,7 +181,7 @@ fn update_keyed(layout: &mut Layout, name: &str, broker: &ListedBroker) {
         None if broker.restriction.is_some() => queues,
         None => layout.writable.get(name).map_or(0, |writable| queues.min(*writable)),
     };
-    layout.keyed.insert(name.to_owned(), keyed);
+    layout.set_keyed(name, keyed);
 }
 
 fn last_revision(stored: &Layout, copies: &[Layout]) -> u64 {

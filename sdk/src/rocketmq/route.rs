@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use tokio::time::Instant;
+
 use super::{
     layout::{Layout, Queue},
     name_server::Listing,
@@ -13,12 +15,14 @@ pub(super) struct Route {
     /// The queue of each partition.
     pub(super) queues: Vec<Queue>,
     pub(super) listed: Listing,
+    /// When the lookup began.
+    pub(super) read_at: Option<Instant>,
     layout: Layout,
 }
 
 impl Route {
-    pub(super) fn new(listed: Listing, layout: Layout) -> Self {
-        Self { queues: layout.queues(), listed, layout }
+    pub(super) fn new(listed: Listing, layout: Layout, read_at: Instant) -> Self {
+        Self { queues: layout.queues(), listed, read_at: Some(read_at), layout }
     }
 
     pub(super) fn partitions(&self) -> impl Iterator<Item = (i32, &Queue)> {

@@ -90,7 +90,7 @@ fn from_refusal(topic: &TopicName, refusal: &Blocker) -> Check {
         Blocker::NotMorePartitions { current, .. } => Check::block(
             PARTITIONS,
             detail,
-            format!("choose more than {current}; Kafka cannot remove partitions"),
+            format!("choose more than {current}; partitions cannot be removed"),
         ),
         Blocker::BarrierTooLarge { .. } | Blocker::NotRegistered => {
             let detail = if let Blocker::NotRegistered = refusal {

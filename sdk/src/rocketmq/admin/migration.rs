@@ -138,6 +138,16 @@ impl MigrationClient for RocketMqAdmin {
         Ok(Some(()))
     }
 
+    fn add_partitions(
+        &self,
+        topic: &TopicName,
+        total: usize,
+        validate_only: bool,
+        timeout: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        self.with_topic(topic, timeout, async |topic| self.grow(topic, total, validate_only).await).map(Some)
+    }
+
     fn fence_support(
         &self,
         topic: &TopicName,

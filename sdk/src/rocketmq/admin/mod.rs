@@ -1,6 +1,7 @@
 //! The admin client, which also serves migrations.
 
 mod groups;
+mod grow;
 mod inspect;
 mod limits;
 mod migration;

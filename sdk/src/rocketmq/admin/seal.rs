@@ -40,7 +40,11 @@ impl TopicState {
         self.brokers.iter().map(|(broker, _)| broker)
     }
 
-    fn counts(&self) -> impl Iterator<Item = (&String, QueueCounts)> {
+    pub(super) fn configs(&self) -> &[(Broker, TopicConfig)] {
+        &self.brokers
+    }
+
+    pub(super) fn counts(&self) -> impl Iterator<Item = (&String, QueueCounts)> {
         self.brokers.iter().map(|(broker, config)| (&broker.name, config.counts()))
     }
 

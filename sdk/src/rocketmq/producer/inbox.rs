@@ -1,6 +1,7 @@
 //! The state that a producer's callers share with its sender task.
 
 use std::{
+    collections::HashMap,
     mem,
     sync::{Arc, Weak},
     time::Duration,
@@ -12,6 +13,7 @@ use zms_core::metadata::name::TopicName;
 
 use crate::{
     engine::{RecordBlock, staging::Staging},
+    rocketmq::route::Route,
     util::timeout::bounded,
 };
 
@@ -30,6 +32,8 @@ struct State {
     new: Vec<(TopicName, Arc<dyn RecordBlock>)>,
     /// The accepted blocks, in order. Those that have been reported are removed when the list is full.
     accepted: Vec<Weak<dyn RecordBlock>>,
+    /// The routes that callers have looked up. They apply to the blocks that follow.
+    routes: HashMap<TopicName, Route>,
     outstanding: usize,
     /// The number of callers that wait for a flush.
     flushes: usize,
@@ -42,6 +46,7 @@ struct State {
 pub(super) struct Requests {
     pub(super) is_flushing: bool,
     pub(super) close_by: Option<Instant>,
+    pub(super) routes: HashMap<TopicName, Route>,
 }
 
 impl Inbox {
@@ -67,11 +72,25 @@ impl Inbox {
         true
     }
 
+    pub(super) fn push_route(&self, topic: &TopicName, route: Route) {
+        let mut state = self.state.lock();
+        if state.routes.get(topic).is_none_or(|known| known.read_at < route.read_at) {
+            state.routes.insert(topic.clone(), route);
+        }
+        drop(state);
+        self.changed.notify_one();
+    }
+
     /// Swaps the new blocks with `into`, which must be empty.
     pub(super) fn take(&self, into: &mut Vec<(TopicName, Arc<dyn RecordBlock>)>) -> Requests {
         let mut state = self.state.lock();
         mem::swap(&mut state.new, into);
-        Requests { is_flushing: state.flushes > 0 || state.close_by.is_some(), close_by: state.close_by }
+        let routes = mem::take(&mut state.routes);
+        Requests {
+            is_flushing: state.flushes > 0 || state.close_by.is_some(),
+            close_by: state.close_by,
+            routes,
+        }
     }
 
     /// Returns the blocks that have unreported records.

@@ -107,7 +107,11 @@ impl ProducerClient for RocketMqProducer {
     }
 
     fn warm(&self, topic: &TopicName, timeout: Duration) -> Result<TopicInfo, EngineError> {
-        self.route(topic, timeout).map(|route| route.info())
+        let route = self.route(topic, timeout)?;
+        let info = route.info();
+        // After an increase, the caller relies on the next record being sent with the new partitions.
+        self.inbox.push_route(topic, route);
+        Ok(info)
     }
 
     fn ping(&self, _topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {

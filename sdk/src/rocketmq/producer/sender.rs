@@ -75,6 +75,11 @@ impl Sender {
             let now = Instant::now();
             self.send_staged(now);
             let wanted = self.inbox.take(&mut blocks);
+            for (name, route) in &wanted.routes {
+                if let Some(topic) = self.topics.get_mut(name) {
+                    topic.index_queues(route);
+                }
+            }
             for (topic, block) in blocks.drain(..) {
                 self.accept(topic, &block, now);
             }

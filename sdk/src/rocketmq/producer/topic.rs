@@ -44,6 +44,7 @@ pub(super) struct Topic {
     unrouted: VecDeque<Pending>,
     next_sequence: u64,
     lookup: Lookup,
+    route_read_at: Option<Instant>,
     /// The brokers' `maxMessageSize` limits a whole batch, and is found by halving.
     batch_bytes: usize,
 }
@@ -78,6 +79,7 @@ impl Topic {
             unrouted: VecDeque::new(),
             next_sequence: 0,
             lookup: Lookup { running: None, ended_at: None, is_wanted: true, error: None },
+            route_read_at: None,
             batch_bytes: limits.batch_bytes,
         }
     }
@@ -192,7 +194,12 @@ impl Topic {
         }
     }
 
-    fn index_queues(&mut self, route: &Route) {
+    /// Ignores a route that is older than the one in use.
+    pub(super) fn index_queues(&mut self, route: &Route) {
+        if route.read_at < self.route_read_at {
+            return;
+        }
+        self.route_read_at = route.read_at;
         let known: HashMap<_, _> =
             self.queues.iter().enumerate().map(|(index, it)| (it.queue.clone(), index)).collect();
         let keyed = route.keyed();
