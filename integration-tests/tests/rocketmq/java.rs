@@ -32,8 +32,6 @@ pub(crate) struct JavaConsumer {
 
 impl JavaConsumer {
     pub(crate) fn start(cluster: &RocketMqCluster, site: &Site, listener: &str) -> Self {
-        // This creates the group, as ZMS's console would.
-        site.admin.set_positions(&site.group(), &site.topic(), &[], TIMEOUT).unwrap();
         let consumer = Self::spawn(cluster, site, listener);
         await_that("the Java consumer joins", || site.shares() == [6]);
         consumer

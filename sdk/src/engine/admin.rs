@@ -168,6 +168,27 @@ pub trait ClusterAdmin: Send + Sync + fmt::Debug {
         Ok(Vec::new())
     }
 
+    /// Creates a group on the brokers that lack it, if the engine's groups must exist before their members.
+    #[doc(hidden)]
+    fn create_group(
+        &self,
+        _group: &GroupName,
+        _topic: &TopicName,
+        _timeout: Duration,
+    ) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// Returns the brokers that lack a group and would not create it on demand.
+    #[doc(hidden)]
+    fn brokers_without_group(
+        &self,
+        _group: &GroupName,
+        _timeout: Duration,
+    ) -> Result<Vec<String>, EngineError> {
+        Ok(Vec::new())
+    }
+
     /// Removes the partitions of a broker that is gone for good, and returns the topics that had some.
     /// Returns `None` if the brokers keep track of partitions themselves.
     #[doc(hidden)]

@@ -84,6 +84,27 @@ impl RocketMqAdmin {
         Ok(self.all_members(group).await?.of_topic(topic.as_str(), &route))
     }
 
+    /// Creates a group on every master, as ZMS's console does. Fails afterwards if one of the topic's is down.
+    pub(super) async fn ensure_group(&self, group: &str, topic: &str) -> Result<(), EngineError> {
+        let route = self.cluster.route(topic).await?.unwrap_or_default();
+        let brokers = self.cluster.all_brokers().await?;
+        let created = join_all(brokers.iter().map(|broker| broker.group(group).ensure(topic))).await;
+        created.into_iter().collect::<Result<(), _>>()?;
+        self.cluster.brokers_of(&route).await.map(drop)
+    }
+
+    pub(super) async fn lacking_group(&self, group: &str) -> Result<Vec<String>, EngineError> {
+        let mut lacking = Vec::new();
+        for broker in self.cluster.all_brokers().await? {
+            if !broker.group_names().await?.iter().any(|name| name == group)
+                && broker.settings(["autoCreateSubscriptionGroup"]).await? != [Some("true".to_owned())]
+            {
+                lacking.push(broker.name);
+            }
+        }
+        Ok(lacking)
+    }
+
     /// Returns the committed offset of each partition.
     pub(super) async fn offsets(&self, group: &str, topic: &str) -> Result<Vec<Option<i64>>, EngineError> {
         let route = self.cluster.existing_route(topic).await?;

@@ -162,6 +162,24 @@ impl ClusterAdmin for RocketMqAdmin {
         self.io.wait(timeout, self.members_of(&names::group(group.as_str())?, topic))
     }
 
+    fn create_group(
+        &self,
+        group: &GroupName,
+        topic: &TopicName,
+        timeout: Duration,
+    ) -> Result<(), EngineError> {
+        let group = names::group(group.as_str())?;
+        self.with_topic(topic, timeout, async |topic| self.ensure_group(&group, topic).await)
+    }
+
+    fn brokers_without_group(
+        &self,
+        group: &GroupName,
+        timeout: Duration,
+    ) -> Result<Vec<String>, EngineError> {
+        self.io.wait(timeout, self.lacking_group(&names::group(group.as_str())?))
+    }
+
     fn forget_broker(&self, broker: &str, timeout: Duration) -> Result<Option<Vec<String>>, EngineError> {
         self.io.wait(timeout, self.remove_from_layouts(broker)).map(Some)
     }

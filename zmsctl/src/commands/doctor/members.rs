@@ -22,6 +22,7 @@ use zms_sdk::{
 
 use super::{assignor, finding::Finding, snapshot::RegistrySnapshot, topic::partition_list};
 use crate::{
+    commands::group::create,
     context::{open_cluster, run_blocking},
     error::CommandError,
     unread::clusters_of,
@@ -36,9 +37,9 @@ pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot, timeout: D
         let topics = snapshot.group_per_topic(name);
         let mut findings = join_all(topics.iter().map(|meta| comparison.group(name, meta))).await;
         findings.extend(join_all(topics.iter().map(|meta| comparison.unowned(name, meta))).await);
+        findings.push(comparison.missing_on_brokers(name).await);
         findings.retain(Option::is_some);
         findings.dedup();
-        findings.push(comparison.rejected_name(name).await);
         findings.push(comparison.assignor(name).await);
         findings
     });
@@ -128,21 +129,37 @@ impl Comparison<'_> {
         unowned.await
     }
 
-    /// Kafka accepts every name that the registry does, but other brokers may not.
-    async fn rejected_name(&self, name: &str) -> Option<Finding> {
-        let (group, meta) = (GroupName::new(name).ok()?, self.snapshot.group(name)?);
+    /// Kafka creates a group of any name on demand, but other brokers may not.
+    async fn missing_on_brokers(&self, name: &str) -> Option<Finding> {
+        let group = GroupName::new(name).ok()?;
+        let meta = self.snapshot.group(name)?;
         self.snapshot.cluster(meta.cluster.as_str()).filter(|it| it.broker != BrokerKind::Kafka)?;
-        let (topic, timeout) = (meta.topic.clone(), self.timeout);
-        let rejection =
-            self.request(&meta.cluster, move |client| match client.members(&group, &topic, timeout) {
-                Err(error) if error.kind == FailureKind::Rejected => Ok(Some(error.reason)),
-                result => result.map(|_| None),
+        let remedy = format!("`{}`", create::command(&group, &meta.cluster));
+        let timeout = self.timeout;
+        let lacking =
+            self.request(&meta.cluster, move |client| match client.brokers_without_group(&group, timeout) {
+                Err(error) if error.kind == FailureKind::Rejected => Ok(Err(error.reason)),
+                result => result.map(Ok),
             });
-        Some(
-            Finding::error(format!("group {name}"), rejection.await.ok()??)
-                .means("its consumers cannot start")
-                .action("register the group under another name"),
-        )
+        match lacking.await {
+            Ok(Ok(brokers)) if brokers.is_empty() => None,
+            Ok(Ok(brokers)) => Some(
+                Finding::warning(
+                    format!("group {name}"),
+                    format!("does not exist on {}", brokers.join(", ")),
+                )
+                .means(
+                    "Java consumers receive nothing from there, nor do others without the right to create it",
+                )
+                .action(remedy),
+            ),
+            Ok(Err(rejection)) => Some(
+                Finding::error(format!("group {name}"), rejection)
+                    .means("its consumers cannot start")
+                    .action("register the group under another name"),
+            ),
+            Err(failure) => Some(unreadable(name, meta, &failure)),
+        }
     }
 
     /// Runs even if no consumer seems absent, because an unregistered member can take its place in the count.

@@ -1,11 +1,14 @@
 //! `zmsctl group`.
 
+pub(crate) mod create;
 pub(crate) mod java;
 mod lag;
 mod lag_totals;
 mod reset;
 
 use std::collections::BTreeSet;
+
+use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
@@ -156,7 +159,7 @@ impl Command {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let (admin, timeout) = (&context.admin().await?, context.timeout());
         match self {
-            Self::Add(args) => args.run(admin).await,
+            Self::Add(args) => args.run(admin, timeout).await,
             Self::Set(args) => args.run(context).await,
             Self::Java(command) => command.run(admin, EntryName::Group).await,
             Self::Show { name } => {
@@ -179,7 +182,7 @@ impl Command {
 }
 
 impl AddArgs {
-    async fn run(self, admin: &Admin) -> Result<View, CommandError> {
+    async fn run(self, admin: &Admin, timeout: Duration) -> Result<View, CommandError> {
         let fill = |group: &mut GroupMeta| {
             group.set_topics(&self.topic);
             self.gate.apply(&mut group.gate);
@@ -193,6 +196,7 @@ impl AddArgs {
             self.entry.requested().unwrap_or(Format::Json)
         };
         let group = admin.add_group(&self.name, format, first, fill).await?;
+        create::on_brokers(admin, &self.name, &group, timeout).await;
         java::note_for_new_group(admin, &group).await;
         java_entries::warn(admin, [EntryName::Group(self.name.clone())]).await;
         Ok(View::One(json(self.name.as_str(), &group)))
@@ -235,6 +239,9 @@ impl SetArgs {
                 "running consumers of {} finish their backlog on the current cluster, then read from {}",
                 self.name, group.cluster
             ));
+        }
+        if cluster.is_some() || before.as_ref().is_some_and(|before| before.gate != group.gate) {
+            create::on_brokers(&admin, &self.name, &group, context.timeout()).await;
         }
         java::warn(&admin, &self.name, &group, members).await;
         if let Some(before) = &before {

@@ -39,7 +39,7 @@ The same command resumes an interrupted run, and `zmsctl migrate abort orders` e
 pub(crate) struct GrowArgs {
     /// The topic.
     name: TopicName,
-    /// The new number of partitions, including the existing ones. Kafka cannot remove partitions.
+    /// The new number of partitions, including the existing ones. Partitions cannot be removed.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000), value_name = "NUMBER")]
     partitions: u32,
     /// Only print the steps and the preflight checks, with their remedies.

@@ -95,6 +95,7 @@ impl ApplyArgs {
         if !self.plan {
             plan.carry_out(context).await;
             if !self.no_broker_checks {
+                Box::pin(plan.create_groups(context)).await?;
                 Box::pin(plan.prepare_standbys(context)).await?;
                 Box::pin(plan.check_dead_letters(context)).await;
             }

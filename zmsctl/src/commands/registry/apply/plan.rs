@@ -154,6 +154,20 @@ impl<'a> Plan<'a> {
         java_entries::warn(&Admin::new(self.registry.clone()), written).await;
         unread::warn_after_topic_change(context, &topics).await;
     }
+
+    /// Creates the groups that were written on the brokers that need that.
+    pub(super) async fn create_groups(&self, context: &Context) -> Result<(), CommandError> {
+        let admin = context.admin().await?;
+        let edits =
+            self.steps.iter().filter(|step| step.problem.is_none()).filter_map(|step| step.edit.as_ref());
+        let create = async |edit: &Edit| {
+            if let Edit::Group(name, Change { after, .. }) = edit {
+                crate::commands::group::create::on_brokers(&admin, name, after, context.timeout()).await;
+            }
+        };
+        stream::iter(edits).for_each_concurrent(java_entries::CONCURRENCY, &create).await;
+        Ok(())
+    }
 }
 
 /// Finds the line of a field that `Admin` has rejected.
