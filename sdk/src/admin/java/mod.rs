@@ -4,7 +4,7 @@ mod access;
 
 use zms_core::{
     metadata::{
-        ClusterMeta, ConsumeFrom, Format, GrayRelease, GroupMeta, JavaFault, TopicMeta,
+        BrokerKind, ClusterMeta, ConsumeFrom, Format, GrayRelease, GroupMeta, JavaFault, TopicMeta,
         name::{ClusterName, GroupName, TopicName},
     },
     migration::{Check, CheckStatus},
@@ -14,15 +14,18 @@ use super::{Admin, entry_name::EntryName, error::AdminError, store::clusters_of}
 
 pub(crate) const FORMAT: &str = "java-format";
 pub(crate) const ACCESS: &str = "java-access";
+const SUSPENSION: &str = "java-groups";
 
 /// The part of a topic or group entry that Java clients depend on. They restart when it changes.
-#[derive(Debug, PartialEq)]
+#[derive(Debug)]
 pub(crate) struct JavaRoute {
     entry: EntryName,
     fault: Option<JavaFault>,
     cluster: ClusterName,
     gate: Option<GrayRelease>,
     subscription: Option<JavaSubscription>,
+    /// A change of this alone causes no restart.
+    is_suspended: bool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -37,7 +40,7 @@ impl JavaRoute {
     pub(crate) fn topic(name: &TopicName, meta: &TopicMeta) -> Self {
         let (entry, cluster, gate) =
             (EntryName::Topic(name.clone()), meta.cluster.clone(), meta.gate.clone());
-        Self { entry, fault: meta.java_fault(), cluster, gate, subscription: None }
+        Self { entry, fault: meta.java_fault(), cluster, gate, subscription: None, is_suspended: false }
     }
 
     pub(crate) fn group(name: &GroupName, meta: &GroupMeta) -> Self {
@@ -48,7 +51,25 @@ impl JavaRoute {
             consume_from: meta.consume_from,
             has_null_values: meta.has_null_values(),
         });
-        Self { entry: EntryName::Group(name.clone()), fault: meta.java_fault(), cluster, gate, subscription }
+        Self {
+            entry: EntryName::Group(name.clone()),
+            fault: meta.java_fault(),
+            cluster,
+            gate,
+            subscription,
+            is_suspended: meta.suspend,
+        }
+    }
+
+    fn restarts_for(&self, other: &Self) -> bool {
+        (&self.fault, &self.cluster, &self.gate, &self.subscription)
+            != (&other.fault, &other.cluster, &other.gate, &other.subscription)
+    }
+
+    /// Returns the name that this SDK respells on `RocketMQ`. Java clients have no use for a dead-letter topic.
+    fn dotted_name(&self) -> Option<&str> {
+        let names = [Some(self.entry.name()), self.subscription.as_ref().map(|it| it.topic.as_str())];
+        names.into_iter().flatten().find(|name| name.contains('.') && !name.starts_with("dlq."))
     }
 
     pub(crate) fn is_json(&self) -> bool {
@@ -87,6 +108,12 @@ impl Admin {
                 let expects_java = has_java || self.any_cluster(ClusterMeta::expects_java_clients).await?;
                 checks.push(block_if(expects_java, check));
             }
+        }
+        if let Some(name) = route.dotted_name()
+            && self.is_rocketmq(&route.cluster).await?
+        {
+            let detail = format!("ZMS's Java clients cannot use {name}, because RocketMQ forbids the dot");
+            checks.push(Check::warn(FORMAT, detail, format!("{} --format json", entry.command("convert"))));
         }
         if route.subscription.is_some_and(|it| it.has_null_values) {
             let detail = "broadcast, consumeFrom or suspend has no value; ZMS's console writes that as null, which \
@@ -139,6 +166,27 @@ impl Admin {
         Ok(checks)
     }
 
+    /// Checks that the Java consumers of `route` survive a restart on `cluster`. On `RocketMQ`, one of a suspended
+    /// group throws when it starts, and no longer watches its entry.
+    pub(crate) async fn check_suspension(
+        &self,
+        route: &JavaRoute,
+        cluster: &ClusterName,
+    ) -> Result<Option<Check>, AdminError> {
+        let is_fatal = route.is_suspended
+            && self.is_rocketmq(cluster).await?
+            && self.has_java_clients(&route.entry).await?;
+        let detail =
+            format!("{} is suspended, so its Java consumers would not restart on {cluster}", route.entry);
+        Ok(is_fatal.then(|| {
+            Check::block(SUSPENSION, detail, format!("{} --suspend false", route.entry.command("set")))
+        }))
+    }
+
+    async fn is_rocketmq(&self, cluster: &ClusterName) -> Result<bool, AdminError> {
+        Ok(self.readable_cluster(cluster).await?.is_some_and(|it| it.broker == BrokerKind::RocketMq))
+    }
+
     /// Refuses a write that would stop Java clients, and logs one that might. `before` is `None` for a new entry.
     ///
     /// Call it after reading the cluster versions that guard the write.
@@ -156,13 +204,14 @@ impl Admin {
         }
         let mut checks = Vec::new();
         match before.filter(|before| !before.is_json()) {
-            Some(before) if before == after => {}
+            Some(before) if !before.restarts_for(after) => {}
             Some(before) => {
                 let switched = Some(&after.cluster).filter(|_| before.cluster != after.cluster);
                 let gated =
                     after.gate.as_ref().filter(|_| before.gate != after.gate).map(|gate| &gate.cluster);
                 let targets: Vec<_> = [switched, gated].into_iter().flatten().collect();
                 checks = self.check_java_restart(before, &targets, false).await?;
+                checks.extend(self.check_suspension(after, &after.cluster).await?);
             }
             None => {
                 for cluster in clusters_of(&after.cluster, after.gate.as_ref()) {

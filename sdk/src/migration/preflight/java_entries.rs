@@ -11,7 +11,7 @@ use zms_core::{
 use super::context::Context;
 use crate::{
     admin::{
-        Admin,
+        Admin, AdminError,
         java::{FORMAT, JavaRoute},
     },
     migration::{error::MigrationError, shared::Shared},
@@ -63,7 +63,11 @@ async fn check_entries(
     let groups = state.groups.iter().map(|(name, entry)| JavaRoute::group(name, &entry.value));
     let routes: Vec<_> = topic.chain(groups).filter(|route| !route.is_json()).collect();
     let (admin, targets) = (Admin::new(Arc::clone(&shared.registry)), [target]);
-    let results = routes.iter().map(|route| admin.check_java_restart(route, &targets, assume_java));
+    let results = routes.iter().map(|route| async {
+        let mut checks = admin.check_java_restart(route, &targets, assume_java).await?;
+        checks.extend(admin.check_suspension(route, target).await?);
+        Ok::<_, AdminError>(checks)
+    });
     let unknown = |error| {
         vec![Check::unknown(FORMAT, format!("the entries could not be checked: {error}"), "zmsctl doctor")]
     };

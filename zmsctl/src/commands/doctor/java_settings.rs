@@ -33,9 +33,9 @@ async fn collect(
     for name in &snapshot.scope.groups {
         if let (Ok(group), Some(meta)) = (GroupName::new(name), snapshot.group(name))
             && java::affects_group(meta)
-            && java::is_on_kafka(admin, &meta.cluster).await
         {
-            add(format!("group {name}"), java::of_group(meta, &admin.members(&group).await?));
+            let on_kafka = java::is_on_kafka(admin, &meta.cluster).await;
+            add(format!("group {name}"), java::of_group(meta, on_kafka, &admin.members(&group).await?));
         }
     }
     for name in &snapshot.scope.topics {

@@ -26,12 +26,13 @@ pub(super) async fn warn(
     group: &GroupMeta,
     members: Result<Vec<LiveClient>, AdminError>,
 ) {
-    if !affects_group(group) || !is_on_kafka(admin, &group.cluster).await {
+    if !affects_group(group) {
         return;
     }
+    let on_kafka = is_on_kafka(admin, &group.cluster).await;
     match members {
         Ok(clients) => {
-            for Difference { found, effect, remedy } in of_group(group, &clients) {
+            for Difference { found, effect, remedy } in of_group(group, on_kafka, &clients) {
                 note(&format!("warning: group {name}: {found}: {effect}; {remedy}"));
             }
         }
@@ -41,29 +42,30 @@ pub(super) async fn warn(
 
 /// Java consumers cannot register before their group exists, so a new group in their format gets a note instead.
 pub(super) async fn note_for_new_group(admin: &Admin, group: &GroupMeta) {
-    if group.format() == Format::Properties && is_on_kafka(admin, &group.cluster).await {
-        for Difference { found, effect, .. } in group_settings(group) {
+    if group.format() == Format::Properties {
+        for Difference { found, effect, .. } in
+            group_settings(group, is_on_kafka(admin, &group.cluster).await)
+        {
             note(&format!("note: ZMS's Java consumers would ignore {found}: {effect}"));
         }
     }
 }
 
-/// On RocketMQ, Java consumers honour their group's settings.
 pub(crate) async fn is_on_kafka(admin: &Admin, cluster: &ClusterName) -> bool {
     !admin.cluster(cluster).await.is_ok_and(|cluster| cluster.broker != BrokerKind::Kafka)
 }
 
 /// Whether [`of_group`] can find anything, so that the registrations are worth reading.
 pub(crate) fn affects_group(group: &GroupMeta) -> bool {
-    group.gate.is_some() || !group_settings(group).is_empty()
+    group.gate.is_some() || !group_settings(group, true).is_empty()
 }
 
 pub(crate) fn affects_topic(topic: &TopicMeta) -> bool {
     topic.gate.is_some() || !topic.producer.is_empty()
 }
 
-pub(crate) fn of_group(group: &GroupMeta, clients: &[LiveClient]) -> Vec<Difference> {
-    differences("consumers", group_settings(group), group.gate.as_ref(), clients)
+pub(crate) fn of_group(group: &GroupMeta, on_kafka: bool, clients: &[LiveClient]) -> Vec<Difference> {
+    differences("consumers", group_settings(group, on_kafka), group.gate.as_ref(), clients)
 }
 
 pub(crate) fn of_topic(topic: &TopicMeta, clients: &[LiveClient]) -> Vec<Difference> {
@@ -100,7 +102,15 @@ fn differences(
 }
 
 /// The settings that Java ignores, each named in `found`.
-fn group_settings(group: &GroupMeta) -> Vec<Difference> {
+fn group_settings(group: &GroupMeta, on_kafka: bool) -> Vec<Difference> {
+    if !on_kafka {
+        let suspend = group.suspend.then(|| Difference {
+            found: "suspend".to_owned(),
+            effect: "running ones keep consuming, and one that starts or restarts cannot start",
+            remedy: "stop the Java services to pause them, and resume the group before they start",
+        });
+        return suspend.into_iter().chain(overrides(&group.consumer)).collect();
+    }
     let suspend = group.suspend.then(|| Difference {
         found: "suspend".to_owned(),
         effect: "they keep consuming their partitions",
@@ -139,7 +149,7 @@ mod tests {
         let group = GroupMeta::parse("/zms/consumergroup/billing", entry.as_bytes()).unwrap().unwrap();
         let (node, ip) = (String::new(), Some(ip.to_owned()));
         let client = LiveClient { node, ip, instance: None, version: None, started: None, proto, data: None };
-        of_group(&group, &[client]).into_iter().map(|difference| difference.found).collect()
+        of_group(&group, true, &[client]).into_iter().map(|difference| difference.found).collect()
     }
 
     #[test]

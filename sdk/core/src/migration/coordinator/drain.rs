@@ -86,6 +86,9 @@ impl StepContext<'_> {
     }
 
     pub(super) fn switch_write(&self, group: MigratingGroup<'_>, state: GroupState) -> Decision {
+        if state != GroupState::Skipped {
+            self.await_java_resumed(group)?;
+        }
         switch_group(group.name, group.node, self.record, group.record, state)
             .map(Step::Commit)
             .ok_or_else(|| Step::Wait(Vec::new()))

@@ -13,8 +13,11 @@ use super::{
     without,
 };
 use crate::{
-    metadata::name::{ClusterName, GroupName},
-    migration::{GroupKind, GroupState},
+    metadata::{
+        name::{ClusterName, GroupName},
+        path,
+    },
+    migration::{FenceKind, GroupKind, GroupState},
 };
 
 /// ZMS's producer deletes its registration, and then flushes for at most this long.
@@ -132,7 +135,10 @@ impl StepContext<'_> {
                 Err(step) => Err(step),
             };
             match returns {
-                Ok(true) => return Ok(Some(self.return_to_source(group))),
+                Ok(true) => {
+                    self.await_java_resumed(group)?;
+                    return Ok(Some(self.return_to_source(group)));
+                }
                 Ok(false) => {}
                 Err(Step::Look(more)) => queries.extend(more),
                 Err(step) => return Err(step),
@@ -213,6 +219,22 @@ impl StepContext<'_> {
             .map_or(now, |stall| stall.since);
         memory.stalls.insert(group.name.clone(), Stall { entry_version, commits, since });
         if now.saturating_sub(since) >= STALL_TIMEOUT { Ok(()) } else { consumed }
+    }
+
+    /// On `RocketMQ`, a Java consumer of a suspended group does not survive the restart that a switch causes.
+    pub(super) fn await_java_resumed(&self, group: MigratingGroup<'_>) -> Decision<()> {
+        if group.node.value.suspend
+            && self.migration().chosen_fence(self.from) == Some(FenceKind::Seal)
+            && self.state.members_of(group.name).any(|(_, client)| client.is_none())
+        {
+            let found = "suspend=true, with which its Java consumers could not restart".to_owned();
+            return Err(wait(Blocker::Conflict {
+                path: path::group(group.name),
+                found,
+                needed: "suspend=false".to_owned(),
+            }));
+        }
+        Ok(())
     }
 
     /// Java producers follow the topic's entry, so no Java group may switch while ZMS's console points it elsewhere.
