@@ -118,5 +118,9 @@ fn a_key_with_only_pub_and_sub_sends_consumes_and_follows_a_migration() {
         rows.as_array().unwrap().iter().any(|row| row["committed"].as_i64() > Some(100))
     });
     run("admin", &format!("topic migrate {name} --to a --replica-lag 1s --linger 1s")).expect(0);
-    assert_eq!(verify.stop().json()["verdict"], "clean");
+    let report = verify.stop().json();
+    for field in ["lost", "handledAgain", "storedTwice", "reordered", "notSent", "unknown"] {
+        assert_eq!(report[field], 0, "{report}");
+    }
+    assert_eq!(report["clusters"], json!(["a", "r"]));
 }

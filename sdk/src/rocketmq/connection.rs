@@ -60,6 +60,7 @@ impl From<Unanswered> for EngineError {
 pub(super) struct Connection {
     pub(super) address: String,
     access_key: Option<AccessKey>,
+    has_tls: bool,
     outgoing: mpsc::Sender<[Bytes; 2]>,
     state: Arc<Mutex<State>>,
     next_opaque: AtomicI32,
@@ -104,7 +105,9 @@ impl Connection {
             };
             let stream =
                 timeout(REQUEST_TIMEOUT, tls.connect(address, stream)).await.map_err(|_| timed_out())??;
-            return Ok(Self::start(address, tokio::io::split(stream), access_key, notices));
+            let mut connection = Self::start(address, tokio::io::split(stream), access_key, notices);
+            connection.has_tls = true;
+            return Ok(connection);
         }
         Ok(Self::start(address, stream.into_split(), access_key, notices))
     }
@@ -133,7 +136,7 @@ impl Connection {
             shared.lock().close(reason);
         });
         let (address, task) = (address.to_owned(), task.abort_handle());
-        Self { address, access_key, outgoing, state, next_opaque: AtomicI32::new(0), task }
+        Self { address, access_key, has_tls: false, outgoing, state, next_opaque: AtomicI32::new(0), task }
     }
 
     /// Returns whether requests can be sent. Closes the connection if it has been silent or idle for too long.
@@ -216,10 +219,16 @@ impl Connection {
     fn unanswered(&self, limit: Duration, is_in_doubt: bool) -> Unanswered {
         let state = self.state.lock();
         let reason = match &state.closed {
-            // With TLS 1.3, a server rejects the client's certificate only after the handshake.
-            Some(reason) if !state.has_responded && reason.contains(" alert ") => {
-                let reason = format!("TLS handshake failed with {}: {reason}", self.address);
-                return Unanswered { error: failure(FailureKind::Denied, reason), is_in_doubt };
+            // With TLS 1.3, a server rejects the client's certificate only after the handshake. Its alert is
+            // lost if the connection is reset first.
+            Some(reason) if self.has_tls && !state.has_responded => {
+                let kind =
+                    if reason.contains(" alert ") { FailureKind::Denied } else { FailureKind::Unreachable };
+                let reason = format!(
+                    "TLS handshake failed with {}, which may require another client certificate: {reason}",
+                    self.address
+                );
+                return Unanswered { error: failure(kind, reason), is_in_doubt };
             }
             Some(reason) => format!("the connection to {} was closed: {reason}", self.address),
             None => format!("no response from {} within {limit:?}", self.address),
