@@ -157,7 +157,7 @@ fn after_a_promotion_consumers_continue_where_the_slaves_copy_ended() {
         await_that("the running member reaches the end", || offset(slave, GET_OFFSET, &site) == Some(110));
         let output = running.stop().stdout;
         let numbers: Vec<usize> =
-            output.lines().map(|it| it.rsplit('\t').next().unwrap().parse().unwrap()).collect();
+            output.lines().map(|it| it.split('\t').nth(2).unwrap().parse().unwrap()).collect();
         assert_eq!(numbers, Vec::from_iter(0..115));
     });
 }
