@@ -52,6 +52,7 @@ fn explanation(frame: &Frame, kind: FailureKind) -> Option<&'static str> {
         response::NO_PERMISSION if says("has no permission to access") => {
             "sending needs Pub, consuming needs Sub on the topic and the group, and reading their state needs Get"
         }
+        response::NOT_SUPPORTED => "if this is a RocketMQ 5 proxy, list the name servers instead",
         response::BUSY if says("[REJECTREQUEST]") => {
             "the broker is overloaded, or is a slave that serves no such request"
         }
