@@ -17,3 +17,4 @@ mod round_trip;
 mod security;
 mod site;
 mod slaves;
+mod zms;

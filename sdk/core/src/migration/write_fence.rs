@@ -6,7 +6,7 @@ use super::{Acl, AclGrant, AclOperation, Record};
 use crate::metadata::{
     ChangeId,
     json_tree::{Map, Value, object},
-    name::ClusterName,
+    name::{ClusterName, GroupName},
 };
 
 /// The record's field for the fences that may be in place, by cluster.
@@ -227,6 +227,19 @@ pub struct PendingDeliveries {
     /// The retry queues of the query's groups, and other queues that must become empty. Each range is the part that has not
     /// been delivered.
     pub retries: BTreeMap<String, Range<i64>>,
+}
+
+impl PendingDeliveries {
+    /// Returns the key in [`retries`](Self::retries) for one retry queue of a group.
+    #[doc(hidden)]
+    pub fn retry_key(group: &GroupName, queue: &str) -> String {
+        format!("the retries of group {group}, in {queue}")
+    }
+
+    pub(crate) fn has_retries_of(&self, group: &GroupName) -> bool {
+        let prefix = Self::retry_key(group, "");
+        self.retries.iter().any(|(key, left)| key.starts_with(&prefix) && !left.is_empty())
+    }
 }
 
 impl FenceSupport {

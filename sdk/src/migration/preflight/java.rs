@@ -23,6 +23,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     for (group, members) in &context.state.members {
         if members.values().any(Option::is_none) {
             checks.push(consumers(context, group).await);
+            checks.extend(retries(context, group));
             checks.extend(dead_consumers(context, group).await);
         }
     }
@@ -114,6 +115,17 @@ async fn consumers(context: &Context<'_>, group: &GroupName) -> Check {
             doctor(source),
         ),
     }
+}
+
+fn retries(context: &Context<'_>, group: &GroupName) -> Option<Check> {
+    let applies = context.fence.get() == Some(&FenceKind::Seal) && context.state.is_java_group(group);
+    let detail = format!(
+        "group {group} returns to {} for its retries whenever some are due; its Java consumers restart each time",
+        context.source
+    );
+    let remedy =
+        format!("to leave the retries behind: zmsctl migrate finish {} --accept-stragglers", context.topic);
+    applies.then(|| Check::warn(GROUPS, detail, remedy))
 }
 
 /// Finds consumers that died in an earlier restart. The `consumers` check reports a group that cannot be read.

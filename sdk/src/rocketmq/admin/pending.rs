@@ -39,7 +39,7 @@ pub(super) async fn add_pending(
     for (group, stored) in groups.iter().filter_map(|it| Some((it, names::group(it.as_str()).ok()?))) {
         let queues = topics.get(&format!("{RETRY_PREFIX}{stored}")).map_or(0, |it| it.counts().total());
         let left = retries(broker, &stored, queues).await?.into_iter().enumerate();
-        let name = |queue| format!("retry queue {queue} of group {group} on {}", broker.name);
+        let name = |queue| PendingDeliveries::retry_key(group, &format!("queue {queue} of {}", broker.name));
         pending.retries.extend(left.map(|(queue, left)| (name(queue), left)));
     }
     if timer_position.is_some() {

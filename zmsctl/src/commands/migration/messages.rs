@@ -234,7 +234,7 @@ pub(super) fn remedy(topic: &TopicName, blocker: &Blocker) -> Option<String> {
         }
         Blocker::PendingDeliveries { .. } => {
             format!(
-                "a delay ends by itself, and retries need a consumer of this SDK; or leave them behind with zmsctl migrate \
+                "a delay ends by itself, and retries need a running consumer; or leave them behind with zmsctl migrate \
                  finish {topic} --accept-stragglers"
             )
         }

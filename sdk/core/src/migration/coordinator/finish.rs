@@ -38,7 +38,7 @@ impl StepContext<'_> {
                 return Ok(step);
             }
             if tail == self.from
-                && let Some(step) = self.return_for_unread()?
+                && let Some(step) = self.return_for_unread(memory)?
             {
                 return Ok(step);
             }
@@ -102,6 +102,9 @@ impl StepContext<'_> {
         let late = self.migrating_groups().find(|group| group.node.value.cluster == *self.from);
         let Some(group) = late else { return Ok(None) };
         self.await_topic_on_target()?;
+        if !self.overrides.accept_stragglers && self.has_java_retries(group.name, memory)? {
+            self.await_deliveries(self.from, memory)?;
+        }
         self.ensure_start_offsets(group, memory)?;
         self.switch_in_closing(group).map(Some)
     }

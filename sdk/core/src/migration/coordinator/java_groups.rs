@@ -110,8 +110,9 @@ impl StepContext<'_> {
         }
     }
 
-    /// Points a Java group at the source again if it has unread records below the final end offsets.
-    pub(super) fn return_for_unread(&self) -> Decision<Option<Step>> {
+    /// Points a Java group at the source again if it has unread records below the final end offsets, or
+    /// retries there.
+    pub(super) fn return_for_unread(&self, memory: &mut Memory) -> Decision<Option<Step>> {
         let Some(offsets) = self.cutover_offsets().filter(|_| !without(Safeguard::JavaGroupReturns)) else {
             return Ok(None);
         };
@@ -131,6 +132,7 @@ impl StepContext<'_> {
                 Err(Step::Wait(found)) if self.confirms_backlog(&found) => {
                     self.has_java_member_on_target(group)
                 }
+                Ok(()) if self.has_java_retries(group.name, memory)? => self.has_java_member_on_target(group),
                 Ok(()) | Err(Step::Wait(_)) => Ok(false),
                 Err(step) => Err(step),
             };
@@ -183,6 +185,7 @@ impl StepContext<'_> {
             let is_ready = match group.record.value.state {
                 GroupState::Draining => continue,
                 GroupState::Skipped => Ok(()),
+                GroupState::Moved if self.has_java_retries(group.name, memory)? => continue,
                 GroupState::Moved => self.await_backlog(group, memory),
             };
             match is_ready.and_then(|()| self.ensure_start_offsets(group, memory)) {

@@ -73,6 +73,8 @@ pub(crate) enum Safeguard {
     JavaFlush,
     /// It returns to the source for records that it has missed.
     JavaGroupReturns,
+    /// It returns for the retries that a sealed source holds, and stays until it has handled them.
+    JavaGroupRetries,
     /// It also returns if its consumers have lost their registrations.
     UnregisteredGroupReturns,
     /// Consumers that were unregistered at the start as well are recognised by their client id.

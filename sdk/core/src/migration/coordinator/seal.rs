@@ -13,7 +13,7 @@ use super::{
     without,
 };
 use crate::{
-    metadata::name::ClusterName,
+    metadata::name::{ClusterName, GroupName},
     migration::{GroupState, PendingDeliveries, SealFence, WriteFence},
 };
 
@@ -78,14 +78,37 @@ impl StepContext<'_> {
         Err(wait(Blocker::EndsYoung { cluster: cluster.clone(), left }))
     }
 
-    /// Waits for the groups' retries, and for delayed messages, which the brokers append in spite of the seal.
-    fn await_deliveries(&self, cluster: &ClusterName, memory: &mut Memory) -> Decision<AwaitedDeliveries> {
+    fn pending_deliveries(&self, cluster: &ClusterName, memory: &mut Memory) -> Decision<PendingDeliveries> {
         let groups = self.migrating_groups().filter(|group| group.record.value.state != GroupState::Skipped);
         let pending_of = Some(groups.map(|group| group.name.clone()).collect());
         let query = FenceQuery { is_chosen: true, pending_of, ..FenceQuery::new(cluster.clone()) };
         let response = memory.fence_inputs.ask(query)?.filter(|_| !without(Safeguard::PendingDeliveries));
-        let PendingDeliveries { delayed, retries } =
-            response.map(|it| it.support.pending).unwrap_or_default();
+        Ok(response.map(|it| it.support.pending).unwrap_or_default())
+    }
+
+    /// Returns whether the sealed source confirms that it holds retries of a group without SDK consumers. A
+    /// source that does not respond keeps no group from the target, and the seal still waits for it.
+    pub(super) fn has_java_retries(&self, group: &GroupName, memory: &mut Memory) -> Decision<bool> {
+        if !self.is_sealed(self.from)
+            || self.state.sdk_consumers(group).next().is_some()
+            || without(Safeguard::JavaGroupRetries)
+        {
+            return Ok(false);
+        }
+        match self.pending_deliveries(self.from, memory) {
+            Ok(pending) => Ok(pending.has_retries_of(group)),
+            Err(Step::Wait(_)) => Ok(false),
+            Err(step) => Err(step),
+        }
+    }
+
+    /// Waits for the groups' retries, and for delayed messages, which the brokers append in spite of the seal.
+    pub(super) fn await_deliveries(
+        &self,
+        cluster: &ClusterName,
+        memory: &mut Memory,
+    ) -> Decision<AwaitedDeliveries> {
+        let PendingDeliveries { delayed, retries } = self.pending_deliveries(cluster, memory)?;
         let blocker = |queue: &String, position: i64, end: i64| {
             let (cluster, count) = (cluster.clone(), end.abs_diff(position));
             (position < end).then(|| Blocker::PendingDeliveries { cluster, queue: queue.clone(), count })

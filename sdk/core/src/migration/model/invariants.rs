@@ -179,7 +179,7 @@ impl State {
             left.messages(partition, position(partition), end).next().is_some()
         });
         let is_open = !left.closed;
-        if is_left || left.delayed.0 < left.delayed.1 {
+        if is_left || left.has_retry || left.delayed.0 < left.delayed.1 {
             self.record_violation("the migration ended with messages unconsumed on the old cluster");
         }
         if is_open {

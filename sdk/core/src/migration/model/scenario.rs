@@ -172,6 +172,8 @@ pub(super) enum Action {
     StraySend,
     DelayedSend,
     DelayExpires,
+    RetryIsDue,
+    RetryIsHandled,
     QuietPeriodPasses,
     SourceReturns,
     /// The source dies during a migration, and the operator continues without it.
@@ -208,6 +210,7 @@ impl Action {
             Self::LateSendArrives(_)
             | Self::StraySend
             | Self::DelayedSend
+            | Self::RetryIsDue
             | Self::SourceDies
             | Self::Console
             | Self::SwitchBack(_)
@@ -218,6 +221,7 @@ impl Action {
             | Self::Replicates(..)
             | Self::AddsPartitions(_)
             | Self::DelayExpires
+            | Self::RetryIsHandled
             | Self::QuietPeriodPasses
             | Self::SourceReturns
             | Self::RestoreTopic
@@ -438,6 +442,8 @@ impl Model for Scenario {
             Action::StraySend => self.send_stray(&mut next),
             Action::DelayedSend => next.send_delayed(),
             Action::DelayExpires => self.deliver_delayed(&mut next),
+            Action::RetryIsDue => next.add_retry(),
+            Action::RetryIsHandled => next.brokers[A].has_retry = false,
             Action::QuietPeriodPasses => next.clock.advance(),
             Action::SourceReturns => next.down = false,
             Action::SourceDies => {

@@ -5,7 +5,7 @@
 
 use super::{
     scenario::{Action, Scenario},
-    state::{A, Budgets, State, cluster},
+    state::{A, Budgets, State, cluster, group_name},
     tests::{fails, find_stuck_state, holds},
 };
 use crate::migration::{
@@ -30,10 +30,9 @@ impl State {
     pub(super) fn seal_support(&self) -> FenceSupport {
         let (delivered, accepted) = self.brokers[A].delayed;
         let delayed = [(String::new(), delivered.into()..accepted.into())].into();
-        FenceSupport::sealing(
-            SealFence::default(),
-            PendingDeliveries { delayed, ..PendingDeliveries::default() },
-        )
+        let retries =
+            [(PendingDeliveries::retry_key(&group_name(), ""), 0..self.brokers[A].has_retry.into())].into();
+        FenceSupport::sealing(SealFence::default(), PendingDeliveries { delayed, retries })
     }
 
     pub(super) fn unregistered_sends(&self) -> impl Iterator<Item = Action> {
@@ -43,8 +42,18 @@ impl State {
             (Action::StraySend, accepts && self.budgets.strays > 0),
             (Action::DelayedSend, accepts && self.budgets.delays > 0),
             (Action::DelayExpires, source.delayed.0 < source.delayed.1),
+            (Action::RetryIsDue, accepts && self.budgets.retries > 0),
+            (
+                Action::RetryIsHandled,
+                source.has_retry && !self.down && self.members.iter().any(|it| it.joined[A].is_some()),
+            ),
         ];
         actions.into_iter().filter(|(_, is_possible)| *is_possible).map(|(action, _)| action)
+    }
+
+    pub(super) fn add_retry(&mut self) {
+        self.budgets.retries -= 1;
+        self.brokers[A].has_retry = true;
     }
 
     pub(super) fn send_delayed(&mut self) {
@@ -125,6 +134,16 @@ fn a_delayed_message_is_awaited() {
     let scenario = Scenario { budgets: Budgets { delays: 1, ..budgets(1) }, looks_apart: true, ..stray() };
     holds("delay", scenario.clone());
     fails("delay", (Safeguard::PendingDeliveries, UNCONSUMED), scenario);
+}
+
+#[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
+fn a_java_group_returns_for_its_retries() {
+    let budgets = Budgets { retries: 1, ..stray().budgets };
+    let scenario = Scenario { java_members: 1, budgets, ..stray() };
+    holds("retry", scenario.clone());
+    let scenario = Scenario { without: Some(Safeguard::JavaGroupRetries), ..scenario };
+    assert!(find_stuck_state("a retry that stays", scenario, false).is_some());
 }
 
 #[test]

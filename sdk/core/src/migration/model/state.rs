@@ -34,6 +34,8 @@ pub(super) struct Broker {
     pub(super) read_only: bool,
     /// The delivered and the accepted number of delayed messages.
     pub(super) delayed: (u8, u8),
+    /// The group has a retry that only a member on this cluster can handle.
+    pub(super) has_retry: bool,
     /// The partition count of a request that the cluster has received and not applied yet.
     pub(super) requested: Option<usize>,
     pub(super) commits: Vec<Option<(i64, Option<StartTag>)>>,
@@ -68,6 +70,8 @@ pub(super) struct Budgets {
     pub(super) delays: u8,
     /// Ordinary messages of that kind. At most one.
     pub(super) strays: u8,
+    /// Failed messages that come back to the group on the source.
+    pub(super) retries: u8,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -241,6 +245,7 @@ impl Broker {
             closed: false,
             read_only: false,
             delayed: (0, 0),
+            has_retry: false,
             requested: None,
             commits,
             owners,
