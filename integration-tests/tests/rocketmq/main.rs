@@ -8,6 +8,7 @@ mod commands;
 mod conformance;
 mod elections;
 mod faults;
+mod guarantees;
 mod java;
 mod maintenance;
 mod migration;
