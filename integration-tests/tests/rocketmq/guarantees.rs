@@ -110,6 +110,8 @@ fn has_routes(directory: &Path, name: &str) -> bool {
 #[test]
 fn traffic_continues_and_a_service_starts_while_zookeeper_is_down() {
     on_each_engine(|site| {
+        // Every new member has to pass the barrier of this increase.
+        site.operator.done(&["topic", "grow", &site.name, "--partitions", "7"]);
         let (operator, proxy) = site.operator.via_proxy();
         let snapshots = tempfile::tempdir().unwrap();
         let connect = async || {

@@ -184,12 +184,20 @@ impl Engine for Engines {
         let (engine, cluster) = self.select(&self.clients, cluster, &[])?;
         engine.open_admin(&cluster)
     }
+
+    fn with_registry(&self, registry: &SharedRegistry) -> Option<Arc<dyn Engine>> {
+        Some(Arc::new(self.clone().using(registry)))
+    }
 }
 
 impl MigrationEngine for Engines {
     fn open_for_moves(&self, cluster: &ClusterSpec) -> Result<Arc<dyn MigrationClient>, OpenError> {
         let (engine, cluster) = self.select(&self.migrations, cluster, &[])?;
         engine.open_for_moves(&cluster)
+    }
+
+    fn with_registry(&self, registry: &SharedRegistry) -> Option<Arc<dyn MigrationEngine>> {
+        Some(Arc::new(self.clone().using(registry)))
     }
 
     /// A copier uses one engine for both clusters, so there is none between different kinds.

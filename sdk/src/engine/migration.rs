@@ -87,8 +87,8 @@ pub trait MigrationEngine: Send + Sync + fmt::Debug + 'static {
         Ok(None)
     }
 
-    /// Returns an engine whose clients keep their state in `registry`, or `None` if they have none.
-    #[doc(hidden)]
+    /// Returns an engine whose clients keep their state in `registry`, or `None` if they have none. An engine
+    /// that wraps another must forward this call.
     fn with_registry(&self, _registry: &SharedRegistry) -> Option<Arc<dyn MigrationEngine>> {
         None
     }

@@ -100,8 +100,8 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// [`OpenError`] if the configuration is invalid.
     fn open_admin(&self, cluster: &ClusterSpec) -> Result<Arc<dyn ClusterAdmin>, OpenError>;
 
-    /// Returns an engine whose clients keep their state in `registry`, or `None` if they have none.
-    #[doc(hidden)]
+    /// Returns an engine whose clients keep their state in `registry`, or `None` if they have none. An engine
+    /// that wraps another must forward this call.
     fn with_registry(&self, _registry: &SharedRegistry) -> Option<Arc<dyn Engine>> {
         None
     }

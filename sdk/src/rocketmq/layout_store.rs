@@ -29,12 +29,22 @@ pub(super) const MAX_AGE: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(1);
 const NAMED: &[u8] = br#"{"isNamedAfterBrokerCluster":true}"#;
 
+/// What a client does if the registry does not give it a layout that it has not read before.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reliance {
+    /// A producer or consumer soon uses the name servers' copies.
+    Brief,
+    /// An admin client does so only after the request has failed. Consumers have such a client too.
+    Patient,
+    /// A migration fails, because a copy may lack a broker that is down.
+    Required,
+}
+
 pub(super) struct LayoutStore {
     /// `None` for a client that was opened directly through the engine.
     registry: Option<Weak<dyn Registry>>,
     parent: String,
-    /// An admin client reports facts, so it fails where a producer or a consumer continues without them.
-    pub(super) is_strict: bool,
+    pub(super) reliance: Reliance,
     known: Mutex<HashMap<String, Stored>>,
     is_named: Mutex<Option<bool>>,
     has_failed: AtomicBool,
@@ -70,7 +80,7 @@ impl LayoutStore {
         Self {
             registry,
             parent,
-            is_strict: false,
+            reliance: Reliance::Brief,
             known: Mutex::default(),
             is_named: Mutex::default(),
             has_failed: AtomicBool::new(false),
@@ -94,11 +104,11 @@ impl LayoutStore {
             return Ok(known.clone());
         }
         let path = format!("{}/{topic}", self.parent);
-        let is_needed = self.is_strict && known.is_none();
+        let reliance = if known.is_none() { self.reliance } else { Reliance::Brief };
         let read_at = Instant::now();
         let empty = || Stored { layout: Layout::default(), version: None, is_unconfirmed: false, read_at };
         let known = Stored { read_at, ..known.unwrap_or_else(empty) };
-        let stored = match self.read_node(&path, is_needed).await {
+        let stored = match self.read_node(&path, reliance).await {
             Ok(Some(node)) => {
                 let invalid =
                     |_| failure(FailureKind::Unsuited, format!("{path} in the registry is invalid"));
@@ -106,7 +116,7 @@ impl LayoutStore {
                 Stored { layout, version: Some(node.version), is_unconfirmed: false, read_at }
             }
             Ok(None) => Stored { version: None, is_unconfirmed: false, ..known },
-            Err(error) if is_needed => return Err(unavailable(&path, &error)),
+            Err(error) if reliance == Reliance::Required => return Err(unavailable(&path, &error)),
             Err(_) => Stored { is_unconfirmed: true, ..known },
         };
         self.known.lock().insert(topic.to_owned(), stored.clone());
@@ -124,7 +134,10 @@ impl LayoutStore {
         let path = format!("{}/{topic}", self.parent);
         let data = Bytes::from(serde_json::to_vec(layout).expect("strings and numbers serialize"));
         let written = self.write_node(&path, data, previous.version).await;
-        if matches!(written, Err(RegistryError::Conflict { .. } | RegistryError::Exists { .. })) {
+        // A client that cannot read the node would lose every further attempt too.
+        if !previous.is_unconfirmed
+            && matches!(written, Err(RegistryError::Conflict { .. } | RegistryError::Exists { .. }))
+        {
             return Ok(false);
         }
         let stored = Stored {
@@ -149,10 +162,10 @@ impl LayoutStore {
         if let Some(known) = self.is_named.lock().filter(|known| *known || !is_listed) {
             return Ok(known);
         }
-        let is_needed = self.is_strict && !is_listed;
-        let node = match self.read_node(&self.parent, is_needed).await {
+        let reliance = if is_listed { Reliance::Brief } else { self.reliance };
+        let node = match self.read_node(&self.parent, reliance).await {
             Ok(node) => node,
-            Err(error) if is_needed => return Err(unavailable(&self.parent, &error)),
+            Err(error) if reliance == Reliance::Required => return Err(unavailable(&self.parent, &error)),
             Err(_) => return Ok(is_listed),
         };
         let was_listed = node.as_ref().is_some_and(|node| !node.data.is_empty());
@@ -163,12 +176,16 @@ impl LayoutStore {
         Ok(*self.is_named.lock().insert(is_listed || was_listed))
     }
 
-    async fn read_node(&self, path: &str, is_needed: bool) -> Result<Option<Node>, RegistryError> {
+    async fn read_node(&self, path: &str, reliance: Reliance) -> Result<Option<Node>, RegistryError> {
         if self.registry.is_none() {
             return Ok(None);
         }
         let registry = self.connected()?;
-        if is_needed { registry.read(path).await } else { briefly(registry.read(path)).await }
+        if reliance > Reliance::Brief {
+            registry.read(path).await
+        } else {
+            briefly(registry.read(path)).await
+        }
     }
 
     /// Returns the node's new version.
@@ -188,7 +205,7 @@ impl LayoutStore {
                 None => registry.create(path, data).await.map(|()| Some(0)),
             }
         };
-        if self.is_strict { write.await } else { briefly(write).await }
+        if self.reliance > Reliance::Brief { write.await } else { briefly(write).await }
     }
 
     fn connected(&self) -> Result<Arc<dyn Registry>, RegistryError> {
@@ -215,13 +232,13 @@ mod tests {
     use crate::registry::{MemoryRegistry, port::SharedRegistry};
 
     #[tokio::test]
-    async fn one_of_two_writers_wins_and_only_an_admin_client_needs_the_registry() {
+    async fn one_of_two_writers_wins_and_only_a_migration_needs_the_registry() {
         let registry: SharedRegistry = Arc::new(MemoryRegistry::new());
-        let open = |is_strict| LayoutStore {
-            is_strict,
+        let open = |reliance| LayoutStore {
+            reliance,
             ..LayoutStore::new(Some(Arc::downgrade(&registry)), &ClusterName::new("r").unwrap())
         };
-        let [first, second] = [open(false), open(false)];
+        let [first, second] = [open(Reliance::Brief), open(Reliance::Brief)];
         let empty = first.read("orders", MAX_AGE).await.unwrap();
         let mut layout = Layout::default();
         layout.resize("broker-a", 2);
@@ -231,7 +248,7 @@ mod tests {
 
         registry.close().await;
         assert_eq!(second.read("orders", Duration::ZERO).await.unwrap().layout, layout);
-        assert_eq!(open(false).read("orders", MAX_AGE).await.unwrap().layout, Layout::default());
-        assert!(open(true).read("orders", MAX_AGE).await.is_err());
+        assert_eq!(open(Reliance::Patient).read("orders", MAX_AGE).await.unwrap().layout, Layout::default());
+        assert!(open(Reliance::Required).read("orders", MAX_AGE).await.is_err());
     }
 }

@@ -33,13 +33,16 @@ mod route;
 mod tls;
 
 use std::{
+    panic::{RefUnwindSafe, UnwindSafe},
     sync::{Arc, Weak},
     time::Duration,
 };
 
 use zms_core::metadata::ClusterSpec;
 
-use self::{admin::RocketMqAdmin, consumer::RocketMqConsumer, producer::RocketMqProducer};
+use self::{
+    admin::RocketMqAdmin, consumer::RocketMqConsumer, layout_store::Reliance, producer::RocketMqProducer,
+};
 use crate::engine::{
     AssignmentListener, Capabilities, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError,
     OpenError, Partitioner, ProducerClient, ProducerSpec,
@@ -61,6 +64,10 @@ const CAPABILITIES: Capabilities = Capabilities {
 pub struct RocketMqEngine {
     registry: Option<Weak<dyn Registry>>,
 }
+
+// The engine only passes the registry on to its clients.
+impl UnwindSafe for RocketMqEngine {}
+impl RefUnwindSafe for RocketMqEngine {}
 
 impl RocketMqEngine {
     /// Creates the engine.
@@ -95,7 +102,7 @@ impl Engine for RocketMqEngine {
     }
 
     fn open_admin(&self, cluster: &ClusterSpec) -> Result<Arc<dyn ClusterAdmin>, OpenError> {
-        Ok(Arc::new(RocketMqAdmin::open(self, cluster)?))
+        Ok(Arc::new(RocketMqAdmin::open(self, cluster, Reliance::Patient)?))
     }
 
     fn with_registry(&self, registry: &SharedRegistry) -> Option<Arc<dyn Engine>> {
@@ -105,7 +112,7 @@ impl Engine for RocketMqEngine {
 
 impl MigrationEngine for RocketMqEngine {
     fn open_for_moves(&self, cluster: &ClusterSpec) -> Result<Arc<dyn MigrationClient>, OpenError> {
-        Ok(Arc::new(RocketMqAdmin::open(self, cluster)?))
+        Ok(Arc::new(RocketMqAdmin::open(self, cluster, Reliance::Required)?))
     }
 
     fn with_registry(&self, registry: &SharedRegistry) -> Option<Arc<dyn MigrationEngine>> {

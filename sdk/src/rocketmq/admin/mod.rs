@@ -26,7 +26,7 @@ use zms_core::metadata::{
 
 use super::{
     CAPABILITIES, RocketMqEngine, cluster::Cluster, config::Settings, group::OffsetTable,
-    io_thread::IoThread, names,
+    io_thread::IoThread, layout_store::Reliance, names,
 };
 use crate::engine::{
     BrokerSettings, Capabilities, ClusterAdmin, CommittedOffset, EngineError, GroupMember, LogRange,
@@ -44,12 +44,16 @@ pub(super) struct RocketMqAdmin {
 }
 
 impl RocketMqAdmin {
-    pub(super) fn open(engine: &RocketMqEngine, cluster: &ClusterSpec) -> Result<Self, OpenError> {
+    pub(super) fn open(
+        engine: &RocketMqEngine,
+        cluster: &ClusterSpec,
+        reliance: Reliance,
+    ) -> Result<Self, OpenError> {
         let settings = Settings::new(cluster, &[]);
         let io = IoThread::shared()
             .map_err(|error| settings.invalid(&format!("cannot start a thread: {error}")))?;
         let mut cluster = Cluster::new(engine, &settings)?;
-        cluster.layouts.is_strict = true;
+        cluster.layouts.reliance = reliance;
         Ok(Self { cluster, io, offset_tables: Mutex::default() })
     }
 
