@@ -5,13 +5,13 @@ use serde_json::json;
 use tokio::task::block_in_place;
 use zms_integration_tests::{
     recorder::Recorder,
-    services::{Replication, RocketMqBuilder, RocketMqCluster, RocketMqServer},
+    services::{Replication, RocketMqBuilder, RocketMqCluster, RocketMqServer, RocketMqVersion},
     wait::{await_that, eventually},
 };
 
 use crate::{
     java::JavaConsumer,
-    site::{Site, join, on_each_version},
+    site::{Site, join, on_each_version, prepare},
 };
 
 const GET_OFFSET: i32 = 14;
@@ -19,6 +19,7 @@ const COMMIT: i32 = 15;
 const ALL_TOPICS: i32 = 21;
 const LOG_END: i32 = 30;
 const MEMBER_IDS: i32 = 38;
+const ROUTE: i32 = 105;
 const UPDATE_GROUP: i32 = 200;
 const ALL_GROUPS: i32 = 201;
 
@@ -160,4 +161,31 @@ fn after_a_promotion_consumers_continue_where_the_slaves_copy_ended() {
             output.lines().map(|it| it.split('\t').nth(2).unwrap().parse().unwrap()).collect();
         assert_eq!(numbers, Vec::from_iter(0..115));
     });
+}
+
+#[test]
+fn a_promoted_slave_that_has_missed_an_increase_removes_no_partition_with_messages() {
+    const UPDATE_TOPIC: i32 = 17;
+    prepare();
+    let builder = RocketMqCluster::builder(RocketMqVersion::tested()[0]);
+    let cluster = builder.slaves(Replication::Async).start().unwrap();
+    let slave = &cluster.slaves()[0];
+    let site = Site::on(&cluster);
+    site.operator.done(&["produce", &site.name, "--partition", "5", "paid"]);
+    site.operator.done(&["produce", &site.name, "--partition", "0", "paid"]);
+    await_copy(slave, &site, 1);
+    cluster.brokers()[0].kill();
+    slave.restart_as("ASYNC_MASTER").unwrap();
+
+    // These are the settings that the slave would have had.
+    let earlier = json!({
+        "topic": site.name, "defaultTopic": "TBW102", "readQueueNums": "3", "writeQueueNums": "3", "perm": "6",
+        "topicFilterType": "SINGLE_TAG", "topicSysFlag": "0", "order": "false",
+    });
+    assert_eq!(slave.request(UPDATE_TOPIC, &earlier, &[]).unwrap().0["code"], 0);
+    await_that("the name server lists three queues", || {
+        let route = cluster.name_server().request(ROUTE, &json!({ "topic": site.name }), &[]).unwrap().1;
+        route.contains("\"readQueueNums\":3")
+    });
+    assert_eq!(site.operator.json(&["group", "lag", &site.name, "-o", "json"])[5]["lag"], 1);
 }

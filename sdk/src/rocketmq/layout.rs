@@ -44,6 +44,9 @@ pub(super) struct Layout {
     /// 0.1.1 drops this field from the name servers' copies, and maps keys to the writable queues.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) keyed: BTreeMap<String, i32>,
+    /// The address of the master on which each broker last had all of its queues.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) masters: BTreeMap<String, String>,
     /// The numbers of queues that an increase has requested. Brokers add theirs one after another, and keys
     /// move only once all have, so that an increase that stops halfway moves none.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -76,6 +79,7 @@ impl Layout {
             self.writable.remove(broker);
             self.keyed.remove(broker);
             self.planned.remove(broker);
+            self.masters.remove(broker);
         }
     }
 
@@ -91,6 +95,11 @@ impl Layout {
         if self.planned.iter().all(|(broker, planned)| counts.get(broker) >= Some(planned)) {
             self.keyed.append(&mut self.planned);
         }
+    }
+
+    /// Returns whether an increase that has not finished has added this queue.
+    pub(super) fn is_planned(&self, queue: &Queue) -> bool {
+        self.planned.contains_key(&queue.broker) && !self.has_keys(queue)
     }
 
     pub(super) fn has_keys(&self, queue: &Queue) -> bool {
@@ -111,6 +120,11 @@ impl Layout {
         if copy.revision > self.revision && copy.queues().starts_with(&self.queues()) {
             self.queues.clone_from(&copy.queues);
             self.writable.extend(copy.writable.clone());
+            for (broker, count) in copy.writable.iter().chain(&copy.keyed) {
+                if self.keyed.get(broker).is_some_and(|keyed| keyed < count) {
+                    self.set_keyed(broker, *count);
+                }
+            }
         }
     }
 

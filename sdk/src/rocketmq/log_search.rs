@@ -29,12 +29,19 @@ impl Broker {
     }
 
     /// Returns the offset after the last record that another master stored, which is where this broker's copy
-    /// of that master's log ends. Returns the log start if there is none, or if this broker's address is a
-    /// host name, since records name their master by its IP address.
+    /// of that master's log ends, or the log start if there is none.
     pub(super) async fn end_of_copy(&self, pull: Pull<'_>) -> Result<i64, EngineError> {
         let log = self.consumed_range(pull).await?;
-        let Ok(own) = self.connection.address.parse::<SocketAddr>() else { return Ok(log.low) };
-        let is_own = |record: &StoredRecord<'_>| record.store_host == own;
+        if log.low == log.high {
+            return Ok(log.low);
+        }
+        let own = match self.connection.address.parse::<SocketAddr>() {
+            Ok(address) => Some(address),
+            // Records name their master by its IP address. If the last one is not this broker's, the result
+            // is too low, which only causes repetitions.
+            Err(_) => self.read(pull, log.high - 1, |record| record.store_host).await?,
+        };
+        let is_own = |record: &StoredRecord<'_>| own.is_none_or(|own| record.store_host == own);
         // The search starts at the end, because this broker may have been the master earlier too.
         let mut newer = log.high;
         let mut step = 1_i64;
@@ -74,12 +81,21 @@ impl Broker {
         offset: i64,
         test: impl Fn(&StoredRecord<'_>) -> bool,
     ) -> Result<bool, EngineError> {
+        Ok(self.read(pull, offset, test).await?.unwrap_or(false))
+    }
+
+    async fn read<T>(
+        &self,
+        pull: Pull<'_>,
+        offset: i64,
+        part: impl Fn(&StoredRecord<'_>) -> T,
+    ) -> Result<Option<T>, EngineError> {
         loop {
             let response = self.pull_one(pull, offset).await?;
             return match response.code {
-                response::SUCCESS => Ok(test(&StoredRecord::parse(&response.body)?.0)),
+                response::SUCCESS => Ok(Some(part(&StoredRecord::parse(&response.body)?.0))),
                 _ if response.remark().contains("OFFSET_RESET") => continue,
-                response::OFFSET_MOVED | response::PULL_AGAIN => Ok(false),
+                response::OFFSET_MOVED | response::PULL_AGAIN => Ok(None),
                 _ => Err(self.error(&response)),
             };
         }

@@ -130,7 +130,7 @@ impl Cluster {
             let unlisted = up.values().filter(|it| !listed.contains_key(&it.broker_name));
             for broker in unlisted.filter(|it| known.contains_key(&it.broker_name) && it.master().is_some()) {
                 self.remember([broker]);
-                if let Some(None) = self.confirmed_counts(&broker.broker_name, topic).await {
+                if self.confirms(topic, &broker.broker_name, None, layout).await {
                     layout.resize(&broker.broker_name, 0);
                 }
             }
@@ -141,10 +141,10 @@ impl Cluster {
             let is_below = |count, known: Option<&i32>| known.is_some_and(|known| count < *known);
             let is_shrunk = is_below(counts.total(), known.get(name))
                 || is_below(counts.write_queues(), layout.keyed.get(name));
-            let confirms = |own: Option<QueueCounts>| own.is_some_and(|it| it.has_same_queues(counts));
             if !counts.is_sealed()
-                && (!is_shrunk || has_master && confirms(self.confirmed_counts(name, topic).await.flatten()))
+                && (!is_shrunk || has_master && self.confirms(topic, name, Some(counts), layout).await)
             {
+                layout.masters.extend(broker.replicas.master().map(|master| (name.clone(), master.clone())));
                 layout.resize(name, counts.total());
                 update_keyed(layout, name, broker);
             }
@@ -159,11 +159,23 @@ impl Cluster {
         layout.complete_plan();
     }
 
-    /// Asks the broker itself, because a name server may be behind. Returns `None` if it does not respond,
-    /// and `Some(None)` if it lacks the topic.
-    async fn confirmed_counts(&self, broker: &str, topic: &str) -> Option<Option<QueueCounts>> {
-        let topics = self.broker(broker).await.ok()?.topics().await.ok()?;
-        Some(topics.get(topic).map(TopicConfig::counts))
+    /// Returns whether a master confirms that it has only the `listed` queues, or lacks the topic. A name server
+    /// may be behind, and so may a slave that was promoted before it had copied a change of the topic.
+    async fn confirms(&self, topic: &str, name: &str, listed: Option<QueueCounts>, layout: &Layout) -> bool {
+        let ask = async {
+            let broker = self.broker(name).await?;
+            let own = broker.topics().await?.get(topic).map(TopicConfig::counts);
+            if !own.zip(listed).map_or(own == listed, |(own, listed)| own.has_same_queues(listed)) {
+                return Ok(false);
+            }
+            if layout.masters.get(name).is_none_or(|master| *master == broker.connection.address) {
+                return Ok(true);
+            }
+            let removed = own.map_or(0, QueueCounts::total)..layout.counts().get(name).copied().unwrap_or(0);
+            let logs = try_join_all(removed.map(|queue| broker.log_range(topic, queue))).await?;
+            Ok::<_, EngineError>(logs.iter().all(|log| log.low == log.high))
+        };
+        ask.await.unwrap_or(false)
     }
 
     async fn copy_layout(&self, topic: &str, layout: &Layout) -> Result<(), EngineError> {

@@ -55,6 +55,12 @@ impl Route {
         self.sorted(|queue| !is_closed && self.layout.has_keys(queue))
     }
 
+    /// Returns the partition count for a custom partitioner, which an unfinished increase does not change.
+    pub(super) fn settled_partitions(&self) -> i32 {
+        i32::try_from(self.queues.iter().filter(|queue| !self.layout.is_planned(queue)).count())
+            .unwrap_or(i32::MAX)
+    }
+
     /// Returns whether the queue had the write permission when its broker was last listed.
     pub(super) fn is_writable(&self, queue: &Queue) -> bool {
         self.layout.writable.get(&queue.broker).is_some_and(|count| queue.id < *count)

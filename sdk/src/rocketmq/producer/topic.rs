@@ -38,6 +38,7 @@ pub(super) struct Topic {
     /// Indices into `queues`, by partition and in the order of [`Route::keyed`].
     by_partition: Vec<usize>,
     writable: Vec<usize>,
+    settled_partitions: i32,
     /// The position in `writable` for records without a key.
     sticky: usize,
     /// Records that wait for a lookup. Later ones wait behind them.
@@ -75,6 +76,7 @@ impl Topic {
             queues: Vec::new(),
             by_partition: Vec::new(),
             writable: Vec::new(),
+            settled_partitions: 0,
             sticky: fastrand::usize(..1 << 16),
             unrouted: VecDeque::new(),
             next_sequence: 0,
@@ -114,9 +116,7 @@ impl Topic {
         let message = record.message();
         let partition = match (message.partition, message.key, &self.partitioner) {
             (Some(partition), ..) => partition,
-            (None, Some(key), Some(partitioner)) => {
-                partitioner.partition(key, i32::try_from(self.by_partition.len()).unwrap_or(i32::MAX))?
-            }
+            (None, Some(key), Some(partitioner)) => partitioner.partition(key, self.settled_partitions)?,
             (None, Some(key), None) => return Ok(self.writable[java_queue(key, self.writable.len())]),
             (None, None, _) => return Ok(self.sticky_queue(now)),
         };
@@ -200,6 +200,7 @@ impl Topic {
             return;
         }
         self.route_read_at = route.read_at;
+        self.settled_partitions = route.settled_partitions();
         let known: HashMap<_, _> =
             self.queues.iter().enumerate().map(|(index, it)| (it.queue.clone(), index)).collect();
         let keyed = route.keyed();
