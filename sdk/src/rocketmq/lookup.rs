@@ -13,7 +13,7 @@ use super::{
     error::failure,
     layout::{Layout, MAX_QUEUES, Queue},
     layout_store::MAX_AGE,
-    name_server::{ListedBroker, Listing, Restriction, list_topic},
+    name_server::{ListedBroker, Listing, list_topic},
     names,
     route::Route,
 };
@@ -49,8 +49,13 @@ impl Cluster {
     }
 
     /// Returns the readable queues of a topic that has no layout, in the Java client's order.
-    pub(super) async fn live_queues(&self, topic: &str) -> Result<Vec<Queue>, EngineError> {
-        let listed = self.merge(self.listings(topic).await?);
+    pub(super) async fn live_queues(
+        &self,
+        topic: &str,
+        reads_slaves: bool,
+    ) -> Result<Vec<Queue>, EngineError> {
+        let mut listed = self.merge(self.listings(topic).await?);
+        listed.retain(|_, broker| reads_slaves || broker.appears_with_master());
         let of = |(broker, ListedBroker { counts, .. }): (String, ListedBroker)| {
             (0..counts.readable()).map(move |id| Queue { broker: broker.clone(), id })
         };
@@ -149,10 +154,7 @@ impl Cluster {
                 update_keyed(layout, name, broker);
             }
             // Version 0.1.1 takes an acting master for a master, and would change any other value back.
-            if has_master
-                || broker.restriction == Some(Restriction::ActingMaster)
-                || !layout.writable.contains_key(name)
-            {
+            if broker.appears_with_master() || !layout.writable.contains_key(name) {
                 layout.writable.insert(name.clone(), counts.writable());
             }
         }

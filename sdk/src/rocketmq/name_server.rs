@@ -80,6 +80,13 @@ pub(super) struct ListedBroker {
     pub(super) restriction: Option<Restriction>,
 }
 
+impl ListedBroker {
+    /// Returns whether routes show a master, which may be a slave that acts as one.
+    pub(super) fn appears_with_master(&self) -> bool {
+        self.replicas.master().is_some() || self.restriction == Some(Restriction::ActingMaster)
+    }
+}
+
 /// Why a broker accepts no writes for any topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Restriction {

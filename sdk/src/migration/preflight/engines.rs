@@ -79,24 +79,35 @@ pub(super) async fn old_clients(context: &Context<'_>) -> Vec<Check> {
     kinds.into_iter().filter_map(block).collect()
 }
 
-/// Describes the SDK clients that do not report an engine for `kind`. Version 0.1.1 reports none.
 async fn without_engine(context: &Context<'_>, kind: &str) -> Option<String> {
+    let parents = context.state.groups.keys().map(path::group).chain([path::topic(context.topic)]);
+    let Some(silent) = silent_clients(context, parents.collect(), kind).await else {
+        return Some("the clients' engines cannot be read from the registry".to_owned());
+    };
+    (!silent.is_empty())
+        .then(|| format!("some clients report no engine for {} ({})", context.target, first_few(silent)))
+}
+
+/// Describes the SDK clients under `parents` that do not report an engine for `kind`. Version 0.1.1 reports
+/// none. Returns `None` if the registrations cannot be read.
+pub(super) async fn silent_clients(
+    context: &Context<'_>,
+    parents: Vec<String>,
+    kind: &str,
+) -> Option<Vec<String>> {
+    let mut silent = Vec::new();
     if kind == BrokerKind::Kafka.as_str() {
-        return None;
+        return Some(silent);
     }
     let reader = Reader::new(&context.shared.registry, &context.shared.groups, None);
-    let mut silent = Vec::new();
-    for parent in context.state.groups.keys().map(path::group).chain([path::topic(context.topic)]) {
-        let Ok(clients) = reader.registrations(&parent, context.topic).await else {
-            return Some("the clients' engines cannot be read from the registry".to_owned());
-        };
+    for parent in parents {
+        let clients = reader.registrations(&parent, context.topic).await.ok()?;
         let lacks_engine =
             |data: &[u8]| !data.is_empty() && !ClientReport::parse(data).engines.iter().any(|it| it == kind);
         let lacking = clients.into_iter().filter(|(_, data)| lacks_engine(data));
         silent.extend(lacking.map(|(node, _)| describe(&RegistrationName::parse(&node))));
     }
-    (!silent.is_empty())
-        .then(|| format!("some clients report no engine for {} ({})", context.target, first_few(silent)))
+    Some(silent)
 }
 
 /// ZMS's client logs an error when its entry changes to another kind of broker, and stays where it is.

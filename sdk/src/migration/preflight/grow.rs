@@ -2,7 +2,11 @@
 
 use futures_util::future::{join_all, join3};
 use zms_core::{
-    metadata::name::{GroupName, TopicName},
+    metadata::{
+        BrokerKind,
+        name::{GroupName, TopicName},
+        path,
+    },
     migration::{Blocker, Check, Coordinator, MigrationPlan, ObservedState, PartitionResponse, Risk},
 };
 
@@ -10,11 +14,14 @@ use super::{
     DrainCache, Preflight,
     consumers::{NAME as CONSUMERS, is_active},
     context::Context,
-    members, plan,
+    engines, members, plan,
     producers::{self, Activity, NAME as PRODUCERS},
 };
 use crate::{
-    engine::inspect::{BrokerGroup, Committer},
+    engine::{
+        Engines,
+        inspect::{BrokerGroup, Committer},
+    },
     migration::{
         grow::{GrowOptions, request_partitions},
         options::MigrationOptions,
@@ -77,7 +84,8 @@ pub(in crate::migration) async fn run(
         context.if_inspectable(async { vec![producers(context).await] }),
     )
     .await;
-    let checks = [vec![request, compaction(context)], registered_clients(context), producers, consumers];
+    let checks =
+        [vec![request, compaction(context)], registered_clients(context).await, producers, consumers];
     for check in checks.concat() {
         preflight.push(check, options);
     }
@@ -141,10 +149,27 @@ fn compaction(context: &Context<'_>) -> Check {
         .unless_accepted(Risk::UncompactedKeys)
 }
 
-fn registered_clients(context: &Context<'_>) -> Vec<Check> {
+/// On `RocketMQ`, a producer of version 0.1.1 keeps the old partition count for some seconds after the barrier.
+async fn outdated_producers(context: &Context<'_>) -> Option<Check> {
+    let kind = Engines::kind_name(&context.clusters.spec(context.source).await.ok()?);
+    if kind != BrokerKind::RocketMq.as_str() {
+        return None;
+    }
+    let detail = match engines::silent_clients(context, vec![path::topic(context.topic)], &kind).await {
+        Some(names) if names.is_empty() => return None,
+        Some(names) => {
+            format!("producers of version 0.1.1 ({}) do not keep order on RocketMQ", first_few(names))
+        }
+        None => "the producers' versions cannot be read from the registry".to_owned(),
+    };
+    Some(unordered(CLIENTS, detail, "update or stop those producers"))
+}
+
+async fn registered_clients(context: &Context<'_>) -> Vec<Check> {
     let clients = context.state.unordered_clients(context.topic).into_iter();
     let mut checks: Vec<_> =
         clients.map(|client| unordered(CLIENTS, client.to_string(), "update or stop that client")).collect();
+    checks.extend(outdated_producers(context).await);
     if checks.is_empty() {
         checks.push(Check::pass(CLIENTS, "every registered client keeps order when partitions are added"));
     }
