@@ -159,7 +159,7 @@ fn after_a_promotion_consumers_continue_where_the_slaves_copy_ended() {
         let output = running.stop().stdout;
         let numbers: Vec<usize> =
             output.lines().map(|it| it.split('\t').nth(2).unwrap().parse().unwrap()).collect();
-        assert_eq!(numbers, Vec::from_iter(0..115));
+        assert_eq!(numbers, (0..115).collect::<Vec<_>>());
     });
 }
 

@@ -9,7 +9,7 @@ use zms_integration_tests::{
 
 use crate::{
     java::JavaConsumer,
-    site::{Site, add_rocketmq, on_each_version, prepare, send_with_properties, shared},
+    site::{Site, add_rocketmq, migrate, on_each_version, prepare, send_with_properties, shared},
 };
 
 const ALL_GROUPS: i32 = 201;
@@ -147,4 +147,15 @@ fn a_java_group_returns_to_the_source_for_its_retries() {
     }
     migration.wait().expect(0);
     java.stop();
+}
+
+#[test]
+fn a_migration_creates_a_broadcast_group_on_its_target() {
+    prepare();
+    let [first, .., last] = RocketMqVersion::tested()[..] else { return };
+    let (operator, name) = java_registry(&[("r", shared(first)), ("s", shared(last))]);
+    operator.done(&["group", "set", &name, "--broadcast", "true"]);
+    migrate(&operator, &name.parse().unwrap(), "s");
+    let groups = shared(last).brokers()[0].request(ALL_GROUPS, &json!({}), &[]).unwrap().1;
+    assert!(groups.contains(&format!("\"{name}\"")));
 }

@@ -136,6 +136,9 @@ impl Driver {
             if fence == Some(FenceKind::Acl) {
                 self.coordinator = self.coordinator.clone().choosing_fence(fence);
             }
+            if let Some(options) = &options {
+                target::create_broadcast_groups(&self.shared.clusters, &self.topic, &state, options).await?;
+            }
             // The checks of a failover are brief, and its first write fails if an entry has changed.
             if !is_failover {
                 state = self.read().await?;

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
+use zms_core::{metadata::path, migration::Record};
 use zms_sdk::{
     ClusterName,
-    admin::{Admin, BrokerKind, ClusterMeta, EntryName, shown_properties},
+    admin::{Admin, AdminError, BrokerKind, ClusterMeta, EntryName, shown_properties},
 };
 
 use crate::{
@@ -161,7 +162,18 @@ async fn forget_broker(
     cluster: ClusterName,
     broker: String,
 ) -> Result<View, CommandError> {
-    let client = connect_cluster(&context.admin().await?, &cluster).await?;
+    let admin = context.admin().await?;
+    // A migration stores offsets by partition number.
+    let migrated = admin.registry().children(path::MIGRATIONS).await.map_err(AdminError::from)?;
+    for topic in migrated.unwrap_or_default().iter().filter_map(|name| name.parse().ok()) {
+        let record = admin.migration(&topic).await?.filter(Record::is_running);
+        if record.is_some_and(|record| record.from.iter().chain(&record.to).any(|it| *it == cluster)) {
+            return Err(CommandError::Refused(format!(
+                "topic {topic} is migrating from or to cluster {cluster}; end that first, as `zmsctl migrate status {topic}` describes"
+            )));
+        }
+    }
+    let client = connect_cluster(&admin, &cluster).await?;
     let timeout = context.timeout();
     run_blocking(move || {
         let what = format!("cannot forget {broker} in all topics (the command is safe to repeat)");

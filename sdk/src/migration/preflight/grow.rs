@@ -237,7 +237,7 @@ async fn consumers(context: &Context<'_>) -> Vec<Check> {
 async fn unregistered_members(context: &Context<'_>, name: &GroupName, group: &BrokerGroup) -> Option<Check> {
     let topic = context.topic.as_str();
     // Read after the brokers, so that a member that has just started is registered.
-    let registrations = context.registrations(&zms_core::metadata::path::group(name)).await;
+    let registrations = context.registrations(&path::group(name)).await;
     let registrations = registrations.or_else(|| context.state.members.get(name).cloned());
     let found = members::unexplained(group, topic, &registrations.unwrap_or_default());
     let labels = first_few(found.iter().copied().map(members::label));

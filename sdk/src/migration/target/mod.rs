@@ -11,10 +11,13 @@ use std::{collections::BTreeMap, time::Duration};
 
 use tokio::time::{Instant, sleep};
 use zms_core::{
-    metadata::name::{ClusterName, TopicName, shell_quoted},
+    metadata::{
+        Format,
+        name::{ClusterName, TopicName, shell_quoted},
+    },
     migration::{
-        Blocker, BrokerAction, BrokerQuery, BrokerResponse, Check, CheckStatus, ConfigFence, ObservedState,
-        Record, Step, is_fence_config,
+        Blocker, BrokerAction, BrokerQuery, BrokerResponse, Check, CheckStatus, ConfigFence, Mode,
+        ObservedState, Record, Step, is_fence_config,
     },
 };
 
@@ -287,4 +290,31 @@ fn number(settings: &TopicSettings, name: &str) -> Option<i64> {
 
 fn cleans_up_by(settings: &TopicSettings, policy: &str) -> bool {
     settings.get("cleanup.policy").is_some_and(|list| list.split(',').any(|item| item.trim() == policy))
+}
+
+/// Creates the broadcast groups that Java consumers may use, on brokers that need that. Other groups are
+/// created together with their start offsets.
+pub(super) async fn create_broadcast_groups(
+    clusters: &Clusters,
+    topic: &TopicName,
+    state: &ObservedState,
+    options: &MigrationOptions,
+) -> Result<(), MigrationError> {
+    let target = &options.to;
+    let groups =
+        state.groups.iter().filter(|(_, it)| it.value.broadcast && it.value.format() == Format::Properties);
+    for (group, _) in groups {
+        let names = (group.clone(), topic.clone());
+        let created = clusters.query(target, move |client, timeout| {
+            client.admin().map_or(Ok(()), |admin| admin.create_group(&names.0, &names.1, timeout))
+        });
+        let Err(error) = created.await else { continue };
+        let detail = format!("broadcast group {group} cannot be created on {target}: {error}");
+        if options.mode != Mode::Forced {
+            let block = Check::block(TOPIC, detail, doctor(target));
+            return Err(MigrationError::Refused(vec![Blocker::Check(Box::new(block))]));
+        }
+        tracing::warn!(%topic, "{detail}; its Java consumers receive nothing until it exists");
+    }
+    Ok(())
 }

@@ -91,6 +91,10 @@ impl RocketMqAdmin {
         let brokers = self.cluster.all_brokers().await?;
         let created = join_all(brokers.iter().map(|broker| broker.group(group).ensure(topic))).await;
         created.into_iter().collect::<Result<(), _>>()?;
+        // A broker that has refused the probe has not said whether it has the group.
+        if let Some(broker) = self.lacking_group(group).await?.first() {
+            return Err(failure(FailureKind::Other, format!("{broker} still lacks the group")));
+        }
         self.cluster.brokers_of(&route).await.map(drop)
     }
 
