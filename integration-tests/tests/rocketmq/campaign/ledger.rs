@@ -1,0 +1,126 @@
+//! Records the campaign's sends and handler calls, and checks the guarantees G1 to G3.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::SystemTime,
+};
+
+use parking_lot::Mutex;
+use zms_integration_tests::wait::await_that;
+use zms_sdk::{Delivery, Receipt, SendError, producer::SendOutcome};
+
+use crate::java::JavaConsumer;
+
+/// The key of a message is its number modulo this.
+pub(super) const KEYS: usize = 16;
+
+#[derive(Default)]
+pub(super) struct Ledger(Mutex<Events>);
+
+#[derive(Default)]
+struct Events {
+    acknowledged: BTreeMap<usize, Receipt>,
+    not_sent: BTreeSet<usize>,
+    unknown: usize,
+    /// The time of each message's first handler call, in Unix milliseconds.
+    first_calls: BTreeMap<usize, u128>,
+    /// The cluster, partition and offset from which the SDK member has received each message.
+    places: BTreeMap<usize, BTreeSet<(String, i32, i64)>>,
+    sdk_calls: usize,
+    java_calls: usize,
+}
+
+impl Events {
+    fn called(&mut self, number: usize, at: u128) {
+        let first = self.first_calls.entry(number).or_insert(at);
+        *first = at.min(*first);
+    }
+}
+
+impl Ledger {
+    pub(super) fn sent(&self, number: usize, result: Result<Receipt, SendError>) {
+        let mut events = self.0.lock();
+        match result {
+            Ok(receipt) => drop(events.acknowledged.insert(number, receipt)),
+            Err(error) if error.outcome() == SendOutcome::NotSent => drop(events.not_sent.insert(number)),
+            Err(_) => events.unknown += 1,
+        }
+    }
+
+    pub(super) fn handled_by_sdk(&self, number: usize, delivery: &Delivery) {
+        let mut events = self.0.lock();
+        events.called(number, SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis());
+        let place = (delivery.cluster().to_string(), delivery.partition(), delivery.offset());
+        events.places.entry(number).or_default().insert(place);
+        events.sdk_calls += 1;
+    }
+
+    pub(super) fn take_from(&self, java: &JavaConsumer) {
+        self.take_calls(&java.handled);
+    }
+
+    pub(super) fn stop(&self, java: JavaConsumer) {
+        let handled = Arc::clone(&java.handled);
+        java.stop();
+        await_that("the consumer's output has ended", || Arc::strong_count(&handled) == 1);
+        self.take_calls(&handled);
+    }
+
+    fn take_calls(&self, handled: &Mutex<Vec<Vec<String>>>) {
+        let mut events = self.0.lock();
+        for fields in handled.lock().drain(..) {
+            events.called(fields[0].parse().unwrap(), fields[4].parse().unwrap());
+            events.java_calls += 1;
+        }
+    }
+
+    /// Returns the last acknowledged number of each key.
+    pub(super) fn last_acknowledged(&self) -> BTreeMap<usize, usize> {
+        self.0.lock().acknowledged.keys().map(|number| (number % KEYS, *number)).collect()
+    }
+
+    /// Returns whether each key has a later message than in `last` that was both acknowledged and handled.
+    pub(super) fn has_handled_beyond(&self, last: &BTreeMap<usize, usize>) -> bool {
+        let events = self.0.lock();
+        (0..KEYS).all(|key| {
+            let mut later = events.acknowledged.range(last.get(&key).map_or(0, |number| number + 1)..);
+            later.any(|(number, _)| number % KEYS == key && events.first_calls.contains_key(number))
+        })
+    }
+
+    pub(super) fn unhandled(&self) -> usize {
+        let events = self.0.lock();
+        events.acknowledged.keys().filter(|number| !events.first_calls.contains_key(number)).count()
+    }
+
+    /// Returns a summary. A message may be handled again after a fault, so order applies to first calls.
+    pub(super) fn assert_guarantees(&self) -> String {
+        assert_eq!(self.unhandled(), 0);
+        let events = self.0.lock();
+        let mut partitions = BTreeMap::new();
+        let mut previous = BTreeMap::new();
+        for (number, receipt) in &events.acknowledged {
+            let first = *partitions.entry((number % KEYS, &receipt.cluster)).or_insert(receipt.partition);
+            assert_eq!(receipt.partition, first, "message {number} has left the partition of its key");
+            let at = events.first_calls[number];
+            assert!(previous.insert(number % KEYS, at) <= Some(at), "message {number} was handled too early");
+        }
+        for (number, places) in &events.places {
+            assert_eq!(places.len(), 1, "message {number} was stored twice: {places:?}");
+        }
+        for number in &events.not_sent {
+            assert!(!events.first_calls.contains_key(number), "message {number} was reported as not sent");
+        }
+        assert!(events.java_calls > 0 && events.sdk_calls > 0);
+        format!(
+            "{} acknowledged, {} unknown, {} not sent; {} calls in the SDK and {} in Java, of which {} were repeats",
+            events.acknowledged.len(),
+            events.unknown,
+            events.not_sent.len(),
+            events.sdk_calls,
+            events.java_calls,
+            events.sdk_calls + events.java_calls - events.first_calls.len()
+        )
+    }
+}
