@@ -172,7 +172,12 @@ impl Topic {
         (self.lookup.ended_at, self.lookup.error) = (Some(now), route.as_ref().err().cloned());
         match route {
             Ok(route) => self.index_queues(&route),
-            Err(error) if error.kind == FailureKind::UnknownTopic => {
+            // A refusal does not end by itself either, unless a route has been read before.
+            Err(error)
+                if error.kind == FailureKind::UnknownTopic
+                    || self.by_partition.is_empty()
+                        && matches!(error.kind, FailureKind::Denied | FailureKind::Unsuited) =>
+            {
                 self.writable.clear();
                 let overdue = expired(&mut self.unrouted, UNKNOWN_TOPIC_TIMEOUT, now);
                 return reporter.report(overdue, |_| Outcome::NotSent(error.clone()));

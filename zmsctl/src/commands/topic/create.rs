@@ -159,7 +159,11 @@ fn create_new(
         what: format!("topic {name} was not created{}", hint(topic, &error)),
         error,
     };
-    let found = client.topic(name, timeout).map_err(failed)?;
+    // Only the request that creates the topic can lack a replication factor.
+    let found = client.topic(name, timeout).map_err(|error| match error.kind {
+        FailureKind::Unsuited => failed(EngineError { kind: FailureKind::Other, ..error }),
+        _ => failed(error),
+    })?;
     if let Some(found) = found {
         let partitions = found.partitions;
         return Err(CommandError::Exists(format!(
