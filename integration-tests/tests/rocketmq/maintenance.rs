@@ -25,6 +25,8 @@ fn a_broker_that_is_read_only_for_a_restart_keeps_its_keys_and_gets_no_new_queue
     on_each_version(|version| {
         let cluster = RocketMqCluster::builder(version).brokers(2).start().unwrap();
         let site = Site::on(&cluster);
+        // The sends must outlast the broker's restart, which can take two minutes.
+        site.operator.done(&["topic", "set", &site.name, "--producer", "deliveryTimeout=3m"]);
         let partitions = async |zms: &Zms, keys: &[usize]| {
             let sent = join_all(keys.iter().map(|key| zms.send(&site.name, numbered(*key)))).await;
             sent.into_iter().map(|receipt| receipt.unwrap().partition).collect::<Vec<_>>()

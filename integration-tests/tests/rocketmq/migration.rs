@@ -74,7 +74,9 @@ fn timer_messages_are_awaited_until_the_operator_leaves_them_behind() {
             let timer = format!("TIMER_DELAY_SEC\u{1}{seconds}\u{2}");
             assert_eq!(send_with_properties(&source, name, number, &timer)["code"], 0);
         }
-        let line = format!("topic migrate {name} --to a --replica-lag 1s --linger 1s");
+        // If the first timer expires during the checks, it looks like an unregistered producer.
+        let line =
+            format!("topic migrate {name} --to a --replica-lag 1s --linger 1s --accept-stranded-producers");
         let migration = operator.background(&line.split(' ').collect::<Vec<_>>());
         handled.at_least(1).await;
         tokio::task::block_in_place(|| {
