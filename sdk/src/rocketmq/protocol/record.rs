@@ -136,7 +136,8 @@ mod tests {
     use super::*;
 
     fn record(flags: i32, body: &[u8]) -> StoredRecord<'_> {
-        StoredRecord { offset: 0, born_ms: 0, stored_ms: 0, properties: &[], flags, body }
+        let store_host = ([127, 0, 0, 1], 0).into();
+        StoredRecord { offset: 0, born_ms: 0, stored_ms: 0, store_host, properties: &[], flags, body }
     }
 
     #[test]
