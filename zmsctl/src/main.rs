@@ -18,6 +18,7 @@ mod context;
 mod error;
 mod failover;
 mod java_entries;
+mod listing;
 mod metrics;
 mod offsets;
 mod output;

@@ -156,17 +156,17 @@ fn failures_have_the_documented_exit_codes() {
     assert_eq!(operator.code("zmsctl cluster remove a"), 5);
     assert_eq!(operator.code("zmsctl group set billing --cluster b"), 5);
     block_on(operator.registry.create("/zms/topic/odd", "{".into())).unwrap();
-    assert_eq!(operator.code("zmsctl topic list"), 7);
+    assert_eq!(operator.code("zmsctl topic list --no-broker-checks"), 7);
     assert_eq!(operator.code("zmsctl topic show odd"), 7);
     operator.registry.disconnect();
-    assert_eq!(operator.code("zmsctl topic list"), 6);
+    assert_eq!(operator.code("zmsctl topic list --no-broker-checks"), 6);
 }
 
 #[test]
 fn a_list_includes_unreadable_entries() {
     let operator = populated();
     block_on(operator.registry.create("/zms/topic/odd", "{".into())).unwrap();
-    let table = operator.run("zmsctl topic list").unwrap().render(Output::Table);
+    let table = operator.run("zmsctl topic list --no-broker-checks").unwrap().render(Output::Table);
     assert!(
         table.contains("PROBLEM") && table.contains("orders") && table.contains("/zms/topic/odd"),
         "{table}"

@@ -50,6 +50,8 @@ fn messages_and_offsets_are_managed_as_on_kafka() {
         assert_eq!(lag(), 5);
         run(format!("group reset-offsets {name} --to latest"));
         assert_eq!(run(format!("verify --topic {name} --group {name} -o json")).json()["verdict"], "clean");
+        assert_eq!(run(format!("group list {name} -o json")).json()[0]["lag"], 0);
+        assert!(run(format!("topic list {name} -o json")).json()[0]["partitions"].as_i64() > Some(0));
         assert_contains(&run(format!("topic show {name}")).stdout, "partitions");
         let findings = run(format!("doctor --topic {name} -o json")).json();
         assert_eq!(findings["errors"], 0, "{findings}");

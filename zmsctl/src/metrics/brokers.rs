@@ -103,6 +103,19 @@ impl Brokers {
         .await
     }
 
+    /// Returns a topic's partition count or a group's lag for each target, on the cluster in its entry.
+    pub(crate) async fn count(&self, targets: &[Target]) -> Vec<Result<i64, Unknown>> {
+        let samples = self.sample(targets).await;
+        let counts = targets.iter().zip(samples).map(|(target, (sample, failure))| {
+            match sample.clusters.get(&target.cluster) {
+                Some(Offsets::LogEnds(ends)) => Ok(ends.len().try_into().unwrap_or(i64::MAX)),
+                Some(Offsets::Group { offsets, .. }) => Ok(offsets.lag()),
+                None => Err(failure.unwrap_or_else(|| CommandError::Other("no response".to_owned()).into())),
+            }
+        });
+        counts.collect()
+    }
+
     /// Returns a sample for each target, in order, with the reason if it lacks one of the target's clusters.
     pub(super) async fn sample(&self, targets: &[Target]) -> Vec<(Sample, Option<Unknown>)> {
         let mut by_cluster = BTreeMap::<_, Vec<_>>::new();

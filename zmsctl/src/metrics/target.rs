@@ -65,6 +65,22 @@ impl Target {
         Self { topic, group: Some(name), cluster, clusters, is_broadcast: broadcast, is_draining }
     }
 
+    /// Returns the target for one topic of a group, on the cluster in its entry alone.
+    pub(crate) fn listed_group(name: GroupName, meta: GroupMeta) -> Self {
+        let GroupMeta { topic, cluster, broadcast, .. } = meta;
+        let clusters = BTreeSet::from([cluster.clone()]);
+        Self { topic, group: Some(name), cluster, clusters, is_broadcast: broadcast, is_draining: false }
+    }
+
+    /// The name of the group, or else of the topic.
+    pub(crate) fn name(&self) -> &str {
+        self.group.as_ref().map_or(self.topic.as_str(), GroupName::as_str)
+    }
+
+    pub(crate) fn cluster(&self) -> &ClusterName {
+        &self.cluster
+    }
+
     pub(super) fn key(&self) -> (Kind, String) {
         match &self.group {
             Some(group) => (Kind::Group, group.to_string()),

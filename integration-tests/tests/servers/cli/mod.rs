@@ -11,6 +11,7 @@ mod getting_started;
 mod group_names;
 mod import;
 mod inspection;
+mod lists;
 mod messages;
 mod outage_messages;
 mod output;

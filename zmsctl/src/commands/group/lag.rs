@@ -33,32 +33,48 @@ pub(super) async fn run(
     let mut rows = Vec::new();
     for view in group.per_topic() {
         let cluster = cluster.clone().unwrap_or(view.cluster);
-        rows.extend(topic_rows(admin, name.clone(), view.topic, cluster, timeout).await?);
+        let lag = TopicLag::read(admin, name.clone(), view.topic.clone(), cluster.clone(), timeout).await?;
+        lag.warning.iter().for_each(|warning| note(warning));
+        note(&format!("topic {} on cluster {cluster}: total lag {}", view.topic, lag.total));
+        rows.extend(lag.rows);
     }
     Ok(View::Many { columns: if group.has_several_topics() { TOPIC_COLUMNS } else { COLUMNS }, rows })
 }
 
-async fn topic_rows(
-    admin: &Admin,
-    name: GroupName,
-    topic: TopicName,
-    cluster: ClusterName,
-    timeout: Duration,
-) -> Result<Vec<Value>, CommandError> {
-    let client = connect_cluster(admin, &cluster).await?;
-    run_blocking(move || {
-        let offsets = GroupOffsets::fetch(&client, &name, &topic, timeout).map_err(|error| {
-            let what = format!("cannot read the lag of group {name} on topic {topic}");
-            CommandError::Cluster { cluster: cluster.clone(), what, error }
-        })?;
-        let members = client.members(&name, &topic, timeout).unwrap_or_else(|error| {
-            note(&format!("cannot list the group's members: {error}"));
-            Vec::new()
-        });
-        note(&format!("topic {topic} on cluster {cluster}: total lag {}", offsets.lag()));
-        Ok(rows(&topic, &offsets, &members))
-    })
-    .await
+/// A group's lag on one of its topics.
+pub(crate) struct TopicLag {
+    /// One for each partition.
+    pub(crate) rows: Vec<Value>,
+    total: i64,
+    /// Set if the owners of the partitions are unknown.
+    pub(crate) warning: Option<String>,
+}
+
+impl TopicLag {
+    pub(crate) async fn read(
+        admin: &Admin,
+        name: GroupName,
+        topic: TopicName,
+        cluster: ClusterName,
+        timeout: Duration,
+    ) -> Result<Self, CommandError> {
+        let client = connect_cluster(admin, &cluster).await?;
+        run_blocking(move || {
+            let offsets = GroupOffsets::fetch(&client, &name, &topic, timeout).map_err(|error| {
+                let what = format!("cannot read the lag of group {name} on topic {topic}");
+                CommandError::Cluster { cluster, what, error }
+            })?;
+            let members = client.members(&name, &topic, timeout);
+            let warning =
+                members.as_ref().err().map(|error| format!("cannot list the group's members: {error}"));
+            Ok(Self {
+                rows: rows(&topic, &offsets, &members.unwrap_or_default()),
+                total: offsets.lag(),
+                warning,
+            })
+        })
+        .await
+    }
 }
 
 fn rows(topic: &TopicName, offsets: &GroupOffsets, members: &[GroupMember]) -> Vec<Value> {

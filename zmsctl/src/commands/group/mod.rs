@@ -2,13 +2,12 @@
 
 pub(crate) mod create;
 pub(crate) mod java;
-mod lag;
+pub(crate) mod lag;
 mod lag_totals;
+mod list;
 mod reset;
 
-use std::collections::BTreeSet;
-
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
@@ -29,9 +28,6 @@ use crate::{
     output::{print::note, view::View},
     time, unread,
 };
-
-const COLUMNS: &[&str] =
-    &["name", "topic", "cluster", "consumeFrom", "broadcast", "suspend", "gate", "format"];
 
 const ADD_EXAMPLES: &str = "\
 Examples:
@@ -70,8 +66,9 @@ pub(crate) enum Command {
         /// The group name.
         name: GroupName,
     },
-    /// List all groups.
-    List,
+    /// List the groups, with their lag.
+    #[command(after_help = list::EXAMPLES)]
+    List(list::GroupListArgs),
     /// Show a group's committed offset, lag and consumer for each partition. Without a committed offset, the whole log
     /// counts as lag.
     #[command(after_help = LAG_EXAMPLES)]
@@ -167,7 +164,7 @@ impl Command {
                 java::warn(admin, &name, &group, admin.members(&name).await).await;
                 Ok(View::One(json(name.as_str(), &group)))
             }
-            Self::List => Ok(View::entries(COLUMNS, &admin.group_entries().await?, json)),
+            Self::List(args) => args.run(context).await,
             Self::Lag { name, cluster } => match lag_totals::matching(admin, &name).await? {
                 None => lag::run(admin, name, cluster, timeout).await,
                 Some(groups) => Ok(lag_totals::run(admin.clone(), groups, cluster.as_ref(), timeout).await),

@@ -38,7 +38,7 @@ pub(crate) struct CreateArgs {
     /// The cluster to create it on.
     #[arg(long)]
     cluster: Option<ClusterName>,
-    /// The number of partitions. Increasing it later changes the partitions of existing keys.
+    /// The number of partitions. `topic grow` adds more later, and keeps the order per key.
     #[arg(long, value_parser = clap::value_parser!(i32).range(1..=100_000))]
     partitions: i32,
     /// The replication factor. Default: that of the brokers.

@@ -1,6 +1,7 @@
 //! `zmsctl topic`.
 
 mod create;
+mod list;
 mod presence;
 mod reopen;
 mod show;
@@ -31,6 +32,7 @@ use crate::{
     error::CommandError,
     failover::{show_effective_standby, warn_of_dead_letters},
     java_entries,
+    listing::ListArgs,
     output::{
         print::note,
         view::{PROBLEM, View, list},
@@ -88,8 +90,9 @@ pub(crate) enum Command {
     /// Print a topic's messages without joining a group.
     #[command(after_help = tail::ABOUT)]
     Tail(tail::TailArgs),
-    /// List all topics.
-    List,
+    /// List the topics, with their partition counts.
+    #[command(after_help = list::EXAMPLES)]
+    List(ListArgs),
     /// Remove a topic that no group or producer uses from the registry. It is not deleted in Kafka.
     Remove {
         /// The topic name.
@@ -170,23 +173,13 @@ impl Command {
             Self::Java(command) => command.run(&admin.await?, EntryName::Topic).await,
             Self::Show { name } => show::run(context, name).await,
             Self::Tail(args) => args.run(context).await,
-            Self::List => list_topics(&admin.await?).await,
+            Self::List(args) => list::run(context, &args).await,
             Self::Remove { name, force } => {
                 admin.await?.remove_topic(&name, force.safety()).await?;
                 Ok(View::removed("topic", name.as_str()))
             }
         }
     }
-}
-
-async fn list_topics(admin: &Admin) -> Result<View, CommandError> {
-    let mut entries = admin.topics().await?;
-    for entry in &mut entries {
-        if let (Ok(name), Ok(Some(topic))) = (TopicName::new(&entry.name), &mut entry.meta) {
-            show_effective_standby(admin, &name, topic).await;
-        }
-    }
-    Ok(View::entries(COLUMNS, &entries, json))
 }
 
 impl AddArgs {

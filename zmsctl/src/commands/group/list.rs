@@ -1,0 +1,62 @@
+//! `zmsctl group list`.
+
+use clap::Args;
+use zms_sdk::{GroupName, TopicName};
+
+use crate::{context::Context, error::CommandError, listing::ListArgs, metrics::Target, output::view::View};
+
+const COLUMNS: &[&str] =
+    &["name", "topic", "cluster", "lag", "consumeFrom", "broadcast", "suspend", "gate", "format"];
+
+pub(super) const EXAMPLES: &str = "\
+A broadcast group has no lag. If a cluster does not respond, the lag of its groups is unknown and the command
+warns.
+
+Examples:
+  zmsctl group list
+  zmsctl group list 'billing-*' --cluster a
+  zmsctl group list --topic orders --min-lag 1000
+";
+
+#[derive(Debug, Args)]
+pub(crate) struct GroupListArgs {
+    #[command(flatten)]
+    list: ListArgs,
+    /// Only the groups of this topic.
+    #[arg(long)]
+    topic: Option<TopicName>,
+    /// Only the groups that have at least this lag, or whose lag cannot be read.
+    #[arg(long, value_name = "MESSAGES", conflicts_with = "no_broker_checks")]
+    min_lag: Option<u32>,
+}
+
+impl GroupListArgs {
+    pub(super) async fn run(self, context: &Context) -> Result<View, CommandError> {
+        let admin = context.admin().await?;
+        let entries = admin.group_entries().await?;
+        let mut entries =
+            self.list.select(entries, |group, cluster| group.topic_clusters().contains(&cluster));
+        entries.retain(|entry| {
+            let Ok(Some(group)) = &entry.meta else { return true };
+            let has_topic = self.topic.as_ref().is_none_or(|topic| group.topic_names().contains(topic));
+            has_topic && (self.min_lag.is_none() || !group.broadcast)
+        });
+        let mut targets = Vec::new();
+        for entry in &entries {
+            if let (Ok(name), Ok(Some(group))) = (GroupName::new(&entry.name), &entry.meta)
+                && !group.broadcast
+            {
+                targets
+                    .extend(group.per_topic().into_iter().map(|it| Target::listed_group(name.clone(), it)));
+            }
+        }
+        let lags = self.list.count(context, "lags", &targets).await?;
+        let least = i64::from(self.min_lag.unwrap_or(0));
+        entries.retain(|entry| lags.get(&entry.name).is_none_or(|lag| *lag >= least));
+        Ok(View::entries(COLUMNS, &entries, |name, group| {
+            let mut row = super::json(name, group);
+            row["lag"] = lags.get(name).copied().into();
+            row
+        }))
+    }
+}
