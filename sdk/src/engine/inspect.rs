@@ -26,6 +26,11 @@ pub trait Inspector {
 
     fn replicas(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<Replicas>, EngineError>;
 
+    /// Returns the id or name of the broker that leads each partition. A partition without a leader is absent.
+    fn leaders(&self, _topic: &TopicName, _timeout: Duration) -> Result<BTreeMap<i32, String>, EngineError> {
+        Ok(BTreeMap::new())
+    }
+
     /// Returns `true` only if no leader holds a record at or above these high watermarks, replicated or not.
     fn is_replicated(
         &self,

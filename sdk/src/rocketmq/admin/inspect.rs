@@ -192,6 +192,14 @@ impl Inspector for RocketMqAdmin {
         })
     }
 
+    fn leaders(&self, topic: &TopicName, timeout: Duration) -> Result<BTreeMap<i32, String>, EngineError> {
+        self.with_topic(topic, timeout, async |topic| {
+            let route = self.cluster.existing_route(topic).await?;
+            let led = route.partitions().filter(|(_, queue)| route.has_master(&queue.broker));
+            Ok(led.map(|(partition, queue)| (partition, queue.broker.clone())).collect())
+        })
+    }
+
     fn is_replicated(
         &self,
         topic: &TopicName,

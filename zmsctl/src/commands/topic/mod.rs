@@ -1,6 +1,7 @@
 //! `zmsctl topic`.
 
 mod create;
+pub(crate) mod description;
 mod list;
 mod presence;
 mod reopen;

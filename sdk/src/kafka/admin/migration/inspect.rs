@@ -104,6 +104,11 @@ impl Inspector for KafkaAdmin {
         Ok(replicas.collect())
     }
 
+    fn leaders(&self, topic: &TopicName, timeout: Duration) -> Result<BTreeMap<i32, String>, EngineError> {
+        let led = self.partitions(topic, timeout)?.into_iter().filter(|it| it.leader >= 0);
+        Ok(led.map(|it| (it.id, it.leader.to_string())).collect())
+    }
+
     fn is_replicated(
         &self,
         topic: &TopicName,
