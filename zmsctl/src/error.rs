@@ -29,6 +29,7 @@ Exit codes:
   20  doctor: found at least one error
   21  config check, apply: the file is invalid
   22  watch --once: a rule is firing
+  23  apply --plan --exit-code: the file differs from the registry
   30  topic migrate, migrate: interrupted; the migration can be resumed
   31  topic migrate, migrate: the topic did not end up on the requested cluster
   32  cluster drain: not all topics are on the target cluster

@@ -50,6 +50,7 @@ A request for a new topic and its group:
 
 Examples:
   zmsctl apply registry.toml --plan
+  zmsctl apply registry.toml --plan --exit-code
   zmsctl apply registry.toml
 ";
 
@@ -60,6 +61,9 @@ pub(crate) struct ApplyArgs {
     /// Show the differences, and write nothing.
     #[arg(long)]
     plan: bool,
+    /// With --plan, exit with 23 if the file would add or change anything.
+    #[arg(long, requires = "plan")]
+    exit_code: bool,
     /// Do not connect to any cluster. Only migration records then show that a topic is closed on a cluster, and requests
     /// for topics are neither checked nor carried out.
     #[arg(long)]
@@ -100,7 +104,11 @@ impl ApplyArgs {
                 Box::pin(plan.check_dead_letters(context)).await;
             }
         }
-        Ok(report::outcome(&name, &plan.steps, self.plan))
+        let mut view = report::outcome(&name, &plan.steps, self.plan);
+        if self.exit_code {
+            report::fail_on_drift(&mut view, &name, &plan.steps);
+        }
+        Ok(view)
     }
 
     async fn read(&self) -> Result<Vec<u8>, CommandError> {

@@ -16,6 +16,8 @@ use crate::{
 
 /// The exit code for an invalid file.
 pub(super) const INVALID: u8 = 21;
+/// The exit code of `--exit-code` for a plan that has changes.
+const DRIFT: u8 = 23;
 
 pub(super) fn invalid(file: &str, mut faults: Vec<Fault>) -> View {
     faults.sort();
@@ -77,6 +79,18 @@ pub(super) fn outcome(file: &str, steps: &[Step<'_>], is_plan: bool) -> View {
     });
     let value = json!({ "file": file, "ok": failure.is_none(), "plan": is_plan, "entries": entries, "unchanged": count("none") });
     View::Report { value, text, failure }
+}
+
+/// Makes a plan with changes fail, unless it has failed already.
+pub(super) fn fail_on_drift(view: &mut View, file: &str, steps: &[Step<'_>]) {
+    let changes = steps.iter().filter(|step| action(step) != "none").count();
+    if let View::Report { value, failure: failure @ None, .. } = view
+        && changes > 0
+    {
+        value["ok"] = false.into();
+        let message = format!("{file} differs from the registry in {changes} of its {} entries", steps.len());
+        *failure = Some(CommandError::WithCode { message, code: DRIFT });
+    }
 }
 
 fn action(step: &Step<'_>) -> &'static str {

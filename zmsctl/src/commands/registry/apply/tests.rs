@@ -144,7 +144,7 @@ async fn a_restore_gives_equivalent_entries_and_a_second_one_writes_nothing() {
     restored.apply(format!("\u{feff}{}", file.replace('\n', "\r\n")), "").await.expect(0);
     assert_eq!(restored.export().await, file);
     restored.refuses(&file, 0, "10 unchanged").await;
-    for list in ["cluster list", "topic list", "group list"] {
+    for list in ["cluster list", "topic list --no-broker-checks", "group list --no-broker-checks"] {
         assert_eq!(restored.run(list).await.json, original.run(list).await.json);
     }
     for (path, part) in [
@@ -294,7 +294,7 @@ async fn edits_and_migrations_between_the_plan_and_the_writes_are_detected() {
     plan.carry_out(&Context::memory(&operator.0, Output::Table)).await;
     let codes: Vec<_> = plan.steps.iter().map(|step| step.problem.as_ref().map(|it| it.code)).collect();
     assert_eq!(codes, [Some(4), Some(5), Some(4), None]);
-    let topics = operator.run("topic list").await.json;
+    let topics = operator.run("topic list --no-broker-checks").await.json;
     let lingers: Value =
         topics.as_array().unwrap().iter().map(|topic| topic["producer"]["linger"].clone()).collect();
     assert_eq!(lingers, json!([null, null, "9", "5"]));
@@ -364,4 +364,19 @@ async fn a_format_or_a_cluster_id_is_not_replaced() {
         .refuses("[topics.orders]\ncluster = 'a'\nformat = 'properties'", 5, "zmsctl topic convert orders")
         .await;
     operator.refuses("[clusters.a]\nbootstrap = 'a:9092'", 0, "1 unchanged").await;
+}
+
+#[tokio::test]
+async fn a_plan_reports_drift_by_its_exit_code_on_request() {
+    let operator = Operator::populated().await;
+    let file = operator.export().await;
+    operator.apply(&file, "--plan --exit-code").await.expect(0);
+    operator.run("topic set orders --producer linger=20ms").await.expect(0);
+    let before = operator.nodes().await;
+    operator.apply(&file, "--plan").await.expect(0);
+    let drifted = operator.apply(&file, "--plan --exit-code").await.expect(23);
+    assert_eq!((&drifted.json["ok"], &drifted.json["entries"][0]["name"]), (&json!(false), &json!("orders")));
+    operator.apply("[topics.new]\ncluster = 'a'", "--plan --exit-code").await.expect(23);
+    operator.apply("[topics.orders]\ncluster = 'b'", "--plan --exit-code").await.expect(5);
+    assert_eq!(operator.nodes().await, before);
 }
