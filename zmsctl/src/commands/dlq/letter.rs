@@ -89,7 +89,7 @@ pub(super) struct Letter {
     pub(super) failed_at_ms: Option<i64>,
     pub(super) group: String,
     pub(super) origin: Origin,
-    attempts: Option<u64>,
+    pub(super) attempts: Option<u64>,
     times: Option<u64>,
     pub(super) error: String,
     /// The original's key, payload and headers.

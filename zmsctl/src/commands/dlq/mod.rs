@@ -2,13 +2,14 @@
 //!
 //! [`source`] finds the logs of the dead-letter topic on all clusters, [`reader`] merges them into one sequence, and
 //! [`selection`] filters it. A [`letter`] is identified by its content, because a migration changes its offset.
-//! [`progress`] keeps the ids of replayed letters in the registry.
+//! [`progress`] keeps the ids of replayed letters in the registry. [`recent`] serves the web page.
 
 mod audience;
 mod letter;
 mod list;
 mod progress;
 mod reader;
+pub(crate) mod recent;
 mod replay;
 mod selection;
 mod source;

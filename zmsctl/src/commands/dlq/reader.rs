@@ -118,7 +118,7 @@ impl ClusterReader {
             properties: Vec::new(),
         };
         let starts = StartOffsets(partitions.iter().map(|it| (it.id, Start::At(it.position))).collect());
-        let client = Engines::default().open_consumer(&spec, Arc::new(starts));
+        let client = Engines::default().using(&source.registry).open_consumer(&spec, Arc::new(starts));
         let client = client.map_err(|error| CommandError::Refused(error.to_string()))?;
         let ids: Vec<i32> = partitions.iter().map(|it| it.id).collect();
         let mut reader =

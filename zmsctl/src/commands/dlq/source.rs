@@ -9,7 +9,7 @@ use zms_core::migration::Record;
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
     admin::{Admin, AdminError, TopicMeta},
-    spi::{ClusterSpec, LogRange},
+    spi::{ClusterSpec, LogRange, SharedRegistry},
 };
 
 use crate::{
@@ -22,13 +22,13 @@ use crate::{
 #[derive(Debug, Args)]
 pub(super) struct SourceArgs {
     /// The group whose handler failed.
-    group: GroupName,
+    pub(super) group: GroupName,
     /// The dead-letter topic, which other groups may share. Default: dlq.GROUP.
     #[arg(long, value_name = "TOPIC")]
-    dead_letter_topic: Option<TopicName>,
+    pub(super) dead_letter_topic: Option<TopicName>,
     /// Do not look for letters on this cluster, for example because it is down. Repeatable.
     #[arg(long, value_name = "CLUSTER")]
-    skip_cluster: Vec<ClusterName>,
+    pub(super) skip_cluster: Vec<ClusterName>,
 }
 
 /// The logs that may hold a group's dead letters, with the offsets that they had when they were found.
@@ -40,6 +40,7 @@ pub(super) struct Source {
     pub(super) logs: Vec<ClusterLog>,
     /// Every registered cluster was searched.
     pub(super) is_complete: bool,
+    pub(super) registry: SharedRegistry,
 }
 
 #[derive(Clone)]
@@ -52,6 +53,15 @@ pub(super) struct ClusterLog {
 impl SourceArgs {
     /// Fails if a cluster that is known to have hosted the topic cannot be searched, and warns for any other.
     pub(super) async fn find(&self, context: &Context) -> Result<Source, CommandError> {
+        self.find_with(context, |warning| note(&format!("warning: {warning}"))).await
+    }
+
+    /// Like [`find`](Self::find), but passes the warnings to `warn`.
+    pub(super) async fn find_with(
+        &self,
+        context: &Context,
+        mut warn: impl FnMut(String),
+    ) -> Result<Source, CommandError> {
         let admin = context.admin().await?;
         let (topic, entry) = self.topic(&admin).await?;
         let migration = admin.migration(&topic).await?.filter(Record::is_running);
@@ -65,9 +75,9 @@ impl SourceArgs {
         let registered: BTreeSet<_> =
             registered.filter_map(|entry| ClusterName::new(entry.name).ok()).collect();
         for removed in hosts.difference(&registered).filter(|name| !self.skip_cluster.contains(name)) {
-            note(&format!(
-                "warning: topic {topic} has been on cluster {removed}, which is no longer registered; letters that were not \
-                 copied from there are missing"
+            warn(format!(
+                "topic {topic} has been on cluster {removed}, which is no longer registered; letters that were \
+                 not copied from there are missing"
             ));
         }
         // Until the cutover, the target of a history copy has only copies, and the last of them are uncommitted.
@@ -89,8 +99,8 @@ impl SourceArgs {
                 }
                 Err(error) => {
                     is_complete = false;
-                    note(&format!(
-                        "warning: {error}; it has letters only if the topic was switched from there manually"
+                    warn(format!(
+                        "{error}; it has letters only if the topic was switched from there manually"
                     ));
                 }
             }
@@ -100,10 +110,16 @@ impl SourceArgs {
                 "topic {topic} exists on none of the clusters that were searched"
             )));
         }
-        Ok(Source { group: self.group.clone(), topic, logs, is_complete })
+        Ok(Source {
+            group: self.group.clone(),
+            topic,
+            logs,
+            is_complete,
+            registry: Arc::clone(admin.registry()),
+        })
     }
 
-    async fn topic(&self, admin: &Admin) -> Result<(TopicName, TopicMeta), CommandError> {
+    pub(super) async fn topic(&self, admin: &Admin) -> Result<(TopicName, TopicMeta), CommandError> {
         const HINT: &str = "name the group's dead-letter topic with --dead-letter-topic";
         let topic = match &self.dead_letter_topic {
             Some(topic) => topic.clone(),
