@@ -12,7 +12,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 use zms_sdk::spi::{Session, SessionState};
 
-use super::history::History;
+use super::{details::Details, history::History};
 use crate::time::now_ms;
 
 /// The time by which a round may be later than the previous one suggests, before its data counts as stale.
@@ -31,7 +31,10 @@ pub(super) struct Store {
     /// What each running migration waits for, by [`migration_key`].
     pub(super) blockers: Mutex<HashMap<String, Arc<Value>>>,
     pub(super) controller: Mutex<Arc<Controller>>,
+    /// When the controller last published its status.
+    pub(super) controller_seen: Mutex<Option<Instant>>,
     pub(super) history: Mutex<History>,
+    pub(super) details: Details,
 }
 
 impl Store {
@@ -176,7 +179,7 @@ impl<T> Source<T> {
         let _ = self.has_run.subscribe().wait_for(|has_run| *has_run).await;
     }
 
-    fn freshness(&self, now: Instant, is_reachable: bool) -> Freshness {
+    pub(super) fn freshness(&self, now: Instant, is_reachable: bool) -> Freshness {
         let state = self.state.lock();
         let age = |update: Update| now.saturating_duration_since(update.at);
         let is_current = state.update.is_some_and(|update| age(update) <= update.stale_after);

@@ -1,6 +1,9 @@
 //! Copies the failover controller's status into the store, so that no request holds the controller's lock.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -18,6 +21,7 @@ impl Collectors {
             let copy = status.borrow_and_update().clone();
             let controller = Arc::new(Controller::from(copy));
             let _old = std::mem::replace(&mut *self.store.controller.lock(), controller);
+            *self.store.controller_seen.lock() = Some(Instant::now());
             sleep(PAUSE.min(self.every)).await;
             if status.changed().await.is_err() {
                 return;

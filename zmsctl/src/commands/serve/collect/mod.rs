@@ -3,6 +3,7 @@
 mod clients;
 mod clusters;
 mod controller;
+mod details;
 mod migrations;
 mod traffic;
 
@@ -43,6 +44,8 @@ struct Schedule {
 
 impl Schedule {
     const CLUSTERS: Self = Self { intervals: 1, entries_per_interval: usize::MAX };
+    const LAG: Self = Self { intervals: 1, entries_per_interval: usize::MAX };
+    const DETAILS: Self = Self { intervals: 3, entries_per_interval: usize::MAX };
     const TRAFFIC: Self = Self { intervals: 1, entries_per_interval: 2500 };
     const MIGRATIONS: Self = Self { intervals: 1, entries_per_interval: 5000 };
     const CLIENTS: Self = Self { intervals: 3, entries_per_interval: 800 };
@@ -61,10 +64,12 @@ pub(super) enum Job {
     Traffic,
     Registrations,
     Findings,
+    Details,
 }
 
 impl Job {
-    pub(super) const ALL: [Self; 4] = [Self::Health, Self::Traffic, Self::Registrations, Self::Findings];
+    pub(super) const ALL: [Self; 5] =
+        [Self::Health, Self::Traffic, Self::Registrations, Self::Findings, Self::Details];
 }
 
 pub(super) struct Collectors {
@@ -73,6 +78,7 @@ pub(super) struct Collectors {
     controller: watch::Receiver<Value>,
     every: Duration,
     window: WindowArgs,
+    with_payloads: bool,
     /// `None` while the registry has no statistics topic.
     statistics: Mutex<Option<StatsReader>>,
     /// The number of topics and groups at the last sample.
@@ -88,7 +94,12 @@ impl Collectors {
         window: WindowArgs,
     ) -> Self {
         let (statistics, entries) = Default::default();
-        Self { context, store, controller, every, window, statistics, entries }
+        Self { context, store, controller, every, window, with_payloads: false, statistics, entries }
+    }
+
+    /// Sets whether the keys and payloads of dead letters reach the store.
+    pub(super) fn with_payloads(self, with_payloads: bool) -> Self {
+        Self { with_payloads, ..self }
     }
 
     pub(super) fn store(&self) -> Arc<Store> {
@@ -107,6 +118,7 @@ impl Collectors {
             Job::Registrations => {
                 join!(self.list_clients(), self.list_migrations(), self.find_blockers());
             }
+            Job::Details => self.read_details().await,
             Job::Findings => {
                 // In a large registry, the checks would delay the first list of topics.
                 self.store.traffic.first_round().await;

@@ -73,7 +73,7 @@ impl Collectors {
         Ok(Traffic { topics, groups, totals, problems })
     }
 
-    fn clusters_in(&self, states: &[ClusterState]) -> HashMap<ClusterName, Unknown> {
+    pub(super) fn clusters_in(&self, states: &[ClusterState]) -> HashMap<ClusterName, Unknown> {
         let clusters = self.store.clusters.get();
         let down = clusters.iter().filter(|cluster| states.contains(&cluster.state)).filter_map(|cluster| {
             let reason = format!("cluster {} does not answer, so its offsets are unknown", cluster.name);

@@ -1,14 +1,19 @@
 //! The JSON responses.
 
-use std::collections::{BTreeMap, HashMap};
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Instant,
+};
 
 use serde_json::{Value, json};
+use zms_sdk::{GroupName, TopicName};
 
 use super::table::{Query, Row};
 use crate::{
     commands::serve::{
+        details::Detail,
         history::Subject,
-        store::{Store, migration_key},
+        store::{Freshness, Store, migration_key},
     },
     time::now_ms,
 };
@@ -160,4 +165,31 @@ pub(super) fn history(store: &Store, query: &str) -> Result<Value, String> {
         _ => return Err("expected at most one of the parameters cluster, topic and group".to_owned()),
     };
     Ok(store.history.lock().json(subject, name))
+}
+
+/// The paths that [`detail`] answers.
+pub(super) const DETAILS: [&str; 3] = ["partitions", "lag", "dead-letters"];
+
+/// Returns the last result for one topic or group, and keeps it collected. At first, `data` is null.
+pub(super) fn detail(store: &Store, path: &str, query: &str) -> Result<Value, String> {
+    let parameters: BTreeMap<_, _> = form_urlencoded::parse(query.as_bytes()).collect();
+    let keys: Vec<&str> = parameters.keys().map(|key| &**key).collect();
+    let topic = || TopicName::new(&*parameters["topic"]).map_err(|error| error.to_string());
+    let group = || GroupName::new(&*parameters["group"]).map_err(|error| error.to_string());
+    let detail = match (path, &keys[..]) {
+        ("partitions", ["topic"]) => Detail::Partitions(topic()?),
+        ("lag", ["group"]) => Detail::Lag(group()?),
+        ("dead-letters", ["group"]) => Detail::DeadLetters(group()?, None),
+        ("dead-letters", ["group", "topic"]) => Detail::DeadLetters(group()?, Some(topic()?)),
+        ("partitions", _) => return Err("expected the parameter topic".to_owned()),
+        _ => return Err("expected the parameter group".to_owned()),
+    };
+    let Some(source) = store.details.watch(detail) else {
+        let error =
+            Some("too many topics and groups are open; this one is read when another closes".to_owned());
+        let freshness = Freshness { updated_at_ms: None, age_ms: None, stale: true, error };
+        return Ok(json!({ "freshness": freshness, "data": null }));
+    };
+    let freshness = source.freshness(Instant::now(), store.is_connected());
+    Ok(json!({ "freshness": freshness, "data": *source.get() }))
 }

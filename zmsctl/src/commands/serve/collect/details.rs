@@ -1,0 +1,86 @@
+//! Reads the partitions, lag and dead letters of the topics and groups that viewers have open.
+
+use std::sync::Arc;
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use serde_json::{Value, json};
+use zms_sdk::{GroupName, TopicName};
+
+use super::{Collectors, Schedule};
+use crate::{
+    commands::{
+        dlq::recent::RecentLetters,
+        group::lag::TopicLag,
+        serve::{
+            details::Detail,
+            store::{ClusterState, Source},
+        },
+        topic::description::Description,
+    },
+    error::CommandError,
+    offsets::broadcast_notice,
+};
+
+impl Collectors {
+    pub(super) async fn read_details(&self) {
+        let mut running = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                new = self.store.details.next() => {
+                    running.extend(new.into_iter().map(|(detail, source)| self.follow(detail, source)));
+                }
+                Some(()) = running.next() => {}
+            }
+        }
+    }
+
+    async fn follow(&self, detail: Detail, source: Arc<Source<Value>>) {
+        let schedule = if matches!(detail, Detail::Lag(_)) { Schedule::LAG } else { Schedule::DETAILS };
+        let read = async || match &detail {
+            Detail::Partitions(topic) => self.partitions(topic).await,
+            Detail::Lag(group) => self.lag(group).await,
+            Detail::DeadLetters(group, topic) => {
+                let down = self.clusters_in(&[ClusterState::Down]).into_keys().collect();
+                let with_payloads = self.with_payloads;
+                RecentLetters { group: group.clone(), topic: topic.clone(), down, with_payloads }
+                    .read(&self.context)
+                    .await
+            }
+        };
+        tokio::select! {
+            () = Box::pin(self.repeat(&source, schedule, read)) => {}
+            () = self.store.details.expire(&detail) => {}
+        }
+    }
+
+    async fn partitions(&self, topic: &TopicName) -> Result<Value, CommandError> {
+        let admin = self.admin().await?;
+        let cluster = admin.topic(topic).await?.cluster;
+        match Description::read(&self.context, &admin, topic, &cluster).await {
+            Description { partitions: None, failure: Some(failure), .. } => Err(failure),
+            Description { partitions, settings, failure } => Ok(json!({
+                "cluster": cluster.as_str(),
+                "partitions": partitions,
+                "settings": settings,
+                "problems": Vec::from_iter(failure.map(|failure| failure.to_string())),
+            })),
+        }
+    }
+
+    async fn lag(&self, name: &GroupName) -> Result<Value, CommandError> {
+        let admin = self.admin().await?;
+        let group = admin.group_entry(name).await?;
+        if group.broadcast {
+            return Ok(json!({ "partitions": [], "problems": [broadcast_notice(name)] }));
+        }
+        let mut partitions = Vec::new();
+        let mut problems = Vec::new();
+        for view in group.per_topic() {
+            let lag = TopicLag::read(&admin, name.clone(), view.topic, view.cluster, self.context.timeout())
+                .await?;
+            partitions.extend(lag.rows);
+            problems.extend(lag.warning);
+        }
+        Ok(json!({ "partitions": partitions, "problems": problems }))
+    }
+}
