@@ -96,7 +96,7 @@ pub(crate) enum Command {
     /// Evaluate alert rules on topics and groups, and run a command when one fires.
     #[command(after_help = watch::HELP)]
     Watch(watch::WatchArgs),
-    /// Fail topics over to their standby clusters, and serve a read-only web page, Prometheus metrics and JSON.
+    /// Fail topics over to their standby clusters, and serve a web page, Prometheus metrics and JSON.
     #[command(after_help = serve::HELP)]
     Serve(serve::ServeArgs),
     /// Send messages to a topic through the SDK.

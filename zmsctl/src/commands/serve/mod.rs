@@ -5,6 +5,7 @@
 
 mod collect;
 mod controller;
+mod details;
 mod history;
 mod http;
 mod store;
@@ -25,13 +26,14 @@ Topics that have a standby (`zmsctl topic set T --standby B`) fail over to it wh
 writes and most of their producers confirm that. Of several controllers, an elected one acts. Events are logged
 on stderr.
 
-The page is at /, Prometheus metrics at /metrics, and JSON at /api/status. There is no authentication, and no request
-changes anything. The command runs until Ctrl-C or SIGTERM.
+The page is at /, Prometheus metrics at /metrics, JSON at /api/status, and probes at /healthz and /readyz. No
+request changes anything. The command runs until Ctrl-C or SIGTERM.
 
 Examples:
   zmsctl serve
   zmsctl serve --dry-run
   zmsctl serve --down-after 10s --failback-after 30m
+  zmsctl serve --listen 0.0.0.0:9480 --password-file /run/secrets/page
   zmsctl serve --listen 127.0.0.1:0 --output json
 ";
 
@@ -45,10 +47,11 @@ pub(crate) struct ServeArgs {
 
 impl ServeArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
+        let password = self.web.password().await?;
         let registry = context.registry().await?;
         let mut interrupt = Interrupt::install()?;
         let (status, controller_status) = watch::channel(Value::Null);
-        let server = WebServer::start(context, self.web, controller_status)?;
+        let server = WebServer::start(context, &self.web, password, controller_status)?;
         let result = tokio::select! {
             () = interrupt.received() => Ok(View::Printed),
             failure = self.controller.run(registry, status) => Err(failure),

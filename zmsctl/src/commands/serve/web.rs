@@ -6,6 +6,7 @@
 use std::{
     io,
     net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
     sync::Arc,
     thread,
     time::Duration,
@@ -22,11 +23,11 @@ use tokio::{
 
 use super::{
     collect::{Collectors, Job},
-    http,
+    http::{self, Password},
     store::Store,
 };
 use crate::{
-    context::Context,
+    context::{Context, run_blocking},
     error::CommandError,
     metrics::WindowArgs,
     output::print::{self, note},
@@ -36,17 +37,35 @@ use crate::{
 /// The collectors write nothing, so the process may exit before they have stopped.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
-#[derive(Debug, Clone, Copy, Args)]
+#[derive(Debug, Args)]
 pub(super) struct WebArgs {
-    /// The address of the web page. Port 0 selects a free port. Anyone who can reach the address can read the page.
+    /// The address of the web page. Port 0 selects a free port.
     #[arg(long, default_value = "127.0.0.1:9480", value_parser = parse_address, value_name = "IP:PORT")]
     listen: SocketAddr,
+    /// Require the password in this file for everything but the probes. Browsers ask for it and accept any user
+    /// name, and programs send it as a bearer token. The server has no TLS.
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// Show the keys and payloads of dead letters on the page, as text.
+    #[arg(long)]
+    show_payloads: bool,
     /// The interval between the page's reads of clusters, rates, lag and migrations. Clients and findings are read less
     /// often, and a registry with thousands of entries lengthens the intervals.
     #[arg(long, default_value = "5s", value_parser = parse_duration, value_name = "DURATION")]
     every: Duration,
     #[command(flatten)]
     window: WindowArgs,
+}
+
+impl WebArgs {
+    pub(super) async fn password(&self) -> Result<Option<Password>, CommandError> {
+        let Some(path) = self.password_file.clone() else { return Ok(None) };
+        run_blocking(move || {
+            let invalid = |reason| format!("cannot use the password file {}: {reason}", path.display());
+            Password::read(&path).map(Some).map_err(|reason| CommandError::Usage(invalid(reason)))
+        })
+        .await
+    }
 }
 
 /// The running server. Dropping it stops it without waiting.
@@ -59,10 +78,11 @@ impl WebServer {
     /// Listens, and prints the URL. `controller` is the failover controller's status, or null while it has none.
     pub(super) fn start(
         context: &Context,
-        args: WebArgs,
+        args: &WebArgs,
+        password: Option<Password>,
         controller: watch::Receiver<Value>,
     ) -> Result<Self, CommandError> {
-        let WebArgs { listen, every, window } = args;
+        let WebArgs { listen, every, window, show_payloads, .. } = *args;
         let cannot_listen =
             |error| CommandError::Other(format!("cannot listen on {listen}: {error}; see --listen"));
         let listener = std::net::TcpListener::bind(listen).map_err(cannot_listen)?;
@@ -70,13 +90,14 @@ impl WebServer {
 
         let store = Arc::new(Store::new(context.registry_name()));
         let collectors = Collectors::new(context.with_own_session(), store, controller, every, window);
-        let server = Self::spawn(listener, collectors)
+        let server = Self::spawn(listener, collectors.with_payloads(show_payloads), password)
             .map_err(|error| CommandError::Other(format!("cannot start the web server: {error}")))?;
 
-        if !http::is_loopback(address.ip()) {
+        if !http::is_loopback(address.ip()) && args.password_file.is_none() {
+            let payloads = if show_payloads { ", and the payloads of dead letters" } else { "" };
             note(&format!(
                 "warning: {address} is not a loopback address, and the page has no authentication: anyone who can \
-                 reach it can read the names of topics, groups and hosts"
+                 reach it can read the names of topics, groups and hosts{payloads}; see --password-file"
             ));
         }
         let url = format!("http://{address}/");
@@ -90,7 +111,11 @@ impl WebServer {
         let _ = timeout(STOP_TIMEOUT, self.stopped).await;
     }
 
-    fn spawn(listener: std::net::TcpListener, collectors: Collectors) -> io::Result<Self> {
+    fn spawn(
+        listener: std::net::TcpListener,
+        collectors: Collectors,
+        password: Option<Password>,
+    ) -> io::Result<Self> {
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
         let mut builder = runtime::Builder::new_multi_thread();
@@ -99,7 +124,7 @@ impl WebServer {
             let _entered = runtime.enter();
             TcpListener::from_std(listener)?
         };
-        runtime.spawn(http::serve(listener, http::router(collectors.store(), address.ip())));
+        runtime.spawn(http::serve(listener, http::router(collectors.store(), address.ip(), password)));
 
         let (running, stop) = watch::channel(());
         let (has_stopped, stopped) = oneshot::channel();

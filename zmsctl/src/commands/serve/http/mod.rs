@@ -3,6 +3,8 @@
 mod api;
 mod guard;
 mod listener;
+mod password;
+mod probes;
 mod prometheus;
 mod table;
 
@@ -20,7 +22,7 @@ use serde_json::json;
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use self::api::Table;
-pub(super) use self::{guard::is_loopback, listener::serve};
+pub(super) use self::{guard::is_loopback, listener::serve, password::Password};
 use super::store::Store;
 
 /// The number of responses that are computed at a time.
@@ -41,11 +43,13 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/format.js", SCRIPT, include_str!("../page/format.js")),
     ("/lists.js", SCRIPT, include_str!("../page/lists.js")),
     ("/overview.js", SCRIPT, include_str!("../page/overview.js")),
+    ("/partitions.js", SCRIPT, include_str!("../page/partitions.js")),
     ("/table.js", SCRIPT, include_str!("../page/table.js")),
 ];
 
-/// `bound` is the address that the server listens on.
-pub(super) fn router(store: Arc<Store>, bound: IpAddr) -> Router {
+/// `bound` is the address that the server listens on. The password does not apply to the probes.
+pub(super) fn router(store: Arc<Store>, bound: IpAddr, password: Option<Password>) -> Router {
+    let probes = probes::router(Arc::clone(&store));
     let responder = Responder { store, permits: Arc::new(Semaphore::new(CONCURRENT)) };
     let mut router = Router::new()
         .route(
@@ -58,11 +62,17 @@ pub(super) fn router(store: Arc<Store>, bound: IpAddr) -> Router {
         let page = responder.get(move |store, query| table.page(store, query).map(Json));
         router = router.route(&format!("/api/{}", table.name()), page);
     }
+    for path in api::DETAILS {
+        let detail = responder.get(move |store, query| api::detail(store, path, query).map(Json));
+        router = router.route(&format!("/api/{path}"), detail);
+    }
     for &(path, kind, content) in FILES {
         router = router.route(path, get(async move || ([(CONTENT_TYPE, kind)], content)));
     }
     router
         .fallback(async || error(StatusCode::NOT_FOUND, "no such path; see /, /metrics and /api/status"))
+        .layer(from_fn_with_state(password, password::require))
+        .merge(probes)
         .layer(from_fn_with_state(bound, guard::guard))
 }
 

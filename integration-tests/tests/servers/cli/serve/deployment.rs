@@ -1,0 +1,66 @@
+//! The probes and the password.
+
+use std::fs;
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use zms_integration_tests::{
+    cli::{Operator, assert_contains},
+    wait::await_that,
+};
+
+use super::{browser::Browser, server::Server};
+
+#[test]
+fn an_outage_of_the_registry_fails_only_the_readiness_probe() {
+    let (operator, zookeeper) = Operator::new().via_proxy();
+    let server = Server::start(&operator);
+    let status = |path| server.request(&format!("GET {path}"), "localhost").status;
+    await_that("it is ready", || status("/readyz") == 200);
+    zookeeper.cut();
+    await_that("it is not ready", || status("/readyz") == 503);
+    assert_eq!((status("/healthz"), status("/")), (200, 200));
+    zookeeper.restore().unwrap();
+    await_that("it is ready again", || status("/readyz") == 200);
+}
+
+#[test]
+fn a_password_guards_everything_but_the_probes() {
+    const PASSWORD: &str = "correct:horse";
+    let operator = Operator::new();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().to_str().unwrap();
+    for unusable in ["\n", "hunter2\nhunter3", &"hunter2".repeat(1000)] {
+        fs::write(path, unusable).unwrap();
+        let refused = operator.run(&["serve", "--password-file", path]).expect(2);
+        assert!(
+            refused.stderr.contains("password file") && !refused.stderr.contains("hunter"),
+            "{refused:?}"
+        );
+    }
+
+    fs::write(path, format!("{PASSWORD}\r\n")).unwrap();
+    let server = Server::spawn(Server::command(&operator).args(["--password-file", path]));
+    let get = |path: &str, authorization: &str| {
+        server.request(&format!("GET {path}"), &format!("localhost\r\nAuthorization: {authorization}"))
+    };
+    let basic = |pair: &str| format!("Basic {}", STANDARD.encode(pair));
+    for path in ["/", "/app.js", "/metrics", "/api/status", "/api/dead-letters?group=g"] {
+        let refused = server.request(&format!("GET {path}"), "localhost");
+        assert_eq!(refused.status, 401, "{path}");
+        assert_contains(&refused.headers["www-authenticate"], "Basic");
+        for wrong in ["Bearer correct", "Bearer ", PASSWORD, "Basic ?", &basic(PASSWORD), &basic("user:")] {
+            assert_eq!(get(path, wrong).status, 401, "{path} with {wrong}");
+        }
+        for right in [format!("bearer {PASSWORD}"), basic(&format!("anyone:{PASSWORD}"))] {
+            assert_eq!(get(path, &right).status, 200, "{path} with {right}");
+        }
+    }
+    server.get("/healthz");
+    await_that("it is ready", || server.request("GET /readyz", "localhost").status == 200);
+
+    if let Some(browser) = Browser::start() {
+        browser.open(&server.url.replace("//", "//anyone:correct%3Ahorse@"));
+        browser.await_text("#registry", "up");
+    }
+    assert!(!server.process.stop().expect(0).stderr.contains("horse"));
+}
