@@ -3,6 +3,8 @@
 mod api;
 mod browser;
 mod compatibility;
+mod deployment;
+mod details;
 mod http;
 mod page;
 mod safety;

@@ -52,6 +52,32 @@
  * @typedef {{ name: string, rate: (number | null)[], lag: (number | null)[] }} Series
  * @typedef {{ timesMs: number[], series: Series[] }} History
  * @typedef {Record<string, string>} Params
+ *
+ * @typedef {{ partition: number, leader: string | null, replicas: number, inSync: number }} Partition
+ * @typedef {{ name: string, value: string, isOwn: boolean }} Setting
+ * @typedef {Record<'partition' | 'end' | 'lag', number> & { topic: string, committed: number | null }} Offsets
+ * @typedef {Offsets & Record<'member' | 'clientId' | 'host', string | null>} PartitionLag
+ *
+ * @typedef {object} Letter
+ * @property {string} id
+ * @property {number | null} failedAtMs
+ * @property {{ cluster: string, topic: string, partition: number, offset: number }} origin
+ * @property {number | null} attempts
+ * @property {string} error
+ * @property {boolean} replayed
+ * @property {string | null} [key]
+ * @property {string | null} [payload]
+ *
+ * @typedef {{
+ *   partitions: { cluster: string, partitions: Partition[] | null, settings: Setting[] | null },
+ *   lag: { partitions: PartitionLag[] },
+ *   'dead-letters': { topic: string | null, letters: Letter[], isPartial: boolean },
+ * }} Details
+ */
+
+/**
+ * @template {keyof Details} Name
+ * @typedef {{ freshness: Freshness, data: (Details[Name] & { problems: string[] }) | null }} Detail
  */
 
 /**
@@ -69,12 +95,14 @@ export class Refused extends Error {}
  * @param {Params} params
  */
 async function get(path, params) {
-  const response = await fetch(`api/${path}?${new URLSearchParams(params)}`, {
-    signal: AbortSignal.timeout(TIMEOUT_MS),
-  });
+  // Unlike the document's address, `location.href` has no credentials, with which `fetch` would fail.
+  const address = new URL(`api/${path}?${new URLSearchParams(params)}`, location.href);
+  const response = await fetch(address, { signal: AbortSignal.timeout(TIMEOUT_MS) });
   // The page shows the same sentences as the commands, without the client library's text.
-  const body = JSON.parse(await response.text(), (_, value) =>
-    typeof value === 'string' ? value.replaceAll(/ \[librdkafka: [^\]]*\]/g, '') : value,
+  const body = JSON.parse(await response.text(), (key, value) =>
+    typeof value === 'string' && key !== 'payload' && key !== 'key'
+      ? value.replaceAll(/ \[librdkafka: [^\]]*\]/g, '')
+      : value,
   );
   if (!response.ok) throw new Refused(body.error);
   return body;
@@ -88,3 +116,6 @@ export const getHistory = (params) => get('history', params);
 
 /** @type {<Name extends keyof Rows>(table: Name, params: Params) => Promise<Page<Rows[Name]>>} */
 export const getPage = (table, params) => get(table, params);
+
+/** @type {<Name extends keyof Details>(detail: Name, params: Params) => Promise<Detail<Name>>} */
+export const getDetail = (detail, params) => get(detail, params);

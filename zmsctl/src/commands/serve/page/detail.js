@@ -1,10 +1,11 @@
 // The views of one topic and of one group.
 
-import { getHistory, getPage } from './api.js';
+import { getDetail, getHistory, getPage } from './api.js';
 import { chart } from './chart.js';
 import { href, html } from './dom.js';
 import { empty, number, panel, prose } from './format.js';
 import { events } from './overview.js';
+import { deadLetters, lag, partitions } from './partitions.js';
 import { CLIENTS, GROUPS, migration, TOPICS, table } from './table.js';
 
 /** @import { History, Page, Params, Status } from './api.js' */
@@ -55,19 +56,21 @@ export async function topic({ name = '' }, status) {
   const [row] = entry.rows;
   if (!row) return () => panel(`Topic ${name}`, entry.freshness, empty('No such topic has been read.'));
   const own = status.controller?.events.filter((event) => event.topic === name) ?? [];
+  const described = row.cluster && (await getDetail('partitions', { topic: name }));
   return () => [
     excerpt(`Topic ${name}`, TOPICS, entry, status, ''),
     row.failoverReason && panel('Failover state', null, prose(row.failoverReason)),
     ...migrations.rows.map((it) => panel('Running migration', migrations.freshness, migration(it, status))),
     historyPanel('Messages per second', 'rate', history, status),
     excerpt('Consumer groups', GROUPS, groups, status, href('groups', ofGroups)),
+    described && partitions(described, status),
     excerpt('Producers', CLIENTS, clients, status, href('clients', ofClients)),
     own.length > 0 && panel('Failover events', null, events(own)),
   ];
 }
 
 /** @type {View} */
-export async function group({ name = '' }, status) {
+export async function group({ name = '', deadLetterTopic }, status) {
   const ofClients = { role: 'member', of: name };
   const [entry, history, clients] = await Promise.all([
     getPage('groups', { group: name }),
@@ -76,6 +79,9 @@ export async function group({ name = '' }, status) {
   ]);
   const [row] = entry.rows;
   if (!row) return () => panel(`Group ${name}`, entry.freshness, empty('No such group has been read.'));
+  const lags = row.cluster && (await getDetail('lag', { group: name }));
+  const ofLetters = { group: name, ...(deadLetterTopic && { topic: deadLetterTopic }) };
+  const letters = row.cluster && (await getDetail('dead-letters', ofLetters));
   return () => [
     excerpt(`Group ${name}`, GROUPS, entry, status, ''),
     html(
@@ -84,6 +90,8 @@ export async function group({ name = '' }, status) {
       historyPanel('Messages per second', 'rate', history, status),
       historyPanel('Lag', 'lag', history, status),
     ),
+    lags && lag(lags, status),
+    letters && deadLetters(letters, status),
     excerpt('Consumers', CLIENTS, clients, status, href('clients', ofClients)),
   ];
 }

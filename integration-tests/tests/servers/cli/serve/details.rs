@@ -1,0 +1,93 @@
+//! A topic's partitions and settings, and a group's lag and dead letters.
+
+use serde_json::{Value, json};
+use zms_integration_tests::{
+    cli::{Deployment, assert_contains},
+    kafka::write_records,
+    services::Shared,
+};
+
+use super::{browser::Browser, server::Server};
+use crate::cli::dead_letters::{deployment, letter};
+
+const MARKUP: &str = "<img src=x onerror=alert(1)>";
+
+fn await_data(server: &Server, path: &str, holds: impl Fn(&Value) -> bool) -> Value {
+    server.await_json(path, |detail| !detail["data"].is_null() && holds(&detail["data"]))["data"].clone()
+}
+
+#[test]
+fn the_page_shows_partitions_settings_lag_and_owners() {
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "--config retention.ms=7200000");
+    let topic = &fixture.topic;
+    fixture.done("group add $T --topic $T");
+    fixture.done("produce $T x --key k --count 7");
+    let server = Server::start(&fixture.operator);
+
+    let partitions = format!("/api/partitions?topic={topic}");
+    let described = await_data(&server, &partitions, |data| data["settings"].is_array());
+    let second = &described["partitions"][1];
+    assert_eq!(json!([second["partition"], second["replicas"], second["inSync"]]), json!([1, 1, 1]));
+    assert!(second["leader"].is_string(), "{second}");
+    let own = json!({ "name": "retention.ms", "value": "7200000", "isOwn": true });
+    assert!(described["settings"].as_array().unwrap().contains(&own), "{described}");
+
+    let lag = format!("/api/lag?group={topic}");
+    let any =
+        |data: &Value, holds: fn(&Value) -> bool| data["partitions"].as_array().unwrap().iter().any(holds);
+    await_data(&server, &lag, |data| any(data, |row| row["lag"] == 7 && row["member"].is_null()));
+    let _consumer = fixture.consume(topic);
+    await_data(&server, &lag, |data| any(data, |row| row["committed"] == 7 && row["member"].is_string()));
+    for invalid in ["/api/lag", "/api/lag?group=a/b", "/api/partitions?group=g"] {
+        assert_eq!(server.request(&format!("GET {invalid}"), "localhost").status, 400, "{invalid}");
+    }
+
+    if let Some(browser) = Browser::start() {
+        browser.open(&format!("{}#topic?name={topic}", server.url));
+        browser.await_text("h2", "2 partitions on a");
+        browser.await_text("td", "7200000");
+        browser.open(&format!("{}#group?name={topic}", server.url));
+        browser.await_text("th", "Owner");
+        browser.await_text(".empty", "dead-letter topic is not registered");
+        browser.assert_no_errors();
+    }
+
+    let _dead = fixture.disconnect("a");
+    let stale = server.await_json(&lag, |detail| detail["freshness"]["error"].is_string());
+    assert!(stale["freshness"]["stale"] == true && stale["data"]["partitions"].is_array(), "{stale}");
+}
+
+#[test]
+fn dead_letters_show_their_payloads_only_with_the_flag() {
+    let fixture = deployment("");
+    let topic = &fixture.topic;
+    let mut letters: Vec<_> =
+        (0..600).map(|number| letter(topic, topic, "ada", &number.to_string())).collect();
+    letters.push(letter(topic, topic, "ada", &format!("{MARKUP}{}", "x".repeat(5000))));
+    letters.push(letter(topic, "another-group", "ada", "foreign"));
+    write_records(fixture.source(), &format!("dlq.{topic}"), 0, &letters);
+    let path = format!("/api/dead-letters?group={topic}");
+    let is_read = |data: &Value| data["letters"].as_array().unwrap().len() == 50;
+
+    let plain = await_data(&Server::start(&fixture.operator), &path, is_read);
+    assert!(plain["isPartial"] == true && plain["letters"][0]["error"] != "", "{plain}");
+    assert!(!plain.to_string().contains("onerror") && !plain.to_string().contains(r#""ada""#), "{plain}");
+
+    let server = Server::spawn(Server::command(&fixture.operator).arg("--show-payloads"));
+    let shown = await_data(&server, &path, is_read);
+    let newest = shown["letters"][0]["payload"].as_str().unwrap();
+    assert!(newest.starts_with(MARKUP) && newest.len() < 1100, "{newest}");
+    assert_eq!(shown["letters"][1]["payload"], "599");
+    if let Some(browser) = Browser::start() {
+        browser.open(&format!("{}#group?name={topic}", server.url));
+        browser.await_text("td", MARKUP);
+        assert_eq!(browser.evaluate("document.querySelectorAll('main img').length"), 0);
+        browser.assert_no_errors();
+    }
+
+    let _dead = fixture.disconnect("b");
+    let partial =
+        await_data(&server, &path, |data| data["problems"][0].as_str().is_some_and(|it| it.contains("down")));
+    assert_contains(partial["problems"][0].as_str().unwrap(), "cluster b");
+    assert!(is_read(&partial), "{partial}");
+}
