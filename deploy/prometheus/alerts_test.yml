@@ -1,0 +1,257 @@
+# For each alert, one case in which it fires and a similar one in which it does not.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_controller_leader'
+        values: 0x40
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsNoController
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations: { summary: "No failover controller is the leader, so no topic can fail over." }
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_controller_leader{instance="x"}'
+        values: 0x40
+      - series: 'zmsctl_controller_leader{instance="y"}'
+        values: 1x40
+    alert_rule_test: [{ eval_time: 35m, alertname: ZmsNoController }]
+
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_registry_connected'
+        values: 0x40
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsRegistryDown
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations: { summary: "No controller reaches ZooKeeper." }
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_registry_connected{instance="x"}'
+        values: 0x40
+      - series: 'zmsctl_registry_connected{instance="y"}'
+        values: 1x40
+    alert_rule_test: [{ eval_time: 35m, alertname: ZmsRegistryDown }]
+
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_cluster_up{cluster="a"}'
+        values: 0x40
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsClusterDown
+        exp_alerts:
+          - exp_labels: { severity: critical, cluster: a }
+            exp_annotations: { summary: "Cluster a does not accept writes." }
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_cluster_up{cluster="a",instance="x"}'
+        values: 0x40
+      - series: 'zmsctl_cluster_up{cluster="a",instance="y"}'
+        values: 1x40
+    alert_rule_test: [{ eval_time: 35m, alertname: ZmsClusterDown }]
+
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_topic_failover{topic="orders",state="waiting"}'
+        values: 1x40
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsFailoverStuck
+        exp_alerts:
+          - exp_labels: { severity: critical, topic: orders }
+            exp_annotations: { summary: "Topic orders has not left a cluster that is down." }
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_topic_failover{topic="orders",state="draining"}'
+        values: 1x40
+    alert_rule_test: [{ eval_time: 35m, alertname: ZmsFailoverStuck }]
+
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_topic_failover{topic="orders",state="unprotected"}'
+        values: 1x40
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsTopicUnprotected
+        exp_alerts:
+          - exp_labels: { severity: warning, topic: orders }
+            exp_annotations: { summary: "Topic orders would not fail over now; `zmsctl topic show` says why." }
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_topic_failover{topic="orders",state="protected"}'
+        values: 1x40
+    alert_rule_test: [{ eval_time: 35m, alertname: ZmsTopicUnprotected }]
+
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_group_lag{group="billing"}'
+        values: 5000x40
+      - series: 'zmsctl_group_messages_per_second{group="billing"}'
+        values: 0x40
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsGroupLagging
+        exp_alerts:
+          - exp_labels: { severity: warning, group: billing }
+            exp_annotations: { summary: "Group billing needs more than five minutes for its backlog." }
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_group_lag{group="billing"}'
+        values: 5000x40
+      - series: 'zmsctl_group_messages_per_second{group="billing"}'
+        values: 900x40
+    alert_rule_test: [{ eval_time: 35m, alertname: ZmsGroupLagging }]
+
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_group_lag{group="billing"}'
+        values: 5000x40
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsGroupRateUnknown
+        exp_alerts:
+          - exp_labels: { severity: warning, group: billing }
+            exp_annotations: { summary: "Group billing has a backlog, and its rate is unknown." }
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_group_lag{group="billing"}'
+        values: 5000x40
+      - series: 'zmsctl_group_messages_per_second{group="billing"}'
+        values: 900x40
+    alert_rule_test: [{ eval_time: 35m, alertname: ZmsGroupRateUnknown }]
+
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_migration_running{topic="orders",phase="drain"}'
+        values: 1x40
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsMigrationStuck
+        exp_alerts:
+          - exp_labels: { severity: warning, topic: orders, phase: drain }
+            exp_annotations: { summary: "The migration of orders stays in the phase drain." }
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_migration_running{topic="orders",phase="drain"}'
+        values: 1x20 stale
+    alert_rule_test: [{ eval_time: 35m, alertname: ZmsMigrationStuck }]
+
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_source_stale{source="traffic"}'
+        values: 1x40
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsDataStale
+        exp_alerts:
+          - exp_labels: { severity: warning, source: traffic }
+            exp_annotations: { summary: "No controller has current traffic, so other alerts cannot fire." }
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_source_stale{source="traffic"}'
+        values: 0x40
+    alert_rule_test: [{ eval_time: 35m, alertname: ZmsDataStale }]
+
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_findings{severity="error"}'
+        values: 2x40
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsDoctorErrors
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations: { summary: "`zmsctl doctor` reports errors." }
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_findings{severity="error"}'
+        values: 0x40
+      - series: 'zmsctl_findings{severity="warning"}'
+        values: 2x40
+    alert_rule_test: [{ eval_time: 35m, alertname: ZmsDoctorErrors }]
+
+  - interval: 1m
+    input_series:
+      - series: 'messaging_client_sent_messages_total{messaging_destination_name="orders",error_type="x"}'
+        values: 0+5x40
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsSendsFail
+        exp_alerts:
+          - exp_labels: { severity: critical, messaging_destination_name: orders }
+            exp_annotations: { summary: "Sends to orders fail." }
+  - interval: 1m
+    input_series:
+      - series: 'messaging_client_sent_messages_total{messaging_destination_name="orders"}'
+        values: 0+5x40
+    alert_rule_test: [{ eval_time: 35m, alertname: ZmsSendsFail }]
+
+  - interval: 1m
+    input_series:
+      - series: 'zms_producer_held{job="shop"}'
+        values: 9x40
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsSendsHeld
+        exp_alerts:
+          - exp_labels: { severity: critical, job: shop }
+            exp_annotations: { summary: "Sends of shop wait for a route or a cutover." }
+  - interval: 1m
+    input_series:
+      - series: 'zms_producer_held{job="shop"}'
+        values: 0x34 9 0x4
+    alert_rule_test: [{ eval_time: 35m, alertname: ZmsSendsHeld }]
+
+  - interval: 1m
+    input_series:
+      - series: 'zms_consumer_blocked{messaging_consumer_group_name="billing"}'
+        values: 1x40
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsConsumerBlocked
+        exp_alerts:
+          - exp_labels: { severity: critical, messaging_consumer_group_name: billing }
+            exp_annotations: { summary: "A message blocks group billing." }
+  - interval: 1m
+    input_series:
+      - series: 'zms_consumer_blocked{messaging_consumer_group_name="billing"}'
+        values: 0x40
+    alert_rule_test: [{ eval_time: 35m, alertname: ZmsConsumerBlocked }]
+
+  - interval: 1m
+    input_series:
+      - series: 'zms_consumer_given_up_total{messaging_consumer_group_name="billing"}'
+        values: 0x30 1x9
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsMessagesGivenUp
+        exp_alerts:
+          - exp_labels: { severity: warning, messaging_consumer_group_name: billing }
+            exp_annotations: { summary: "Group billing skips or dead-letters messages." }
+  - interval: 1m
+    input_series:
+      - series: 'zms_consumer_given_up_total{messaging_consumer_group_name="billing"}'
+        values: 4x40
+    alert_rule_test: [{ eval_time: 35m, alertname: ZmsMessagesGivenUp }]
+
+  - interval: 1m
+    input_series:
+      - series: 'zms_consumer_passed_over_total{messaging_consumer_group_name="billing",zms_reason="retention"}'
+        values: 0x30 7x9
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsRecordsPassedOver
+        exp_alerts:
+          - exp_labels: { severity: critical, messaging_consumer_group_name: billing }
+            exp_annotations: { summary: "Group billing has missed messages." }
+  - interval: 1m
+    input_series:
+      - series: 'zms_consumer_passed_over_total{messaging_consumer_group_name="billing",zms_reason="seek"}'
+        values: 0x30 7x9
+    alert_rule_test: [{ eval_time: 35m, alertname: ZmsRecordsPassedOver }]
