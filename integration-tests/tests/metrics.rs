@@ -4,6 +4,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -12,7 +13,10 @@ use metrics::{
     Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
     SharedString, Unit,
 };
-use zms_integration_tests::wait::{TIMEOUT, eventually};
+use zms_integration_tests::{
+    documents::assert_current,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{Delivery, Message, testing::Sandbox};
 
 /// Kind, unit and labels of a metric, each as the document writes it.
@@ -23,7 +27,8 @@ struct TestRecorder(Arc<Mutex<Inner>>);
 
 #[derive(Default)]
 struct Inner {
-    described: BTreeMap<String, String>,
+    /// The kind with its unit, and the help text.
+    described: BTreeMap<String, (String, String)>,
     /// The value of each series. For a histogram, the number of samples.
     recorded: BTreeMap<(String, BTreeMap<String, String>), f64>,
 }
@@ -69,12 +74,16 @@ impl HistogramFn for Series {
 }
 
 impl TestRecorder {
-    fn describe(&self, name: &KeyName, kind: &str, unit: Option<Unit>) {
+    fn describe(&self, name: &KeyName, kind: &str, unit: Option<Unit>, help: &str) {
         let unit = match unit.unwrap() {
             Unit::Count => String::new(),
             unit => format!(", {}", unit.as_str()),
         };
-        self.0.lock().unwrap().described.insert(name.as_str().to_owned(), format!("{kind}{unit}"));
+        self.0
+            .lock()
+            .unwrap()
+            .described
+            .insert(name.as_str().to_owned(), (format!("{kind}{unit}"), help.to_owned()));
     }
 
     fn series(&self, key: &Key) -> Arc<Series> {
@@ -93,16 +102,16 @@ impl TestRecorder {
 }
 
 impl Recorder for TestRecorder {
-    fn describe_counter(&self, name: KeyName, unit: Option<Unit>, _: SharedString) {
-        self.describe(&name, "counter", unit);
+    fn describe_counter(&self, name: KeyName, unit: Option<Unit>, help: SharedString) {
+        self.describe(&name, "counter", unit, &help);
     }
 
-    fn describe_gauge(&self, name: KeyName, unit: Option<Unit>, _: SharedString) {
-        self.describe(&name, "gauge", unit);
+    fn describe_gauge(&self, name: KeyName, unit: Option<Unit>, help: SharedString) {
+        self.describe(&name, "gauge", unit, &help);
     }
 
-    fn describe_histogram(&self, name: KeyName, unit: Option<Unit>, _: SharedString) {
-        self.describe(&name, "histogram", unit);
+    fn describe_histogram(&self, name: KeyName, unit: Option<Unit>, help: SharedString) {
+        self.describe(&name, "histogram", unit, &help);
     }
 
     fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
@@ -118,11 +127,6 @@ impl Recorder for TestRecorder {
     }
 }
 
-/// The table of docs/monitoring.md: metric, kind with unit, labels.
-fn documented() -> Described {
-    table(include_str!("../../docs/monitoring.md"))
-}
-
 fn table(text: &str) -> Described {
     let rows = text.lines().filter(|line| line.starts_with("| `zms.") || line.starts_with("| `messaging."));
     let cells = rows.map(|row| row.split('|').map(str::trim).collect::<Vec<_>>());
@@ -135,7 +139,7 @@ fn table(text: &str) -> Described {
 /// The other test of this file checks that the documented metrics are exactly those recorded.
 #[test]
 fn released_metrics_keep_their_names_kinds_and_labels() {
-    let current = documented();
+    let current = table(include_str!("../../docs/reference/service-metrics.md"));
     for (released, count) in
         [(include_str!("fixtures/0.1.0/metrics.txt"), 33), (include_str!("fixtures/0.1.1/metrics.txt"), 35)]
     {
@@ -196,10 +200,7 @@ async fn recorded_metrics_match_the_documentation() {
     other.close(TIMEOUT).await.unwrap();
     zms.close(TIMEOUT).await.unwrap();
 
-    let documented = documented();
     let inner = sink.0.lock().unwrap();
-    let kinds = documented.iter().map(|(name, (kind, _))| (name.clone(), kind.clone()));
-    assert_eq!(inner.described, kinds.collect(), "docs/monitoring.md");
     let mut recorded: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for (name, labels) in inner.recorded.keys() {
         recorded.entry(name.clone()).or_default().extend(labels.keys().cloned());
@@ -209,6 +210,24 @@ async fn recorded_metrics_match_the_documentation() {
         "zms.migration.running".to_owned(),
         ["messaging.destination.name", "zms.phase"].map(Into::into).into(),
     );
-    let labels = documented.into_iter().map(|(name, (_, labels))| (name, labels));
-    assert_eq!(recorded, labels.collect(), "docs/monitoring.md");
+    assert!(recorded.keys().eq(inner.described.keys()), "{recorded:?}");
+    let mut page =
+        "# Metrics of a service\n\n| Metric | Kind | Labels | Meaning |\n|---|---|---|---|\n".to_owned();
+    for (name, (kind, help)) in &inner.described {
+        let labels: Vec<_> = recorded[name].iter().map(|label| format!("`{label}`")).collect();
+        writeln!(page, "| `{name}` | {kind} | {} | {help} |", labels.join(", ")).unwrap();
+    }
+    assert_current("docs/reference/service-metrics.md", &page);
+
+    // Prometheus replaces the dots, and adds a unit or `_total`.
+    let rules = include_str!("../../deploy/prometheus/alerts.yml");
+    let serve = include_str!("../../docs/reference/serve-metrics.md");
+    for word in rules.split(|char: char| !char.is_alphanumeric() && char != '_') {
+        let name = word.trim_end_matches("_total").trim_end_matches("_seconds");
+        let is_label = recorded.values().flatten().any(|label| label.replace('.', "_") == word);
+        if (word.starts_with("zms_") || word.starts_with("messaging_")) && !is_label {
+            assert!(recorded.keys().any(|metric| metric.replace('.', "_") == name), "an alert uses {word}");
+        }
+        assert!(!word.starts_with("zmsctl_") || serve.contains(&format!("`{word}`")), "an alert uses {word}");
+    }
 }

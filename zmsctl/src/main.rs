@@ -23,6 +23,8 @@ mod metrics;
 mod offsets;
 mod output;
 mod pattern;
+#[cfg(test)]
+mod reference;
 mod signal;
 mod suggest;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Defines every metric. A test compares this list with the table in the manual.
+//! Defines every metric. A test generates the manual's reference from this list.
 
 use metrics::Unit;
 

@@ -241,7 +241,9 @@ fn allowed(scope: Scope, name: &str) -> bool {
     names(scope).any(|known| known == name)
 }
 
-fn names(scope: Scope) -> impl Iterator<Item = &'static str> {
+/// Returns every setting that is allowed in `scope`.
+#[doc(hidden)]
+pub fn names(scope: Scope) -> impl Iterator<Item = &'static str> {
     let (tuning, properties): (&[&str], _) = match scope {
         Scope::Cluster => (&[], CLUSTER),
         Scope::Producer => (PRODUCER_TUNING, PRODUCER),

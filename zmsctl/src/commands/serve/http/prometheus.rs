@@ -125,11 +125,50 @@ impl Gauge<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+    use std::{sync::Arc, time::Duration};
 
     use serde_json::json;
+    use zms_integration_tests::documents::assert_current;
+    use zms_sdk::{spi::Registry, testing::MemoryRegistry};
 
     use super::*;
+    use crate::commands::serve::store::{Cluster, Traffic};
+
+    #[test]
+    fn the_reference_of_metrics_is_current() {
+        let store = Store::default();
+        let registry = MemoryRegistry::new();
+        store.session.get_or_init(|| registry.session());
+        let row = json!({ "cluster": "a", "instances": 1, "rate": 1, "failures": 1, "p99Ms": 1, "lag": 1 });
+        let rows = || vec![row.clone()];
+        let cluster = Cluster {
+            name: "a".to_owned(),
+            bootstrap: None,
+            state: ClusterState::Up,
+            since_ms: 0,
+            error: None,
+        };
+        let next_in = Duration::from_secs(3600);
+        store.clusters.publish(vec![cluster], next_in);
+        store.traffic.publish(Traffic { topics: rows(), groups: rows(), ..Traffic::default() }, next_in);
+        store.migrations.publish(rows(), next_in);
+        store.findings.publish(rows(), next_in);
+        *store.controller.lock() = Arc::new(json!({ "isLeader": true, "topics": [{ "name": "t" }] }).into());
+
+        let mut page =
+            "# Metrics of zmsctl serve\n\nAll are gauges. An unknown or stale value has no sample.\n\n\
+                        | Metric | Labels | Meaning |\n|---|---|---|\n"
+                .to_owned();
+        for metric in render(&store).split("# HELP ").skip(1) {
+            let lines: Vec<_> = metric.lines().collect();
+            let (name, help) = lines[0].split_once(' ').unwrap();
+            let labels = lines[2]
+                .split(['{', ','])
+                .filter_map(|label| Some(format!("`{}`", label.split_once('=')?.0)));
+            writeln!(page, "| `{name}` | {} | {help} |", labels.collect::<Vec<_>>().join(", ")).unwrap();
+        }
+        assert_current("docs/reference/serve-metrics.md", &page);
+    }
 
     #[test]
     fn a_label_cannot_end_its_value_or_its_line() {

@@ -1,0 +1,109 @@
+//! Generates the manual's reference of commands and settings, and checks that its files are current.
+
+use std::fmt::Write as _;
+
+use clap::{Arg, Command, CommandFactory};
+use zms_core::metadata::property::{Scope, names};
+use zms_integration_tests::documents::assert_current;
+
+use crate::{cli::Cli, error::EXIT_CODES};
+
+const WIDTH: usize = 110;
+
+#[test]
+fn the_reference_of_commands_is_current() {
+    let cli = Cli::command();
+    let mut page = "# Commands\n\n`zmsctl help COMMAND` prints the same text.\n\n".to_owned();
+    page += "## Exit codes\n\n| Code | Meaning |\n|---|---|\n";
+    for line in EXIT_CODES.lines().skip(1) {
+        let (code, meaning) = line.trim().split_once(' ').unwrap();
+        writeln!(page, "| {code} | {} |", meaning.trim()).unwrap();
+    }
+    page += "\n## Options of every command\n\n";
+    page.extend(cli.get_arguments().map(argument));
+    let help = cli.get_after_help().unwrap().to_string();
+    writeln!(page, "\n```text\n{}\n```", help.strip_prefix(EXIT_CODES).unwrap().trim()).unwrap();
+    for command in cli.get_subcommands() {
+        describe(&mut page, "zmsctl", command);
+    }
+    assert_current("docs/reference/commands.md", &page);
+}
+
+#[test]
+fn the_reference_of_settings_is_current() {
+    let mut page = "# Settings\n\n## A service's configuration file\n\n".to_owned();
+    // A test of the SDK checks that this file has every key.
+    writeln!(page, "```toml\n{}```", include_str!("../../examples/zms.toml")).unwrap();
+    page += "\n## Settings in the registry\n\nA name with a dot is a property of librdkafka, as is `partitioner`.\n";
+    for (scope, heading, command) in [
+        (Scope::Cluster, "Clusters", "cluster set NAME --property"),
+        (Scope::Producer, "Topics", "topic set NAME --producer"),
+        (Scope::Consumer, "Groups", "group set NAME --consumer"),
+    ] {
+        writeln!(page, "\n### {heading}\n\n`zmsctl {command} KEY=VALUE` accepts these keys:\n").unwrap();
+        page += &wrap(&names(scope).map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", "), "");
+    }
+    assert_current("docs/reference/settings.md", &page);
+}
+
+fn describe(page: &mut String, parent: &str, command: &Command) {
+    let path = format!("{parent} {}", command.get_name());
+    let mut subcommands = command.get_subcommands().filter(|it| !it.is_hide_set()).peekable();
+    if subcommands.peek().is_some() {
+        return subcommands.for_each(|subcommand| describe(page, &path, subcommand));
+    }
+    let about = command.get_long_about().or(command.get_about()).unwrap().to_string();
+    write!(page, "\n## {path}\n\n{}", wrap(&sentence(&about), "")).unwrap();
+    let arguments: String = command.get_arguments().filter(|it| !it.is_hide_set()).map(argument).collect();
+    if !arguments.is_empty() {
+        write!(page, "\n{arguments}").unwrap();
+    }
+    if let Some(help) = command.get_after_help() {
+        writeln!(page, "\n```text\n{}\n```", help.to_string().trim_end()).unwrap();
+    }
+}
+
+fn argument(arg: &Arg) -> String {
+    let choices: Vec<_> = arg.get_possible_values().iter().map(|it| it.get_name().to_owned()).collect();
+    let value = match arg.get_value_names() {
+        _ if !choices.is_empty() => choices.join("|"),
+        Some(names) => names[0].to_string(),
+        None => arg.get_id().as_str().to_uppercase(),
+    };
+    let name = match arg.get_long() {
+        Some(long) if arg.get_action().takes_values() => format!("--{long} {value}"),
+        Some(long) => format!("--{long}"),
+        None => value,
+    };
+    let help = arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
+    let mut text = format!("- `{name}`: {}", sentence(&help));
+    if let [default, ..] = arg.get_default_values() {
+        write!(text, " The default is `{}`.", default.display()).unwrap();
+    }
+    if let Some(variable) = arg.get_env() {
+        write!(text, " The variable `{}` sets it too.", variable.display()).unwrap();
+    }
+    wrap(&text, "  ")
+}
+
+/// Restores the full stop that clap removes, and keeps Markdown from reading the text as markup.
+fn sentence(help: &str) -> String {
+    let parts = help.trim_end_matches('.').split('`').enumerate();
+    let escaped = parts.map(|(index, part)| match index % 2 {
+        0 => part.replace('*', "\\*").replace('<', "\\<"),
+        _ => part.to_owned(),
+    });
+    escaped.collect::<Vec<_>>().join("`") + "."
+}
+
+fn wrap(text: &str, indent: &str) -> String {
+    let mut lines = Vec::<String>::new();
+    for word in text.split_whitespace() {
+        match lines.last_mut() {
+            Some(line) if line.len() + word.len() < WIDTH => write!(line, " {word}").unwrap(),
+            Some(_) => lines.push(format!("{indent}{word}")),
+            None => lines.push(word.to_owned()),
+        }
+    }
+    lines.join("\n") + "\n"
+}
