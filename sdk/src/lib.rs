@@ -125,11 +125,12 @@ pub use crate::{
 /// Compiles the Rust examples of the manual.
 #[cfg(all(doctest, feature = "testing"))]
 #[doc = include_str!("../../README.md")]
-#[cfg_attr(feature = "tower", doc = include_str!("../../docs/consuming.md"))]
+#[doc = include_str!("../../docs/consuming.md")]
 #[doc = include_str!("../../docs/getting-started.md")]
 #[doc = include_str!("../../docs/producing.md")]
-#[doc = include_str!("../../docs/retries-and-dead-letters.md")]
 #[cfg_attr(feature = "signal", doc = include_str!("../../docs/running-a-service.md"))]
-#[doc = include_str!("../../docs/several-topics.md")]
-#[doc = include_str!("../../docs/testing.md")]
+#[cfg_attr(feature = "tower", doc = include_str!("../../docs/internals/consuming.md"))]
+#[doc = include_str!("../../docs/internals/producing.md")]
+#[doc = include_str!("../../docs/internals/retries-and-dead-letters.md")]
+#[doc = include_str!("../../docs/internals/running-a-service.md")]
 struct Documents;

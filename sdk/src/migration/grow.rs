@@ -1,4 +1,5 @@
-//! Adds partitions to a topic and keeps the order per key. `docs/adding-partitions.md` describes the protocol.
+//! Adds partitions to a topic and keeps the order per key. `docs/internals/adding-partitions.md` has
+//! the details.
 
 use std::time::Duration;
 

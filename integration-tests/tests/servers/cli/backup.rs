@@ -1,4 +1,4 @@
-//! `zmsctl export` and `zmsctl apply` with real brokers and migrations, following `docs/import-and-backup.md`.
+//! `zmsctl export` and `zmsctl apply` with real brokers and migrations, following `docs/managing-topics.md`.
 
 use std::{fs, path::PathBuf};
 
@@ -10,7 +10,7 @@ use zms_integration_tests::{
     wait::await_that,
 };
 
-const MANUAL: &str = "docs/import-and-backup.md";
+const MANUAL: &str = "docs/managing-topics.md";
 
 /// Steps that export and apply files.
 trait BackupSteps {

@@ -17,7 +17,7 @@ use zms_integration_tests::{
 use zms_sdk::{Delivery, Outcome, Zms};
 
 /// The topic `$T`, its group `$T`, and the group's dead-letter topic with two partitions.
-fn deployment(options: &str) -> Deployment<'static> {
+pub(super) fn deployment(options: &str) -> Deployment<'static> {
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), options);
     fixture.done("group add $T --topic $T");
     fixture.done("topic create dlq.$T --cluster a --partitions 2 --register");
@@ -25,7 +25,7 @@ fn deployment(options: &str) -> Deployment<'static> {
 }
 
 /// Returns a dead letter with the headers that version 0.1.0 wrote.
-fn letter(topic: &str, group: &str, key: &str, payload: &str) -> PlainRecord {
+pub(super) fn letter(topic: &str, group: &str, key: &str, payload: &str) -> PlainRecord {
     let released = include_str!("../../fixtures/0.1.0/dead-letter-headers.json");
     let headers = released.replace("compat-orders", topic).replace("compat-billing", group);
     let headers: Vec<(String, String)> = serde_json::from_str(&headers).unwrap();
@@ -84,8 +84,7 @@ fn the_documented_commands_replay_a_services_letters_exactly_and_once() {
     );
 
     // The service still fails, so the replay must not pick up the letters that it causes.
-    let runbook =
-        scripts("docs/retries-and-dead-letters.md").into_iter().find(|it| it.contains("dlq replay"));
+    let runbook = scripts("docs/managing-topics.md").into_iter().find(|it| it.contains("dlq replay"));
     let runbook = runbook.unwrap().replace("billing", topic);
     let pasted = fixture.operator.paste(&runbook).expect(0);
     assert_contains(&pasted.stdout, &fixture.expand("\t$T a/1@2\t1\tno such\u{FFFD}customer\t"));

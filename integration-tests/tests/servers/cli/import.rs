@@ -226,7 +226,8 @@ fn a_thousand_topics_are_imported_and_restored() {
     timed("restore", &|| restored.feed(&["apply", "-"], &file).expect(0).stdout);
     assert_eq!(restored.done(&["export"]), file);
 
-    let documented = scripts("docs/import-and-backup.md").remove(0);
+    let documented =
+        scripts("docs/managing-topics.md").into_iter().find(|it| it.contains("cluster import")).unwrap();
     assert_contains(&operator.paste(&documented).expect(0).stdout, "0 topics added, 1000 already registered");
 }
 
