@@ -38,6 +38,8 @@ fn the_page_shows_partitions_settings_lag_and_owners() {
     await_data(&server, &lag, |data| any(data, |row| row["lag"] == 7 && row["member"].is_null()));
     let _consumer = fixture.consume(topic);
     await_data(&server, &lag, |data| any(data, |row| row["committed"] == 7 && row["member"].is_string()));
+    fixture.done("group set $T --suspend");
+    await_data(&server, &lag, |data| data["suspend"] == true);
     for invalid in ["/api/lag", "/api/lag?group=a/b", "/api/partitions?group=g"] {
         assert_eq!(server.request(&format!("GET {invalid}"), "localhost").status, 400, "{invalid}");
     }
@@ -48,6 +50,7 @@ fn the_page_shows_partitions_settings_lag_and_owners() {
         browser.await_text("td", "7200000");
         browser.open(&format!("{}#group?name={topic}", server.url));
         browser.await_text("th", "Owner");
+        browser.await_text("h2", "the group is suspended");
         browser.await_text(".empty", "dead-letter topic is not registered");
         browser.assert_no_errors();
     }

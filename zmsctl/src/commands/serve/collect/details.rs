@@ -81,6 +81,6 @@ impl Collectors {
             partitions.extend(lag.rows);
             problems.extend(lag.warning);
         }
-        Ok(json!({ "partitions": partitions, "problems": problems }))
+        Ok(json!({ "partitions": partitions, "suspend": group.suspend, "problems": problems }))
     }
 }

@@ -2,10 +2,11 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use serde_json::{Value, json};
+use tokio::time::timeout;
 use zms_sdk::{GroupName, TopicName};
 
 use super::table::{Query, Row};
@@ -170,8 +171,11 @@ pub(super) fn history(store: &Store, query: &str) -> Result<Value, String> {
 /// The paths that [`detail`] answers.
 pub(super) const DETAILS: [&str; 3] = ["partitions", "lag", "dead-letters"];
 
-/// Returns the last result for one topic or group, and keeps it collected. At first, `data` is null.
-pub(super) fn detail(store: &Store, path: &str, query: &str) -> Result<Value, String> {
+/// How long a request waits for the first read of a detail.
+const FIRST_READ: Duration = Duration::from_secs(3);
+
+/// Returns the last result for one topic or group, and keeps it collected. `data` is null until a read succeeds.
+pub(super) async fn detail(store: &Store, path: &str, query: &str) -> Result<Value, String> {
     let parameters: BTreeMap<_, _> = form_urlencoded::parse(query.as_bytes()).collect();
     let keys: Vec<&str> = parameters.keys().map(|key| &**key).collect();
     let topic = || TopicName::new(&*parameters["topic"]).map_err(|error| error.to_string());
@@ -190,6 +194,7 @@ pub(super) fn detail(store: &Store, path: &str, query: &str) -> Result<Value, St
         let freshness = Freshness { updated_at_ms: None, age_ms: None, stale: true, error };
         return Ok(json!({ "freshness": freshness, "data": null }));
     };
+    let _ = timeout(FIRST_READ, source.first_round()).await;
     let freshness = source.freshness(Instant::now(), store.is_connected());
     Ok(json!({ "freshness": freshness, "data": *source.get() }))
 }

@@ -63,7 +63,11 @@ pub(super) fn router(store: Arc<Store>, bound: IpAddr, password: Option<Password
         router = router.route(&format!("/api/{}", table.name()), page);
     }
     for path in api::DETAILS {
-        let detail = responder.get(move |store, query| api::detail(store, path, query).map(Json));
+        let store = Arc::clone(&responder.store);
+        let detail = get(move |RawQuery(query): RawQuery| async move {
+            let detail = api::detail(&store, path, &query.unwrap_or_default()).await;
+            detail.map(Json).map_err(|reason| error(StatusCode::BAD_REQUEST, &reason))
+        });
         router = router.route(&format!("/api/{path}"), detail);
     }
     for &(path, kind, content) in FILES {

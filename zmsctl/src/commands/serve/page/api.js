@@ -70,7 +70,7 @@
  *
  * @typedef {{
  *   partitions: { cluster: string, partitions: Partition[] | null, settings: Setting[] | null },
- *   lag: { partitions: PartitionLag[] },
+ *   lag: { partitions: PartitionLag[], suspend?: boolean },
  *   'dead-letters': { topic: string | null, letters: Letter[], isPartial: boolean },
  * }} Details
  */

@@ -79,9 +79,10 @@ export async function group({ name = '', deadLetterTopic }, status) {
   ]);
   const [row] = entry.rows;
   if (!row) return () => panel(`Group ${name}`, entry.freshness, empty('No such group has been read.'));
-  const lags = row.cluster && (await getDetail('lag', { group: name }));
   const ofLetters = { group: name, ...(deadLetterTopic && { topic: deadLetterTopic }) };
-  const letters = row.cluster && (await getDetail('dead-letters', ofLetters));
+  const [lags, letters] = row.cluster
+    ? await Promise.all([getDetail('lag', { group: name }), getDetail('dead-letters', ofLetters)])
+    : [];
   return () => [
     excerpt(`Group ${name}`, GROUPS, entry, status, ''),
     html(

@@ -79,7 +79,8 @@ export function partitions({ freshness, data }, status) {
 export function lag({ freshness, data }, status) {
   const rows = data?.partitions.toSorted((a, b) => b.lag - a.lag) ?? [];
   const columns = lagColumns(data?.problems.length ? 'unknown' : 'none');
-  return panel('Lag by partition', freshness, rows.length > 0 && table(columns, rows, status), problems(data));
+  const title = ['Lag by partition ', data?.suspend && badge('the group is suspended', 'warn')];
+  return panel(title, freshness, rows.length > 0 && table(columns, rows, status), problems(data));
 }
 
 /** @type {(detail: Detail<'dead-letters'>, status: Status) => Element} */
