@@ -28,5 +28,6 @@ fn the_guide_commands_work() {
     let secure = script("docs/security.md", "zmsctl apply");
     let refused =
         shell.paste(&format!("{secure}ZMS_ZK_AUTH=guest:guest zmsctl group set billing --suspend")).expect(5);
+    assert_contains(&refused.stderr, "which letters of dlq.billing were replayed");
     assert_contains(&refused.stderr, "/zms/consumergroup/billing");
 }

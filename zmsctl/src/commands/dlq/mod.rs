@@ -7,7 +7,7 @@
 mod audience;
 mod letter;
 mod list;
-mod progress;
+pub(crate) mod progress;
 mod reader;
 pub(crate) mod recent;
 mod replay;

@@ -18,6 +18,7 @@ use crate::{error::CommandError, output::print::note, time::now_ms};
 
 /// The most ids in one node, and in one call of [`Progress::record`].
 pub(super) const PAGE_SIZE: usize = 512;
+pub(crate) const ROOT: &str = "/zms/replay";
 const PAGE_PREFIX: &str = "ids-";
 const LOCK_PREFIX: &str = "lock-";
 const SCHEMA: u32 = 1;
@@ -171,7 +172,7 @@ impl Progress {
 }
 
 fn path(topic: &TopicName, group: &GroupName) -> String {
-    format!("/zms/replay/{topic}/{group}")
+    format!("{ROOT}/{topic}/{group}")
 }
 
 fn page_path(parent: &str, number: u64) -> String {

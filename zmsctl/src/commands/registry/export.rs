@@ -19,9 +19,10 @@ use super::{
     snapshot::{Entries, Snapshot},
 };
 use crate::{
+    commands::dlq::progress,
     context::Context,
     error::CommandError,
-    output::{print::note, view::View},
+    output::{print::note, text::first_few, view::View},
 };
 
 pub(crate) const HELP: &str = "\
@@ -65,6 +66,14 @@ pub(crate) async fn run(context: &Context) -> Result<View, CommandError> {
         note(&format!("warning: edit line {line} before a restore into an empty registry: {message}"));
     }
     warn_of_downgrades(context, &snapshot).await?;
+    let replayed = registry.children(progress::ROOT).await.map_err(AdminError::from)?.unwrap_or_default();
+    if !replayed.is_empty() {
+        note(&format!(
+            "warning: the file does not record which letters of {} were replayed; after a restore, select \
+             letters with `zmsctl dlq replay --since`",
+            first_few(&replayed.iter().map(String::as_str).collect::<Vec<_>>())
+        ));
+    }
     let failure = (!unreadable.is_empty()).then(|| CommandError::WithCode {
         message: format!(
             "the export is complete except for entries that cannot be parsed, which `apply` cannot restore: {}",
