@@ -113,7 +113,8 @@ pub enum RegistryError {
     },
     /// The node's ACL does not permit the request.
     #[error(
-        "no permission for {path} in the registry; check its ACL and the ZooKeeper password (spaces in a password file count)"
+        "no permission for {path} in the registry; check its ACL, that ZMS_ZK_AUTH or ZMS_ZK_SASL is set, \
+         and the ZooKeeper password (spaces in a password file count)"
     )]
     Denied {
         /// The requested path.

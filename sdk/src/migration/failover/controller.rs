@@ -243,7 +243,7 @@ impl Rounds {
         if leader != self.status.leader {
             let text = match &leader {
                 Some(name) if self.status.is_leader => format!("this controller, {name}, is the leader"),
-                Some(name) => format!("controller {name} is the leader"),
+                Some(name) => format!("controller {name} is the leader, not this one"),
                 None => "no controller is the leader".to_owned(),
             };
             self.events.push(None, text);
