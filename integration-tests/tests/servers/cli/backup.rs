@@ -95,7 +95,7 @@ fn a_backup_restores_a_migrated_topic_and_a_stale_one_is_refused() {
 fn a_request_creates_its_topic_once_and_reports_what_it_cannot_change() {
     let manual = fs::read_to_string(project().join(MANUAL)).unwrap();
     let request = manual.split("```toml\n").nth(1).unwrap().split("```").next().unwrap();
-    let request = request.replace("orders", "$T").replace("replication = 3\n", "");
+    let request = request.replace("invoices", "$T");
     for cluster in [Shared::get().a(), Shared::oldest()] {
         let fixture = Deployment::empty();
         fixture.done(&format!("cluster add a --bootstrap {}", cluster.direct_bootstrap()));
@@ -116,7 +116,7 @@ fn a_request_creates_its_topic_once_and_reports_what_it_cannot_change() {
         fs::remove_dir_all(fixture.directory()).unwrap();
         assert_eq!(fixture.replicas(cluster), [1; 12]);
         assert_eq!(fixture.overrides(cluster), ["retention.ms=604800000"]);
-        assert_contains(&fixture.node("/zms/consumergroup/billing").unwrap(), &fixture.topic);
+        assert_contains(&fixture.node("/zms/consumergroup/invoicing").unwrap(), &fixture.topic);
         let again = fixture.apply(&request, &["-o", "json"]).expect(0).json();
         assert_eq!((&again["entries"], &again["unchanged"]), (&serde_json::json!([]), &2.into()));
 
