@@ -287,8 +287,9 @@ mod tests {
         }
         let ours = ["migrate", "drain", "chaos"];
         lines.retain(|line| line.words.get(1).is_some_and(|task| ours.contains(&task.as_str())));
-        // The script handles this one itself.
-        lines.retain(|line| line.words != ["./dev", "chaos", "planted"]);
+        // The script handles these itself.
+        lines
+            .retain(|line| ["planted", "rocketmq"].iter().all(|kind| line.words != ["./dev", "chaos", kind]));
         assert!(lines.len() >= ours.len(), "{lines:?}");
         for line in lines {
             Arguments::try_parse_from(&line.words).unwrap_or_else(|error| panic!("{}: {error}", line.place));
