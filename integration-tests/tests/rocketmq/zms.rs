@@ -67,9 +67,9 @@ fn a_registered_group_exists_on_every_master_and_doctor_finds_a_missing_one() {
 #[test]
 fn a_suspended_group_with_java_consumers_gets_a_warning_and_keeps_its_route() {
     prepare();
-    let versions = RocketMqVersion::tested();
-    let (operator, name) =
-        java_registry(&[("r", shared(versions[0])), ("s", shared(versions[versions.len() - 1]))]);
+    let version = RocketMqVersion::tested()[0];
+    let target = RocketMqCluster::builder(version).start().unwrap();
+    let (operator, name) = java_registry(&[("r", shared(version)), ("s", &target)]);
     register_java_consumer(&operator, &name);
     assert_contains(
         &operator.run(&["group", "set", &name, "--suspend", "true"]).expect(0).stderr,
