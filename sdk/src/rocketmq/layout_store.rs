@@ -29,7 +29,7 @@ pub(super) const MAX_AGE: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(1);
 const NAMED: &[u8] = br#"{"isNamedAfterBrokerCluster":true}"#;
 
-/// What a client does if the registry does not give it a layout that it has not read before.
+/// The behaviour of a client that has no cached layout and cannot read one from the registry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reliance {
     /// A producer or consumer soon uses the name servers' copies.

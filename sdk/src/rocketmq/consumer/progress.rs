@@ -1,4 +1,4 @@
-//! What a consumer has read and committed of each queue, for the time that another replica serves it.
+//! Tracks the read and committed offsets of each queue, which a consumer needs when it changes replicas.
 //!
 //! A slave copies offsets only every 10 s, and a master never copies them back. An asynchronous slave may
 //! also lack the last records, and reuses their offsets once it is promoted.
