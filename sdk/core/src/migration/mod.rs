@@ -80,6 +80,8 @@ pub use coordinator::{
     ReplicationQuery, SafetyOverrides, Step, StoppedMigration, Task, TaskOutcome, TopicAccess, TopicFacts,
     Warning, WriteState,
 };
+#[doc(hidden)]
+pub use coordinator::{ClosingWaits, TimerReason};
 pub use growth::{GROW_PROTO, GrowRequest, Growth};
 
 pub use copy::{COPY_PROTO, CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy};

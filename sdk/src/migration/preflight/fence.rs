@@ -9,7 +9,7 @@ use zms_core::{
     },
 };
 
-use super::context::Context;
+use super::{context::Context, duration};
 use crate::{
     engine::migration::BrokerVersion,
     migration::{text::doctor, write_fence::java_producers},
@@ -100,7 +100,8 @@ async fn source_fence(context: &Context<'_>) -> Vec<Check> {
         }
     };
     context.fence.get_or_init(|| fence.kind());
-    vec![if fence.seal.is_some() { seal(context) } else { chosen(context, &support, &fence) }]
+    let check = if fence.seal.is_some() { seal(context) } else { chosen(context, &support, &fence) };
+    vec![check, duration::check(context, &fence)]
 }
 
 fn seal(context: &Context<'_>) -> Check {

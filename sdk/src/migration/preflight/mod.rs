@@ -4,6 +4,7 @@ mod backlog;
 mod client_access;
 mod consumers;
 mod context;
+mod duration;
 mod engines;
 mod fence;
 pub(super) mod grow;

@@ -282,7 +282,7 @@ pub enum Blocker {
         is: i64,
     },
     /// The log end offsets have not been stable for long enough.
-    #[error("cluster {cluster}: the end offsets must stay unchanged for another {}", short(*left))]
+    #[error("cluster {cluster}: the end offsets must stay unchanged for another {}, in case a record is still being stored or replicated", short(*left))]
     EndsYoung {
         /// The cluster.
         cluster: ClusterName,

@@ -50,9 +50,10 @@ impl StepContext<'_> {
         let mut blockers = self.state.unreadable_nodes();
         blockers.extend(self.group_conflicts(&[kept]));
         blockers.extend(self.topic_conflict_with(kept));
-        // The linger only serves to catch late records. A seal is set after it, so a resumed run does not repeat it.
+        // A seal is set after the linger, so a resumed run does not repeat it.
+        let lingers = self.closing_waits(tail).linger.is_some() && !self.is_sealed(tail);
         let left = self.settings.linger.saturating_sub(seen);
-        if !left.is_zero() && !self.overrides.accept_stragglers && !self.is_sealed(tail) {
+        if lingers && !left.is_zero() && !self.overrides.accept_stragglers {
             blockers.push(Blocker::Linger { left });
         }
         if !blockers.is_empty() {

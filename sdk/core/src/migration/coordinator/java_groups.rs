@@ -7,16 +7,13 @@
 use std::{net::IpAddr, time::Duration};
 
 use super::{
-    Blocker, BrokerQuery, Commit, Coordinator, ObservedState, Safeguard, Step,
+    Blocker, Commit, ObservedState, Safeguard, Step,
     context::{Decision, MigratingGroup, StepContext, wait},
     memory::Memory,
     without,
 };
 use crate::{
-    metadata::{
-        name::{ClusterName, GroupName},
-        path,
-    },
+    metadata::{name::GroupName, path},
     migration::{FenceKind, GroupKind, GroupState},
 };
 
@@ -36,31 +33,9 @@ pub(super) struct Stall {
     since: Duration,
 }
 
-/// Asks whether every partition leader's log ends at the high watermark. If so, no record awaits replication.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub struct ReplicationQuery {
-    /// The cluster.
-    pub cluster: ClusterName,
-    /// The high watermark of each partition.
-    pub high_watermarks: Vec<i64>,
-}
-
-impl Coordinator {
-    /// The query that belongs to the last [`Step::Look`], if there is one. Requires
-    /// [`choosing_fence`](Self::choosing_fence).
-    pub fn replication_query(&self) -> Option<ReplicationQuery> {
-        self.memory.fence_inputs.replication_query.clone()
-    }
-
-    /// Supplies the response to [`replication_query`](Self::replication_query): `false` unless every leader confirmed it.
-    pub fn replication_answered(&mut self, is_replicated: bool) {
-        let inputs = &mut self.memory.fence_inputs;
-        (inputs.replication_query, inputs.is_replicated) = (None, Some(is_replicated));
-    }
-
+#[cfg(all(test, not(loom)))]
+impl super::Coordinator {
     /// The time at which the first stalled group leaves the source.
-    #[cfg(all(test, not(loom)))]
     pub(crate) fn stall_deadline(&self) -> Option<Duration> {
         self.memory.stalls.values().map(|stall| stall.since + STALL_TIMEOUT).min()
     }
@@ -83,31 +58,20 @@ impl StepContext<'_> {
                 Ok(self.cutover_offsets().map(|offsets| offsets.final_to.clone()).unwrap_or_default())
             }
             Err(Step::Wait(blockers)) if self.state.is_java_group(group) => match blockers[..] {
-                [Blocker::EndsYoung { left, .. }] => self.replicated_ends(left, memory),
+                [Blocker::EndsYoung { .. }] if self.may_switch_early(memory)? => self.ends_now(),
                 _ => Err(Step::Wait(blockers)),
             },
             Ok(Some(step)) | Err(step) => Err(step),
         }
     }
 
-    /// Returns the source's end offsets if the rest of the replica lag, `left`, cannot reveal another record.
-    fn replicated_ends(&self, left: Duration, memory: &mut Memory) -> Decision<Vec<i64>> {
+    /// Returns whether the rest of the wait for the final offsets cannot reveal another record.
+    fn may_switch_early(&self, memory: &mut Memory) -> Decision<bool> {
         // An ACL alone does not stop super users.
         let rejects_all = self.migration().write_fence(self.from).is_some_and(|fence| fence.config.is_some());
         let quiet =
             if rejects_all || without(Safeguard::JavaFlush) { self.settings.quiet } else { JAVA_FLUSH };
-        let (cluster, inputs) = (self.from.clone(), &mut memory.fence_inputs);
-        let is_due = inputs.is_enabled && self.settings.lag.saturating_sub(left) >= quiet;
-        let high_watermarks = self.ends_now()?;
-        match inputs.is_replicated {
-            Some(is_replicated) if is_replicated || without(Safeguard::ReplicatedEnds) => Ok(high_watermarks),
-            None if is_due => {
-                inputs.replication_query =
-                    Some(ReplicationQuery { cluster: cluster.clone(), high_watermarks });
-                Err(Step::Look(vec![BrokerQuery::Ends { cluster }]))
-            }
-            _ => Err(wait(Blocker::EndsYoung { cluster, left })),
-        }
+        Ok(memory.unchanged_for(self.now.monotonic) >= quiet && self.is_replicated(self.from, memory)?)
     }
 
     /// Points a Java group at the source again if it has unread records below the final end offsets, or

@@ -103,6 +103,11 @@ impl Memory {
         reading
     }
 
+    /// Returns how long the watched end offsets have been unchanged.
+    pub(super) fn unchanged_for(&self, now: Duration) -> Duration {
+        self.ends.as_ref().map_or(Duration::ZERO, |still| now.saturating_sub(still.since))
+    }
+
     pub(super) fn ends_of(&self, purpose: &str) -> Option<&[i64]> {
         self.ends.as_ref().filter(|still| still.purpose == purpose).map(|still| still.ends.as_slice())
     }

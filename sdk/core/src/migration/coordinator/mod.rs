@@ -19,6 +19,7 @@ mod begin;
 mod blocker;
 mod broker_fence;
 mod broker_fence_choice;
+mod closing_waits;
 mod context;
 mod copy;
 mod dead_source;
@@ -49,8 +50,9 @@ pub use self::observed::{
     TopicFacts, WriteState,
 };
 pub use access::{Acl, AclGrant, AclOperation, TopicAccess};
+pub use closing_waits::{ClosingWaits, TimerReason};
+pub use final_offsets::ReplicationQuery;
 pub use grow::{PartitionRequest, PartitionResponse};
-pub use java_groups::ReplicationQuery;
 pub use refusal::{Refusal, StoppedMigration};
 pub use step::{
     BrokerAction, CoordinatorConfig, MigrationPlan, MigrationRequest, Now, SafetyOverrides, Step, Task,

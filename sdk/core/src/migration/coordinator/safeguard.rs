@@ -67,7 +67,7 @@ pub(crate) enum Safeguard {
     PendingDeliveries,
     /// Outside strict mode, Java producers leave the source before it is closed.
     JavaProducersLeave,
-    /// A Java group switches before the replica lag has passed only if no record awaits replication.
+    /// End offsets count before the replica lag has passed only if no record awaits replication.
     ReplicatedEnds,
     /// It stays on an unfenced source while Java producers may be flushing.
     JavaFlush,

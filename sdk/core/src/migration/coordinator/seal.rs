@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use super::{
-    Blocker, FenceQuery, Safeguard, Step,
+    Blocker, ClosingWaits, FenceQuery, Safeguard, Step,
     context::{Decision, StepContext, wait, wait_for_all},
     memory::{FINAL_END, Memory, Stability},
     without,
@@ -16,10 +16,6 @@ use crate::{
     metadata::name::{ClusterName, GroupName},
     migration::{GroupState, PendingDeliveries, SealFence, WriteFence},
 };
-
-/// How long the end offsets of a sealed topic must be stable. A broker checks a request and appends it in two steps, and
-/// rejects it as busy after a second.
-const APPEND_TIME: Duration = Duration::from_secs(3);
 
 /// The delayed messages that existed after the seal. Later ones belong to other topics, unless a retry has caused them.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -63,7 +59,7 @@ impl StepContext<'_> {
         // The second reading of the offsets follows both the seal and the last delivery.
         let purpose = format!("{FINAL_END} sealed {cluster}, {awaited:?}");
         let ends: Vec<i64> = self.state.ends(cluster)?.iter().map(|ends| ends.high).collect();
-        let period = APPEND_TIME.min(self.settings.lag);
+        let period = ClosingWaits::append_time(self.settings);
         let stability = memory.observe_ends(purpose, &ends, self.now.monotonic, period);
         // This reading may be older than the clock, if a later query was slow. The next one is certainly recent enough.
         let was_stable =

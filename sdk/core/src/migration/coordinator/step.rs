@@ -142,9 +142,11 @@ pub struct CoordinatorConfig {
     /// the last 2 s. Defaults to 100 ms.
     pub quiet: Duration,
     /// How long a closed topic's log end offsets must be stable to count as final. Use the brokers'
-    /// `replica.lag.time.max.ms` plus a margin. Defaults to 35 s.
+    /// `replica.lag.time.max.ms` plus a margin. Defaults to 35 s. Behind a fence that rejects every record,
+    /// 3 s suffice if the leaders confirm that no record awaits replication.
     pub lag: Duration,
-    /// The minimum duration of phase `closing`. Defaults to 30 s.
+    /// The minimum duration of phase `closing` for a topic with Java clients or a broadcast group, or without
+    /// a fence that rejects every record. Defaults to 30 s.
     pub linger: Duration,
     /// The cooldown between two migrations of a topic. It must outlast any broker request of the previous
     /// coordinator. Defaults to 60 s.

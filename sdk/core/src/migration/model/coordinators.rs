@@ -251,7 +251,7 @@ impl Scenario {
             name: String::new(),
             quiet: self.quiet.length(),
             lag,
-            linger: zero,
+            linger: if self.ends_on_evidence { CoordinatorConfig::default().linger } else { zero },
             rest: zero,
             back_off: zero,
         };
@@ -283,7 +283,8 @@ impl Scenario {
                 self.decide(state, who, observed);
             }
             Step::Look(_) if machine.replication_query().is_some() => {
-                machine.replication_answered(self.confirms_replication && state.brokers[A].is_caught_up());
+                let at = machine.replication_query().map_or(A, |query| index(&query.cluster));
+                machine.replication_answered(self.confirms_replication && state.brokers[at].is_caught_up());
                 self.decide(state, who, observed);
             }
             Step::Look(queries) if !self.looks_apart => {
@@ -344,6 +345,7 @@ impl Scenario {
         let caught_up = state.brokers.iter().all(|broker| broker.is_caught_up());
         let passes = Duration::from_secs(u64::from(self.acks_one && caught_up));
         let passes = if self.confirms_replication { state.time_unchanged() } else { passes };
+        let passes = if self.ends_on_evidence { super::evidence::APPEND_TIME } else { passes };
         let monotonic = machine.final_end_since().map_or(Duration::ZERO, |since| since + passes);
         let monotonic = machine.stall_deadline().filter(|_| state.down).unwrap_or(monotonic);
         let has_no_requests = state.brokers.iter().all(|broker| broker.requested.is_none());

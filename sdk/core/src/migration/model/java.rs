@@ -63,7 +63,9 @@ impl Scenario {
         if is_switched_back && write.ops.iter().any(sets_group) {
             state.record_violation(LEFT_TOPIC);
         }
-        if self.confirms_replication && state.is_in(&Phase::Drain) && write.ops.iter().any(sets_group) {
+        let switches_early =
+            self.confirms_replication && self.java_members != 0 && state.is_in(&Phase::Drain);
+        if switches_early && write.ops.iter().any(sets_group) {
             let has_unread = state.brokers[A].messages(0, 0, i64::MAX).any(|it| state.handled >> it & 1 == 0);
             if has_unread || state.is_java_flushing() {
                 state.record_violation(LEFT_EARLY);

@@ -4,6 +4,7 @@
 mod broadcast;
 mod coordinators;
 mod copy;
+mod evidence;
 mod failover;
 mod fences;
 mod growth;

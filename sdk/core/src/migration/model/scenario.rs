@@ -70,6 +70,8 @@ pub(super) struct Scenario {
     pub(super) acks_one: bool,
     /// The leaders tell whether records await replication.
     pub(super) confirms_replication: bool,
+    /// Neither the replica lag nor the linger ever passes, so only responses of the brokers end a migration.
+    pub(super) ends_on_evidence: bool,
     /// A producer that has lost its session sends nothing new.
     pub(super) lost_stop: bool,
     pub(super) reads_in_halves: bool,
@@ -134,6 +136,7 @@ impl Default for Scenario {
             switch_back: None,
             acks_one: false,
             confirms_replication: false,
+            ends_on_evidence: false,
             lost_stop: false,
             reads_in_halves: false,
             acknowledges_later: false,
