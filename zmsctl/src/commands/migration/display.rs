@@ -22,6 +22,8 @@ use crate::output::{
 
 /// The minimum interval between progress lines within one phase.
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
+/// The seconds between two lines of a countdown.
+const COUNTDOWN_STEP: u64 = 10;
 /// How often the spinner and the elapsed time are redrawn.
 pub(super) const TICK: Duration = Duration::from_millis(250);
 
@@ -156,6 +158,7 @@ pub(super) struct Lines {
 struct Printed {
     at: Instant,
     lines: Vec<String>,
+    has_timer: bool,
 }
 
 impl Lines {
@@ -167,40 +170,58 @@ impl Lines {
         self.new_lines(progress, Instant::now()).iter().for_each(|line| note(line));
     }
 
-    /// Returns the lines to print: a new phase immediately, and each blocker once, if it persists.
+    /// Returns the lines to print: a new phase and a timer immediately, and any other blocker once, if it
+    /// persists. A timer that nothing else delays is repeated as it counts down.
     pub(super) fn new_lines(&mut self, progress: &MigrationProgress, now: Instant) -> Vec<String> {
-        let mut current = lines(&without_times(progress));
+        let mut waits = progress.waits_for.clone();
+        let has_only_timers = self.output == Output::Table
+            && !waits.is_empty()
+            && waits.iter_mut().all(|blocker| time_left(blocker).is_some());
+        let steps = |left: Duration| if has_only_timers { left.as_secs() / COUNTDOWN_STEP } else { 0 };
+        let mut current = lines(&with_times(progress, |left| Duration::from_secs(steps(left))));
         let printed = self.printed.as_ref().filter(|printed| printed.lines.first() == current.first());
         // Every client is a blocker when a phase starts. Listing them would suggest needless restarts.
-        if printed.is_none() && progress.phase != Phase::Idle && self.output == Output::Table {
+        if printed.is_none()
+            && !has_only_timers
+            && progress.phase != Phase::Idle
+            && self.output == Output::Table
+        {
             current.truncate(current.len() - blockers(progress).len());
         }
-        if printed
-            .is_some_and(|printed| printed.lines == current || now.duration_since(printed.at) < MIN_INTERVAL)
-        {
+        let is_due = |printed: &Printed| {
+            now.duration_since(printed.at) >= MIN_INTERVAL || (has_only_timers && !printed.has_timer)
+        };
+        if printed.is_some_and(|printed| printed.lines == current || !is_due(printed)) {
             return Vec::new();
         }
         let output = match self.output {
             Output::Table => lines(progress).into_iter().take(current.len()).collect(),
             Output::Json => vec![json!({ "progress": value(progress) }).to_string()],
         };
-        self.printed = Some(Printed { at: now, lines: current });
+        self.printed = Some(Printed { at: now, lines: current, has_timer: has_only_timers });
         output
     }
 }
 
-/// Zeroes the countdowns, so that the passing of time does not count as a change.
-fn without_times(progress: &MigrationProgress) -> MigrationProgress {
+/// Returns the progress with `change` applied to the remaining time of each timer.
+pub(super) fn with_times(
+    progress: &MigrationProgress,
+    change: impl Fn(Duration) -> Duration,
+) -> MigrationProgress {
     let mut progress = progress.clone();
-    for blocker in &mut progress.waits_for {
-        if let Blocker::TooSoon { left }
+    for left in progress.waits_for.iter_mut().filter_map(time_left) {
+        *left = change(*left);
+    }
+    progress
+}
+
+fn time_left(blocker: &mut Blocker) -> Option<&mut Duration> {
+    match blocker {
+        Blocker::TooSoon { left }
         | Blocker::BackOff { left, .. }
         | Blocker::WatchingWrites { left, .. }
         | Blocker::EndsYoung { left, .. }
-        | Blocker::Linger { left } = blocker
-        {
-            *left = Duration::ZERO;
-        }
+        | Blocker::Linger { left } => Some(left),
+        _ => None,
     }
-    progress
 }

@@ -48,7 +48,9 @@ pub(crate) fn describe_phase(mode: &Mode, phase: &Phase, from: &str, to: &str) -
             format!("producers are on {to}; each group consumes its backlog on {from}, then follows")
         }
         Phase::Closing => {
-            format!("{from} is closed for writes if it can be fenced, and late messages are consumed")
+            format!(
+                "traffic is on {to}; {from} is closed for writes if it can be fenced, and late messages are consumed"
+            )
         }
         Phase::Unknown(what) => format!("{what} is not known to this version"),
     }
@@ -60,8 +62,11 @@ pub(super) fn current_phase(progress: &MigrationProgress) -> String {
     if let [Blocker::Unverified { .. }, ..] = progress.waits_for[..] {
         return format!("verifying that {to} accepts writes and that the consumers have joined it");
     }
+    if let [Blocker::TooSoon { .. }] = progress.waits_for[..] {
+        return "waiting to start, until no request of the previous migration can be in flight".to_owned();
+    }
     let text = if is_refencing_target(progress) {
-        format!("the topic stays on {from}; {}", describe_phase(&Mode::Ordered, &Phase::Closing, to, from))
+        format!("the topic stays on {from}; {to} is closed for writes again, and late messages are consumed")
     } else {
         describe_phase(&progress.mode, &progress.phase, from, to)
     };

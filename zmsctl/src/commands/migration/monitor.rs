@@ -2,14 +2,14 @@
 
 use std::{future::Future, time::Duration};
 
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use zms_sdk::{
     TopicName,
     migration::{Blocker, MigrationError, MigrationHandle, MigrationOutcome, MigrationProgress, Phase},
 };
 
 use super::{
-    display::ProgressDisplay,
+    display::{ProgressDisplay, with_times},
     messages::{remedy, stopped},
     preflight::Checklist,
     report,
@@ -48,6 +48,7 @@ pub(super) async fn monitor(
     let mut run = interrupt.cancellable(run).await.unwrap_or_else(|| Err(not_started(topic)))?;
     let mut display = ProgressDisplay::new(output);
     let mut progress = run.progress();
+    let mut received = Instant::now();
     // Verification follows the last phase, when the migration is idle again.
     let mut last_running = run.progress();
     let mut warned = Vec::new();
@@ -57,7 +58,7 @@ pub(super) async fn monitor(
     loop {
         tokio::select! {
             changed = timeout(REFRESH_INTERVAL, run.changed()) => match changed {
-                Ok(Some(changed)) => progress = changed,
+                Ok(Some(changed)) => (progress, received) = (changed, Instant::now()),
                 Ok(None) => break,
                 Err(_elapsed) => {}
             },
@@ -80,7 +81,7 @@ pub(super) async fn monitor(
             warned = preflight.survey.warnings;
             checklist_is_due = false;
         }
-        display.show(&progress);
+        display.show(&with_times(&progress, |left| left.saturating_sub(received.elapsed())));
         for warning in &progress.warnings {
             if !warned.contains(warning) {
                 display.warn(warning);

@@ -156,12 +156,13 @@ impl MigrationArgs {
 /// The coordinator's waiting periods.
 #[derive(Debug, Args)]
 pub(crate) struct TimingArgs {
-    /// How long the end offsets of the fenced topic must stay unchanged. Set it above the brokers'
-    /// replica.lag.time.max.ms. A Java-only group waits for it only if the brokers cannot confirm that every record is
+    /// How long the old cluster's end offsets must stay unchanged. Set it above the brokers'
+    /// replica.lag.time.max.ms. Behind a write fence, 3 s suffice if the brokers confirm that every record is
     /// replicated.
     #[arg(long, default_value = "35s", value_parser = parse_duration, value_name = "DURATION")]
     replica_lag: Duration,
-    /// The minimum time for which the old cluster is watched for late messages.
+    /// The minimum time for which the old cluster is watched if it has no write fence, or if the topic has
+    /// Java clients or a broadcast group.
     #[arg(long, default_value = "30s", value_parser = parse_duration, value_name = "DURATION")]
     linger: Duration,
     #[command(flatten)]

@@ -139,6 +139,26 @@ fn blockers_are_printed_once_and_countdowns_are_ignored() {
 }
 
 #[test]
+fn a_timer_is_printed_at_once_and_counts_down() {
+    let second = Duration::from_secs(1);
+    let mut display = Lines::new(Output::Table);
+    let start = Instant::now();
+    assert_eq!(display.new_lines(&in_phase(Phase::Closing), start).len(), 1);
+    let printed: Vec<_> = (1..30)
+        .map(|after| {
+            let waits_for = vec![Blocker::Linger { left: (30 - after) * second }];
+            let progress = MigrationProgress { waits_for, ..in_phase(Phase::Closing) };
+            display.new_lines(&progress, start + after * second).join("\n")
+        })
+        .filter(|text| !text.is_empty())
+        .collect();
+    assert_eq!(printed.len(), 3, "{printed:?}");
+    for (text, left) in printed.iter().zip(["another 29 s", "another 19 s", "another 9 s"]) {
+        assert!(text.contains("traffic is on b") && text.ends_with(left), "{text}");
+    }
+}
+
+#[test]
 fn an_abort_that_fences_the_target_again_is_described() {
     let mut progress = in_phase(Phase::Closing);
     progress.left = progress.to.clone();
