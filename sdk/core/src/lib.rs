@@ -9,6 +9,8 @@ mod compat;
 pub mod consumer;
 pub mod metadata;
 pub mod migration;
+#[doc(hidden)]
+pub mod placement;
 pub mod producer;
 pub mod routing;
 pub mod stats;
