@@ -39,6 +39,8 @@ pub struct Assignment<'a> {
     pub(super) clusters: Vec<usize>,
     /// The usage of each cluster once every former copy is deleted.
     live: Vec<Usage>,
+    /// The shares of its limits that this usage takes.
+    pub(super) shares: Vec<[f64; 2]>,
     /// The replicas that each cluster holds until then.
     held: Vec<u64>,
 }
@@ -52,7 +54,8 @@ impl<'a> Assignment<'a> {
         }
         let held =
             pool.clusters.iter().zip(&live).map(|(it, live)| live.replicas + it.former_replicas).collect();
-        Self { pool, clusters: pool.units.iter().map(|unit| unit.cluster).collect(), live, held }
+        let shares = pool.clusters.iter().zip(&live).map(|(it, live)| it.shares(live)).collect();
+        Self { pool, clusters: pool.units.iter().map(|unit| unit.cluster).collect(), live, shares, held }
     }
 
     /// Returns a cluster's usage once every former copy is deleted.
@@ -67,7 +70,12 @@ impl<'a> Assignment<'a> {
 
     /// Returns the highest load once every former copy is deleted.
     pub fn highest_load(&self) -> f64 {
-        self.pool.clusters.iter().zip(&self.live).map(|(it, usage)| it.load(usage)).fold(0.0, f64::max)
+        self.shares.iter().flatten().copied().fold(0.0, f64::max)
+    }
+
+    /// Returns the cluster that a unit is on.
+    pub fn cluster_of(&self, unit: usize) -> usize {
+        self.clusters[unit]
     }
 
     /// Returns the moves so far.
@@ -131,6 +139,9 @@ impl<'a> Assignment<'a> {
         let from = std::mem::replace(&mut self.clusters[index], to);
         self.live[from] = self.live[from] - unit.usage;
         self.live[to] = self.live[to] + unit.usage;
+        for cluster in [from, to] {
+            self.shares[cluster] = self.pool.clusters[cluster].shares(&self.live[cluster]);
+        }
         if from != unit.cluster {
             self.held[from] -= unit.usage.replicas;
         }

@@ -5,7 +5,7 @@
 //! the highest load would not do: it stays the same while two clusters share it, and it hides the other
 //! resource.
 
-use super::{Assignment, NEARLY_FULL, Usage};
+use super::{Assignment, NEARLY_FULL};
 
 /// A rebalance starts when a share is this far from the pool's mean.
 const START_BAND: f64 = 0.10;
@@ -73,8 +73,7 @@ impl Assignment<'_> {
     /// Returns whether a unit uses a resource that is not level, and of which its cluster has more than the mean.
     fn is_surplus(&self, index: usize, spreads: [Spread; 2]) -> bool {
         let from = self.clusters[index];
-        let cluster = &self.pool.clusters[from];
-        let (own, all) = (cluster.shares(&self.pool.units[index].usage), cluster.shares(&self.live(from)));
+        let (own, all) = (self.pool.clusters[from].shares(&self.pool.units[index].usage), self.shares[from]);
         (0..2).any(|it| own[it] > 0.0 && spreads[it].distance > END_BAND && all[it] > spreads[it].mean)
     }
 
@@ -82,22 +81,19 @@ impl Assignment<'_> {
     fn best_target(&self, index: usize) -> Option<usize> {
         let (unit, from) = (&self.pool.units[index], self.clusters[index]);
         let (capacity, highest) = (self.capacity(), self.highest_load());
-        let cost = |cluster: usize, usage: &Usage| {
-            let shares = self.pool.clusters[cluster].shares(usage);
+        let cost = |cluster: usize, shares: [f64; 2]| {
             let weights = self.weights(cluster, capacity);
             weights[0] * shares[0] * shares[0] + weights[1] * shares[1] * shares[1]
         };
-        let relief = cost(from, &self.live(from)) - cost(from, &(self.live(from) - unit.usage));
+        let relieved = self.pool.clusters[from].shares(&(self.live(from) - unit.usage));
+        let relief = cost(from, self.shares[from]) - cost(from, relieved);
         let gain = |to: usize| {
-            let (limits, after) = (&self.pool.clusters[to], self.live(to) + unit.usage);
+            let after = self.pool.clusters[to].shares(&(self.live(to) + unit.usage));
+            let gain = relief - (cost(to, after) - cost(to, self.shares[to]));
+            let load = after[0].max(after[1]);
             // A unit's own cluster holds its replicas already.
-            let fits = if to == unit.cluster {
-                limits.load(&after) <= 1.0
-            } else {
-                self.load_with(unit, to).is_ok()
-            };
-            let gain = relief - (cost(to, &after) - cost(to, &self.live(to)));
-            (fits && gain > MIN_GAIN && limits.load(&after) <= highest).then_some((gain, to))
+            let fits = || if to == unit.cluster { load <= 1.0 } else { self.load_with(unit, to).is_ok() };
+            (gain > MIN_GAIN && load <= highest && fits()).then_some((gain, to))
         };
         let gains = (0..self.pool.clusters.len()).rev().filter(|to| *to != from).filter_map(gain);
         gains.max_by(|one, other| one.0.total_cmp(&other.0)).map(|(_, to)| to)
@@ -116,8 +112,7 @@ impl Assignment<'_> {
 
     fn spreads(&self) -> [Spread; 2] {
         let capacity = self.capacity();
-        let of_cluster =
-            |at: usize| (self.weights(at, capacity), self.pool.clusters[at].shares(&self.live(at)));
+        let of_cluster = |at: usize| (self.weights(at, capacity), self.shares[at]);
         let clusters: Vec<_> = (0..self.pool.clusters.len()).map(of_cluster).collect();
         [0, 1].map(|resource| {
             let limited = clusters.iter().filter(|(weights, _)| weights[resource] > 0.0);

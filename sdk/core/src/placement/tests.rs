@@ -59,8 +59,8 @@ fn pools() -> impl Strategy<Value = Pool> {
 }
 
 fn assert_permitted(pool: &Pool, moves: &[Move]) {
-    let moved = after(pool, moves);
-    let result = Assignment::new(&moved);
+    let changed = after(pool, moves);
+    let result = Assignment::new(&changed);
     for Move { unit, to } in moves {
         let (unit, target) = (&pool.units[*unit], &pool.clusters[*to]);
         assert!(!unit.is_pinned && !unit.excluded.contains(to) && unit.cluster != *to);
