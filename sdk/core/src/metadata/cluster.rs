@@ -8,6 +8,7 @@ use super::{
     document::{Document, Format, Key},
     error::MetaError,
     java::{self, JavaFault},
+    pool::PoolSettings,
     warning::MetaWarning,
 };
 
@@ -173,6 +174,21 @@ impl ClusterMeta {
     /// Sets [`server_ips`](Self::server_ips). An empty address removes it.
     pub fn set_server_ips(&mut self, address: &str) {
         self.document.set_text(&SERVER_IPS, Some(address.trim()).filter(|text| !text.is_empty()));
+    }
+
+    /// Returns the cluster's pool and its limits there.
+    ///
+    /// # Errors
+    /// [`MetaError`] with the path and field.
+    #[doc(hidden)]
+    pub fn pool_settings(&self) -> Result<PoolSettings, MetaError> {
+        PoolSettings::read(&self.document)
+    }
+
+    /// Sets [`pool_settings`](Self::pool_settings).
+    #[doc(hidden)]
+    pub fn set_pool_settings(&mut self, settings: &PoolSettings) {
+        settings.write(&mut self.document);
     }
 
     /// Returns `true` if Java clients must be assumed even when none is registered: they can use the entry, and it has

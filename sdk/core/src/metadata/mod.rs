@@ -21,6 +21,7 @@ mod json;
 pub(crate) mod json_tree;
 pub mod name;
 pub mod path;
+mod pool;
 mod properties;
 pub mod property;
 mod repair;
@@ -40,6 +41,8 @@ pub use error::MetaError;
 pub use gray_release::GrayRelease;
 pub use group::GroupMeta;
 pub use java::JavaFault;
+#[doc(hidden)]
+pub use pool::PoolSettings;
 #[doc(hidden)]
 pub use repair::{PLACEHOLDER_NAMES, Repairable};
 pub use topic::{StatisticsLogger, TopicMeta};

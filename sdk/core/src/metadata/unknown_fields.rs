@@ -69,7 +69,7 @@ pub fn with_unknown_fields(path: &str, data: &[u8], fields: &str) -> Result<Byte
 fn known_keys(entry: &str, format: Format) -> Vec<Key> {
     let parent = entry.rsplit_once('/').map_or("", |(parent, _)| parent);
     let mut keys = match parent {
-        path::CLUSTERS => [cluster::KEYS, &[cluster::SERVER_IPS]].concat(),
+        path::CLUSTERS => [cluster::KEYS, &[cluster::SERVER_IPS], &super::pool::KEYS].concat(),
         path::TOPICS => topic::KEYS.to_vec(),
         _ => group::KEYS.to_vec(),
     };

@@ -15,7 +15,7 @@ use super::{
     cluster,
     document::{Document, Format, Key},
     error::MetaError,
-    group, topic,
+    group, pool, topic,
 };
 use crate::metadata::path;
 
@@ -24,7 +24,10 @@ pub(super) const MARKER: Key = Key { properties: "sdkSettingsSince", json: &["sd
 
 /// The keys that the console does not write, by the parent of the entry.
 const ERASED_KEYS: [(&str, &[Key]); 3] = [
-    (path::CLUSTERS, &[cluster::KAFKA_ID, cluster::PROPERTIES]),
+    (
+        path::CLUSTERS,
+        &[cluster::KAFKA_ID, cluster::PROPERTIES, pool::POOL, pool::MAX_REPLICAS, pool::MAX_RATE],
+    ),
     (path::TOPICS, &[topic::STANDBY, topic::STATISTICS, topic::PRODUCER]),
     (path::GROUPS, &[group::CONSUMER]),
 ];
