@@ -42,6 +42,7 @@ pub use crate::{
             BrokerGroup, BrokerMember, Committer, GroupOffset, Inspector, Listing, ReadAccess, Replicas,
         },
         standby::StandbyMember,
+        topic_admin::{Footprint, TopicAdmin, TopicSize},
     },
     message::{Message, headers::Headers},
 };

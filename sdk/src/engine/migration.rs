@@ -102,6 +102,12 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
         None
     }
 
+    /// Returns the requests that pools and the commands that alter or delete a topic need.
+    #[doc(hidden)]
+    fn topic_admin(&self) -> Option<&dyn super::topic_admin::TopicAdmin> {
+        None
+    }
+
     /// Joins an empty group and stays until another member joins; `None` if the engine does not offer this.
     #[doc(hidden)]
     fn join_standby(

@@ -25,6 +25,7 @@ pub(crate) mod staging;
 pub(crate) mod standby;
 pub(crate) mod survey;
 pub(crate) mod ticket_block;
+pub(crate) mod topic_admin;
 
 pub use zms_core::consumer::{assignor::GroupDescription, commit_metadata::TopicId};
 

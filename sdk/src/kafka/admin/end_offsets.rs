@@ -9,7 +9,7 @@ use crate::{
     engine::{EngineError, FailureKind},
     kafka::{
         error::{failure, from_code},
-        ffi::{self, Client, End, ErrorCode},
+        ffi::{self, Client, End, ErrorCode, ListEntry},
     },
 };
 
@@ -29,19 +29,7 @@ pub(super) fn end_offsets(
     for (topic, count) in &counts {
         partitions.extend((0..*count.as_ref().unwrap_or(&0)).map(|partition| (*topic, partition)));
     }
-    let mut found = BTreeMap::new();
-    for batch in partitions.chunks(BATCH) {
-        let mut list = TopicPartitionList::with_capacity(batch.len());
-        for (topic, partition) in batch {
-            list.add_partition(topic, *partition);
-        }
-        match ffi::request_log_ends(client, list, End::High, timeout).and_then(ffi::LogEnds::response) {
-            Ok(entries) => found.extend(entries.into_iter().map(|(topic, it)| ((topic, it.partition), it))),
-            // No partition of this batch has a leader.
-            Err(ErrorCode::NO_ENT) => {}
-            Err(code) => return Err(from_code(code)),
-        }
-    }
+    let found = list_offsets(client, &partitions, End::High, timeout)?;
     let offsets = |topic: &TopicName| {
         let offset = |partition| match found.get(&(topic.to_string(), partition)) {
             Some(entry) if entry.error != ErrorCode::NO_ERROR => Err(from_code(entry.error)),
@@ -53,6 +41,29 @@ pub(super) fn end_offsets(
         (0..counts[topic.as_str()].clone()?).map(offset).collect()
     };
     Ok(topics.iter().map(offsets).collect())
+}
+
+/// Returns the response for each partition that has a leader. `timeout` applies to each request.
+pub(super) fn list_offsets(
+    client: &Client,
+    partitions: &[(&str, i32)],
+    end: End,
+    timeout: Duration,
+) -> Result<BTreeMap<(String, i32), ListEntry>, EngineError> {
+    let mut found = BTreeMap::new();
+    for batch in partitions.chunks(BATCH) {
+        let mut list = TopicPartitionList::with_capacity(batch.len());
+        for (topic, partition) in batch {
+            list.add_partition(topic, *partition);
+        }
+        match ffi::request_log_ends(client, list, end, timeout).and_then(ffi::LogEnds::response) {
+            Ok(entries) => found.extend(entries.into_iter().map(|(topic, it)| ((topic, it.partition), it))),
+            // No partition of this batch has a leader.
+            Err(ErrorCode::NO_ENT) => {}
+            Err(code) => return Err(from_code(code)),
+        }
+    }
+    Ok(found)
 }
 
 fn partition_counts<'a>(

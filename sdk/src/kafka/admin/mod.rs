@@ -7,6 +7,7 @@ pub(super) mod latency;
 pub(super) mod migration;
 mod survey;
 mod throttle;
+mod topic_admin;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -6,7 +6,7 @@ use rdkafka::client::ClientContext;
 
 use super::{
     code::ErrorCode,
-    event::Event,
+    event::{ClientError, Event},
     handle::Client,
     raw::{first, succeeded, take_error, text},
     request::{Options, Queue},
@@ -87,7 +87,20 @@ pub(crate) fn set_topic_settings(
     settings: &[(&str, Option<&str>)],
     timeout: Duration,
 ) -> Result<(), ErrorCode> {
-    alter(client, topic, settings, &Options::new(client, ALTER, timeout), timeout)
+    alter_topic(client, topic, settings, false, timeout).map_err(|error| error.code)
+}
+
+/// Like [`set_topic_settings`], with the brokers' explanation of an error. It can also only validate the request.
+pub(crate) fn alter_topic(
+    client: &Client<impl ClientContext>,
+    topic: &str,
+    settings: &[(&str, Option<&str>)],
+    validate_only: bool,
+    timeout: Duration,
+) -> Result<(), ClientError> {
+    let options = Options::new(client, ALTER, timeout);
+    options.set_validate_only(validate_only)?;
+    alter(client, topic, settings, &options, timeout)
 }
 
 /// Checks that [`set_topic_settings`] would succeed, on `broker` if one is given.
@@ -101,7 +114,7 @@ pub(crate) fn validate_topic_settings(
     let options = Options::new(client, ALTER, timeout);
     options.set_validate_only(true)?;
     options.set_broker(broker)?;
-    alter(client, topic, settings, &options, timeout)
+    alter(client, topic, settings, &options, timeout).map_err(|error| error.code)
 }
 
 fn alter(
@@ -110,7 +123,7 @@ fn alter(
     settings: &[(&str, Option<&str>)],
     options: &Options,
     timeout: Duration,
-) -> Result<(), ErrorCode> {
+) -> Result<(), ClientError> {
     let mut change = ConfigResource::new(Resource::Topic(topic))?;
     settings.iter().try_for_each(|(name, value)| change.add(name, *value))?;
     let queue = Queue::new(client);
@@ -122,7 +135,7 @@ fn alter(
 }
 
 /// Returns the result of the request's only resource.
-fn alter_result(event: &Event) -> Result<(), ErrorCode> {
+fn alter_result(event: &Event) -> Result<(), ClientError> {
     // SAFETY: the event is alive. Its result, which is null for another event type, the resource and the error text live as long.
     let (code, text) = unsafe {
         let result = sys::rd_kafka_event_IncrementalAlterConfigs_result(event.0);
@@ -132,7 +145,10 @@ fn alter_result(event: &Event) -> Result<(), ErrorCode> {
             text(sys::rd_kafka_ConfigResource_error_string(resource)),
         )
     };
-    succeeded(code).inspect_err(|code| tracing::debug!(%code, text, "cannot alter the topic configuration"))
+    succeeded(code).map_err(|code| {
+        tracing::debug!(%code, text, "cannot alter the topic configuration");
+        ClientError { text, ..code.into() }
+    })
 }
 
 struct ConfigResource(*mut sys::rd_kafka_ConfigResource_t);

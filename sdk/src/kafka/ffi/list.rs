@@ -72,6 +72,8 @@ pub(crate) enum End {
     High,
     /// The last stable offset: below the high watermark while a transaction is open.
     Stable,
+    /// The first offset at or after a time in Unix milliseconds, or a negative one if there is no such record.
+    Since(i64),
 }
 
 /// The offset after the last record or transaction marker that was taken from a partition's queue.
@@ -118,7 +120,11 @@ pub(crate) fn request_log_ends(
     timeout: Duration,
 ) -> Result<LogEnds, ErrorCode> {
     // This request uses the same constants for the earliest and latest offset as a consumer.
-    let which = if end == End::Low { Offset::Beginning } else { Offset::End };
+    let which = match end {
+        End::Low => Offset::Beginning,
+        End::High | End::Stable => Offset::End,
+        End::Since(unix_ms) => Offset::Offset(unix_ms),
+    };
     list.set_all_offsets(which).map_err(|_| ErrorCode::INVALID_ARGUMENT)?;
     let queue = Queue::new(client);
     let options = Options::new(client, sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_LISTOFFSETS, timeout);

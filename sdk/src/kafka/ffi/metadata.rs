@@ -1,6 +1,10 @@
 //! Metadata requests.
 
-use std::{collections::BTreeMap, ptr, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ptr,
+    time::Duration,
+};
 
 use rdkafka::client::ClientContext;
 
@@ -12,6 +16,7 @@ use super::{
     timeout::milliseconds,
     topic_handles::topic_handle,
 };
+use crate::engine::topic_admin::{Footprint, TopicSize};
 
 /// A partition in a metadata response.
 pub(crate) struct PartitionMetadata {
@@ -87,6 +92,29 @@ pub(crate) fn partition_counts(
             })
             .collect()
     })
+}
+
+/// Fetches the brokers, and the replicas of every topic that this client may describe.
+pub(crate) fn footprint(
+    client: &Client<impl ClientContext>,
+    timeout: Duration,
+) -> Result<Footprint, ErrorCode> {
+    let metadata = Metadata::fetch(client, None, timeout)?;
+    let (mut topics, mut holders) = (BTreeMap::new(), BTreeSet::new());
+    // SAFETY: the arrays have the stated lengths and live as long as the response. No `err` field is read.
+    unsafe {
+        for topic in pointers((*metadata.0).topics, (*metadata.0).topic_cnt) {
+            let size: &mut TopicSize = topics.entry(text((*topic).topic)).or_default();
+            for partition in pointers((*topic).partitions, (*topic).partition_cnt) {
+                size.partitions += 1;
+                size.replicas += u64::from((*partition).replica_cnt.unsigned_abs());
+                holders.extend(pointers((*partition).replicas, (*partition).replica_cnt).map(|id| *id));
+            }
+        }
+    }
+    let live = brokers(&metadata);
+    let brokers_down = holders.iter().filter(|id| !live.contains(id)).map(i32::to_string).collect();
+    Ok(Footprint { brokers: live.len() as u64, max_replication: live.len() as u64, brokers_down, topics })
 }
 
 /// Fetches the ids of the live brokers.

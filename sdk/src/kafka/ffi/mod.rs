@@ -14,6 +14,7 @@ mod commit;
 mod configs;
 mod consumer;
 mod create;
+mod delete;
 mod enqueue;
 mod event;
 mod fence_acls;
@@ -56,9 +57,12 @@ pub(super) use self::{
         AdminClient, Open, base_config, cluster_id, drop_in_background, fatal_error,
         lacks_default_authorities,
     },
-    configs::{ConfigEntry, Resource, describe_configs, set_topic_settings, validate_topic_settings},
+    configs::{
+        ConfigEntry, Resource, alter_topic, describe_configs, set_topic_settings, validate_topic_settings,
+    },
     consumer::{Consumer, Fetched, Rebalance, RebalanceHandler},
     create::create_topic,
+    delete::delete_topic,
     event::ClientError,
     fence_acls::FenceAcl,
     group_offsets::{alter_group_offsets, fetch_group_offsets},
@@ -68,7 +72,7 @@ pub(super) use self::{
     inventory::{group_names, inspect_group, protocol_types},
     list::{End, ListEntry, LogEnds, entries, position, request_log_ends, watermarks},
     metadata::{
-        PartitionMetadata, TopicOverview, broker_ids, partition_counts, ping, topic_overview,
+        PartitionMetadata, TopicOverview, broker_ids, footprint, partition_counts, ping, topic_overview,
         topic_partitions,
     },
     partitioner::{NativePartitioner, PartitionerContext},

@@ -40,6 +40,7 @@ use crate::{
         migration::{BrokerVersion, MigrationClient, TopicConfig},
         standby::StandbyMember,
         survey::{Survey, WatchedTopics},
+        topic_admin::TopicAdmin,
     },
     kafka::{
         error::{failure, from_code},
@@ -49,6 +50,10 @@ use crate::{
 
 impl MigrationClient for KafkaAdmin {
     fn inspector(&self) -> Option<&dyn Inspector> {
+        Some(self)
+    }
+
+    fn topic_admin(&self) -> Option<&dyn TopicAdmin> {
         Some(self)
     }
 
