@@ -58,6 +58,13 @@ fn is_among(names: &[&str], name: &str) -> bool {
     names.iter().any(|known| name == *known || (known.ends_with('_') && name.starts_with(known)))
 }
 
+/// The retry and dead-letter topics of groups are no system topics.
+pub(super) fn is_system_topic(name: &str, brokers: &BTreeMap<String, BrokerData>) -> bool {
+    let server = name.strip_suffix("_REPLY_TOPIC").unwrap_or(name);
+    is_among(&SYSTEM_TOPICS, name)
+        || brokers.values().any(|broker| broker.broker_name == name || broker.cluster == server)
+}
+
 fn listing(all: impl IntoIterator<Item = String>, is_internal: impl Fn(&str) -> bool) -> Listing {
     let (internal, names): (BTreeSet<_>, BTreeSet<_>) = all.into_iter().partition(|name| is_internal(name));
     Listing { names: names.iter().map(|name| names::decode(name)).collect(), internal, is_complete: true }
@@ -136,12 +143,7 @@ impl Inspector for RocketMqAdmin {
         self.io.wait(timeout, async {
             let live = self.cluster.live_brokers().await?;
             let topics = try_join_all(self.cluster.all_brokers().await?.iter().map(Broker::topics)).await?;
-            let is_internal = |name: &str| {
-                let server = name.strip_suffix("_REPLY_TOPIC").unwrap_or(name);
-                name.starts_with('%')
-                    || is_among(&SYSTEM_TOPICS, name)
-                    || live.values().any(|broker| broker.broker_name == name || broker.cluster == server)
-            };
+            let is_internal = |name: &str| name.starts_with('%') || is_system_topic(name, &live);
             Ok(listing(topics.into_iter().flat_map(BTreeMap::into_keys), is_internal))
         })
     }

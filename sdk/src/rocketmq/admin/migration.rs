@@ -17,6 +17,7 @@ use crate::{
         inspect::Inspector,
         migration::{MigrationClient, TopicConfig},
         survey::{Survey, WatchedTopics},
+        topic_admin::TopicAdmin,
     },
     rocketmq::{error::failure, names},
 };
@@ -50,6 +51,10 @@ impl RocketMqAdmin {
 
 impl MigrationClient for RocketMqAdmin {
     fn inspector(&self) -> Option<&dyn Inspector> {
+        Some(self)
+    }
+
+    fn topic_admin(&self) -> Option<&dyn TopicAdmin> {
         Some(self)
     }
 

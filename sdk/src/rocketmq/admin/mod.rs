@@ -8,6 +8,7 @@ mod migration;
 mod pending;
 mod seal;
 mod survey;
+mod topic_admin;
 mod topics;
 
 use std::{

@@ -8,6 +8,7 @@ pub(crate) mod request {
     pub(crate) const ALL_TOPICS: i32 = 21;
     pub(crate) const BROKER_CONFIG: i32 = 26;
     pub(crate) const RUNTIME_INFO: i32 = 28;
+    pub(crate) const SEARCH_OFFSET: i32 = 29;
     pub(crate) const LOG_END: i32 = 30;
     pub(crate) const LOG_START: i32 = 31;
     pub(crate) const HEARTBEAT: i32 = 34;
@@ -24,7 +25,10 @@ pub(crate) mod request {
     pub(crate) const CLUSTER_INFO: i32 = 106;
     pub(crate) const CREATE_GROUP: i32 = 200;
     pub(crate) const ALL_GROUPS: i32 = 201;
+    pub(crate) const TOPIC_STATISTICS: i32 = 202;
     pub(crate) const MEMBER_CONNECTIONS: i32 = 203;
+    pub(crate) const DELETE_TOPIC: i32 = 215;
+    pub(crate) const DELETE_ROUTE: i32 = 216;
     pub(crate) const SEND: i32 = 310;
     pub(crate) const SEND_BATCH: i32 = 320;
     pub(crate) const REPLICATION_STATUS: i32 = 907;
