@@ -1,6 +1,9 @@
-//! Migrates several topics to one cluster: all topics of another cluster, or named ones.
+//! Migrates several topics: all topics of a cluster, or named ones.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures_util::{
     StreamExt, TryStreamExt,
@@ -120,6 +123,8 @@ pub struct ClusterDrain {
 pub(super) enum Selection {
     Cluster(ClusterName),
     Topics(Vec<TopicName>),
+    /// Each topic has a target of its own.
+    Targets(BTreeMap<TopicName, ClusterName>),
 }
 
 impl Selection {
@@ -127,7 +132,10 @@ impl Selection {
     /// order does not matter, so the drain of a cluster moves them in fast mode.
     fn options_for(&self, topic: &TopicName, each: &MigrationOptions) -> MigrationOptions {
         let mut options = each.clone();
-        if matches!(self, Self::Cluster(_)) && each.mode == Mode::Ordered && is_internal(topic.as_str()) {
+        if let Self::Targets(targets) = self {
+            options.to = targets.get(topic).unwrap_or(&each.to).clone();
+        }
+        if !matches!(self, Self::Topics(_)) && each.mode == Mode::Ordered && is_internal(topic.as_str()) {
             options.mode = Mode::Fast;
             options.copies_history = false;
         }
@@ -139,6 +147,7 @@ impl Selection {
         match self {
             Self::Cluster(from) => cluster == Some(from),
             Self::Topics(topics) => topics.contains(topic),
+            Self::Targets(targets) => targets.contains_key(topic),
         }
     }
 }
@@ -248,10 +257,11 @@ async fn add_unverified(
     let verify = |topic: TopicName| async move {
         let source = match from {
             Selection::Cluster(from) => Some(from),
-            Selection::Topics(topics) if topics.contains(&topic) => None,
-            Selection::Topics(_) => return,
+            _ if from.includes(&topic, None) => None,
+            _ => return,
         };
-        if let Err(error) = migrator.verify_earlier(&topic, source, options).await {
+        if let Err(error) = migrator.verify_earlier(&topic, source, &from.options_for(&topic, options)).await
+        {
             progress.send_modify(|progress| {
                 progress.topics.push(TopicDrain { topic, state: TopicState::Failed(error) });
             });
@@ -345,7 +355,7 @@ async fn topics_of(
         };
         let each = &from.options_for(&topic, each);
         let is_named = from.includes(&topic, None);
-        if matches!(from, Selection::Topics(_)) && !is_named {
+        if !matches!(from, Selection::Cluster(_)) && !is_named {
             continue;
         }
         let leaves = |record: &Record| {

@@ -64,9 +64,11 @@ pub(super) struct GroupScan {
     has_failed: bool,
 }
 
-/// The last scan of a cluster's groups, which the topics of a cluster drain share.
+/// The last scan of each cluster's groups, which the topics of a cluster drain share.
 #[derive(Debug, Default)]
-pub(super) struct ScanCache(Mutex<Option<(ClusterName, Instant, Arc<GroupScan>)>>);
+pub(super) struct ScanCache(parking_lot::Mutex<BTreeMap<ClusterName, Arc<LastScan>>>);
+
+type LastScan = Mutex<Option<(Instant, Arc<GroupScan>)>>;
 
 impl ScanCache {
     pub(super) async fn get(
@@ -75,16 +77,16 @@ impl ScanCache {
         cluster: &ClusterName,
         max_age: Duration,
     ) -> Arc<GroupScan> {
+        let last = Arc::clone(self.0.lock().entry(cluster.clone()).or_default());
         // Held during the scan, so that concurrent callers wait for its result.
-        let mut cached = self.0.lock().await;
-        if let Some((scanned, at, scan)) = &*cached
-            && scanned == cluster
+        let mut cached = last.lock().await;
+        if let Some((at, scan)) = &*cached
             && at.elapsed() < if scan.has_failed { FAILED_SCAN_AGE } else { max_age }
         {
             return Arc::clone(scan);
         }
         let scan = Arc::new(GroupScan::read(clusters, cluster).await);
-        *cached = Some((cluster.clone(), Instant::now(), Arc::clone(&scan)));
+        *cached = Some((Instant::now(), Arc::clone(&scan)));
         scan
     }
 }

@@ -1,6 +1,6 @@
 //! The entry point of the operator API.
 
-use std::{num::NonZeroU64, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc, time::Duration};
 
 use tokio::sync::watch;
 use zms_core::{
@@ -248,6 +248,30 @@ impl Migrator {
         options: &MigrationOptions,
     ) -> Result<Vec<(TopicPlan, Preflight)>, MigrationError> {
         drain::plan(self, &Selection::Topics(topics.to_vec()), options).await
+    }
+
+    /// Like [`start_together`](Self::start_together), with a target for each topic in place of that of the
+    /// options.
+    #[doc(hidden)]
+    pub fn start_each(
+        &self,
+        targets: BTreeMap<TopicName, ClusterName>,
+        options: DrainOptions,
+    ) -> ClusterDrain {
+        ClusterDrain::begin(self.clone(), Selection::Targets(targets), options)
+    }
+
+    /// Returns the dry run of [`start_each`](Self::start_each). Writes nothing. Cancel safe.
+    ///
+    /// # Errors
+    /// Fails if the topics cannot be listed, or the registry is unavailable.
+    #[doc(hidden)]
+    pub async fn preflight_each(
+        &self,
+        targets: BTreeMap<TopicName, ClusterName>,
+        options: &MigrationOptions,
+    ) -> Result<Vec<(TopicPlan, Preflight)>, MigrationError> {
+        drain::plan(self, &Selection::Targets(targets), options).await
     }
 
     /// Returns the dry run of [`drain_cluster`](Self::drain_cluster), sorted by topic. Writes nothing. Cancel safe.

@@ -93,6 +93,16 @@ impl Record {
         field.iter().filter_map(Value::as_array).flatten().filter_map(Barrier::read).collect()
     }
 
+    /// Removes the barriers of a cluster on which the topic has been deleted.
+    #[doc(hidden)]
+    pub fn forget_barriers(&mut self, cluster: &ClusterName) {
+        let mut barriers = self.barriers();
+        barriers.retain(|barrier| barrier.cluster != *cluster);
+        if barriers.len() < self.barriers().len() {
+            self.set_barriers(&barriers);
+        }
+    }
+
     pub(super) fn set_barriers(&mut self, barriers: &[Barrier]) {
         let values: Vec<Value> = barriers.iter().map(Barrier::to_value).collect();
         self.others.set(BARRIERS, (!values.is_empty()).then(|| values.into()));

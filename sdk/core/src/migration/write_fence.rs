@@ -317,6 +317,27 @@ impl Record {
         (!self.closed.previous.contains_key(source)).then_some(FenceKind::Unfenced)
     }
 
+    /// Replaces a setting that reopening `cluster` would restore. Returns `false` if its fence does not use it.
+    #[doc(hidden)]
+    pub fn save_fenced_setting(&mut self, cluster: &ClusterName, name: &str, value: Option<&str>) -> bool {
+        let mut fence = self.write_fence(cluster);
+        let is_limit_only = fence.is_none() && self.closed.previous.contains_key(cluster);
+        let value = value.map(str::to_owned);
+        match (name, fence.as_mut().and_then(|fence| fence.config.as_mut())) {
+            (ConfigFence::LIMIT, Some(config)) => config.previous_limit.clone_from(&value),
+            (ConfigFence::LIMIT, None) if is_limit_only => {}
+            (ConfigFence::COMPRESSION, Some(config)) if !config.is_limit_only => {
+                config.previous_compression.clone_from(&value);
+            }
+            _ => return false,
+        }
+        if name == ConfigFence::LIMIT {
+            self.closed.previous.insert(cluster.clone(), value);
+        }
+        self.set_write_fence(cluster, fence.as_ref());
+        true
+    }
+
     /// Records that `cluster` accepts writes again.
     pub fn forget_fence(&mut self, cluster: &ClusterName) {
         self.set_write_fence(cluster, None);
