@@ -23,6 +23,7 @@ mod metrics;
 mod offsets;
 mod output;
 mod pattern;
+mod placement;
 #[cfg(test)]
 mod reference;
 mod signal;

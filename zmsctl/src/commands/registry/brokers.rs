@@ -6,7 +6,10 @@ use zms_sdk::{
     ClusterName, TopicName,
     admin::Admin,
     producer::FailureKind,
-    spi::{BrokerGroup, ClusterAdmin, EngineError, Inspector, Listing, MigrationClient, NewTopic, TopicInfo},
+    spi::{
+        BrokerGroup, ClusterAdmin, EngineError, Inspector, Listing, MigrationClient, NewTopic, TopicAdmin,
+        TopicInfo,
+    },
 };
 
 use super::problem::{CircuitBreaker, Problem};
@@ -15,7 +18,7 @@ use crate::{
     error::CommandError,
 };
 
-/// The interval between checks whether a new topic has reached the brokers' metadata.
+/// The interval between checks whether a change of a topic has reached the brokers' metadata.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) struct Brokers {
@@ -26,11 +29,18 @@ pub(crate) struct Brokers {
 }
 
 /// The interfaces of an engine's client.
-struct Client<'a> {
-    migration: &'a dyn MigrationClient,
-    admin: &'a dyn ClusterAdmin,
+pub(crate) struct Client<'a> {
+    pub(crate) migration: &'a dyn MigrationClient,
+    pub(crate) admin: &'a dyn ClusterAdmin,
     inspector: &'a dyn Inspector,
-    timeout: Duration,
+    pub(crate) timeout: Duration,
+}
+
+impl Client<'_> {
+    pub(crate) fn topic_admin(&self) -> Result<&dyn TopicAdmin, EngineError> {
+        let reason = "its engine does not offer this".to_owned();
+        self.migration.topic_admin().ok_or(EngineError { kind: FailureKind::Unsuited, reason })
+    }
 }
 
 impl Brokers {
@@ -50,6 +60,10 @@ impl Brokers {
             ))),
             _ => Ok(brokers),
         }
+    }
+
+    pub(crate) fn cluster(&self) -> &ClusterName {
+        &self.cluster
     }
 
     pub(crate) async fn topics(&self) -> Result<Listing, Problem> {
@@ -73,7 +87,7 @@ impl Brokers {
             .await
     }
 
-    pub(super) async fn groups(&self) -> Result<Listing, Problem> {
+    pub(crate) async fn groups(&self) -> Result<Listing, Problem> {
         self.request("cannot list the groups", |it| it.inspector.groups(it.timeout)).await
     }
 
@@ -83,7 +97,7 @@ impl Brokers {
         self.request(what, |it| it.inspector.other_groups(it.timeout)).await
     }
 
-    pub(super) async fn group(&self, group: &str) -> Result<BrokerGroup, Problem> {
+    pub(crate) async fn group(&self, group: &str) -> Result<BrokerGroup, Problem> {
         let group = group.to_owned();
         self.request("cannot describe the group", move |it| it.inspector.group(&group, it.timeout)).await
     }
@@ -112,20 +126,36 @@ impl Brokers {
     pub(super) async fn create(&self, topic: &NewTopic) -> Result<(), Problem> {
         let new = topic.clone();
         self.request("cannot create the topic", move |it| it.admin.create_topic(&new, it.timeout)).await?;
+        self.await_reported("created the topic", async || Ok(self.topic(&topic.topic).await?.is_some())).await
+    }
+
+    /// Deletes a topic, and waits until a broker reports that.
+    pub(crate) async fn delete(&self, topic: &TopicName) -> Result<(), Problem> {
+        let name = topic.clone();
+        self.request("cannot delete the topic", move |it| it.topic_admin()?.delete_topic(&name, it.timeout))
+            .await?;
+        self.await_reported("deleted the topic", async || Ok(self.topic(topic).await?.is_none())).await
+    }
+
+    /// Waits until the brokers show a change that their controller has acknowledged.
+    pub(crate) async fn await_reported(
+        &self,
+        change: &str,
+        is_reported: impl AsyncFn() -> Result<bool, Problem>,
+    ) -> Result<(), Problem> {
         let appears = async {
-            while self.topic(&topic.topic).await?.is_none() {
+            while !is_reported().await? {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
             Ok(())
         };
         tokio::time::timeout(self.timeout, appears).await.unwrap_or_else(|_| {
-            let message =
-                format!("cluster {} has created the topic, but does not report it yet", self.cluster);
+            let message = format!("cluster {} has {change}, but does not report that yet", self.cluster);
             Err(CommandError::Unavailable(message).into())
         })
     }
 
-    async fn request<T: Send + 'static>(
+    pub(crate) async fn request<T: Send + 'static>(
         &self,
         what: &'static str,
         send: impl FnOnce(Client<'_>) -> Result<T, EngineError> + Send + 'static,

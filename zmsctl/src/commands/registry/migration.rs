@@ -13,10 +13,10 @@ use zms_sdk::{
 };
 
 use super::problem::Problem;
-use crate::error::CommandError;
+use crate::{commands::topic::removal::LOCK_PREFIX, error::CommandError};
 
 #[derive(Debug, Clone)]
-pub(super) struct MigrationNodes {
+pub(crate) struct MigrationNodes {
     pub(super) record: Record,
     history: History,
     /// The record as it is stored.
@@ -38,7 +38,7 @@ impl MigrationNodes {
         Ok(Some(Self { record, history, data, children }))
     }
 
-    pub(super) async fn read(
+    pub(crate) async fn read(
         registry: &dyn Registry,
         path: &str,
     ) -> Result<Result<Option<Self>, MetaError>, RegistryError> {
@@ -46,7 +46,8 @@ impl MigrationNodes {
         let data = registry.read(path).await?.map(text).unwrap_or_default();
         let mut children = BTreeMap::new();
         if Record::parse(path, data.as_bytes()).is_ok_and(|record| record.as_ref().is_some_and(has_content)) {
-            for name in registry.children(path).await?.unwrap_or_default() {
+            let names = registry.children(path).await?.unwrap_or_default();
+            for name in names.into_iter().filter(|name| !name.starts_with(LOCK_PREFIX)) {
                 let data = registry.read(&format!("{path}/{name}")).await?.map(text);
                 children.extend(data.filter(|data| !data.is_empty()).map(|data| (name, data)));
             }
@@ -61,7 +62,7 @@ impl MigrationNodes {
     }
 
     /// Whether a migration has taken the topic from `cluster`, with or without a fence, and none has brought it back.
-    pub(super) fn has_left(&self, cluster: &ClusterName) -> bool {
+    pub(crate) fn has_left(&self, cluster: &ClusterName) -> bool {
         let mut moves =
             self.history.moves.iter().filter(|it| it.from != it.to && !self.record.was_aborted(&it.id));
         let last = moves.rfind(|it| it.from == *cluster || it.to == *cluster);

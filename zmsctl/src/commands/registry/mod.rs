@@ -9,9 +9,9 @@ mod dry_run;
 pub(crate) mod export;
 mod file;
 pub(crate) mod import;
-mod migration;
+pub(crate) mod migration;
 pub(crate) mod problem;
-mod snapshot;
+pub(crate) mod snapshot;
 
 /// The number of entries that are read, checked or written at a time.
-const CONCURRENCY: usize = 32;
+pub(crate) const CONCURRENCY: usize = 32;

@@ -15,12 +15,12 @@ use crate::error::CommandError;
 /// The message and exit code of a [`CommandError`], which several entries can share.
 #[derive(Debug, Clone)]
 pub(crate) struct Problem {
-    pub(super) message: String,
-    pub(super) code: u8,
+    pub(crate) message: String,
+    pub(crate) code: u8,
 }
 
 impl Problem {
-    pub(super) fn refused(message: String) -> Self {
+    pub(crate) fn refused(message: String) -> Self {
         CommandError::Refused(message).into()
     }
 

@@ -15,19 +15,19 @@ use zms_sdk::{
 
 use super::{CONCURRENCY, migration::MigrationNodes, problem::Problem};
 
-pub(super) struct Snapshot {
-    pub(super) migrations: Entries<MigrationNodes>,
-    pub(super) clusters: Entries<ClusterMeta>,
-    pub(super) topics: Entries<TopicMeta>,
-    pub(super) groups: Entries<GroupMeta>,
+pub(crate) struct Snapshot {
+    pub(crate) migrations: Entries<MigrationNodes>,
+    pub(crate) clusters: Entries<ClusterMeta>,
+    pub(crate) topics: Entries<TopicMeta>,
+    pub(crate) groups: Entries<GroupMeta>,
 }
 
 /// The entries of one kind by name, without empty nodes.
-pub(super) struct Entries<M>(pub(super) BTreeMap<String, Result<M, MetaError>>);
+pub(crate) struct Entries<M>(pub(super) BTreeMap<String, Result<M, MetaError>>);
 
 impl Snapshot {
     /// Reads the records first, as clients do, so that no route is older than its record.
-    pub(super) async fn read(registry: &SharedRegistry) -> Result<Self, AdminError> {
+    pub(crate) async fn read(registry: &SharedRegistry) -> Result<Self, AdminError> {
         let names = registry.children(path::MIGRATIONS).await?.unwrap_or_default();
         let migrations = stream::iter(names).map(|name| async move {
             let meta = MigrationNodes::read(&**registry, &format!("{}/{name}", path::MIGRATIONS)).await?;
@@ -45,12 +45,12 @@ impl Snapshot {
         })
     }
 
-    fn record(&self, topic: impl AsRef<str>) -> Option<&Record> {
+    pub(crate) fn record(&self, topic: impl AsRef<str>) -> Option<&Record> {
         self.migrations.get(topic).ok().flatten().map(|nodes| &nodes.record)
     }
 
     /// Returns the cluster that a topic would fail over to.
-    pub(super) fn standby_of(&self, topic: impl AsRef<str>, entry: &TopicMeta) -> Option<ClusterName> {
+    pub(crate) fn standby_of(&self, topic: impl AsRef<str>, entry: &TopicMeta) -> Option<ClusterName> {
         failover::standby_of(entry, self.record(topic)).cloned()
     }
 
@@ -72,7 +72,7 @@ impl Snapshot {
 }
 
 impl<M> Entries<M> {
-    pub(super) fn get(&self, name: impl AsRef<str>) -> Result<Option<&M>, Problem> {
+    pub(crate) fn get(&self, name: impl AsRef<str>) -> Result<Option<&M>, Problem> {
         let entry = self.0.get(name.as_ref()).map(Result::as_ref).transpose();
         entry.map_err(|error| AdminError::Unreadable(error.clone()).into())
     }
@@ -81,7 +81,7 @@ impl<M> Entries<M> {
         self.0.contains_key(name.as_ref())
     }
 
-    pub(super) fn readable(&self) -> impl Iterator<Item = (&str, &M)> {
+    pub(crate) fn readable(&self) -> impl Iterator<Item = (&str, &M)> {
         self.0.iter().filter_map(|(name, meta)| Some((name.as_str(), meta.as_ref().ok()?)))
     }
 }
