@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
-use zms_core::{metadata::path, migration::Record};
+use zms_core::{
+    metadata::{PoolSettings, path},
+    migration::Record,
+};
 use zms_sdk::{
     ClusterName,
-    admin::{Admin, AdminError, BrokerKind, ClusterMeta, EntryName, shown_properties},
+    admin::{Admin, AdminError, BrokerKind, ClusterMeta, EntryName, Format, shown_properties},
 };
 
 use crate::{
@@ -20,9 +23,13 @@ use crate::{
     error::CommandError,
     java_entries,
     output::{print::note, view::View},
+    placement::ensure_one_engine,
 };
 
-const COLUMNS: &[&str] = &["name", "broker", "bootstrap", "clusterId", "format"];
+const COLUMNS: &[&str] = &["name", "broker", "bootstrap", "clusterId", "format", "pool"];
+
+/// The highest limit that the file of `apply` accepts too.
+const MAX_LIMIT: u64 = i32::MAX as u64;
 
 /// The timeout for reading a new cluster's id.
 const ID_TIMEOUT: Duration = Duration::from_secs(3);
@@ -56,7 +63,7 @@ pub(crate) enum Command {
     },
     /// List all clusters.
     List,
-    /// Migrate all topics of a cluster to another one, several at a time, while services keep running.
+    /// Migrate all topics of a cluster to another one or to a pool, several at a time, while services keep running.
     #[command(after_help = drain::EXAMPLES)]
     Drain(DrainArgs),
     /// Remove a RocketMQ broker that is gone for good from all topics, and give up its unread messages.
@@ -105,7 +112,7 @@ enum BrokerArg {
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("change").required(true).multiple(true).args([
-    "bootstrap", "kafka_id", "server_ips", "property", "unset_property",
+    "bootstrap", "kafka_id", "server_ips", "property", "unset_property", "pool", "no_pool", "max_replicas", "max_rate",
 ])))]
 pub(crate) struct SetArgs {
     /// The cluster name.
@@ -118,6 +125,9 @@ pub(crate) struct SetArgs {
     /// Remove a property.
     #[arg(long, value_name = "NAME")]
     unset_property: Vec<String>,
+    /// Take the cluster out of its pool, and remove its limits. Its topics stay.
+    #[arg(long, conflicts_with_all = ["pool", "max_replicas", "max_rate"])]
+    no_pool: bool,
 }
 
 #[derive(Debug, Args)]
@@ -131,6 +141,16 @@ struct SettingArgs {
     /// A property for all clients of the cluster, by librdkafka's name. Write secrets as ${env:NAME} or ${file:/path}.
     #[arg(long, value_parser = parse_setting, value_name = "NAME=VALUE")]
     property: Vec<(String, String)>,
+    /// The pool, among whose clusters topics are placed by load.
+    #[arg(long, value_parser = PoolSettings::parse_name, value_name = "POOL")]
+    pool: Option<String>,
+    /// The most partition replicas that placement puts on the cluster. 0 restores the default of 4,000 for each broker.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(..=MAX_LIMIT), value_name = "NUMBER")]
+    max_replicas: Option<u64>,
+    /// The most traffic that placement puts on the cluster, in messages per second. A message counts once for each replica
+    /// and each group. 0 removes the limit, and traffic then plays no part.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(..=MAX_LIMIT), value_name = "NUMBER")]
+    max_rate: Option<u64>,
 }
 
 impl Command {
@@ -206,6 +226,9 @@ impl AddArgs {
             };
             self.settings.apply(cluster, &[]);
         };
+        let mut planned = ClusterMeta::new("", Format::Json, "");
+        fill(&mut planned);
+        self.settings.check_pool(admin, &self.name, &planned).await?;
         let mut cluster = admin.add_cluster(&self.name, self.entry.format(admin, None).await?, fill).await?;
         java_entries::warn(admin, [EntryName::Cluster(self.name.clone())]).await;
         if self.settings.kafka_id.is_none() && !self.no_kafka_id {
@@ -250,7 +273,13 @@ impl SetArgs {
                 cluster.bootstrap.clone_from(bootstrap);
             }
             self.settings.apply(cluster, &self.unset_property);
+            if self.no_pool {
+                cluster.set_pool_settings(&PoolSettings::default());
+            }
         };
+        if self.settings.pool.is_some() {
+            self.settings.check_pool(admin, &self.name, &admin.cluster(&self.name).await?).await?;
+        }
         let cluster = admin.set_cluster(&self.name, change).await?;
         Ok(View::One(json(self.name.as_str(), &cluster)))
     }
@@ -265,10 +294,35 @@ impl SettingArgs {
             cluster.set_server_ips(address);
         }
         update_settings(&mut cluster.properties, &self.property, unset);
+        if self.pool.is_some() || self.max_replicas.is_some() || self.max_rate.is_some() {
+            // Unreadable values are replaced, so that this command can repair them.
+            let PoolSettings { pool, max_replicas, max_rate } = cluster.pool_settings().unwrap_or_default();
+            cluster.set_pool_settings(&PoolSettings {
+                pool: self.pool.clone().or(pool),
+                max_replicas: self.max_replicas.or(max_replicas).filter(|limit| *limit > 0),
+                max_rate: self.max_rate.or(max_rate).filter(|limit| *limit > 0),
+            });
+        }
+    }
+
+    /// Fails if the cluster would join a pool with another kind of broker.
+    async fn check_pool(
+        &self,
+        admin: &Admin,
+        name: &ClusterName,
+        cluster: &ClusterMeta,
+    ) -> Result<(), CommandError> {
+        let Some(pool) = &self.pool else { return Ok(()) };
+        let entries = admin.clusters().await?;
+        let others =
+            entries.iter().filter_map(|it| Some((it.name.as_str(), it.meta.as_ref().ok()?.as_ref()?)));
+        let members = others.filter(|(_, other)| other.pool_settings().is_ok_and(|it| it.pool == self.pool));
+        ensure_one_engine(pool, members.chain([(name.as_str(), cluster)]))
     }
 }
 
 fn json(name: &str, cluster: &ClusterMeta) -> Value {
+    let PoolSettings { pool, max_replicas, max_rate } = cluster.pool_settings().unwrap_or_default();
     json!({
         "name": name,
         "bootstrap": cluster.bootstrap,
@@ -277,5 +331,8 @@ fn json(name: &str, cluster: &ClusterMeta) -> Value {
         "serverIps": cluster.server_ips(),
         "properties": shown_properties(cluster),
         "format": cluster.format().to_string(),
+        "pool": pool,
+        "maxReplicas": max_replicas,
+        "maxRate": max_rate,
     })
 }

@@ -7,26 +7,32 @@ use std::{
 
 use clap::Args;
 use serde_json::json;
+use zms_core::metadata::PoolSettings;
 use zms_sdk::{
     ClusterName, TopicName,
-    admin::{Admin, AdminError, EntryName, Format},
+    admin::{Admin, AdminError, EntryName, Format, Safety},
     producer::FailureKind,
     spi::{ClusterAdmin, EngineError, NewTopic},
 };
 
+use super::standby::StandbyArgs;
 use crate::{
     args::{NewEntryArgs, parse_key_value},
     context::{Context, connect_cluster, run_blocking},
     error::CommandError,
     failover, java_entries,
     output::view::{View, fields},
+    placement::PoolLoad,
 };
 
 pub(super) const EXAMPLES: &str = "\
 Without --cluster, the topic is created on the cluster that its registry entry names. Use --cluster to create it
 elsewhere, for example on the target of a migration.
 
+With --pool, the command chooses the cluster that has the lowest load with the topic, and prints the reason for each.
+
 Examples:
+  zmsctl topic create orders --pool main --partitions 12 --standby
   zmsctl topic create orders --cluster a --partitions 12 --replication 3 --register
   zmsctl topic create orders --cluster b --partitions 12 --config retention.ms=604800000
 ";
@@ -38,6 +44,12 @@ pub(crate) struct CreateArgs {
     /// The cluster to create it on.
     #[arg(long)]
     cluster: Option<ClusterName>,
+    /// Choose the cluster from this pool, and register the topic.
+    #[arg(long, value_parser = PoolSettings::parse_name, conflicts_with = "cluster", value_name = "POOL")]
+    pool: Option<String>,
+    /// With --pool, also choose a standby from it.
+    #[arg(long, requires = "pool", conflicts_with = "cluster")]
+    standby: bool,
     /// The number of partitions. `topic grow` adds more later, and keeps the order per key.
     #[arg(long, value_parser = clap::value_parser!(i32).range(1..=100_000))]
     partitions: i32,
@@ -55,13 +67,14 @@ pub(crate) struct CreateArgs {
 }
 
 impl CreateArgs {
-    pub(super) async fn run(self, context: &Context) -> Result<View, CommandError> {
+    pub(super) async fn run(mut self, context: &Context) -> Result<View, CommandError> {
         let admin = context.admin().await?;
         let registered = match admin.topic(&self.name).await {
             Ok(topic) => Some(topic.cluster),
             Err(AdminError::Missing { .. }) => None,
             Err(error) => return Err(error.into()),
         };
+        let standby = self.place(context, &admin, registered.as_ref()).await?;
         let cluster = self.cluster(registered.as_ref())?;
         let replicas = if self.register && registered.is_none() {
             let format = self.entry.format(&admin, Some(&cluster)).await?;
@@ -82,11 +95,67 @@ impl CreateArgs {
             "replication": replicas.map_or_else(|| json!("the brokers' default"), |replicas| json!(replicas)),
             "registeredOn": registered.as_ref().map(ClusterName::as_str),
         });
+        let mut failure = None;
+        if let Some(standby) = standby {
+            failure = self.set_standby(context, &admin, &standby).await.err();
+            value["standby"] = failure.is_none().then(|| standby.to_string()).into();
+        }
         let text = fields(&value);
         // In JSON, `replication` is the request and `replicationFactor` the result.
         value["replication"] = self.replication.map_or_else(|| json!("default"), |replicas| json!(replicas));
         value["replicationFactor"] = json!(replicas);
-        Ok(View::Report { value, text, failure: None })
+        Ok(View::Report { value, text, failure })
+    }
+
+    /// Chooses the cluster if a pool was named, and returns the standby if one was requested. Both are chosen
+    /// before anything is created.
+    async fn place(
+        &mut self,
+        context: &Context,
+        admin: &Admin,
+        registered: Option<&ClusterName>,
+    ) -> Result<Option<ClusterName>, CommandError> {
+        let (Some(pool), name) = (&self.pool, &self.name) else { return Ok(None) };
+        if let Some(cluster) = registered {
+            return Err(CommandError::Exists(format!(
+                "topic {name} is already registered on cluster {cluster}"
+            )));
+        }
+        let mut load = PoolLoad::read(context, admin, pool, None).await?;
+        if let Some(cluster) = load.holder_of(name) {
+            return Err(CommandError::Exists(format!(
+                "topic {name} already exists on cluster {cluster}; `zmsctl topic add {name} --cluster {cluster}` registers it"
+            )));
+        }
+        let mut demand = load.demand_of(&self.request());
+        let cluster = load.choose(&demand).announce("the cluster", context.output())?;
+        demand.excluded.extend(load.index_of(&cluster));
+        (self.cluster, self.register) = (Some(cluster), true);
+        self.standby.then(|| load.choose(&demand).announce("the standby", context.output())).transpose()
+    }
+
+    async fn set_standby(
+        &self,
+        context: &Context,
+        admin: &Admin,
+        standby: &ClusterName,
+    ) -> Result<(), CommandError> {
+        let (args, topics) = (StandbyArgs::to(standby.clone()), [self.name.clone()]);
+        if let Some(refusal) = args.prepare(context, &topics).await?.into_iter().flatten().next() {
+            return Err(CommandError::Refused(format!("the topic was created without a standby: {refusal}")));
+        }
+        admin.set_topic(&self.name, Safety::Checked, |topic| args.apply(topic)).await?;
+        args.follow_up(context, &topics).await;
+        Ok(())
+    }
+
+    fn request(&self) -> NewTopic {
+        NewTopic {
+            topic: self.name.clone(),
+            partitions: self.partitions,
+            replication: self.replication,
+            settings: self.config.iter().cloned().collect(),
+        }
     }
 
     fn cluster(&self, registered: Option<&ClusterName>) -> Result<ClusterName, CommandError> {
@@ -115,16 +184,10 @@ impl CreateArgs {
         timeout: Duration,
     ) -> Result<Option<i32>, CommandError> {
         let client = connect_cluster(admin, cluster).await?;
-        let topic = NewTopic {
-            topic: self.name.clone(),
-            partitions: self.partitions,
-            replication: self.replication,
-            settings: self.config.iter().cloned().collect(),
-        };
-        let cluster = cluster.clone();
+        let (topic, cluster) = (self.request(), cluster.clone());
         run_blocking(move || {
             create_new(&client, &topic, &cluster, timeout)?;
-            Ok(topic.replication.or_else(|| replication_factor(&*client, &topic.topic, timeout)))
+            Ok(replication_factor(&*client, &topic.topic, timeout).or(topic.replication))
         })
         .await
     }

@@ -14,23 +14,43 @@ use crate::{
     error::CommandError,
     failover,
     output::{print::note, text::sanitize},
+    placement,
 };
 
 #[derive(Debug, Args)]
 pub(super) struct StandbyArgs {
     /// The cluster that `zmsctl serve` fails the topic over to. The topic is created there, and must pass the
-    /// preflight checks. Its groups' dead-letter topics get the same standby.
+    /// preflight checks. Its groups' dead-letter topics get the same standby. Without a value, it is the other cluster of the
+    /// pool that would have the lowest load.
     #[arg(long, value_name = "CLUSTER", conflicts_with = "cluster")]
-    standby: Option<ClusterName>,
+    #[expect(clippy::option_option, reason = "clap's type for an option whose value is optional")]
+    standby: Option<Option<ClusterName>>,
     /// Remove the standby. The topic stays on that cluster's brokers.
     #[arg(long, conflicts_with = "standby")]
     no_standby: bool,
 }
 
 impl StandbyArgs {
+    pub(super) fn to(standby: ClusterName) -> Self {
+        Self { standby: Some(Some(standby)), no_standby: false }
+    }
+
+    /// Chooses the standby from the pool, if the operator has named none.
+    pub(super) async fn choose(
+        &mut self,
+        context: &Context,
+        topics: &[TopicName],
+    ) -> Result<(), CommandError> {
+        if let Some(standby @ None) = &mut self.standby {
+            let choice = placement::choose_standby(context, &context.admin().await?, topics).await?;
+            *standby = Some(choice.announce("the standby", context.output())?);
+        }
+        Ok(())
+    }
+
     pub(super) fn apply(&self, topic: &mut TopicMeta) {
         if self.no_standby || self.standby.is_some() {
-            topic.standby.clone_from(&self.standby);
+            topic.standby = self.standby.clone().flatten();
         }
     }
 
@@ -40,7 +60,7 @@ impl StandbyArgs {
         context: &Context,
         topics: &[TopicName],
     ) -> Result<Vec<Option<CommandError>>, CommandError> {
-        let Some(standby) = &self.standby else { return Ok(topics.iter().map(|_| None).collect()) };
+        let Some(Some(standby)) = &self.standby else { return Ok(topics.iter().map(|_| None).collect()) };
         let admin = context.admin().await?;
         admin.cluster(standby).await?;
         let pairs: Vec<_> = topics.iter().map(|topic| (topic.clone(), standby.clone())).collect();
