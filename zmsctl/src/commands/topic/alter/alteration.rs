@@ -1,0 +1,206 @@
+//! Changes the configs of a topic on every cluster that its clients use or may fail over to.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use zms_core::{
+    metadata::path,
+    migration::{ConfigFence, Record, failover::standby_of, is_fence_config},
+};
+use zms_sdk::{
+    ClusterName, TopicName,
+    admin::{Admin, AdminError},
+    spi::{Op, TopicConfig},
+};
+
+use crate::{
+    commands::registry::{brokers::Brokers, problem::Problem},
+    unread::clusters_of,
+};
+
+/// A size limit up to this rejects every record, and would be taken for a write fence.
+const FENCE_LIMIT: i64 = 78;
+
+/// The value of each config, or `None` for the brokers' default.
+pub(crate) type Settings = BTreeMap<String, Option<String>>;
+
+/// A change that the brokers have validated.
+pub(crate) struct Alteration {
+    topic: TopicName,
+    /// The topic's own cluster is last. If another one fails, the topic still differs from the request.
+    clusters: Vec<ClusterChanges>,
+    pub(crate) warnings: Vec<String>,
+}
+
+struct ClusterChanges {
+    brokers: Arc<Brokers>,
+    changes: Vec<Change>,
+}
+
+pub(crate) struct Change {
+    pub(crate) cluster: ClusterName,
+    pub(crate) name: String,
+    pub(crate) from: Option<String>,
+    pub(crate) to: Option<String>,
+    /// The write fence of a standby uses this config, so the change goes to the value that reopening restores.
+    is_deferred: bool,
+}
+
+impl Alteration {
+    pub(crate) async fn plan(
+        admin: &Admin,
+        topic: &TopicName,
+        settings: &Settings,
+        connect: impl AsyncFn(&ClusterName) -> Result<Arc<Brokers>, Problem>,
+    ) -> Result<Self, Problem> {
+        let limit =
+            settings.get(ConfigFence::LIMIT).and_then(|limit| limit.as_deref()?.trim().parse::<i64>().ok());
+        if limit.is_some_and(|limit| limit <= FENCE_LIMIT) {
+            return Err(Problem::refused(format!(
+                "{} must be above {FENCE_LIMIT}, or no record fits",
+                ConfigFence::LIMIT
+            )));
+        }
+        let (record, _) = idle_record(admin, topic).await?;
+        let entry = admin.topic(topic).await?;
+        let mut others = clusters_of(&entry.cluster, entry.gate.as_ref());
+        others.extend(standby_of(&entry, Some(&record)).cloned());
+        others.remove(&entry.cluster);
+        let mut alteration = Self { topic: topic.clone(), clusters: Vec::new(), warnings: Vec::new() };
+        for cluster in others.iter().chain([&entry.cluster]) {
+            let brokers = connect(cluster).await?;
+            let has_settings =
+                brokers.request("cannot connect", |it| Ok(it.admin.capabilities().topic_settings)).await?;
+            if *cluster != entry.cluster && !has_settings {
+                alteration
+                    .warnings
+                    .push(format!("cluster {cluster} has no settings for one topic, and is left alone"));
+                continue;
+            }
+            alter(&brokers, topic, settings.clone(), true).await?;
+            let changes = changes(cluster, &read_config(&brokers, topic).await?, settings, &record)?;
+            alteration.clusters.push(ClusterChanges { brokers, changes });
+        }
+        Ok(alteration)
+    }
+
+    pub(crate) fn changes(&self) -> impl Iterator<Item = &Change> {
+        self.clusters.iter().flat_map(|cluster| &cluster.changes)
+    }
+
+    /// Applies the changes, and reads them back.
+    pub(crate) async fn carry_out(&self, admin: &Admin) -> Result<(), Problem> {
+        let topic = &self.topic;
+        let (mut record, version) = idle_record(admin, topic).await?;
+        let id = record.id.clone();
+        let deferred: Vec<_> = self.changes().filter(|change| change.is_deferred).collect();
+        if let Some(version) = version.filter(|_| !deferred.is_empty()) {
+            for Change { cluster, name, to, .. } in deferred {
+                record.save_fenced_setting(cluster, name, to.as_deref());
+            }
+            admin
+                .registry()
+                .commit(vec![Op::Set { path: path::migration(topic), data: record.encode(), version }])
+                .await?;
+        }
+        for ClusterChanges { brokers, changes } in &self.clusters {
+            let direct = changes.iter().filter(|change| !change.is_deferred);
+            let settings: Settings = direct.map(|change| (change.name.clone(), change.to.clone())).collect();
+            if settings.is_empty() {
+                continue;
+            }
+            alter(brokers, topic, settings.clone(), false).await?;
+            let is_applied = async || {
+                let config = read_config(brokers, topic).await?;
+                Ok(settings.iter().all(|(name, value)| has_value(&config, name, value.as_deref())))
+            };
+            brokers.await_reported("changed the topic", is_applied).await?;
+        }
+        // A migration that has started meanwhile may have copied the old settings to its target.
+        match admin.migration(topic).await? {
+            Some(record) if record.id != id => Err(Problem::refused(format!(
+                "a migration of {topic} started during the change; run the command again when it has ended"
+            ))),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Returns the topic's record and its version. A migration reads and changes the configs, so none may run.
+async fn idle_record(admin: &Admin, topic: &TopicName) -> Result<(Record, Option<i32>), AdminError> {
+    let path = path::migration(topic);
+    let Some(node) = admin.registry().read(&path).await? else { return Ok((Record::default(), None)) };
+    let record = Record::parse(&path, &node.data)?.unwrap_or_default();
+    if record.is_running() {
+        let state = format!("migration {}, phase {}", record.id, record.phase);
+        return Err(AdminError::Moving { topic: topic.to_string(), state });
+    }
+    Ok((record, Some(node.version)))
+}
+
+fn changes(
+    cluster: &ClusterName,
+    config: &TopicConfig,
+    settings: &Settings,
+    record: &Record,
+) -> Result<Vec<Change>, Problem> {
+    let is_fenced = is_fence_config(&config.settings);
+    let mut changes = Vec::new();
+    for (name, to) in settings {
+        let mut updated = record.clone();
+        let is_deferred = is_fenced && updated.save_fenced_setting(cluster, name, to.as_deref());
+        if is_fenced && !is_deferred && name == ConfigFence::LIMIT {
+            return Err(Problem::refused(format!(
+                "the topic is closed on {cluster} by a {name} that no migration has recorded"
+            )));
+        }
+        if if is_deferred { updated != *record } else { !has_value(config, name, to.as_deref()) } {
+            let from = config.settings.get(name).filter(|_| !is_deferred).cloned();
+            changes.push(Change {
+                cluster: cluster.clone(),
+                name: name.clone(),
+                from,
+                to: to.clone(),
+                is_deferred,
+            });
+        }
+    }
+    Ok(changes)
+}
+
+fn has_value(config: &TopicConfig, name: &str, wanted: Option<&str>) -> bool {
+    let own = config.settings.get(name).filter(|_| config.overrides.contains(name));
+    match (own, wanted) {
+        (Some(own), Some(wanted)) => is_same_config(own, wanted),
+        (own, wanted) => own.is_none() && wanted.is_none(),
+    }
+}
+
+/// Brokers report a value in their own spelling: `0.5` for `0.50`, and lists without spaces.
+pub(crate) fn is_same_config(one: &str, other: &str) -> bool {
+    let [one, other] = [one, other].map(|text| text.replace(' ', "").to_ascii_lowercase());
+    let number = |text: &str| text.parse().ok().map(f64::to_bits);
+    match (one.parse::<i64>(), other.parse::<i64>()) {
+        (Ok(one), Ok(other)) => one == other,
+        _ => one == other || (number(&one).is_some() && number(&one) == number(&other)),
+    }
+}
+
+async fn read_config(brokers: &Brokers, topic: &TopicName) -> Result<TopicConfig, Problem> {
+    let topic = topic.clone();
+    let config = brokers
+        .request("cannot read the topic's configs", move |it| it.migration.topic_config(&topic, it.timeout));
+    Ok(config.await?.unwrap_or_default())
+}
+
+async fn alter(
+    brokers: &Brokers,
+    topic: &TopicName,
+    settings: Settings,
+    validate_only: bool,
+) -> Result<(), Problem> {
+    let topic = topic.clone();
+    let request = brokers.request("cannot change the topic", move |it| {
+        it.topic_admin()?.alter_topic(&topic, &settings, validate_only, it.timeout)
+    });
+    request.await
+}
