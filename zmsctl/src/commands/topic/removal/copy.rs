@@ -1,0 +1,82 @@
+//! A topic on one cluster, as far as its deletion is concerned.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use serde_json::{Value, json};
+use tokio::sync::{Mutex, OnceCell};
+use zms_sdk::{ClusterName, TopicName, spi::LogRange};
+
+use crate::{
+    commands::registry::{brokers::Brokers, problem::Problem},
+    context::Context,
+};
+
+pub(super) const COLUMNS: &[&str] = &["topic", "cluster", "partitions", "replicas", "records"];
+
+type Connection = Arc<OnceCell<Result<Arc<Brokers>, Problem>>>;
+
+/// Connects to each cluster once.
+#[derive(Default)]
+pub(super) struct Connections(Mutex<BTreeMap<ClusterName, Connection>>);
+
+impl Connections {
+    pub(super) async fn to(&self, context: &Context, cluster: &ClusterName) -> Result<Arc<Brokers>, Problem> {
+        let connection = Arc::clone(self.0.lock().await.entry(cluster.clone()).or_default());
+        let connect = async || {
+            Ok(Arc::new(
+                Brokers::connect(context, &context.admin().await?, cluster, context.timeout()).await?,
+            ))
+        };
+        connection.get_or_init(connect).await.clone()
+    }
+}
+
+pub(super) struct TopicCopy {
+    pub(super) topic: TopicName,
+    pub(super) brokers: Arc<Brokers>,
+    pub(super) logs: Vec<LogRange>,
+    replication: i32,
+}
+
+impl TopicCopy {
+    /// Returns `None` if the topic does not exist on the cluster.
+    pub(super) async fn read(brokers: Arc<Brokers>, topic: &TopicName) -> Result<Option<Self>, Problem> {
+        let Some(info) = brokers.topic(topic).await? else { return Ok(None) };
+        let name = topic.clone();
+        let logs = brokers
+            .request("cannot read the topic's offsets", move |it| it.admin.log_ranges(&name, it.timeout));
+        let logs = logs.await?;
+        Ok(Some(Self { topic: topic.clone(), brokers, logs, replication: info.replication }))
+    }
+
+    pub(super) fn cluster(&self) -> &ClusterName {
+        self.brokers.cluster()
+    }
+
+    /// Counts offsets, of which compaction and transactions leave some without a record.
+    pub(super) fn records(&self) -> u64 {
+        self.logs.iter().map(|log| log.high.abs_diff(log.low)).sum()
+    }
+
+    pub(super) fn row(&self) -> Value {
+        json!({
+            "topic": self.topic.as_str(),
+            "cluster": self.cluster().as_str(),
+            "partitions": self.logs.len(),
+            "replicas": self.logs.len() as u64 * u64::from(self.replication.unsigned_abs()),
+            "records": self.records(),
+        })
+    }
+
+    /// Deletes the topic unless it has received records since it was read, and waits until it is gone.
+    pub(super) async fn delete(&self) -> Result<(), Problem> {
+        let Some(now) = Self::read(Arc::clone(&self.brokers), &self.topic).await? else { return Ok(()) };
+        if !now.logs.iter().map(|log| log.high).eq(self.logs.iter().map(|log| log.high)) {
+            return Err(Problem::refused(format!(
+                "a producer still writes to the topic on {}; stop it first",
+                self.cluster()
+            )));
+        }
+        self.brokers.delete(&self.topic).await
+    }
+}
