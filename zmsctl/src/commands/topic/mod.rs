@@ -1,9 +1,11 @@
 //! `zmsctl topic`.
 
+pub(crate) mod alter;
 mod create;
 pub(crate) mod description;
 mod list;
 mod presence;
+pub(crate) mod removal;
 mod reopen;
 mod show;
 mod standby;
@@ -56,6 +58,7 @@ Examples:
   zmsctl topic set orders --gate-addresses 10.0.0.7 --gate-cluster b
   zmsctl topic set orders --no-gate
   zmsctl topic set orders --standby b
+  zmsctl topic set orders --standby               # chosen from the pool of its cluster
   zmsctl topic set orders payments refunds --producer profile=throughput
   zmsctl topic set orders --cluster b --force     # manual switch; then for each group: group set G --cluster b
 ";
@@ -79,6 +82,15 @@ pub(crate) enum Command {
     /// Add partitions to a topic while services keep running, and keep the order per key.
     #[command(after_help = grow::EXAMPLES)]
     Grow(GrowArgs),
+    /// Change a topic's Kafka configs, on its cluster and on its standby.
+    #[command(after_help = alter::EXAMPLES)]
+    Alter(alter::AlterArgs),
+    /// Delete the copy of a topic that a migration has left on a cluster.
+    #[command(after_help = removal::retire::HELP)]
+    Retire(removal::retire::RetireArgs),
+    /// Delete a topic with its records on every cluster, and remove it from the registry.
+    #[command(after_help = removal::delete::HELP)]
+    Delete(removal::delete::DeleteArgs),
     /// Remove the write fence that a migration has left on a cluster.
     #[command(after_help = reopen::EXAMPLES)]
     Reopen(reopen::ReopenArgs),
@@ -94,7 +106,7 @@ pub(crate) enum Command {
     /// List the topics, with their partition counts.
     #[command(after_help = list::EXAMPLES)]
     List(ListArgs),
-    /// Remove a topic that no group or producer uses from the registry. It is not deleted in Kafka.
+    /// Remove a topic that no group or producer uses from the registry. Its records stay; see `topic delete`.
     Remove {
         /// The topic name.
         name: TopicName,
@@ -170,6 +182,9 @@ impl Command {
             Self::Set(args) => args.run(context).await,
             Self::Migrate(args) => args.run(context).await,
             Self::Grow(args) => args.run(context).await,
+            Self::Alter(args) => args.run(context).await,
+            Self::Retire(args) => Box::pin(args.run(context)).await,
+            Self::Delete(args) => Box::pin(args.run(context)).await,
             Self::Reopen(args) => args.run(context).await,
             Self::Java(command) => command.run(&admin.await?, EntryName::Topic).await,
             Self::Show { name } => show::run(context, name).await,
@@ -200,8 +215,9 @@ impl AddArgs {
 }
 
 impl SetArgs {
-    async fn run(self, context: &Context) -> Result<View, CommandError> {
+    async fn run(mut self, context: &Context) -> Result<View, CommandError> {
         let admin = context.admin().await?;
+        self.standby.choose(context, &self.names).await?;
         let mut before = BTreeMap::new();
         let change = |name: &TopicName, topic: &mut TopicMeta| {
             before.insert(name.clone(), clusters_of(&topic.cluster, topic.gate.as_ref()));
