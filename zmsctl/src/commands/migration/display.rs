@@ -176,7 +176,7 @@ impl Lines {
         let mut waits = progress.waits_for.clone();
         let has_only_timers = self.output == Output::Table
             && !waits.is_empty()
-            && waits.iter_mut().all(|blocker| time_left(blocker).is_some());
+            && waits.iter_mut().all(|blocker| time_left(blocker).is_some_and(|left| left.as_secs() > 0));
         let steps = |left: Duration| if has_only_timers { left.as_secs() / COUNTDOWN_STEP } else { 0 };
         let mut current = lines(&with_times(progress, |left| Duration::from_secs(steps(left))));
         let printed = self.printed.as_ref().filter(|printed| printed.lines.first() == current.first());

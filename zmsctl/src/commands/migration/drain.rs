@@ -1,21 +1,23 @@
 //! `zmsctl cluster drain`.
 
-use std::{future::Future, num::NonZeroU16, time::Duration};
+use std::{collections::BTreeMap, future::Future, num::NonZeroU16, time::Duration};
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 use tokio::time::timeout;
+use zms_core::metadata::PoolSettings;
 use zms_sdk::{
-    ClusterName,
+    ClusterName, TopicName,
     migration::{
-        ClusterDrain, DrainOptions, DrainProgress, Inventory, MigrationError, MigrationOutcome, Migrator,
-        Mode, Preflight, TopicDrain, TopicPlan, TopicState,
+        Blocker, Check, ClusterDrain, DrainOptions, DrainProgress, Inventory, MigrationError,
+        MigrationOutcome, MigrationPlan, Migrator, Mode, Preflight, TopicDrain, TopicPlan, TopicState,
     },
 };
 
 use super::{
     drain_display::TopicCounts,
-    options::{MigrationArgs, TimingArgs},
+    drain_to_pool::Spread,
+    options::{MigrationFlags, TimingArgs},
     plan::Plan,
     preflight::{Checklist, without_repeated_outages},
     report,
@@ -35,21 +37,31 @@ pub(crate) const EXAMPLES: &str = "\
 Examples:
   zmsctl cluster drain a --to b --plan            # for each topic, the checks that did not pass; changes nothing
   zmsctl cluster drain a --to b --concurrency 10
+  zmsctl cluster drain a --to-pool main           # each topic goes to the cluster with the lowest load
   zmsctl migrate status                           # in another shell: each migration and its blockers
 
 After Ctrl-C, no more migrations start and the running ones complete. A second Ctrl-C stops immediately. Run the same
 command again to resume.
 ";
 pub(super) const RESULTS: &[&str] = &["topic", "state", "detail"];
+/// The exit code if a topic was not migrated.
+pub(crate) const INCOMPLETE: u8 = 32;
 /// How often the display is refreshed while nothing changes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("target").required(true).args(["to", "to_pool"])))]
 pub(crate) struct DrainArgs {
     /// The source cluster.
     name: ClusterName,
+    /// The target cluster.
+    #[arg(long, value_name = "CLUSTER")]
+    to: Option<ClusterName>,
+    /// Spread the topics over the other clusters of this pool, within their limits.
+    #[arg(long, value_parser = PoolSettings::parse_name, value_name = "POOL")]
+    to_pool: Option<String>,
     #[command(flatten)]
-    options: MigrationArgs,
+    options: MigrationFlags,
     /// The number of topics to migrate at a time.
     #[arg(long, default_value = "50", value_name = "NUMBER")]
     concurrency: NonZeroU16,
@@ -66,17 +78,39 @@ pub(crate) struct DrainArgs {
 impl DrainArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         if self.plan {
-            return self.plans(&self.migrator(context).await?, context.output()).await;
+            return self.plans(context).await;
         }
-        let options =
-            DrainOptions::new(self.options.to_options()).concurrency(usize::from(self.concurrency.get()));
-        let drain = async { Ok(self.migrator(context).await?.drain_cluster(&self.name, options)) };
-        let ended = watch(drain, context.output()).await?;
-        let was_interrupted =
-            ended.topics.iter().any(|it| matches!(it.state, TopicState::Waiting | TopicState::Moving(_)));
-        let inventory =
-            if was_interrupted { None } else { self.inventory(&self.migrator(context).await?).await? };
+        let mut unplaced = BTreeMap::new();
+        let drain = async {
+            let migrator = self.migrator(context).await?;
+            let options = self.options.to_options(self.to.as_ref().unwrap_or(&self.name));
+            let options = DrainOptions::new(options).concurrency(self.concurrency.get().into());
+            let Some(spread) = self.spread(context, &migrator).await? else {
+                return Ok(migrator.drain_cluster(&self.name, options));
+            };
+            if context.output() == Output::Table {
+                note(spread.loads.trim_end());
+            }
+            unplaced = spread.unplaced;
+            Ok(migrator.start_each(spread.targets, options))
+        };
+        let mut ended = watch(drain, context.output()).await?;
+        ended.topics.extend(unplaced.into_iter().map(|(topic, reason)| {
+            let refusal = MigrationError::Refused(vec![Blocker::Check(Box::new(reason))]);
+            TopicDrain { topic, state: TopicState::Failed(refusal) }
+        }));
+        let inventory = if was_interrupted(&ended) {
+            None
+        } else {
+            self.inventory(&self.migrator(context).await?).await?
+        };
         Ok(super::fence::add_to_drain_report(context, &ended, self.result(&ended, inventory.as_ref())).await)
+    }
+
+    /// Returns `None` for a drain to one cluster.
+    async fn spread(&self, context: &Context, migrator: &Migrator) -> Result<Option<Spread>, CommandError> {
+        let Some(pool) = &self.to_pool else { return Ok(None) };
+        Spread::plan(context, migrator, (&self.name, pool), &self.options).await.map(Some)
     }
 
     /// Forced mode does not query the source.
@@ -117,16 +151,29 @@ impl DrainArgs {
 
     /// Fails unless both clusters are registered.
     async fn migrator(&self, context: &Context) -> Result<Migrator, CommandError> {
-        for cluster in [&self.name, &self.options.to] {
+        for cluster in self.to.iter().chain([&self.name]).rev() {
             context.admin().await?.cluster(cluster).await?;
         }
         Ok(self.timing.migrator(context).await?.copy_rate(self.options.copy_rate))
     }
 
-    async fn plans(&self, migrator: &Migrator, output: Output) -> Result<View, CommandError> {
-        let plans = migrator.preflight_drain(&self.name, &self.options.to_options()).await?;
-        let plans: Vec<Plan> =
-            plans.into_iter().map(|(plan, preflight)| self.plan(plan, preflight)).collect();
+    async fn plans(&self, context: &Context) -> Result<View, CommandError> {
+        let (migrator, output) = (&self.migrator(context).await?, context.output());
+        let to = self.to.as_ref().unwrap_or(&self.name);
+        let options = self.options.to_options(to);
+        let (plans, loads): (Vec<Plan>, _) = match self.spread(context, migrator).await? {
+            None => {
+                let plans = migrator.preflight_drain(&self.name, &options).await?;
+                (plans.into_iter().map(|(plan, preflight)| self.plan(plan, preflight, to)).collect(), None)
+            }
+            Some(Spread { targets, unplaced, loads }) => {
+                let plans = migrator.preflight_each(targets.clone(), &options).await?.into_iter();
+                let plans = plans.map(|(plan, preflight)| (&targets[&plan.topic], plan, preflight));
+                let plans = plans.map(|(to, plan, preflight)| self.plan(plan, preflight, to));
+                let staying = unplaced.into_iter().map(|(topic, reason)| self.refusal(topic, reason));
+                (plans.chain(staying).collect(), Some(loads))
+            }
+        };
         let inventory = self.inventory(migrator).await?;
         let remainder = self.remainder(inventory.as_ref());
         if output == Output::Json && !remainder.is_empty() {
@@ -146,20 +193,40 @@ impl DrainArgs {
             plans.len() - blocked,
             plural(plans.len() as u64, "registered topic")
         );
-        let lines: Vec<_> = plans.iter().map(Plan::brief).chain(remainder).chain([total]).collect();
+        let brief = |plan: &Plan| match &loads {
+            Some(_) if plan.can_begin() => format!("to {}: {}", plan.to, plan.brief()),
+            _ => plan.brief(),
+        };
+        let briefs: Vec<_> = plans.iter().map(brief).collect();
+        let lines: Vec<_> = briefs.into_iter().chain(loads).chain(remainder).chain([total]).collect();
         Ok(View::Report { value, text: without_repeated_outages(&lines.join("\n")), failure })
     }
 
-    fn plan(&self, TopicPlan { topic, resumes, .. }: TopicPlan, preflight: Preflight) -> Plan {
+    fn plan(
+        &self,
+        TopicPlan { topic, resumes, .. }: TopicPlan,
+        preflight: Preflight,
+        to: &ClusterName,
+    ) -> Plan {
         let mode = resumes.as_ref().map(|progress| &progress.mode).or(preflight.mode.as_ref());
         let mode = mode.cloned().unwrap_or_else(|| self.options.mode());
         let resumes = resumes.map(|progress| progress.phase);
-        Plan { topic, from: self.name.clone(), to: self.options.to.clone(), mode, resumes, preflight }
+        Plan { topic, from: self.name.clone(), to: to.clone(), mode, resumes, preflight }
+    }
+
+    /// The plan of a topic that stays where it is.
+    fn refusal(&self, topic: TopicName, reason: Check) -> Plan {
+        let mut preflight = Preflight::default();
+        preflight.survey.refusals.push(Blocker::Check(Box::new(reason.clone())));
+        preflight.checks.push(reason);
+        self.plan(TopicPlan { topic, resumes: None, survey: MigrationPlan::default() }, preflight, &self.name)
     }
 
     fn result(&self, ended: &DrainProgress, inventory: Option<&Inventory>) -> View {
         let counts = TopicCounts::of(ended);
-        let (from, to) = (&self.name, &self.options.to);
+        let from = &self.name;
+        let pool = || format!("other clusters of pool {}", self.to_pool.as_deref().unwrap_or_default());
+        let to = self.to.as_ref().map_or_else(pool, ClusterName::to_string);
         let moved = counts.moved + counts.unverified;
         let message = format!("{moved} of {} are on {to}", plural(counts.all, "topic"));
         let unverified = (counts.unverified > 0).then(|| CommandError::WithCode {
@@ -169,7 +236,8 @@ impl DrainArgs {
         let rows: Vec<_> = ended.topics.iter().map(row).collect();
         let value = json!({
             "from": from.as_str(),
-            "to": to.as_str(),
+            "to": self.to.as_ref().map(ClusterName::as_str),
+            "toPool": self.to_pool,
             "moved": moved,
             "unverified": counts.unverified,
             "topics": ended.topics,
@@ -192,7 +260,9 @@ impl DrainArgs {
         View::Report {
             value,
             text,
-            failure: failure.map(|message| CommandError::WithCode { message, code: 32 }).or(unverified),
+            failure: failure
+                .map(|message| CommandError::WithCode { message, code: INCOMPLETE })
+                .or(unverified),
         }
     }
 }
@@ -206,10 +276,40 @@ fn unregistered(inventory: &Inventory) -> Value {
     })
 }
 
-/// Displays the drain until it ends or the operator stops it.
+pub(crate) fn was_interrupted(ended: &DrainProgress) -> bool {
+    ended.topics.iter().any(|it| matches!(it.state, TopicState::Waiting | TopicState::Moving(_)))
+}
+
+/// Lists the topics that have not migrated or were not verified, and counts those that are at their `place`.
+pub(crate) fn outcome(ended: &DrainProgress, place: &str) -> (String, Option<CommandError>) {
+    let counts = TopicCounts::of(ended);
+    let moved = counts.moved + counts.unverified;
+    let message = format!("{moved} of {} are {place}", plural(counts.all, "topic"));
+    let rows: Vec<_> = ended.topics.iter().map(row).filter(|row| row["state"] != "migrated").collect();
+    let text = if rows.is_empty() { String::new() } else { table(RESULTS, &rows) } + &message + "\n";
+    (text, counts.failure(&message))
+}
+
+/// Displays the drain, with the checks of each topic, until it ends or the operator stops it.
 pub(super) async fn watch(
     drain: impl Future<Output = Result<ClusterDrain, CommandError>>,
     output: Output,
+) -> Result<DrainProgress, CommandError> {
+    follow(drain, output, output == Output::Table).await
+}
+
+/// Like [`watch`], for a caller that has shown the checks.
+pub(crate) async fn watch_quietly(
+    drain: impl Future<Output = Result<ClusterDrain, CommandError>>,
+    output: Output,
+) -> Result<DrainProgress, CommandError> {
+    follow(drain, output, false).await
+}
+
+async fn follow(
+    drain: impl Future<Output = Result<ClusterDrain, CommandError>>,
+    output: Output,
+    shows_checks: bool,
 ) -> Result<DrainProgress, CommandError> {
     let mut interrupt = Interrupt::install()?;
     let mut drain = interrupt.cancellable(drain).await.unwrap_or_else(|| Err(not_started()))?;
@@ -237,7 +337,7 @@ pub(super) async fn watch(
                 display.print("starting no more migrations, and completing the running ones; press Ctrl-C again to stop now");
             }
         }
-        for (topic, preflight) in drain.take_preflights().iter().filter(|_| output == Output::Table) {
+        for (topic, preflight) in drain.take_preflights().iter().filter(|_| shows_checks) {
             display.print(&Checklist::new(topic, preflight).brief(topic));
         }
         if let Some(progress) = &progress {
@@ -255,7 +355,7 @@ pub(super) async fn watch(
 fn not_started() -> CommandError {
     CommandError::WithCode {
         message: "interrupted before the start; nothing has changed".to_owned(),
-        code: 32,
+        code: INCOMPLETE,
     }
 }
 

@@ -16,7 +16,10 @@ use super::{
     display::{TICK, style},
     progress, report,
 };
-use crate::output::{print::note, view::Output};
+use crate::{
+    error::CommandError,
+    output::{print::note, view::Output},
+};
 
 /// The number of topics in each state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -55,6 +58,18 @@ impl TopicCounts {
             *count += 1;
         }
         counts
+    }
+
+    /// Returns the error unless every topic has migrated and is verified. `summary` counts those that have migrated.
+    pub(super) fn failure(self, summary: &str) -> Option<CommandError> {
+        if self.moved + self.unverified < self.all {
+            let message = format!("{summary}; fix the cause, and run the same command again");
+            return Some(CommandError::WithCode { message, code: super::drain::INCOMPLETE });
+        }
+        (self.unverified > 0).then(|| CommandError::WithCode {
+            message: format!("{summary}, but {} failed verification", self.unverified),
+            code: super::verify::UNVERIFIED,
+        })
     }
 
     fn text(self) -> String {

@@ -6,11 +6,12 @@
 mod display;
 pub(crate) mod drain;
 mod drain_display;
+mod drain_to_pool;
 mod fence;
 pub(crate) mod grow;
 pub(crate) mod messages;
 mod monitor;
-mod options;
+pub(crate) mod options;
 mod plan;
 pub(crate) mod preflight;
 pub(crate) mod progress;

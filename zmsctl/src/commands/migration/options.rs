@@ -37,6 +37,13 @@ pub(crate) struct MigrationArgs {
     /// The target cluster.
     #[arg(long, value_name = "CLUSTER")]
     pub(super) to: ClusterName,
+    #[command(flatten)]
+    pub(super) flags: MigrationFlags,
+}
+
+/// The options that do not depend on the target.
+#[derive(Debug, Args)]
+pub(crate) struct MigrationFlags {
     /// The ordering guarantee during the cutover.
     #[arg(long, value_enum, default_value_t)]
     mode: ModeArg,
@@ -56,7 +63,7 @@ pub(crate) struct MigrationArgs {
     pub(super) copy_history: bool,
     /// Limit the copy to this many bytes per second, such as 20MiB, over all topics. Default: unlimited.
     #[arg(long, value_parser = copy_rate, value_name = "BYTES", requires = "copy_history")]
-    pub(super) copy_rate: Option<NonZeroU64>,
+    pub(crate) copy_rate: Option<NonZeroU64>,
     #[command(flatten)]
     risks: RiskArgs,
 }
@@ -132,6 +139,26 @@ pub(super) fn override_flag(risk: Risk) -> Option<&'static str> {
 
 impl MigrationArgs {
     pub(super) fn mode(&self) -> Mode {
+        self.flags.mode()
+    }
+
+    pub(super) fn to_options(&self) -> MigrationOptions {
+        self.flags.to_options(&self.to)
+    }
+}
+
+impl MigrationFlags {
+    /// A planner needs the sizes of the topics, which a dead source does not report.
+    pub(crate) fn refuse_forced(&self, what: &str) -> Result<(), CommandError> {
+        if self.mode() != Mode::Forced {
+            return Ok(());
+        }
+        Err(CommandError::Usage(format!(
+            "{what} needs a source that is up; use `cluster drain --to` with --mode forced"
+        )))
+    }
+
+    pub(super) fn mode(&self) -> Mode {
         match self.mode {
             ModeArg::Ordered => Mode::Ordered,
             ModeArg::Strict => Mode::Strict,
@@ -140,8 +167,8 @@ impl MigrationArgs {
         }
     }
 
-    pub(super) fn to_options(&self) -> MigrationOptions {
-        let options = MigrationOptions::to(self.to.clone()).mode(self.mode()).hold_limit(self.hold_limit);
+    pub(crate) fn to_options(&self, to: &ClusterName) -> MigrationOptions {
+        let options = MigrationOptions::to(to.clone()).mode(self.mode()).hold_limit(self.hold_limit);
         let options = self.risks.accepted().fold(options, MigrationOptions::accept);
         let options = match self.fence {
             Some(FenceArg::Config) => options.fence(FenceKind::Config),
@@ -177,7 +204,7 @@ pub(crate) struct VerifyArgs {
 }
 
 impl TimingArgs {
-    pub(super) async fn migrator(&self, context: &Context) -> Result<Migrator, CommandError> {
+    pub(crate) async fn migrator(&self, context: &Context) -> Result<Migrator, CommandError> {
         let (name, lag, linger) = (coordinator_name(), self.replica_lag, self.linger);
         let config = CoordinatorConfig { name, lag, linger, ..CoordinatorConfig::default() };
         Ok(Migrator::with(context.registry().await?, config).verify_timeout(self.verify.verify_timeout))

@@ -9,7 +9,10 @@ use zms_sdk::{
 };
 
 use super::{messages, options::override_flag};
-use crate::output::{details::is_verbose, text::sanitize};
+use crate::output::{
+    details::is_verbose,
+    text::{plural, sanitize},
+};
 
 /// The results of one migration's checks, with remedies for the command line.
 pub(crate) struct Checklist(pub(crate) Vec<Check>);
@@ -41,7 +44,7 @@ impl Checklist {
     }
 
     /// One line for each result, and one for its remedy.
-    pub(super) fn lines(&self) -> Vec<String> {
+    pub(crate) fn lines(&self) -> Vec<String> {
         let width = self.0.iter().map(|check| check.name.len()).max().unwrap_or(0);
         let mut lines = Vec::new();
         for check in &self.with_each_outage_once() {
@@ -96,6 +99,22 @@ impl Checklist {
         let heading = format!("{topic}: {}", self.summary());
         self.0.retain(|check| check.status != CheckStatus::Pass);
         [vec![heading], self.lines()].concat().join("\n")
+    }
+
+    /// One line for each check that warns or is unknown in the migrations of many topics, with an example.
+    pub(crate) fn shared_warnings(preflights: &BTreeMap<TopicName, Preflight>) -> String {
+        let mut by_check = BTreeMap::<_, BTreeMap<_, _>>::new();
+        for (topic, preflight) in preflights {
+            for check in preflight.checks.iter().filter(|check| check.status != CheckStatus::Pass) {
+                by_check.entry((check.status, check.name)).or_default().entry(topic).or_insert(&check.detail);
+            }
+        }
+        let line = |((status, name), topics): (&(CheckStatus, &str), &BTreeMap<&TopicName, &String>)| {
+            let (topic, detail) = topics.first_key_value()?;
+            let count = plural(topics.len() as u64, "topic");
+            Some(sanitize(&format!("{status} {name}, for {count} such as {topic}: {detail}")) + "\n")
+        };
+        by_check.iter().filter_map(line).collect()
     }
 
     /// Counts the verdicts, and states their consequence.

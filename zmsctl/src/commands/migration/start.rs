@@ -109,9 +109,12 @@ impl MigrateArgs {
                 record.to.as_ref() == Some(&self.options.to) && record.mode == self.options.mode();
             record.is_running() && !matches!(record.phase, Phase::Unknown(_)) && is_requested && !is_aborted
         });
-        if record.as_ref().is_some_and(|record| record.history_copy().is_some() != self.options.copy_history)
+        if record
+            .as_ref()
+            .is_some_and(|record| record.history_copy().is_some() != self.options.flags.copy_history)
         {
-            let (topic, started) = (&self.name, if self.options.copy_history { "without" } else { "with" });
+            let (topic, started) =
+                (&self.name, if self.options.flags.copy_history { "without" } else { "with" });
             return Err(CommandError::Refused(format!(
                 "{topic}: the migration in progress was started {started} --copy-history; do: zmsctl migrate resume {topic}, \
                  or before the cutover zmsctl migrate abort {topic}"
@@ -123,6 +126,6 @@ impl MigrateArgs {
     /// Fails unless the target cluster is registered.
     async fn migrator(&self, context: &Context) -> Result<Migrator, CommandError> {
         context.admin().await?.cluster(&self.options.to).await?;
-        Ok(self.timing.migrator(context).await?.copy_rate(self.options.copy_rate))
+        Ok(self.timing.migrator(context).await?.copy_rate(self.options.flags.copy_rate))
     }
 }

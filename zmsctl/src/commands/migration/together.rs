@@ -21,9 +21,6 @@ use crate::{
     },
 };
 
-/// The exit code if a topic was not migrated, as in `cluster drain`.
-const INCOMPLETE: u8 = 32;
-
 /// Registered topics that migrate in one command.
 pub(super) struct Together<'a> {
     context: &'a Context,
@@ -111,15 +108,7 @@ impl<'a> Together<'a> {
             "topics": ended.topics,
             "alreadyThere": there,
         });
-        let failure = if moved < counts.all {
-            let message = format!("{message}; fix the cause, and run the same command again");
-            Some(CommandError::WithCode { message, code: INCOMPLETE })
-        } else {
-            (counts.unverified > 0).then(|| CommandError::WithCode {
-                message: format!("{message}, but {} failed verification", counts.unverified),
-                code: super::verify::UNVERIFIED,
-            })
-        };
+        let failure = counts.failure(&message);
         Ok(super::fence::add_to_drain_report(self.context, &ended, View::Report { value, text, failure })
             .await)
     }
