@@ -5,8 +5,8 @@ use clap_complete::Shell;
 
 use crate::{
     commands::{
-        clients, cluster, config, consume, dlq, doctor, group, migration, produce, registry, serve, settings,
-        top, topic, verify, watch,
+        clients, cluster, config, consume, dlq, doctor, group, migration, pool, produce, registry, serve,
+        settings, top, topic, verify, watch,
     },
     context::{Context, RegistryArgs},
     error::{CommandError, EXIT_CODES},
@@ -67,6 +67,9 @@ pub(crate) enum Command {
     /// Manage clusters.
     #[command(subcommand)]
     Cluster(cluster::Command),
+    /// Show and level the load of clusters that share a pool. `cluster set --pool` forms one.
+    #[command(subcommand)]
+    Pool(pool::Command),
     /// Manage topics and the cluster that each is routed to.
     #[command(subcommand)]
     Topic(topic::Command),
@@ -120,8 +123,9 @@ pub(crate) enum Command {
 impl Command {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         match self {
-            Self::Cluster(command) => command.run(context).await,
-            Self::Topic(command) => command.run(context).await,
+            Self::Cluster(command) => Box::pin(command.run(context)).await,
+            Self::Pool(command) => Box::pin(command.run(context)).await,
+            Self::Topic(command) => Box::pin(command.run(context)).await,
             Self::Group(command) => command.run(context).await,
             Self::Migrate(command) => Box::pin(command.run(context)).await,
             Self::Export => registry::export::run(context).await,

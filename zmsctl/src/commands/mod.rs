@@ -8,6 +8,7 @@ pub(crate) mod dlq;
 pub(crate) mod doctor;
 pub(crate) mod group;
 pub(crate) mod migration;
+pub(crate) mod pool;
 pub(crate) mod produce;
 pub(crate) mod registry;
 pub(crate) mod serve;
