@@ -94,6 +94,7 @@ impl<'a> Comparison<'a, '_> {
         if let Some(address) = &table.server_ips {
             meta.set_server_ips(address);
         }
+        meta.set_pool_settings(&table.pool);
         let mut kept = meta.properties.clone();
         kept.retain(|name, _| table.omitted_secrets.contains(name));
         kept.extend(settings(&table.properties, &meta.properties));
@@ -137,7 +138,8 @@ impl<'a> Comparison<'a, '_> {
     }
 
     fn topic(&self, name: &'a TopicName, table: &'a TopicTable, step: &mut Step<'a>) -> Result<(), Obstacle> {
-        let cluster = &table.cluster;
+        step.placement = &table.placement.reasons;
+        let cluster = cluster_of(table)?;
         self.need_cluster(step, "cluster", cluster)?;
         self.need_gate(step, table.gate.as_ref())?;
         if let Some(standby) = &table.standby {
@@ -271,7 +273,8 @@ impl<'a> Comparison<'a, '_> {
         };
         let (_, table) = self.file.topics.get(topic).ok_or_else(missing)?;
         step.needs.push(("topic", topic.to_string()));
-        Ok(table.cluster.clone())
+        let unplaced = |_| Problem::refused(format!("needs topic {topic}, which is not added"));
+        Ok(cluster_of(table).map_err(unplaced)?.clone())
     }
 
     /// Follows `Admin::default_format`, with the file's clusters counted as registered.
@@ -290,6 +293,15 @@ impl<'a> Comparison<'a, '_> {
 
     fn entry_format(&self, encoding: &Encoding, cluster: &ClusterName) -> Format {
         encoding.format.or(self.format).unwrap_or_else(|| self.cluster_format(cluster))
+    }
+}
+
+/// Fails if a pool has not yielded the topic's cluster or standby.
+fn cluster_of(table: &TopicTable) -> Result<&ClusterName, Problem> {
+    match (&table.placement.problem, &table.cluster) {
+        (Some(problem), _) => Err(problem.clone()),
+        (None, Some(cluster)) => Ok(cluster),
+        (None, None) => Err(Problem::refused("has no cluster yet".to_owned())),
     }
 }
 

@@ -6,6 +6,7 @@
 mod counter;
 mod entries;
 pub(super) mod plan;
+mod pools;
 mod report;
 mod routes;
 mod standbys;
@@ -36,7 +37,10 @@ const MAX_FILE_BYTES: u64 = 256 << 20;
 pub(crate) const HELP: &str = "\
 Entries that are not in the file are left alone. An invalid file changes nothing (exit code 21). A difference that this
 command does not make, such as another cluster or partition count for an existing topic, is reported with exit code 5,
-and the other entries are applied. The file may have up to 256 MiB.
+and the other entries are applied. A config that differs is changed, as by `topic alter`. The file may have up to 256 MiB.
+
+With `pool = \"main\"` in place of `cluster`, a new topic goes to the cluster with the lowest load, and an existing one may
+be on any cluster of the pool. `standby = true` chooses the standby from the pool.
 
 A request for a new topic and its group:
   [topics.orders]
@@ -75,10 +79,11 @@ pub(crate) struct ApplyArgs {
 impl ApplyArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let name = self.file.display().to_string();
-        let file = match RegistryFile::parse(&self.read().await?) {
+        let mut file = match RegistryFile::parse(&self.read().await?) {
             Ok(file) => file,
             Err(faults) => return Ok(report::invalid(&name, faults)),
         };
+        Box::pin(pools::place(context, &mut file, !self.no_broker_checks)).await?;
         let mut plan = Plan::new(&file, context.registry().await?, self.entry.requested()).await?;
         if plan.faults.is_empty() {
             if self.no_broker_checks {

@@ -1,12 +1,13 @@
 //! The result of `apply`.
 
-use std::fmt::Write as _;
+use std::{collections::BTreeMap, fmt::Write as _};
 
 use serde_json::{Value, json};
 
 use super::step::{Difference, Edit, Step};
 use crate::{
     commands::registry::file::{Fault, Place, write},
+    commands::topic::alter::alteration::Alteration,
     error::CommandError,
     output::{
         text::{plural, sanitize},
@@ -41,6 +42,9 @@ pub(super) fn outcome(file: &str, steps: &[Step<'_>], is_plan: bool) -> View {
         for note in notes.chain(step.warnings.iter().map(|warning| format!("warning: {warning}"))) {
             let _ = writeln!(text, "  {}", sanitize(&note));
         }
+        for reason in step.placement.iter().filter(|_| step.problem.is_none()) {
+            let _ = writeln!(text, "  {reason}");
+        }
         for Difference { key, from, to } in &differences {
             for (sign, value) in [('-', from), ('+', to)] {
                 if let Some(value) = value {
@@ -59,6 +63,9 @@ pub(super) fn outcome(file: &str, steps: &[Step<'_>], is_plan: bool) -> View {
             "changes": changes.collect::<Value>(),
             "warnings": step.warnings,
         });
+        if !step.placement.is_empty() {
+            entry["placement"] = json!(step.placement);
+        }
         if let Some(problem) = &step.problem {
             entry[PROBLEM] = problem.message.as_str().into();
         }
@@ -116,7 +123,7 @@ fn verb(action: &str, is_plan: bool) -> &'static str {
     }
 }
 
-/// Returns the changes of the entry, the Kafka topic to create and the record to restore.
+/// Returns the changes of the entry, the Kafka topic to create or alter, and the record to restore.
 fn differences(step: &Step<'_>) -> Vec<Difference> {
     if step.problem.is_some() {
         return Vec::new();
@@ -136,5 +143,13 @@ fn differences(step: &Step<'_>) -> Vec<Difference> {
     if step.migration.is_some() {
         add("migration_record", json!("restored"));
     }
+    // The change on the topic's own cluster is the last one of each config.
+    let changes: BTreeMap<_, _> =
+        step.alteration.iter().flat_map(Alteration::changes).map(|it| (&it.name, it)).collect();
+    differences.extend(changes.into_iter().map(|(name, change)| Difference {
+        key: format!("config.{}", json!(name)),
+        from: change.from.clone().map(Value::from),
+        to: change.to.clone().map(Value::from),
+    }));
     differences
 }

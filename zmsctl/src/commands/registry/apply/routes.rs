@@ -27,6 +27,7 @@ use crate::{
         problem::Problem,
         snapshot::Snapshot,
     },
+    commands::topic::alter::alteration::{Alteration, Settings, is_same_config},
     context::{Context, has_engine},
 };
 
@@ -86,7 +87,7 @@ impl Plan<'_> {
         let (clusters, file) = (&self.connect(context).await, self.file);
         let steps = self.steps.iter_mut().filter(|step| step.problem.is_none());
         let checks = stream::iter(steps).map(|step| async move {
-            let result = clusters.check(file, step).await;
+            let result = clusters.check(context, file, step).await;
             result.unwrap_or_else(|problem| {
                 step.check(Err(problem));
                 None
@@ -102,6 +103,14 @@ impl Plan<'_> {
         for step in self.steps.iter().filter(|step| step.problem.is_none()) {
             needed.extend(new_routes(step).into_iter().map(|(_, cluster)| cluster));
             needed.extend(step.request.map(|(cluster, _)| cluster.clone()));
+            // A changed config applies to the standby and to the cluster of a gray release too.
+            if let Some(topic) =
+                step.request.map(|(_, it)| it).filter(|it| !it.settings.is_empty()).map(|it| &it.topic)
+                && let Ok(Some(entry)) = self.snapshot.topics.get(topic)
+            {
+                needed.extend(self.snapshot.standby_of(topic, entry));
+                needed.extend(entry.gate.iter().map(|gate| gate.cluster.clone()));
+            }
             // Connect as the file says. The plan has made this write before, and `carry_out` reports its errors.
             if let Some(edit @ Edit::Cluster(name, _)) = &step.edit {
                 let _ = edit.write(admin).await;
@@ -139,7 +148,12 @@ impl Clusters {
     }
 
     /// Returns a fault if the brokers reject a requested topic.
-    async fn check(&self, file: &RegistryFile, step: &mut Step<'_>) -> Result<Option<Fault>, Problem> {
+    async fn check(
+        &self,
+        context: &Context,
+        file: &RegistryFile,
+        step: &mut Step<'_>,
+    ) -> Result<Option<Fault>, Problem> {
         for (topic, cluster) in new_routes(step) {
             let unverified = |problem: Problem| Problem {
                 message: format!("{problem}; if {topic} is known to be on {cluster}, add --no-broker-checks"),
@@ -164,7 +178,11 @@ impl Clusters {
         let brokers = self.brokers(cluster)?.ok_or_else(not_kafka)?;
         if let Some(found) = brokers.topic(&request.topic).await? {
             step.request = None;
-            return compare(request, &found, brokers).await.map(|()| None);
+            let changed = compare(request, &found, brokers).await?;
+            if !changed.is_empty() {
+                self.plan_alteration(context, step, (&request.topic, &changed)).await?;
+            }
+            return Ok(None);
         }
         step.brokers = Some(Arc::clone(brokers));
         let rejection = brokers.validate(request).await?;
@@ -176,6 +194,30 @@ impl Clusters {
             };
             step.place.fault(key, format!("cluster {cluster} rejects the topic: {reason}"))
         }))
+    }
+
+    /// A topic that the registry does not have may belong to someone else, so its configs are not changed.
+    async fn plan_alteration(
+        &self,
+        context: &Context,
+        step: &mut Step<'_>,
+        (topic, changed): (&TopicName, &Settings),
+    ) -> Result<(), Problem> {
+        if new_topic(step).is_some() {
+            let names: Vec<_> = changed.keys().map(String::as_str).collect();
+            return Err(Problem::refused(format!(
+                "exists in Kafka with another {}; register it with its current configs first",
+                names.join(", ")
+            )));
+        }
+        let connect = async |cluster: &ClusterName| {
+            let unknown = || Problem::refused(format!("cluster {cluster} cannot be used from here"));
+            self.brokers(cluster)?.cloned().ok_or_else(unknown)
+        };
+        let mut alteration = Alteration::plan(&context.admin().await?, topic, changed, connect).await?;
+        step.warnings.append(&mut alteration.warnings);
+        step.alteration = Some(alteration);
+        Ok(())
     }
 
     /// Returns the clusters that the file says the topic has left, except those whose write fence is gone: the topic may have
@@ -297,8 +339,8 @@ fn closed(topic: &TopicName, cluster: &ClusterName) -> Problem {
     ))
 }
 
-/// Fails if an existing topic differs from the request.
-async fn compare(request: &NewTopic, found: &TopicInfo, brokers: &Brokers) -> Result<(), Problem> {
+/// Returns the configs of an existing topic that differ from the request. Fails if its size differs.
+async fn compare(request: &NewTopic, found: &TopicInfo, brokers: &Brokers) -> Result<Settings, Problem> {
     let mut differences = Vec::new();
     if found.partitions != request.partitions {
         differences.push(format!("{} partitions, not {}", found.partitions, request.partitions));
@@ -306,34 +348,20 @@ async fn compare(request: &NewTopic, found: &TopicInfo, brokers: &Brokers) -> Re
     if let Some(wanted) = request.replication.filter(|wanted| *wanted != found.replication) {
         differences.push(format!("replication {}, not {wanted}", found.replication));
     }
-    if !request.settings.is_empty() {
-        let settings = brokers.settings(&request.topic).await?;
-        for (name, wanted) in &request.settings {
-            match settings.get(name) {
-                Some(value) if is_same_config(value, wanted) => {}
-                Some(value) => differences.push(format!("{name}={value}, not {wanted}")),
-                None => differences.push(format!("no config {name}")),
-            }
-        }
-    }
     if differences.is_empty() {
-        return Ok(());
+        let mut changed = request.settings.clone();
+        if !changed.is_empty() {
+            let current = brokers.settings(&request.topic).await?;
+            changed
+                .retain(|name, wanted| current.get(name).is_none_or(|value| !is_same_config(value, wanted)));
+        }
+        return Ok(changed.into_iter().map(|(name, value)| (name, Some(value))).collect());
     }
-    let mut differences = differences.join("; ") + "; `apply` does not alter existing topics";
+    let mut differences = differences.join("; ") + "; `apply` changes only the configs of existing topics";
     if found.partitions < request.partitions {
         let NewTopic { topic, partitions, .. } = request;
         differences =
             format!("{differences}; to add partitions: zmsctl topic grow {topic} --partitions {partitions}");
     }
     Err(Problem::refused(format!("exists in Kafka with {differences}")))
-}
-
-/// Brokers report a value in their own spelling: `0.5` for `0.50`, and lists without spaces.
-fn is_same_config(one: &str, other: &str) -> bool {
-    let [one, other] = [one, other].map(|text| text.replace(' ', "").to_ascii_lowercase());
-    let number = |text: &str| text.parse().ok().map(f64::to_bits);
-    one == other
-        || ((one.contains('.') || other.contains('.'))
-            && number(&one).is_some()
-            && number(&one) == number(&other))
 }

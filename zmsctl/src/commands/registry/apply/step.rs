@@ -21,6 +21,7 @@ use crate::{
         migration::MigrationNodes,
         problem::Problem,
     },
+    commands::topic::alter::alteration::Alteration,
     error::CommandError,
 };
 
@@ -34,6 +35,10 @@ pub(crate) struct Step<'a> {
     pub(super) request: Option<(&'a ClusterName, &'a NewTopic)>,
     /// The brokers that have validated the request.
     pub(super) brokers: Option<Arc<Brokers>>,
+    /// The change of an existing topic's configs, which the brokers have validated.
+    pub(super) alteration: Option<Alteration>,
+    /// The verdict on each cluster of the pool that the topic was placed in.
+    pub(super) placement: &'a [String],
     /// The kinds and names of the entries that must be added first.
     pub(super) needs: Vec<(&'static str, String)>,
     pub(super) warnings: Vec<String>,
@@ -69,6 +74,8 @@ impl<'a> Step<'a> {
             migration: None,
             request: None,
             brokers: None,
+            alteration: None,
+            placement: &[],
             needs,
             warnings,
             problem: None,
@@ -85,7 +92,7 @@ impl<'a> Step<'a> {
     }
 
     pub(super) fn has_writes(&self) -> bool {
-        self.edit.is_some() || self.migration.is_some() || self.brokers.is_some()
+        self.edit.is_some() || self.migration.is_some() || self.brokers.is_some() || self.alteration.is_some()
     }
 
     /// The entry comes last, so that clients find the topic and its record as soon as they find the entry.
@@ -106,6 +113,9 @@ impl<'a> Step<'a> {
         }
         if let Some((brokers, (_, request))) = self.brokers.as_ref().zip(self.request) {
             brokers.create(request).await?;
+        }
+        if let Some(alteration) = &self.alteration {
+            alteration.carry_out(&admin).await?;
         }
         if let Some((topic, nodes)) = self.migration {
             nodes.restore(&**registry, topic).await?;

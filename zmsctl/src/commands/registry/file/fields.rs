@@ -14,7 +14,7 @@ use zms_sdk::{
 
 use crate::{args::gray_release_json, commands::registry::migration::MigrationNodes};
 
-/// Values are strings, booleans, arrays of strings, or objects of those.
+/// Values are strings, numbers, booleans, arrays of strings, or objects of those.
 pub(crate) type Fields = Map<String, Value>;
 
 /// The key for an entry's unknown fields.
@@ -29,11 +29,15 @@ pub(crate) fn of_cluster(path: &str, meta: &ClusterMeta) -> Fields {
         unknown.clear();
         omitted.push(EXTRA);
     }
+    let pool = meta.pool_settings().unwrap_or_default();
     without_defaults(json!({
         "bootstrap": meta.bootstrap,
         "broker": (meta.broker != BrokerKind::Kafka).then(|| meta.broker.as_str()),
         "cluster_id": meta.kafka_id,
         "server_ips": meta.server_ips(),
+        "pool": pool.pool,
+        "max_replicas": pool.max_replicas,
+        "max_rate": pool.max_rate,
         "format": meta.format().to_string(),
         "properties": without_secrets(&meta.properties),
         OMITTED_SECRETS: omitted,

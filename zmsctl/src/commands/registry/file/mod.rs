@@ -7,6 +7,7 @@ pub(super) mod write;
 
 use std::collections::BTreeMap;
 
+use zms_core::metadata::PoolSettings;
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
     admin::{BrokerKind, Format, GrayRelease, StatisticsLogger},
@@ -15,7 +16,7 @@ use zms_sdk::{
 };
 
 pub(super) use self::table::{Fault, Place};
-use super::migration::MigrationNodes;
+use super::{migration::MigrationNodes, problem::Problem};
 
 /// The version of the file's layout.
 pub(super) const SCHEMA: i32 = 1;
@@ -44,14 +45,33 @@ pub(super) struct ClusterTable {
     pub(super) broker: BrokerKind,
     pub(super) cluster_id: Option<String>,
     pub(super) server_ips: Option<String>,
+    pub(super) pool: PoolSettings,
     pub(super) properties: Settings,
     /// The properties that the export has left out, and `extra` if it has left that out.
     pub(super) omitted_secrets: Vec<String>,
     pub(super) encoding: Encoding,
 }
 
+/// The choices that a topic's table leaves to a pool, and their outcome.
+#[derive(Default)]
+pub(super) struct Placement {
+    pub(super) pool: Option<String>,
+    pub(super) needs_standby: bool,
+    /// The verdict on each cluster.
+    pub(super) reasons: Vec<String>,
+    pub(super) problem: Option<Problem>,
+}
+
+impl Placement {
+    pub(super) fn is_requested(&self) -> bool {
+        self.pool.is_some() || self.needs_standby
+    }
+}
+
 pub(super) struct TopicTable {
-    pub(super) cluster: ClusterName,
+    /// `None` until it is chosen from the pool.
+    pub(super) cluster: Option<ClusterName>,
+    pub(super) placement: Placement,
     pub(super) standby: Option<ClusterName>,
     pub(super) gate: Option<GrayRelease>,
     pub(super) statistics: StatisticsLogger,

@@ -5,17 +5,17 @@ use std::{collections::BTreeMap, fmt::Display, str::FromStr};
 use toml::de::{DeTable, DeValue};
 use zms_core::{
     metadata::property::is_plain_secret,
-    metadata::{MAX_SIZE, path},
+    metadata::{MAX_SIZE, PoolSettings, path, unknown_fields},
     migration::CutoverOffsets,
 };
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{BrokerKind, Format, GrayRelease, StatisticsLogger},
+    admin::{BrokerKind, ClusterMeta, Format, GrayRelease, StatisticsLogger},
     spi::NewTopic,
 };
 
 use super::{
-    ClusterTable, Encoding, GroupTable, RegistryFile, SCHEMA, TopicTable,
+    ClusterTable, Encoding, GroupTable, Placement, RegistryFile, SCHEMA, TopicTable,
     fields::{EXTRA, OMITTED_SECRETS},
     table::{Fault, Lines, Place, Table, integer},
 };
@@ -123,21 +123,46 @@ fn cluster(table: &mut Table<'_>) -> Option<ClusterTable> {
         text if text.eq_ignore_ascii_case("rocketmq") => Ok(BrokerKind::RocketMq),
         text => Ok(BrokerKind::Other(text.to_owned())),
     });
-    let entry = ClusterTable {
+    let mut entry = ClusterTable {
         bootstrap: table.text("bootstrap").unwrap_or_default(),
         broker: broker.unwrap_or_default(),
         cluster_id: table.text("cluster_id"),
         server_ips: table.text("server_ips"),
+        pool: PoolSettings {
+            pool: table.parsed("pool", PoolSettings::parse_name),
+            max_replicas: table.count("max_replicas", i32::MAX).map(|limit| limit.unsigned_abs().into()),
+            max_rate: table.count("max_rate", i32::MAX).map(|limit| limit.unsigned_abs().into()),
+        },
         properties,
         omitted_secrets: table.list(OMITTED_SECRETS, String::from_str).unwrap_or_default(),
         encoding: encoding(table),
     };
+    adopt_exported_pool(&mut entry);
     table.is_valid().then_some(entry)
 }
 
+/// Version 0.1.1 exports a cluster's pool among the fields that it does not know.
+fn adopt_exported_pool(table: &mut ClusterTable) {
+    let Some(extra) = &mut table.encoding.extra else { return };
+    let path = format!("{}/exported", path::CLUSTERS);
+    let Ok(Some(entry)) = ClusterMeta::parse(&path, extra.as_bytes()) else { return };
+    let none = PoolSettings::default();
+    if let Some(pool) = entry.pool_settings().ok().filter(|pool| *pool != none && table.pool == none)
+        && let Ok(others) = unknown_fields(&path, extra.as_bytes())
+    {
+        (table.pool, *extra) = (pool, others);
+    }
+}
+
 fn topic(name: &TopicName, table: &mut Table<'_>) -> Option<TopicTable> {
-    table.require("cluster");
+    if !table.has("pool") {
+        table.require("cluster");
+    } else if table.has("cluster") {
+        table.fault("pool", "expected either a cluster or a pool");
+    }
     let cluster = table.parsed("cluster", ClusterName::from_str);
+    let pool = table.parsed("pool", PoolSettings::parse_name);
+    let placement = Placement { pool, needs_standby: table.take_if_true("standby"), ..Placement::default() };
     let standby = table.parsed("standby", ClusterName::from_str);
     let statistics = table.parsed("statistics", |text| match text {
         "message" => Ok(StatisticsLogger::Message),
@@ -152,8 +177,9 @@ fn topic(name: &TopicName, table: &mut Table<'_>) -> Option<TopicTable> {
     let request =
         partitions.map(|partitions| NewTopic { topic: name.clone(), partitions, replication, settings });
     let (gate, producer, encoding) = (gate(table), table.settings("producer"), encoding(table));
-    Some(TopicTable {
-        cluster: cluster?,
+    (cluster.is_some() || placement.pool.is_some()).then_some(TopicTable {
+        cluster,
+        placement,
         standby,
         gate,
         statistics: statistics.unwrap_or_default(),

@@ -148,6 +148,11 @@ impl<'a> Table<'a> {
         self.take(key, |value| Ok(value.as_bool().ok_or("expected true or false")?)).unwrap_or_default()
     }
 
+    /// Takes a key if its value is `true`, and otherwise leaves it for another reader.
+    pub(super) fn take_if_true(&mut self, key: &'static str) -> bool {
+        self.values.get(key).is_some_and(|value| value.as_bool() == Some(true)) && self.flag(key)
+    }
+
     pub(super) fn count(&mut self, key: &'static str, max: i32) -> Option<i32> {
         self.take(key, |value| {
             let count =
