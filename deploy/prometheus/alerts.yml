@@ -20,6 +20,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Cluster {{ $labels.cluster }} does not accept writes."
+      - alert: ZmsClusterNearlyFull
+        expr: max by (pool, cluster) (zmsctl_cluster_load_ratio) >= 0.8
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} of pool {{ $labels.pool }} is nearly full."
       - alert: ZmsFailoverStuck
         expr: max by (topic) (zmsctl_topic_failover{state=~"waiting|failingOver"})
         for: 2m

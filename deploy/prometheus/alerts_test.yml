@@ -255,3 +255,16 @@ tests:
       - series: 'zms_consumer_passed_over_total{messaging_consumer_group_name="billing",zms_reason="seek"}'
         values: 0x30 7x9
     alert_rule_test: [{ eval_time: 35m, alertname: ZmsRecordsPassedOver }]
+
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_cluster_load_ratio{pool="main",cluster="a"}'
+        values: 0.8x40
+      - series: 'zmsctl_cluster_load_ratio{pool="main",cluster="b"}'
+        values: 0.7x40
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsClusterNearlyFull
+        exp_alerts:
+          - exp_labels: { severity: warning, pool: main, cluster: a }
+            exp_annotations: { summary: "Cluster a of pool main is nearly full." }

@@ -7,6 +7,7 @@ mod java_entries;
 mod java_settings;
 mod kafka;
 mod limits;
+mod load;
 mod members;
 mod migration;
 mod registry;
@@ -45,6 +46,7 @@ Checks that:
   - each topic could fail over to its standby, if it has one, and a controller runs
 
 Also reports:
+  - clusters of a pool whose load is 80% or more
   - unread records on clusters that neither a topic nor its group points to, and writes to a cluster that a topic has left
   - unregistered topics and groups, and consumers that a migration has left behind
   - settings that the ZMS console has erased, or that have no current backup
@@ -93,14 +95,15 @@ impl DoctorArgs {
         findings.extend(spelling::check(&snapshot));
         findings.extend(secrets::check(&*context.registry().await?, &snapshot).await);
         findings.extend(settings::check(&admin, &snapshot).await?);
-        let ((clusters, responding), unread, members, fences) = futures_util::future::join4(
+        let ((clusters, responding), unread, members, fences, loads) = futures_util::future::join5(
             kafka::check(&admin, &snapshot, context.timeout()),
             unread::check(context, &snapshot, self),
             members::check(&admin, &snapshot, context.timeout()),
             fence::check(context, &snapshot, self),
+            Box::pin(load::check(context, &snapshot)),
         )
         .await;
-        findings.extend(clusters.into_iter().chain(unread).chain(members).chain(fences));
+        findings.extend(clusters.into_iter().chain(unread).chain(members).chain(fences).chain(loads));
         findings.extend(java_settings::check(&admin, &snapshot).await);
         findings.extend(migration::check(context, &snapshot, self, &responding).await?);
         findings.extend(Box::pin(standby::check(context, &snapshot, &responding)).await?);

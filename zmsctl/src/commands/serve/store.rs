@@ -28,6 +28,8 @@ pub(super) struct Store {
     pub(super) clients: Source<Vec<Value>>,
     pub(super) migrations: Source<Vec<Value>>,
     pub(super) findings: Source<Vec<Value>>,
+    /// The rows of `zmsctl pool show`.
+    pub(super) pools: Source<Vec<Value>>,
     /// What each running migration waits for, by [`migration_key`].
     pub(super) blockers: Mutex<HashMap<String, Arc<Value>>>,
     pub(super) controller: Mutex<Arc<Controller>>,
@@ -55,6 +57,7 @@ impl Store {
             ("traffic", self.traffic.freshness(now, is_connected)),
             ("clients", self.clients.freshness(now, is_connected)),
             ("migrations", self.migrations.freshness(now, is_connected)),
+            ("pools", self.pools.freshness(now, is_connected)),
             ("findings", self.findings.freshness(now, is_connected)),
         ])
     }

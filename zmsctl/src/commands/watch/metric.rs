@@ -5,7 +5,10 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use zms_sdk::{GroupName, admin::AdminError};
 
-use super::rule::{Metric, Rule, Value};
+use super::{
+    loads::Loads,
+    rule::{Metric, Rule, Value},
+};
 use crate::{
     error::CommandError,
     metrics::{
@@ -20,6 +23,7 @@ pub(super) struct Sources {
     pub(super) brokers: Arc<Brokers>,
     /// Opened only if a rule needs client statistics.
     pub(super) reader: Option<StatsReader>,
+    pub(super) loads: Loads,
 }
 
 /// Measures the metric of one rule.
@@ -57,6 +61,7 @@ impl MetricReader {
         let value = match rule.metric {
             #[expect(clippy::cast_precision_loss, reason = "a lag is far below 2^53")]
             Metric::Lag => Value::Known(self.progress(rule).await?.lag as f64),
+            Metric::Load => Value::Known(self.sources.loads.of(&rule.name).await?),
             Metric::Age => {
                 let progress = self.progress(rule).await?;
                 age(&mut self.last_commit, Instant::now(), progress)

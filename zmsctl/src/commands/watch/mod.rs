@@ -1,6 +1,7 @@
 //! `zmsctl watch`.
 
 mod alert;
+mod loads;
 mod metric;
 mod rule;
 mod wildcard;
@@ -22,6 +23,7 @@ use zms_sdk::{
 
 use self::{
     alert::{AlertState, Transition},
+    loads::Loads,
     metric::{Measurement, MetricReader, Sources},
     rule::{Metric, Rule},
     wildcard::WildcardRule,
@@ -49,6 +51,7 @@ Rules: METRIC(NAME) > NUMBER [for DURATION], also with >=, < and <=. Metrics:
   failures(GROUP)       handler failures per second
   send_rate(TOPIC)      messages sent per second
   send_failures(TOPIC)  failed sends per second
+  load(CLUSTER)         the load of a cluster in a pool, in percent, as in `pool show`; measured once a minute
 Rates come from the clients' statistics if those cover all traffic, and otherwise from broker offsets, which cover any
 Kafka client. The first rate from offsets takes 10 s, or --window. Failures come only from statistics, and are not known
 for Java consumers and plain Kafka clients. A rule whose value is not known neither fires nor resolves. Services report
@@ -63,6 +66,7 @@ It is killed after a minute. Its output goes to stderr, and a failure is only re
 Examples:
   zmsctl watch --rule 'lag(billing) > 10000 for 2m' --exec 'mail -s \"$ZMS_ALERT_RULE: $ZMS_ALERT_STATE\" ops@example.org </dev/null'
   zmsctl watch --rule 'lag(billing-*) > 10000' --rule 'send_failures(*) > 0 for 1m'
+  zmsctl watch --rule 'load(*) > 80'
   zmsctl watch --once --rule 'lag(billing) > 0'      # exit code 22 if it fires
 ";
 
@@ -99,6 +103,7 @@ impl WatchArgs {
         };
         // Aborting the tasks kills the commands that are still running.
         tasks.shutdown().await;
+        sources.loads.context.close().await;
         if let Some(reader) = Arc::into_inner(sources).and_then(|sources| sources.reader) {
             reader.close(context.timeout()).await;
         }
@@ -178,7 +183,7 @@ impl WatchArgs {
         let admin = context.admin().await?;
         self.check_groups(&admin).await?;
         let needed = self.rules.iter().filter_map(|rule| match rule.metric {
-            Metric::Lag | Metric::Age => None,
+            Metric::Lag | Metric::Age | Metric::Load => None,
             Metric::Rate(kind) | Metric::Failures(kind) => Some((rule, kind)),
         });
         let needed: Vec<_> = needed.collect();
@@ -200,7 +205,11 @@ impl WatchArgs {
             }
             reader.caught_up(context.timeout()).await;
         }
-        Ok(Sources { brokers: Arc::new(Brokers::new(admin, context.timeout())), reader })
+        Ok(Sources {
+            brokers: Arc::new(Brokers::new(admin, context.timeout())),
+            reader,
+            loads: Loads::new(context),
+        })
     }
 
     /// Refuses lag and age rules for broadcast groups. A group that cannot be read now is accepted.

@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr, time::Duration};
 
-use zms_sdk::{GroupName, TopicName};
+use zms_sdk::{ClusterName, GroupName, TopicName};
 
 use crate::{metrics::Kind, output::text::sanitize, pattern::has_wildcard, time::parse_duration};
 
@@ -12,10 +12,10 @@ pub(super) struct Rule {
     /// The source text.
     text: String,
     pub(super) metric: Metric,
-    /// The topic's or the group's name, which may have wildcards.
+    /// The name of the topic, group or cluster, which may have wildcards.
     pub(super) name: String,
     comparison: Comparison,
-    /// In messages, messages per second, or seconds.
+    /// In messages, messages per second, seconds, or percent.
     pub(super) threshold: f64,
     /// How long the condition must hold before the rule fires.
     pub(super) pending_period: Duration,
@@ -27,25 +27,28 @@ pub(super) enum Metric {
     Age,
     Rate(Kind),
     Failures(Kind),
+    Load,
 }
 
 impl Metric {
-    /// Whether the metric is one of a topic or of a group.
-    pub(super) fn kind(self) -> Kind {
+    /// Whether the metric is one of a topic or of a group. That of a cluster is neither.
+    pub(super) fn kind(self) -> Option<Kind> {
         match self {
-            Self::Lag | Self::Age => Kind::Group,
-            Self::Rate(kind) | Self::Failures(kind) => kind,
+            Self::Lag | Self::Age => Some(Kind::Group),
+            Self::Rate(kind) | Self::Failures(kind) => Some(kind),
+            Self::Load => None,
         }
     }
 }
 
-const METRICS: [(&str, Metric); 6] = [
+const METRICS: [(&str, Metric); 7] = [
     ("lag", Metric::Lag),
     ("age", Metric::Age),
     ("rate", Metric::Rate(Kind::Group)),
     ("failures", Metric::Failures(Kind::Group)),
     ("send_rate", Metric::Rate(Kind::Topic)),
     ("send_failures", Metric::Failures(Kind::Topic)),
+    ("load", Metric::Load),
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -162,14 +165,16 @@ impl<'a> Parser<'a> {
     }
 
     fn name(&mut self, metric: Metric) -> Result<String, ParseError> {
-        let is_topic = metric.kind() == Kind::Topic;
-        let what = if is_topic { "a topic" } else { "a group" };
+        let (what, is_valid): (_, fn(&str) -> bool) = match metric.kind() {
+            Some(Kind::Topic) => ("a topic", |name| TopicName::new(name).is_ok()),
+            Some(Kind::Group) => ("a group", |name| GroupName::new(name).is_ok()),
+            None => ("a cluster", |name| ClusterName::new(name).is_ok()),
+        };
         self.one_of(&[("(", ())], || format!("( and {what}"))?;
         let start = self.skip_blanks();
         let name = self.word(|char| char != ')').trim_end().to_owned();
-        let is_name = if is_topic { TopicName::new(&name).is_ok() } else { GroupName::new(&name).is_ok() };
         let is_pattern = has_wildcard(&name) && !name.contains(char::is_control);
-        if !is_name && !is_pattern {
+        if !is_valid(&name) && !is_pattern {
             return Err(self.unexpected(start, format!("the name of {what}")));
         }
         self.one_of(&[(")", ())], || ")".to_owned())?;

@@ -1,4 +1,4 @@
-//! Expands a rule with a wildcard into one rule for each matching topic or group.
+//! Expands a rule with a wildcard into one rule for each matching topic, group or cluster.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -53,7 +53,12 @@ impl WildcardRule {
 
     async fn names(&self, admin: &Admin) -> Result<BTreeSet<String>, AdminError> {
         let wanted = &self.rule.name;
-        if self.rule.metric.kind() == Kind::Topic {
+        if self.rule.metric == Metric::Load {
+            let mut clusters = pattern::matching(wanted, admin.clusters().await?);
+            clusters.retain(|entry| matches!(&entry.meta, Ok(Some(it)) if !it.pool_settings().is_ok_and(|it| it.pool.is_none())));
+            return Ok(clusters.into_iter().map(|entry| entry.name).collect());
+        }
+        if self.rule.metric.kind() == Some(Kind::Topic) {
             return Ok(pattern::matching(wanted, admin.topics().await?)
                 .into_iter()
                 .map(|it| it.name)

@@ -32,6 +32,7 @@ use crate::{
     context::Context,
     error::CommandError,
     metrics::{StatsReader, WindowArgs},
+    placement,
 };
 
 /// How often a source is read, in multiples of `--every`.
@@ -49,6 +50,7 @@ impl Schedule {
     const TRAFFIC: Self = Self { intervals: 1, entries_per_interval: 2500 };
     const MIGRATIONS: Self = Self { intervals: 1, entries_per_interval: 5000 };
     const CLIENTS: Self = Self { intervals: 3, entries_per_interval: 800 };
+    const POOLS: Self = Self { intervals: 12, entries_per_interval: 400 };
     const FINDINGS: Self = Self { intervals: 12, entries_per_interval: 40 };
 
     fn period(self, every: Duration, entries: usize) -> Duration {
@@ -123,7 +125,11 @@ impl Collectors {
                 // In a large registry, the checks would delay the first list of topics.
                 self.store.traffic.first_round().await;
                 let findings = async || Box::pin(doctor::merged_findings(&self.context)).await;
-                self.repeat(&self.store.findings, Schedule::FINDINGS, findings).await;
+                let pools = async || Box::pin(placement::all_rows(&self.context, |_, _| true)).await;
+                join!(
+                    self.repeat(&self.store.findings, Schedule::FINDINGS, findings),
+                    self.repeat(&self.store.pools, Schedule::POOLS, pools),
+                );
             }
         }
     }

@@ -123,10 +123,11 @@ fn add_trends(store: &Store, subject: Subject, key: &str, rows: &mut [Value]) {
 pub(super) fn status(store: &Store) -> Value {
     let (traffic, findings, controller) =
         (store.traffic.get(), store.findings.get(), store.controller.lock().clone());
-    let clusters = store.clusters.get();
+    let (clusters, pools) = (store.clusters.get(), store.pools.get());
     let clusters = clusters.iter().map(|cluster| {
         let mut value = json!(cluster);
         value["totals"] = json!(traffic.totals.get(&cluster.name).copied().unwrap_or_default());
+        value["placement"] = json!(pools.iter().find(|row| row["cluster"] == cluster.name));
         value
     });
     let mut failover = BTreeMap::<_, usize>::new();

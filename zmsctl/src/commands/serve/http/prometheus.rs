@@ -35,6 +35,17 @@ pub(super) fn render(store: &Store) -> String {
             gauge.sample(&[("cluster", &cluster.name)], cluster.state == ClusterState::Up);
         }
     }
+    if is_current("pools") {
+        let mut gauge = out.gauge(
+            "cluster_load_ratio",
+            "The larger of a pooled cluster's replicas and traffic, by its limit.",
+        );
+        for row in &*store.pools.get() {
+            if let Some(percent) = row["load"].as_f64() {
+                gauge.sample(&["pool", "cluster"].map(|key| (key, text(&row[key]))), percent / 100.0);
+            }
+        }
+    }
     if is_current("traffic") {
         let traffic = store.traffic.get();
         for (kind, rows) in [("topic", &traffic.topics), ("group", &traffic.groups)] {
@@ -153,6 +164,7 @@ mod tests {
         store.traffic.publish(Traffic { topics: rows(), groups: rows(), ..Traffic::default() }, next_in);
         store.migrations.publish(rows(), next_in);
         store.findings.publish(rows(), next_in);
+        store.pools.publish(vec![json!({ "load": 1 })], next_in);
         *store.controller.lock() = Arc::new(json!({ "isLeader": true, "topics": [{ "name": "t" }] }).into());
 
         let mut page =

@@ -4,7 +4,9 @@
  * @typedef {{ updatedAtMs: number | null, ageMs: number | null, stale: boolean, error: string | null }} Freshness
  * @typedef {{ topics: number, groups: number, rate: number | null, lag: number | null }} Totals
  * @typedef {{ name: string, state: string, error: string | null }} Health
- * @typedef {Health & { bootstrap: string | null, sinceMs: number, totals: Totals }} Cluster
+ * @typedef {Record<'replicas' | 'maxReplicas' | 'peakRate' | 'headroom', number | null>} Load
+ * @typedef {Load & { pool: string, problem?: string }} Placement
+ * @typedef {Health & { bootstrap: string | null, sinceMs: number, totals: Totals, placement: Placement | null }} Cluster
  * @typedef {{ atMs: number, topic: string | null, text: string }} ControllerEvent
  *
  * @typedef {object} Controller
@@ -20,7 +22,7 @@
  * @typedef {object} Status
  * @property {number} nowMs
  * @property {{ address: string, connected: boolean }} registry
- * @property {Record<'clusters' | 'traffic' | 'clients' | 'migrations' | 'findings', Freshness>} freshness
+ * @property {Record<'clusters' | 'traffic' | 'clients' | 'migrations' | 'findings' | 'pools', Freshness>} freshness
  * @property {Cluster[]} clusters
  * @property {Record<keyof Rows | 'errors' | 'warnings' | 'notes', number | undefined>} counts
  * @property {string[]} problems

@@ -10,7 +10,7 @@ import { finding, migration, TOPICS, table } from './table.js';
 /** @import { View } from './app.js' */
 
 /** @type {(cluster: Cluster, status: Status) => Element} */
-function card({ name, bootstrap, totals }, status) {
+function card({ name, bootstrap, totals, placement }, status) {
   const { state, forMs, error } = health(status, name);
   /** @type {(label: string, value: number | null) => Element} */
   const figure = (label, value) => html('div', {}, html('dt', {}, label), html('dd', {}, number(value)));
@@ -27,6 +27,15 @@ function card({ name, bootstrap, totals }, status) {
       figure('Messages/s', totals.rate),
       figure('Lag', totals.lag),
     ),
+    placement &&
+      html(
+        'dl',
+        { class: status.freshness.pools.stale && 'stale', title: placement.problem },
+        html('div', {}, html('dt', {}, 'Pool'), html('dd', {}, placement.pool)),
+        figure('Replicas', placement.replicas),
+        figure('Peak rate', placement.peakRate),
+        figure('Headroom %', placement.headroom),
+      ),
     html('small', {}, bootstrap),
     error && html('small', { class: 'error' }, error),
   );

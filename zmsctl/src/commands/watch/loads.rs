@@ -1,0 +1,41 @@
+//! Measures the clusters of all pools for the rules on `load`.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::{sync::Mutex, time::Instant};
+
+use crate::{
+    context::Context,
+    error::CommandError,
+    output::view::{PROBLEM, cell},
+    placement,
+};
+
+/// A measurement asks about every partition, so all rules share one for this long.
+const MAX_AGE: Duration = Duration::from_secs(60);
+
+pub(super) struct Loads {
+    /// It has its own session, which starts with the first measurement.
+    pub(super) context: Context,
+    last: Mutex<Option<(Instant, Vec<Value>)>>,
+}
+
+impl Loads {
+    pub(super) fn new(context: &Context) -> Self {
+        Self { context: context.with_own_session(), last: Mutex::default() }
+    }
+
+    /// Returns a cluster's load in percent.
+    pub(super) async fn of(&self, cluster: &str) -> Result<f64, CommandError> {
+        let mut last = self.last.lock().await;
+        let rows = match last.take().filter(|(at, _)| at.elapsed() < MAX_AGE) {
+            Some(recent) => recent,
+            None => (Instant::now(), Box::pin(placement::all_rows(&self.context, |_, _| true)).await?),
+        };
+        let (_, rows) = last.insert(rows);
+        let row = rows.iter().find(|row| row["cluster"] == cluster);
+        let row = row.ok_or_else(|| CommandError::Missing(format!("cluster {cluster} is in no pool")))?;
+        row["load"].as_f64().ok_or_else(|| CommandError::Unavailable(cell(&row[PROBLEM])))
+    }
+}
