@@ -205,3 +205,19 @@ fn a_missing_write_right_fails_sends_and_granting_it_ends_that() {
     fixture.remove_acl("deny $U Write topic $T");
     fixture.operator.feed(&["produce", &fixture.topic], "allowed\n").expect(0);
 }
+
+#[test]
+fn a_retirement_needs_to_see_every_group_and_removes_the_acls_of_the_fence() {
+    let fixture = permitted(Shared::authorized());
+    let before = fixture.acls();
+    assert_eq!(fixture.migrate_fenced("--to b --fence acl"), "acl");
+    let retire = "topic retire $T --cluster a --accept-auto-creation --yes";
+    fixture.remove_acl("allow $U Alter cluster kafka-cluster");
+    assert_contains(&fixture.run(retire).expect(5).stdout, "unknown");
+    assert_eq!(fixture.replicas(fixture.source()), [1]);
+
+    fixture.add_acl("allow $U Alter cluster kafka-cluster");
+    fixture.add_acl("allow $U Describe group *");
+    fixture.done(retire);
+    assert_eq!((fixture.replicas(fixture.source()), fixture.acls()), (vec![], before));
+}
