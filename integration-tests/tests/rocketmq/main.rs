@@ -14,6 +14,7 @@ mod java;
 mod maintenance;
 mod migration;
 mod name_servers;
+mod pools;
 mod promotion;
 mod round_trip;
 mod security;

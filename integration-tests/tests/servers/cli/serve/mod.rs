@@ -7,5 +7,6 @@ mod deployment;
 mod details;
 mod http;
 mod page;
+mod pools;
 mod safety;
 mod server;
