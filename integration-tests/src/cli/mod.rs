@@ -6,6 +6,7 @@
 mod assertions;
 mod deployment;
 mod operator;
+mod pool;
 mod repeating;
 mod shared_cluster;
 mod shell;
@@ -15,6 +16,7 @@ pub use self::{
     assertions::{assert_contains, assert_found, check},
     deployment::{Deployment, QUICK, QUICK_ARGS},
     operator::Operator,
+    pool::Pool,
     repeating::Repeating,
     shared_cluster::{cluster_a, messages_of},
     shell::Shell,

@@ -8,6 +8,7 @@ mod failover;
 mod harness;
 mod many_registrations;
 mod migration;
+mod pool;
 mod producer;
 mod rebalances;
 mod recovery;

@@ -13,6 +13,7 @@ mod java_kafka_interop;
 mod java_zms;
 mod managed;
 mod manual_switch;
+mod pools;
 mod preflight;
 mod preflight_access;
 mod recovery;

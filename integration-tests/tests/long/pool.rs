@@ -1,0 +1,83 @@
+//! Three clusters, of which one starts with every topic.
+
+use std::time::{Duration, Instant};
+
+use zms_integration_tests::{
+    cli::{Pool, REQUEST_TIMEOUT, admin},
+    deployment::{Pace, Workload},
+    guarantees::Check,
+    services::KafkaCluster,
+    wait::{await_that, block_on},
+};
+use zms_sdk::Zms;
+
+const TOPICS: usize = 300;
+const BUSY: usize = 20;
+const PARTITIONS: usize = 3;
+
+#[test]
+fn one_rebalance_levels_the_pool_under_load_and_frees_the_first_cluster() {
+    let pool = Pool::start([(); 3].map(|()| KafkaCluster::builder()), "--max-replicas 1200");
+    let topics: Vec<_> = (0..TOPICS).map(|number| format!("orders-{number}")).collect();
+    pool.create_on_a(&topics, &format!("partitions = {PARTITIONS}"));
+    let groups: String =
+        topics[..BUSY].iter().map(|it| ["[groups.", it, "]\ntopics = ['", it, "']\n"].concat()).collect();
+    pool.fixture.operator.feed(&["apply", "-"], &groups).expect(0);
+
+    let connect = |instance: &str| {
+        let builder = Zms::builder().zookeeper(&pool.fixture.operator.registry).instance(instance);
+        block_on(builder.without_snapshot().without_statistics().connect()).unwrap()
+    };
+    let (producer, consumer) = (connect("producer"), connect("consumer"));
+    let workloads: Vec<_> =
+        topics[..BUSY].iter().map(|it| Workload::named(&[it], it, Check::CLEAN)).collect();
+    let members: Vec<_> = workloads
+        .iter()
+        .map(|it| block_on(it.attach_blocking(consumer.subscribe(it.group().as_str()))))
+        .collect();
+    await_that("the members are ready", || members.iter().all(|member| member.health().is_ready()));
+    // The busiest topic has about ten times the rate of the quietest.
+    let loads = (1..).zip(&workloads).map(|(rank, workload)| {
+        let pace = Pace::Sequential { pause: Duration::from_millis(20 * rank) };
+        block_on(workload.load("load").pace(pace).start(&[&producer]))
+    });
+    let loads: Vec<_> = loads.collect();
+    // The rate is that of the last minute, so it is steady once the load is as old.
+    let started = Instant::now();
+    while started.elapsed() < Duration::from_secs(60) {
+        block_on(loads[BUSY - 1].until_progress(5));
+    }
+    let limit = (pool.column("peakRate")[0] / 0.75).ceil();
+    for cluster in ["a", "b", "c"] {
+        pool.fixture.done(&format!("cluster set {cluster} --max-rate {limit}"));
+    }
+
+    let started = Instant::now();
+    let rebalance = pool.fixture.background("pool rebalance main --retire --yes -o json");
+    let report = rebalance.wait_within(Duration::from_secs(300)).expect(0).json();
+    let took = started.elapsed();
+    for load in loads {
+        block_on(load.until_progress(5));
+        block_on(load.finish_without_failures());
+    }
+    for workload in &workloads {
+        block_on(workload.assert_handled_once());
+    }
+
+    let column =
+        |table: &str, key: &str| [0, 1, 2].map(|cluster| report[table][cluster][key].as_f64().unwrap());
+    let metadata = admin(&pool.clusters[0]).inner().fetch_metadata(None, REQUEST_TIMEOUT).unwrap();
+    let own = metadata.topics().iter().filter(|topic| topic.name().starts_with("orders-"));
+    let partitions: usize = own.map(|topic| topic.partitions().len()).sum();
+    println!(
+        "{} moves in {took:.0?}; loads {:?} before, {:?} planned, {:?} after; {partitions} partitions on a",
+        report["moves"].as_array().unwrap().len(),
+        column("before", "load"),
+        column("afterRetiring", "load"),
+        column("now", "load"),
+    );
+    let loads = column("now", "load");
+    let mean = loads.iter().sum::<f64>() / 3.0;
+    assert!(loads.iter().all(|load| (load - mean).abs() <= 10.0), "{loads:?}");
+    assert!(partitions.abs_diff(TOPICS * PARTITIONS / 3) <= TOPICS * PARTITIONS / 20, "{partitions}");
+}
