@@ -10,6 +10,7 @@ mod cluster;
 mod copy;
 mod idle;
 mod job;
+mod placement;
 mod registry;
 mod report;
 mod rocketmq;
@@ -53,6 +54,8 @@ enum Command {
     /// Run one measurement for `idle`.
     #[command(hide = true)]
     IdleInstance { job: String },
+    /// Time the planner and `zmsctl pool show`, and compare small plans with the optimum.
+    Placement(placement::PlacementArgs),
     /// Compare sending to and consuming from `RocketMQ` with its Java client.
     Rocketmq(rocketmq::RocketMqArgs),
     /// Run one measurement for `rocketmq`.
@@ -135,6 +138,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Some(Command::Copy(arguments)) => copy::run(&arguments),
         Some(Command::Idle(arguments)) => idle::run(&arguments),
         Some(Command::IdleInstance { job }) => idle::serve(&job),
+        Some(Command::Placement(arguments)) => placement::run(&arguments),
         Some(Command::Rocketmq(arguments)) => rocketmq::run(&arguments),
         Some(Command::RocketmqInstance(arguments)) => rocketmq::instance::serve(&arguments),
         Some(Command::Scale(arguments)) => scale::run(&arguments),
