@@ -145,7 +145,8 @@ fn members_of(snapshot: &Snapshot, pool: &str) -> Result<BTreeMap<ClusterName, P
 
 pub(crate) fn no_such_pool(pool: &str) -> CommandError {
     CommandError::Missing(format!(
-        "no cluster is in pool {pool}; `zmsctl cluster set NAME --pool {pool}` adds one"
+        "no cluster is in pool {pool}; `zmsctl pool show` lists the pools, and `zmsctl cluster set NAME --pool {pool}` \
+         adds a cluster"
     ))
 }
 

@@ -65,6 +65,7 @@ fn a_config_changes_on_the_cluster_and_the_standby_or_on_neither() {
     for (invalid, code, reason) in [
         ("retention.ms=soon", 5, "soon"),
         ("no.such.config=1", 5, "no.such.config"),
+        ("segment.ms=1 --unset-config retension.ms", 5, "no topic config retension.ms"),
         ("max.message.bytes=78", 5, "no record fits"),
         ("segment.ms=1 --unset-config segment.ms", 2, "more than once"),
     ] {
@@ -119,6 +120,7 @@ fn only_a_fenced_and_consumed_source_is_retired_and_the_topic_can_return() {
     fixture.done("consume $T --max 5");
     commit_on_a(&fixture, "$T-plain", 2);
     refusal(RETIRE, "block", "producers send to");
+    refusal("topic retire $T --cluster b", "block", "no recorded migration");
     migrate_to(&fixture, "b");
 
     refusal("topic retire $T --cluster a", "block", "create missing topics");

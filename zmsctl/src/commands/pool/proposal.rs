@@ -22,8 +22,8 @@ pub(super) struct Proposal {
     pub(super) routes: BTreeMap<TopicName, (ClusterName, ClusterName)>,
     /// The copies to delete afterwards.
     pub(super) retirements: BTreeMap<ClusterName, Vec<TopicName>>,
-    /// The pool stays uneven, and checks have blocked moves.
-    pub(super) is_blocked: bool,
+    /// Why the outcome needs the operator's attention, if it does.
+    pub(super) shortfall: Option<String>,
     pub(super) text: String,
     pub(super) value: Value,
 }
@@ -75,6 +75,7 @@ impl Proposal {
             let _ = writeln!(text, "{}", sanitize(&format!("{topic} stays: {}; do: {remedy}", check.detail)));
         }
         let verdict = match (after.is_uneven(), resting) {
+            (false, _) if retired != migrated => "is level once the former copies are retired".to_owned(),
             (false, _) => "is level".to_owned(),
             (true, []) => "stays uneven".to_owned(),
             (true, _) => format!(
@@ -97,8 +98,12 @@ impl Proposal {
             "blocked": blocked.collect::<Value>(),
             "toRetire": {},
         });
-        let is_blocked = after.is_uneven() && !checked.blocked.is_empty();
-        Self { routes, retirements: BTreeMap::new(), is_blocked, text, value }
+        let shortfall = if after.is_uneven() && !checked.blocked.is_empty() {
+            Some(format!("pool {} stays uneven, because checks block some moves", load.name))
+        } else {
+            above_limit(&retired)
+        };
+        Self { routes, retirements: BTreeMap::new(), shortfall, text, value }
     }
 
     /// Adds the copies that the moves leave behind, and those that earlier migrations have left.
@@ -120,6 +125,11 @@ impl Proposal {
             self.value["toRetire"][cluster.as_str()] = names.into();
         }
     }
+}
+
+fn above_limit(rows: &[Value]) -> Option<String> {
+    let row = rows.iter().find(|row| row["load"].as_f64().is_some_and(|load| load > 100.0))?;
+    Some(format!("cluster {} stays above its limit", row["cluster"].as_str()?))
 }
 
 fn names(topics: &[TopicName]) -> Vec<&str> {

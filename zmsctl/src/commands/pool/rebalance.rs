@@ -84,7 +84,6 @@ impl RebalanceArgs {
         self.flags.refuse_forced("a rebalance")?;
         let migrator = self.timing.migrator(context).await?.copy_rate(self.flags.copy_rate);
         let proposal = self.propose(context, &migrator).await?;
-        let blocked = format!("pool {} stays uneven, because checks block some moves", self.name);
         let mut refusal = None;
         for cluster in proposal.retirements.keys() {
             let obstacle = retire::cluster_obstacle(context, cluster, self.auto_creation).await?;
@@ -92,7 +91,7 @@ impl RebalanceArgs {
             refusal = refusal.or(obstacle.map(reason).map(CommandError::Refused));
         }
         if self.plan || refusal.is_some() {
-            let failure = refusal.or(proposal.is_blocked.then_some(CommandError::Refused(blocked)));
+            let failure = refusal.or(proposal.shortfall.map(CommandError::Refused));
             return Ok(View::Report {
                 text: proposal.text + "Nothing was changed.\n",
                 value: proposal.value,
@@ -121,15 +120,31 @@ impl RebalanceArgs {
         }
         let rows = PoolLoad::read(context, &context.admin().await?, &self.name, None).await?.rows();
         let _ = write!(text, "Now:\n{}", list(COLUMNS, &rows));
-        let blocked =
-            proposal.is_blocked.then_some(CommandError::WithCode { message: blocked, code: INCOMPLETE });
-        let failure = failure.or(blocked).or(unknown_loads(&rows));
+        let shortfall =
+            proposal.shortfall.map(|message| CommandError::WithCode { message, code: INCOMPLETE });
+        let failure = failure.or(shortfall).or(unknown_loads(&rows));
         value["now"] = rows.into();
         Ok(View::Report { value, text, failure })
     }
 
     fn excludes(&self, topic: &TopicName) -> bool {
         self.exclude.iter().any(|pattern| pattern.matches(topic.as_str()))
+    }
+
+    /// With `--retire`, a misspelt pattern would delete the copies that it was meant to keep.
+    fn check_patterns(&self, load: &PoolLoad) -> Result<(), CommandError> {
+        let former = load.former_copies.iter().map(|(_, topic)| topic);
+        let topics = load.units.iter().flat_map(|unit| &unit.topics).chain(load.running.keys()).chain(former);
+        for pattern in
+            self.exclude.iter().filter(|it| !topics.clone().any(|topic| it.matches(topic.as_str())))
+        {
+            let message = format!("--exclude '{pattern}' matches no topic of pool {}", self.name);
+            if self.retire {
+                return Err(CommandError::Refused(format!("{message}; nothing was changed")));
+            }
+            note(&format!("warning: {message}"));
+        }
+        Ok(())
     }
 
     async fn propose(&self, context: &Context, migrator: &Migrator) -> Result<Proposal, CommandError> {
@@ -139,6 +154,7 @@ impl RebalanceArgs {
                 "{problem}; fix that, or take the cluster out of the pool: zmsctl cluster set {cluster} --no-pool"
             )));
         }
+        self.check_patterns(&load)?;
         let mut resting = Vec::new();
         for (names, unit) in load.units.iter().zip(&mut load.model.units) {
             let is_resting = names.migrated_at_ms.is_some_and(|at| now_ms().saturating_sub(at) < REST_MS);

@@ -171,8 +171,8 @@ fn topic(name: &TopicName, table: &mut Table<'_>) -> Option<TopicTable> {
     });
     let partitions = table.count("partitions", 100_000);
     let (replication, settings) = (table.count("replication", 100), table.settings("config"));
-    if replication.is_some() || !settings.is_empty() {
-        table.require("partitions");
+    if (replication.is_some() || !settings.is_empty()) && !table.has("partitions") {
+        table.fault("partitions", "this key is required beside `replication` or `config`");
     }
     let request =
         partitions.map(|partitions| NewTopic { topic: name.clone(), partitions, replication, settings });

@@ -77,7 +77,17 @@ impl Alteration {
                 continue;
             }
             alter(&brokers, topic, settings.clone(), true).await?;
-            let changes = changes(cluster, &read_config(&brokers, topic).await?, settings, &record)?;
+            let config = read_config(&brokers, topic).await?;
+            // The brokers validate only the names that get a value.
+            let is_unknown = |(name, value): &(&String, &Option<String>)| {
+                *cluster == entry.cluster && value.is_none() && !config.settings.contains_key(*name)
+            };
+            if let Some((name, _)) = settings.iter().find(is_unknown) {
+                return Err(Problem::refused(format!(
+                    "the brokers of {cluster} have no topic config {name}"
+                )));
+            }
+            let changes = changes(cluster, &config, settings, &record)?;
             alteration.clusters.push(ClusterChanges { brokers, changes });
         }
         Ok(alteration)

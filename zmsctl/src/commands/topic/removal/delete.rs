@@ -185,7 +185,7 @@ impl Deletion {
     fn preview(&self, topic: &TopicName) -> View {
         let (checklist, can_delete) = (Checklist(self.checks.clone()), obstacle(&self.checks).is_none());
         let text = format!(
-            "Checks:\n{}\nThis would delete the registry's nodes of {topic}, and these copies:\n{}",
+            "Checks:\n{}\nTo be deleted are the registry's nodes of {topic}, and these copies:\n{}",
             checklist.lines().join("\n"),
             table(COLUMNS, &self.rows())
         );

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::{StreamExt, stream};
-use zms_core::migration::failover::standby_of;
+use zms_core::{metadata::path, migration::failover::standby_of};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
     admin::{AdminError, GroupMeta, TopicMeta},
@@ -13,7 +13,7 @@ use zms_sdk::{
 use super::AutoCreationArgs;
 use crate::{
     commands::{
-        registry::{CONCURRENCY, brokers::Brokers, problem::Problem},
+        registry::{CONCURRENCY, brokers::Brokers, migration::MigrationNodes, problem::Problem},
         topic::removal::{
             copy::{Connections, TopicCopy},
             lock::Basis,
@@ -139,7 +139,9 @@ impl Source<'_> {
         let entry = entry.map_err(|error| registry_obstacle(topic, &error))?;
         retirement.checks.push(self.check_routes(topic, &entry, basis)?);
         let copy = TopicCopy::read(Arc::clone(&self.brokers), topic).await;
-        let Some(copy) = copy.map_err(|problem| unknown(FENCE, &problem))? else { return Ok(()) };
+        let Some(copy) = copy.map_err(|problem| unknown(FENCE, &problem))? else {
+            return self.check_was_there(topic, basis).await;
+        };
         retirement.checks.extend([
             self.check_fence(topic, basis).await,
             self.check_target(topic, &entry.cluster).await,
@@ -149,6 +151,24 @@ impl Source<'_> {
         retirement.checks.extend(others.unwrap_or_else(|problem| Some(unknown(CONSUMED, &problem))));
         retirement.copy = Some(copy);
         Ok(())
+    }
+
+    /// Tells a repeated command from one that names the wrong cluster.
+    async fn check_was_there(&self, topic: &TopicName, basis: &Basis) -> Result<(), Check> {
+        let cluster = self.brokers.cluster();
+        let read = async {
+            let registry = self.context.registry().await?;
+            let nodes = MigrationNodes::read(&*registry, &path::migration(topic)).await;
+            Ok::<_, CommandError>(nodes.map_err(AdminError::from)?.map_err(AdminError::Unreadable)?)
+        };
+        let nodes = read.await.map_err(|error| unknown(ROUTES, &error.into()))?;
+        let in_record = basis.record.from.iter().chain(&basis.record.to).any(|it| it == cluster);
+        if in_record || nodes.is_some_and(|nodes| nodes.has_left(cluster)) {
+            return Ok(());
+        }
+        let detail =
+            format!("{topic} does not exist on {cluster}, and no recorded migration has left it there");
+        Err(Check::block(ROUTES, detail, "check the cluster's name"))
     }
 
     fn groups_of(&self, topic: &TopicName) -> &[(GroupName, GroupMeta)] {

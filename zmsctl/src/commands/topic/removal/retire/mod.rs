@@ -141,7 +141,7 @@ fn preview(found: &[Retirement], cluster: &ClusterName) -> (String, Value) {
     let deleted = if copies.is_empty() {
         String::new()
     } else {
-        format!("This would delete:\n{}", table(COLUMNS, &copies))
+        format!("To be deleted:\n{}", table(COLUMNS, &copies))
     };
     let value = |it: &Retirement| {
         let mut row = row(it, cluster);
@@ -191,8 +191,9 @@ pub(crate) async fn retire_all(
         }
     }
     let retired = rows.iter().filter(|row| row["retired"] == true).count();
-    let message = format!("{retired} of {} are retired", plural(total as u64, "topic"));
-    let text = format!("{}{message}\n", list(&[COLUMNS, &["retired"]].concat(), &rows));
+    let all = plural(total as u64, "topic");
+    let text = format!("{}Retired {retired} of {all}.\n", list(&[COLUMNS, &["retired"]].concat(), &rows));
+    let message = format!("{} of {all} could not be retired; see the table", total - retired);
     let failure =
         (retired < total).then(|| CommandError::WithCode { message, code: first_code.unwrap_or(1) });
     Ok(Retired { text, value: rows.into(), failure })
