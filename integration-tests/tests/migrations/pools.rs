@@ -56,9 +56,28 @@ fn a_rebalance_respects_groups_standbys_and_checks_and_resumes() {
     assert_eq!([pool.cluster_of("kept"), pool.cluster_of("state")], ["a", "a"]);
     assert!(pool.column("former")[0] > 0.0, "nothing is deleted unasked");
 
+    let misspelt = fixture.run(&format!("{rebalance} --retire --yes --exclude smal-1")).expect(5);
+    assert_contains(&misspelt.stderr, "matches no topic");
     let retired = fixture.run(&format!("{rebalance} --retire --yes")).expect(0).json();
     assert_eq!(moved_topics(&retired), [""; 0], "a second plan is empty");
     assert!(pool.column("former").iter().all(|former| *former == 0.0), "{retired:#}");
+
+    fixture.done("cluster set b --max-replicas 1");
+    assert_contains(&fixture.run(&rebalance).expect(32).stderr, "b stays above its limit");
+}
+
+#[test]
+fn a_drain_names_the_stopped_group_that_it_waits_for() {
+    let pool = Pool::start([(); 3].map(|()| KafkaCluster::builder()), "");
+    let fixture = &pool.fixture;
+    pool.create_on_a(&["orders".to_owned()], "partitions = 1");
+    fixture.done("group add billing --topic orders");
+    fixture.done("produce orders x");
+    let mut drain = fixture.background("cluster drain a --to-pool main");
+    let mut log = drain.stderr_lines();
+    log.await_containing("billing has unread records, and no registered consumer");
+    fixture.done("consume billing --max 1");
+    drain.wait().expect(0);
 }
 
 #[test]

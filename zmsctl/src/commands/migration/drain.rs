@@ -286,7 +286,8 @@ pub(crate) fn outcome(ended: &DrainProgress, place: &str) -> (String, Option<Com
     let moved = counts.moved + counts.unverified;
     let message = format!("{moved} of {} are {place}", plural(counts.all, "topic"));
     let rows: Vec<_> = ended.topics.iter().map(row).filter(|row| row["state"] != "migrated").collect();
-    let text = if rows.is_empty() { String::new() } else { table(RESULTS, &rows) } + &message + "\n";
+    let summary = if counts.all == 0 { String::new() } else { format!("{message}\n") };
+    let text = if rows.is_empty() { summary } else { table(RESULTS, &rows) + &summary };
     (text, counts.failure(&message))
 }
 
@@ -342,7 +343,7 @@ async fn follow(
         }
         if let Some(progress) = &progress {
             display.show(progress);
-            for warning in super::drain_display::copy_warnings(progress, output) {
+            for warning in super::drain_display::warnings(progress, output) {
                 if warned.insert(warning.clone()) {
                     display.print(&warning);
                 }

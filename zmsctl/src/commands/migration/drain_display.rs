@@ -128,13 +128,20 @@ impl Drop for DrainDisplay {
     }
 }
 
-/// Returns one line for each way in which a topic's copy differs from its source.
-pub(super) fn copy_warnings(progress: &DrainProgress, output: Output) -> Vec<String> {
+/// Returns one line for each way in which a topic's copy differs from its source, and for each stopped group
+/// that a migration waits for.
+pub(super) fn warnings(progress: &DrainProgress, output: Output) -> Vec<String> {
     let mut lines = Vec::new();
     for topic in &progress.topics {
         let TopicState::Moving(progress) = &topic.state else { continue };
-        for warning in &progress.warnings {
-            let Warning::CopyDeviates { reason } = warning else { continue };
+        let deviations = progress.warnings.iter().filter_map(|warning| match warning {
+            Warning::CopyDeviates { reason } => Some(reason.to_string()),
+            _ => None,
+        });
+        let stopped =
+            progress.waits_for.iter().filter_map(|blocker| progress::stopped_group(progress, blocker));
+        let waits = stopped.map(|(group, remedy)| format!("group {group} has unread records{remedy}"));
+        for reason in deviations.chain(waits) {
             lines.push(match output {
                 Output::Table => format!("{}: {reason}", topic.topic),
                 Output::Json => json!({ "topic": topic.topic.as_str(), "warning": reason }).to_string(),

@@ -60,15 +60,21 @@ pub(crate) fn blockers(progress: &MigrationProgress) -> Vec<String> {
     lines
 }
 
+/// If `blocker` is a group without members, returns its name and the end of a sentence with the remedy.
+pub(super) fn stopped_group(progress: &MigrationProgress, blocker: &Blocker) -> Option<(String, String)> {
+    let Blocker::GroupBehind { group, suspended: false, .. } = blocker else { return None };
+    progress.groups.iter().find(|entry| entry.name == *group && entry.members == 0)?;
+    let skip = format!("zmsctl migrate skip-group {} {}", progress.topic, shell_quoted(group));
+    Some((
+        sanitize(group.as_str()),
+        format!(", and no registered consumer; do: start one, or leave them unread with {skip}"),
+    ))
+}
+
 fn with_remedy(progress: &MigrationProgress, blocker: &Blocker) -> String {
     let text = sanitize(&blocker.to_string());
-    if let Blocker::GroupBehind { group, suspended: false, .. } = blocker
-        && progress.groups.iter().any(|entry| entry.name == *group && entry.members == 0)
-    {
-        let skip = format!("zmsctl migrate skip-group {} {}", progress.topic, shell_quoted(group));
-        return format!(
-            "{text}, and no registered consumer; do: start one, or leave them unread with {skip}"
-        );
+    if let Some((_, remedy)) = stopped_group(progress, blocker) {
+        return text + &remedy;
     }
     match remedy_in_phase(progress, blocker) {
         Some(remedy) => format!("{text}; do: {}", sanitize(&remedy)),
