@@ -36,8 +36,11 @@ fn join(fixture: &Deployment<'_>, cluster: &KafkaCluster, group: &str, client_id
 
 /// Starts a migration and kills its coordinator in `phase`.
 fn kill_in(fixture: &Deployment<'_>, phase: &str) {
-    let _coordinator = fixture.background("topic migrate $T --to b --replica-lag 1s --linger 10m");
-    fixture.await_status(|status| status["phase"] == phase);
+    let mut coordinator = fixture.background("topic migrate $T --to b --replica-lag 1s --linger 10m");
+    // Polling the status could miss a short phase.
+    let mut log = coordinator.stderr_lines();
+    log.await_containing(&format!("ordered  {phase} ("));
+    coordinator.kill();
 }
 
 fn resume(fixture: &Deployment<'_>) -> Exited {

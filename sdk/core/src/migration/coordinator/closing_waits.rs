@@ -31,7 +31,7 @@ impl fmt::Display for TimerReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::AcceptsWrites => "no fence keeps every producer from writing to the source",
-            Self::JavaClients => "Java clients do not confirm that they have followed",
+            Self::JavaClients => "Java clients do not confirm their switch",
             Self::BroadcastGroup => "a broadcast instance that is restarting must still read the source",
         })
     }
