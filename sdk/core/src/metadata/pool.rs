@@ -33,6 +33,14 @@ impl PoolSettings {
         name.map_err(|error| error.to_string().replacen("cluster", "pool", 1))
     }
 
+    /// Reads the settings from some fields of the cluster entry at `path`.
+    ///
+    /// # Errors
+    /// [`MetaError`] if the fields are malformed, or a limit is invalid.
+    pub fn of_fields(path: &str, fields: &str) -> Result<Self, MetaError> {
+        Document::parse(path, fields.as_bytes())?.map_or_else(|| Ok(Self::default()), |it| Self::read(&it))
+    }
+
     pub(super) fn read(document: &Document) -> Result<Self, MetaError> {
         let limit =
             |key| document.parsed(key, "a number above 0", |text| text.parse().ok().filter(|it| *it > 0));

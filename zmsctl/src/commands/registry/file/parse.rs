@@ -10,7 +10,7 @@ use zms_core::{
 };
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{BrokerKind, ClusterMeta, Format, GrayRelease, StatisticsLogger},
+    admin::{BrokerKind, Format, GrayRelease, StatisticsLogger},
     spi::NewTopic,
 };
 
@@ -145,9 +145,9 @@ fn cluster(table: &mut Table<'_>) -> Option<ClusterTable> {
 fn adopt_exported_pool(table: &mut ClusterTable) {
     let Some(extra) = &mut table.encoding.extra else { return };
     let path = format!("{}/exported", path::CLUSTERS);
-    let Ok(Some(entry)) = ClusterMeta::parse(&path, extra.as_bytes()) else { return };
     let none = PoolSettings::default();
-    if let Some(pool) = entry.pool_settings().ok().filter(|pool| *pool != none && table.pool == none)
+    if let Some(pool) =
+        PoolSettings::of_fields(&path, extra).ok().filter(|pool| *pool != none && table.pool == none)
         && let Ok(others) = unknown_fields(&path, extra.as_bytes())
     {
         (table.pool, *extra) = (pool, others);
