@@ -161,7 +161,10 @@ fn letters_are_replayed_once_and_in_order_across_migrations() {
     fail(a, 1, "3");
     fixture.done("dlq replay $T --keep-partition --max 1");
 
-    // Both migrations wait in their last phase.
+    // With a broadcast group, both migrations wait in their last phase.
+    for name in ["$T", "dlq.$T"] {
+        fixture.done(&format!("group add all-{name} --topic {name} --broadcast"));
+    }
     let migrate =
         |name| fixture.background(&format!("topic migrate {name} --to b --replica-lag 1s --linger 1h"));
     let running = ["$T", "dlq.$T"].map(|name| (name, migrate(name)));
@@ -172,7 +175,7 @@ fn letters_are_replayed_once_and_in_order_across_migrations() {
     }
     fail(b, 0, "4");
     assert_eq!(listed_payloads(&fixture, ""), json!(["2", "3", "4"]));
-    fixture.done("dlq replay $T --keep-partition --max 1");
+    fixture.done("dlq replay $T --keep-partition --max 1 --force");
     let resumed = running.map(|(name, migration)| {
         migration.stop().expect(30);
         fixture.background(&format!("migrate resume {name} {QUICK}"))
@@ -180,6 +183,7 @@ fn letters_are_replayed_once_and_in_order_across_migrations() {
     for migration in resumed {
         migration.wait().expect(0);
     }
+    fixture.done("group remove all-$T");
 
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     fixture.done(&format!("cluster set a --bootstrap {}", silent.local_addr().unwrap()));
