@@ -41,7 +41,7 @@ async fn main() -> Result<(), Error> {
         .await?;
 
     for order in [Order { id: 1, cents: 0 }, Order { id: 2, cents: 250 }] {
-        zms.send_json("orders", Message::default().key("customer-7"), &order).await?;
+        zms.send("orders", Message::json(&order)?.key("customer-7")).await?;
     }
     billed.notified().await;
     zms.close(Duration::from_secs(10)).await?;

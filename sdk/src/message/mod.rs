@@ -4,6 +4,7 @@ mod borrowed;
 pub(crate) mod headers;
 
 use bytes::Bytes;
+use serde::Serialize;
 use zms_core::metadata::name::{ClusterName, TopicName};
 
 pub(crate) use self::borrowed::HeaderList;
@@ -41,6 +42,8 @@ pub struct Header {
 
 /// The name of the header that holds a message's tag.
 pub(crate) const TAG_HEADER: &str = "TAGS";
+/// The name of the header that holds a message's id.
+pub(crate) const ID_HEADER: &str = "__zms.id";
 
 impl Message {
     /// The name of the header that holds a message's tag, as `RocketMQ` names it.
@@ -49,6 +52,25 @@ impl Message {
     /// Creates a message with the given payload.
     pub fn new(payload: impl Into<Bytes>) -> Self {
         Self { payload: Some(payload.into()), ..Self::default() }
+    }
+
+    /// Creates a message whose payload is `value` as JSON. [`Delivery::json`](crate::Delivery::json) decodes it.
+    ///
+    /// ```
+    /// #[derive(serde::Serialize)]
+    /// struct Order {
+    ///     id: u64,
+    /// }
+    ///
+    /// let message = zms_sdk::Message::json(&Order { id: 42 })?.key("order-42");
+    /// assert_eq!(message.payload().unwrap(), r#"{"id":42}"#);
+    /// # Ok::<(), serde_json::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// Fails if `value` has no JSON form, such as a map whose keys are neither strings nor numbers.
+    pub fn json(value: &(impl Serialize + ?Sized)) -> Result<Self, serde_json::Error> {
+        serde_json::to_vec(value).map(Self::new)
     }
 
     /// Creates a message with a null payload, which deletes `key` from a compacted topic.
@@ -89,6 +111,17 @@ impl Message {
     #[must_use]
     pub fn tag(self, tag: impl Into<String>) -> Self {
         self.header(TAG_HEADER, tag.into())
+    }
+
+    /// Sets or replaces the id by which a consumer can recognise a duplicate; see
+    /// [`Delivery::id`](crate::Delivery::id). The SDK neither generates ids nor compares them.
+    ///
+    /// Derive the id from the event, such as `order-42-paid`, so that it is the same when you send again. It
+    /// is stored in the header `__zms.id`.
+    #[must_use]
+    pub fn id(mut self, id: impl Into<String>) -> Self {
+        self.headers.retain(|header| header.name != ID_HEADER);
+        self.header(ID_HEADER, id.into())
     }
 
     /// Adds a header.

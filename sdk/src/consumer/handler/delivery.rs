@@ -6,7 +6,10 @@ use bytes::Bytes;
 use zms_core::metadata::name::{ClusterName, GroupName, TopicName};
 
 use super::cancellation::Cancellation;
-use crate::{engine::Records, message::headers::Headers};
+use crate::{
+    engine::Records,
+    message::{ID_HEADER, headers::Headers},
+};
 
 /// A message passed to a handler. Cloning is cheap and does not copy the data.
 ///
@@ -146,6 +149,15 @@ impl Delivery {
     /// Returns the value of the last header with this name, or `None` if there is no such header or its value is null.
     pub fn header(&self, name: &str) -> Option<&[u8]> {
         self.headers().last(name)?.value
+    }
+
+    /// Returns the [id](crate::Message::id) that the producer has set, if any.
+    ///
+    /// Unlike the offset, the id stays the same when a failover resends the message, and when an operator
+    /// replays its dead letter. A handler that stores the id in the same database transaction as its effect can
+    /// therefore skip every duplicate.
+    pub fn id(&self) -> Option<&str> {
+        std::str::from_utf8(self.header(ID_HEADER)?).ok()
     }
 
     /// Returns the timestamp in milliseconds since the Unix epoch, if the record has one.
