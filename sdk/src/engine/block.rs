@@ -106,7 +106,7 @@ impl PackedRecords {
     /// Returns whether `message` can be stored. One with a delay, or with an invalid timestamp or partition, cannot.
     #[inline]
     pub(crate) fn accepts(message: &MessageRef<'_>) -> bool {
-        message.delay_level == 0
+        !message.delay.is_set()
             && message.timestamp_ms.is_none_or(|it| it > 0)
             && message.partition.is_none_or(|it| it >= 0)
     }
@@ -149,7 +149,7 @@ impl PackedRecords {
             headers: HeaderList::Encoded(rest),
             timestamp_ms: Some(entry.timestamp_ms).filter(|it| *it != 0),
             partition: Some(entry.partition).filter(|it| *it != ABSENT),
-            delay_level: 0,
+            delay: crate::message::Delay::default(),
         }
     }
 }

@@ -55,7 +55,9 @@ pub struct EngineError {
 
 impl EngineError {
     pub(crate) fn no_delay_levels() -> Self {
-        let reason = "the message has a delay level, and these brokers cannot delay messages".to_owned();
+        let reason =
+            "the message has a delay level or a delivery time, and these brokers cannot delay messages"
+                .to_owned();
         Self { kind: FailureKind::Unsupported, reason }
     }
 

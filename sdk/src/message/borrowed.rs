@@ -4,7 +4,7 @@ use std::fmt;
 
 use bytes::{BufMut, Bytes};
 
-use super::{Header, Message};
+use super::{Delay, Header, Message};
 
 /// A message to send, which borrows its payload, key and headers.
 ///
@@ -26,7 +26,7 @@ pub struct MessageRef<'a> {
     pub(crate) headers: HeaderList<'a>,
     pub(crate) timestamp_ms: Option<i64>,
     pub(crate) partition: Option<i32>,
-    pub(crate) delay_level: u8,
+    pub(crate) delay: Delay,
 }
 
 impl<'a> MessageRef<'a> {
@@ -67,7 +67,7 @@ impl<'a> MessageRef<'a> {
     /// Sets the delay, like [`Message::delay_level`].
     #[must_use]
     pub fn delay_level(self, level: u8) -> Self {
-        Self { delay_level: level, ..self }
+        Self { delay: Delay::of_level(level), ..self }
     }
 
     /// Returns the total length of the payload, the key, and the headers' names and values.
@@ -96,7 +96,7 @@ impl<'a> From<&'a Message> for MessageRef<'a> {
             headers: HeaderList::Owned(&message.headers),
             timestamp_ms: message.timestamp_ms,
             partition: message.partition,
-            delay_level: message.delay_level,
+            delay: message.delay,
         }
     }
 }
@@ -114,7 +114,7 @@ impl From<MessageRef<'_>> for Message {
             headers: message.headers.map(header).collect(),
             timestamp_ms: message.timestamp_ms,
             partition: message.partition,
-            delay_level: message.delay_level,
+            delay: message.delay,
         }
     }
 }

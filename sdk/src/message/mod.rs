@@ -1,14 +1,17 @@
 //! Outgoing messages, their headers and their receipts.
 
 mod borrowed;
+mod delay;
 pub(crate) mod headers;
+
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use serde::Serialize;
 use zms_core::metadata::name::{ClusterName, TopicName};
 
-pub(crate) use self::borrowed::HeaderList;
 pub use self::borrowed::MessageRef;
+pub(crate) use self::{borrowed::HeaderList, delay::Delay};
 
 /// A message to send.
 ///
@@ -27,8 +30,7 @@ pub struct Message {
     pub(crate) headers: Vec<Header>,
     pub(crate) timestamp_ms: Option<i64>,
     pub(crate) partition: Option<i32>,
-    /// 0 for none.
-    pub(crate) delay_level: u8,
+    pub(crate) delay: Delay,
 }
 
 /// A message header. Names may repeat, and order is preserved.
@@ -160,13 +162,26 @@ impl Message {
     /// [`FailureKind::Unsupported`](crate::producer::FailureKind::Unsupported).
     #[must_use]
     pub fn delay_level(mut self, level: u8) -> Self {
-        self.delay_level = level;
+        self.delay = Delay::of_level(level);
+        self
+    }
+
+    /// Has the brokers deliver the message at `time`, or at once if that has passed. This replaces a
+    /// [delay level](Self::delay_level). The message is not ordered with others, and its receipt has no offset.
+    ///
+    /// It needs the timer of `RocketMQ` 5, which by default has a precision of one second and a limit of three
+    /// days. With any other broker the send fails with
+    /// [`FailureKind::Unsupported`](crate::producer::FailureKind::Unsupported).
+    /// [`Subscriber::delay`](crate::Subscriber::delay) works with all of them.
+    #[must_use]
+    pub fn deliver_at(mut self, time: SystemTime) -> Self {
+        self.delay = Delay::until(time);
         self
     }
 
     /// Returns the [delay level](Self::delay_level), if the message has one.
     pub fn delay(&self) -> Option<u8> {
-        Some(self.delay_level).filter(|level| *level > 0)
+        self.delay.level()
     }
 
     /// Returns the payload, or `None` for a tombstone.

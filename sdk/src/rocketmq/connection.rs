@@ -25,7 +25,7 @@ use super::{
     config::{AccessKey, Security},
     error::{failure, from_response},
     protocol::{
-        code::response,
+        code::{request, response},
         frame::{Frame, MAX_FRAME, Request},
     },
 };
@@ -70,6 +70,8 @@ pub(super) struct Connection {
 struct State {
     waiting: HashMap<i32, oneshot::Sender<Frame>>,
     has_responded: bool,
+    /// The number of the server's release, once it has been asked for.
+    version: Option<i32>,
     last_received: Instant,
     /// The time of the first request since then.
     silent_since: Option<Instant>,
@@ -122,6 +124,7 @@ impl Connection {
         let state = State {
             waiting: HashMap::new(),
             has_responded: false,
+            version: None,
             last_received: Instant::now(),
             silent_since: None,
             closed: None,
@@ -156,6 +159,16 @@ impl Connection {
     /// The kernel accepts connections for a process that hangs, so being open does not suffice.
     pub(super) fn is_responsive(&self) -> bool {
         self.is_open() && self.state.lock().has_responded
+    }
+
+    /// Returns the number of a broker's release. Every response has it, even one that denies access.
+    pub(super) async fn version(&self) -> Result<i32, EngineError> {
+        if let Some(version) = self.state.lock().version {
+            return Ok(version);
+        }
+        let version = self.request(Request::new(request::DELAY_OFFSETS)).await?.version;
+        self.state.lock().version = Some(version);
+        Ok(version)
     }
 
     /// Sends a request, and fails unless the response reports success.

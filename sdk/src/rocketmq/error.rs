@@ -21,6 +21,7 @@ pub(super) fn from_response(server: &str, frame: &Frame) -> EngineError {
         // Version 4 reports these as exceptions.
         response::SYSTEM_ERROR if says("AclException") => FailureKind::Denied,
         response::SYSTEM_ERROR if says("size exceeded") => FailureKind::TooLarge,
+        response::SYSTEM_ERROR if says("timerWheelEnable") => FailureKind::Unsupported,
         response::MESSAGE_ILLEGAL if says("msg body") => FailureKind::TooLarge,
         response::NO_TOPIC => FailureKind::UnknownTopic,
         response::NOT_SUPPORTED => FailureKind::Unsuited,

@@ -320,7 +320,7 @@ fn validate(message: &Message, size_limit: SizeLimit) -> Option<EngineError> {
         let reason = format!("the message is larger than message.max.bytes ({})", size_limit.message);
         return Some(failure(FailureKind::TooLarge, reason));
     }
-    if message.delay_level > 0 {
+    if message.delay.is_set() {
         return Some(EngineError::no_delay_levels());
     }
     if let Some(timestamp) = message.timestamp_ms.filter(|it| *it <= 0) {

@@ -37,7 +37,11 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let (before, after) = join(clusters.capabilities(source), clusters.capabilities(target)).await;
     if before.delay_levels && !after.delay_levels {
         let detail = format!("{target} has no delay levels, so a send with one will fail");
-        checks.push(Check::warn(NAME, detail, "make sure that no producer of the topic sets a delay level"));
+        checks.push(Check::warn(
+            NAME,
+            detail,
+            "make sure that no producer of the topic sets a delay level or a delivery time",
+        ));
     }
     let policy = context.topic_on(source).and_then(|topic| topic.settings.get("cleanup.policy"));
     if !after.topic_settings && policy.is_some_and(|policy| policy.contains("compact")) {

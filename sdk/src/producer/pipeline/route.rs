@@ -78,7 +78,7 @@ impl ActiveRoute {
     ) -> Vec<PendingRecord> {
         let (block, client) = (InFlightBlock::start(block, self), self.binding.lease.client());
         let refused = match block.records() {
-            BlockRecords::One(message) if message.delay_level > 0 && !client.capabilities().delay_levels => {
+            BlockRecords::One(message) if message.delay.is_set() && !client.capabilities().delay_levels => {
                 vec![(0, EngineError::no_delay_levels())]
             }
             _ => client.produce_block(&self.topic, &(block.clone() as _)),

@@ -75,10 +75,12 @@ impl Limits {
                 format!("timestamp {timestamp} cannot be sent")
             }
             Message { partition: Some(partition @ ..0), .. } => format!("partition {partition} cannot exist"),
-            Message { delay_level, .. } if delay_level > MAX_DELAY_LEVEL => {
-                format!("there is no delay level {delay_level}; the levels are 1 to {MAX_DELAY_LEVEL}")
-            }
-            _ => return Ok(()),
+            _ => match message.delay.level().filter(|level| *level > MAX_DELAY_LEVEL) {
+                Some(level) => {
+                    format!("there is no delay level {level}; the levels are 1 to {MAX_DELAY_LEVEL}")
+                }
+                None => return Ok(()),
+            },
         };
         Err(failure(FailureKind::Rejected, reason))
     }
@@ -181,7 +183,7 @@ impl Encoder {
         while let Some(record) = records.pop_front() {
             let message = record.message();
             // A batch can be neither delayed nor compressed.
-            let is_single = message.delay_level > 0 || record.is_compressed || record.bytes * 2 > max_bytes;
+            let is_single = message.delay.is_set() || record.is_compressed || record.bytes * 2 > max_bytes;
             let is_full = batch.records.len() == max_records || body.len() + record.bytes > max_bytes;
             if !batch.records.is_empty() && (is_single || is_full) {
                 records.push_front(record);
@@ -225,8 +227,11 @@ impl Encoder {
         let (key, timestamp_ms) = (message.key.map(Cow::from), message.timestamp_ms);
         self.properties.clear();
         Attributes { key, headers: headers.collect(), timestamp_ms, no_payload }.encode(&mut self.properties);
-        if message.delay_level > 0 {
-            properties::append(&mut self.properties, properties::DELAY, &message.delay_level.to_string());
+        if let Some(level) = message.delay.level() {
+            properties::append(&mut self.properties, properties::DELAY, &level.to_string());
+        }
+        if let Some(time_ms) = message.delay.time_ms() {
+            properties::append(&mut self.properties, properties::DELIVERY_TIME, &time_ms.to_string());
         }
         self.append_id();
         if self.properties.len() > properties::MAX_LENGTH {
@@ -299,6 +304,10 @@ impl SendResult {
             // Version 4.1 reports a busy page cache this way.
             (response::SYSTEM_ERROR, _) if response.remark().contains("broker busy") => {
                 Self::Retriable(error)
+            }
+            // The timer has too many messages for that second.
+            (response::SYSTEM_ERROR, _) if response.remark().contains("under flow control") => {
+                Self::Rejected(EngineError { kind: FailureKind::Rejected, ..error })
             }
             (_, kind) if kind == FailureKind::UnknownTopic || is_missing_queue(&response) => {
                 Self::StaleRoute(error)

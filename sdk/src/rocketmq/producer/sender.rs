@@ -18,12 +18,14 @@ use super::{
     topic::{Outgoing, Topic},
 };
 use crate::{
-    engine::{EngineError, Outcome, Partitioner, RecordBlock, staging},
-    rocketmq::{cluster::Cluster, names, route::Route},
+    engine::{EngineError, FailureKind, Outcome, Partitioner, RecordBlock, staging},
+    rocketmq::{cluster::Cluster, error::failure, names, route::Route},
 };
 
 /// The interval at which unused topics are forgotten.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// The number of release 5.0.0 in a response.
+const FIRST_WITH_TIMER: i32 = 413;
 
 enum Event {
     Route(TopicName, Result<Route, EngineError>),
@@ -203,12 +205,16 @@ async fn look_up(cluster: Arc<Cluster>, topic: TopicName, stored_name: String) -
 async fn send(
     cluster: Arc<Cluster>,
     topic: TopicName,
-    (queue, broker, request): Outgoing,
+    Outgoing { queue, broker, request, needs_timer }: Outgoing,
     timeout: Duration,
 ) -> Event {
-    let result = match cluster.broker(&broker).await {
-        Ok(connected) => SendResult::of(&broker, connected.connection.request_within(timeout, request).await),
-        Err(error) => SendResult::Retriable(error),
+    let attempt = async {
+        let connected = cluster.broker(&broker).await?;
+        if needs_timer && connected.connection.version().await? < FIRST_WITH_TIMER {
+            let reason = format!("the message has a delivery time, and {broker} is older than RocketMQ 5");
+            return Ok(SendResult::Rejected(failure(FailureKind::Unsupported, reason)));
+        }
+        Ok(SendResult::of(&broker, connected.connection.request_within(timeout, request).await))
     };
-    Event::Sent(topic, queue, result)
+    Event::Sent(topic, queue, attempt.await.unwrap_or_else(SendResult::Retriable))
 }

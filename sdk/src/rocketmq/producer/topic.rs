@@ -58,8 +58,14 @@ struct Lookup {
     error: Option<EngineError>,
 }
 
-/// A request to send, with the index of its queue and the name of its broker.
-pub(super) type Outgoing = (usize, String, Request);
+/// A send request for one queue.
+pub(super) struct Outgoing {
+    pub(super) queue: usize,
+    pub(super) broker: String,
+    pub(super) request: Request,
+    /// The message has a delivery time, which older brokers would ignore.
+    pub(super) needs_timer: bool,
+}
 
 impl Topic {
     pub(super) fn new(
@@ -261,13 +267,17 @@ impl Topic {
             }
             let (queue, before) = (&mut self.queues[index], reporter.reported);
             if let Some((batch, request)) = encoder.next_batch(&mut queue.records, limits, reporter) {
+                requests.push(Outgoing {
+                    queue: index,
+                    broker: queue.queue.broker.clone(),
+                    request: address(request, &self.stored_name, queue.queue.id),
+                    needs_timer: batch
+                        .records
+                        .first()
+                        .is_some_and(|it| it.message().delay.time_ms().is_some()),
+                });
                 queue.bytes -= batch.bytes;
                 queue.in_flight = Some(batch);
-                requests.push((
-                    index,
-                    queue.queue.broker.clone(),
-                    address(request, &self.stored_name, queue.queue.id),
-                ));
                 self.sticky += usize::from(self.writable.get(self.sticky) == Some(&index));
             }
             if reporter.reported != before {
@@ -369,7 +379,7 @@ fn acknowledge(batch: Batch, partition: i32, first_offset: Option<i64>, reporter
     reporter.report(batch.records, |record| {
         let message = record.message();
         // A delayed record gets its offset when the delay ends.
-        let offset = next.filter(|_| message.delay_level == 0);
+        let offset = next.filter(|_| !message.delay.is_set());
         next = next.and_then(|offset| offset.checked_add(1));
         Outcome::Delivered { partition, offset, timestamp_ms: message.timestamp_ms.or(Some(batch.born_ms)) }
     });

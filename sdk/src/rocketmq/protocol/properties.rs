@@ -13,6 +13,7 @@ pub(crate) const MAX_LENGTH: usize = 32_000;
 pub(crate) const PLACEHOLDER: &[u8] = &[0];
 
 pub(crate) const DELAY: &str = "DELAY";
+pub(crate) const DELIVERY_TIME: &str = "TIMER_DELIVER_MS";
 pub(crate) const MESSAGE_ID: &str = "UNIQ_KEY";
 const KEYS: &str = "KEYS";
 const ENVELOPE: &str = "ZMS_ENVELOPE";
