@@ -214,6 +214,9 @@ impl Member {
         }
         self.resolve_start_offsets();
         self.regulate(directive);
+        if let Some(due) = self.pool.submit_due() {
+            self.pacing.not_later_than(due);
+        }
         self.submit_waiting_batches(directive);
         Ok(())
     }

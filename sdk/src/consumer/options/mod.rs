@@ -58,6 +58,7 @@ pub(crate) struct Options {
     pub(crate) stuck_after: Duration,
     pub(crate) timeout: Option<Duration>,
     pub(crate) batch_wait: Duration,
+    pub(crate) delay: Duration,
     /// Overrides `workers`.
     pub(crate) adaptive: Option<RangeInclusive<usize>>,
     /// Messages per second.
@@ -103,6 +104,7 @@ impl fmt::Debug for Options {
             .field("stuck_after", &self.stuck_after)
             .field("timeout", &self.timeout)
             .field("batch_wait", &self.batch_wait)
+            .field("delay", &self.delay)
             .field("adaptive", &self.adaptive)
             .field("rate", &self.rate)
             .field("burst", &self.burst)
@@ -129,6 +131,7 @@ impl Default for Options {
             stuck_after: Duration::from_secs(60),
             timeout: None,
             batch_wait: Duration::ZERO,
+            delay: Duration::ZERO,
             adaptive: None,
             rate: None,
             burst: None,

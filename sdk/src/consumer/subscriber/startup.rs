@@ -14,8 +14,8 @@ use crate::consumer::{
     status::error::SubscribeError,
     subscription::Subscription,
     worker::{
-        call_slots::CallSlots, dead_letter_publisher::DeadLetterPublisher, lanes::BatchSize,
-        limiter::HandlerLimiter, outcome_processor::OutcomeProcessor, pool::PoolConfig,
+        call_slots::CallSlots, dead_letter_publisher::DeadLetterPublisher, delayed::DueRule,
+        lanes::BatchSize, limiter::HandlerLimiter, outcome_processor::OutcomeProcessor, pool::PoolConfig,
         pool_sizer::PoolSizer, runner::Runner,
     },
 };
@@ -67,7 +67,7 @@ pub(super) fn start(
 /// Prepares the consumer of one topic. `beside` is the subscription's first topic, unless this is the first.
 fn prepare(
     binding: GroupBinding,
-    options: Options,
+    mut options: Options,
     workers: NonZeroUsize,
     batch_size: BatchSize,
     runner: Arc<dyn Runner>,
@@ -108,6 +108,7 @@ fn prepare(
         work_stealing: options.work_stealing,
         batch_size,
         batch_wait: options.batch_wait,
+        due_rule: (!options.delay.is_zero()).then_some(DueRule::Age(options.delay)),
         runner,
         processor,
     };
@@ -116,6 +117,8 @@ fn prepare(
         Some(first) => context.beside(first),
         None => context,
     });
+    // A group makes no progress while its messages wait.
+    options.drain_timeouts.stalled += options.delay;
     let client = ClientDriver::new(Arc::clone(&context), engine, options, pool_config, peers);
     let driver = CutoverDriver::new(client, route, registration);
     Ok(PollLoop { driver, claim, close_guard: CloseGuard { context, running: 0 }, dead_letter_topic })

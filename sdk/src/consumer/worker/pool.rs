@@ -12,13 +12,17 @@ use zms_core::consumer::run_queue::RunQueue;
 
 use super::{
     batch_slice::{BatchSlice, BufferedBatch, Entry, Lane},
+    delayed::{Delayed, DueRule},
     lanes::{BatchSize, Lanes},
     outcome_processor::OutcomeProcessor,
     runner::Runner,
     shared::PoolState,
     waiting_batches::WaitingBatches,
 };
-use crate::consumer::{options::ordering::Ordering, partition::epoch::PartitionEpoch};
+use crate::{
+    consumer::{options::ordering::Ordering, partition::epoch::PartitionEpoch},
+    util::{clock::unix_ms, timeout::bounded},
+};
 
 /// Enough shards that two workers rarely contend for one.
 const KEY_SHARDS: usize = 64;
@@ -31,6 +35,8 @@ pub(crate) struct PoolConfig {
     pub(crate) batch_size: BatchSize,
     /// How long a message may wait for a fuller batch.
     pub(crate) batch_wait: Duration,
+    /// `None` if every message is due at once.
+    pub(crate) due_rule: Option<DueRule>,
     pub(crate) runner: Arc<dyn Runner>,
     pub(crate) processor: Arc<OutcomeProcessor>,
 }
@@ -49,6 +55,7 @@ pub(crate) struct Pool {
     key_hasher: RandomState,
     /// Empty between dispatches.
     batches: Vec<BufferedBatch>,
+    delayed: Option<Delayed>,
     /// `None` unless batches wait for more messages.
     waiting: Option<WaitingBatches>,
     ready: Vec<Entry>,
@@ -78,6 +85,7 @@ impl Pool {
             batch_size: config.batch_size,
             key_hasher: RandomState::new(),
             batches: Vec::new(),
+            delayed: config.due_rule.clone().map(Delayed::new),
             waiting: match config.batch_size {
                 BatchSize::UpTo(max) if !config.batch_wait.is_zero() => {
                     Some(WaitingBatches::new(max, config.batch_wait))
@@ -103,13 +111,29 @@ impl Pool {
         let mut batches = std::mem::take(&mut self.batches);
         for batch in batches.drain(..) {
             let slice = BatchSlice::whole(batch);
-            match &mut self.waiting {
-                Some(waiting) => waiting.add(slice, Instant::now()),
-                None => self.add_slice(slice),
+            match &mut self.delayed {
+                Some(delayed) => delayed.add(slice, unix_ms()),
+                None => self.add_due(slice),
             }
         }
         self.batches = batches;
         self.queue_ready();
+    }
+
+    /// Passes on the delayed messages that are due. Returns the time at which the next one is.
+    pub(crate) fn submit_due(&mut self) -> Option<Instant> {
+        for slice in self.delayed.as_mut()?.take_due(unix_ms()) {
+            self.add_due(slice);
+        }
+        self.queue_ready();
+        Some(Instant::now() + bounded(self.delayed.as_ref()?.next_wait(unix_ms())?))
+    }
+
+    fn add_due(&mut self, slice: BatchSlice) {
+        match &mut self.waiting {
+            Some(waiting) => waiting.add(slice, Instant::now()),
+            None => self.add_slice(slice),
+        }
     }
 
     /// Queues the waiting messages that fill a batch, have waited long enough, or belong to a partition for which
@@ -144,7 +168,9 @@ impl Pool {
 
     /// Frees the queued messages of stopped assignments and returns their number.
     pub(crate) fn purge(&mut self) -> usize {
-        self.shared.purge() + self.waiting.as_mut().map_or(0, WaitingBatches::purge)
+        self.shared.purge()
+            + self.delayed.as_mut().map_or(0, Delayed::purge)
+            + self.waiting.as_mut().map_or(0, WaitingBatches::purge)
     }
 
     /// Takes over the assignments of a closed client whose handlers are still running.

@@ -63,6 +63,7 @@ impl TestPool {
             work_stealing: false,
             batch_size: BatchSize::One,
             batch_wait: Duration::ZERO,
+            due_rule: None,
             runner,
             processor: Arc::new(OutcomeProcessor::new(
                 policy,

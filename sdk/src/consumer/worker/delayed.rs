@@ -1,0 +1,89 @@
+//! Holds fetched messages back until they are due.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
+
+use super::batch_slice::{BatchSlice, QueuedMessage};
+
+/// The rule for when a message is due.
+#[derive(Clone)]
+pub(crate) enum DueRule {
+    /// When it has this age.
+    Age(Duration),
+}
+
+impl DueRule {
+    /// Returns the time, in milliseconds since the Unix epoch, of a message that was fetched at `fetched_ms`.
+    fn due_ms(&self, message: QueuedMessage<'_>, fetched_ms: u64) -> u64 {
+        match self {
+            Self::Age(age) => {
+                // A timestamp in the future must not stop the partition for longer than the delay.
+                let sent_ms = message.delivery().timestamp_ms().and_then(|ms| u64::try_from(ms).ok());
+                ms_after(sent_ms.unwrap_or(fetched_ms).min(fetched_ms), *age)
+            }
+        }
+    }
+}
+
+/// Returns the first millisecond at which `delay` has passed since any moment within `start_ms`.
+pub(super) fn ms_after(start_ms: u64, delay: Duration) -> u64 {
+    let delay_ms = u64::try_from(delay.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
+    start_ms.saturating_add(delay_ms).saturating_add(1)
+}
+
+/// The messages that are not due, and those behind them in their partition. The poll thread owns them, so they
+/// occupy no worker, and nothing waits for them when their assignment ends. They count against the buffer
+/// limits, so their partition pauses once it has filled its share.
+pub(super) struct Delayed {
+    rule: DueRule,
+    /// By epoch, each slice with the time of its fetch. No queue is empty.
+    assignments: BTreeMap<u64, VecDeque<(BatchSlice, u64)>>,
+}
+
+impl Delayed {
+    pub(super) fn new(rule: DueRule) -> Self {
+        Self { rule, assignments: BTreeMap::new() }
+    }
+
+    pub(super) fn add(&mut self, slice: BatchSlice, now_ms: u64) {
+        self.assignments.entry(slice.assignment().epoch.0).or_default().push_back((slice, now_ms));
+    }
+
+    /// Takes each partition's messages up to the first that is not due.
+    pub(super) fn take_due(&mut self, now_ms: u64) -> Vec<BatchSlice> {
+        let mut due = Vec::new();
+        self.assignments.retain(|_, queue| {
+            while let Some((first, fetched_ms)) = queue.front_mut() {
+                let count =
+                    first.messages().take_while(|it| self.rule.due_ms(*it, *fetched_ms) <= now_ms).count();
+                if count < first.len() {
+                    due.extend((count > 0).then(|| first.split(count)).flatten());
+                    break;
+                }
+                due.extend(queue.pop_front().map(|(slice, _)| slice));
+            }
+            !queue.is_empty()
+        });
+        due
+    }
+
+    /// Returns the time until the next message is due.
+    pub(super) fn next_wait(&self, now_ms: u64) -> Option<Duration> {
+        let firsts = self.assignments.values().filter_map(VecDeque::front);
+        let due_ms = firsts.map(|(slice, fetched_ms)| self.rule.due_ms(slice.first(), *fetched_ms)).min()?;
+        Some(Duration::from_millis(due_ms.saturating_sub(now_ms)))
+    }
+
+    /// Drops the messages of stopped assignments and returns their number.
+    pub(super) fn purge(&mut self) -> usize {
+        let mut purged = 0;
+        self.assignments.retain(|_, queue| {
+            let is_stopped = queue.front().is_some_and(|(first, _)| first.assignment().is_stopped());
+            purged += if is_stopped { queue.iter().map(|(slice, _)| slice.len()).sum() } else { 0 };
+            !is_stopped
+        });
+        purged
+    }
+}
