@@ -5,6 +5,7 @@ pub mod backpressure;
 pub mod commit_metadata;
 pub mod gradient;
 pub mod rate;
+pub mod retry_topic;
 pub mod run_queue;
 pub mod start_offset;
 pub mod tracker;

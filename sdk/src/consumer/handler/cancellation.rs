@@ -36,7 +36,7 @@ impl Delivery {
     ///
     /// This method is cancel safe.
     pub fn cancelled(&self) -> impl Future<Output = ()> + Send + use<> {
-        let (cancellation, offset) = (Arc::clone(self.cancellation()), self.offset());
+        let (cancellation, offset) = (Arc::clone(self.cancellation()), self.fetched_offset());
         async move {
             cancellation.token.cancelled().await;
             cancellation.seen.lock().insert(offset);
@@ -48,7 +48,7 @@ impl Delivery {
         let cancellation = self.cancellation();
         let is_cancelled = cancellation.token.is_cancelled();
         if is_cancelled {
-            cancellation.seen.lock().insert(self.offset());
+            cancellation.seen.lock().insert(self.fetched_offset());
         }
         is_cancelled
     }

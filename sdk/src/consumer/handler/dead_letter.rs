@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use zms_core::metadata::name::TopicName;
 
-use super::delivery::Delivery;
+use super::{delivery::Delivery, stored_retry};
 use crate::message::{Header, Message};
 
 /// Publishes dead letters. By default a subscription uses its [`Zms`](crate::Zms) handle.
@@ -69,6 +69,7 @@ fn application_headers(delivery: &Delivery) -> (Vec<Header>, u64) {
         match header.name.strip_prefix(PREFIX) {
             Some("times") => times = header.value.map_or(0, parse_count),
             Some(_) => {}
+            None if header.name.starts_with(stored_retry::PREFIX) => {}
             None => kept.push(header.into()),
         }
     }

@@ -5,13 +5,19 @@ use std::{fmt, sync::Arc};
 use bytes::Bytes;
 use zms_core::metadata::name::{ClusterName, GroupName, TopicName};
 
-use super::cancellation::Cancellation;
+use super::{
+    cancellation::Cancellation,
+    stored_retry::{NextAttempt, StoredRetry},
+};
 use crate::{
     engine::Records,
     message::{ID_HEADER, headers::Headers},
 };
 
 /// A message passed to a handler. Cloning is cheap and does not copy the data.
+///
+/// A retry from the group's [retry topic](crate::RetryPolicy::via_retry_topic) has the group, cluster, topic,
+/// partition, offset and timestamp of its first attempt.
 ///
 /// A clone that outlives the handler call keeps the message and up to 64 KiB of its neighbours in memory, outside the
 /// subscription's buffer limits. To keep data for long, copy it with [`payload_bytes`] or [`key_bytes`].
@@ -33,6 +39,8 @@ struct Contents {
     origin: Arc<Origin>,
     cancellation: Arc<Cancellation>,
     records: Records,
+    /// For each record of a retry topic, its headers. Empty for any other topic.
+    retries: Vec<Option<StoredRetry>>,
 }
 
 /// The group, cluster and topic that a client consumes.
@@ -41,6 +49,8 @@ pub(crate) struct Origin {
     pub(crate) group: GroupName,
     pub(crate) cluster: ClusterName,
     pub(crate) topic: TopicName,
+    /// The group whose retry topic this is.
+    pub(crate) retries_of: Option<GroupName>,
 }
 
 #[cfg(test)]
@@ -50,13 +60,29 @@ impl Origin {
             group: GroupName::new("billing").unwrap(),
             cluster: ClusterName::new("a").unwrap(),
             topic: TopicName::new("orders").unwrap(),
+            retries_of: None,
         })
     }
 }
 
 impl RecordBatch {
     pub(crate) fn new(origin: Arc<Origin>, cancellation: Arc<Cancellation>, records: Records) -> Self {
-        Self(Arc::new(Contents { origin, cancellation, records }))
+        let retries = match origin.retries_of {
+            Some(_) => records.iter().map(|record| StoredRetry::parse(record.headers)).collect(),
+            None => Vec::new(),
+        };
+        Self(Arc::new(Contents { origin, cancellation, records, retries }))
+    }
+
+    #[inline]
+    fn retry(&self, index: usize) -> Option<&StoredRetry> {
+        self.0.retries.get(index)?.as_ref()
+    }
+
+    /// Returns the stored state of a retry. Any other message is due, and has not failed.
+    #[inline]
+    pub(crate) fn next_attempt(&self, index: usize) -> NextAttempt {
+        self.retry(index).map_or_else(NextAttempt::default, |retry| retry.next)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -88,34 +114,44 @@ impl Delivery {
         &self.batch.0.origin
     }
 
+    #[inline]
+    fn retry(&self) -> Option<&StoredRetry> {
+        self.batch.retry(self.index)
+    }
+
+    /// Returns the offset in the partition that the message was fetched from, which may be of the retry topic.
+    pub(crate) fn fetched_offset(&self) -> i64 {
+        self.records().offset(self.index)
+    }
+
     pub(super) fn cancellation(&self) -> &Arc<Cancellation> {
         &self.batch.0.cancellation
     }
 
     /// Returns the consumer group.
     pub fn group(&self) -> &GroupName {
-        &self.origin().group
+        self.origin().retries_of.as_ref().unwrap_or(&self.origin().group)
     }
 
     /// Returns the cluster that the message was fetched from.
     pub fn cluster(&self) -> &ClusterName {
-        &self.origin().cluster
+        self.retry().map_or(&self.origin().cluster, |retry| &retry.cluster)
     }
 
     /// Returns the topic.
     pub fn topic(&self) -> &TopicName {
-        &self.origin().topic
+        self.retry().map_or(&self.origin().topic, |retry| &retry.topic)
     }
 
     /// Returns the partition.
     pub fn partition(&self) -> i32 {
-        self.records().partition()
+        self.retry().map_or_else(|| self.records().partition(), |retry| retry.partition)
     }
 
     /// Returns the offset.
     #[inline]
     pub fn offset(&self) -> i64 {
-        self.records().offset(self.index)
+        self.retry().map_or_else(|| self.records().offset(self.index), |retry| retry.offset)
     }
 
     /// Returns the key.
@@ -162,10 +198,11 @@ impl Delivery {
 
     /// Returns the timestamp in milliseconds since the Unix epoch, if the record has one.
     pub fn timestamp_ms(&self) -> Option<i64> {
-        self.records().get(self.index).timestamp_ms
+        self.retry().map_or_else(|| self.records().get(self.index).timestamp_ms, |retry| retry.timestamp_ms)
     }
 
-    /// Returns the attempt number. It starts at 1, and restarts when the partition is reassigned.
+    /// Returns the attempt number. It starts at 1. Without a retry topic, it restarts when the partition is
+    /// reassigned.
     pub fn attempt(&self) -> u32 {
         self.attempt
     }

@@ -1,6 +1,6 @@
 //! Converts a consumed message into one to send.
 
-use super::delivery::Delivery;
+use super::{delivery::Delivery, stored_retry};
 use crate::message::{Header, Message};
 
 impl From<&Delivery> for Message {
@@ -10,10 +10,12 @@ impl From<&Delivery> for Message {
     /// another topic may not have it. Nor is the timestamp, because retention could then delete an old message at once. Set
     /// them with [`Message::partition`] and [`Message::timestamp_ms`] if you need them.
     fn from(delivery: &Delivery) -> Self {
+        let headers =
+            delivery.headers().iter().filter(|header| !header.name.starts_with(stored_retry::PREFIX));
         Self {
             payload: delivery.payload_bytes(),
             key: delivery.key_bytes(),
-            headers: delivery.headers().iter().map(Header::from).collect(),
+            headers: headers.map(Header::from).collect(),
             ..Self::default()
         }
     }

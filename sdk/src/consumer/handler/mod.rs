@@ -11,4 +11,5 @@ pub(crate) mod json;
 pub(crate) mod outcome;
 pub(crate) mod permanent;
 pub(crate) mod retry_policy;
+pub(crate) mod stored_retry;
 pub(crate) mod zms_answer;

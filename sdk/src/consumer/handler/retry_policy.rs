@@ -11,7 +11,8 @@ use super::outcome::Outcome;
 
 /// How often and how soon a failed message is retried, and what happens after the last attempt.
 ///
-/// While a message waits for a retry, the messages ordered after it wait too. All others continue.
+/// While a message waits for a retry, the messages ordered after it wait too, unless the policy has a
+/// [retry topic](Self::via_retry_topic). All others continue.
 ///
 /// ```
 /// use std::time::Duration;
@@ -29,6 +30,7 @@ pub struct RetryPolicy {
     pub(crate) max_backoff: Duration,
     exhausted: Exhausted,
     dead_letter_topic: Option<String>,
+    pub(crate) has_retry_topic: bool,
 }
 
 /// The action for a message that has failed its last attempt.
@@ -81,6 +83,7 @@ impl RetryPolicy {
             max_backoff: Duration::from_secs(30),
             exhausted: Exhausted::Block,
             dead_letter_topic: None,
+            has_retry_topic: false,
         }
     }
 
@@ -114,6 +117,30 @@ impl RetryPolicy {
     pub fn dead_letter_topic(mut self, topic: impl Into<String>) -> Self {
         self.dead_letter_topic = Some(topic.into());
         self
+    }
+
+    /// Stores each failed message in the topic `retry.<group>` until its retry is due. The retry then blocks no
+    /// other message, and its delay and attempt number survive a restart. Default: off.
+    ///
+    /// **This gives up the order per key.** Later messages pass the failed one, and any member may handle its
+    /// retry, even while another handles the same key.
+    ///
+    /// The topic needs 18 partitions, and a group of the same name. The subscription joins that group too, with
+    /// the same handler and limits. A retry never runs early. It can wait for an earlier one until the next of
+    /// [ZMS's delays](crate::consumer::ZmsAnswer) has passed, and all delays above one hour share a partition.
+    ///
+    /// The policy must [end](Self::then) in [`Exhausted::DeadLetter`] or [`Exhausted::Skip`]. The subscription
+    /// must be a member of its group, and cannot have an [assignment
+    /// callback](crate::Subscriber::on_assignment).
+    #[must_use]
+    pub const fn via_retry_topic(mut self) -> Self {
+        self.has_retry_topic = true;
+        self
+    }
+
+    /// Returns `true` if a message is retried for ever.
+    pub(crate) fn blocks(&self) -> bool {
+        self.exhausted == Exhausted::Block
     }
 
     /// Returns the dead-letter topic of `group`, and whether it was set explicitly.

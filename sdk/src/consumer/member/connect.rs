@@ -108,6 +108,7 @@ impl Connecting {
             group: route.group.clone(),
             cluster: route.cluster.name.clone(),
             topic: route.topic.clone(),
+            retries_of: options.retries_of.as_ref().map(|route| route.borrow().group.clone()),
         });
         let elsewhere = mode_options.has_offsets_only_elsewhere(&route.cluster.name);
         let arrival = self.target.arrival_offsets();

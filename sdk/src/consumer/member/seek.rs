@@ -21,7 +21,7 @@ pub(super) fn restart_partition(
     partition: i32,
     to: SeekTo,
 ) -> Result<i64, SeekError> {
-    let Origin { group, cluster, topic } = &*assigned.origin;
+    let Origin { group, cluster, topic, .. } = &*assigned.origin;
     let not_held = || SeekError::NotHeld { group: group.clone(), partition };
     if !assigned.states().contains_key(&partition) {
         return Err(not_held());

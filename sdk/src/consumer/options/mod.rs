@@ -16,10 +16,10 @@ use std::{
     time::Duration,
 };
 
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, sync::watch};
 use zms_core::{
     consumer::{backpressure::Load, rate::Rate},
-    routing::cutover::DrainTimeouts,
+    routing::{cutover::DrainTimeouts, route::GroupRoute},
 };
 
 use self::{mode::ModeOptions, ordering::Ordering};
@@ -81,6 +81,8 @@ pub(crate) struct Options {
     pub(crate) client_id: String,
     /// The client consumes one of the subscription's several topics.
     pub(crate) is_one_of_several: bool,
+    /// The client consumes the retry topic of the group with this route.
+    pub(crate) retries_of: Option<watch::Receiver<Arc<GroupRoute>>>,
     pub(crate) properties: Vec<(String, String)>,
 }
 
@@ -151,6 +153,7 @@ impl Default for Options {
             runtime: None,
             client_id: "zms-sdk".to_owned(),
             is_one_of_several: false,
+            retries_of: None,
             properties: Vec::new(),
         }
     }

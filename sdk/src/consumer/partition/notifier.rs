@@ -175,7 +175,7 @@ impl AssignmentNotifier {
 
     fn report_failure(&self, kind: AssignmentKind, partitions: &[i32], reason: &str) {
         self.stats.callback_failures.increment();
-        let Origin { group, cluster, topic } = &*self.origin;
+        let Origin { group, cluster, topic, .. } = &*self.origin;
         let effect = match kind {
             AssignmentKind::Assigned => "the partitions stay paused until it succeeds",
             AssignmentKind::Revoked => "the partitions are released without a final commit",
@@ -188,7 +188,7 @@ impl AssignmentNotifier {
         if task.started.elapsed() < self.stuck_after || self.problem.lock().is_some() {
             return;
         }
-        let Origin { group, cluster, topic } = &*self.origin;
+        let Origin { group, cluster, topic, .. } = &*self.origin;
         let reason = format!("it has not returned for {:?}", self.stuck_after);
         warn!(%group, %cluster, %topic, ?partitions, reason, "partitions are waiting for the assignment callback");
         *self.problem.lock() = Some(Cause::AssignmentCallback { partitions: partitions.to_vec(), reason });

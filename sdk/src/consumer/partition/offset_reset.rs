@@ -19,7 +19,7 @@ pub(crate) fn report_starts<'a>(
     assigned: &AssignedPartitions,
     starts: impl IntoIterator<Item = (&'a i32, &'a StartOffset)>,
 ) {
-    let (Origin { group, cluster, topic }, counters) = (&*assigned.origin, &assigned.shared.stats);
+    let (Origin { group, cluster, topic, .. }, counters) = (&*assigned.origin, &assigned.shared.stats);
     let (mut partitions, mut passed_over) = (Vec::new(), 0);
     for (&partition, &StartOffset { offset, notice, .. }) in starts {
         match notice {
@@ -94,7 +94,7 @@ pub(crate) fn rewind(
     let records = next.abs_diff(position.max(refetched));
     count_rewind(assigned);
     assigned.shared.stats.passed_over_truncated.add_u64(records);
-    let Origin { group, cluster, topic } = &*assigned.origin;
+    let Origin { group, cluster, topic, .. } = &*assigned.origin;
     warn!(%group, %cluster, %topic, partition, offset, expected = next, records,
           "the log was truncated or replaced; resetting the offset, and its removed records are not handled");
     state.assignment = Some(assigned.open(partition, StartOffset::uncommitted(offset)));
@@ -128,7 +128,7 @@ pub(crate) fn reset_for_new_topic(assigned: &AssignedPartitions, control: &dyn C
         });
     }
     assigned.shared.stats.passed_over_truncated.add_u64(records);
-    let Origin { group, cluster, topic } = &*assigned.origin;
+    let Origin { group, cluster, topic, .. } = &*assigned.origin;
     warn!(%group, %cluster, %topic, records,
           "the topic was deleted and created again; its unhandled records are lost, and the new log is read from its beginning");
     match control.commit(&offsets) {

@@ -49,7 +49,7 @@ macro_rules! counters {
 }
 
 counters! {
-    /// Messages that are done, skipped or dead-lettered.
+    /// Messages that are done, skipped, dead-lettered or stored in the retry topic.
     handled,
     /// Messages dropped by the tag filter.
     filtered,
@@ -67,7 +67,9 @@ counters! {
     skipped,
     /// Dead letters that were acknowledged.
     dead_lettered,
-    /// Failed attempts to send a dead letter. Each is retried while its message stays blocked.
+    /// Messages that the [retry topic](crate::RetryPolicy::via_retry_topic) has acknowledged.
+    stored_retries,
+    /// Failed attempts to send a dead letter or a retry. Each is retried while its message stays blocked.
     dead_letter_failures,
     /// Messages that finished after their partition was revoked. The next owner handles them again.
     late_completions,
@@ -118,8 +120,8 @@ counters! {
 impl Stats {
     /// Returns the totals for ZMS's statistics, where skipped and dead-lettered messages are not successes.
     pub(crate) fn totals(&self) -> Totals {
-        let Counts { handled, skipped, dead_lettered, failures, .. } = self.snapshot();
-        let succeeded = handled.saturating_sub(skipped + dead_lettered);
+        let Counts { handled, skipped, dead_lettered, stored_retries, failures, .. } = self.snapshot();
+        let succeeded = handled.saturating_sub(skipped + dead_lettered + stored_retries);
         Totals { succeeded, failed: failures, times: self.times.counted() }
     }
 }

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use zms_core::consumer::{backpressure::Load, run_queue::Homed};
 
 use crate::consumer::{
-    handler::delivery::{Delivery, RecordBatch},
+    handler::{
+        delivery::{Delivery, RecordBatch},
+        stored_retry::NextAttempt,
+    },
     partition::epoch::PartitionEpoch,
 };
 
@@ -39,9 +42,11 @@ pub(crate) struct BatchSlice {
 
 /// Why a message is dead-lettered, and how often publishing it has failed.
 #[derive(Debug, Clone)]
-pub(super) struct PendingDeadLetter {
+pub(crate) struct PendingDeadLetter {
     pub(super) reason: String,
     pub(super) failures: u32,
+    /// Set if the message goes to the retry topic instead, which takes the same path.
+    pub(super) retry: Option<NextAttempt>,
 }
 
 /// A message in a slice, with its attempt number.
@@ -49,7 +54,8 @@ pub(super) struct PendingDeadLetter {
 pub(crate) struct QueuedMessage<'a> {
     batch: &'a BufferedBatch,
     index: u32,
-    pub(crate) attempt: u32,
+    /// Counted from the fetch.
+    attempt: u32,
 }
 
 impl<'a> QueuedMessage<'a> {
@@ -62,9 +68,21 @@ impl<'a> QueuedMessage<'a> {
         self.batch.records.offset(self.index as usize)
     }
 
+    /// Returns what the retry topic has stored about the message.
+    #[inline]
+    pub(super) fn stored(self) -> NextAttempt {
+        self.batch.records.next_attempt(self.index as usize)
+    }
+
+    /// Returns the attempt number, which includes the attempts before the message went to the retry topic.
+    #[inline]
+    pub(crate) fn attempt(self) -> u32 {
+        self.attempt.saturating_add(self.stored().failed)
+    }
+
     #[inline]
     pub(crate) fn delivery(self) -> Delivery {
-        self.batch.records.delivery(self.index as usize, self.attempt)
+        self.batch.records.delivery(self.index as usize, self.attempt())
     }
 }
 
@@ -111,6 +129,11 @@ impl BatchSlice {
     /// Returns `true` if the first message is waiting to be dead-lettered.
     pub(super) fn has_dead_letter(&self) -> bool {
         self.dead_letter.is_some()
+    }
+
+    /// Returns `true` if the first message is waiting to be sent to the retry topic.
+    pub(super) fn has_retry_to_store(&self) -> bool {
+        self.dead_letter.as_ref().is_some_and(|pending| pending.retry.is_some())
     }
 
     /// Marks the first message for the dead-letter topic.

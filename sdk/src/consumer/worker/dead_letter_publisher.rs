@@ -1,4 +1,4 @@
-//! Publishes dead letters and reports the result.
+//! Publishes dead letters and the records of the retry topic, and reports the result.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -6,7 +6,10 @@ use std::{
 };
 
 use tracing::warn;
-use zms_core::metadata::name::{GroupName, TopicName};
+use zms_core::{
+    consumer::retry_topic::PARTITIONS,
+    metadata::name::{GroupName, TopicName},
+};
 
 use crate::{
     consumer::{
@@ -14,10 +17,11 @@ use crate::{
             dead_letter::{DeadLetter, DeadLetterCallback, DeadLetterError, DeadLetterSink},
             delivery::Delivery,
             retry_policy::{DEAD_LETTER_PREFIX, RetryPolicy},
+            stored_retry::{self, NextAttempt},
         },
         status::{counts::Stats, inspection::FailingRecord},
     },
-    util::{log_throttle::LogThrottle, panic::panic_message},
+    util::{clock::unix_ms, log_throttle::LogThrottle, panic::panic_message},
 };
 
 /// Publishes, counts and logs the dead letters of one subscription.
@@ -25,9 +29,17 @@ pub(crate) struct DeadLetterPublisher {
     sink: Option<Arc<dyn DeadLetterSink>>,
     /// The dead-letter topic and whether the application chose it, or the reason why its name is invalid.
     topic: Result<(TopicName, bool), String>,
+    pub(crate) retries: Option<RetrySink>,
     stats: Arc<Stats>,
     published_log: LogThrottle,
     failure_log: Arc<LogThrottle>,
+}
+
+/// The retry topic and the handle's sender. An application's own sink gets only dead letters.
+#[derive(Clone)]
+pub(crate) struct RetrySink {
+    pub(crate) topic: TopicName,
+    pub(crate) sender: Arc<dyn DeadLetterSink>,
 }
 
 /// One attempt to publish a dead letter.
@@ -37,6 +49,8 @@ pub(crate) struct DeadLetterAttempt<'a> {
     pub(crate) reason: &'a str,
     /// The number of earlier attempts that failed.
     pub(crate) failures: u32,
+    /// Set if the message goes to the retry topic.
+    pub(crate) retry: Option<NextAttempt>,
 }
 
 impl DeadLetterPublisher {
@@ -49,7 +63,14 @@ impl DeadLetterPublisher {
         let topic = policy
             .dead_letter_topic_for(group)
             .map_err(|error| format!("{error}; choose a name with RetryPolicy::dead_letter_topic"));
-        Self { sink, topic, stats, published_log: LogThrottle::default(), failure_log: Arc::default() }
+        Self {
+            sink,
+            topic,
+            retries: None,
+            stats,
+            published_log: LogThrottle::default(),
+            failure_log: Arc::default(),
+        }
     }
 
     /// Checks that messages from `source` can be dead-lettered, if the policy calls for it.
@@ -75,6 +96,10 @@ impl DeadLetterPublisher {
         done: impl FnOnce(Result<(), DeadLetterError>) + Send + 'static,
     ) {
         let done = self.instrument(attempt, done);
+        if let Some((next, RetrySink { topic, sender })) = attempt.retry.zip(self.retries.as_ref()) {
+            let message = stored_retry::record_for(attempt.delivery, next, unix_ms());
+            return sender.bury(DeadLetter { topic: topic.clone(), message }, done);
+        }
         let topic = match self.topic_for(attempt.delivery.topic()) {
             Ok(topic) => topic.clone(),
             Err(reason) => return done(Err(DeadLetterError::new(reason))),
@@ -114,15 +139,18 @@ impl DeadLetterPublisher {
     ) -> DeadLetterCallback {
         let (stats, throttle) = (Arc::clone(&self.stats), Arc::clone(&self.failure_log));
         let (delivery, first) = (attempt.delivery.clone(), attempt.failures == 0);
+        let is_retry = attempt.retry.is_some();
         let once = CallOnDrop(Some(Box::new(move |result: Result<(), DeadLetterError>| {
             match &result {
+                Ok(()) if is_retry => stats.stored_retries.increment(),
                 Ok(()) => stats.dead_lettered.increment(),
                 Err(reason) => {
                     stats.dead_letter_failures.increment();
                     // Log only a message's first failure.
                     if first && let Some(not_logged) = throttle.pass() {
+                        let what = if is_retry { "retry" } else { "dead letter" };
                         log_of!(error, &delivery, %reason, not_logged,
-                               "dead letter not sent; retrying, and the message stays blocked until then");
+                               "{what} not sent; retrying, and the message stays blocked until then");
                     }
                 }
             }
@@ -139,12 +167,16 @@ const NO_SINK: &str = "no dead-letter sink: this subscription was created withou
 
 /// Describes a failed attempt for `Subscription::inspect`.
 pub(crate) fn describe_failure(attempt: &DeadLetterAttempt<'_>, failure: &DeadLetterError) -> FailingRecord {
-    let DeadLetterAttempt { delivery, reason, failures } = attempt;
+    let DeadLetterAttempt { delivery, reason, failures, retry } = attempt;
+    let what = match retry {
+        Some(_) => format!("not stored in the retry topic, which needs {PARTITIONS} partitions"),
+        None => "not dead-lettered".to_owned(),
+    };
     let reason = format!(
-        "not dead-lettered ({} attempts): {failure}. The handler's failure: {reason}",
+        "{what} ({} attempts): {failure}. The handler's failure: {reason}",
         failures.saturating_add(1)
     );
-    FailingRecord { offset: delivery.offset(), attempts: delivery.attempt(), reason }
+    FailingRecord { offset: delivery.fetched_offset(), attempts: delivery.attempt(), reason }
 }
 
 /// Calls the callback with an error if it is dropped before it was called.

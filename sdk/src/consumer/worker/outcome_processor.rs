@@ -5,8 +5,9 @@ use std::{any::Any, sync::Arc, time::Duration};
 use zms_core::consumer::tracker::Completed;
 
 use super::{
-    batch_slice::QueuedMessage,
+    batch_slice::{PendingDeadLetter, QueuedMessage},
     dead_letter_publisher::{DeadLetterAttempt, DeadLetterPublisher, describe_failure},
+    delayed::ms_after,
     limiter::HandlerLimiter,
 };
 use crate::{
@@ -15,11 +16,12 @@ use crate::{
             dead_letter::DeadLetterError,
             outcome::Outcome,
             retry_policy::{RetryDecision, RetryPolicy},
+            stored_retry::NextAttempt,
         },
         partition::epoch::RunGuard,
         status::{counts::Stats, inspection::FailingRecord},
     },
-    util::{log_throttle::LogThrottle, panic::panic_message},
+    util::{clock::unix_ms, log_throttle::LogThrottle, panic::panic_message},
 };
 
 /// A handler's outcome and, for a failure, its reason.
@@ -33,8 +35,8 @@ pub(crate) enum NextAction {
     Done,
     /// Call the handler again after this delay.
     Retry(Duration),
-    /// Publish a dead letter with this reason. The message completes when that is acknowledged.
-    DeadLetter(String),
+    /// Publish a dead letter or a retry. The message completes when that is acknowledged.
+    Publish(PendingDeadLetter),
 }
 
 pub(crate) struct OutcomeProcessor {
@@ -115,7 +117,7 @@ impl OutcomeProcessor {
             Outcome::DeadLetter(reason) | Outcome::Permanent(reason) => Some(reason.clone()),
             _ => reason,
         };
-        match self.retry.decide(message.attempt, &outcome, fastrand::u64(..)) {
+        match self.retry.decide(message.attempt(), &outcome, fastrand::u64(..)) {
             RetryDecision::Done => self.complete(message, guard, worker),
             RetryDecision::Skip => {
                 self.stats.skipped.increment();
@@ -130,8 +132,11 @@ impl OutcomeProcessor {
                 }
                 self.complete(message, guard, worker);
             }
-            RetryDecision::DeadLetter => {
-                return NextAction::DeadLetter(reason.unwrap_or_else(|| DEFAULT_REASON.to_owned()));
+            RetryDecision::DeadLetter => return publish(reason, None),
+            RetryDecision::Retry { delay, .. } if self.retry.has_retry_topic => {
+                log_of!(debug, message.delivery(), reason, "handler failed");
+                let next = NextAttempt { due_ms: ms_after(unix_ms(), delay), failed: message.attempt() };
+                return publish(reason, Some(next));
             }
             RetryDecision::Retry { delay, blocks } => {
                 // The guard is still held, so the assignment cannot end before the failure is recorded.
@@ -186,14 +191,19 @@ impl OutcomeProcessor {
                 log_of!(
                     warn,
                     message.delivery(),
-                    attempts = message.attempt,
+                    attempts = message.attempt(),
                     reason,
                     not_logged,
                     "retries exhausted; still retrying, and messages ordered after this one are blocked"
                 );
             }
         }
-        let failing = FailingRecord { offset: message.offset(), attempts: message.attempt, reason };
+        let failing = FailingRecord { offset: message.offset(), attempts: message.attempt(), reason };
         message.assignment().set_failing(failing);
     }
+}
+
+fn publish(reason: Option<String>, retry: Option<NextAttempt>) -> NextAction {
+    let reason = reason.unwrap_or_else(|| DEFAULT_REASON.to_owned());
+    NextAction::Publish(PendingDeadLetter { reason, failures: 0, retry })
 }

@@ -24,7 +24,8 @@ pub(super) fn reschedule(
     clock: impl Fn() -> Instant,
 ) -> Option<Entry> {
     let Some(lane) = unfinished.lane else { return reschedule_unordered(pool, unfinished, clock) };
-    let Unfinished { slices, guard, retry_delay, .. } = unfinished;
+    let Unfinished { slices, mut guard, retry_delay, .. } = unfinished;
+    store_retries(pool, slices, &mut guard);
     if let Some((message, dead_letter)) = pop_dead_letter(slices) {
         pool.lanes.put_back(lane, slices);
         if let Some(guard) = guard.or_else(|| message.assignment().begin()) {
@@ -36,6 +37,35 @@ pub(super) fn reschedule(
         drop(guard);
     }
     release_lane(pool, lane, slices, retry_delay.map(|delay| clock() + delay))
+}
+
+/// Publishes the messages that go to the retry topic. They leave their lane, so it does not wait for that.
+fn store_retries(pool: &Arc<PoolState>, slices: &mut VecDeque<BatchSlice>, guard: &mut Option<RunGuard>) {
+    for _ in 0..slices.len() {
+        let Some(slice) = slices.pop_front() else { return };
+        let split = if slice.has_retry_to_store() { slice.split_dead_letter() } else { Err(slice) };
+        match split {
+            Err(slice) => slices.push_back(slice),
+            Ok((message, dead_letter, rest)) => {
+                slices.extend(rest);
+                publish_unordered(pool, message, dead_letter, guard.take());
+            }
+        }
+    }
+}
+
+fn publish_unordered(
+    pool: &Arc<PoolState>,
+    message: BatchSlice,
+    dead_letter: Box<PendingDeadLetter>,
+    guard: Option<RunGuard>,
+) {
+    match guard.or_else(|| message.assignment().begin()) {
+        Some(guard) => {
+            InFlightDeadLetter { lane: None, message, dead_letter, guard, retry_delay: None }.publish(pool);
+        }
+        None => pool.processor.stats.dropped.increment(),
+    }
 }
 
 fn reschedule_unordered(
@@ -51,13 +81,7 @@ fn reschedule_unordered(
             Ok((message, dead_letter, rest)) => {
                 // Unordered messages do not wait for the dead letter.
                 remaining.extend(rest);
-                match guard.take().or_else(|| message.assignment().begin()) {
-                    Some(guard) => {
-                        InFlightDeadLetter { lane: None, message, dead_letter, guard, retry_delay: None }
-                            .publish(pool);
-                    }
-                    None => pool.processor.stats.dropped.increment(),
-                }
+                publish_unordered(pool, message, dead_letter, guard.take());
             }
         }
     }
@@ -140,8 +164,8 @@ struct InFlightDeadLetter {
 impl InFlightDeadLetter {
     fn publish(self, pool: &Arc<PoolState>) {
         let delivery = self.message.first().delivery();
-        let PendingDeadLetter { reason, failures } = PendingDeadLetter::clone(&self.dead_letter);
-        let attempt = DeadLetterAttempt { delivery: &delivery, reason: &reason, failures };
+        let PendingDeadLetter { reason, failures, retry } = PendingDeadLetter::clone(&self.dead_letter);
+        let attempt = DeadLetterAttempt { delivery: &delivery, reason: &reason, failures, retry };
         let callback_pool = Arc::clone(pool);
         pool.processor.publisher.publish(&attempt, move |result| self.finish(&callback_pool, result));
     }
@@ -154,6 +178,7 @@ impl InFlightDeadLetter {
             delivery: &delivery,
             reason: &dead_letter.reason,
             failures: dead_letter.failures,
+            retry: dead_letter.retry,
         };
         let publish_delay = pool.processor.process_dead_letter(message.first(), &guard, &attempt, result);
         // If the assignment has stopped, its retries are gone and must not delay the next assignment's messages.

@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{
-    batch_slice::{BatchSlice, Entry, Lane, PendingDeadLetter, QueuedMessage},
+    batch_slice::{BatchSlice, Entry, Lane, QueuedMessage},
     lanes::{BatchSize, Lanes},
     limiter::Call,
     outcome_processor::{HandlerResult, NextAction, OutcomeProcessor},
@@ -121,7 +121,7 @@ impl WorkerRun {
         self.begin();
         self.permit(1)?;
         let message = self.slices.front()?.first();
-        let (offset, attempt) = (message.offset(), message.attempt);
+        let (offset, attempt) = (message.offset(), message.attempt());
         if attempt > 1 {
             self.processor.stats.retries.increment();
         }
@@ -162,9 +162,7 @@ impl WorkerRun {
                 self.retry_delay = Some(delay);
                 slice.fail();
             }
-            NextAction::DeadLetter(reason) => {
-                slice.set_dead_letter(PendingDeadLetter { reason, failures: 0 });
-            }
+            NextAction::Publish(pending) => slice.set_dead_letter(pending),
         }
     }
 
@@ -179,13 +177,13 @@ impl WorkerRun {
         self.keep_first(permits);
         let mut deliveries = Vec::with_capacity(permits);
         for message in self.slices.iter().flat_map(BatchSlice::messages) {
-            if message.attempt > 1 {
+            if message.attempt() > 1 {
                 self.processor.stats.retries.increment();
             }
             deliveries.push(message.delivery());
         }
         let (first, last) = (deliveries.first()?, deliveries.last()?);
-        self.begin_call(first.offset()..=last.offset(), first.attempt());
+        self.begin_call(first.fetched_offset()..=last.fetched_offset(), first.attempt());
         Some(Batch(deliveries))
     }
 
@@ -216,8 +214,8 @@ impl WorkerRun {
                         left.fail();
                         failed.push_back(left);
                     }
-                    NextAction::DeadLetter(reason) => {
-                        left.set_dead_letter(PendingDeadLetter { reason, failures: 0 });
+                    NextAction::Publish(pending) => {
+                        left.set_dead_letter(pending);
                         failed.push_back(left);
                     }
                 }

@@ -15,7 +15,7 @@ use crate::{
         handler::{delivery::Delivery, outcome::Outcome},
         partition::epoch::RunGuard,
         worker::{
-            batch_slice::{BatchSlice, Entry, Lane, PendingDeadLetter},
+            batch_slice::{BatchSlice, Entry, Lane},
             handlers::{failure, traced},
             lanes::BatchSize,
             outcome_processor::{HandlerResult, NextAction},
@@ -89,7 +89,7 @@ impl InFlight {
             message.discard();
             return None;
         };
-        if message.slice.is_retry() {
+        if message.slice.first().attempt() > 1 {
             message.pool.processor.stats.retries.increment();
         }
         let trace = ProcessSpan::begin(from_ref(&message.slice.first().delivery()), traced);
@@ -147,8 +147,8 @@ impl InFlight {
                 message.slice.fail();
                 message.reschedule(Some(guard), Some(delay));
             }
-            NextAction::DeadLetter(reason) => {
-                message.slice.set_dead_letter(PendingDeadLetter { reason, failures: 0 });
+            NextAction::Publish(pending) => {
+                message.slice.set_dead_letter(pending);
                 message.reschedule(Some(guard), None);
             }
         }

@@ -1,0 +1,51 @@
+//! The layout of a group's retry topic.
+//!
+//! The topic and the group that reads it are both named `retry.<group>`. Each partition holds the retries of
+//! similar delays, so that a short delay does not wait behind a long one.
+
+use std::time::Duration;
+
+use crate::metadata::name::{GroupName, NameError, TopicName};
+
+const PREFIX: &str = "retry.";
+
+/// The longest delay of each partition, in seconds. These are the delays of ZMS's handler results.
+const DELAYS: [u64; 18] =
+    [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1200, 1800, 3600, 7200];
+
+/// The number of partitions that a retry topic needs.
+pub const PARTITIONS: usize = DELAYS.len();
+
+/// The delay that the last partition is meant for. It also takes all longer ones.
+pub const LONGEST_DELAY: Duration = Duration::from_secs(DELAYS[PARTITIONS - 1]);
+
+/// Returns the retry topic of `group`, and the group that reads it.
+///
+/// # Errors
+/// Fails if the result is not a valid topic name.
+pub fn names_for(group: &GroupName) -> Result<(TopicName, GroupName), NameError> {
+    let name = format!("{PREFIX}{group}");
+    Ok((TopicName::new(&name)?, GroupName::new(&name)?))
+}
+
+/// Returns the partition for a retry that is due after `delay`.
+pub fn partition_for(delay: Duration) -> i32 {
+    DELAYS[..PARTITIONS - 1].iter().map(|seconds| i32::from(delay > Duration::from_secs(*seconds))).sum()
+}
+
+/// Describes a topic to which a group sends its failed messages.
+pub fn describe(topic: &TopicName) -> String {
+    let kind = if topic.as_str().starts_with(PREFIX) { "retry" } else { "dead-letter" };
+    format!("the {kind} topic {topic}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_delay_goes_to_the_first_partition_that_covers_it() {
+        let delays = [0, 1000, 1001, 5000, 600_001, 3_600_000, 7_200_000, u64::MAX];
+        assert_eq!(delays.map(Duration::from_millis).map(partition_for), [0, 0, 1, 1, 14, 16, 17, 17]);
+    }
+}

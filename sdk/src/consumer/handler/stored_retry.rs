@@ -1,0 +1,72 @@
+//! The records of a retry topic: a failed message with headers for its origin, its attempts and its due time.
+
+use std::{str::FromStr, time::Duration};
+
+use bytes::Bytes;
+use zms_core::{
+    consumer::retry_topic::partition_for,
+    metadata::name::{ClusterName, TopicName},
+};
+
+use super::delivery::Delivery;
+use crate::message::{Header, Message, headers::Headers};
+
+/// The prefix of the headers that the SDK adds to a retry.
+pub(super) const PREFIX: &str = "__zms.retry.";
+
+/// When a message is attempted next.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct NextAttempt {
+    /// In milliseconds since the Unix epoch.
+    pub(crate) due_ms: u64,
+    /// The number of attempts that have failed.
+    pub(crate) failed: u32,
+}
+
+/// The headers of one record.
+pub(super) struct StoredRetry {
+    pub(super) cluster: ClusterName,
+    pub(super) topic: TopicName,
+    pub(super) partition: i32,
+    pub(super) offset: i64,
+    pub(super) timestamp_ms: Option<i64>,
+    pub(super) next: NextAttempt,
+}
+
+impl StoredRetry {
+    /// Returns `None` for a record that the SDK has not written. Such a record is handled as it is.
+    pub(super) fn parse(headers: Headers<'_>) -> Option<Self> {
+        Some(Self {
+            cluster: field(headers, "cluster")?,
+            topic: field(headers, "topic")?,
+            partition: field(headers, "partition")?,
+            offset: field(headers, "offset")?,
+            timestamp_ms: field(headers, "timestamp"),
+            next: NextAttempt { due_ms: field(headers, "due")?, failed: field(headers, "attempts")? },
+        })
+    }
+}
+
+fn field<T: FromStr>(headers: Headers<'_>, name: &str) -> Option<T> {
+    let header = headers.iter().find(|header| header.name.strip_prefix(PREFIX) == Some(name))?;
+    std::str::from_utf8(header.value?).ok()?.parse().ok()
+}
+
+/// Builds the record that stores `delivery` until its next attempt.
+pub(crate) fn record_for(delivery: &Delivery, next: NextAttempt, now_ms: u64) -> Message {
+    let values = [
+        ("cluster", Some(delivery.cluster().to_string())),
+        ("topic", Some(delivery.topic().to_string())),
+        ("partition", Some(delivery.partition().to_string())),
+        ("offset", Some(delivery.offset().to_string())),
+        ("timestamp", delivery.timestamp_ms().map(|ms| ms.to_string())),
+        ("attempts", Some(next.failed.to_string())),
+        ("due", Some(next.due_ms.to_string())),
+    ];
+    let mut message = Message::from(delivery);
+    message.headers.extend(values.into_iter().filter_map(|(name, value)| {
+        Some(Header { name: format!("{PREFIX}{name}"), value: Some(Bytes::from(value?)) })
+    }));
+    // The due time was rounded up by a millisecond, which must not select the next partition.
+    message.partition(partition_for(Duration::from_millis(next.due_ms.saturating_sub(now_ms + 1))))
+}
