@@ -5,6 +5,7 @@ use std::{fmt, panic::resume_unwind, path::PathBuf, sync::Arc, time::Duration};
 use futures_util::future::try_join_all;
 use tokio::{runtime::Handle, time::Instant};
 use zms_core::{
+    consumer::retry_topic,
     metadata::name::{GroupName, TopicName},
     migration::{
         GROW_PROTO,
@@ -22,13 +23,13 @@ use super::{
 };
 use crate::{
     consumer::{
-        Configured, GroupBinding, GroupClaim, PendingBinding, RegistrationHandle, RegistryProbe,
+        BindRequest, Configured, GroupBinding, GroupClaim, PendingBinding, RegistrationHandle, RegistryProbe,
         SubscribeError, Subscriber, SubscriptionControl,
     },
     engine::Engine,
     producer::{ProducerConfigError, Producers, Resolver},
     registry::port::SharedRegistry,
-    routing::{GroupLease, Router, TopicShare},
+    routing::{GroupLease, ResolveError, Router, TopicShare},
     telemetry::statistics::Statistics,
     util::timeout::bounded,
 };
@@ -103,7 +104,7 @@ impl Zms {
     pub fn subscribe(&self, group: &str) -> Subscriber {
         let (zms, name) = (self.clone(), group.to_owned());
         let client_id = self.inner.instance.clone();
-        let pending = PendingBinding::new(async move |broadcast| zms.bind_group(&name, broadcast).await);
+        let pending = PendingBinding::new(async move |request| zms.bind(&name, request).await);
         Subscriber::configured(pending, &self.inner.consumers, Some(group)).client_id(client_id)
     }
 
@@ -207,6 +208,34 @@ impl Zms {
         }
     }
 
+    async fn bind(&self, group: &str, request: BindRequest) -> Result<GroupBinding, SubscribeError> {
+        let mut binding = self.bind_group(group, request.is_manual_assign).await?;
+        if request.has_retry_topic {
+            binding.retries = Some(Box::new(self.bind_retries(&binding.group).await?));
+        }
+        Ok(binding)
+    }
+
+    async fn bind_retries(&self, group: &GroupName) -> Result<GroupBinding, SubscribeError> {
+        let (topic, reader) = retry_topic::names_for(group)?;
+        let reason = match self.bind_group(reader.as_str(), false).await {
+            Ok(binding) if binding.other_topics.is_empty() && binding.route.borrow().topic == topic => {
+                if !binding.route.borrow().broadcast {
+                    return Ok(binding);
+                }
+                format!("group {reader} reads the retry topic, and must not broadcast")
+            }
+            Ok(_) => format!("group {reader} must read the retry topic {topic}, and no other"),
+            Err(SubscribeError::Unresolved(ResolveError::UnknownGroup { .. })) => format!(
+                "the retry topic is not set up; run `zmsctl topic create {topic} --cluster <cluster> --partitions {} \
+                 --register` and `zmsctl group add {reader} --topic {topic}`",
+                retry_topic::PARTITIONS
+            ),
+            Err(error) => return Err(error),
+        };
+        Err(SubscribeError::Option { group: group.clone(), reason })
+    }
+
     async fn bind_group(&self, group: &str, broadcast: bool) -> Result<GroupBinding, SubscribeError> {
         let group = GroupName::new(group)?;
         let guard = Arc::new(self.inner.subscriptions.reserve(Some(&group))?);
@@ -274,6 +303,7 @@ impl Zms {
             peers: None,
             claim: Box::new(Registration { guard, _lease: lease }),
             other_topics: Vec::new(),
+            retries: None,
         }
     }
 }

@@ -18,10 +18,10 @@ use super::{
     },
     cutover::RegistrationHandle,
     handler::dead_letter::DeadLetterSink,
-    options::mode::ModeOptions,
+    options::Options,
     status::{
         error::{Fault, ShutdownError, SubscribeError},
-        health::Health,
+        health::{Cause, Health},
         inspection::Inspection,
     },
 };
@@ -43,6 +43,8 @@ pub(crate) struct GroupBinding {
     pub(crate) claim: Box<dyn GroupClaim>,
     /// The bindings of the group's further topics.
     pub(crate) other_topics: Vec<GroupBinding>,
+    /// The binding of the group that reads the retry topic, if the subscription has asked for it.
+    pub(crate) retries: Option<Box<GroupBinding>>,
 }
 
 /// A subscription's claim on its group. The poll loop drops it after leaving the group.
@@ -55,22 +57,31 @@ impl GroupClaim for () {
     fn started(&self, _: SubscriptionControl) {}
 }
 
+/// The options that decide what a subscription registers as.
+#[derive(Clone, Copy)]
+pub(crate) struct BindRequest {
+    /// The options select broadcast or standalone mode.
+    pub(crate) is_manual_assign: bool,
+    pub(crate) has_retry_topic: bool,
+}
+
 /// A [`GroupBinding`] that is resolved when the subscription starts.
-pub(crate) struct PendingBinding(Box<dyn FnOnce(bool) -> BindFuture + Send>);
+pub(crate) struct PendingBinding(Box<dyn FnOnce(BindRequest) -> BindFuture + Send>);
 
 type BindFuture = BoxFuture<'static, Result<GroupBinding, SubscribeError>>;
 
 impl PendingBinding {
-    /// The argument of `bind` is `true` if the options select broadcast or standalone mode.
-    pub(crate) fn new<F>(bind: impl FnOnce(bool) -> F + Send + 'static) -> Self
+    pub(crate) fn new<F>(bind: impl FnOnce(BindRequest) -> F + Send + 'static) -> Self
     where
         F: Future<Output = Result<GroupBinding, SubscribeError>> + Send + 'static,
     {
-        Self(Box::new(|broadcast| Box::pin(bind(broadcast))))
+        Self(Box::new(|request| Box::pin(bind(request))))
     }
 
-    pub(crate) async fn resolve(self, mode: &ModeOptions) -> Result<GroupBinding, SubscribeError> {
-        (self.0)(mode.is_manual_assign()).await
+    pub(crate) async fn resolve(self, options: &Options) -> Result<GroupBinding, SubscribeError> {
+        let is_manual_assign = options.mode.is_manual_assign();
+        let has_retry_topic = options.retry.has_retry_topic && !is_manual_assign;
+        (self.0)(BindRequest { is_manual_assign, has_retry_topic }).await
     }
 }
 
@@ -95,7 +106,8 @@ impl GroupMetrics {
     }
 }
 
-/// A cloneable handle that observes and stops a subscription. It holds one context for each topic, and at least one.
+/// A cloneable handle that observes and stops a subscription. It holds one context for each topic, and at least
+/// one. That of the retry topic is last.
 #[derive(Clone)]
 pub(crate) struct SubscriptionControl(pub(crate) Arc<[Arc<SubscriptionContext>]>);
 
@@ -109,6 +121,11 @@ impl SubscriptionControl {
         self.0[1..].iter().map(AsRef::as_ref)
     }
 
+    /// Returns the contexts without that of the retry topic, which belongs to another group.
+    pub(crate) fn own(&self) -> &[Arc<SubscriptionContext>] {
+        &self.0[..self.0.iter().take_while(|context| context.group == *self.group()).count()]
+    }
+
     /// Requests a shutdown within `timeout`, without waiting for it.
     pub(crate) fn order(&self, timeout: Duration) {
         self.first().stop.request(StopDeadline::after(timeout));
@@ -120,7 +137,17 @@ impl SubscriptionControl {
     }
 
     pub(crate) fn health(&self) -> Health {
-        self.others().map(inspect::health).fold(inspect::health(self.first()), combine::health)
+        let of = |context: &SubscriptionContext| match inspect::health(context) {
+            // A group can have more members than its retry topic has partitions.
+            Health::Starting { mut causes } | Health::Degraded { mut causes }
+                if context.group != *self.group() =>
+            {
+                causes.retain(|cause| !matches!(cause, Cause::Joining { .. }));
+                if causes.is_empty() { Health::Healthy } else { Health::Degraded { causes } }
+            }
+            health => health,
+        };
+        self.others().map(of).fold(inspect::health(self.first()), combine::health)
     }
 
     pub(crate) fn inspect(&self) -> Inspection {

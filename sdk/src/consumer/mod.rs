@@ -39,7 +39,9 @@ pub(crate) use self::cutover::RegistrationHandle;
 pub(crate) use self::options::configured::Configured;
 pub(crate) use self::{
     control::context::RegistryProbe,
-    group_binding::{GroupBinding, GroupClaim, GroupMetrics, PendingBinding, SubscriptionControl},
+    group_binding::{
+        BindRequest, GroupBinding, GroupClaim, GroupMetrics, PendingBinding, SubscriptionControl,
+    },
 };
 pub use zms_core::metadata::ConsumeFrom;
 

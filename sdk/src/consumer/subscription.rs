@@ -85,7 +85,7 @@ impl Subscription {
     /// members, or if the subscription has ended.
     pub async fn ready(&self) -> Result<(), NotReady> {
         self.awaited.store(true, Relaxed);
-        try_join_all(self.control.0.iter().map(|context| self.topic_ready(context))).await.map(drop)
+        try_join_all(self.control.own().iter().map(|context| self.topic_ready(context))).await.map(drop)
     }
 
     async fn topic_ready(&self, context: &SubscriptionContext) -> Result<(), NotReady> {
@@ -199,30 +199,25 @@ impl Subscription {
     /// [`max_buffered_messages`](crate::Subscriber::max_buffered_messages). The subscription stays in its group, and
     /// the pause survives rebalances. A switch to another cluster waits for it to end.
     pub fn pause(&self) {
-        self.change_pauses(|pauses| pauses.all = true);
+        change_pauses(&self.control.0, |pauses| pauses.all = true);
     }
 
     /// Undoes [`pause`](Self::pause). Individually paused partitions stay paused.
     pub fn resume(&self) {
-        self.change_pauses(|pauses| pauses.all = false);
+        change_pauses(&self.control.0, |pauses| pauses.all = false);
     }
 
     /// Like [`pause`](Self::pause), for these partitions whenever they are assigned to this subscription. Unknown
     /// partitions are ignored. If the group has several topics, this pauses these partitions of each.
     pub fn pause_partitions(&self, partitions: &[i32]) {
-        self.change_pauses(|pauses| pauses.partitions.extend(partitions));
+        change_pauses(self.control.own(), |pauses| pauses.partitions.extend(partitions));
     }
 
     /// Undoes [`pause_partitions`](Self::pause_partitions).
     pub fn resume_partitions(&self, partitions: &[i32]) {
-        self.change_pauses(|pauses| pauses.partitions.retain(|partition| !partitions.contains(partition)));
-    }
-
-    fn change_pauses(&self, change: impl Fn(&mut Paused)) {
-        for context in self.control.0.iter() {
-            change(&mut context.shared.pauses.lock());
-            context.shared.wakeup.notify();
-        }
+        change_pauses(self.control.own(), |pauses| {
+            pauses.partitions.retain(|partition| !partitions.contains(partition));
+        });
     }
 
     /// Seeks an assigned partition and returns the new offset.
@@ -237,7 +232,7 @@ impl Subscription {
     /// ended. The partition's offset is then unchanged. If the group has several topics, it fails with
     /// [`SeekError::SeveralTopics`]: use [`seek_topic`](Self::seek_topic).
     pub async fn seek(&self, partition: i32, to: SeekTo) -> Result<i64, SeekError> {
-        match &*self.control.0 {
+        match self.control.own() {
             [only] => Self::seek_in(only, partition, to).await,
             _ => Err(SeekError::SeveralTopics { group: self.control.group().clone() }),
         }
@@ -261,6 +256,13 @@ impl Subscription {
         context.seeks.sender.send(order).await.map_err(|_| closed())?;
         context.shared.wakeup.notify();
         answered.await.map_err(|_| closed())?
+    }
+}
+
+fn change_pauses(contexts: &[Arc<SubscriptionContext>], change: impl Fn(&mut Paused)) {
+    for context in contexts {
+        change(&mut context.shared.pauses.lock());
+        context.shared.wakeup.notify();
     }
 }
 

@@ -214,7 +214,7 @@ impl Member {
         }
         self.resolve_start_offsets();
         self.regulate(directive);
-        if let Some(due) = self.pool.submit_due() {
+        if let Some(due) = self.pool.submit_due(self.target.placement.marks.as_deref()) {
             self.pacing.not_later_than(due);
         }
         self.submit_waiting_batches(directive);

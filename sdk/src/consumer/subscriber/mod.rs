@@ -1,5 +1,6 @@
 //! The subscription builder.
 
+mod retry_reader;
 #[cfg(feature = "tower")]
 mod service;
 mod startup;
@@ -59,6 +60,7 @@ impl Subscriber {
                 peers: None,
                 claim: Box::new(()),
                 other_topics: Vec::new(),
+                retries: None,
             })
         }))
     }
@@ -330,7 +332,7 @@ impl Subscriber {
         F: Future<Output = O> + Send + 'static,
         O: IntoOutcome + 'static,
     {
-        let binding = self.pending.resolve(&self.options.mode).await?;
+        let binding = self.pending.resolve(&self.options).await?;
         let runtime = runtime_of(&binding)?;
         let runner = Tasks { runtime, handler: Arc::new(PerMessage(handler)) };
         start(binding, self.options, BatchSize::One, Arc::new(runner))
@@ -364,7 +366,7 @@ impl Subscriber {
         H: Fn(Delivery) -> O + Send + Sync + 'static,
         O: IntoOutcome + 'static,
     {
-        let binding = self.pending.resolve(&self.options.mode).await?;
+        let binding = self.pending.resolve(&self.options).await?;
         let runner = Threads { name: thread_name(&binding), handler: Arc::new(PerMessage(handler)) };
         start(binding, self.options.for_blocking(), BatchSize::One, Arc::new(runner))
     }
@@ -385,7 +387,7 @@ impl Subscriber {
         F: Future<Output = O> + Send + 'static,
         O: IntoOutcomes + 'static,
     {
-        let binding = self.pending.resolve(&self.options.mode).await?;
+        let binding = self.pending.resolve(&self.options).await?;
         let batch_size = batch_size_of(&binding, max)?;
         let runtime = runtime_of(&binding)?;
         let runner = Tasks { runtime, handler: Arc::new(PerBatch(handler)) };
@@ -405,7 +407,7 @@ impl Subscriber {
         H: Fn(Batch) -> O + Send + Sync + 'static,
         O: IntoOutcomes + 'static,
     {
-        let binding = self.pending.resolve(&self.options.mode).await?;
+        let binding = self.pending.resolve(&self.options).await?;
         let batch_size = batch_size_of(&binding, max)?;
         let runner = Threads { name: thread_name(&binding), handler: Arc::new(PerBatch(handler)) };
         start(binding, self.options.for_blocking(), batch_size, Arc::new(runner))

@@ -33,7 +33,7 @@ impl Subscriber {
         S::Error: Display + 'static,
         S::Future: Send,
     {
-        let binding = self.pending.resolve(&self.options.mode).await?;
+        let binding = self.pending.resolve(&self.options).await?;
         let (runtime, group) = (runtime_of(&binding)?, binding.group.clone());
         let (service, failed) = SharedService::new(service);
         let runner = Tasks { runtime: runtime.clone(), handler: Arc::new(service) };

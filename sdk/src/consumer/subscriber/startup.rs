@@ -4,6 +4,7 @@ use std::{num::NonZeroUsize, sync::Arc};
 
 use zms_core::{metadata::name::TopicName, migration::failover::ClientReport};
 
+use super::retry_reader::RetryReader;
 use crate::consumer::{
     control::{context::SubscriptionContext, dead_letter_check::watch_dead_letter_topic},
     cutover::{ClientDriver, CloseGuard, CutoverDriver},
@@ -14,9 +15,15 @@ use crate::consumer::{
     status::error::SubscribeError,
     subscription::Subscription,
     worker::{
-        call_slots::CallSlots, dead_letter_publisher::DeadLetterPublisher, delayed::DueRule,
-        lanes::BatchSize, limiter::HandlerLimiter, outcome_processor::OutcomeProcessor, pool::PoolConfig,
-        pool_sizer::PoolSizer, runner::Runner,
+        call_slots::CallSlots,
+        dead_letter_publisher::{DeadLetterPublisher, RetrySink},
+        delayed::DueRule,
+        lanes::BatchSize,
+        limiter::HandlerLimiter,
+        outcome_processor::OutcomeProcessor,
+        pool::PoolConfig,
+        pool_sizer::PoolSizer,
+        runner::Runner,
     },
 };
 
@@ -25,7 +32,7 @@ pub(super) fn runtime_of(binding: &GroupBinding) -> Result<tokio::runtime::Handl
         .map_err(|_| SubscribeError::NoRuntime { group: binding.group.clone() })
 }
 
-/// Starts one poll loop for each of the group's topics. They share the handler and its limits.
+/// Starts one poll loop for each of the group's topics, and one for its retry topic. They share the handler and its limits.
 pub(super) fn start(
     mut binding: GroupBinding,
     mut options: Options,
@@ -43,17 +50,20 @@ pub(super) fn start(
             "batch_wait needs a batch handler; use handle_batch or handle_batch_blocking".to_owned(),
         ));
     }
+    let reader = RetryReader::split_off(&mut binding, &mut options).map_err(invalid)?;
     let options = options.for_each_of(1 + others.len()).map_err(invalid)?;
     let mut limiter =
         HandlerLimiter::new(options.rate().map_err(invalid)?, options.adaptive().map_err(invalid)?.as_ref());
-    limiter.slots = options.is_one_of_several.then(|| Arc::new(CallSlots::new(workers)));
+    limiter.slots =
+        (options.is_one_of_several || reader.is_some()).then(|| Arc::new(CallSlots::new(workers)));
     let limiter = Arc::new(limiter);
-    let runners = std::iter::repeat_n(runner, 1 + others.len());
+    let retries = reader.as_ref().map(|reader| reader.sink.clone());
+    let handling = Handling { workers, batch_size, runner, limiter: Arc::clone(&limiter), retries };
+    let topics = std::iter::once(binding).chain(others).map(|binding| (binding, options.clone()));
     let mut loops: Vec<PollLoop> = Vec::new();
-    for (binding, runner) in std::iter::once(binding).chain(others).zip(runners) {
+    for (binding, options) in topics.chain(reader.map(|reader| (reader.binding, reader.options))) {
         let beside = loops.first().map(|first| &*first.close_guard.context);
-        let limiter = Arc::clone(&limiter);
-        let prepared = prepare(binding, options.clone(), workers, batch_size, runner, limiter, beside)?;
+        let prepared = prepare(binding, options, handling.clone(), beside)?;
         loops.push(prepared);
     }
     let control = SubscriptionControl(loops.iter().map(|it| Arc::clone(&it.close_guard.context)).collect());
@@ -64,14 +74,21 @@ pub(super) fn start(
     Ok(Subscription::new(control, limiter.slots.clone(), options.drain_limit * 2))
 }
 
-/// Prepares the consumer of one topic. `beside` is the subscription's first topic, unless this is the first.
-fn prepare(
-    binding: GroupBinding,
-    mut options: Options,
+/// What the poll loops of a subscription share.
+#[derive(Clone)]
+struct Handling {
     workers: NonZeroUsize,
     batch_size: BatchSize,
     runner: Arc<dyn Runner>,
     limiter: Arc<HandlerLimiter>,
+    retries: Option<RetrySink>,
+}
+
+/// Prepares the consumer of one topic. `beside` is the subscription's first topic, unless this is the first.
+fn prepare(
+    binding: GroupBinding,
+    mut options: Options,
+    Handling { workers, batch_size, runner, limiter, retries }: Handling,
     beside: Option<&SubscriptionContext>,
 ) -> Result<PollLoop, SubscribeError> {
     let GroupBinding { group, engine, route, registration, dead_letters, registry, peers, claim, .. } =
@@ -83,7 +100,9 @@ fn prepare(
     let offset_stores = options.mode.offset_stores().map_err(invalid)?;
     let shared = SubscriptionShared::new(options.drain_limit, offset_stores, options.mode.tags.clone());
     let sink = options.dead_letters.clone().or(dead_letters);
-    let publisher = DeadLetterPublisher::new(sink, &options.retry, &group, Arc::clone(&shared.stats));
+    let owner = beside.map_or(&group, |first| &first.group);
+    let mut publisher = DeadLetterPublisher::new(sink, &options.retry, owner, Arc::clone(&shared.stats));
+    publisher.retries = retries;
     publisher
         .check(&options.retry, &first.topic)
         .map_err(|reason| invalid(format!("dead letters: {reason}")))?;
@@ -108,7 +127,10 @@ fn prepare(
         work_stealing: options.work_stealing,
         batch_size,
         batch_wait: options.batch_wait,
-        due_rule: (!options.delay.is_zero()).then_some(DueRule::Age(options.delay)),
+        due_rule: match &options.retries_of {
+            Some(route) => Some(DueRule::Retry(route.clone())),
+            None => (!options.delay.is_zero()).then_some(DueRule::Age(options.delay)),
+        },
         runner,
         processor,
     };

@@ -51,7 +51,7 @@ impl Subscriber {
     /// # Errors
     /// See [`handle`](Self::handle).
     pub async fn stream(self) -> Result<(Subscription, DeliveryStream), SubscribeError> {
-        let binding = self.pending.resolve(&self.options.mode).await?;
+        let binding = self.pending.resolve(&self.options).await?;
         let (runtime, group) = (runtime_of(&binding)?, binding.group.clone());
         let (shared, timeout) = (Arc::new(StreamShared::default()), self.options.timeout);
         let subscription = start(binding, self.options.for_stream(), BatchSize::One, shared.runner())?;

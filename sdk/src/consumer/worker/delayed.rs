@@ -2,16 +2,22 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    sync::Arc,
     time::Duration,
 };
 
-use super::batch_slice::{BatchSlice, QueuedMessage};
+use tokio::sync::watch;
+use zms_core::routing::route::GroupRoute;
+
+use super::batch_slice::{BatchSlice, PendingDeadLetter, QueuedMessage};
 
 /// The rule for when a message is due.
 #[derive(Clone)]
 pub(crate) enum DueRule {
     /// When it has this age.
     Age(Duration),
+    /// At the time that the retry topic has stored, unless the group with this route is suspended.
+    Retry(watch::Receiver<Arc<GroupRoute>>),
 }
 
 impl DueRule {
@@ -23,7 +29,12 @@ impl DueRule {
                 let sent_ms = message.delivery().timestamp_ms().and_then(|ms| u64::try_from(ms).ok());
                 ms_after(sent_ms.unwrap_or(fetched_ms).min(fetched_ms), *age)
             }
+            Self::Retry(_) => message.stored().due_ms,
         }
+    }
+
+    fn is_suspended(&self) -> bool {
+        matches!(self, Self::Retry(route) if route.borrow().suspended)
     }
 }
 
@@ -54,6 +65,9 @@ impl Delayed {
     /// Takes each partition's messages up to the first that is not due.
     pub(super) fn take_due(&mut self, now_ms: u64) -> Vec<BatchSlice> {
         let mut due = Vec::new();
+        if self.rule.is_suspended() {
+            return due;
+        }
         self.assignments.retain(|_, queue| {
             while let Some((first, fetched_ms)) = queue.front_mut() {
                 let count =
@@ -69,8 +83,37 @@ impl Delayed {
         due
     }
 
+    /// Takes the retries before a migration's `cutover` offsets, marked to be stored again. They then reach the
+    /// target cluster with their due times, and the migration does not wait for them.
+    pub(super) fn take_migrating(&mut self, cutover: &[i64]) -> Vec<BatchSlice> {
+        let mut migrating = Vec::new();
+        if !matches!(self.rule, DueRule::Retry(_)) {
+            return migrating;
+        }
+        let is_before_cutover = |(slice, _): &(BatchSlice, u64)| {
+            let end = usize::try_from(slice.assignment().partition).ok().and_then(|index| cutover.get(index));
+            end.is_some_and(|end| slice.first().offset() < *end)
+        };
+        self.assignments.retain(|_, queue| {
+            let count = queue.iter().take_while(|it| is_before_cutover(it)).count();
+            for (slice, _) in queue.drain(..count) {
+                migrating.extend(slice.singles().map(|mut single| {
+                    let (reason, retry) =
+                        ("none; the topic migrates".to_owned(), Some(single.first().stored()));
+                    single.set_dead_letter(PendingDeadLetter { reason, failures: 0, retry });
+                    single
+                }));
+            }
+            !queue.is_empty()
+        });
+        migrating
+    }
+
     /// Returns the time until the next message is due.
     pub(super) fn next_wait(&self, now_ms: u64) -> Option<Duration> {
+        if self.rule.is_suspended() {
+            return None;
+        }
         let firsts = self.assignments.values().filter_map(VecDeque::front);
         let due_ms = firsts.map(|(slice, fetched_ms)| self.rule.due_ms(slice.first(), *fetched_ms)).min()?;
         Some(Duration::from_millis(due_ms.saturating_sub(now_ms)))

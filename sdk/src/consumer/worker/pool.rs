@@ -120,10 +120,14 @@ impl Pool {
         self.queue_ready();
     }
 
-    /// Passes on the delayed messages that are due. Returns the time at which the next one is.
-    pub(crate) fn submit_due(&mut self) -> Option<Instant> {
+    /// Passes on the delayed messages that are due. Returns the time at which the next one is. `cutover` has a
+    /// migration's offsets if the topic is leaving this cluster.
+    pub(crate) fn submit_due(&mut self, cutover: Option<&[i64]>) -> Option<Instant> {
         for slice in self.delayed.as_mut()?.take_due(unix_ms()) {
             self.add_due(slice);
+        }
+        if let Some((delayed, cutover)) = self.delayed.as_mut().zip(cutover) {
+            self.ready.extend(delayed.take_migrating(cutover).into_iter().map(Entry::One));
         }
         self.queue_ready();
         Some(Instant::now() + bounded(self.delayed.as_ref()?.next_wait(unix_ms())?))

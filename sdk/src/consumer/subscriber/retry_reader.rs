@@ -1,0 +1,58 @@
+//! The part of a subscription that reads its group's retry topic, as a member of a second group.
+
+use zms_core::{consumer::retry_topic::LONGEST_DELAY, metadata::ConsumeFrom};
+
+use crate::consumer::{
+    group_binding::GroupBinding,
+    options::{Options, ordering::Ordering},
+    worker::dead_letter_publisher::RetrySink,
+};
+
+pub(super) struct RetryReader {
+    pub(super) binding: GroupBinding,
+    pub(super) options: Options,
+    pub(super) sink: RetrySink,
+}
+
+impl RetryReader {
+    /// Takes the reader's binding and half of the buffer, if the retry policy has a retry topic.
+    pub(super) fn split_off(group: &mut GroupBinding, options: &mut Options) -> Result<Option<Self>, String> {
+        if !options.retry.has_retry_topic {
+            return Ok(None);
+        }
+        if options.retry.blocks() {
+            return Err(
+                "a retry topic needs a last step; set RetryPolicy::then to DeadLetter or Skip".to_owned()
+            );
+        }
+        if options.on_assignment.is_some() {
+            let reason =
+                "on_assignment and a retry topic exclude each other, because any member may get a retry";
+            return Err(reason.to_owned());
+        }
+        let binding = group.retries.take().filter(|_| !group.route.borrow().broadcast);
+        let Some((binding, sender)) = binding.zip(group.dead_letters.clone()) else {
+            return Err(
+                "a retry topic needs a member of a group from Zms::subscribe, without broadcast".to_owned()
+            );
+        };
+        options.buffer.messages = options.buffer.messages.div_ceil(2);
+        options.buffer.bytes = options.buffer.bytes.div_ceil(2);
+        let sink = RetrySink { topic: binding.route.borrow().topic.clone(), sender };
+        Ok(Some(Self { binding: *binding, options: reader_options(options.clone(), group), sink }))
+    }
+}
+
+fn reader_options(mut options: Options, group: &GroupBinding) -> Options {
+    options.retries_of = Some(group.route.clone());
+    // The longest wait that a manual switch allows for.
+    options.delay = LONGEST_DELAY;
+    // A member may store a retry before the reader has its first offsets.
+    options.mode.consume_from = Some(ConsumeFrom::Earliest);
+    options.mode.tags = None;
+    // All retries with one delay are in one partition, which would get only one worker.
+    if options.ordering == Ordering::Partition {
+        options.ordering = Ordering::Key;
+    }
+    options
+}
