@@ -38,9 +38,10 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Topic {{ $labels.topic }} would not fail over now; `zmsctl topic show` says why."
+      # Retries wait in their topic until they are due. Also exclude any group that uses `Subscriber::delay`.
       - alert: ZmsGroupLagging
         expr: >-
-          max by (group) (zmsctl_group_lag) > 1000
+          max by (group) (zmsctl_group_lag{group!~"retry[.].*"}) > 1000
           and max by (group) (zmsctl_group_lag) > 300 * max by (group) (zmsctl_group_messages_per_second)
         for: 10m
         labels: { severity: warning }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
 use zms_core::{
+    consumer::retry_topic,
     metadata::{name::TopicName, path},
     migration::failover::ClientReport,
 };
@@ -16,13 +17,22 @@ use crate::{
 
 impl Migrator {
     /// Returns the dead-letter topics of a topic's groups: those that running members name, and each group's
-    /// default one if that is registered.
+    /// default one if that is registered. Retry topics fail over in the same way, and are included.
     ///
     /// # Errors
     /// [`MigrationError::Registry`].
     #[doc(hidden)]
     pub async fn dead_letter_topics(&self, topic: &TopicName) -> Result<BTreeSet<TopicName>, MigrationError> {
         Ok(self.read_dead_letter_topics(topic).await?)
+    }
+
+    /// Returns the registered retry topics of a topic's groups.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`].
+    #[doc(hidden)]
+    pub async fn retry_topics(&self, topic: &TopicName) -> Result<BTreeSet<TopicName>, MigrationError> {
+        Ok(retry_topics(&self.shared.groups.read().await?.values(), topic))
     }
 
     pub(super) async fn read_dead_letter_topics(
@@ -50,7 +60,14 @@ impl Migrator {
             }
             Ok::<_, RegistryError>(topics)
         });
-        Ok(try_join_all(of_groups).await?.into_iter().flatten().filter(|it| it != topic).collect())
+        let retries = retry_topics(&bindings.values(), topic);
+        Ok(try_join_all(of_groups)
+            .await?
+            .into_iter()
+            .flatten()
+            .chain(retries)
+            .filter(|it| it != topic)
+            .collect())
     }
 
     /// Returns a report for each registered producer.
@@ -65,4 +82,21 @@ impl Migrator {
         let registrations = self.reader().registrations(parent, topic).await?;
         Ok(registrations.values().map(|data| ClientReport::parse(data)).collect())
     }
+}
+
+fn retry_topics<'a>(
+    bindings: &(impl Iterator<Item = &'a Binding> + Clone),
+    topic: &TopicName,
+) -> BTreeSet<TopicName> {
+    let groups_of = |topic: TopicName| {
+        bindings.clone().filter_map(move |binding| match binding {
+            Binding::To(group, topics) if topics.contains(&topic) => Some(group),
+            _ => None,
+        })
+    };
+    let names = groups_of(topic.clone()).filter_map(|group| retry_topic::names_for(group).ok());
+    names
+        .filter(|(topic, reader)| groups_of(topic.clone()).any(|it| it == reader))
+        .map(|(topic, _)| topic)
+        .collect()
 }

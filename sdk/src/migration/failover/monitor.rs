@@ -9,6 +9,7 @@ use std::{
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use zms_core::{
+    consumer::retry_topic,
     metadata::name::{ClusterName, TopicName},
     migration::failover::{
         ClusterState, Decision, FailoverPolicy, Leader, Obstacle, Readiness, Reporting, TopicSituation,
@@ -222,7 +223,7 @@ impl<'a> Round<'a> {
     /// Fails if the dead-letter topic `name` would not accept letters after a failover of `topic`.
     fn dead_letter_problem(&self, topic: &Topic, name: &TopicName) -> Result<(), Obstacle> {
         let problem =
-            |problem: String| Err(Obstacle::NotReady(format!("the dead-letter topic {name} {problem}")));
+            |problem: String| Err(Obstacle::NotReady(format!("{} {problem}", retry_topic::describe(name))));
         let Some(cluster) = self.registered.cluster_of(name) else {
             return problem("is not registered".to_owned());
         };

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::{Instant, sleep};
 use zms_core::{
+    consumer::retry_topic,
     metadata::name::{ClusterName, TopicName},
     migration::{
         Blocker, BrokerAction, BrokerQuery, BrokerResponse, Check, CheckStatus, Mode, PartitionResponse, Risk,
@@ -128,7 +129,7 @@ impl Migrator {
             }
             let mut check = accepts_writes(&self.shared.clusters, &name, &cluster).await;
             if check.status != CheckStatus::Pass {
-                check.detail = format!("the dead-letter topic {name} is not usable: {}", check.detail);
+                check.detail = format!("{} is not usable: {}", retry_topic::describe(&name), check.detail);
                 return Ok(Some(check));
             }
         }

@@ -34,6 +34,8 @@ Examples:
   zmsctl topic migrate orders --to b --mode forced  # the source cluster is down
   zmsctl topic migrate orders payments --to b       # topics that share a group migrate together
 
+The retry topics of the topic's groups migrate with it, as if they were named too.
+
 After Ctrl-C or a lost connection the migration stays in its phase, and nothing is lost. The same command resumes it, and
 `zmsctl migrate status orders` shows its progress.
 ";
@@ -56,7 +58,7 @@ pub(crate) struct MigrateArgs {
 
 impl MigrateArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
-        let names: BTreeSet<_> = self.more.iter().chain([&self.name]).cloned().collect();
+        let names = self.with_retry_topics(context).await?;
         if names.len() > 1 {
             let migrator = self.migrator(context).await?;
             let together = Together::new(context, &Vec::from_iter(names), &self.options).await?;
@@ -80,6 +82,25 @@ impl MigrateArgs {
         };
         let (to, mode) = (self.options.to.clone(), self.options.mode());
         Ok(Plan { topic: self.name, from, to, mode, resumes, preflight }.view())
+    }
+
+    /// Returns the named topics, and their groups' retry topics unless those are on an unrelated cluster.
+    async fn with_retry_topics(&self, context: &Context) -> Result<BTreeSet<TopicName>, CommandError> {
+        let (admin, migrator) = (context.admin().await?, context.migrator().await?);
+        let mut names = BTreeSet::new();
+        for topic in self.more.iter().chain([&self.name]) {
+            names.insert(topic.clone());
+            for retries in migrator.retry_topics(topic).await? {
+                // The topic may have reached the target in an earlier run of this command.
+                let source = admin.migration(topic).await?.and_then(|record| record.from);
+                let related =
+                    [Some(admin.topic(topic).await?.cluster), source, Some(self.options.to.clone())];
+                if related.contains(&Some(admin.topic(&retries).await?.cluster)) {
+                    names.insert(retries);
+                }
+            }
+        }
+        Ok(names)
     }
 
     async fn start_or_resume(&self, context: &Context) -> Result<MigrationHandle, CommandError> {

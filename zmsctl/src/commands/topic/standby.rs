@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use zms_core::consumer::retry_topic;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Safety, TopicMeta},
@@ -20,7 +21,7 @@ use crate::{
 #[derive(Debug, Args)]
 pub(super) struct StandbyArgs {
     /// The cluster that `zmsctl serve` fails the topic over to. The topic is created there, and must pass the
-    /// preflight checks. Its groups' dead-letter topics get the same standby. Without a value, it is the other cluster of the
+    /// preflight checks. Its groups' dead-letter and retry topics get the same standby. Without a value, it is the other cluster of the
     /// pool that would have the lowest load.
     #[arg(long, value_name = "CLUSTER", conflicts_with = "cluster")]
     #[expect(clippy::option_option, reason = "clap's type for an option whose value is optional")]
@@ -101,8 +102,8 @@ impl StandbyArgs {
                 }
             };
             note(&sanitize(&match result {
-                Ok(_) => format!("the dead-letter topic {topic} has the same standby now"),
-                Err(error) => format!("warning: the dead-letter topic {topic} has no standby: {error}"),
+                Ok(_) => format!("{} has the same standby now", retry_topic::describe(topic)),
+                Err(error) => format!("warning: {} has no standby: {error}", retry_topic::describe(topic)),
             }));
         }
         for status in failover::statuses(context, topics).await? {
