@@ -25,13 +25,21 @@ pub fn is_isolated(test: &str) -> bool {
 /// # Panics
 /// If the child fails.
 pub fn run_isolated(test: &str, argument: &str) -> String {
-    let mut command = Command::new(env::current_exe().expect("the test binary has a path"));
-    command.args([test, "--nocapture"]).env(ARGUMENT, argument);
-    let output = command.output().expect("the test binary starts");
+    let output = command(test, argument).output().expect("the test binary starts");
     let report = String::from_utf8_lossy(&output.stdout).into_owned();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{argument}: {}\n{report}\n{errors}", output.status);
     report
+}
+
+/// Returns the command that [`run_isolated`] runs.
+///
+/// # Panics
+/// If the test binary has no path.
+pub fn command(test: &str, argument: &str) -> Command {
+    let mut command = Command::new(env::current_exe().expect("the test binary has a path"));
+    command.args([test, "--nocapture"]).env(ARGUMENT, argument);
+    command
 }
 
 /// Returns the argument of [`run_isolated`] in its child, and `None` in any other process.

@@ -153,6 +153,36 @@ fn dead_letters_new_groups_and_backups_work_while_the_source_is_gone() {
     assert_eq!(restored.done(&["export"]), export.stdout);
 }
 
+#[test]
+fn a_retry_topic_fails_over_with_its_group() {
+    let source = KafkaCluster::start(1).unwrap();
+    let topic = Protected::start(&source, "", |deployment| {
+        deployment.done("group add $T --topic $T");
+        deployment.done("topic create retry.$T --cluster a --partitions 18 --register");
+        deployment.done("group add retry.$T --topic retry.$T");
+    });
+    let deployment = &topic.deployment;
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let zms = runtime
+        .block_on(Zms::builder().zookeeper(&deployment.operator.registry).without_snapshot().connect());
+    let zms = zms.unwrap();
+    let handled = Recorder::new();
+    let recorder = handled.clone();
+    let subscriber =
+        zms.subscribe(&deployment.topic).retry(RetryPolicy::new().then(Exhausted::Skip).via_retry_topic());
+    let _member = runtime.block_on(subscriber.handle_blocking(move |delivery: zms_sdk::Delivery| {
+        recorder.record(&delivery);
+        if delivery.payload() == Some(b"bad") && delivery.attempt() == 1 { Err("it is bad") } else { Ok(()) }
+    }));
+    await_that("messages are handled", || handled.count() > 0);
+    topic.await_protection();
+
+    topic.assert_fails_over_after(|| source.kill());
+    deployment.produce("bad\n");
+    await_that("the message is retried", || handled.count_where(|it| it.attempt() == 2) == 1);
+    assert_eq!(topic.messages_on_standby(&deployment.expand("retry.$T")), 1);
+}
+
 #[cfg(feature = "ssl")]
 #[test]
 fn a_distant_standby_with_tls_and_scram_protects_its_topic() {

@@ -16,6 +16,7 @@ mod migration;
 mod name_servers;
 mod pools;
 mod promotion;
+mod retries;
 mod round_trip;
 mod security;
 mod site;
