@@ -223,6 +223,7 @@ pub(crate) fn run_line(run: u32, side: &str, sample: &Sample) -> String {
         format!("run={number} side={side} rate={:.0}/s cpu={:.0}ns", sample.rate(), sample.cpu_ns());
     if let Some(latency) = sample.latency {
         _ = write!(line, " p50={} p99={}", micros(latency.p50), micros(latency.p99));
+        _ = write!(line, " wake_ups={:.2}", sample.wake_ups_each());
     }
     if sample.effort.is_some() {
         _ = write!(line, " of_the_ideal={:.3} of_nominal={:.3}", sample.of_the_ideal(), sample.of_nominal());

@@ -14,11 +14,12 @@ use crate::{Failure, statistics::percentile};
 pub(crate) struct Stopwatch {
     wall: Instant,
     cpu: Duration,
+    wake_ups: Option<u64>,
 }
 
 impl Stopwatch {
     pub(crate) fn start() -> Self {
-        Self { cpu: process_cpu(), wall: Instant::now() }
+        Self { wake_ups: wake_ups(), cpu: process_cpu(), wall: Instant::now() }
     }
 
     /// Returns the sample for `messages` since the start.
@@ -29,6 +30,7 @@ impl Stopwatch {
             wall,
             cpu: process_cpu().saturating_sub(self.cpu),
             peak: peak_memory(),
+            wake_ups: wake_ups().zip(self.wake_ups).map(|(now, before)| now.saturating_sub(before)),
             latency: None,
             effort: None,
             allocations: None,
@@ -50,6 +52,20 @@ fn peak_memory() -> Option<u64> {
     Some(line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()? * 1024)
 }
 
+/// Returns how often the live threads of this process have slept, if the system reports it.
+fn wake_ups() -> Option<u64> {
+    let of_thread = |thread: fs::DirEntry| {
+        let status = fs::read_to_string(thread.path().join("status")).ok()?;
+        status
+            .lines()
+            .find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?
+            .trim()
+            .parse::<u64>()
+            .ok()
+    };
+    Some(fs::read_dir("/proc/self/task").ok()?.flatten().filter_map(of_thread).sum())
+}
+
 /// One measurement.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Sample {
@@ -61,6 +77,8 @@ pub(crate) struct Sample {
     pub(crate) cpu: Duration,
     /// The process's peak resident memory, in bytes.
     pub(crate) peak: Option<u64>,
+    /// How often its threads slept and were woken meanwhile.
+    pub(crate) wake_ups: Option<u64>,
     /// Per-message latency, if the workload measures it.
     pub(crate) latency: Option<Latency>,
     /// Total handler time, if the workload's handlers wait.
@@ -129,6 +147,11 @@ impl Sample {
         self.allocations() / as_f64(self.messages)
     }
 
+    /// Returns the wake-ups per message, or NaN if they are unknown.
+    pub(crate) fn wake_ups_each(&self) -> f64 {
+        self.wake_ups.map_or(f64::NAN, as_f64) / as_f64(self.messages)
+    }
+
     /// Returns the peak memory in MiB, or NaN if it is unknown.
     pub(crate) fn peak_mib(&self) -> f64 {
         self.peak.map_or(f64::NAN, |bytes| as_f64(bytes) / 1_048_576.0)
@@ -158,6 +181,9 @@ impl Sample {
         if let Some(peak) = self.peak {
             value["peak_bytes"] = peak.into();
         }
+        if let Some(wake_ups) = self.wake_ups {
+            value["wake_ups"] = wake_ups.into();
+        }
         if let Some(allocations) = self.allocations {
             value["allocations"] = allocations.into();
         }
@@ -183,6 +209,7 @@ impl Sample {
             wall: needed("wall_ns")?,
             cpu: needed("cpu_ns")?,
             peak: value["peak_bytes"].as_u64(),
+            wake_ups: value["wake_ups"].as_u64(),
             latency: nanos("p50_ns").zip(nanos("p99_ns")).map(|(p50, p99)| Latency { p50, p99 }),
             effort: nanos("spent_ns")
                 .zip(nanos("nominal_ns"))
@@ -213,6 +240,7 @@ mod tests {
             wall: Duration::from_secs(2),
             cpu: Duration::from_micros(8),
             peak: Some(3 << 20),
+            wake_ups: Some(6),
             effort: Some(HandlerTime {
                 spent: Duration::from_secs(6),
                 nominal: Duration::from_secs(4),

@@ -12,6 +12,7 @@ mod produce_service;
 mod roundtrip;
 mod route;
 mod schedule;
+mod service;
 mod stuck;
 pub(crate) mod tally;
 mod waits;
@@ -33,6 +34,10 @@ pub(crate) use fill::fill;
 
 /// Everything that can be measured.
 pub(crate) const ALL: &[Workload] = &[
+    service::AT_100,
+    service::AT_1K,
+    service::AT_10K,
+    service::WAITING,
     roundtrip::WORKLOAD,
     produce::SMALL,
     produce::BORROWED,

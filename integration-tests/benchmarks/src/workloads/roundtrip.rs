@@ -35,8 +35,8 @@ pub(super) const WORKLOAD: Workload = Workload {
     incumbents: &[Incumbent {
         name: "rdkafka",
         what: "rdkafka FutureProducer, and StreamConsumer in a task of its own",
-        goal: Goal::AtMost(1.1),
-        cpu_goal: None,
+        goal: Goal::AtMost(1.0),
+        cpu_goal: Some(Goal::AtMost(1.0)),
         prepare: None,
         measure: rdkafka,
     }],
