@@ -59,3 +59,19 @@ async fn waiting_messages_leave_the_health_and_the_shutdown_alone() {
     handled.at_least(3).await;
     handled.assert_once(0..3);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pause_keeps_the_messages_that_become_due() {
+    let sandbox = orders_and_billing(2).await;
+    let zms = sandbox.connect().await.unwrap();
+    let handled = Recorder::new();
+    let subscription = handled.join(zms.subscribe("billing").workers(1).delay(Duration::from_secs(5))).await;
+    zms.send("orders", Message::new("0").partition(0)).await.unwrap();
+    eventually("the message waits", || subscription.inspect().buffered_messages == 1).await;
+    subscription.pause_partitions(&[0]);
+    zms.send("orders", Message::new("1").partition(1)).await.unwrap();
+    handled.at_least(1).await;
+    assert_eq!(handled.numbers(), [1]);
+    subscription.resume_partitions(&[0]);
+    handled.at_least(2).await;
+}

@@ -214,9 +214,7 @@ impl Member {
         }
         self.resolve_start_offsets();
         self.regulate(directive);
-        if let Some(due) = self.pool.submit_due(self.target.placement.marks.as_deref()) {
-            self.pacing.not_later_than(due);
-        }
+        self.submit_delayed(directive);
         self.submit_waiting_batches(directive);
         Ok(())
     }
@@ -234,6 +232,17 @@ impl Member {
         self.pacing.end_poll(!self.records.is_empty(), polled.is_err(), load.messages > 0);
         self.dispatch();
         self.handle_poll_result(polled)
+    }
+
+    /// Passes on the delayed messages that are due, unless the application or the operator has paused them.
+    fn submit_delayed(&mut self, directive: PollDirective) {
+        let is_paused = |partition| {
+            directive.hold == Some(PauseReason::Suspended)
+                || self.assigned.shared.pauses.lock().reason(partition).is_some()
+        };
+        if let Some(due) = self.pool.submit_due(self.target.placement.marks.as_deref(), is_paused) {
+            self.pacing.not_later_than(due);
+        }
     }
 
     /// Ends the wait of batches that are due, that a cutover waits for, or that a paused partition cannot fill.

@@ -62,14 +62,18 @@ impl Delayed {
         self.assignments.entry(slice.assignment().epoch.0).or_default().push_back((slice, now_ms));
     }
 
-    /// Takes each partition's messages up to the first that is not due.
-    pub(super) fn take_due(&mut self, now_ms: u64) -> Vec<BatchSlice> {
+    /// Takes each partition's messages up to the first that is not due. A paused partition keeps them, because
+    /// they could otherwise reach the handler hours after the pause began.
+    pub(super) fn take_due(&mut self, now_ms: u64, is_paused: impl Fn(i32) -> bool) -> Vec<BatchSlice> {
         let mut due = Vec::new();
         if self.rule.is_suspended() {
             return due;
         }
         self.assignments.retain(|_, queue| {
             while let Some((first, fetched_ms)) = queue.front_mut() {
+                if is_paused(first.assignment().partition) {
+                    break;
+                }
                 let count =
                     first.messages().take_while(|it| self.rule.due_ms(*it, *fetched_ms) <= now_ms).count();
                 if count < first.len() {
@@ -110,11 +114,12 @@ impl Delayed {
     }
 
     /// Returns the time until the next message is due.
-    pub(super) fn next_wait(&self, now_ms: u64) -> Option<Duration> {
+    pub(super) fn next_wait(&self, now_ms: u64, is_paused: impl Fn(i32) -> bool) -> Option<Duration> {
         if self.rule.is_suspended() {
             return None;
         }
         let firsts = self.assignments.values().filter_map(VecDeque::front);
+        let firsts = firsts.filter(|(slice, _)| !is_paused(slice.assignment().partition));
         let due_ms = firsts.map(|(slice, fetched_ms)| self.rule.due_ms(slice.first(), *fetched_ms)).min()?;
         Some(Duration::from_millis(due_ms.saturating_sub(now_ms)))
     }

@@ -122,15 +122,19 @@ impl Pool {
 
     /// Passes on the delayed messages that are due. Returns the time at which the next one is. `cutover` has a
     /// migration's offsets if the topic is leaving this cluster.
-    pub(crate) fn submit_due(&mut self, cutover: Option<&[i64]>) -> Option<Instant> {
-        for slice in self.delayed.as_mut()?.take_due(unix_ms()) {
+    pub(crate) fn submit_due(
+        &mut self,
+        cutover: Option<&[i64]>,
+        is_paused: impl Fn(i32) -> bool,
+    ) -> Option<Instant> {
+        for slice in self.delayed.as_mut()?.take_due(unix_ms(), &is_paused) {
             self.add_due(slice);
         }
         if let Some((delayed, cutover)) = self.delayed.as_mut().zip(cutover) {
             self.ready.extend(delayed.take_migrating(cutover).into_iter().map(Entry::One));
         }
         self.queue_ready();
-        Some(Instant::now() + bounded(self.delayed.as_ref()?.next_wait(unix_ms())?))
+        Some(Instant::now() + bounded(self.delayed.as_ref()?.next_wait(unix_ms(), is_paused)?))
     }
 
     fn add_due(&mut self, slice: BatchSlice) {
