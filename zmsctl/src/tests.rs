@@ -113,7 +113,7 @@ fn added_entries_are_shown_and_listed() {
     let table = operator.run("zmsctl cluster list").unwrap().render(Output::Table);
     let lines: Vec<Vec<&str>> = table.lines().map(|line| line.split_whitespace().collect()).collect();
     assert_eq!(lines[0], ["NAME", "BROKER", "BOOTSTRAP", "CLUSTERID", "FORMAT", "POOL"]);
-    assert_eq!(lines[1], ["a", "kafka", "a1:9092,a2:9092", "-", "json"]);
+    assert_eq!(lines[1], ["a", "kafka", "a1:9092,a2:9092", "-", "json", "-"]);
     assert_eq!(lines.len(), 3);
 }
 

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use zms_integration_tests::{
     cli::{Deployment, assert_contains, assert_found},
-    services::Shared,
+    services::{KafkaCluster, Shared},
 };
 use zms_sdk::spi::Registry;
 
@@ -74,7 +74,7 @@ fn a_full_cluster_is_reported_and_a_dead_one_is_unknown() {
 #[test]
 fn a_file_forms_a_pool_and_leaves_its_topics_to_it() {
     let fixture = Deployment::empty();
-    let [a, b] = [Shared::get().a(), Shared::get().b()].map(|cluster| cluster.direct_bootstrap());
+    let [a, b] = [Shared::get().a(), Shared::get().b()].map(KafkaCluster::direct_bootstrap);
     let file = |a_limit: u32| {
         fixture.expand(&format!(
             "[clusters.a]\nbootstrap = '{a}'\npool = 'main'\nmax_replicas = {a_limit}\n\
