@@ -50,8 +50,8 @@ fn report(what: &str, seconds: impl IntoIterator<Item = f64>, goal: Goal) -> Res
     Ok(())
 }
 
-/// Returns a pool that is half full on average, whose topics are on the first `sources` clusters. A few topics
-/// have most of the traffic, and each peaks at an hour of its own.
+/// Returns a pool that is half full on average, whose topics are on the first `sources` clusters. A few
+/// topics have most of the traffic, and each peaks at an hour of its own.
 fn random_pool(seed: u64, clusters: usize, sources: usize, topics: usize) -> Pool {
     let mut random = fastrand::Rng::with_seed(seed);
     let mut unit = |_| {
@@ -110,7 +110,8 @@ fn compare_with_optimum() -> Result<(), Failure> {
     Ok(())
 }
 
-/// Times `zmsctl pool show`. Every partition has a record in each hour of the last day, so none can be skipped.
+/// Times `zmsctl pool show`. Every partition has a record in each hour of the last day, so none can be
+/// skipped.
 fn reading_times(arguments: &PlacementArgs) -> Result<Vec<f64>, Failure> {
     let (cluster, operator) = (KafkaCluster::start(1)?, Operator::new());
     operator.done(&["cluster", "add", "a", "--bootstrap", &cluster.bootstrap(), "--pool", "main"]);

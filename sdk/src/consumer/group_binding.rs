@@ -106,8 +106,8 @@ impl GroupMetrics {
     }
 }
 
-/// A cloneable handle that observes and stops a subscription. It holds one context for each topic, and at least
-/// one. That of the retry topic is last.
+/// A cloneable handle that observes and stops a subscription. It holds one context for each topic, and at
+/// least one. That of the retry topic is last.
 #[derive(Clone)]
 pub(crate) struct SubscriptionControl(pub(crate) Arc<[Arc<SubscriptionContext>]>);
 

@@ -2,8 +2,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// No delay, a delay level or a time. Every message has one, so it is a single number: 0 for none, the negated
-/// level, or the time in milliseconds since the Unix epoch.
+/// No delay, a delay level or a time. Every message has one, so it is a single number: 0 for none, the
+/// negated level, or the time in milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Delay(i64);
 

@@ -56,7 +56,8 @@ impl Message {
         Self { payload: Some(payload.into()), ..Self::default() }
     }
 
-    /// Creates a message whose payload is `value` as JSON. [`Delivery::json`](crate::Delivery::json) decodes it.
+    /// Creates a message whose payload is `value` as JSON. [`Delivery::json`](crate::Delivery::json) decodes
+    /// it.
     ///
     /// ```
     /// #[derive(serde::Serialize)]
@@ -167,10 +168,11 @@ impl Message {
     }
 
     /// Has the brokers deliver the message at `time`, or at once if that has passed. This replaces a
-    /// [delay level](Self::delay_level). The message is not ordered with others, and its receipt has no offset.
+    /// [delay level](Self::delay_level). The message is not ordered with others, and its receipt has no
+    /// offset.
     ///
-    /// It needs the timer of `RocketMQ` 5, which by default has a precision of one second and a limit of three
-    /// days. With any other broker the send fails with
+    /// It needs the timer of `RocketMQ` 5, which by default has a precision of one second and a limit of
+    /// three days. With any other broker the send fails with
     /// [`FailureKind::Unsupported`](crate::producer::FailureKind::Unsupported).
     /// [`Subscriber::delay`](crate::Subscriber::delay) works with all of them.
     #[must_use]

@@ -63,7 +63,8 @@ pub(crate) enum Command {
     },
     /// List all clusters.
     List,
-    /// Migrate all topics of a cluster to another one or to a pool, several at a time, while services keep running.
+    /// Migrate all topics of a cluster to another one or to a pool, several at a time, while services keep
+    /// running.
     #[command(after_help = drain::EXAMPLES)]
     Drain(DrainArgs),
     /// Remove a RocketMQ broker that is gone for good from all topics, and give up its unread messages.
@@ -144,11 +145,12 @@ struct SettingArgs {
     /// The pool, among whose clusters topics are placed by load.
     #[arg(long, value_parser = PoolSettings::parse_name, value_name = "POOL")]
     pool: Option<String>,
-    /// The most partition replicas that placement puts on the cluster. 0 restores the default of 4,000 for each broker.
+    /// The most partition replicas that placement puts on the cluster. 0 restores the default of 4,000 for
+    /// each broker.
     #[arg(long, value_parser = clap::value_parser!(u64).range(..=MAX_LIMIT), value_name = "NUMBER")]
     max_replicas: Option<u64>,
-    /// The most traffic that placement puts on the cluster, in messages per second. A message counts once for each replica
-    /// and each group. 0 removes the limit, and traffic then plays no part.
+    /// The most traffic that placement puts on the cluster, in messages per second. A message counts once for
+    /// each replica and each group. 0 removes the limit, and traffic then plays no part.
     #[arg(long, value_parser = clap::value_parser!(u64).range(..=MAX_LIMIT), value_name = "NUMBER")]
     max_rate: Option<u64>,
 }

@@ -68,7 +68,8 @@ impl PoolLoad {
         self.rows_after(&Assignment::new(&self.model), false)
     }
 
-    /// Describes each cluster after the moves of `assignment`, with or without the copies that they leave behind.
+    /// Describes each cluster after the moves of `assignment`, with or without the copies that they leave
+    /// behind.
     pub(crate) fn rows_after(&self, assignment: &Assignment<'_>, is_retired: bool) -> Vec<Value> {
         let mut topics = vec![0; self.members.len()];
         for (index, unit) in self.units.iter().enumerate() {

@@ -1,4 +1,5 @@
-//! An ordinary service: it sends JSON at a steady rate, awaits each send, and consumes and decodes the messages.
+//! An ordinary service: it sends JSON at a steady rate, awaits each send, and consumes and decodes the
+//! messages.
 
 use std::{
     sync::{Arc, LazyLock, Mutex, PoisonError},

@@ -317,7 +317,8 @@ impl Record {
         (!self.closed.previous.contains_key(source)).then_some(FenceKind::Unfenced)
     }
 
-    /// Replaces a setting that reopening `cluster` would restore. Returns `false` if its fence does not use it.
+    /// Replaces a setting that reopening `cluster` would restore. Returns `false` if its fence does not use
+    /// it.
     #[doc(hidden)]
     pub fn save_fenced_setting(&mut self, cluster: &ClusterName, name: &str, value: Option<&str>) -> bool {
         let mut fence = self.write_fence(cluster);

@@ -108,8 +108,8 @@ impl<'a> Assignment<'a> {
         }
     }
 
-    /// Returns the cluster that would have the lowest load with `unit`. Where the traffic decides between equal
-    /// loads, or no limit does, that is the one with fewer replicas.
+    /// Returns the cluster that would have the lowest load with `unit`. Where the traffic decides between
+    /// equal loads, or no limit does, that is the one with fewer replicas.
     pub fn best_cluster(&self, unit: &Unit) -> Option<usize> {
         let rank = |cluster: usize| {
             let [replicas, _] = self.pool.clusters[cluster].shares(&self.held(cluster));

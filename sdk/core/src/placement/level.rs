@@ -1,8 +1,8 @@
 //! Levels a pool with few moves.
 //!
 //! Finding the fewest is NP-hard, so this is a local search that tries the largest units first. A move must
-//! lower the sum of the squared shares, which is lowest when all clusters have the same shares. Comparing only
-//! the highest load would not do: it stays the same while two clusters share it, and it hides the other
+//! lower the sum of the squared shares, which is lowest when all clusters have the same shares. Comparing
+//! only the highest load would not do: it stays the same while two clusters share it, and it hides the other
 //! resource.
 
 use super::{Assignment, NEARLY_FULL};
@@ -70,7 +70,8 @@ impl Assignment<'_> {
         has_moved
     }
 
-    /// Returns whether a unit uses a resource that is not level, and of which its cluster has more than the mean.
+    /// Returns whether a unit uses a resource that is not level, and of which its cluster has more than the
+    /// mean.
     fn is_surplus(&self, index: usize, spreads: [Spread; 2]) -> bool {
         let from = self.clusters[index];
         let (own, all) = (self.pool.clusters[from].shares(&self.pool.units[index].usage), self.shares[from]);

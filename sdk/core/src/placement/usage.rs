@@ -28,8 +28,8 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Derives a topic's usage from the number of its messages since each of [`window_starts`]. Brokers handle
-    /// a message once for each replica and once for each group.
+    /// Derives a topic's usage from the number of its messages since each of [`window_starts`]. Brokers
+    /// handle a message once for each replica and once for each group.
     pub fn of_topic(replicas: u64, messages_since: &[u64; WINDOWS], replication: u64, groups: u64) -> Self {
         let per_hour = |window: usize| match WINDOWS - window {
             1 => messages_since[window].saturating_mul(60),

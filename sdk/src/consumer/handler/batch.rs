@@ -9,8 +9,8 @@ use super::{
 
 /// The messages passed to a batch handler: at least one, all from one partition, in offset order.
 ///
-/// Retries from a [retry topic](crate::RetryPolicy::via_retry_topic) come in batches of their own, which can mix
-/// partitions and topics.
+/// Retries from a [retry topic](crate::RetryPolicy::via_retry_topic) come in batches of their own, which can
+/// mix partitions and topics.
 #[derive(Debug, Clone)]
 pub struct Batch(pub(crate) Vec<Delivery>);
 

@@ -119,7 +119,8 @@ impl Delivery {
         self.batch.retry(self.index)
     }
 
-    /// Returns the offset in the partition that the message was fetched from, which may be of the retry topic.
+    /// Returns the offset in the partition that the message was fetched from, which may be of the retry
+    /// topic.
     pub(crate) fn fetched_offset(&self) -> i64 {
         self.records().offset(self.index)
     }
@@ -190,8 +191,8 @@ impl Delivery {
     /// Returns the [id](crate::Message::id) that the producer has set, if any.
     ///
     /// Unlike the offset, the id stays the same when a failover resends the message, and when an operator
-    /// replays its dead letter. A handler that stores the id in the same database transaction as its effect can
-    /// therefore skip every duplicate.
+    /// replays its dead letter. A handler that stores the id in the same database transaction as its effect
+    /// can therefore skip every duplicate.
     pub fn id(&self) -> Option<&str> {
         std::str::from_utf8(self.header(ID_HEADER)?).ok()
     }

@@ -19,8 +19,8 @@ pub enum Outcome {
     /// The delay occupies no worker and blocks only the messages ordered after this one. However, the partition's
     /// committed offset cannot advance, and later messages fill its share of the buffer until fetching pauses. A
     /// one-hour delay on a busy partition therefore stops it for most of that hour. After a restart or a rebalance, the
-    /// message is redelivered immediately as attempt 1. A [retry topic](crate::RetryPolicy::via_retry_topic) avoids
-    /// both.
+    /// message is redelivered immediately as attempt 1. A [retry topic](crate::RetryPolicy::via_retry_topic)
+    /// avoids both.
     RetryAfter(Duration),
     /// Send the message to the group's dead-letter topic with this reason, regardless of the remaining attempts and of
     /// [`RetryPolicy::then`](crate::RetryPolicy::then). Its offset can be committed once the dead letter is

@@ -119,18 +119,19 @@ impl RetryPolicy {
         self
     }
 
-    /// Stores each failed message in the topic `retry.<group>` until its retry is due. The retry then blocks no
-    /// other message, and its delay and attempt number survive a restart. Default: off.
+    /// Stores each failed message in the topic `retry.<group>` until its retry is due. The retry then blocks
+    /// no other message, and its delay and attempt number survive a restart. Default: off.
     ///
     /// **This gives up the order per key.** Later messages pass the failed one, and any member may handle its
     /// retry, even while another handles the same key.
     ///
-    /// The topic needs 18 partitions, and a group of the same name. The subscription joins that group too, with
-    /// the same handler and limits. A retry never runs early. It can wait for an earlier one until the next of
-    /// [ZMS's delays](crate::consumer::ZmsAnswer) has passed, and all delays above one hour share a partition.
+    /// The topic needs 18 partitions, and a group of the same name. The subscription joins that group too,
+    /// with the same handler and limits. A retry never runs early. It can wait for an earlier one until the
+    /// next of [ZMS's delays](crate::consumer::ZmsAnswer) has passed, and all delays above one hour share a
+    /// partition.
     ///
-    /// The policy must [end](Self::then) in [`Exhausted::DeadLetter`] or [`Exhausted::Skip`]. The subscription
-    /// must be a member of its group, and cannot have an [assignment
+    /// The policy must [end](Self::then) in [`Exhausted::DeadLetter`] or [`Exhausted::Skip`]. The
+    /// subscription must be a member of its group, and cannot have an [assignment
     /// callback](crate::Subscriber::on_assignment).
     #[must_use]
     pub const fn via_retry_topic(mut self) -> Self {

@@ -164,9 +164,9 @@ impl Subscriber {
 
     /// Holds each message back until its timestamp is `delay` old. Default: 0.
     ///
-    /// The order is kept. Waiting messages occupy no worker and do not degrade the health, and a shutdown or a
-    /// revocation leaves them to the next owner. They count as lag, and a migration waits for them. A message
-    /// without a timestamp, or with one in the future, waits for `delay` from its fetch.
+    /// The order is kept. Waiting messages occupy no worker and do not degrade the health, and a shutdown or
+    /// a revocation leaves them to the next owner. They count as lag, and a migration waits for them. A
+    /// message without a timestamp, or with one in the future, waits for `delay` from its fetch.
     #[must_use]
     pub fn delay(mut self, delay: Duration) -> Self {
         self.options.delay = bounded(delay);

@@ -32,7 +32,8 @@ pub(super) fn runtime_of(binding: &GroupBinding) -> Result<tokio::runtime::Handl
         .map_err(|_| SubscribeError::NoRuntime { group: binding.group.clone() })
 }
 
-/// Starts one poll loop for each of the group's topics, and one for its retry topic. They share the handler and its limits.
+/// Starts one poll loop for each of the group's topics, and one for its retry topic. They share the handler
+/// and its limits.
 pub(super) fn start(
     mut binding: GroupBinding,
     mut options: Options,

@@ -44,9 +44,9 @@ pub(super) fn ms_after(start_ms: u64, delay: Duration) -> u64 {
     start_ms.saturating_add(delay_ms).saturating_add(1)
 }
 
-/// The messages that are not due, and those behind them in their partition. The poll thread owns them, so they
-/// occupy no worker, and nothing waits for them when their assignment ends. They count against the buffer
-/// limits, so their partition pauses once it has filled its share.
+/// The messages that are not due, and those behind them in their partition. The poll thread owns them, so
+/// they occupy no worker, and nothing waits for them when their assignment ends. They count against the
+/// buffer limits, so their partition pauses once it has filled its share.
 pub(super) struct Delayed {
     rule: DueRule,
     /// By epoch, each slice with the time of its fetch. No queue is empty.
@@ -62,8 +62,8 @@ impl Delayed {
         self.assignments.entry(slice.assignment().epoch.0).or_default().push_back((slice, now_ms));
     }
 
-    /// Takes each partition's messages up to the first that is not due. A paused partition keeps them, because
-    /// they could otherwise reach the handler hours after the pause began.
+    /// Takes each partition's messages up to the first that is not due. A paused partition keeps them,
+    /// because they could otherwise reach the handler hours after the pause began.
     pub(super) fn take_due(&mut self, now_ms: u64, is_paused: impl Fn(i32) -> bool) -> Vec<BatchSlice> {
         let mut due = Vec::new();
         if self.rule.is_suspended() {
@@ -87,8 +87,8 @@ impl Delayed {
         due
     }
 
-    /// Takes the retries before a migration's `cutover` offsets, marked to be stored again. They then reach the
-    /// target cluster with their due times, and the migration does not wait for them.
+    /// Takes the retries before a migration's `cutover` offsets, marked to be stored again. They then reach
+    /// the target cluster with their due times, and the migration does not wait for them.
     pub(super) fn take_migrating(&mut self, cutover: &[i64]) -> Vec<BatchSlice> {
         let mut migrating = Vec::new();
         if !matches!(self.rule, DueRule::Retry(_)) {

@@ -120,8 +120,8 @@ impl Pool {
         self.queue_ready();
     }
 
-    /// Passes on the delayed messages that are due. Returns the time at which the next one is. `cutover` has a
-    /// migration's offsets if the topic is leaving this cluster.
+    /// Passes on the delayed messages that are due. Returns the time at which the next one is. `cutover` has
+    /// a migration's offsets if the topic is leaving this cluster.
     pub(crate) fn submit_due(
         &mut self,
         cutover: Option<&[i64]>,

@@ -90,7 +90,8 @@ pub(crate) fn set_topic_settings(
     alter_topic(client, topic, settings, false, timeout).map_err(|error| error.code)
 }
 
-/// Like [`set_topic_settings`], with the brokers' explanation of an error. It can also only validate the request.
+/// Like [`set_topic_settings`], with the brokers' explanation of an error. It can also only validate the
+/// request.
 pub(crate) fn alter_topic(
     client: &Client<impl ClientContext>,
     topic: &str,

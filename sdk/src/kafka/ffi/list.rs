@@ -72,7 +72,8 @@ pub(crate) enum End {
     High,
     /// The last stable offset: below the high watermark while a transaction is open.
     Stable,
-    /// The first offset at or after a time in Unix milliseconds, or a negative one if there is no such record.
+    /// The first offset at or after a time in Unix milliseconds, or a negative one if there is no such
+    /// record.
     Since(i64),
 }
 

@@ -45,8 +45,8 @@ struct QueueId {
 }
 
 impl Broker {
-    /// Returns how many records a topic has stored since each time. The broker's search finds the record that is
-    /// nearest to a time, so a count can be one too high for each queue that has been written since.
+    /// Returns how many records a topic has stored since each time. The broker's search finds the record that
+    /// is nearest to a time, so a count can be one too high for each queue that has been written since.
     async fn messages_since(&self, topic: &str, times_ms: &[i64]) -> Result<Vec<u64>, EngineError> {
         #[derive(Deserialize)]
         #[serde(rename_all = "camelCase")]

@@ -60,7 +60,8 @@ impl TopicCounts {
         counts
     }
 
-    /// Returns the error unless every topic has migrated and is verified. `summary` counts those that have migrated.
+    /// Returns the error unless every topic has migrated and is verified. `summary` counts those that have
+    /// migrated.
     pub(super) fn failure(self, summary: &str) -> Option<CommandError> {
         if self.moved + self.unverified < self.all {
             let message = format!("{summary}; fix the cause, and run the same command again");

@@ -10,7 +10,8 @@ use zms_sdk::{
 
 use crate::{commands::migration::options::MigrationFlags, error::CommandError, placement::PoolLoad};
 
-/// The checks whose result can be different for another target, besides those that are named after the target.
+/// The checks whose result can be different for another target, besides those that are named after the
+/// target.
 const OF_TARGET: [&str; 6] =
     ["broker-versions", "client-access", "clusters", "engines", "replicas", "rights"];
 

@@ -63,7 +63,8 @@ pub(crate) struct RebalanceArgs {
     /// Neither move nor retire the topics that match this pattern. Repeatable.
     #[arg(long, value_name = "PATTERN")]
     exclude: Vec<glob::Pattern>,
-    /// Afterwards, delete the copies that this and earlier migrations have left in the pool, as `topic retire` does.
+    /// Afterwards, delete the copies that this and earlier migrations have left in the pool, as `topic
+    /// retire` does.
     #[arg(long)]
     retire: bool,
     #[command(flatten)]

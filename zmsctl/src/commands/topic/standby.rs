@@ -21,8 +21,8 @@ use crate::{
 #[derive(Debug, Args)]
 pub(super) struct StandbyArgs {
     /// The cluster that `zmsctl serve` fails the topic over to. The topic is created there, and must pass the
-    /// preflight checks. Its groups' dead-letter and retry topics get the same standby. Without a value, it is the other cluster of the
-    /// pool that would have the lowest load.
+    /// preflight checks. Its groups' dead-letter and retry topics get the same standby. Without a value, it
+    /// is the other cluster of the pool that would have the lowest load.
     #[arg(long, value_name = "CLUSTER", conflicts_with = "cluster")]
     #[expect(clippy::option_option, reason = "clap's type for an option whose value is optional")]
     standby: Option<Option<ClusterName>>,

@@ -49,7 +49,8 @@ pub struct ClosingWaits {
 }
 
 impl ClosingWaits {
-    /// Returns the waits of a migration that leaves `fence` behind. `legacy` admits unregistered Java clients.
+    /// Returns the waits of a migration that leaves `fence` behind. `legacy` admits unregistered Java
+    /// clients.
     pub fn of(state: &ObservedState, fence: &WriteFence, legacy: bool) -> Self {
         let running = state.migration().filter(|record| record.is_running());
         let had_group = |kind: GroupKind| {

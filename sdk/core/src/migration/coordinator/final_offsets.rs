@@ -28,7 +28,8 @@ impl Coordinator {
         self.memory.fence_inputs.replication_query.clone()
     }
 
-    /// Supplies the response to [`replication_query`](Self::replication_query): `false` unless every leader confirmed it.
+    /// Supplies the response to [`replication_query`](Self::replication_query): `false` unless every leader
+    /// confirmed it.
     pub fn replication_answered(&mut self, is_replicated: bool) {
         let inputs = &mut self.memory.fence_inputs;
         (inputs.replication_query, inputs.is_replicated) = (None, Some(is_replicated));

@@ -117,7 +117,8 @@ impl Chooser<'_> {
         let request =
             request.ok_or_else(|| Problem::refused("is new, so `pool` needs `partitions`".to_owned()))?;
         if !self.may_connect {
-            // Any cluster of the pool serves to validate the rest. The request keeps the step from being applied.
+            // Any cluster of the pool serves to validate the rest. The request keeps the step from being
+            // applied.
             let clusters = self.snapshot.clusters.readable().filter_map(|(name, _)| name.parse().ok());
             let mut members =
                 clusters.filter(|name| self.pool_of(name).ok().flatten().as_deref() == Some(pool));

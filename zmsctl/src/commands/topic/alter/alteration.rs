@@ -41,7 +41,8 @@ pub(crate) struct Change {
     pub(crate) name: String,
     pub(crate) from: Option<String>,
     pub(crate) to: Option<String>,
-    /// The write fence of a standby uses this config, so the change goes to the value that reopening restores.
+    /// The write fence of a standby uses this config, so the change goes to the value that reopening
+    /// restores.
     is_deferred: bool,
 }
 

@@ -157,8 +157,8 @@ impl Deletion {
         Ok(deletion)
     }
 
-    /// A topic of this name on an unrelated cluster may be someone else's. If it never had a record, it is taken
-    /// for a former standby.
+    /// A topic of this name on an unrelated cluster may be someone else's. If it never had a record, it is
+    /// taken for a former standby.
     async fn add(&mut self, cluster: &ClusterName, copy: Result<Option<TopicCopy>, Problem>, is_own: bool) {
         let left_alone =
             |detail| Check::warn(CLUSTERS, detail, "delete it with that cluster's own tools if it is unused");
