@@ -50,7 +50,7 @@ const SDK: Rules = Rules {
 const CORE: Rules = Rules {
     layers: &[Layers {
         parent: "",
-        children: "compat verify routing migration consumer producer stats metadata backoff",
+        children: "compat verify placement routing migration consumer producer stats metadata backoff",
     }],
     restricted: &[],
 };

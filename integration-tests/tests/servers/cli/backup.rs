@@ -122,7 +122,8 @@ fn a_request_creates_its_topic_once_and_reports_what_it_cannot_change() {
 
         let changed = request.replace("partitions = 12", "partitions = 24").replace("604800000", "1000");
         let refused = fixture.apply(&changed, &[]).expect(5);
-        assert_contains(&refused.stdout, "12 partitions, not 24; retention.ms=604800000, not 1000");
+        assert_contains(&refused.stdout, "12 partitions, not 24");
+        assert_eq!(fixture.overrides(cluster), ["retention.ms=604800000"]);
         fixture.paste(&refused.stdout).expect(0);
         await_that("the topic has grown", || fixture.replicas(cluster).len() == 24);
         fixture.apply(&request.replace("partitions = 12", "partitions = 24"), &[]).expect(0);
