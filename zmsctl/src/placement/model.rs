@@ -11,7 +11,7 @@ use zms_sdk::{ClusterName, TopicName, admin::TopicMeta};
 use super::{Member, PoolLoad, UnitTopics};
 use crate::{commands::registry::snapshot::Snapshot, unread::clusters_of};
 
-/// What the registry says about a topic.
+/// The registry's records of one topic.
 struct Topic<'a> {
     name: TopicName,
     entry: &'a TopicMeta,

@@ -1,4 +1,4 @@
-//! What a topic or a cluster uses.
+//! The replicas and the traffic of a topic or a cluster.
 
 use std::ops::{Add, Sub};
 

@@ -75,7 +75,7 @@ pub(super) fn start(
     Ok(Subscription::new(control, limiter.slots.clone(), options.drain_limit * 2))
 }
 
-/// What the poll loops of a subscription share.
+/// The handler, limits and retry sink that the poll loops of a subscription share.
 #[derive(Clone)]
 struct Handling {
     workers: NonZeroUsize,

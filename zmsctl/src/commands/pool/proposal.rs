@@ -1,4 +1,4 @@
-//! What a rebalance is going to do, as text and as JSON.
+//! The plan of a rebalance, as text and as JSON.
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
