@@ -53,6 +53,13 @@ impl<'a> Protected<'a> {
         protected
     }
 
+    fn connect(&self) -> (tokio::runtime::Runtime, Zms) {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let builder = Zms::builder().zookeeper(&self.deployment.operator.registry).without_snapshot();
+        let zms = runtime.block_on(builder.connect()).unwrap();
+        (runtime, zms)
+    }
+
     fn shown(&self) -> Value {
         self.deployment.run("topic show $T -o json --wait 30s").expect(0).json()
     }
@@ -111,10 +118,7 @@ fn dead_letters_new_groups_and_backups_work_while_the_source_is_gone() {
         deployment.done("topic create dlq.$T --cluster a --partitions 1 --register");
     });
     let deployment = &topic.deployment;
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let zms = runtime
-        .block_on(Zms::builder().zookeeper(&deployment.operator.registry).without_snapshot().connect());
-    let zms = zms.unwrap();
+    let (runtime, zms) = topic.connect();
     let handled = Recorder::new();
     let recorder = handled.clone();
     let policy = RetryPolicy::new().attempts(1).then(Exhausted::DeadLetter);
@@ -162,10 +166,7 @@ fn a_retry_topic_fails_over_with_its_group() {
         deployment.done("group add retry.$T --topic retry.$T");
     });
     let deployment = &topic.deployment;
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let zms = runtime
-        .block_on(Zms::builder().zookeeper(&deployment.operator.registry).without_snapshot().connect());
-    let zms = zms.unwrap();
+    let (runtime, zms) = topic.connect();
     let handled = Recorder::new();
     let recorder = handled.clone();
     let subscriber =
@@ -175,6 +176,8 @@ fn a_retry_topic_fails_over_with_its_group() {
         if delivery.payload() == Some(b"bad") && delivery.attempt() == 1 { Err("it is bad") } else { Ok(()) }
     }));
     await_that("messages are handled", || handled.count() > 0);
+    await_that("the retry topic needs a standby", || topic.shown()["failover"] != "protected");
+    deployment.done("topic set $T --standby b --wait 60s");
     topic.await_protection();
 
     topic.assert_fails_over_after(|| source.kill());

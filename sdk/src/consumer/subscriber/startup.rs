@@ -103,15 +103,17 @@ fn prepare(
     let sink = options.dead_letters.clone().or(dead_letters);
     let owner = beside.map_or(&group, |first| &first.group);
     let mut publisher = DeadLetterPublisher::new(sink, &options.retry, owner, Arc::clone(&shared.stats));
+    let retry_topic = retries.as_ref().map(|sink| sink.topic.clone()).filter(|topic| *topic != first.topic);
     publisher.retries = retries;
     publisher
         .check(&options.retry, &first.topic)
         .map_err(|reason| invalid(format!("dead letters: {reason}")))?;
     let sends_dead_letters = options.retry.uses_dead_letters() && options.dead_letters.is_none();
     let dead_letter_topic = publisher.topic().filter(|_| sends_dead_letters).cloned();
-    if let Some(registration) = registration.as_ref().filter(|_| dead_letter_topic.is_some()) {
-        let dead_letter_topic = dead_letter_topic.clone();
-        registration.writer.report(ClientReport { dead_letter_topic, ..ClientReport::default() });
+    let report =
+        ClientReport { dead_letter_topic: dead_letter_topic.clone(), retry_topic, ..ClientReport::default() };
+    if let Some(registration) = registration.as_ref().filter(|_| report != ClientReport::default()) {
+        registration.writer.report(report);
     }
     let dead_letter_topic = dead_letter_topic.filter(|_| beside.is_none());
     let sizer = PoolSizer::new(workers, limiter.is_adaptive(), options.stuck_after);

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
 use zms_core::{
-    consumer::retry_topic,
-    metadata::{name::TopicName, path},
+    metadata::{
+        name::{GroupName, TopicName},
+        path,
+    },
     migration::failover::ClientReport,
 };
 
@@ -26,28 +28,24 @@ impl Migrator {
         Ok(self.read_dead_letter_topics(topic).await?)
     }
 
-    /// Returns the registered retry topics of a topic's groups.
+    /// Returns the retry topics that running members of a topic's groups name. A name alone proves nothing,
+    /// because an application may have a topic `retry.<group>` of its own.
     ///
     /// # Errors
     /// [`MigrationError::Registry`].
     #[doc(hidden)]
     pub async fn retry_topics(&self, topic: &TopicName) -> Result<BTreeSet<TopicName>, MigrationError> {
-        Ok(retry_topics(&self.shared.groups.read().await?.values(), topic))
+        let groups = self.member_reports(topic).await?;
+        Ok(groups.into_iter().flat_map(|(_, members)| members).filter_map(|it| it.retry_topic).collect())
     }
 
     pub(super) async fn read_dead_letter_topics(
         &self,
         topic: &TopicName,
     ) -> Result<BTreeSet<TopicName>, RegistryError> {
-        let bindings = self.shared.groups.read().await?;
-        let groups = bindings.values().filter_map(|binding| match binding {
-            Binding::To(group, topics) if topics.contains(topic) => Some(group.clone()),
-            _ => None,
-        });
-        let of_groups = groups.collect::<Vec<_>>().into_iter().map(|group| async move {
-            let members = self.reports(&path::group(&group), topic).await?;
-            let mut topics: Vec<_> =
-                members.into_iter().filter_map(|member| member.dead_letter_topic).collect();
+        let of_groups = self.member_reports(topic).await?.into_iter().map(|(group, members)| async move {
+            let named = members.into_iter().flat_map(|member| [member.dead_letter_topic, member.retry_topic]);
+            let mut topics: Vec<_> = named.flatten().collect();
             if let Ok(default) = TopicName::new(format!("{DEAD_LETTER_PREFIX}{group}"))
                 && self
                     .shared
@@ -60,14 +58,23 @@ impl Migrator {
             }
             Ok::<_, RegistryError>(topics)
         });
-        let retries = retry_topics(&bindings.values(), topic);
-        Ok(try_join_all(of_groups)
-            .await?
-            .into_iter()
-            .flatten()
-            .chain(retries)
-            .filter(|it| it != topic)
-            .collect())
+        Ok(try_join_all(of_groups).await?.into_iter().flatten().filter(|it| it != topic).collect())
+    }
+
+    /// Returns each group of a topic, with a report for each of its registered members.
+    async fn member_reports(
+        &self,
+        topic: &TopicName,
+    ) -> Result<Vec<(GroupName, Vec<ClientReport>)>, RegistryError> {
+        let bindings = self.shared.groups.read().await?;
+        let groups = bindings.values().filter_map(|binding| match binding {
+            Binding::To(group, topics) if topics.contains(topic) => Some(group.clone()),
+            _ => None,
+        });
+        let reads = groups.collect::<Vec<_>>().into_iter().map(|group| async move {
+            self.reports(&path::group(&group), topic).await.map(|members| (group, members))
+        });
+        try_join_all(reads).await
     }
 
     /// Returns a report for each registered producer.
@@ -82,21 +89,4 @@ impl Migrator {
         let registrations = self.reader().registrations(parent, topic).await?;
         Ok(registrations.values().map(|data| ClientReport::parse(data)).collect())
     }
-}
-
-fn retry_topics<'a>(
-    bindings: &(impl Iterator<Item = &'a Binding> + Clone),
-    topic: &TopicName,
-) -> BTreeSet<TopicName> {
-    let groups_of = |topic: TopicName| {
-        bindings.clone().filter_map(move |binding| match binding {
-            Binding::To(group, topics) if topics.contains(&topic) => Some(group),
-            _ => None,
-        })
-    };
-    let names = groups_of(topic.clone()).filter_map(|group| retry_topic::names_for(group).ok());
-    names
-        .filter(|(topic, reader)| groups_of(topic.clone()).any(|it| it == reader))
-        .map(|(topic, _)| topic)
-        .collect()
 }

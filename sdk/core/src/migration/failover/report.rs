@@ -11,6 +11,7 @@ use crate::{
 const FIELD: &str = "probe";
 const SENDS: &str = "sends";
 const DEAD_LETTER_TOPIC: &str = "deadLetterTopic";
+const RETRY_TOPIC: &str = "retryTopic";
 const ENGINES: &str = "engines";
 
 /// Whether a producer can reach the cluster that it sends to. Only producers of topics with a standby report it.
@@ -68,6 +69,8 @@ pub struct ClientReport {
     pub sends: Option<Sends>,
     /// The topic to which a member sends its dead letters.
     pub dead_letter_topic: Option<TopicName>,
+    /// The topic in which a member stores its retries.
+    pub retry_topic: Option<TopicName>,
     /// The kinds of broker other than Kafka that the client has an engine for.
     pub engines: Vec<String>,
 }
@@ -85,8 +88,11 @@ impl ClientReport {
         if let Some(sends) = self.sends {
             fields.insert(SENDS.to_owned(), sends.as_str().into());
         }
-        if let Some(topic) = &self.dead_letter_topic {
-            fields.insert(DEAD_LETTER_TOPIC.to_owned(), topic.as_str().into());
+        for (field, topic) in [(DEAD_LETTER_TOPIC, &self.dead_letter_topic), (RETRY_TOPIC, &self.retry_topic)]
+        {
+            if let Some(topic) = topic {
+                fields.insert(field.to_owned(), topic.as_str().into());
+            }
         }
         if !self.engines.is_empty() {
             fields.insert(ENGINES.to_owned(), self.engines.join(",").as_str().into());
@@ -107,6 +113,7 @@ impl ClientReport {
         Self {
             probe: fields.get(FIELD).and_then(probe),
             sends: text(SENDS).and_then(Sends::parse),
+            retry_topic: text(RETRY_TOPIC).and_then(|name| TopicName::new(name).ok()),
             dead_letter_topic: text(DEAD_LETTER_TOPIC).and_then(|topic| TopicName::new(topic).ok()),
             engines: text(ENGINES).into_iter().flat_map(|it| it.split(',')).map(str::to_owned).collect(),
         }
@@ -183,6 +190,7 @@ mod tests {
             probe: Some(report("a", true)),
             sends,
             dead_letter_topic: TopicName::new("dlq.billing").ok(),
+            retry_topic: TopicName::new("retry.billing").ok(),
             engines: vec!["rocketmq".to_owned(), "other".to_owned()],
         });
         for report in &reports {
