@@ -1,12 +1,12 @@
 //! Retries through a group's retry topic.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::StreamExt;
 use zms_integration_tests::{
     recorder::{Recorder, number_of},
     sandbox::orders_and_billing,
-    wait::{TIMEOUT, eventually, within},
+    wait::{TIMEOUT, eventually, eventually_async, within},
 };
 use zms_sdk::{
     Delivery, Message, Outcome, RetryPolicy, Subscriber, Subscription, Zms,
@@ -227,4 +227,66 @@ async fn a_subscription_that_cannot_use_a_retry_topic_is_refused() {
     sandbox.group("retry.billing", "orders").await.unwrap();
     let error = refusal(zms.subscribe("billing").retry(POLICY)).await;
     assert!(error.contains("must read the retry topic"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_delay_above_two_hours_is_stored_again_and_holds_up_no_other() {
+    let (_sandbox, zms) = deployment(18).await;
+    let (calls, stored) = (Recorder::new(), Recorder::new());
+    let _reader = stored.attach(zms.standalone("retry.billing")).await;
+    let (now, hour) =
+        (i64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap(), 3_600_000);
+    for (number, due) in [(10, now + 24 * hour), (11, now)] {
+        let due = due.to_string();
+        let headers = [
+            ("cluster", "a"),
+            ("topic", "orders"),
+            ("partition", "0"),
+            ("offset", "0"),
+            ("attempts", "1"),
+            ("due", &due),
+        ];
+        let mut message = Message::new(number.to_string()).partition(17).timestamp_ms(now - 2 * hour);
+        for (name, value) in headers {
+            message = message.header(format!("__zms.retry.{name}"), value.to_owned());
+        }
+        zms.send("retry.billing", message).await.unwrap();
+    }
+    let _billing = subscribe(&zms, &calls, |_, _| Outcome::Done).await;
+    calls.at_least(11).await;
+    let records = stored.at_least(3).await;
+    assert_eq!(Message::from(&records[2]).headers(), Message::from(&records[0]).headers());
+    assert_eq!([10, 11].map(|number| attempts_of(&calls, number)), [vec![], vec![2]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscription_is_starting_until_it_has_joined_the_retry_group() {
+    let (sandbox, zms) = deployment(18).await;
+    sandbox.topic("retry.audit", 18, "b").await.unwrap();
+    sandbox.group("retry.audit", "retry.audit").await.unwrap();
+    sandbox.group("audit", "orders").await.unwrap();
+    sandbox.cluster("b").unwrap().all_brokers_down().unwrap();
+    let calls = Recorder::new();
+    let audit = calls.attach(zms.subscribe("audit").retry(POLICY.then(Exhausted::Skip))).await;
+    calls.at_least(10).await;
+    assert!(matches!(audit.health(), Health::Starting { .. }), "{:?}", audit.health());
+    sandbox.cluster("b").unwrap().all_brokers_up().unwrap();
+    eventually("both groups are joined", || matches!(audit.health(), Health::Healthy)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_running_members_make_a_topic_a_retry_topic() {
+    let (sandbox, zms) = deployment(18).await;
+    let (migrator, orders) = (sandbox.migrator(), "orders".parse().unwrap());
+    let plain = Recorder::new().attach(zms.subscribe("billing")).await;
+    plain.ready().await.unwrap();
+    assert!(migrator.retry_topics(&orders).await.unwrap().is_empty());
+    plain.shutdown(TIMEOUT).await.unwrap();
+
+    let _billing = subscribe(&zms, &Recorder::new(), |_, _| Outcome::Done).await;
+    let retries: zms_sdk::TopicName = "retry.billing".parse().unwrap();
+    eventually_async("it is named", async || {
+        migrator.retry_topics(&orders).await.unwrap().contains(&retries)
+    })
+    .await;
 }

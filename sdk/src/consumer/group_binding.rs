@@ -21,7 +21,7 @@ use super::{
     options::Options,
     status::{
         error::{Fault, ShutdownError, SubscribeError},
-        health::{Cause, Health},
+        health::Health,
         inspection::Inspection,
     },
 };
@@ -137,17 +137,7 @@ impl SubscriptionControl {
     }
 
     pub(crate) fn health(&self) -> Health {
-        let of = |context: &SubscriptionContext| match inspect::health(context) {
-            // A group can have more members than its retry topic has partitions.
-            Health::Starting { mut causes } | Health::Degraded { mut causes }
-                if context.group != *self.group() =>
-            {
-                causes.retain(|cause| !matches!(cause, Cause::Joining { .. }));
-                if causes.is_empty() { Health::Healthy } else { Health::Degraded { causes } }
-            }
-            health => health,
-        };
-        self.others().map(of).fold(inspect::health(self.first()), combine::health)
+        self.others().map(inspect::health).fold(inspect::health(self.first()), combine::health)
     }
 
     pub(crate) fn inspect(&self) -> Inspection {

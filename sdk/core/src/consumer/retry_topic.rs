@@ -16,7 +16,7 @@ const DELAYS: [u64; 18] =
 /// The number of partitions that a retry topic needs.
 pub const PARTITIONS: usize = DELAYS.len();
 
-/// The delay that the last partition is meant for. It also takes all longer ones.
+/// The longest time for which a record waits. A retry with a longer delay is then stored again.
 pub const LONGEST_DELAY: Duration = Duration::from_secs(DELAYS[PARTITIONS - 1]);
 
 /// Returns the retry topic of `group`, and the group that reads it.

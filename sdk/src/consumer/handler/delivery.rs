@@ -94,6 +94,11 @@ impl RecordBatch {
         self.0.records.offset(index)
     }
 
+    /// Returns the record's own timestamp. A retry's [`Delivery`] has that of its first attempt instead.
+    pub(crate) fn timestamp_ms(&self, index: usize) -> Option<i64> {
+        self.0.records.get(index).timestamp_ms
+    }
+
     pub(crate) fn key(&self, index: usize) -> Option<&[u8]> {
         self.0.records.key(index)
     }

@@ -127,8 +127,7 @@ impl RetryPolicy {
     ///
     /// The topic needs 18 partitions, and a group of the same name. The subscription joins that group too,
     /// with the same handler and limits. A retry never runs early. It can wait for an earlier one until the
-    /// next of [ZMS's delays](crate::consumer::ZmsAnswer) has passed, and all delays above one hour share a
-    /// partition.
+    /// next of [ZMS's delays](crate::consumer::ZmsAnswer) has passed.
     ///
     /// The policy must [end](Self::then) in [`Exhausted::DeadLetter`] or [`Exhausted::Skip`]. The
     /// subscription must be a member of its group, and cannot have an [assignment

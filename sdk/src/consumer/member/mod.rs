@@ -240,7 +240,14 @@ impl Member {
             directive.hold == Some(PauseReason::Suspended)
                 || self.assigned.shared.pauses.lock().reason(partition).is_some()
         };
-        if let Some(due) = self.pool.submit_due(self.target.placement.marks.as_deref(), is_paused) {
+        let due = self.pool.submit_due(self.target.placement.marks.as_deref(), is_paused);
+        // Delayed messages can fill the buffer for hours, and no worker will make room.
+        if directive.hold != Some(PauseReason::Leaving)
+            && self.pool.delays_all(self.assigned.shared.gauge.load().messages)
+        {
+            self.pacing.update(false, directive.urgent);
+        }
+        if let Some(due) = due {
             self.pacing.not_later_than(due);
         }
     }

@@ -68,6 +68,10 @@ impl<'a> QueuedMessage<'a> {
         self.batch.records.offset(self.index as usize)
     }
 
+    pub(super) fn timestamp_ms(self) -> Option<i64> {
+        self.batch.records.timestamp_ms(self.index as usize)
+    }
+
     /// Returns what the retry topic has stored about the message.
     #[inline]
     pub(super) fn stored(self) -> NextAttempt {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use tokio::sync::watch;
-use zms_core::routing::route::GroupRoute;
+use zms_core::{consumer::retry_topic::LONGEST_DELAY, routing::route::GroupRoute};
 
 use super::batch_slice::{BatchSlice, PendingDeadLetter, QueuedMessage};
 
@@ -16,20 +16,20 @@ use super::batch_slice::{BatchSlice, PendingDeadLetter, QueuedMessage};
 pub(crate) enum DueRule {
     /// When it has this age.
     Age(Duration),
-    /// At the time that the retry topic has stored, unless the group with this route is suspended.
+    /// At the time that the retry topic has stored, unless the group with this route is suspended. A record
+    /// waits for [`LONGEST_DELAY`] at most and is then stored again, so that it holds up no shorter delay.
     Retry(watch::Receiver<Arc<GroupRoute>>),
 }
 
 impl DueRule {
     /// Returns the time, in milliseconds since the Unix epoch, of a message that was fetched at `fetched_ms`.
     fn due_ms(&self, message: QueuedMessage<'_>, fetched_ms: u64) -> u64 {
+        // A timestamp in the future must not stop the partition for longer than the delay.
+        let sent_ms = message.timestamp_ms().and_then(|ms| u64::try_from(ms).ok());
+        let sent_ms = sent_ms.unwrap_or(fetched_ms).min(fetched_ms);
         match self {
-            Self::Age(age) => {
-                // A timestamp in the future must not stop the partition for longer than the delay.
-                let sent_ms = message.delivery().timestamp_ms().and_then(|ms| u64::try_from(ms).ok());
-                ms_after(sent_ms.unwrap_or(fetched_ms).min(fetched_ms), *age)
-            }
-            Self::Retry(_) => message.stored().due_ms,
+            Self::Age(age) => ms_after(sent_ms, *age),
+            Self::Retry(_) => message.stored().due_ms.min(ms_after(sent_ms, LONGEST_DELAY)),
         }
     }
 
@@ -42,6 +42,13 @@ impl DueRule {
 pub(super) fn ms_after(start_ms: u64, delay: Duration) -> u64 {
     let delay_ms = u64::try_from(delay.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
     start_ms.saturating_add(delay_ms).saturating_add(1)
+}
+
+/// Marks a retry to be stored again, with its due time.
+fn store_again(mut single: BatchSlice, reason: &str) -> BatchSlice {
+    let retry = Some(single.first().stored());
+    single.set_dead_letter(PendingDeadLetter { reason: reason.to_owned(), failures: 0, retry });
+    single
 }
 
 /// The messages that are not due, and those behind them in their partition. The poll thread owns them, so
@@ -63,7 +70,8 @@ impl Delayed {
     }
 
     /// Takes each partition's messages up to the first that is not due. A paused partition keeps them,
-    /// because they could otherwise reach the handler hours after the pause began.
+    /// because they could otherwise reach the handler hours after the pause began. A retry that must wait
+    /// longer is returned by itself, marked to be stored again.
     pub(super) fn take_due(&mut self, now_ms: u64, is_paused: impl Fn(i32) -> bool) -> Vec<BatchSlice> {
         let mut due = Vec::new();
         if self.rule.is_suspended() {
@@ -84,7 +92,19 @@ impl Delayed {
             }
             !queue.is_empty()
         });
-        due
+        let is_early = |message: QueuedMessage<'_>| message.stored().due_ms > now_ms;
+        if !due.iter().flat_map(BatchSlice::messages).any(is_early) {
+            return due;
+        }
+        let mark = |it: BatchSlice| {
+            if is_early(it.first()) { store_again(it, "none; the retry is not due") } else { it }
+        };
+        due.iter().flat_map(BatchSlice::singles).map(mark).collect()
+    }
+
+    /// Returns the number of messages that are held back.
+    pub(super) fn len(&self) -> usize {
+        self.assignments.values().flatten().map(|(slice, _)| slice.len()).sum()
     }
 
     /// Takes the retries before a migration's `cutover` offsets, marked to be stored again. They then reach
@@ -101,12 +121,8 @@ impl Delayed {
         self.assignments.retain(|_, queue| {
             let count = queue.iter().take_while(|it| is_before_cutover(it)).count();
             for (slice, _) in queue.drain(..count) {
-                migrating.extend(slice.singles().map(|mut single| {
-                    let (reason, retry) =
-                        ("none; the topic migrates".to_owned(), Some(single.first().stored()));
-                    single.set_dead_letter(PendingDeadLetter { reason, failures: 0, retry });
-                    single
-                }));
+                migrating
+                    .extend(slice.singles().map(|single| store_again(single, "none; the topic migrates")));
             }
             !queue.is_empty()
         });

@@ -128,13 +128,22 @@ impl Pool {
         is_paused: impl Fn(i32) -> bool,
     ) -> Option<Instant> {
         for slice in self.delayed.as_mut()?.take_due(unix_ms(), &is_paused) {
-            self.add_due(slice);
+            if slice.has_retry_to_store() {
+                self.ready.push(Entry::One(slice));
+            } else {
+                self.add_due(slice);
+            }
         }
         if let Some((delayed, cutover)) = self.delayed.as_mut().zip(cutover) {
             self.ready.extend(delayed.take_migrating(cutover).into_iter().map(Entry::One));
         }
         self.queue_ready();
         Some(Instant::now() + bounded(self.delayed.as_ref()?.next_wait(unix_ms(), is_paused)?))
+    }
+
+    /// Returns whether all `buffered` messages are delayed, so that the workers have none.
+    pub(crate) fn delays_all(&self, buffered: usize) -> bool {
+        self.delayed.as_ref().is_some_and(|delayed| buffered > 0 && delayed.len() >= buffered)
     }
 
     fn add_due(&mut self, slice: BatchSlice) {
