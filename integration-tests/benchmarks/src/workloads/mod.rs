@@ -6,6 +6,7 @@ mod feed;
 mod fill;
 mod java;
 mod payload;
+mod poll_thread;
 mod produce;
 mod produce_floor;
 mod produce_service;

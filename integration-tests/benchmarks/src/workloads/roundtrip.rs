@@ -8,10 +8,10 @@ use rdkafka::{
     producer::{FutureProducer, FutureRecord},
     util::Timeout,
 };
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, task::JoinHandle};
 use zms_sdk::{Delivery, Message, Outcome};
 
-use super::{Incumbent, Metric, TopicSetup, Workload, payload};
+use super::{Incumbent, Metric, TopicSetup, Workload, payload, poll_thread};
 use crate::{
     Failure,
     job::Job,
@@ -32,14 +32,24 @@ pub(super) const WORKLOAD: Workload = Workload {
     note: None,
     ours,
     standards: &[],
-    incumbents: &[Incumbent {
-        name: "rdkafka",
-        what: "rdkafka FutureProducer, and StreamConsumer in a task of its own",
-        goal: Goal::AtMost(1.0),
-        cpu_goal: Some(Goal::AtMost(1.0)),
-        prepare: None,
-        measure: rdkafka,
-    }],
+    incumbents: &[
+        Incumbent {
+            name: "rdkafka",
+            what: "rdkafka FutureProducer, and StreamConsumer in a task of its own",
+            goal: Goal::AtMost(1.0),
+            cpu_goal: Some(Goal::AtMost(1.0)),
+            prepare: None,
+            measure: |job| rdkafka(job, stream),
+        },
+        Incumbent {
+            name: "floor",
+            what: poll_thread::DESCRIPTION,
+            goal: Goal::AtLeast(0.0),
+            cpu_goal: None,
+            prepare: None,
+            measure: |job| rdkafka(job, threaded),
+        },
+    ],
 };
 
 /// The number of warm-up messages. The first one waits for the group to join.
@@ -72,13 +82,27 @@ fn ours(job: &Job) -> Result<Sample, Failure> {
     })
 }
 
-fn rdkafka(job: &Job) -> Result<Sample, Failure> {
+/// Spawns a task that reports when each message arrived.
+type Start = fn(&Job, mpsc::Sender<Instant>) -> Result<JoinHandle<()>, Failure>;
+
+fn stream(job: &Job, report: mpsc::Sender<Instant>) -> Result<JoinHandle<()>, Failure> {
+    let consumer: StreamConsumer = settings::consumer(job).create()?;
+    consumer.subscribe(&[&job.topic])?;
+    Ok(tokio::spawn(handle(consumer, report)))
+}
+
+fn threaded(job: &Job, report: mpsc::Sender<Instant>) -> Result<JoinHandle<()>, Failure> {
+    let mut payloads = poll_thread::payloads(job)?;
+    Ok(tokio::spawn(async move {
+        while payloads.recv().await.is_some() && report.send(Instant::now()).await.is_ok() {}
+    }))
+}
+
+fn rdkafka(job: &Job, start: Start) -> Result<Sample, Failure> {
     super::runtime()?.block_on(async {
         let producer: FutureProducer = settings::producer(job, settings::LATENCY_PRODUCER).create()?;
-        let consumer: StreamConsumer = settings::consumer(job).create()?;
-        consumer.subscribe(&[&job.topic])?;
         let (report, mut handled) = mpsc::channel(1);
-        let consuming = tokio::spawn(handle(consumer, report));
+        let consuming = start(job, report)?;
         let send = async |payload: &[u8]| {
             let record: FutureRecord<'_, (), [u8]> = FutureRecord::to(&job.topic).payload(payload);
             producer.send(record, Timeout::Never).await.map_err(|(error, _)| error)?;
@@ -90,7 +114,6 @@ fn rdkafka(job: &Job) -> Result<Sample, Failure> {
     })
 }
 
-/// Reports when each message arrived.
 async fn handle(consumer: StreamConsumer, report: mpsc::Sender<Instant>) {
     let mut messages = consumer.stream();
     while let Some(message) = messages.next().await {

@@ -17,11 +17,11 @@ use rdkafka::{
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::{Notify, mpsc},
-    task::JoinSet,
+    task::{JoinHandle, JoinSet},
 };
 use zms_sdk::{Message, consumer::Ordering};
 
-use super::{Incumbent, Metric, TopicSetup, Workload};
+use super::{Incumbent, Metric, TopicSetup, Workload, poll_thread};
 use crate::{
     Failure,
     job::Job,
@@ -77,11 +77,21 @@ const fn steady<const RATE: u32>(name: &'static str, what: &'static str) -> Work
         ours: |job| ours(job, RATE, Duration::ZERO),
         standards: &[],
         incumbents: const {
-            &[Incumbent {
-                cpu_goal: Some(Goal::AtMost(if RATE < 10_000 { 1.0 } else { 0.8 })),
-                measure: |job| rdkafka(job, RATE, Duration::ZERO, 0),
-                ..LOOP
-            }]
+            &[
+                Incumbent {
+                    cpu_goal: Some(Goal::AtMost(if RATE < 10_000 { 1.0 } else { 0.8 })),
+                    measure: |job| rdkafka(job, RATE, Duration::ZERO, 0),
+                    ..LOOP
+                },
+                Incumbent {
+                    name: "floor",
+                    what: poll_thread::DESCRIPTION,
+                    goal: Goal::AtLeast(0.0),
+                    cpu_goal: None,
+                    prepare: None,
+                    measure: |job| floor(job, RATE),
+                },
+            ]
         },
     }
 }
@@ -178,12 +188,37 @@ fn ours(job: &Job, rate: u32, wait: Duration) -> Result<Sample, Failure> {
 
 /// With 0 `tasks`, the consumer's loop calls the handler itself.
 fn rdkafka(job: &Job, rate: u32, wait: Duration, tasks: usize) -> Result<Sample, Failure> {
-    super::runtime()?.block_on(async {
-        let producer: FutureProducer = settings::producer(job, settings::PRODUCER).create()?;
+    let handler = Arc::new(Handler { wait, ..Handler::default() });
+    beside_producer(job, rate, &handler, || {
         let consumer: StreamConsumer = settings::consumer(job).create()?;
         consumer.subscribe(&[&job.topic])?;
-        let handler = Arc::new(Handler { wait, ..Handler::default() });
-        let consuming = tokio::spawn(consume(consumer, Arc::clone(&handler), tasks));
+        Ok(tokio::spawn(consume(consumer, Arc::clone(&handler), tasks)))
+    })
+}
+
+fn floor(job: &Job, rate: u32) -> Result<Sample, Failure> {
+    let handler = Arc::new(Handler::default());
+    beside_producer(job, rate, &handler, || {
+        let (mut payloads, handler) = (poll_thread::payloads(job)?, Arc::clone(&handler));
+        Ok(tokio::spawn(async move {
+            while let Some(payload) = payloads.recv().await {
+                handler.handle(serde_json::from_slice(&payload)?).await;
+            }
+            Ok(())
+        }))
+    })
+}
+
+/// Measures a `FutureProducer` together with the consumer that `start` spawns.
+fn beside_producer(
+    job: &Job,
+    rate: u32,
+    handler: &Handler,
+    start: impl FnOnce() -> Result<JoinHandle<Result<(), Failure>>, Failure>,
+) -> Result<Sample, Failure> {
+    super::runtime()?.block_on(async {
+        let producer: FutureProducer = settings::producer(job, settings::PRODUCER).create()?;
+        let consuming = start()?;
         let topic: Arc<str> = job.topic.as_str().into();
         let send = |order: Order| {
             let (producer, topic) = (producer.clone(), Arc::clone(&topic));
@@ -198,7 +233,7 @@ fn rdkafka(job: &Job, rate: u32, wait: Duration, tasks: usize) -> Result<Sample,
             }
         };
         tokio::select! {
-            sample = measure(job, rate, send, &handler) => sample,
+            sample = measure(job, rate, send, handler) => sample,
             ended = consuming => Err(ended?.err().unwrap_or_else(|| "the consumer ended".into())),
         }
     })
