@@ -48,6 +48,8 @@ use crate::engine::{
 
 /// How long a member without partitions waits for metadata, during which it is not polled.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often the queues that have reported no records are read too. Each read takes a lock.
+const READ_ALL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A consumer of one topic.
 pub(super) struct KafkaConsumer {
@@ -59,6 +61,8 @@ pub(super) struct KafkaConsumer {
     monitor: Arc<ConnectionMonitor>,
     /// The partition of the most recently returned records.
     last_partition: i32,
+    /// When every queue was last marked as ready.
+    all_read_at: Instant,
     /// An error that followed records. The next poll returns it, so that the records are not lost.
     pending_error: Option<EngineError>,
     errors: ErrorBacklog,
@@ -100,6 +104,7 @@ impl KafkaConsumer {
             topic,
             monitor,
             last_partition: -1,
+            all_read_at: Instant::now(),
             pending_error: None,
             errors: ErrorBacklog::default(),
         })
@@ -235,7 +240,10 @@ impl ConsumerClient for KafkaConsumer {
             taken?;
             if !self.topic_id.is_request_due() && !queues.poll_waker.wait(deadline) {
                 // A queue whose wake-up was missed would otherwise never be read again.
-                queues.mark_all_ready();
+                if deadline >= self.all_read_at + READ_ALL_INTERVAL {
+                    self.all_read_at = deadline;
+                    queues.mark_all_ready();
+                }
                 return Ok(());
             }
         }

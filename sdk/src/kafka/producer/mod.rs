@@ -18,7 +18,7 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
     thread::{self, ThreadId},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use arc_swap::ArcSwapOption;
@@ -47,7 +47,7 @@ use crate::{
     engine::{
         BlockRecords, Completion, EngineError, FailureKind, OpenError, Partitioner, ProducerClient,
         ProducerSpec, RecordBlock, Refused, StagedBlock, Ticket, TopicInfo, TopicMetadata,
-        staging::{MIN_LINGER, Staging},
+        staging::{MIN_LINGER, ReportRate, Staging},
         ticket_block::TicketBlock,
     },
     message::Message,
@@ -120,7 +120,7 @@ impl KafkaProducer {
             handler,
             close_signal: Arc::clone(&close_signal),
             staging: Arc::clone(&staging),
-            lingers: linger.is_some(),
+            rate: linger.map(|linger| ReportRate::new(linger, Instant::now())),
             stall,
             recalled: RecalledTopics::default(),
         };

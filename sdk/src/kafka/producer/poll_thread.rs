@@ -10,7 +10,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::{Native, delivery_reports::DeliveryReportHandler, recalled::RecalledTopics, stall::StallGuard};
 use crate::{
-    engine::staging::{self, Staging},
+    engine::staging::{self, ReportRate, Staging},
     kafka::ffi::{self, DeliveryReport, remaining},
 };
 
@@ -72,8 +72,8 @@ pub(super) struct PollThread {
     pub(super) handler: DeliveryReportHandler,
     pub(super) close_signal: Arc<CloseSignal>,
     pub(super) staging: Arc<Staging>,
-    /// Whether `linger.ms` is high enough for staging.
-    pub(super) lingers: bool,
+    /// `None` unless `linger.ms` is high enough for staging.
+    pub(super) rate: Option<ReportRate>,
     /// `None` unless the producer is idempotent.
     pub(super) stall: Option<StallGuard>,
     pub(super) recalled: RecalledTopics,
@@ -91,7 +91,7 @@ impl PollThread {
         while self.close_signal.requested().is_none() {
             self.fail_unauthenticated();
             let count = self.serve(POLL_TIMEOUT, &mut reports);
-            if self.lingers && count >= staging::MIN_REPORTS {
+            if self.is_busy(count) {
                 self.serve_staged(&mut reports);
             }
             quiet = if count > 0 { 0 } else { quiet.saturating_add(1) };
@@ -119,13 +119,18 @@ impl PollThread {
         }
     }
 
+    fn is_busy(&mut self, reports: usize) -> bool {
+        self.rate.as_mut().is_some_and(|rate| rate.add(reports, Instant::now()))
+    }
+
     /// Serves reports with staging enabled, until the load subsides.
     fn serve_staged(&mut self, reports: &mut Vec<DeliveryReport>) {
         self.staging.enable();
-        let mut idle = 0;
-        while idle < staging::MAX_IDLE_INTERVALS && self.close_signal.requested().is_none() {
-            self.serve(staging::INTERVAL, reports);
-            idle = if self.staging.send() { 0 } else { idle + 1 };
+        let mut is_busy = true;
+        while is_busy && self.close_signal.requested().is_none() {
+            let count = self.serve(staging::INTERVAL, reports);
+            self.staging.send();
+            is_busy = self.is_busy(count);
         }
         self.staging.disable();
     }
