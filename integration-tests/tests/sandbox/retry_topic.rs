@@ -4,6 +4,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::StreamExt;
 use zms_integration_tests::{
+    captured_log::Log,
+    isolation::is_isolated,
     recorder::{Recorder, number_of},
     sandbox::orders_and_billing,
     wait::{TIMEOUT, eventually, eventually_async, within},
@@ -289,4 +291,15 @@ async fn only_running_members_make_a_topic_a_retry_topic() {
         migrator.retry_topics(&orders).await.unwrap().contains(&retries)
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn too_few_partitions_are_reported_before_any_failure() {
+    if !is_isolated("retry_topic::too_few_partitions") {
+        return;
+    }
+    let log = Log::at(tracing::Level::WARN);
+    let (_sandbox, zms) = deployment(3).await;
+    let _billing = subscribe(&zms, &Recorder::new(), |_, _| Outcome::Done).await;
+    eventually("the remedy is logged", || log.lines("topic grow retry.billing --partitions 18") == 1).await;
 }

@@ -227,8 +227,8 @@ impl Zms {
             }
             Ok(_) => format!("group {reader} must read the retry topic {topic}, and no other"),
             Err(SubscribeError::Unresolved(ResolveError::UnknownGroup { .. })) => format!(
-                "the retry topic is not set up; run `zmsctl topic create {topic} --cluster <cluster> --partitions {} \
-                 --register` and `zmsctl group add {reader} --topic {topic}`",
+                "the group of the retry topic is missing; run `zmsctl group add {reader} --topic {topic}`, after `zmsctl \
+                 topic create {topic} --cluster <cluster> --partitions {} --register` unless the topic exists",
                 retry_topic::PARTITIONS
             ),
             Err(error) => return Err(error),

@@ -286,3 +286,19 @@ fn one_topic_of_a_group_grows_alone() {
     ledger.assert_handled_once_in_order();
     instances.iter().for_each(stop);
 }
+
+#[test]
+fn a_topic_that_only_has_the_name_of_a_retry_topic_stays() {
+    let deployment = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    deployment.done("group add $T --topic $T");
+    deployment.done("topic create retry.$T --cluster a --partitions 1 --register");
+    deployment.done("group add retry.$T --topic retry.$T");
+    let plan = deployment.run("topic migrate $T --to b --plan").expect(0);
+    assert_contains(&plan.stderr, &deployment.expand("retry.$T stays on a"));
+    let standby = deployment.run("topic set $T --standby b --wait 60s").expect(0);
+    assert_contains(&standby.stderr, &deployment.expand("retry.$T is unchanged"));
+
+    let report = deployment.run("topic migrate $T --to b -o json").expect(0).json();
+    assert_eq!(report["topic"], deployment.topic);
+    assert_eq!(deployment.run("topic show retry.$T -o json").expect(0).json()["cluster"], "a");
+}

@@ -11,6 +11,7 @@ pub(crate) mod group_lookup;
 pub(crate) mod manual_assign;
 mod metadata;
 mod pacing;
+mod retry_topic_check;
 mod seek;
 pub(crate) mod start_offset_lookup;
 
@@ -33,6 +34,7 @@ use self::{
     barrier_check::BarrierCheck,
     connect::OpenedClient,
     pacing::{Pacing, URGENT_WAIT},
+    retry_topic_check::RetryTopicCheck,
     start_offset_lookup::{LookupClientFactory, StartOffsetLookup},
 };
 use super::{
@@ -106,6 +108,7 @@ pub(crate) struct Member {
     metadata: metadata::MetadataRefresh,
     gate: BarrierGate,
     added_partitions: AddedPartitions,
+    retry_topic_check: RetryTopicCheck,
 }
 
 impl Member {
@@ -140,6 +143,7 @@ impl Member {
             metadata: metadata::MetadataRefresh::new(now),
             gate: BarrierGate::new(now),
             added_partitions: AddedPartitions::new(now),
+            retry_topic_check: RetryTopicCheck::new(now),
         }
     }
 
@@ -200,6 +204,7 @@ impl Member {
         if self.failure().is_none() {
             self.metadata.poll(&mut *self.client, &self.target, &self.assigned);
             self.added_partitions.poll(&mut *self.client, &self.lookup_clients);
+            self.retry_topic_check.poll(&*self.client, &self.assigned);
         }
         Ok(())
     }

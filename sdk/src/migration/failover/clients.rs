@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
 use zms_core::{
+    consumer::retry_topic,
     metadata::{
         name::{GroupName, TopicName},
         path,
@@ -37,6 +38,36 @@ impl Migrator {
     pub async fn retry_topics(&self, topic: &TopicName) -> Result<BTreeSet<TopicName>, MigrationError> {
         let groups = self.member_reports(topic).await?;
         Ok(groups.into_iter().flat_map(|(_, members)| members).filter_map(|it| it.retry_topic).collect())
+    }
+
+    /// Returns the topics that are set up as retry topics of a topic's groups, but that no running member
+    /// names. The group is stopped, or does not use them.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`].
+    #[doc(hidden)]
+    pub async fn unconfirmed_retry_topics(
+        &self,
+        topic: &TopicName,
+    ) -> Result<Vec<TopicName>, MigrationError> {
+        let bindings = self.shared.groups.read().await?;
+        let groups_of = |topic: &TopicName| -> Vec<GroupName> {
+            let groups = bindings.values().filter_map(|binding| match binding {
+                Binding::To(group, topics) if topics.contains(topic) => Some(group.clone()),
+                _ => None,
+            });
+            groups.collect()
+        };
+        let names = groups_of(topic).into_iter().filter_map(|group| retry_topic::names_for(&group).ok());
+        let mut found: Vec<_> = names
+            .filter(|(topic, reader)| groups_of(topic).contains(reader))
+            .map(|(topic, _)| topic)
+            .collect();
+        if !found.is_empty() {
+            let confirmed = self.retry_topics(topic).await?;
+            found.retain(|topic| !confirmed.contains(topic));
+        }
+        Ok(found)
     }
 
     pub(super) async fn read_dead_letter_topics(

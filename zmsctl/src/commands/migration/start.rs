@@ -34,7 +34,7 @@ Examples:
   zmsctl topic migrate orders --to b --mode forced  # the source cluster is down
   zmsctl topic migrate orders payments --to b       # topics that share a group migrate together
 
-The retry topics of the topic's groups migrate with it, as if they were named too.
+The retry topics of the topic's running groups migrate with it, as if they were named too.
 
 After Ctrl-C or a lost connection the migration stays in its phase, and nothing is lost. The same command resumes it, and
 `zmsctl migrate status orders` shows its progress.
@@ -97,6 +97,17 @@ impl MigrateArgs {
                     [Some(admin.topic(topic).await?.cluster), source, Some(self.options.to.clone())];
                 if related.contains(&Some(admin.topic(&retries).await?.cluster)) {
                     names.insert(retries);
+                }
+            }
+        }
+        for topic in self.more.iter().chain([&self.name]) {
+            for retries in migrator.unconfirmed_retry_topics(topic).await? {
+                let (cluster, to) = (admin.topic(&retries).await?.cluster, &self.options.to);
+                if cluster != *to && !names.contains(&retries) && context.output() == Output::Table {
+                    note(&format!(
+                        "{retries} stays on {cluster}, because no running member names it as its retry topic. It works \
+                         from there; `zmsctl topic migrate {retries} --to {to}` moves it too"
+                    ));
                 }
             }
         }

@@ -106,6 +106,15 @@ impl StandbyArgs {
                 Err(error) => format!("warning: {} has no standby: {error}", retry_topic::describe(topic)),
             }));
         }
+        let migrator = context.migrator().await?;
+        for topic in topics {
+            for retries in migrator.unconfirmed_retry_topics(topic).await? {
+                note(&format!(
+                    "{retries} is unchanged, because no running member names it as its retry topic; if it is one, repeat \
+                     this command once the group runs"
+                ));
+            }
+        }
         for status in failover::statuses(context, topics).await? {
             note(&sanitize(&match failover::lack_of_protection(&status) {
                 Some(lack) => format!("warning: topic {} {lack}", status.name),
