@@ -53,6 +53,8 @@ pub struct ZmsBuilder {
     /// Overrides `zookeeper`.
     registry: Option<SharedRegistry>,
     instance: Option<String>,
+    /// `None` for Rust.
+    pub(super) language: Option<String>,
     addresses: Vec<String>,
     resolve_timeout: Option<Duration>,
     offline_grace: Option<Duration>,
@@ -83,6 +85,7 @@ impl ZmsBuilder {
             zookeeper: ZooKeeperOptions::new(""),
             registry: None,
             instance: None,
+            language: None,
             addresses: Vec::new(),
             resolve_timeout: None,
             offline_grace: None,
@@ -294,6 +297,7 @@ impl ZmsBuilder {
         let mut routing = routing_config(connect.to_owned(), instance.clone()).await;
         routing.broker_kinds = broker_kinds;
         routing.secrets = self.secrets;
+        routing.language = self.language;
         if has_registry {
             routing.snapshot = None;
         } else if let Some(directory) = &self.state_directory {

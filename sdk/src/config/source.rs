@@ -12,11 +12,14 @@ use super::{
 };
 
 const MAX_FILE_BYTES: u64 = 1 << 20;
+/// The line number of a setting that comes from code.
+const IN_CODE: usize = 0;
 
 /// The settings from a file and the environment. Each component consumes its sections, and what remains is unknown.
 pub(crate) struct ConfigSource<'a> {
     file: Option<String>,
     entries: Vec<FileSetting>,
+    has_code: bool,
     variable: &'a dyn Fn(&str) -> Option<OsString>,
     /// The sections and names that components have declared.
     known: Vec<(String, &'static str)>,
@@ -31,6 +34,7 @@ impl<'a> ConfigSource<'a> {
         Self {
             file: None,
             entries: Vec::new(),
+            has_code: false,
             variable,
             known: Vec::new(),
             variables: Vec::new(),
@@ -58,8 +62,20 @@ impl<'a> ConfigSource<'a> {
         source
     }
 
-    /// Applies a section to `target`: first from the file, then from the environment.
+    /// Adds settings from code, which override the file and the environment. A name has dots between its
+    /// sections, and is relative to `section`.
+    pub(crate) fn with_settings(mut self, section: &[&str], settings: &[(String, String)]) -> Self {
+        self.has_code = !settings.is_empty();
+        self.entries.extend(settings.iter().map(|(name, value)| {
+            let path = section.iter().copied().chain(name.split('.')).map(str::to_owned).collect();
+            FileSetting { path, value: value.clone(), line: IN_CODE }
+        }));
+        self
+    }
+
+    /// Applies a section to `target`: first from the file, then from the environment, then from code.
     pub(crate) fn fill<T: Clone>(&mut self, section: &[&str], keys: &[Key<T>], target: &mut T) {
+        let in_code: Vec<_> = self.entries.extract_if(.., |entry| entry.line == IN_CODE).collect();
         self.fill_from_file(section, keys, target);
         for key in keys {
             let variable = key.variable(section);
@@ -79,11 +95,17 @@ impl<'a> ConfigSource<'a> {
                 }),
             }
         }
+        self.entries.extend(in_code);
+        self.apply_entries(section, keys, target);
     }
 
-    /// Applies a section from the file only. Used for sections that the user names.
+    /// Applies a section without the environment. Used for sections that the user names.
     pub(crate) fn fill_from_file<T: Clone>(&mut self, section: &[&str], keys: &[Key<T>], target: &mut T) {
         self.known.extend(keys.iter().map(|key| (section.join("."), key.name)));
+        self.apply_entries(section, keys, target);
+    }
+
+    fn apply_entries<T: Clone>(&mut self, section: &[&str], keys: &[Key<T>], target: &mut T) {
         let is_known = |entry: &FileSetting| {
             let (name, within) = entry.path.split_last()?;
             keys.iter().find(|key| key.name == name && within == section)
@@ -137,7 +159,8 @@ impl<'a> ConfigSource<'a> {
 
     /// Records that the settings of a section are invalid as a whole.
     pub(crate) fn reject_section(&mut self, section: &[&str], reason: String) {
-        let place = self.file.clone().unwrap_or_else(|| "environment".to_owned());
+        let other = if self.has_code { "options" } else { "environment" };
+        let place = self.file.clone().unwrap_or_else(|| other.to_owned());
         self.faults.push(ConfigFault::Unfit { place, section: section.join("."), reason });
     }
 
@@ -181,6 +204,9 @@ impl<'a> ConfigSource<'a> {
     }
 
     fn place(&self, line: usize) -> String {
+        if line == IN_CODE {
+            return "options".to_owned();
+        }
         format!("{}:{line}", self.file.as_deref().unwrap_or_default())
     }
 

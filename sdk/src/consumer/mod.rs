@@ -81,6 +81,9 @@ pub use self::{
     subscriber::Subscriber,
     subscription::Subscription,
 };
+// For the bindings.
+#[doc(hidden)]
+pub use self::worker::external::{ExternalWorker, Work};
 
 // Names of version 0.1.0.
 #[doc(hidden)]

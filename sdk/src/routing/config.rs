@@ -14,6 +14,8 @@ pub(crate) struct RoutingConfig {
     pub(crate) registry: String,
     /// The name of this instance in registrations.
     pub(crate) instance: String,
+    /// The language of a binding, which registrations add to the version.
+    pub(crate) language: Option<String>,
     /// Local addresses, for gray release. Registrations use the first one.
     pub(crate) addresses: Vec<String>,
     /// The kinds of broker that have an engine. A cluster of any other kind is refused.
@@ -51,6 +53,7 @@ impl RoutingConfig {
         Self {
             registry: connect.to_owned(),
             instance: instance.to_owned(),
+            language: None,
             addresses: Vec::new(),
             broker_kinds: vec![BrokerKind::Kafka],
             resolve_timeout: Duration::from_secs(10),

@@ -74,6 +74,27 @@ impl ZmsBuilder {
         Ok(builder)
     }
 
+    /// Creates a builder for a service in another `language`. `settings` have the file's names, with dots
+    /// after sections, and override the file and the environment. `program` is the default instance name.
+    ///
+    /// # Errors
+    /// See [`from_config`](Self::from_config).
+    #[doc(hidden)]
+    pub fn for_binding(
+        language: &str,
+        program: Option<&str>,
+        path: Option<&Path>,
+        settings: &[(String, String)],
+    ) -> Result<Self, ConfigError> {
+        let variable = |name: &str| env::var_os(name);
+        let source =
+            path.map_or_else(|| ConfigSource::new(&variable), |path| ConfigSource::read(path, &variable));
+        let mut builder = program.into_iter().fold(Self::bare(), Self::instance);
+        builder.language = Some(language.to_owned());
+        builder.fill(source.with_settings(&[], settings))?;
+        Ok(builder)
+    }
+
     fn fill(&mut self, mut source: ConfigSource<'_>) -> Result<(), ConfigError> {
         let engine = Engines::default();
         source.fill(&[], KEYS, self);

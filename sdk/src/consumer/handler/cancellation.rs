@@ -1,6 +1,12 @@
 //! The signal that tells handlers that their partition's assignment is ending.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -8,11 +14,20 @@ use tokio_util::sync::CancellationToken;
 use super::{batch::Batch, delivery::Delivery};
 
 /// The cancellation signal of one assignment of a partition.
-#[derive(Default)]
 pub(crate) struct Cancellation {
+    /// Unique in the process.
+    id: u64,
     token: CancellationToken,
     /// The offsets of the deliveries through which a handler has seen the signal.
     seen: Mutex<BTreeSet<i64>>,
+}
+
+impl Default for Cancellation {
+    fn default() -> Self {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+        Self { id, token: CancellationToken::new(), seen: Mutex::default() }
+    }
 }
 
 impl Cancellation {
@@ -51,6 +66,18 @@ impl Delivery {
             cancellation.seen.lock().insert(self.fetched_offset());
         }
         is_cancelled
+    }
+
+    /// Returns a number that the deliveries with the same cancellation signal share.
+    #[doc(hidden)]
+    pub fn assignment_id(&self) -> u64 {
+        self.cancellation().id
+    }
+
+    /// Like [`cancelled`](Self::cancelled), but the handler's result still counts.
+    #[doc(hidden)]
+    pub fn assignment_ended(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.cancellation().token.clone().cancelled_owned()
     }
 }
 

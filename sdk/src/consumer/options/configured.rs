@@ -9,7 +9,7 @@ use zms_core::metadata::{
 
 use super::{Options, ordering::Ordering};
 use crate::{
-    config::{ConfigSource, Key},
+    config::{ConfigError, ConfigSource, Key},
     consumer::handler::retry_policy::Exhausted,
     engine::Engine,
 };
@@ -17,6 +17,7 @@ use crate::{
 const MILLISECOND: Duration = Duration::from_millis(1);
 const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
+const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 const BILLION: u64 = 1_000_000_000;
 
 /// The configured defaults for all subscriptions, and the overrides for individual groups.
@@ -53,12 +54,29 @@ impl Configured {
     }
 }
 
+/// Applies settings from code to one subscription, which checks them as a whole when it starts.
+pub(crate) fn apply_settings(
+    options: &mut Options,
+    settings: &[(String, String)],
+) -> Result<(), ConfigError> {
+    let section = &["consumer"];
+    let mut source = ConfigSource::new(&|_| None).with_settings(section, settings);
+    source.fill_from_file(section, KEYS, options);
+    options.properties.extend(source.properties(section, |_, _| None));
+    check_backoff(&mut source, section, options);
+    source.finish()
+}
+
 fn finish(source: &mut ConfigSource<'_>, section: &[&str], options: &mut Options, engine: &dyn Engine) {
     options.properties.extend(source.properties(section, |name, value| engine.missing_feature(name, value)));
     let checked = options.check().and_then(|_| engine.check_consumer_properties(&options.properties));
     if let Err(reason) = checked {
         source.reject_section(section, reason);
     }
+    check_backoff(source, section, options);
+}
+
+fn check_backoff(source: &mut ConfigSource<'_>, section: &[&str], options: &Options) {
     let (initial, max) = (options.retry.initial_backoff, options.retry.max_backoff);
     if initial > max {
         source.reject_section(section, format!("backoff {initial:?} exceeds max_backoff {max:?}"));
@@ -134,6 +152,11 @@ const KEYS: &[Key<Options>] = &[
         options.retry = options.retry.dead_letter_topic(TopicName::new(name.trim()).ok()?.as_str());
         Some(options)
     }),
+    Key::flag("retry_topic", |mut options, is_used| {
+        options.retry.has_retry_topic = is_used;
+        options
+    }),
+    Key::time("delay", Duration::ZERO..=YEAR, |options, delay| Options { delay, ..options }),
     Key::text("rate_limit", "off, or messages per second from 1 to 1000000000", |options, text| {
         // As a switch, 0 would lift the limit that its author meant to tighten.
         let rate = match count(text) {

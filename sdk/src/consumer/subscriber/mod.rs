@@ -1,5 +1,6 @@
 //! The subscription builder.
 
+mod external;
 mod retry_reader;
 #[cfg(feature = "tower")]
 mod service;

@@ -22,7 +22,7 @@ impl RetryReader {
         }
         if options.retry.blocks() {
             return Err(
-                "a retry topic needs a last step; set RetryPolicy::then to DeadLetter or Skip".to_owned()
+                "a retry topic needs a last step; set `exhausted` or RetryPolicy::then to dead-letter or skip".to_owned()
             );
         }
         if options.on_assignment.is_some() {

@@ -4,6 +4,7 @@ pub(crate) mod batch_slice;
 pub(crate) mod call_slots;
 pub(crate) mod dead_letter_publisher;
 pub(crate) mod delayed;
+pub(crate) mod external;
 pub(crate) mod handlers;
 pub(crate) mod lanes;
 pub(crate) mod limiter;

@@ -96,7 +96,7 @@ impl Worker {
         }
     }
 
-    fn slots(&self) -> Option<Arc<CallSlots>> {
+    pub(super) fn slots(&self) -> Option<Arc<CallSlots>> {
         self.shared.processor.limiter.slots.clone()
     }
 

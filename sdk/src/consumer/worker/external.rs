@@ -1,0 +1,125 @@
+//! Workers that the caller drives. The bindings run them on Python's threads and tasks, and on goroutines.
+
+use std::{
+    fmt, io,
+    sync::Arc,
+    task::{Context, Poll, Waker},
+    time::Instant,
+};
+
+use futures_util::{FutureExt, future::BoxFuture, task::AtomicWaker};
+use tokio::task::AbortHandle;
+
+use super::{
+    call_slots::Slot,
+    lanes::BatchSize,
+    runner::{Runner, Step, Worker, WorkerWaker},
+};
+use crate::consumer::handler::{
+    batch::{Batch, Outcomes},
+    delivery::Delivery,
+    outcome::Outcome,
+};
+
+/// Passes each new worker to a function that starts it.
+pub(crate) struct External<F>(pub(crate) F);
+
+impl<F: Fn(ExternalWorker) + Send + Sync> Runner for External<F> {
+    fn start(&self, worker: Box<Worker>) -> Result<Option<AbortHandle>, (Box<Worker>, io::Error)> {
+        let waker = Arc::new(AtomicWaker::new());
+        worker.shared.set_waker(worker.handle.index(), WorkerWaker::Stream(Arc::clone(&waker)));
+        self.0(ExternalWorker { worker, waker, state: State::Idle });
+        Ok(None)
+    }
+}
+
+/// One worker of a subscription. Its owner calls [`next`](Self::next) until that returns [`Work::End`].
+///
+/// Dropping it earlier is like cancelling a handler: its messages stay uncommitted until their partitions
+/// are assigned again.
+pub struct ExternalWorker {
+    worker: Box<Worker>,
+    waker: Arc<AtomicWaker>,
+    state: State,
+}
+
+enum State {
+    Idle,
+    Acquiring(BoxFuture<'static, Slot>),
+    /// A run is open, and holds its slot.
+    Running {
+        _slot: Option<Slot>,
+        is_in_call: bool,
+    },
+    Ended,
+}
+
+/// The next step of an [`ExternalWorker`].
+#[derive(Debug)]
+pub enum Work {
+    /// Call the handler with this message.
+    One(Delivery),
+    /// Call the handler with this batch.
+    Batch(Batch),
+    /// Wait for the waker, or until this time.
+    Wait(Option<Instant>),
+    /// Drop the worker.
+    End,
+}
+
+impl ExternalWorker {
+    /// Ends the handler call that the previous step began, if any, with `outcome` and the `reason` of a
+    /// failure. Then returns the next step, without blocking.
+    pub fn next(&mut self, (outcome, reason): (Outcome, Option<String>), waker: &Waker) -> Work {
+        let takes_batches = matches!(self.worker.shared.batch_size, BatchSize::UpTo(_));
+        if matches!(self.state, State::Running { is_in_call: true, .. }) {
+            if takes_batches {
+                self.worker.run.end_batch(Ok(Outcomes::Same(outcome, reason)));
+                self.finish_run();
+            } else if matches!(outcome, Outcome::Done) {
+                self.worker.run.end_done();
+            } else {
+                self.worker.run.end(Ok((outcome, reason)));
+            }
+        }
+        loop {
+            match &mut self.state {
+                State::Idle => {
+                    self.waker.register(waker);
+                    self.state = match (self.worker.step(Instant::now), self.worker.slots()) {
+                        (Step::Handle { .. }, Some(slots)) => State::Acquiring(slots.acquire().boxed()),
+                        (Step::Handle { .. }, None) => State::Running { _slot: None, is_in_call: false },
+                        (Step::Wait(until), _) => return Work::Wait(until),
+                        (Step::End, _) => State::Ended,
+                    };
+                }
+                State::Acquiring(slot) => match slot.poll_unpin(&mut Context::from_waker(waker)) {
+                    Poll::Ready(slot) => self.state = State::Running { _slot: Some(slot), is_in_call: false },
+                    Poll::Pending => return Work::Wait(None),
+                },
+                State::Running { is_in_call, .. } => {
+                    let run = &mut self.worker.run;
+                    let work =
+                        if takes_batches { run.batch().map(Work::Batch) } else { run.next().map(Work::One) };
+                    if let Some(work) = work {
+                        *is_in_call = true;
+                        return work;
+                    }
+                    self.finish_run();
+                }
+                State::Ended => return Work::End,
+            }
+        }
+    }
+
+    fn finish_run(&mut self) {
+        self.worker.finish_run(Instant::now);
+        self.state = State::Idle;
+    }
+}
+
+impl fmt::Debug for ExternalWorker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ExternalWorker").field("index", &self.worker.handle.index()).finish_non_exhaustive()
+    }
+}
