@@ -1,0 +1,138 @@
+//! The process's runtime, and the guard against its use after a fork.
+//!
+//! A child has none of its parent's threads, and may have inherited a held lock. The SDK and its `ZooKeeper`
+//! client have process-wide threads, so not even a new client works in the child of a process that has had
+//! one.
+
+use std::{
+    io,
+    mem::MaybeUninit,
+    process, ptr,
+    sync::{
+        LazyLock,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
+};
+
+use tokio::{
+    runtime::{Builder, Runtime},
+    task::AbortHandle,
+};
+
+use crate::failure::{Failure, FailureKind};
+
+/// The id of the process that has used the SDK, or 0.
+static OWNER: AtomicU32 = AtomicU32::new(0);
+
+static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+    Builder::new_multi_thread()
+        .worker_threads(2)
+        .thread_name("zms-runtime")
+        .on_thread_start(block_sigpipe)
+        .enable_all()
+        .build()
+});
+
+/// A Rust program ignores SIGPIPE, but Go ends the process if a thread that is not its own gets it. The
+/// threads that this one starts inherit its mask.
+#[allow(unsafe_code, reason = "the standard library has no signal masks")]
+fn block_sigpipe() {
+    let mut signals = MaybeUninit::uninit();
+    // SAFETY: the first call initialises the set, which outlives the others.
+    unsafe {
+        libc::sigemptyset(signals.as_mut_ptr());
+        libc::sigaddset(signals.as_mut_ptr(), libc::SIGPIPE);
+        libc::pthread_sigmask(libc::SIG_BLOCK, signals.as_ptr(), ptr::null_mut());
+    }
+}
+
+/// Records that this process uses the SDK.
+///
+/// # Errors
+/// Fails if it is a fork of a process that had done so.
+pub fn check_process() -> Result<(), Failure> {
+    let id = process::id();
+    match OWNER.load(Relaxed) {
+        0 => OWNER.store(id, Relaxed),
+        owner if owner == id => {}
+        owner => {
+            let message = format!(
+                "process {id} was forked after process {owner} had connected, and cannot use zms; connect only \
+                 after the fork, or start children with `spawn` or `forkserver`"
+            );
+            return Err(Failure::new(FailureKind::Forked, message));
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn runtime() -> Result<&'static Runtime, Failure> {
+    let failure =
+        |error| Failure::new(FailureKind::Other, format!("cannot start the SDK's threads: {error}"));
+    RUNTIME.as_ref().map_err(failure)
+}
+
+/// Runs an operation, and calls `done` exactly once, also if the operation is aborted or panics.
+pub fn spawn<T: Send + 'static>(
+    operation: impl Future<Output = Result<T, Failure>> + Send + 'static,
+    done: impl FnOnce(Result<T, Failure>) + Send + 'static,
+) -> Option<AbortHandle> {
+    let runtime = match check_process().and_then(|()| runtime()) {
+        Ok(runtime) => runtime,
+        Err(failure) => {
+            done(Err(failure));
+            return None;
+        }
+    };
+    let task = runtime.spawn(operation);
+    let abort = task.abort_handle();
+    runtime.spawn(async move {
+        done(task.await.unwrap_or_else(|error| Err(Failure::new(FailureKind::Other, error.to_string()))));
+    });
+    Some(abort)
+}
+
+/// A value that a forked child can neither use nor drop.
+#[derive(Debug)]
+pub struct ProcessLocal<T>(Option<T>);
+
+impl<T> ProcessLocal<T> {
+    /// Wraps a value of this process.
+    pub fn new(value: T) -> Self {
+        Self(Some(value))
+    }
+
+    /// Returns the value.
+    ///
+    /// # Errors
+    /// Fails in a forked child.
+    pub fn get(&self) -> Result<&T, Failure> {
+        check_process()?;
+        self.0.as_ref().ok_or_else(|| Failure::new(FailureKind::Other, "the value was dropped"))
+    }
+}
+
+impl<T> Drop for ProcessLocal<T> {
+    fn drop(&mut self) {
+        if check_process().is_err() {
+            std::mem::forget(self.0.take());
+        }
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::{fs, thread};
+
+    use super::*;
+
+    #[test]
+    fn threads_that_the_runtime_starts_block_sigpipe() {
+        let read = || fs::read_to_string("/proc/thread-self/status").unwrap();
+        let runtime = runtime().unwrap();
+        let status =
+            runtime.block_on(runtime.spawn(async move { thread::spawn(read) })).unwrap().join().unwrap();
+        let mask = status.lines().find_map(|line| line.strip_prefix("SigBlk:")).unwrap();
+        assert_eq!(u64::from_str_radix(mask.trim(), 16).unwrap(), 1 << (libc::SIGPIPE - 1));
+    }
+}
