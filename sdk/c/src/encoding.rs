@@ -1,0 +1,118 @@
+//! The format of messages, deliveries and lists of text.
+//!
+//! cgo forbids nested pointers and makes each call costly, so these cross the boundary as one buffer. A
+//! number has 8 bytes. A field has its length as a number, or -1 if it is absent, and then its bytes. Numbers
+//! are little-endian. `codec.go` is the other side.
+
+use std::{
+    ptr, slice,
+    time::{Duration, SystemTime},
+};
+
+use bytes::{Buf, BufMut, Bytes};
+use zms_bindings::{Failure, FailureKind, Settings};
+use zms_sdk::{Delivery, Message};
+
+/// Borrowed bytes.
+#[repr(C)]
+#[derive(Debug, Clone, Copy)]
+pub struct Slice {
+    /// Null if there are none.
+    pub data: *const u8,
+    /// Their number.
+    pub length: usize,
+}
+
+impl Slice {
+    pub(crate) const EMPTY: Self = Self { data: ptr::null(), length: 0 };
+
+    pub(crate) fn of(bytes: &[u8]) -> Self {
+        if bytes.is_empty() { Self::EMPTY } else { Self { data: bytes.as_ptr(), length: bytes.len() } }
+    }
+
+    /// # Safety
+    /// The bytes must be readable.
+    pub(crate) unsafe fn copied(self) -> Bytes {
+        if self.length == 0 {
+            return Bytes::new();
+        }
+        // SAFETY: by contract.
+        Bytes::copy_from_slice(unsafe { slice::from_raw_parts(self.data, self.length) })
+    }
+
+    /// # Safety
+    /// The bytes must be readable.
+    pub(crate) unsafe fn text(self) -> String {
+        // SAFETY: by contract.
+        String::from_utf8_lossy(&unsafe { self.copied() }).into_owned()
+    }
+}
+
+fn field(buffer: &mut Bytes) -> Option<Bytes> {
+    let length = usize::try_from(buffer.get_i64_le()).ok()?;
+    Some(buffer.split_to(length))
+}
+
+fn text_field(buffer: &mut Bytes, what: &str) -> Result<String, Failure> {
+    let bytes = field(buffer).unwrap_or_default().to_vec();
+    String::from_utf8(bytes)
+        .map_err(|_| Failure::new(FailureKind::NotSent, format!("{what} is not UTF-8; not sent")))
+}
+
+/// Decodes fields of text until the buffer ends.
+pub(crate) fn texts(mut buffer: Bytes) -> Vec<String> {
+    let next = || buffer.has_remaining().then(|| field(&mut buffer).unwrap_or_default());
+    std::iter::from_fn(next).map(|text| String::from_utf8_lossy(&text).into_owned()).collect()
+}
+
+/// Decodes alternating names and values.
+pub(crate) fn settings(buffer: Bytes) -> Settings {
+    texts(buffer).chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect()
+}
+
+/// Decodes a topic and a message. A number that is not set is `i64::MIN`.
+pub(crate) fn message(mut buffer: Bytes) -> Result<(String, Message), Failure> {
+    let topic = text_field(&mut buffer, "the topic's name")?;
+    let mut message = field(&mut buffer).map_or_else(Message::default, Message::new);
+    message = field(&mut buffer).into_iter().fold(message, Message::key);
+    let [partition, timestamp_ms, deliver_at_ms] =
+        [(); 3].map(|()| Some(buffer.get_i64_le()).filter(|it| *it != i64::MIN));
+    message = partition.and_then(|it| i32::try_from(it).ok()).into_iter().fold(message, Message::partition);
+    message = timestamp_ms.into_iter().fold(message, Message::timestamp_ms);
+    let deliver_at =
+        deliver_at_ms.map(|ms| SystemTime::UNIX_EPOCH + Duration::from_millis(ms.try_into().unwrap_or(0)));
+    message = deliver_at.into_iter().fold(message, Message::deliver_at);
+    let tag = text_field(&mut buffer, "the tag")?;
+    let id = text_field(&mut buffer, "the id")?;
+    while buffer.has_remaining() {
+        let name = text_field(&mut buffer, "a header's name")?;
+        message = match field(&mut buffer) {
+            Some(value) => message.header(name, value),
+            None => message.null_header(name),
+        };
+    }
+    message = if tag.is_empty() { message } else { message.tag(tag) };
+    Ok((topic, if id.is_empty() { message } else { message.id(id) }))
+}
+
+pub(crate) fn put_field(buffer: &mut Vec<u8>, field: Option<&[u8]>) {
+    buffer.put_i64_le(field.and_then(|field| field.len().try_into().ok()).unwrap_or(-1));
+    buffer.put_slice(field.unwrap_or_default());
+}
+
+pub(crate) fn put_delivery(buffer: &mut Vec<u8>, delivery: &Delivery) {
+    let [cluster, topic] =
+        [delivery.cluster().as_str(), delivery.topic().as_str()].map(|it| Some(it.as_bytes()));
+    for field in [cluster, topic, delivery.payload(), delivery.key(), delivery.id().map(str::as_bytes)] {
+        put_field(buffer, field);
+    }
+    buffer.put_i64_le(delivery.partition().into());
+    buffer.put_i64_le(delivery.offset());
+    buffer.put_i64_le(delivery.timestamp_ms().unwrap_or(i64::MIN));
+    buffer.put_i64_le(delivery.attempt().into());
+    buffer.put_u64_le(delivery.headers().iter().count() as u64);
+    for header in delivery.headers() {
+        put_field(buffer, Some(header.name.as_bytes()));
+        put_field(buffer, header.value);
+    }
+}
