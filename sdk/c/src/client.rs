@@ -1,0 +1,158 @@
+//! Connecting, sending and subscribing.
+
+use std::{ptr, sync::Arc, time::Duration};
+
+use zms_bindings::{ConnectOptions, render_metrics, subscribe};
+
+use crate::{
+    encoding::{self, Slice},
+    events::{Queue, Task, Value, start, start_on},
+    sandbox::Sandbox,
+    worker::Worker,
+};
+
+/// A connected client.
+#[derive(Debug)]
+pub struct Client(zms_bindings::Client);
+
+/// A running subscription.
+#[derive(Debug)]
+pub struct Subscription(Arc<zms_sdk::Subscription>);
+
+/// A send that waits for a route or for memory.
+pub struct Admission(zms_bindings::Admission);
+
+/// Connects to the registry, or to `sandbox` unless that is null. The result is a [`Client`].
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn zms_connect(
+    token: u64,
+    file: Slice,
+    settings: Slice,
+    sandbox: Option<&Sandbox>,
+) -> *mut Task {
+    let options = ConnectOptions {
+        language: "go",
+        program: None,
+        // SAFETY: by contract.
+        file: (file.length > 0).then(|| unsafe { file.text() }.into()),
+        // SAFETY: by contract.
+        settings: encoding::settings(unsafe { settings.copied() }),
+        sandbox: sandbox.map(|sandbox| Arc::clone(&sandbox.0)),
+    };
+    start(token, async { Ok(Value::handle(Client(zms_bindings::Client::connect(options).await?))) })
+}
+
+/// Starts a send, whose result goes to `queue`. Returns null, or an admission for [`zms_admit`].
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn zms_send(
+    token: u64,
+    client: &Client,
+    queue: Queue,
+    message: Slice,
+) -> *mut Admission {
+    let events = queue.events();
+    // SAFETY: by contract.
+    let admission = match encoding::message(unsafe { message.copied() }) {
+        Ok((topic, message)) => client.0.send(&topic, message, events.room(), move |result| {
+            events.push((token, result.map(Value::Receipt)));
+        }),
+        Err(failure) => {
+            events.push((token, Err(failure)));
+            None
+        }
+    };
+    admission.map_or_else(ptr::null_mut, |admission| Box::into_raw(Box::new(Admission(admission))))
+}
+
+/// Waits for an admission, and frees it.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn zms_admit(token: u64, admission: *mut Admission) -> *mut Task {
+    // SAFETY: by contract.
+    let admission = unsafe { Box::from_raw(admission) }.0;
+    start(token, async {
+        admission.await;
+        Ok(Value::None)
+    })
+}
+
+/// Waits until every send has its result. The event follows those of the callbacks.
+#[unsafe(no_mangle)]
+pub extern "C" fn zms_flush(token: u64, client: &Client) -> *mut Task {
+    let client = client.0.clone();
+    start_on(Queue::Callbacks, token, async move {
+        client.flush().await;
+        Ok(Value::None)
+    })
+}
+
+/// The result is the health report as JSON.
+#[unsafe(no_mangle)]
+pub extern "C" fn zms_health(token: u64, client: &Client) -> *mut Task {
+    let client = client.0.clone();
+    start(token, async move { Ok(Value::Text(client.health().into())) })
+}
+
+/// The result is the process's metrics in Prometheus's text format.
+#[unsafe(no_mangle)]
+pub extern "C" fn zms_metrics(token: u64) -> *mut Task {
+    start(token, async { Ok(Value::Text(render_metrics()?.into())) })
+}
+
+/// Closes the client.
+#[unsafe(no_mangle)]
+pub extern "C" fn zms_close(token: u64, client: &Client, timeout_ms: u64) -> *mut Task {
+    let client = client.0.clone();
+    start(token, async move { client.close(Duration::from_millis(timeout_ms)).await.map(|()| Value::None) })
+}
+
+/// Frees a client.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn zms_client_free(client: *mut Client) {
+    // SAFETY: by contract.
+    drop(unsafe { Box::from_raw(client) });
+}
+
+/// Joins a group. The result is a [`Subscription`], and each new [`Worker`] is an event with `workers_token`.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn zms_subscribe(
+    token: u64,
+    client: &Client,
+    group: Slice,
+    settings: Slice,
+    workers_token: u64,
+) -> *mut Task {
+    let start_worker =
+        move |worker| Queue::Results.events().push((workers_token, Ok(Value::handle(Worker::new(worker)))));
+    // SAFETY: by contract.
+    let subscribing = unsafe {
+        subscribe(client.0.clone(), group.text(), encoding::settings(settings.copied()), start_worker)
+    };
+    start(token, async { Ok(Value::handle(Subscription(Arc::new(subscribing.await?)))) })
+}
+
+/// Waits until the subscription has ended.
+#[unsafe(no_mangle)]
+pub extern "C" fn zms_subscription_ended(token: u64, subscription: &Subscription) -> *mut Task {
+    let subscription = Arc::clone(&subscription.0);
+    start(token, async move { Ok(subscription.ended().await.map(|()| Value::None)?) })
+}
+
+/// Shuts the subscription down.
+#[unsafe(no_mangle)]
+pub extern "C" fn zms_subscription_shutdown(
+    token: u64,
+    subscription: &Subscription,
+    timeout_ms: u64,
+) -> *mut Task {
+    let subscription = Arc::clone(&subscription.0);
+    start(token, async move {
+        Ok(subscription.shutdown(Duration::from_millis(timeout_ms)).await.map(|()| Value::None)?)
+    })
+}
+
+/// Frees a subscription.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn zms_subscription_free(subscription: *mut Subscription) {
+    // SAFETY: by contract.
+    drop(unsafe { Box::from_raw(subscription) });
+}

@@ -1,0 +1,143 @@
+//! The worker that one goroutine drives.
+
+use std::{
+    sync::Arc,
+    task::{Wake, Waker},
+    time::{Duration, Instant},
+};
+
+use zms_sdk::{
+    Delivery, Outcome,
+    consumer::{ExternalWorker, Work},
+};
+
+use crate::{
+    encoding::{Slice, put_delivery},
+    events::{Queue, Task, Value, start},
+};
+
+/// The buffer of a larger call is not kept for the next one.
+const MAX_KEPT_BYTES: usize = 64 << 10;
+
+/// A worker. Only one thread at a time may use it.
+#[derive(Debug)]
+pub struct Worker {
+    inner: ExternalWorker,
+    waker: Option<Waker>,
+    /// The first message of the current call.
+    first: Option<Delivery>,
+    encoded: Vec<u8>,
+}
+
+impl Worker {
+    pub(crate) fn new(inner: ExternalWorker) -> Self {
+        Self { inner, waker: None, first: None, encoded: Vec::new() }
+    }
+}
+
+struct TokenWaker(u64);
+
+impl Wake for TokenWaker {
+    fn wake(self: Arc<Self>) {
+        Queue::Results.events().push((self.0, Ok(Value::None)));
+    }
+}
+
+/// How a handler call has ended.
+#[repr(C)]
+#[derive(Debug, Clone, Copy)]
+pub enum Ending {
+    /// It has succeeded, or there was no call.
+    Done,
+    /// It has failed.
+    Retry,
+    /// It has failed, and names the delay.
+    RetryAfter,
+    /// It has failed, and a retry cannot help.
+    Permanent,
+    /// It asks for a dead letter.
+    DeadLetter,
+    /// It has failed after its context was cancelled.
+    Cancelled,
+}
+
+/// A worker's next step. It is valid until the next [`zms_worker_next`].
+#[repr(C)]
+#[derive(Debug)]
+pub struct Step {
+    /// The deliveries for a handler call. Without any, the goroutine waits or ends.
+    pub deliveries: Slice,
+    /// The number that deliveries with the same cancellation signal share.
+    pub assignment: u64,
+    /// The longest wait for a wake-up, or -1 for no limit.
+    pub wait_us: i64,
+    /// Whether the worker has ended.
+    pub has_ended: bool,
+}
+
+/// Ends the current handler call, if any, and returns the next step. A wake-up is an event with `token`,
+/// which must be the same in all calls.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn zms_worker_next(
+    token: u64,
+    worker: &mut Worker,
+    ending: Ending,
+    reason: Slice,
+    delay_ms: u64,
+) -> Step {
+    // SAFETY: by contract.
+    let reason = || unsafe { reason.text() };
+    let result = match ending {
+        Ending::Done => (Outcome::Done, None),
+        Ending::Retry => (Outcome::Retry, Some(reason())),
+        Ending::RetryAfter => (Outcome::RetryAfter(Duration::from_millis(delay_ms)), Some(reason())),
+        Ending::Permanent => (Outcome::Permanent(reason()), None),
+        Ending::DeadLetter => (Outcome::DeadLetter(reason()), None),
+        Ending::Cancelled => {
+            // The SDK ignores the result of a handler that has seen the signal.
+            worker.first.as_ref().map(Delivery::is_cancelled);
+            (Outcome::Retry, Some(reason()))
+        }
+    };
+    worker.first = None;
+    worker.encoded.clear();
+    worker.encoded.shrink_to(MAX_KEPT_BYTES);
+    let waker = worker.waker.get_or_insert_with(|| Arc::new(TokenWaker(token)).into());
+    let idle = Step { deliveries: Slice::EMPTY, assignment: 0, wait_us: -1, has_ended: false };
+    worker.first = match worker.inner.next(result, waker) {
+        Work::One(delivery) => {
+            put_delivery(&mut worker.encoded, &delivery);
+            Some(delivery)
+        }
+        Work::Batch(batch) => {
+            batch.iter().for_each(|delivery| put_delivery(&mut worker.encoded, delivery));
+            batch.into_iter().next()
+        }
+        Work::Wait(until) => {
+            let wait = until.map(|until| until.saturating_duration_since(Instant::now()).as_micros());
+            return Step { wait_us: wait.and_then(|wait| wait.try_into().ok()).unwrap_or(-1), ..idle };
+        }
+        Work::End => return Step { has_ended: true, ..idle },
+    };
+    let assignment = worker.first.as_ref().map_or(0, Delivery::assignment_id);
+    Step { deliveries: Slice::of(&worker.encoded), assignment, ..idle }
+}
+
+/// Waits until the assignment of the current call has ended.
+#[unsafe(no_mangle)]
+pub extern "C" fn zms_worker_watch(token: u64, worker: &Worker) -> *mut Task {
+    let ended = worker.first.as_ref().map(Delivery::assignment_ended);
+    start(token, async {
+        if let Some(ended) = ended {
+            ended.await;
+        }
+        Ok(Value::None)
+    })
+}
+
+/// Frees a worker.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn zms_worker_free(worker: *mut Worker) {
+    // SAFETY: by contract.
+    drop(unsafe { Box::from_raw(worker) });
+}
