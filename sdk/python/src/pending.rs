@@ -1,0 +1,153 @@
+//! The result of an operation in progress.
+
+use std::{
+    mem,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use parking_lot::{Condvar, Mutex};
+use pyo3::{exceptions::PyTimeoutError, prelude::*, sync::PyOnceLock};
+use tokio::task::AbortHandle;
+use zms_bindings::{Failure, FailureKind, ProcessLocal, spawn};
+
+use crate::{
+    events::{Events, Function, Queue},
+    value::{OrRaise, Value},
+};
+
+/// How soon a waiting thread runs Python's signal handlers.
+const SIGNAL_INTERVAL: Duration = Duration::from_millis(50);
+
+#[derive(Default)]
+pub(crate) struct Slot {
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
+    result: Option<Result<Value, Failure>>,
+    is_done: bool,
+    was_read: bool,
+    listener: Option<(Queue, Function)>,
+}
+
+impl Slot {
+    pub(crate) fn complete(&self, result: Result<Value, Failure>) {
+        let mut state = self.state.lock();
+        (state.result, state.is_done) = (Some(result), true);
+        let listener = state.listener.take();
+        drop(state);
+        self.changed.notify_all();
+        if let Some((queue, function)) = listener {
+            queue.push((function, Ok(Value::None)));
+        }
+    }
+
+    fn wait(&self, timeout: Duration) {
+        self.changed.wait_while_for(&mut self.state.lock(), |state| !state.is_done, timeout);
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        use FailureKind::{BufferFull, Closed, NotSent, OutcomeUnknown};
+        let state = mem::take(self.state.get_mut());
+        if let Some(Err(Failure { kind: NotSent | BufferFull | Closed | OutcomeUnknown, message, .. })) =
+            state.result
+            && !state.was_read
+        {
+            tracing::error!(error = message, "a send has failed, and nothing has read its result");
+        }
+    }
+}
+
+/// The future result of a send. The send continues if you drop it.
+#[pyclass(frozen, generic, module = "zms")]
+pub(crate) struct Pending {
+    slot: ProcessLocal<Arc<Slot>>,
+    task: Option<AbortHandle>,
+    value: PyOnceLock<Py<PyAny>>,
+}
+
+impl Pending {
+    pub(crate) fn start(operation: impl Future<Output = Result<Value, Failure>> + Send + 'static) -> Self {
+        let slot = Arc::new(Slot::default());
+        let shared = Arc::clone(&slot);
+        Self::of(slot, spawn(operation, move |result| shared.complete(result)))
+    }
+
+    fn of(slot: Arc<Slot>, task: Option<AbortHandle>) -> Self {
+        Self { slot: ProcessLocal::new(slot), task, value: PyOnceLock::new() }
+    }
+
+    pub(crate) fn slot(&self, py: Python<'_>) -> PyResult<&Arc<Slot>> {
+        self.slot.get().or_raise(py)
+    }
+}
+
+#[pymethods]
+impl Pending {
+    #[new]
+    fn new() -> Self {
+        Self::of(Arc::default(), None)
+    }
+
+    /// Returns whether `result` would return or raise at once.
+    fn done(&self, py: Python<'_>) -> PyResult<bool> {
+        Ok(self.slot(py)?.state.lock().is_done)
+    }
+
+    /// Waits for the result. Raises `TimeoutError` after `timeout` seconds, while the send continues.
+    #[pyo3(signature = (timeout = None))]
+    fn result(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<Py<PyAny>> {
+        let slot = self.slot(py)?;
+        let deadline = timeout.and_then(|timeout| Instant::now().checked_add(seconds(timeout)));
+        while !slot.state.lock().is_done {
+            let left = deadline.map_or(Duration::MAX, |it| it.saturating_duration_since(Instant::now()));
+            if left.is_zero() {
+                return Err(PyTimeoutError::new_err("there is no result yet"));
+            }
+            py.detach(|| slot.wait(left.min(SIGNAL_INTERVAL)));
+            py.check_signals()?;
+        }
+        let take = || {
+            let mut state = slot.state.lock();
+            state.was_read = true;
+            // A failure stays, so that each call raises a new exception.
+            let result = match &state.result {
+                Some(Err(failure)) => Err(failure.clone()),
+                _ => state.result.take().unwrap_or(Ok(Value::None)),
+            };
+            drop(state);
+            result.or_raise(py)?.into_object(py)
+        };
+        Ok(self.value.get_or_try_init(py, take)?.clone_ref(py))
+    }
+
+    /// Queues a call of `function` once there is a result.
+    #[pyo3(name = "_notify")]
+    fn notify(&self, py: Python<'_>, events: &Events, function: Py<PyAny>) -> PyResult<()> {
+        let (queue, function) = (Arc::clone(events.queue(py)?), Arc::new(function));
+        let mut state = self.slot(py)?.state.lock();
+        if state.is_done {
+            queue.push((function, Ok(Value::None)));
+        } else {
+            state.listener = Some((queue, function));
+        }
+        Ok(())
+    }
+
+    #[pyo3(name = "_cancel")]
+    fn cancel(&self) {
+        if self.slot.get().is_ok() {
+            self.task.as_ref().inspect(|task| task.abort());
+        }
+    }
+}
+
+/// Treats a negative number as zero.
+pub(crate) fn seconds(seconds: f64) -> Duration {
+    Duration::try_from_secs_f64(seconds.max(0.0)).unwrap_or(Duration::MAX)
+}
