@@ -1,0 +1,3 @@
+module zms
+
+go 1.24
