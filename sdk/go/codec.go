@@ -1,0 +1,112 @@
+package zms
+
+import (
+	"encoding/binary"
+	"math"
+	"time"
+)
+
+// sdk/c/src/encoding.rs describes the format.
+
+const unset = math.MinInt64
+
+type encoder []byte
+
+func (e encoder) number(n int64) encoder { return binary.LittleEndian.AppendUint64(e, uint64(n)) }
+
+func (e encoder) text(s string) encoder { return append(e.number(int64(len(s))), s...) }
+
+func (e encoder) texts(list []string) encoder {
+	for _, s := range list {
+		e = e.text(s)
+	}
+	return e
+}
+
+func (e encoder) field(b []byte) encoder {
+	if b == nil {
+		return e.number(-1)
+	}
+	return append(e.number(int64(len(b))), b...)
+}
+
+func (e encoder) time(t time.Time) encoder {
+	if t.IsZero() {
+		return e.number(unset)
+	}
+	return e.number(t.UnixMilli())
+}
+
+func (e encoder) message(topic string, m *Message) encoder {
+	partition := int64(unset)
+	if m.Partition != nil {
+		partition = int64(*m.Partition)
+	}
+	e = e.text(topic).field(m.Value).field(m.Key).number(partition).time(m.Timestamp).time(m.DeliverAt)
+	e = e.text(m.Tag).text(m.ID)
+	for _, header := range m.Headers {
+		e = e.text(header.Name).field(header.Value)
+	}
+	return e
+}
+
+type decoder []byte
+
+func (d *decoder) number() int64 {
+	n := int64(binary.LittleEndian.Uint64(*d))
+	*d = (*d)[8:]
+	return n
+}
+
+// field limits the capacity, so that an append cannot overwrite the next field.
+func (d *decoder) field() []byte {
+	length := d.number()
+	if length < 0 {
+		return nil
+	}
+	field := (*d)[:length:length]
+	*d = (*d)[length:]
+	return field
+}
+
+// delivery decodes one delivery, whose slices share the decoder's memory.
+func (d *decoder) delivery(names names) *Delivery {
+	delivery := &Delivery{
+		Cluster:   names.of(d.field()),
+		Topic:     names.of(d.field()),
+		Value:     d.field(),
+		Key:       d.field(),
+		ID:        string(d.field()),
+		Partition: int32(d.number()),
+		Offset:    d.number(),
+		Timestamp: timeOf(d.number()),
+		Attempt:   int(d.number()),
+	}
+	for range d.number() {
+		delivery.Headers = append(delivery.Headers, Header{names.of(d.field()), d.field()})
+	}
+	return delivery
+}
+
+func timeOf(ms int64) time.Time {
+	if ms == unset {
+		return time.Time{}
+	}
+	return time.UnixMilli(ms)
+}
+
+// names saves an allocation for each name that it has seen.
+type names map[string]string
+
+const maxNames = 64
+
+func (n names) of(name []byte) string {
+	known, ok := n[string(name)]
+	if !ok {
+		known = string(name)
+		if len(n) < maxNames {
+			n[known] = known
+		}
+	}
+	return known
+}
