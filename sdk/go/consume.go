@@ -1,0 +1,99 @@
+package zms
+
+// #include "zms.h"
+import "C"
+
+import (
+	"context"
+	"runtime"
+	"strconv"
+	"sync"
+)
+
+// Handler handles one message. An error or a panic is a failed attempt, which the consumer retries; see also
+// [Permanent], [DeadLetter] and [RetryAfter].
+//
+// The context has the values of the one passed to Consume. It ends when the consumer gives the message's
+// partition up. A handler that then returns nil has still succeeded. An error does not count as an attempt,
+// and the partition's next owner gets the message.
+type Handler func(ctx context.Context, delivery *Delivery) error
+
+// BatchHandler is a [Handler] for several messages of one partition. Its result applies to all of them. After
+// a [Permanent] error it gets each message by itself, so that only the bad one fails.
+type BatchHandler func(ctx context.Context, deliveries []*Delivery) error
+
+var errNoHandler = &failure{"the handler is nil", []error{ErrConfig}}
+
+// Consume joins a group and calls handler for its messages, on several goroutines.
+//
+// When ctx ends, it waits for the running handlers, commits, leaves the group and returns nil. It also
+// returns nil once the client is closed. It returns an error if it cannot start, if the consumer fails, or if
+// the shutdown is incomplete.
+func (c *Client) Consume(ctx context.Context, group string, handler Handler, options ...ConsumeOption) error {
+	if handler == nil {
+		return errNoHandler
+	}
+	return c.consume(ctx, group, options, func(ctx context.Context, encoded decoder, names names) error {
+		return handler(ctx, encoded.delivery(names))
+	})
+}
+
+// ConsumeBatches is like [Client.Consume], for batches of 1 to limit messages.
+func (c *Client) ConsumeBatches(
+	ctx context.Context, group string, limit int, handler BatchHandler, options ...ConsumeOption,
+) error {
+	if handler == nil {
+		return errNoHandler
+	}
+	options = append([]ConsumeOption{consumeOption("batch", strconv.Itoa(limit))}, options...)
+	return c.consume(ctx, group, options, func(ctx context.Context, encoded decoder, names names) error {
+		var deliveries []*Delivery
+		for len(encoded) > 0 {
+			deliveries = append(deliveries, encoded.delivery(names))
+		}
+		return handler(ctx, deliveries)
+	})
+}
+
+// consumer is the state that the workers of one subscription share.
+type consumer struct {
+	handle encodedHandler
+	// parent ends after the subscription.
+	parent context.Context
+	// contexts has the context of each running assignment.
+	contexts sync.Map
+}
+
+type encodedHandler func(context.Context, decoder, names) error
+
+func (c *Client) consume(ctx context.Context, group string, options []ConsumeOption, handle encodedHandler) error {
+	defer runtime.KeepAlive(c)
+	var settings []string
+	for _, option := range options {
+		option(&settings)
+	}
+	parent, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	shared := &consumer{handle: handle, parent: parent}
+	workers := register(receiver{lasting: true, receive: func(r result) {
+		startWorker(shared, (*C.ZmsWorker)(r.handle))
+	}})
+	defer unregister(workers)
+
+	started, err := call(ctx, func(token C.uint64_t) *C.ZmsTask {
+		return C.zms_subscribe(token, c.handle, textSlice(group), slice(encoder{}.texts(settings)), workers)
+	})
+	if err != nil {
+		return err
+	}
+	subscription := (*C.ZmsSubscription)(started.handle)
+	defer C.zms_subscription_free(subscription)
+	_, err = call(ctx, func(token C.uint64_t) *C.ZmsTask { return C.zms_subscription_ended(token, subscription) })
+	if err != nil && err != ctx.Err() {
+		return err
+	}
+	_, err = call(parent, func(token C.uint64_t) *C.ZmsTask {
+		return C.zms_subscription_shutdown(token, subscription, milliseconds(c.shutdownTimeout))
+	})
+	return err
+}

@@ -1,0 +1,119 @@
+package zms
+
+/*
+#cgo noescape zms_worker_next
+#cgo nocallback zms_worker_next
+#include "zms.h"
+*/
+import "C"
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"time"
+)
+
+type ending C.ZmsEnding
+
+const (
+	endingRetryAfter ending = C.ZmsEnding_RetryAfter
+	endingPermanent  ending = C.ZmsEnding_Permanent
+	endingDeadLetter ending = C.ZmsEnding_DeadLetter
+)
+
+// outcome is the result of a handler call. Its zero value is a success.
+type outcome struct {
+	ending ending
+	reason string
+	delay  time.Duration
+}
+
+// worker drives one of the SDK's workers, which decides on the order, the retries and the commits.
+type worker struct {
+	*consumer
+	native *C.ZmsWorker
+	token  C.uint64_t
+	woken  chan struct{}
+	names  names
+}
+
+func startWorker(shared *consumer, native *C.ZmsWorker) {
+	w := &worker{consumer: shared, native: native, woken: make(chan struct{}, 1), names: names{}}
+	w.token = register(receiver{lasting: true, receive: func(result) {
+		select {
+		case w.woken <- struct{}{}:
+		default:
+		}
+	}})
+	go w.run(outcome{})
+}
+
+// run continues on a new goroutine after a handler has panicked, or has called runtime.Goexit as t.Fatal
+// does.
+func (w *worker) run(last outcome) {
+	hasEnded := false
+	defer func() {
+		if !hasEnded {
+			reason := fmt.Sprintf("the handler panicked: %v", recover())
+			logger().Error("zms: "+reason, "stack", string(debug.Stack()))
+			go w.run(outcome{ending: C.ZmsEnding_Retry, reason: reason})
+		}
+	}()
+	for !hasEnded {
+		reason, delay := textSlice(last.reason), milliseconds(last.delay)
+		step := C.zms_worker_next(w.token, w.native, C.ZmsEnding(last.ending), reason, delay)
+		last = outcome{}
+		switch {
+		case bool(step.has_ended):
+			hasEnded = true
+		case step.deliveries.length > 0:
+			ctx := w.contextOf(step.assignment)
+			last = outcomeOf(ctx, w.handle(ctx, bytes.Clone(borrow(step.deliveries)), w.names))
+		case step.wait_us < 0:
+			<-w.woken
+		default:
+			select {
+			case <-w.woken:
+			case <-time.After(time.Duration(step.wait_us+1) * time.Microsecond):
+			}
+		}
+	}
+	unregister(w.token)
+	C.zms_worker_free(w.native)
+}
+
+// contextOf returns the context that ends with the assignment of the current call.
+func (w *worker) contextOf(assignment C.uint64_t) context.Context {
+	if known, ok := w.contexts.Load(assignment); ok {
+		return known.(context.Context)
+	}
+	ctx, cancel := context.WithCancel(w.parent)
+	if known, ok := w.contexts.LoadOrStore(assignment, ctx); ok {
+		cancel()
+		return known.(context.Context)
+	}
+	task := C.zms_worker_watch(register(receiver{receive: func(result) { cancel() }}), w.native)
+	context.AfterFunc(ctx, func() {
+		w.contexts.Delete(assignment)
+		C.zms_task_end(task)
+	})
+	return ctx
+}
+
+func outcomeOf(ctx context.Context, err error) outcome {
+	if err == nil {
+		return outcome{}
+	}
+	var chosen *verdict
+	switch {
+	case ctx.Err() != nil:
+		return outcome{ending: C.ZmsEnding_Cancelled, reason: err.Error()}
+	case errors.As(err, &chosen):
+		return outcome{chosen.ending, err.Error(), chosen.delay}
+	default:
+		return outcome{ending: C.ZmsEnding_Retry, reason: err.Error()}
+	}
+}
