@@ -1,0 +1,112 @@
+"""Converts keyword arguments to the SDK's settings."""
+
+import os
+import sys
+from collections.abc import Callable, Iterable, Mapping
+from datetime import timedelta
+from pathlib import Path
+from typing import Literal, TypedDict
+
+from zms import _native
+from zms._errors import ConfigError, SendError
+
+Duration = float | timedelta | str
+Value = bytes | bytearray | str | _native.Message | None
+Key = bytes | bytearray | str | None
+Headers = Mapping[str, Key] | Iterable[tuple[str, Key]] | None
+Callback = Callable[[_native.Receipt | None, SendError | None], object]
+
+SHUTDOWN_TIMEOUT = 10.0
+
+
+class ConnectOptions(TypedDict, total=False):
+    """They override the environment, which overrides the file."""
+
+    config: str | os.PathLike[str]
+    """The path of a zms.toml."""
+    instance: str
+    """The name that operators and brokers see. The default is the script's name."""
+    settings: Mapping[str, object]
+    """Any keys of zms.toml, with dots after their sections, as in `{"producer.buffer": "64MiB"}`."""
+
+
+class SubscribeOptions(TypedDict, total=False):
+    """The keys of the `[consumer]` section of zms.toml, and a few more. A number as a duration is seconds."""
+
+    workers: int
+    ordering: Literal["partition", "key", "unordered"]
+    attempts: int
+    backoff: Duration
+    max_backoff: Duration
+    exhausted: Literal["block", "skip", "dead-letter"]
+    dead_letter_topic: str
+    retry_topic: bool
+    delay: Duration
+    rate_limit: int
+    rate_burst: int
+    work_stealing: bool
+    stuck_after: Duration
+    max_buffered_messages: int
+    max_buffered_bytes: int | str
+    max_ahead: int
+    commit_interval: Duration
+    drain_limit: Duration
+    switch_limit: Duration
+    unreachable_limit: Duration
+    properties: Mapping[str, object]
+    batch_wait: Duration
+    broadcast: bool
+    consume_from: Literal["earliest", "latest"]
+    instance_id: str
+    tags: Iterable[str]
+
+
+def start_connecting(
+    events: _native.Events, zookeeper: str | None, sandbox: _native.Sandbox | None, options: ConnectOptions
+) -> _native.Pending[_native.Client]:
+    if unknown := options.keys() - ConnectOptions.__annotations__:
+        raise TypeError(f"unexpected keyword argument {min(unknown)!r}; pass keys of zms.toml in `settings`")
+    named = {"zookeeper.connect": zookeeper, "instance": options.get("instance")}
+    settings = _settings(options.get("settings", {})) + _settings(named)
+    return _native.connect(events, _program(), options.get("config"), settings, sandbox)
+
+
+def subscription_settings(options: SubscribeOptions, batch: int | None) -> list[tuple[str, str]]:
+    settings = _settings({"batch": batch})
+    for name, value in options.items():
+        if name == "tags" and isinstance(value, Iterable):
+            tags = [value] if isinstance(value, str) else list(value)
+            if not tags:
+                raise ConfigError("tags is empty; leave it out to handle all messages")
+            settings += [("tag", tag) for tag in tags]
+        elif SubscribeOptions.__annotations__.get(name) == Duration and isinstance(value, int | float):
+            settings += _settings({name: timedelta(seconds=value)})
+        else:
+            settings += _settings({name: value})
+    return settings
+
+
+def _settings(values: Mapping[str, object], prefix: str = "") -> list[tuple[str, str]]:
+    settings = []
+    for name, value in values.items():
+        if isinstance(value, Mapping):
+            settings += _settings(value, f"{prefix}{name}.")
+        elif value is not None:
+            settings.append((prefix + name, _text(value)))
+    return settings
+
+
+def _text(value: object) -> str:
+    if isinstance(value, bool):
+        return str(value).lower()
+    if isinstance(value, timedelta):
+        return f"{round(value / timedelta(milliseconds=1))}ms"
+    if isinstance(value, list | tuple):
+        return ",".join(map(_text, value))
+    return str(value)
+
+
+def _program() -> str | None:
+    script = Path(sys.argv[0] if sys.argv else "")
+    name = script.parent.name if script.stem == "__main__" else script.stem
+    return name if name and not name.startswith("-") else None
