@@ -1,0 +1,53 @@
+"""Send and consume messages on many Kafka and RocketMQ clusters as if they were one.
+
+A service sends to a topic name and subscribes with a group name. ZooKeeper maps each name to a cluster, and
+the client follows migrations and failovers without a restart. Start with `connect` or `connect_async`.
+"""
+
+from zms._asyncio import AsyncClient, AsyncSubscription, connect_async
+from zms._blocking import Client, Subscription, connect
+from zms._errors import (
+    BufferFullError,
+    ClosedError,
+    ConfigError,
+    DeadLetter,
+    ForkError,
+    NotSentError,
+    OutcomeUnknownError,
+    PermanentError,
+    RegistryError,
+    RetryAfter,
+    SendError,
+    ShutdownError,
+    SubscriptionError,
+    ZmsError,
+)
+from zms._native import Delivery, Message, Pending, Receipt, metrics
+
+__all__ = [
+    "AsyncClient",
+    "AsyncSubscription",
+    "BufferFullError",
+    "Client",
+    "ClosedError",
+    "ConfigError",
+    "DeadLetter",
+    "Delivery",
+    "ForkError",
+    "Message",
+    "NotSentError",
+    "OutcomeUnknownError",
+    "Pending",
+    "PermanentError",
+    "Receipt",
+    "RegistryError",
+    "RetryAfter",
+    "SendError",
+    "ShutdownError",
+    "Subscription",
+    "SubscriptionError",
+    "ZmsError",
+    "connect",
+    "connect_async",
+    "metrics",
+]
