@@ -1,0 +1,147 @@
+import concurrent.futures
+import sys
+import threading
+
+import pytest
+from support import PATIENCE, SOON, assert_once_and_by_key, eventually, numbered, numbers
+
+import zms
+
+
+def test_a_migration_keeps_the_order(sandbox, client):
+    seen = []
+    subscription = client.subscribe("billing", seen.append, ordering="key", workers=4)
+    subscription.ready(PATIENCE)
+    sent = 0
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        migration = threads.submit(sandbox.migrate, "orders", "b")
+        while not (migration.done() and seen and seen[-1].cluster == "b"):
+            assert all(isinstance(it, zms.Receipt) for it in client.send_batch("orders", numbered([sent])))
+            sent += 1
+            assert not migration.done() or migration.result() is None
+    eventually(lambda: len(seen) >= sent)
+    subscription.shutdown()
+    assert_once_and_by_key(seen, sent)
+
+
+@pytest.mark.parametrize("ordering", ["partition", "key", "unordered"])
+def test_batches_work_with_each_ordering(client, ordering):
+    client.send_batch("orders", numbered(range(200)))
+    batches = []
+
+    def handle(batch):
+        if batch[0].attempt == 1 and 50 in numbers(batch):
+            raise ValueError("it is bad")
+        batches.append(batch)
+
+    client.subscribe_batches("billing", 10, handle, ordering=ordering, **SOON)
+    eventually(lambda: sum(map(len, batches)) >= 200)
+    assert max(map(len, batches)) == 10
+    seen = [delivery for batch in batches for delivery in batch]
+    assert_once_and_by_key(sorted(seen, key=lambda it: it.offset) if ordering == "unordered" else seen, 200)
+
+
+def test_each_kind_of_failure_ends_as_a_dead_letter(sandbox, client):
+    sandbox.add_topic("dlq.billing", 1, "a")
+    sandbox.add_group("letters", "dlq.billing")
+    client.send_batch("orders", numbered(range(6)))
+    failures = [
+        ValueError("\udc80"),
+        SystemExit(3),
+        zms.RetryAfter(0.001),
+        zms.PermanentError(),
+        zms.DeadLetter(),
+    ]
+    seen, letters = [], []
+
+    def handle(delivery):
+        seen.append(delivery)
+        if delivery.offset < len(failures):
+            raise failures[delivery.offset]
+
+    client.subscribe("billing", handle, attempts=2, exhausted="dead-letter", **SOON)
+    client.subscribe("letters", letters.append)
+    eventually(lambda: len(letters) == 5 and len(seen) == 9)
+    assert numbers(seen) == [0, 0, 1, 1, 2, 2, 3, 4, 5]
+    assert letters[1].header("__zms.dlq.error") == b"SystemExit: 3"
+
+
+def test_invalid_json_is_not_retried(client, caplog):
+    client.send_batch("orders", [b"{", b"1"])
+    seen = []
+    client.subscribe("billing", lambda it: seen.append(it.offset) or it.json(), exhausted="skip")
+    eventually(lambda: 1 in seen and "message skipped" in caplog.text)
+    assert seen == [0, 1]
+    assert [it.name for it in caplog.records if "is not JSON" in it.message] == ["zms"]
+
+
+def test_a_worker_keeps_its_thread_local_state(client):
+    client.send_batch("orders", numbered(range(50)))
+    local, counts = threading.local(), []
+
+    def handle(_):
+        local.count = getattr(local, "count", 0) + 1
+        counts.append(local.count)
+
+    client.subscribe("billing", handle)
+    eventually(lambda: len(counts) == 50)
+    assert counts[-1] == 50
+
+
+def test_a_handler_that_has_seen_the_cancellation_commits_nothing(client):
+    client.send_batch("orders", numbered(range(2)))
+    running = threading.Event()
+    first = client.subscribe("billing", lambda it: running.set() or eventually(it.is_cancelled))
+    assert running.wait(PATIENCE)
+    first.shutdown()
+    seen = []
+    client.subscribe("billing", seen.append)
+    eventually(lambda: seen)
+    assert seen[0].offset == 0
+
+
+def test_a_handler_that_outlasts_the_shutdown_is_reported(client):
+    client.send("orders", b"").result()
+    running, release = threading.Event(), threading.Event()
+    subscription = client.subscribe("billing", lambda _: running.set() or release.wait())
+    assert running.wait(PATIENCE)
+    with pytest.raises(zms.ShutdownError, match="still running"):
+        subscription.shutdown(1)
+    release.set()
+
+
+def test_each_broadcast_member_gets_the_messages_with_its_tags(sandbox, client):
+    client.send_batch("orders", [zms.Message(b"", tag=tag) for tag in ["paid", "other", "sent"]])
+    seen = []
+    with sandbox.connect() as other:
+        for member in client, other:
+            member.subscribe(
+                "billing", seen.append, broadcast=True, tags=["paid", "sent"], consume_from="earliest"
+            )
+        eventually(lambda: len(seen) == 4)
+    assert sorted(delivery.offset for delivery in seen) == [0, 0, 2, 2]
+
+
+def test_health_and_metrics(sandbox, client):
+    sandbox.add_group("watched", "orders")
+    client.subscribe("watched", print).ready(PATIENCE)
+    eventually(lambda: client.health()["ready"] and '="watched"' in zms.metrics())
+    assert client.health()["alive"]
+    assert client.health()["subscriptions"][0]["group"] == "watched"
+
+
+def test_invalid_subscriptions_are_refused(client):
+    async def handle(_):
+        sys.exit()
+
+    with pytest.raises(TypeError, match="connect_async"):
+        client.subscribe("billing", handle)
+    for options, text in [
+        ({"wokers": 1}, "did you mean workers"),
+        ({"ordering": "random"}, "partition, key or unordered"),
+        ({"tags": []}, "tags is empty"),
+        ({"batch_wait": 1}, "needs a batch handler"),
+        ({"backoff": 60, "max_backoff": "1s"}, "exceeds"),
+    ]:
+        with pytest.raises(zms.ConfigError, match=text):
+            client.subscribe("billing", print, **options)
