@@ -1,0 +1,158 @@
+"""Signals, the interpreter's exit and forks, each in a process of its own."""
+
+import signal
+import subprocess
+import sys
+import textwrap
+
+import pytest
+from support import PATIENCE
+
+PRELUDE = """
+import asyncio, os, signal, sys, threading, time
+import zms, zms.testing
+
+def deploy():
+    sandbox = zms.testing.Sandbox("a")
+    sandbox.add_topic("orders", 1, "a")
+    sandbox.add_group("billing", "orders")
+    return sandbox
+"""
+LINGERING = 'settings={"producer.properties.linger.ms": 5000}'
+
+
+def run(script, stop_with=None):
+    """Returns the exit code and the words of the output. Sends `stop_with` after the first line."""
+    command = [sys.executable, "-u", "-c", PRELUDE + textwrap.dedent(script)]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            if stop_with is not None:
+                assert process.stdout.readline() == "waiting\n"
+                process.send_signal(stop_with)
+            output, _ = process.communicate(timeout=PATIENCE)
+        finally:
+            process.kill()
+    return process.returncode, output.split()
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_a_signal_ends_run_after_the_handler_and_the_commit(number):
+    script = """
+        def handle(delivery):
+            while signal.getsignal(signal.SIGINT) is signal.default_int_handler:
+                time.sleep(0.01)
+            print("waiting")
+            while signal.getsignal(signal.SIGINT) is not signal.default_int_handler:
+                time.sleep(0.01)
+            print("handled")
+
+        with deploy().connect() as client:
+            client.send("orders", b"first").result()
+            client.subscribe("billing", handle).run()
+            client.send("orders", b"second").result()
+            seen = threading.Event()
+            client.subscribe("billing", lambda it: print(it.value.decode()) or seen.set())
+            seen.wait()
+    """
+    assert run(script, number) == (0, ["handled", "second"])
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_a_signal_ends_all_async_runs(number):
+    script = """
+        async def main():
+            sandbox = deploy()
+            sandbox.add_group("audit", "orders")
+            async with sandbox.connect_async() as client:
+                subscriptions = [await client.subscribe(it, asyncio.sleep) for it in ["billing", "audit"]]
+                runs = asyncio.gather(*(it.run() for it in subscriptions))
+                await subscriptions[1].ready()
+                print("waiting")
+                await runs
+                print("ended")
+
+        asyncio.run(main())
+    """
+    assert run(script, number) == (0, ["ended"])
+
+
+@pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, -signal.SIGINT), (signal.SIGTERM, 143)])
+def test_a_signal_interrupts_a_wait_and_the_exit_flushes(number, code):
+    script = f"""
+        client = deploy().connect({LINGERING})
+        client.send_with("orders", b"", lambda receipt, error: print("stored", receipt.offset))
+        sending = client.send("orders", b"")
+        print("waiting")
+        sending.result()
+        signal.pause()
+    """
+    assert run(script, number) == (code, ["stored", "0"])
+
+
+def test_sigterm_closes_an_async_client():
+    script = f"""
+        async def main():
+            async with deploy().connect_async({LINGERING}) as client:
+                await client.send_with("orders", b"", lambda receipt, error: print("stored", receipt.offset))
+                print("waiting")
+                await asyncio.Future()
+
+        asyncio.run(main())
+    """
+    assert run(script, signal.SIGTERM) == (143, ["stored", "0"])
+
+
+def test_the_exit_waits_for_busy_handlers():
+    script = """
+        client = deploy().connect()
+        client.send_batch("orders", [b""] * 1000)
+        running = threading.Event()
+        client.subscribe("billing", lambda _: running.set() or print("[") or time.sleep(0.1) or print("]"))
+        running.wait()
+    """
+    code, output = run(script)
+    assert (code, output[-1]) == (0, "]")
+
+
+def test_children_that_connect_after_the_fork_work():
+    script = """
+        zms.metrics()
+        for _ in range(2):
+            if os.fork() == 0:
+                with deploy().connect() as client:
+                    print(client.send("orders", b"").result().cluster)
+                sys.exit()
+            assert os.wait()[1] == 0
+    """
+    assert run(script) == (0, ["a", "a"])
+
+
+def test_any_other_use_across_a_fork_raises():
+    script = f"""
+        sandbox = deploy()
+        client = sandbox.connect({LINGERING})
+        subscription = client.subscribe("billing", len)
+        sending = client.send("orders", b"", key="k")
+
+        async def connect():
+            await zms.connect_async("localhost:1")
+
+        uses = [
+            lambda: client.send("orders", b""), lambda: client.subscribe("billing", print), client.flush,
+            client.health, client.close, subscription.run, subscription.shutdown, sending.result, zms.metrics,
+            sandbox.connect, deploy, lambda: zms.connect("localhost:1"), lambda: asyncio.run(connect()),
+        ]
+        if os.fork() == 0:
+            for use in uses:
+                try:
+                    use()
+                except zms.ForkError:
+                    print("refused")
+            assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
+            sys.exit()
+        assert os.wait()[1] == 0
+        subscription.shutdown()
+        client.close()
+        print(sending.result().offset)
+    """
+    assert run(script) == (0, ["refused"] * 13 + ["0"])
