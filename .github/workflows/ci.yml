@@ -29,7 +29,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [models, migrations, rocketmq, long, install, releases, features, campaign]
+        target: [models, migrations, rocketmq, long, install, releases, features, bindings, campaign]
     steps:
       - uses: actions/checkout@v4
         with:

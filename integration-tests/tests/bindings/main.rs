@@ -1,0 +1,8 @@
+//! Go and Python services on real servers: `./dev test bindings`. It passes the archive in `CGO_LDFLAGS`, and
+//! an interpreter with the installed package in `ZMS_PYTHON`.
+
+#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
+
+mod manual;
+mod mixed_group;
+mod programs;
