@@ -1,5 +1,6 @@
 //! The workloads, with their incumbents and goals.
 
+mod bindings;
 mod consume;
 mod consume_floor;
 mod feed;
@@ -56,6 +57,15 @@ pub(crate) const ALL: &[Workload] = &[
     waits::BLOCKING,
     waits::ASYNC,
     stuck::WORKLOAD,
+    bindings::GO_SERVICE,
+    bindings::GO_PRODUCE,
+    bindings::GO_CONSUME,
+    bindings::PYTHON_SERVICE,
+    bindings::PYTHON_PRODUCE,
+    bindings::PYTHON_CONSUME,
+    bindings::ASYNCIO_SERVICE,
+    bindings::ASYNCIO_PRODUCE,
+    bindings::ASYNCIO_CONSUME,
 ];
 
 /// The name of our side.
