@@ -26,43 +26,6 @@ type result struct {
 	handle unsafe.Pointer
 }
 
-// receiver gets the events of one token, on the goroutine that reads their queue.
-type receiver struct {
-	receive func(result)
-	// lasting keeps the token valid after its first event.
-	lasting bool
-}
-
-var receivers = struct {
-	sync.Mutex
-	last    C.uint64_t
-	byToken map[C.uint64_t]receiver
-}{byToken: map[C.uint64_t]receiver{}}
-
-func register(r receiver) C.uint64_t {
-	receivers.Lock()
-	defer receivers.Unlock()
-	receivers.last++
-	receivers.byToken[receivers.last] = r
-	return receivers.last
-}
-
-func unregister(token C.uint64_t) {
-	receivers.Lock()
-	defer receivers.Unlock()
-	delete(receivers.byToken, token)
-}
-
-func lookup(token C.uint64_t) (receiver, bool) {
-	receivers.Lock()
-	defer receivers.Unlock()
-	r, ok := receivers.byToken[token]
-	if !r.lasting {
-		delete(receivers.byToken, token)
-	}
-	return r, ok
-}
-
 // openQueues starts the process's readers.
 var openQueues = sync.OnceValue(func() error {
 	return errors.Join(

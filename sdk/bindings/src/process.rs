@@ -7,10 +7,10 @@
 use std::{
     io,
     mem::MaybeUninit,
-    process, ptr,
+    ptr,
     sync::{
-        LazyLock,
-        atomic::{AtomicU32, Ordering::Relaxed},
+        LazyLock, Once,
+        atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
 
@@ -21,8 +21,10 @@ use tokio::{
 
 use crate::failure::{Failure, FailureKind};
 
-/// The id of the process that has used the SDK, or 0.
-static OWNER: AtomicU32 = AtomicU32::new(0);
+/// Set in the children of a process that has used the SDK. A system call for the process's id would take a
+/// tenth of a send's time.
+static IS_FORKED: AtomicBool = AtomicBool::new(false);
+static WATCH_FORKS: Once = Once::new();
 
 static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
     Builder::new_multi_thread()
@@ -50,19 +52,18 @@ fn block_sigpipe() {
 ///
 /// # Errors
 /// Fails if it is a fork of a process that had done so.
+#[allow(unsafe_code, reason = "the standard library has no fork handlers")]
 pub fn check_process() -> Result<(), Failure> {
-    let id = process::id();
-    match OWNER.load(Relaxed) {
-        0 => OWNER.store(id, Relaxed),
-        owner if owner == id => {}
-        owner => {
-            let message = format!(
-                "process {id} was forked after process {owner} had connected, and cannot use zms; connect only \
-                 after the fork, or start children with `spawn` or `forkserver`"
-            );
-            return Err(Failure::new(FailureKind::Forked, message));
-        }
+    extern "C" fn mark_forked() {
+        IS_FORKED.store(true, Relaxed);
     }
+    if IS_FORKED.load(Relaxed) {
+        let message = "this process was forked after its parent had connected, and cannot use zms; connect only \
+                       after the fork, or start children with `spawn` or `forkserver`";
+        return Err(Failure::new(FailureKind::Forked, message));
+    }
+    // SAFETY: the handler only sets a flag, and neither binding is ever unloaded.
+    WATCH_FORKS.call_once(|| unsafe { _ = libc::pthread_atfork(None, None, Some(mark_forked)) });
     Ok(())
 }
 
