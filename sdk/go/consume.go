@@ -5,6 +5,7 @@ import "C"
 
 import (
 	"context"
+	"fmt"
 	"runtime"
 	"strconv"
 	"sync"
@@ -83,7 +84,9 @@ func (c *Client) consume(ctx context.Context, group string, options []ConsumeOpt
 	started, err := call(ctx, func(token C.uint64_t) *C.ZmsTask {
 		return C.zms_subscribe(token, c.handle, textSlice(group), slice(encoder{}.texts(settings)), workers)
 	})
-	if err != nil {
+	if err != nil && err == ctx.Err() {
+		return fmt.Errorf("zms: the registry had not resolved group %s: %w", group, err)
+	} else if err != nil {
 		return err
 	}
 	subscription := (*C.ZmsSubscription)(started.handle)

@@ -104,7 +104,7 @@ func await(ctx context.Context, results <-chan result) result {
 	case r := <-results:
 		return withCause(ctx, r)
 	default:
-		message := ctx.Err().Error() + "; the message may still be stored"
+		message := ctx.Err().Error() + " while waiting for the topic's route or its broker; the message may still be stored"
 		return result{err: &failure{message, []error{ErrOutcomeUnknown, ctx.Err()}}}
 	}
 }

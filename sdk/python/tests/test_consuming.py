@@ -41,7 +41,7 @@ def test_batches_work_with_each_ordering(client, ordering):
     assert_once_and_by_key(sorted(seen, key=lambda it: it.offset) if ordering == "unordered" else seen, 200)
 
 
-def test_each_kind_of_failure_ends_as_a_dead_letter(sandbox, client):
+def test_each_kind_of_failure_ends_as_a_dead_letter(sandbox, client, caplog):
     sandbox.add_topic("dlq.billing", 1, "a")
     sandbox.add_group("letters", "dlq.billing")
     client.send_batch("orders", numbered(range(6)))
@@ -64,6 +64,7 @@ def test_each_kind_of_failure_ends_as_a_dead_letter(sandbox, client):
     eventually(lambda: len(letters) == 5 and len(seen) == 9)
     assert numbers(seen) == [0, 0, 1, 1, 2, 2, 3, 4, 5]
     assert letters[1].header("__zms.dlq.error") == b"SystemExit: 3"
+    assert "group billing: attempt 2 at <Delivery a/orders/0@1> has failed" in caplog.text
 
 
 def test_invalid_json_is_not_retried(client, caplog):

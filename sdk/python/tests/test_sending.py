@@ -73,6 +73,10 @@ def test_a_failure_that_nothing_reads_is_logged(client, caplog):
 def test_a_value_of_the_wrong_type_sends_nothing(client):
     with pytest.raises(TypeError, match="bytes, bytearray or str, not dict"):
         client.send_batch("orders", [b"", {"id": 1}])
+    with pytest.raises(TypeError, match="a list of messages"):
+        client.send_batch("orders", "abc")
+    with pytest.raises(TypeError, match="the address must be"):
+        zms.connect(["localhost:1"])
     with pytest.raises(TypeError, match="a key must be"):
         client.send("orders", b"", key=42)
     with pytest.raises(TypeError, match="callback"):

@@ -20,6 +20,7 @@ from zms._options import (
     Key,
     SubscribeOptions,
     Value,
+    checked_batch,
     start_connecting,
     subscription_settings,
 )
@@ -96,8 +97,7 @@ class AsyncClient:
 
     async def send_batch(self, topic: str, messages: Iterable[Value]) -> list[Receipt | SendError]:
         """Sends messages in order, and returns the receipt or the error of each."""
-        # A message of the wrong type fails the call before any is sent.
-        checked = [_native.Message(message) for message in messages]
+        checked = checked_batch(messages)
         results: list[asyncio.Future[Receipt | SendError]] = [asyncio.Future() for _ in checked]
         for message, result in zip(checked, results, strict=True):
             await self.send_with(topic, message, partial(_resolve_with_either, result))
@@ -298,7 +298,7 @@ async def _work(worker: _native.Worker, handler: Handler, events: _LoopEvents) -
             task = asyncio.current_task(events.loop)
             if task is None or task.cancelling():
                 raise
-            failure = to_native(error)
+            failure = to_native(error, work)
         calls += 1
         if calls % _CALLS_PER_TURN == 0:
             await asyncio.sleep(0)

@@ -18,6 +18,7 @@ from zms._options import (
     Key,
     SubscribeOptions,
     Value,
+    checked_batch,
     start_connecting,
     subscription_settings,
 )
@@ -67,8 +68,7 @@ class Client:
 
     def send_batch(self, topic: str, messages: Iterable[Value]) -> list[Receipt | SendError]:
         """Sends messages in order, and returns the receipt or the error of each."""
-        # A message of the wrong type fails the call before any is sent.
-        checked = [_native.Message(message) for message in messages]
+        checked = checked_batch(messages)
         return [_outcome(sending) for sending in [self.send(topic, message) for message in checked]]
 
     def flush(self) -> None:
@@ -114,7 +114,9 @@ class Client:
     def _subscribe(
         self, group: str, handler: Callable[[Any], object], batch: int | None, options: SubscribeOptions
     ) -> "Subscription":
-        if not callable(handler) or inspect.iscoroutinefunction(handler):
+        if not callable(handler):
+            raise TypeError("the handler must be a function")
+        if inspect.iscoroutinefunction(handler):
             raise TypeError("the handler must be a plain function; use zms.connect_async for an async one")
         start = partial(_start_worker, group, handler)
         native = wait(self._native.subscribe(group, subscription_settings(options, batch), start))
@@ -170,6 +172,6 @@ def _work(worker: _native.Worker, handler: Callable[[Any], object]) -> None:
             if (result := handler(work)) is not None and inspect.isawaitable(result):
                 raise TypeError("the handler has returned an awaitable; use zms.connect_async")
         except BaseException as error:
-            failure = to_native(error)
+            failure = to_native(error, work)
         # A delivery keeps its neighbours in memory while the worker waits.
         del work

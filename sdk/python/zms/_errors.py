@@ -99,8 +99,8 @@ def decode_json(value: bytes) -> Any:
         raise PermanentError(f"the value is not JSON: {error}") from error
 
 
-def to_native(error: BaseException) -> tuple[str, str, float]:
-    """Returns the kind, reason and delay of a failed attempt."""
+def to_native(error: BaseException, work: Any) -> tuple[str, str, float]:
+    """Returns the kind, reason and delay of a failed attempt at `work`, which is a delivery or a batch."""
     # `traceback` copes with an exception whose `__str__` fails.
     text = "".join(traceback.format_exception_only(error)).strip()
     reason = text.encode(errors="backslashreplace").decode()
@@ -110,5 +110,6 @@ def to_native(error: BaseException) -> tuple[str, str, float]:
         return "permanent", reason, 0.0
     if isinstance(error, DeadLetter):
         return "dead_letter", reason, 0.0
-    logger.warning("a handler has failed", exc_info=error)
+    first = work[0] if isinstance(work, list) else work
+    logger.warning("group %s: attempt %d at %r has failed", first.group, first.attempt, first, exc_info=error)
     return "retry", reason, 0.0

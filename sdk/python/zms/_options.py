@@ -66,9 +66,18 @@ def start_connecting(
 ) -> _native.Pending[_native.Client]:
     if unknown := options.keys() - ConnectOptions.__annotations__:
         raise TypeError(f"unexpected keyword argument {min(unknown)!r}; pass keys of zms.toml in `settings`")
+    if not isinstance(zookeeper, str | None):
+        raise TypeError(f'the address must be a str such as "zk1:2181", not {type(zookeeper).__name__}')
     named = {"zookeeper.connect": zookeeper, "instance": options.get("instance")}
     settings = _settings(options.get("settings", {})) + _settings(named)
     return _native.connect(events, _program(), options.get("config"), settings, sandbox)
+
+
+def checked_batch(messages: Iterable[Value]) -> list[_native.Message]:
+    """Converts all messages, so that one of the wrong type fails the call before any is sent."""
+    if isinstance(messages, str | bytes | bytearray | Mapping):
+        raise TypeError(f"a batch must be a list of messages, not {type(messages).__name__}")
+    return [_native.Message(message) for message in messages]
 
 
 def subscription_settings(options: SubscribeOptions, batch: int | None) -> list[tuple[str, str]]:
