@@ -158,14 +158,28 @@ fn dead_letters_new_groups_and_backups_work_while_the_source_is_gone() {
 }
 
 #[test]
+fn the_retry_topic_of_a_stopped_group_is_needed_for_protection_and_fails_over() {
+    let source = KafkaCluster::start(1).unwrap();
+    let topic = Protected::start(&source, "", |deployment| drop(deployment.done("group add $T --topic $T")));
+    let deployment = &topic.deployment;
+    deployment.done("topic create retry.$T --cluster a --partitions 18 --register");
+    deployment.done("group add retry.$T --topic retry.$T");
+    await_that("the retry topic needs a standby", || topic.shown()["failover"] == "unprotected");
+    deployment.done("topic set retry.$T --standby b --wait 60s");
+    topic.await_protection();
+
+    topic.assert_fails_over_after(|| source.kill());
+    let retries = || deployment.run("topic show retry.$T -o json").expect(0).json();
+    await_that("the retry topic has failed over", || retries()["cluster"] == "b");
+}
+
+#[test]
 fn a_retry_topic_fails_over_with_its_group() {
     let source = KafkaCluster::start(1).unwrap();
-    let topic = Protected::start(&source, "", |deployment| {
-        deployment.done("group add $T --topic $T");
-        deployment.done("topic create retry.$T --cluster a --partitions 18 --register");
-        deployment.done("group add retry.$T --topic retry.$T");
-    });
+    let topic = Protected::start(&source, "", |deployment| drop(deployment.done("group add $T --topic $T")));
     let deployment = &topic.deployment;
+    deployment.done("topic create retry.$T --cluster a --partitions 18 --register");
+    deployment.done("group add retry.$T --topic retry.$T");
     let (runtime, zms) = topic.connect();
     let handled = Recorder::new();
     let recorder = handled.clone();

@@ -296,7 +296,8 @@ fn a_topic_that_only_has_the_name_of_a_retry_topic_stays() {
     let plan = deployment.run("topic migrate $T --to b --plan").expect(0);
     assert_contains(&plan.stderr, &deployment.expand("retry.$T stays on a"));
     let standby = deployment.run("topic set $T --standby b --wait 60s").expect(0);
-    assert_contains(&standby.stderr, &deployment.expand("retry.$T is unchanged"));
+    assert_contains(&standby.stderr, &deployment.expand("run `zmsctl topic set retry.$T --standby b`"));
+    assert!(deployment.run("topic show retry.$T -o json").expect(0).json()["standby"].is_null());
 
     let report = deployment.run("topic migrate $T --to b -o json").expect(0).json();
     assert_eq!(report["topic"], deployment.topic);

@@ -106,15 +106,6 @@ impl StandbyArgs {
                 Err(error) => format!("warning: {} has no standby: {error}", retry_topic::describe(topic)),
             }));
         }
-        let migrator = context.migrator().await?;
-        for topic in topics {
-            for retries in migrator.unconfirmed_retry_topics(topic).await? {
-                note(&format!(
-                    "{retries} is unchanged, because no running member names it as its retry topic; if it is one, repeat \
-                     this command once the group runs"
-                ));
-            }
-        }
         for status in failover::statuses(context, topics).await? {
             note(&sanitize(&match failover::lack_of_protection(&status) {
                 Some(lack) => format!("warning: topic {} {lack}", status.name),
@@ -135,7 +126,11 @@ async fn dead_letters_left_behind(
     let mut found = BTreeSet::new();
     for topic in topics {
         let cluster = admin.topic(topic).await?.cluster;
-        for dead_letters in migrator.dead_letter_topics(topic).await? {
+        // These may belong to an application, so the topic's state leaves them to the operator.
+        let unconfirmed = migrator.unconfirmed_retry_topics(topic).await?;
+        let mut names = migrator.dead_letter_topics(topic).await?;
+        names.retain(|name| !unconfirmed.contains(name));
+        for dead_letters in names {
             // The topic's state names one that is not registered.
             if admin.topic(&dead_letters).await.is_ok_and(|it| it.cluster == cluster && it.standby.is_none())
             {
