@@ -2,6 +2,7 @@
 
 #![allow(clippy::missing_panics_doc, reason = "a failure in a helper fails the test")]
 
+mod cargo;
 mod exited;
 mod lines;
 
@@ -13,6 +14,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
+pub use cargo::outside_cargo;
 pub use exited::Exited;
 pub use lines::Lines;
 

@@ -1,13 +1,13 @@
 //! Go, Python and Rust services produce to one topic, and share one group.
 
-use std::{path::Path, time::Duration};
+use std::path::Path;
 
 use tokio::task::block_in_place;
 use zms_integration_tests::{
     cli::Operator,
     deployment::Deployment,
     guarantees::Check,
-    multiprocess::{Process, ProcessWorkload, Role},
+    multiprocess::{Process, ProcessWorkload},
     services::{KafkaCluster, Shared},
     wait::await_that,
 };
@@ -22,11 +22,12 @@ struct Services {
     operator: Operator,
     producers: Vec<Process>,
     members: Vec<Process>,
-    _keep: (Deployment, [Program; 2]),
+    _keep: (Deployment, [Program; 3]),
 }
 
 impl Services {
     async fn start(target: &KafkaCluster) -> Self {
+        let rust = block_in_place(|| Program::rust(include_str!("service.rs")));
         let shared = block_in_place(Shared::get);
         let clusters = [("a", shared.a()), ("b", target), ("c", shared.b())];
         let deployment = Deployment::on(shared.zookeeper(), &clusters).await;
@@ -46,15 +47,14 @@ impl Services {
             };
             workload.launch(name, group, command).await
         };
-        let consume = Role::Consume { group: group.clone(), handler_time: Duration::from_millis(1) };
         let members = vec![
-            workload.start("rust-member", consume).await,
+            launch(&rust, "rust-member", "consume").await,
             launch(&go, "go-member", "consume").await,
             launch(&python, "python-member", "consume").await,
             launch(&python, "asyncio-member", "consume-async").await,
         ];
         let producers = vec![
-            workload.start(PRODUCERS[0], Role::Produce { rate: 100 }).await,
+            launch(&rust, PRODUCERS[0], "produce").await,
             launch(&go, PRODUCERS[1], "produce").await,
             launch(&python, PRODUCERS[2], "produce").await,
         ];
@@ -63,7 +63,7 @@ impl Services {
             operator: Operator { registry },
             producers,
             members,
-            _keep: (deployment, [go, python]),
+            _keep: (deployment, [rust, go, python]),
         };
         services.workload.until_handled(500, "a").await;
         for change in ["topic migrate $T --to b", "topic grow $T --partitions 12"] {
@@ -79,8 +79,7 @@ impl Services {
         })
     }
 
-    /// Returns the number of failed sends. A Go or Python member fails unless it has handled messages on `a`
-    /// and `b`.
+    /// Returns the number of failed sends. A member fails unless it has handled messages on `a` and `b`.
     async fn check(self, last_cluster: &str, guarantees: &[Check]) -> u64 {
         for producer in self.producers {
             producer.finish().await;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tempfile::TempDir;
-use zms_integration_tests::documents::project;
+use zms_integration_tests::{child::outside_cargo, documents::project};
 
 use crate::service::run;
 
@@ -87,16 +87,8 @@ impl Installation {
     }
 }
 
-/// Cargo with settings that only shorten the build: no optimisation, no debug information, one target directory.
 fn cargo(directory: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO"));
-    command.current_dir(directory).arg("--quiet").env("CARGO_TARGET_DIR", target_directory()).envs([
-        ("CFLAGS", "-O0 -g0"),
-        ("CARGO_INCREMENTAL", "0"),
-        ("CARGO_PROFILE_DEV_DEBUG", "0"),
-        ("CARGO_PROFILE_DEV_BUILD_OVERRIDE_DEBUG", "0"),
-    ]);
-    command
+    outside_cargo(directory, Path::new(env!("CARGO_TARGET_TMPDIR")))
 }
 
 fn target_directory() -> PathBuf {
