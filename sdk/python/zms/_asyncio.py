@@ -6,6 +6,7 @@ import json
 import math
 from collections.abc import Awaitable, Callable, Generator, Iterable
 from functools import partial
+from types import CoroutineType
 from typing import Any, Self, TypeVar, Unpack
 
 from zms import _native, _process
@@ -290,7 +291,8 @@ async def _work(worker: _native.Worker, handler: Handler, events: _LoopEvents) -
                 timer.cancel()
             continue
         try:
-            if inspect.isawaitable(result := handler(work)):
+            # The first test is much cheaper, and nearly always true.
+            if type(result := handler(work)) is CoroutineType or inspect.isawaitable(result):
                 await result
         except (KeyboardInterrupt, SystemExit):
             raise
