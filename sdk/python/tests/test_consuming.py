@@ -137,6 +137,9 @@ def test_invalid_subscriptions_are_refused(client):
 
     with pytest.raises(TypeError, match="connect_async"):
         client.subscribe("billing", handle)
+    for wrong in [lambda: None, lambda delivery, context: None]:
+        with pytest.raises(TypeError, match="must take one argument"):
+            client.subscribe("billing", wrong)
     for options, text in [
         ({"wokers": 1}, "did you mean workers"),
         ({"ordering": "random"}, "partition, key or unordered"),

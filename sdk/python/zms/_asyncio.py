@@ -21,6 +21,7 @@ from zms._options import (
     Key,
     SubscribeOptions,
     Value,
+    check_handler,
     checked_batch,
     start_connecting,
     subscription_settings,
@@ -171,8 +172,7 @@ class AsyncClient:
     async def _subscribe(
         self, group: str, handler: Handler, batch: int | None, options: SubscribeOptions
     ) -> "AsyncSubscription":
-        if not callable(handler):
-            raise TypeError("the handler must be a function")
+        check_handler(handler)
         native = self._handle()
         subscription = AsyncSubscription(self._events)
         start = partial(self._start_worker, subscription, handler)

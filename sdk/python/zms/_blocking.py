@@ -18,6 +18,7 @@ from zms._options import (
     Key,
     SubscribeOptions,
     Value,
+    check_handler,
     checked_batch,
     start_connecting,
     subscription_settings,
@@ -114,8 +115,7 @@ class Client:
     def _subscribe(
         self, group: str, handler: Callable[[Any], object], batch: int | None, options: SubscribeOptions
     ) -> "Subscription":
-        if not callable(handler):
-            raise TypeError("the handler must be a function")
+        check_handler(handler)
         if inspect.iscoroutinefunction(handler):
             raise TypeError("the handler must be a plain function; use zms.connect_async for an async one")
         start = partial(_start_worker, group, handler)

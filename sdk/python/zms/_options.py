@@ -1,5 +1,6 @@
 """Converts keyword arguments to the SDK's settings."""
 
+import inspect
 import os
 import sys
 from collections.abc import Callable, Iterable, Mapping
@@ -78,6 +79,21 @@ def checked_batch(messages: Iterable[Value]) -> list[_native.Message]:
     if isinstance(messages, str | bytes | bytearray | Mapping):
         raise TypeError(f"a batch must be a list of messages, not {type(messages).__name__}")
     return [_native.Message(message) for message in messages]
+
+
+def check_handler(handler: object) -> None:
+    """Refuses a handler whose every call would fail, before it can use up the attempts of any message."""
+    if not callable(handler):
+        raise TypeError("the handler must be a function")
+    try:
+        # A decorator may supply arguments of the function that it wraps.
+        signature = inspect.signature(handler, follow_wrapped=False)
+    except (TypeError, ValueError):
+        return  # Some built-in functions have no signature.
+    try:
+        signature.bind(None)
+    except TypeError as error:
+        raise TypeError(f"the handler must take one argument: {error}") from None
 
 
 def subscription_settings(options: SubscribeOptions, batch: int | None) -> list[tuple[str, str]]:
