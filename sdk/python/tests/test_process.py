@@ -21,9 +21,9 @@ def deploy():
 LINGERING = 'settings={"producer.properties.linger.ms": 5000}'
 
 
-def run(script, stop_with=None):
+def run(script, stop_with=None, before=""):
     """Returns the exit code and the words of the output. Sends `stop_with` after the first line."""
-    command = [sys.executable, "-u", "-c", PRELUDE + textwrap.dedent(script)]
+    command = [sys.executable, "-u", "-c", before + PRELUDE + textwrap.dedent(script)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             if stop_with is not None:
@@ -156,3 +156,32 @@ def test_any_other_use_across_a_fork_raises():
         print(sending.result().offset)
     """
     assert run(script) == (0, ["refused"] * 13 + ["0"])
+
+
+@pytest.mark.parametrize("method", ["spawn", "forkserver"])
+def test_multiprocessing_starts_children_that_can_connect(method):
+    script = f"""
+        import multiprocessing
+
+        child = {PRELUDE + 'print(deploy().connect().send("orders", b"").result().cluster, flush=True)'!r}
+        with deploy().connect():
+            process = multiprocessing.get_context("{method}").Process(target=exec, args=[child, {{}}])
+            process.start()
+            process.join()
+            sys.exit(process.exitcode)
+    """
+    assert run(script) == (0, ["a"])
+
+
+@pytest.mark.parametrize("first", ["zms", "confluent_kafka"])
+def test_confluent_kafka_works_in_the_same_process(first):
+    script = """
+        import confluent_kafka
+
+        other = confluent_kafka.Producer({"test.mock.num.brokers": 1})
+        with deploy().connect() as client:
+            other.produce("other", b"", on_delivery=lambda error, message: print(error, message.offset()))
+            print(client.send("orders", b"").result().offset)
+            other.flush()
+    """
+    assert run(script, before=f"import {first}") == (0, ["0", "None", "0"])
