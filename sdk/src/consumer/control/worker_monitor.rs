@@ -93,7 +93,7 @@ impl WorkerMonitor {
                  ZMS_CONSUMER_WORK_STEALING=true"
             }
             IdleReason::TooFewPartitions => {
-                "there are fewer partitions than workers; use fewer workers, more partitions or `Ordering::Key`"
+                "there are fewer partitions than workers; use fewer workers, more partitions or ordering by key"
             }
         };
         warn!(group = %context.group, ?partitions, "the assignment leaves {idle} of {workers} workers idle: {advice}");

@@ -32,9 +32,7 @@ impl RetryReader {
         }
         let binding = group.retries.take().filter(|_| !group.route.borrow().broadcast);
         let Some((binding, sender)) = binding.zip(group.dead_letters.clone()) else {
-            return Err(
-                "a retry topic needs a member of a group from Zms::subscribe, without broadcast".to_owned()
-            );
+            return Err("a retry topic needs a subscription with a group, without broadcast".to_owned());
         };
         options.buffer.messages = options.buffer.messages.div_ceil(2);
         options.buffer.bytes = options.buffer.bytes.div_ceil(2);

@@ -48,7 +48,7 @@ pub(super) fn start(
     let workers = options.check().map_err(invalid)?;
     if matches!(batch_size, BatchSize::One) && !options.batch_wait.is_zero() {
         return Err(invalid(
-            "batch_wait needs a batch handler; use handle_batch or handle_batch_blocking".to_owned(),
+            "batch_wait needs a batch handler, but this handler takes one message".to_owned(),
         ));
     }
     let reader = RetryReader::split_off(&mut binding, &mut options).map_err(invalid)?;
