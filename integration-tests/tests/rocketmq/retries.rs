@@ -13,11 +13,13 @@ use zms_integration_tests::{
     isolation,
     recorder::{Recorder, number_of},
     services::{RocketMqCluster, RocketMqVersion, Shared},
-    wait::{TIMEOUT, eventually_within},
+    wait::{TIMEOUT, eventually, eventually_within},
 };
-use zms_sdk::{Delivery, Outcome, RetryPolicy, SendError, Zms, consumer::Exhausted, producer::FailureKind};
+use zms_sdk::{
+    Delivery, Outcome, RetryPolicy, SendError, Subscription, Zms, consumer::Exhausted, producer::FailureKind,
+};
 
-use crate::site::{Site, join, numbered, on_each_engine, prepare};
+use crate::site::{Site, add_rocketmq, join, numbered, on_each_engine, on_each_version, prepare, shared};
 
 const MESSAGES: usize = 100_000;
 const DELAY: Duration = Duration::from_secs(2);
@@ -72,6 +74,88 @@ fn calls(log: &Path) -> BTreeMap<(usize, u32), u128> {
     calls
 }
 
+fn add_retry_topic(site: &Site) -> String {
+    let retries = format!("retry.{}", site.name);
+    site.create(&retries, 18);
+    site.operator.done(&["group", "add", &retries, "--topic", &retries]);
+    retries
+}
+
+/// Starts a member that retries each message once, after the delay for its number, and records the retry.
+async fn retry_once(site: &Site, zms: &Zms, retried: Recorder, delay: fn(usize) -> Duration) -> Subscription {
+    let policy = RetryPolicy::new().then(Exhausted::Skip).via_retry_topic();
+    let subscription = zms.subscribe(&site.name).retry(policy).handle_blocking(move |delivery: Delivery| {
+        if delivery.attempt() == 1 {
+            return Outcome::RetryAfter(delay(number_of(&delivery)));
+        }
+        retried.record(&delivery);
+        Outcome::Done
+    });
+    let subscription = subscription.await.unwrap();
+    tokio::time::timeout(LIMIT, subscription.ready()).await.unwrap().unwrap();
+    subscription
+}
+
+#[test]
+fn waiting_retries_migrate_from_kafka() {
+    on_each_version(|version| {
+        let site = Site::new("kafka", &Shared::get().a().bootstrap());
+        let retries = add_retry_topic(&site);
+        add_rocketmq(&site.operator, "b", shared(version));
+        let retried = Recorder::new();
+        site.serve(async |zms| {
+            // The first retry would hold up a migration that waited for it.
+            let delay = |number| Duration::from_secs(if number == 0 { 3600 } else { number as u64 % 30 });
+            let _member = retry_once(&site, zms, retried.clone(), delay).await;
+            site.send(zms, 0..100).await;
+            let line = format!(
+                "topic migrate {} --to b --accept-smaller-message-limit --accept-shorter-retention",
+                site.name
+            );
+            tokio::task::block_in_place(|| site.operator.run_line(&line).expect(0));
+            site.send(zms, 100..200).await;
+            eventually_within(LIMIT, "the retries are handled", || retried.count() >= 199).await;
+        });
+        retried.assert_once(1..200);
+        assert_eq!(site.operator.json(&["topic", "show", &retries, "-o", "json"])["cluster"], "b");
+    });
+}
+
+#[test]
+fn a_retry_topic_fails_over_to_kafka() {
+    on_each_version(|version| {
+        let source = RocketMqCluster::builder(version).start().unwrap();
+        let site = Site::on(&source);
+        let (operator, name) = (&site.operator, &site.name);
+        add_retry_topic(&site);
+        operator.done(&["cluster", "add", "s", "--bootstrap", &Shared::get().a().bootstrap()]);
+        operator.done(&["topic", "set", name, "--producer", "deliveryTimeout=120s"]);
+        let _controller = operator.background(&["serve", "--listen", "127.0.0.1:0", "--wait", "60s"]);
+        let retried = Recorder::new();
+        site.serve(async |zms| {
+            let _member = retry_once(&site, zms, retried.clone(), |_| DELAY).await;
+            site.send(zms, 0..100).await;
+            tokio::task::block_in_place(|| {
+                operator.done(&["topic", "set", name, "--standby", "s", "--wait", "60s"])
+            });
+            let state = || operator.json(&["topic", "show", name, "-o", "json"])["failover"].clone();
+            eventually("the topic is protected", || state() == "protected").await;
+            site.send(zms, 100..200).await;
+            source.brokers()[0].kill();
+            // This one may be written to the connection before the client sees it close.
+            let _ = zms.send(name, numbered(1000)).await;
+            site.send(zms, 200..300).await;
+
+            let has_retried = |numbers: std::ops::Range<usize>| {
+                numbers.collect::<BTreeSet<_>>().is_subset(&retried.numbers().into_iter().collect())
+            };
+            eventually_within(LIMIT, "retries pass through the standby", || has_retried(200..300)).await;
+            tokio::task::block_in_place(|| source.brokers()[0].restart().unwrap());
+            eventually_within(LIMIT, "the retries on the source are handled", || has_retried(0..200)).await;
+        });
+    });
+}
+
 #[test]
 fn every_message_is_handled_or_dead_lettered_through_kills_and_a_migration() {
     if let Some(argument) = isolation::argument() {
@@ -79,11 +163,9 @@ fn every_message_is_handled_or_dead_lettered_through_kills_and_a_migration() {
     }
     on_each_engine(|site| {
         let (operator, name) = (&site.operator, &site.name);
-        let retries = format!("retry.{name}");
+        let retries = add_retry_topic(site);
         operator.done(&["cluster", "add", "b", "--bootstrap", &Shared::get().b().bootstrap()]);
         site.create(&format!("dlq.{name}"), 1);
-        site.create(&retries, 18);
-        operator.done(&["group", "add", &retries, "--topic", &retries]);
         let log = tempfile::NamedTempFile::new().unwrap();
         let argument = format!("{} {name} {}", operator.registry, log.path().display());
         let start = || Background::start(&mut isolation::command("retries::every_message_is", &argument));
