@@ -94,7 +94,7 @@ impl DrainArgs {
             unplaced = spread.unplaced;
             Ok(migrator.start_each(spread.targets, options))
         };
-        let mut ended = watch(drain, context.output()).await?;
+        let mut ended = watch(drain, Interrupt::install()?, context.output()).await?;
         ended.topics.extend(unplaced.into_iter().map(|(topic, reason)| {
             let refusal = MigrationError::Refused(vec![Blocker::Check(Box::new(reason))]);
             TopicDrain { topic, state: TopicState::Failed(refusal) }
@@ -294,9 +294,10 @@ pub(crate) fn outcome(ended: &DrainProgress, place: &str) -> (String, Option<Com
 /// Displays the drain, with the checks of each topic, until it ends or the operator stops it.
 pub(super) async fn watch(
     drain: impl Future<Output = Result<ClusterDrain, CommandError>>,
+    interrupt: Interrupt,
     output: Output,
 ) -> Result<DrainProgress, CommandError> {
-    follow(drain, output, output == Output::Table).await
+    follow(drain, interrupt, output, output == Output::Table).await
 }
 
 /// Like [`watch`], for a caller that has shown the checks.
@@ -304,15 +305,15 @@ pub(crate) async fn watch_quietly(
     drain: impl Future<Output = Result<ClusterDrain, CommandError>>,
     output: Output,
 ) -> Result<DrainProgress, CommandError> {
-    follow(drain, output, false).await
+    follow(drain, Interrupt::install()?, output, false).await
 }
 
 async fn follow(
     drain: impl Future<Output = Result<ClusterDrain, CommandError>>,
+    mut interrupt: Interrupt,
     output: Output,
     shows_checks: bool,
 ) -> Result<DrainProgress, CommandError> {
-    let mut interrupt = Interrupt::install()?;
     let mut drain = interrupt.cancellable(drain).await.unwrap_or_else(|| Err(not_started()))?;
     let mut display = super::drain_display::DrainDisplay::new(output);
     // None until the topics are listed.

@@ -24,6 +24,7 @@ use crate::{
     context::Context,
     error::CommandError,
     output::{print::note, text::sanitize, view::View},
+    signal::Interrupt,
     time::parse_duration,
 };
 
@@ -64,7 +65,8 @@ impl GrowArgs {
             return self.plan(context).await;
         }
         let run = Box::pin(self.start_or_resume(context));
-        let view = monitor(&self.name, run, Expected::Migrated, context.output()).await?;
+        let view =
+            monitor(&self.name, run, Interrupt::install()?, Expected::Migrated, context.output()).await?;
         if !matches!(view, View::Report { failure: Some(_), .. })
             && let Err(error) = grow_standby(context, &self.name).await
         {

@@ -33,7 +33,7 @@ use self::{
     monitor::{Expected, monitor},
     options::{TimingArgs, VerifyArgs},
 };
-use crate::{context::Context, error::CommandError, output::view::View};
+use crate::{context::Context, error::CommandError, output::view::View, signal::Interrupt};
 
 const STATUS_EXAMPLES: &str = "\
 Examples:
@@ -142,7 +142,7 @@ impl Command {
             Self::History { topic } => status::history(context, &topic).await,
             Self::Abort { args } => {
                 let run = async { Ok(args.migrator(context).await?.abort(&args.topic)) };
-                monitor(&args.topic, run, Expected::Aborted, context.output()).await
+                monitor(&args.topic, run, Interrupt::install()?, Expected::Aborted, context.output()).await
             }
             Self::Resume { args, overrides } => args.resume(context, overrides, false).await,
             Self::Finish { args, accept_stragglers, overrides } => {
@@ -181,7 +181,9 @@ impl RunArgs {
             self.check_groups(&migrator, &[&overrides.skip[..], &without_offsets].concat()).await?;
             Ok(migrator.resume_without_offsets(&self.topic, overrides, without_offsets))
         };
-        let mut view = monitor(&self.topic, run, Expected::Migrated, context.output()).await?;
+        let monitored =
+            monitor(&self.topic, run, Interrupt::install()?, Expected::Migrated, context.output());
+        let mut view = Box::pin(monitored).await?;
         if accept_stragglers {
             report::mark_unchecked(&mut view);
         }

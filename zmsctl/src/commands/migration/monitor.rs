@@ -41,10 +41,10 @@ pub(super) enum Expected {
 pub(super) async fn monitor(
     topic: &TopicName,
     run: impl Future<Output = Result<MigrationHandle, CommandError>>,
+    mut interrupt: Interrupt,
     expected: Expected,
     output: Output,
 ) -> Result<View, CommandError> {
-    let mut interrupt = Interrupt::install()?;
     let mut run = interrupt.cancellable(run).await.unwrap_or_else(|| Err(not_started(topic)))?;
     let mut display = ProgressDisplay::new(output);
     let mut progress = run.progress();
@@ -132,7 +132,7 @@ async fn stop(run: MigrationHandle, seen: &MigrationProgress) -> CommandError {
 }
 
 /// The error for an interrupt before anything was written to the registry.
-fn not_started(topic: &TopicName) -> CommandError {
+pub(super) fn not_started(topic: &TopicName) -> CommandError {
     let message = format!(
         "interrupted before the start; nothing has changed\n  \
          check: zmsctl migrate status {topic}"

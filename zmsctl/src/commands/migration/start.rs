@@ -11,7 +11,7 @@ use zms_sdk::{
 };
 
 use super::{
-    monitor::{Expected, monitor},
+    monitor::{Expected, monitor, not_started},
     options::{MigrationArgs, TimingArgs},
     plan::Plan,
     together::Together,
@@ -23,6 +23,7 @@ use crate::{
         print::note,
         view::{Output, View},
     },
+    signal::Interrupt,
 };
 
 pub(crate) const EXAMPLES: &str = "\
@@ -58,21 +59,35 @@ pub(crate) struct MigrateArgs {
 
 impl MigrateArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
-        let names = self.with_retry_topics(context).await?;
-        if names.len() > 1 {
-            let migrator = self.migrator(context).await?;
-            let together = Together::new(context, &Vec::from_iter(names), &self.options).await?;
-            return if self.plan {
-                together.plan(&migrator).await
-            } else {
-                together.migrate(&migrator).await
-            };
+        if self.plan {
+            return self.plan(context).await;
         }
-        if !self.plan {
-            let report =
-                monitor(&self.name, self.start_or_resume(context), Expected::Migrated, context.output())
-                    .await?;
-            return Ok(super::fence::add_to_report(context, &self.name, report).await);
+        let mut interrupt = Interrupt::install()?;
+        let together = interrupt.cancellable(self.together(context)).await;
+        if let Some((together, migrator)) = together.unwrap_or_else(|| Err(not_started(&self.name)))? {
+            return together.migrate(&migrator, interrupt).await;
+        }
+        let run = self.start_or_resume(context);
+        let report = monitor(&self.name, run, interrupt, Expected::Migrated, context.output()).await?;
+        Ok(super::fence::add_to_report(context, &self.name, report).await)
+    }
+
+    /// Returns `None` if only one topic migrates.
+    async fn together<'a>(
+        &'a self,
+        context: &'a Context,
+    ) -> Result<Option<(Together<'a>, Migrator)>, CommandError> {
+        let names = Vec::from_iter(self.with_retry_topics(context).await?);
+        if names.len() == 1 {
+            return Ok(None);
+        }
+        let migrator = self.migrator(context).await?;
+        Ok(Some((Together::new(context, &names, &self.options).await?, migrator)))
+    }
+
+    async fn plan(self, context: &Context) -> Result<View, CommandError> {
+        if let Some((together, migrator)) = self.together(context).await? {
+            return together.plan(&migrator).await;
         }
         let migrator = self.migrator(context).await?;
         let current = context.admin().await?.topic(&self.name).await?.cluster;

@@ -19,6 +19,7 @@ use crate::{
         text::plural,
         view::{View, table},
     },
+    signal::Interrupt,
 };
 
 /// Registered topics that migrate in one command.
@@ -88,10 +89,14 @@ impl<'a> Together<'a> {
         Ok(View::Report { value, text: texts.join("\n"), failure })
     }
 
-    pub(super) async fn migrate(&self, migrator: &Migrator) -> Result<View, CommandError> {
+    pub(super) async fn migrate(
+        &self,
+        migrator: &Migrator,
+        interrupt: Interrupt,
+    ) -> Result<View, CommandError> {
         let to = &self.options.to;
         let start = async { Ok(migrator.start_together(&self.names(), self.options.to_options())) };
-        let ended = watch(start, self.context.output()).await?;
+        let ended = watch(start, interrupt, self.context.output()).await?;
         let there = self.already_there(|name| ended.topics.iter().any(|listed| listed.topic == *name));
         let counts = TopicCounts::of(&ended);
         let moved = counts.moved + counts.unverified;
