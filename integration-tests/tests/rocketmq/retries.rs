@@ -82,13 +82,13 @@ fn add_retry_topic(site: &Site) -> String {
 }
 
 /// Starts a member that retries each message once, after the delay for its number, and records the retry.
-async fn retry_once(site: &Site, zms: &Zms, retried: Recorder, delay: fn(usize) -> Duration) -> Subscription {
+async fn retry_once(site: &Site, zms: &Zms, handled: Recorder, delay: fn(usize) -> Duration) -> Subscription {
     let policy = RetryPolicy::new().then(Exhausted::Skip).via_retry_topic();
     let subscription = zms.subscribe(&site.name).retry(policy).handle_blocking(move |delivery: Delivery| {
         if delivery.attempt() == 1 {
             return Outcome::RetryAfter(delay(number_of(&delivery)));
         }
-        retried.record(&delivery);
+        handled.record(&delivery);
         Outcome::Done
     });
     let subscription = subscription.await.unwrap();
@@ -102,11 +102,11 @@ fn waiting_retries_migrate_from_kafka() {
         let site = Site::new("kafka", &Shared::get().a().bootstrap());
         let retries = add_retry_topic(&site);
         add_rocketmq(&site.operator, "b", shared(version));
-        let retried = Recorder::new();
+        let handled = Recorder::new();
         site.serve(async |zms| {
             // The first retry would hold up a migration that waited for it.
             let delay = |number| Duration::from_secs(if number == 0 { 3600 } else { number as u64 % 30 });
-            let _member = retry_once(&site, zms, retried.clone(), delay).await;
+            let _member = retry_once(&site, zms, handled.clone(), delay).await;
             site.send(zms, 0..100).await;
             let line = format!(
                 "topic migrate {} --to b --accept-smaller-message-limit --accept-shorter-retention",
@@ -114,9 +114,9 @@ fn waiting_retries_migrate_from_kafka() {
             );
             tokio::task::block_in_place(|| site.operator.run_line(&line).expect(0));
             site.send(zms, 100..200).await;
-            eventually_within(LIMIT, "the retries are handled", || retried.count() >= 199).await;
+            eventually_within(LIMIT, "the retries are handled", || handled.count() >= 199).await;
         });
-        retried.assert_once(1..200);
+        handled.assert_once(1..200);
         assert_eq!(site.operator.json(&["topic", "show", &retries, "-o", "json"])["cluster"], "b");
     });
 }
@@ -131,9 +131,9 @@ fn a_retry_topic_fails_over_to_kafka() {
         operator.done(&["cluster", "add", "s", "--bootstrap", &Shared::get().a().bootstrap()]);
         operator.done(&["topic", "set", name, "--producer", "deliveryTimeout=120s"]);
         let _controller = operator.background(&["serve", "--listen", "127.0.0.1:0", "--wait", "60s"]);
-        let retried = Recorder::new();
+        let handled = Recorder::new();
         site.serve(async |zms| {
-            let _member = retry_once(&site, zms, retried.clone(), |_| DELAY).await;
+            let _member = retry_once(&site, zms, handled.clone(), |_| DELAY).await;
             site.send(zms, 0..100).await;
             tokio::task::block_in_place(|| {
                 operator.done(&["topic", "set", name, "--standby", "s", "--wait", "60s"])
@@ -147,7 +147,7 @@ fn a_retry_topic_fails_over_to_kafka() {
             site.send(zms, 200..300).await;
 
             let has_retried = |numbers: std::ops::Range<usize>| {
-                numbers.collect::<BTreeSet<_>>().is_subset(&retried.numbers().into_iter().collect())
+                numbers.collect::<BTreeSet<_>>().is_subset(&handled.numbers().into_iter().collect())
             };
             eventually_within(LIMIT, "retries pass through the standby", || has_retried(200..300)).await;
             tokio::task::block_in_place(|| source.brokers()[0].restart().unwrap());
