@@ -216,7 +216,7 @@ async fn a_subscription_that_cannot_use_a_retry_topic_is_refused() {
         (billing().retry(POLICY.then(Exhausted::Block)), "needs a last step"),
         (billing().on_assignment(|_| async {}), "exclude each other"),
         (billing().broadcast(), "without broadcast"),
-        (zms.standalone("orders").retry(POLICY), "needs a member"),
+        (zms.standalone("orders").retry(POLICY), "needs a subscription with a group"),
     ] {
         let error = refusal(subscriber).await;
         assert!(error.contains(reason), "{error}");
