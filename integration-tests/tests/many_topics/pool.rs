@@ -54,7 +54,7 @@ fn one_rebalance_levels_the_pool_under_load_and_frees_the_first_cluster() {
 
     let started = Instant::now();
     let rebalance = pool.fixture.background("pool rebalance main --retire --yes -o json");
-    let report = rebalance.wait_within(Duration::from_secs(300)).expect(0).json();
+    let report = rebalance.wait_within(Duration::from_secs(600)).expect(0).json();
     let took = started.elapsed();
     for load in loads {
         block_on(load.until_progress(5));

@@ -2,7 +2,6 @@
 
 // Threads and sockets are counted through /proc.
 #![cfg(target_os = "linux")]
-#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
