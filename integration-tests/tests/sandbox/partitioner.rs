@@ -1,5 +1,7 @@
 //! Custom partitioners.
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
 use zms_integration_tests::{
     sandbox::sandbox,
@@ -97,13 +99,17 @@ async fn a_failing_partitioner_fails_only_its_message() {
         assert!(batch.into_iter().map(|sent| sent.unwrap().partition).eq([3, 2]));
     }
 
-    // Under load records are staged. The buffer keeps their blocks for reuse.
+    // Records are staged after many reports in a short time, and the buffer keeps their blocks for reuse. A slow
+    // broker collects the sends into one batch, whose reports arrive at once however slow this machine is.
+    sandbox.cluster("a").unwrap().round_trip_time(Duration::from_millis(500)).unwrap();
     let orders = zms.producer("orders").await.unwrap();
     let idle_blocks = || zms.status().sends.pool.idle_blocks;
     let before = idle_blocks();
     eventually_async("a record is staged", async || {
         let message =
             |number| Message::new(vec![0; 100]).key(if number == 900 { &b"high"[..] } else { &[2] });
+        let mut load: Vec<_> = (0..5_000).map(|_| orders.try_send(message(0)).unwrap()).collect();
+        load.pop().unwrap().await.unwrap();
         let mut sent = join_all((0..1_000).map(|number| orders.send(message(number)))).await;
         assert_eq!(assert_rejected(sent.remove(900), "chose partition 4").into_message(), Some(message(900)));
         assert!(sent.into_iter().all(|sent| sent.unwrap().partition == 1));
