@@ -282,13 +282,13 @@ async fn only_running_members_make_a_topic_a_retry_topic() {
     let (migrator, orders) = (sandbox.migrator(), "orders".parse().unwrap());
     let plain = Recorder::new().attach(zms.subscribe("billing")).await;
     plain.ready().await.unwrap();
-    assert!(migrator.retry_topics(&orders).await.unwrap().is_empty());
+    assert!(migrator.failure_topics(&orders).await.unwrap().retries.is_empty());
     plain.shutdown(TIMEOUT).await.unwrap();
 
     let _billing = subscribe(&zms, &Recorder::new(), |_, _| Outcome::Done).await;
     let retries: zms_sdk::TopicName = "retry.billing".parse().unwrap();
     eventually_async("it is named", async || {
-        migrator.retry_topics(&orders).await.unwrap().contains(&retries)
+        migrator.failure_topics(&orders).await.unwrap().retries.contains(&retries)
     })
     .await;
 }

@@ -102,6 +102,9 @@ pub use zms_core::migration::{
 #[doc(hidden)]
 pub use zms_core::migration::{Acl, GroupState, TopicAccess};
 
+// For `zmsctl`.
+#[doc(hidden)]
+pub use self::failover::FailureTopics;
 pub use self::{
     drain::{ClusterDrain, DrainOptions, DrainProgress, TopicDrain, TopicPlan, TopicState},
     error::MigrationError,

@@ -18,7 +18,19 @@ use crate::{
     registry::port::RegistryError,
 };
 
-/// What the registry says about one group of a topic.
+/// The topics that take the messages which a topic's groups fail to handle.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct FailureTopics {
+    /// The dead-letter topics that running members name, and each group's default one if that is registered.
+    pub dead_letters: BTreeSet<TopicName>,
+    /// The retry topics that running members name.
+    pub retries: BTreeSet<TopicName>,
+    /// The topics that are set up as retry topics of stopped groups. They may belong to an application.
+    pub unconfirmed_retries: BTreeSet<TopicName>,
+}
+
+/// One group of a topic, with its registered members.
 struct GroupClients {
     name: GroupName,
     members: Vec<ClientReport>,
@@ -27,69 +39,50 @@ struct GroupClients {
     possible_retry_topic: Option<TopicName>,
 }
 
-impl GroupClients {
-    /// Returns the possible retry topic if no member is running that could confirm or deny it.
-    fn unconfirmed_retry_topic(&self) -> Option<TopicName> {
-        self.possible_retry_topic.clone().filter(|_| self.members.is_empty())
-    }
-}
-
 impl Migrator {
-    /// Returns the dead-letter topics of a topic's groups: those that running members name, and each group's
-    /// default one if that is registered. Retry topics fail over in the same way, and are included, also the
-    /// unconfirmed ones.
+    /// Returns the dead-letter topics and retry topics of a topic's groups, from one read of their members.
     ///
     /// # Errors
     /// [`MigrationError::Registry`].
     #[doc(hidden)]
-    pub async fn dead_letter_topics(&self, topic: &TopicName) -> Result<BTreeSet<TopicName>, MigrationError> {
-        Ok(self.read_dead_letter_topics(topic).await?)
+    pub async fn failure_topics(&self, topic: &TopicName) -> Result<FailureTopics, MigrationError> {
+        Ok(self.read_failure_topics(topic).await?)
     }
 
-    /// Returns the retry topics that running members of a topic's groups name.
-    ///
-    /// # Errors
-    /// [`MigrationError::Registry`].
-    #[doc(hidden)]
-    pub async fn retry_topics(&self, topic: &TopicName) -> Result<BTreeSet<TopicName>, MigrationError> {
-        let groups = self.group_clients(topic).await?;
-        Ok(groups.into_iter().flat_map(|group| group.members).filter_map(|it| it.retry_topic).collect())
-    }
-
-    /// Returns the topics that are set up as retry topics of a topic's stopped groups.
-    ///
-    /// # Errors
-    /// [`MigrationError::Registry`].
-    #[doc(hidden)]
-    pub async fn unconfirmed_retry_topics(
-        &self,
-        topic: &TopicName,
-    ) -> Result<Vec<TopicName>, MigrationError> {
-        let groups = self.group_clients(topic).await?;
-        Ok(groups.iter().filter_map(GroupClients::unconfirmed_retry_topic).collect())
-    }
-
+    /// Returns all of the [`FailureTopics`], because retry topics fail over like dead-letter topics.
     pub(super) async fn read_dead_letter_topics(
         &self,
         topic: &TopicName,
     ) -> Result<BTreeSet<TopicName>, RegistryError> {
-        let of_groups = self.group_clients(topic).await?.into_iter().map(|group| async move {
-            let mut topics = Vec::from_iter(group.unconfirmed_retry_topic());
-            let named = group.members.into_iter().flat_map(|it| [it.dead_letter_topic, it.retry_topic]);
-            topics.extend(named.flatten());
-            if let Ok(default) = TopicName::new(format!("{DEAD_LETTER_PREFIX}{}", group.name))
-                && self
-                    .shared
-                    .registry
-                    .read(&path::topic(&default))
-                    .await?
-                    .is_some_and(|node| !node.data.is_empty())
-            {
-                topics.push(default);
+        let found = self.read_failure_topics(topic).await?;
+        Ok([found.dead_letters, found.retries, found.unconfirmed_retries].into_iter().flatten().collect())
+    }
+
+    async fn read_failure_topics(&self, topic: &TopicName) -> Result<FailureTopics, RegistryError> {
+        let groups = self.group_clients(topic).await?;
+        let defaults = try_join_all(groups.iter().map(|it| self.default_dead_letter_topic(&it.name))).await?;
+        let mut found = FailureTopics::default();
+        found.dead_letters.extend(defaults.into_iter().flatten());
+        for group in groups {
+            if group.members.is_empty() {
+                found.unconfirmed_retries.extend(group.possible_retry_topic);
             }
-            Ok::<_, RegistryError>(topics)
-        });
-        Ok(try_join_all(of_groups).await?.into_iter().flatten().filter(|it| it != topic).collect())
+            for member in group.members {
+                found.dead_letters.extend(member.dead_letter_topic);
+                found.retries.extend(member.retry_topic);
+            }
+        }
+        for topics in [&mut found.dead_letters, &mut found.retries, &mut found.unconfirmed_retries] {
+            topics.remove(topic);
+        }
+        Ok(found)
+    }
+
+    /// Returns the default dead-letter topic of a group, if it is registered.
+    async fn default_dead_letter_topic(&self, group: &GroupName) -> Result<Option<TopicName>, RegistryError> {
+        let Ok(name) = TopicName::new(format!("{DEAD_LETTER_PREFIX}{group}")) else { return Ok(None) };
+        let node = self.shared.registry.read(&path::topic(&name)).await?;
+        Ok(node.is_some_and(|node| !node.data.is_empty()).then_some(name))
     }
 
     async fn group_clients(&self, topic: &TopicName) -> Result<Vec<GroupClients>, RegistryError> {

@@ -24,6 +24,7 @@ mod surveyor;
 mod topics;
 
 pub use self::{
+    clients::FailureTopics,
     controller::{Controller, ControllerOptions},
     status::{ClusterStatus, ControllerEvent, ControllerStatus, FailoverState, TopicStatus},
 };

@@ -101,11 +101,15 @@ impl MigrateArgs {
 
     /// Returns the named topics, and their groups' retry topics unless those are on an unrelated cluster.
     async fn with_retry_topics(&self, context: &Context) -> Result<BTreeSet<TopicName>, CommandError> {
-        let (admin, migrator) = (context.admin().await?, context.migrator().await?);
+        let admin = context.admin().await?;
+        let migrator = context.migrator().await?;
         let mut names = BTreeSet::new();
+        let mut unconfirmed = BTreeSet::new();
         for topic in self.more.iter().chain([&self.name]) {
             names.insert(topic.clone());
-            for retries in migrator.retry_topics(topic).await? {
+            let found = migrator.failure_topics(topic).await?;
+            unconfirmed.extend(found.unconfirmed_retries);
+            for retries in found.retries {
                 // The topic may have reached the target in an earlier run of this command.
                 let source = admin.migration(topic).await?.and_then(|record| record.from);
                 let related =
@@ -115,15 +119,14 @@ impl MigrateArgs {
                 }
             }
         }
-        for topic in self.more.iter().chain([&self.name]) {
-            for retries in migrator.unconfirmed_retry_topics(topic).await? {
-                let (cluster, to) = (admin.topic(&retries).await?.cluster, &self.options.to);
-                if cluster != *to && !names.contains(&retries) && context.output() == Output::Table {
-                    note(&format!(
-                        "{retries} stays on {cluster}, because no running member names it as its retry topic. It works \
-                         from there; `zmsctl topic migrate {retries} --to {to}` moves it too"
-                    ));
-                }
+        for retries in unconfirmed.difference(&names) {
+            let cluster = admin.topic(retries).await?.cluster;
+            let to = &self.options.to;
+            if cluster != *to && context.output() == Output::Table {
+                note(&format!(
+                    "{retries} stays on {cluster}, because no running member names it as its retry topic. It \
+                     works from there; `zmsctl topic migrate {retries} --to {to}` moves it too"
+                ));
             }
         }
         Ok(names)

@@ -126,11 +126,9 @@ async fn dead_letters_left_behind(
     let mut found = BTreeSet::new();
     for topic in topics {
         let cluster = admin.topic(topic).await?.cluster;
-        // These may belong to an application, so the topic's state leaves them to the operator.
-        let unconfirmed = migrator.unconfirmed_retry_topics(topic).await?;
-        let mut names = migrator.dead_letter_topics(topic).await?;
-        names.retain(|name| !unconfirmed.contains(name));
-        for dead_letters in names {
+        // An unconfirmed retry topic may belong to an application, so the operator decides about it.
+        let failures = migrator.failure_topics(topic).await?;
+        for dead_letters in failures.dead_letters.into_iter().chain(failures.retries) {
             // The topic's state names one that is not registered.
             if admin.topic(&dead_letters).await.is_ok_and(|it| it.cluster == cluster && it.standby.is_none())
             {
