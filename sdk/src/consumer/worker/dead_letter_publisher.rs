@@ -62,7 +62,7 @@ impl DeadLetterPublisher {
     ) -> Self {
         let topic = policy
             .dead_letter_topic_for(group)
-            .map_err(|error| format!("{error}; choose a name with RetryPolicy::dead_letter_topic"));
+            .map_err(|error| format!("{error}; set `dead_letter_topic` or RetryPolicy::dead_letter_topic"));
         Self {
             sink,
             topic,
@@ -124,8 +124,9 @@ impl DeadLetterPublisher {
         let is_dead_letter_topic = !is_explicit && source.as_str().starts_with(DEAD_LETTER_PREFIX);
         if topic == source || is_dead_letter_topic {
             return Err(format!(
-                "{source} is a dead-letter topic itself, so dead letters could loop forever; \
-                 choose another topic with RetryPolicy::dead_letter_topic, or let the message block or be skipped"
+                "{source} is a dead-letter topic itself, so dead letters could loop forever; set \
+                 `dead_letter_topic` or RetryPolicy::dead_letter_topic to another topic, or let the message \
+                 block or be skipped"
             ));
         }
         Ok(topic)
