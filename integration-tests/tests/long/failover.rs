@@ -157,13 +157,19 @@ fn dead_letters_new_groups_and_backups_work_while_the_source_is_gone() {
     assert_eq!(restored.done(&["export"]), export.stdout);
 }
 
+/// Starts a protected topic with a group, and then sets up that group's retry topic without a standby.
+fn with_retry_topic(source: &KafkaCluster) -> Protected<'_> {
+    let topic = Protected::start(source, "", |deployment| drop(deployment.done("group add $T --topic $T")));
+    topic.deployment.done("topic create retry.$T --cluster a --partitions 18 --register");
+    topic.deployment.done("group add retry.$T --topic retry.$T");
+    topic
+}
+
 #[test]
 fn the_retry_topic_of_a_stopped_group_is_needed_for_protection_and_fails_over() {
     let source = KafkaCluster::start(1).unwrap();
-    let topic = Protected::start(&source, "", |deployment| drop(deployment.done("group add $T --topic $T")));
+    let topic = with_retry_topic(&source);
     let deployment = &topic.deployment;
-    deployment.done("topic create retry.$T --cluster a --partitions 18 --register");
-    deployment.done("group add retry.$T --topic retry.$T");
     await_that("the retry topic needs a standby", || topic.shown()["failover"] == "unprotected");
     deployment.done("topic set retry.$T --standby b --wait 60s");
     topic.await_protection();
@@ -176,10 +182,8 @@ fn the_retry_topic_of_a_stopped_group_is_needed_for_protection_and_fails_over() 
 #[test]
 fn a_retry_topic_fails_over_with_its_group() {
     let source = KafkaCluster::start(1).unwrap();
-    let topic = Protected::start(&source, "", |deployment| drop(deployment.done("group add $T --topic $T")));
+    let topic = with_retry_topic(&source);
     let deployment = &topic.deployment;
-    deployment.done("topic create retry.$T --cluster a --partitions 18 --register");
-    deployment.done("group add retry.$T --topic retry.$T");
     let (runtime, zms) = topic.connect();
     let handled = Recorder::new();
     let recorder = handled.clone();
