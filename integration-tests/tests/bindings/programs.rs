@@ -39,8 +39,8 @@ impl Program {
         Self { directory, is_python: true }
     }
 
-    /// Installs a crate that depends on the SDK. The namespace has no network, so the crate takes the versions of
-    /// the workspace's lock file, which cargo has downloaded.
+    /// Installs a crate that depends on the SDK. The namespace has no network, so the crate takes the
+    /// versions of the workspace's lock file, which cargo has downloaded.
     pub(crate) fn rust(source: &str) -> Self {
         // Each installation writes a program of the same name to the shared build directory.
         static INSTALLING: Mutex<()> = Mutex::new(());

@@ -1,5 +1,5 @@
-//! A producer or a member that writes the harness's journal, until its standard input closes. It uses only the
-//! SDK's public interface, so that a test can build it outside the workspace.
+//! A producer or a member that writes the harness's journal, until its standard input closes. It uses only
+//! the SDK's public interface, so that a test can build it outside the workspace.
 //!
 //! Usage: `service produce|consume TOPIC|GROUP NAME JOURNAL`
 

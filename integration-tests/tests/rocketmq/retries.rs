@@ -126,7 +126,8 @@ fn a_retry_topic_fails_over_to_kafka() {
     on_each_version(|version| {
         let source = RocketMqCluster::builder(version).start().unwrap();
         let site = Site::on(&source);
-        let (operator, name) = (&site.operator, &site.name);
+        let operator = &site.operator;
+        let name = &site.name;
         add_retry_topic(&site);
         operator.done(&["cluster", "add", "s", "--bootstrap", &Shared::get().a().bootstrap()]);
         operator.done(&["topic", "set", name, "--producer", "deliveryTimeout=120s"]);

@@ -99,8 +99,9 @@ async fn a_failing_partitioner_fails_only_its_message() {
         assert!(batch.into_iter().map(|sent| sent.unwrap().partition).eq([3, 2]));
     }
 
-    // Records are staged after many reports in a short time, and the buffer keeps their blocks for reuse. A slow
-    // broker collects the sends into one batch, whose reports arrive at once however slow this machine is.
+    // Records are staged after many reports in a short time, and the buffer keeps their blocks for reuse. A
+    // slow broker collects the sends into one batch, whose reports arrive at once however slow this machine
+    // is.
     sandbox.cluster("a").unwrap().round_trip_time(Duration::from_millis(500)).unwrap();
     let orders = zms.producer("orders").await.unwrap();
     let idle_blocks = || zms.status().sends.pool.idle_blocks;
