@@ -38,12 +38,14 @@ impl Assignment<'_> {
         if !self.is_within(END_BAND) {
             return;
         }
-        // Later moves can make an earlier one needless.
+        // Later moves can make an earlier one needless. A move that keeps its source within the limits is
+        // needed, because the source may have received other units since.
         for index in units.into_iter().rev() {
             let (own, planned) = (self.pool.units[index].cluster, self.clusters[index]);
             if own != planned {
                 self.assign(index, own);
-                if !self.is_within(END_BAND) || self.highest_load() > highest {
+                let fits = self.pool.clusters[own].load(&self.live(own)) <= 1.0;
+                if !fits || !self.is_within(END_BAND) || self.highest_load() > highest {
                     self.assign(index, planned);
                 }
             }

@@ -130,6 +130,23 @@ fn a_small_difference_starts_no_rebalance_unless_a_cluster_is_nearly_full() {
 }
 
 #[test]
+fn a_cluster_that_receives_topics_does_not_keep_traffic_above_its_limit() {
+    let limits = |max_replicas, max_rate, fixed, former_replicas| Cluster {
+        fixed: usage(fixed, fixed, 0),
+        former_replicas,
+        ..cluster(max_replicas, max_rate)
+    };
+    let clusters = vec![limits(84, Some(125), 16, 16), limits(178, None, 8, 0), limits(153, None, 1, 15)];
+    let busy = [unit(0, 1, 6), unit(0, 1, 104)];
+    let idle = [(1, 15), (1, 2), (1, 1), (0, 10), (1, 7), (0, 8), (0, 11), (2, 10)];
+    let units = busy.into_iter().chain(idle.map(|(cluster, replicas)| unit(cluster, replicas, 0))).collect();
+    let pool = Pool { clusters, units };
+    let assignment = levelled(&pool, usize::MAX);
+    assert_permitted(&pool, &assignment.moves());
+    assert!(assignment.highest_load() <= 1.0);
+}
+
+#[test]
 fn a_new_topic_goes_where_the_peaks_do_not_coincide() {
     let mut pool = Pool { clusters: vec![cluster(100, Some(100)); 3], units: vec![unit(0, 1, 50)] };
     pool.clusters[1].fixed = usage(1, 60, 12);
