@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zms_integration_tests::wait::{TIMEOUT, eventually, eventually_async};
+use zms_integration_tests::wait::{TIMEOUT, eventually, eventually_async, within};
 use zms_sdk::{
     GroupName,
     admin::Safety,
@@ -70,6 +70,8 @@ async fn stuck_message_is_shown_and_the_group_switches_once_it_is_done() {
     let zms = fixture.sandbox.connect().await.unwrap();
     let workload = group_workload(&fixture, "billing");
     let subscription = consume(&workload, zms.subscribe("billing")).await;
+    // The migration does not wait for the member to join the source.
+    within("the first assignment", subscription.ready()).await.unwrap();
     let traffic = load(&workload).start(&[&zms]).await;
     traffic.until_progress(PROGRESS).await;
     fixture.prepare(MIGRATION).await;
