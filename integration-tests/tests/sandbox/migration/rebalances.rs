@@ -1,6 +1,6 @@
 //! Members that join and leave during a migration.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use zms_integration_tests::{
     deployment::Workload,
@@ -9,7 +9,7 @@ use zms_integration_tests::{
 use zms_sdk::{GroupName, Subscription, Zms, admin::Safety, testing::FAST_CONSUMER_PROTOCOL_PROPERTIES};
 
 use super::{
-    fixture::{Fixture, Migration},
+    fixture::{Fixture, Migration, PARTITIONS},
     traffic::{PROGRESS, consume, group_workload, load},
 };
 
@@ -30,18 +30,35 @@ impl Group<'_> {
         self.members.push_back((zms, subscription));
     }
 
-    /// Waits until every member has partitions on `clusters` clusters. librdkafka sends no `LeaveGroup` before its
-    /// first response from the group, and would then count as a member until its session expires.
+    /// Waits until the rebalance has ended on `clusters` clusters, so that the members may change again.
+    ///
+    /// librdkafka sends no `LeaveGroup` before its first response from the group, and would then count as a
+    /// member until its session expires. Its mock also moves a partition without a revocation if the owner
+    /// has not acknowledged it. An inspection lists a partition before that, but shows its log end only after
+    /// a fetch.
     async fn until_assigned(&self, clusters: usize) {
-        eventually(&format!("all members are on {clusters} clusters"), || {
-            self.members.iter().all(|(_, member)| {
+        eventually(&format!("the members share the partitions of {clusters} clusters"), || {
+            let mut shares = BTreeMap::<_, Vec<usize>>::new();
+            let mut has_fetched = true;
+            for (_, member) in &self.members {
                 let seen = member.inspect();
-                let beside = seen.moving.and_then(|moving| moving.beside);
-                let held = [seen.partitions.len(), beside.map_or(0, |there| there.partitions.len())];
-                held.iter().filter(|count| **count > 0).count() == clusters
-            })
+                has_fetched &= seen.partitions.iter().all(|partition| partition.log_end.is_some());
+                shares.entry(seen.cluster).or_default().push(seen.partitions.len());
+                if let Some(beside) = seen.moving.and_then(|moving| moving.beside) {
+                    shares.entry(beside.cluster).or_default().push(beside.partitions.len());
+                }
+            }
+            has_fetched && shares.values().filter(|shares| self.is_balanced(shares)).count() == clusters
         })
         .await;
+    }
+
+    /// Returns `true` if these partition counts are an even split of the topic among all members.
+    fn is_balanced(&self, shares: &[usize]) -> bool {
+        let partitions = usize::try_from(PARTITIONS).unwrap();
+        shares.len() == self.members.len()
+            && shares.iter().sum::<usize>() == partitions
+            && shares.iter().all(|share| *share >= partitions / shares.len())
     }
 
     async fn remove_oldest(&mut self) {
@@ -54,6 +71,7 @@ impl Group<'_> {
         self.add_member().await;
         self.until_assigned(clusters).await;
         self.remove_oldest().await;
+        self.until_assigned(clusters).await;
     }
 }
 
@@ -66,8 +84,6 @@ async fn rebalances_in_every_phase_cause_no_loss_duplicates_or_reordering() {
     let sender = fixture.sandbox.connect().await.unwrap();
     let workload = group_workload(&fixture, "billing");
     let mut group = Group { fixture: &fixture, workload: &workload, members: VecDeque::new() };
-    // The mock revokes only acknowledged partitions. It can give those of a member that is still joining to the
-    // next member too.
     for _ in 0..2 {
         group.add_member().await;
         group.until_assigned(1).await;
@@ -92,6 +108,7 @@ async fn rebalances_in_every_phase_cause_no_loss_duplicates_or_reordering() {
         group.until_assigned(2).await;
         group.remove_oldest().await;
         fixture.until_groups_switch(migration).await;
+        group.until_assigned(2).await;
         group.replace_oldest(2).await;
         fixture.phase(migration, "closing", 1).await;
         group.replace_oldest(2).await;
