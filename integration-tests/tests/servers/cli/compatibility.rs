@@ -16,6 +16,8 @@ use zms_integration_tests::{
 };
 
 const RELEASES: [&str; 2] = ["0.1.0", "0.1.1"];
+/// The values that a `poll` waits for, because the steps after it depend on them.
+const AWAITED: [&str; 2] = ["/stdout/0/0/lag", "/stdout/0/phase"];
 
 #[test]
 fn registry_commands_keep_their_exit_codes_and_json_keys() {
@@ -131,7 +133,14 @@ fn differences(step: &Value, ended: &Exited) -> Vec<String> {
     // Unlike stdout, stderr also carries text for people.
     let stderr: Vec<Value> = ended.stderr.lines().filter_map(|line| line.parse().ok()).collect();
     let released = json!({ "stdout": step["stdout"], "stderr": step["stderr"] });
-    let mut missing = json_keys::missing_keys(&released, &json!({ "stdout": stdout, "stderr": stderr }));
+    let current = json!({ "stdout": stdout, "stderr": stderr });
+    let mut missing = json_keys::missing_keys(&released, &current);
+    if step.get("poll").is_some() {
+        let differs =
+            |path: &&str| released.pointer(path).is_some_and(|it| current.pointer(path) != Some(it));
+        missing
+            .extend(AWAITED.into_iter().filter(differs).map(|path| format!("the recorded value of {path}")));
+    }
     if step["exact"] == true {
         missing
             .extend((!contains(&json!(stdout), &step["stdout"])).then(|| "the recorded values".to_owned()));
