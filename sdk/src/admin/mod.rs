@@ -31,6 +31,7 @@ mod entry_name;
 mod error;
 mod format;
 mod group;
+mod group_links;
 pub(crate) mod java;
 pub(crate) mod membership;
 mod settings;
@@ -46,6 +47,8 @@ pub use client::LiveClient;
 pub use cluster::shown_properties;
 pub use entry_name::EntryName;
 pub use error::AdminError;
+#[doc(hidden)]
+pub use group_links::{GroupLinks, Link, LinkSource};
 #[doc(hidden)]
 pub use membership::absent_consumers;
 pub use settings::{BackupState, UnsyncedEntry};

@@ -24,6 +24,8 @@ const BROADCAST: Key = Key { properties: "broadcast", json: &["broadcast"] };
 const CONSUME_FROM: Key = Key { properties: "consumeFrom", json: &["consumeFrom"] };
 const SUSPEND: Key = Key { properties: "suspend", json: &["suspend"] };
 pub(super) const CONSUMER: Key = Key { properties: "consumer.", json: &["consumer"] };
+pub(super) const RETRY_TOPIC: Key = Key { properties: "retryTopic", json: &["retryTopic"] };
+pub(super) const DEAD_LETTER_TOPIC: Key = Key { properties: "deadLetterTopic", json: &["deadLetterTopic"] };
 
 pub(super) const KEYS: &[Key] = &[
     CLUSTER,
@@ -32,6 +34,8 @@ pub(super) const KEYS: &[Key] = &[
     CONSUME_FROM,
     SUSPEND,
     CONSUMER,
+    RETRY_TOPIC,
+    DEAD_LETTER_TOPIC,
     group_topics::TOPIC_CLUSTERS,
     gray_release::ADDRESSES,
     gray_release::CLUSTER,
@@ -66,6 +70,12 @@ pub struct GroupMeta {
     /// Consumer overrides, not yet validated. In `.properties` format their keys start with `consumer.`, and Java
     /// clients ignore them.
     pub consumer: BTreeMap<String, String>,
+    /// The topic that holds the group's waiting retries. A group of the same name reads it. Routing does not
+    /// depend on it, so an invalid value counts as none.
+    pub retry_topic: Option<TopicName>,
+    /// The topic that takes the group's dead letters, unless a member's retry policy names another. An
+    /// invalid value counts as none.
+    pub dead_letter_topic: Option<TopicName>,
     pub(super) list: Option<TopicList>,
     document: Document,
 }
@@ -86,6 +96,8 @@ impl GroupMeta {
             consume_from: ConsumeFrom::Earliest,
             suspend: false,
             consumer: BTreeMap::new(),
+            retry_topic: None,
+            dead_letter_topic: None,
             list: None,
             document,
         }
@@ -132,6 +144,8 @@ impl GroupMeta {
             consume_from: consume_from.unwrap_or_default(),
             suspend: document.flag(&SUSPEND)?,
             consumer: document.table(&CONSUMER)?,
+            retry_topic: linked_topic(&document, &RETRY_TOPIC),
+            dead_letter_topic: linked_topic(&document, &DEAD_LETTER_TOPIC),
             list: None,
             document,
         };
@@ -173,6 +187,11 @@ impl GroupMeta {
             document.set_text(&CONSUME_FROM, Some(&self.consume_from.to_string()));
         }
         document.set_table(&CONSUMER, &self.consumer);
+        for (key, topic) in [(RETRY_TOPIC, &self.retry_topic), (DEAD_LETTER_TOPIC, &self.dead_letter_topic)] {
+            if linked_topic(&document, &key) != *topic {
+                document.set_text(&key, topic.as_ref().map(TopicName::as_str));
+            }
+        }
         document
     }
 
@@ -192,4 +211,8 @@ impl GroupMeta {
     pub fn format(&self) -> Format {
         self.document.format()
     }
+}
+
+fn linked_topic(document: &Document, key: &Key) -> Option<TopicName> {
+    TopicName::new(document.text(key).ok()??).ok()
 }

@@ -29,7 +29,7 @@ const ERASED_KEYS: [(&str, &[Key]); 3] = [
         &[cluster::KAFKA_ID, cluster::PROPERTIES, pool::POOL, pool::MAX_REPLICAS, pool::MAX_RATE],
     ),
     (path::TOPICS, &[topic::STANDBY, topic::STATISTICS, topic::PRODUCER]),
-    (path::GROUPS, &[group::CONSUMER]),
+    (path::GROUPS, &[group::CONSUMER, group::RETRY_TOPIC, group::DEAD_LETTER_TOPIC]),
 ];
 
 /// Returns the path of an entry's backup, or `None` if `entry` is not the path of a cluster, topic or group.

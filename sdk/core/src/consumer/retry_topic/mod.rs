@@ -3,11 +3,18 @@
 //! The topic and the group that reads it are both named `retry.<group>`. Each partition holds the retries of
 //! similar delays, so that a short delay does not wait behind a long one.
 
+mod settings;
+
 use std::time::Duration;
 
+pub use self::settings::{SettingFault, setting_faults};
 use crate::metadata::name::{GroupName, NameError, TopicName};
 
 const PREFIX: &str = "retry.";
+
+/// The header with the time of a retry's next attempt, as decimal milliseconds since the Unix epoch.
+#[doc(hidden)]
+pub const DUE_HEADER: &str = "__zms.retry.due";
 
 /// The longest delay of each partition, in seconds. These are the delays of ZMS's handler results.
 const DELAYS: [u64; 18] =
