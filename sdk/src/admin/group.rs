@@ -11,6 +11,7 @@ use super::{
     client::LiveClient,
     error::AdminError,
     java::JavaRoute,
+    link_rules::check_links,
     store::{ATTEMPTS, EntryKind, Properties, RoutedEntry, contended},
     validate::{check_gate, ensure_unused, refused_settings},
 };
@@ -92,9 +93,10 @@ impl Admin {
     ///
     /// # Errors
     /// [`AdminError::Missing`] if the group, its topic or its cluster does not exist; [`AdminError::Moving`] if it
-    /// would change the topic, cluster or gray release during a migration; [`AdminError::Invalid`]. Unless forced,
-    /// [`AdminError::InUse`] if it would change the topics while members are connected, and [`AdminError::Misplaced`] if
-    /// the cluster is not the topic's.
+    /// would change the topic, cluster, gray release, retry topic or dead-letter topic during a migration;
+    /// [`AdminError::Invalid`]. Unless forced, [`AdminError::InUse`] if it would change the topics while members are
+    /// connected, or keep the group from reading another's retries, and [`AdminError::Misplaced`] if the cluster is not
+    /// the topic's.
     pub async fn set_group(
         &self,
         name: &GroupName,
@@ -119,10 +121,12 @@ impl Admin {
     /// Removes a group from the registry. Its committed offsets remain in Kafka.
     ///
     /// # Errors
-    /// [`AdminError::Missing`]; [`AdminError::Moving`]; [`AdminError::InUse`] with its members, unless forced.
+    /// [`AdminError::Missing`]; [`AdminError::Moving`]; [`AdminError::InUse`] with its members, or with the
+    /// group whose retries it reads, unless forced.
     pub async fn remove_group(&self, name: &GroupName, safety: Safety) -> Result<(), AdminError> {
         for _ in 0..ATTEMPTS {
             if safety == Safety::Checked {
+                self.refuse_if_retry_reader(name).await?;
                 self.refuse_if_group_used(name).await?;
             }
             let guards = match self.store.find::<GroupMeta>(name.as_str()).await {
@@ -148,7 +152,7 @@ impl Admin {
         self.store.clients::<GroupMeta>(name.as_str()).await
     }
 
-    /// Returns the checks that guard a change of topic, cluster or gray release.
+    /// Returns the checks that guard a change of topic, cluster, gray release or linked topic.
     async fn change_guards(
         &self,
         name: &GroupName,
@@ -157,8 +161,17 @@ impl Admin {
         safety: Safety,
     ) -> Result<Vec<Op>, AdminError> {
         let (mut left, topics) = (before.topic_names(), after.topic_names());
+        if safety == Safety::Checked && (left != topics || after.broadcast && !before.broadcast) {
+            let is_repair = !after.broadcast && topics.iter().map(TopicName::as_str).eq([name.as_str()]);
+            if !is_repair {
+                self.refuse_if_retry_reader(name).await?;
+            }
+        }
         if left == topics && before.topic_clusters() == after.topic_clusters() && before.gate == after.gate {
-            return Ok(Vec::new());
+            let keeps_links = before.retry_topic == after.retry_topic
+                && before.dead_letter_topic == after.dead_letter_topic;
+            // A running migration has already chosen the topics that it takes along.
+            return if keeps_links { Ok(Vec::new()) } else { self.store.no_migration_guards(&topics).await };
         }
         let rebound = left.len() != topics.len() || left.iter().any(|topic| !topics.contains(topic));
         // Members can follow their topic to another cluster, but their handlers do not expect another topic.
@@ -217,6 +230,7 @@ impl Admin {
             return Err(AdminError::invalid("topic", reason));
         }
         check_gate(after.gate.as_ref())?;
+        check_links(name, before, after)?;
         for (name, _) in
             after.consumer.iter().filter(|(name, value)| before.consumer.get(*name) != Some(value))
         {

@@ -33,6 +33,7 @@ mod format;
 mod group;
 mod group_links;
 pub(crate) mod java;
+mod link_rules;
 pub(crate) mod membership;
 mod settings;
 mod store;

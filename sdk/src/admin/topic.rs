@@ -14,6 +14,7 @@ use super::{
     client::LiveClient,
     error::AdminError,
     java::JavaRoute,
+    link_rules::linking_groups,
     store::{ATTEMPTS, EntryKind, Properties, contended},
     validate::{check_gate, ensure_unused},
 };
@@ -70,12 +71,14 @@ impl Admin {
     /// Removes a topic from the registry. The Kafka topic and its migration record remain.
     ///
     /// # Errors
-    /// [`AdminError::Missing`]; [`AdminError::Moving`]; [`AdminError::InUse`] with its groups and producers, unless
-    /// forced.
+    /// [`AdminError::Missing`]; [`AdminError::Moving`]; [`AdminError::InUse`] with its groups and producers, or
+    /// with the groups whose retries or dead letters it holds, unless forced.
     pub async fn remove_topic(&self, name: &TopicName, safety: Safety) -> Result<(), AdminError> {
         for _ in 0..ATTEMPTS {
             if safety == Safety::Checked {
-                self.refuse_if_topic_used(name, &self.store.list().await?).await?;
+                let groups = self.store.list().await?;
+                ensure_unused::<TopicMeta>(name.as_str(), linking_groups(name, &groups))?;
+                self.refuse_if_topic_used(name, &groups).await?;
             }
             let guards = vec![self.store.no_migration_guard(name).await?];
             if self.store.remove::<TopicMeta>(name.as_str(), guards).await? {

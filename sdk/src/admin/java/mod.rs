@@ -3,6 +3,7 @@
 mod access;
 
 use zms_core::{
+    consumer::retry_topic,
     metadata::{
         BrokerKind, ClusterMeta, ConsumeFrom, Format, GrayRelease, GroupMeta, JavaFault, TopicMeta,
         name::{ClusterName, GroupName, TopicName},
@@ -66,10 +67,12 @@ impl JavaRoute {
             != (&other.fault, &other.cluster, &other.gate, &other.subscription)
     }
 
-    /// Returns the name that this SDK respells on `RocketMQ`. Java clients have no use for a dead-letter topic.
+    /// Returns the name that this SDK respells on `RocketMQ`. Java clients have no use for a retry or
+    /// dead-letter topic.
     fn dotted_name(&self) -> Option<&str> {
         let names = [Some(self.entry.name()), self.subscription.as_ref().map(|it| it.topic.as_str())];
-        names.into_iter().flatten().find(|name| name.contains('.') && !name.starts_with("dlq."))
+        let is_for_failures = |name: &str| name.starts_with("dlq.") || retry_topic::group_of(name).is_some();
+        names.into_iter().flatten().find(|name| name.contains('.') && !is_for_failures(name))
     }
 
     pub(crate) fn is_json(&self) -> bool {

@@ -40,6 +40,12 @@ pub fn partition_for(delay: Duration) -> i32 {
     DELAYS[..PARTITIONS - 1].iter().map(|seconds| i32::from(delay > Duration::from_secs(*seconds))).sum()
 }
 
+/// Returns the group whose retry topic, or the reader of that topic, would be called `name`.
+#[doc(hidden)]
+pub fn group_of(name: &str) -> Option<GroupName> {
+    GroupName::new(name.strip_prefix(PREFIX)?).ok()
+}
+
 /// Describes a topic to which a group sends its failed messages.
 pub fn describe(topic: &TopicName) -> String {
     let kind = if topic.as_str().starts_with(PREFIX) { "retry" } else { "dead-letter" };
