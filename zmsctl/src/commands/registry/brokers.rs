@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use tokio::sync::{Mutex, OnceCell};
 use zms_sdk::{
     ClusterName, TopicName,
     admin::Admin,
@@ -40,6 +41,34 @@ impl Client<'_> {
     pub(crate) fn topic_admin(&self) -> Result<&dyn TopicAdmin, EngineError> {
         let reason = "its engine does not offer this".to_owned();
         self.migration.topic_admin().ok_or(EngineError { kind: FailureKind::Unsuited, reason })
+    }
+}
+
+type Connection = Arc<OnceCell<Result<Arc<Brokers>, Problem>>>;
+
+/// Connects to each cluster once.
+#[derive(Default)]
+pub(crate) struct Connections {
+    /// The source of the clusters' entries, if that is not the registry.
+    admin: Option<Admin>,
+    clusters: Mutex<BTreeMap<ClusterName, Connection>>,
+}
+
+impl Connections {
+    pub(crate) fn through(admin: Admin) -> Self {
+        Self { admin: Some(admin), ..Self::default() }
+    }
+
+    pub(crate) async fn to(&self, context: &Context, cluster: &ClusterName) -> Result<Arc<Brokers>, Problem> {
+        let connection = Arc::clone(self.clusters.lock().await.entry(cluster.clone()).or_default());
+        let connect = async || {
+            let admin = match &self.admin {
+                Some(admin) => admin.clone(),
+                None => context.admin().await?,
+            };
+            Ok(Arc::new(Brokers::connect(context, &admin, cluster, context.timeout()).await?))
+        };
+        connection.get_or_init(connect).await.clone()
     }
 }
 
@@ -123,7 +152,7 @@ impl Brokers {
     }
 
     /// Creates a topic, and waits until a broker reports it.
-    pub(super) async fn create(&self, topic: &NewTopic) -> Result<(), Problem> {
+    pub(crate) async fn create(&self, topic: &NewTopic) -> Result<(), Problem> {
         let new = topic.clone();
         self.request("cannot create the topic", move |it| it.admin.create_topic(&new, it.timeout)).await?;
         self.await_reported("created the topic", async || Ok(self.topic(&topic.topic).await?.is_some())).await

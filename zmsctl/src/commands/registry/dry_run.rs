@@ -17,13 +17,13 @@ type Response<'a, T> = BoxFuture<'a, Result<T, RegistryError>>;
 
 /// Later reads see earlier writes. Writes check neither versions nor ACLs, and nothing can be deleted.
 #[derive(Debug)]
-pub(super) struct DryRun {
+pub(crate) struct DryRun {
     real: SharedRegistry,
     written: Mutex<BTreeMap<String, Node>>,
 }
 
 impl DryRun {
-    pub(super) fn over(real: SharedRegistry) -> SharedRegistry {
+    pub(crate) fn over(real: SharedRegistry) -> SharedRegistry {
         Arc::new(Self { real, written: Mutex::default() })
     }
 

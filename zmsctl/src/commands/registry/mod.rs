@@ -5,7 +5,7 @@
 
 pub(crate) mod apply;
 pub(crate) mod brokers;
-mod dry_run;
+pub(crate) mod dry_run;
 pub(crate) mod export;
 mod file;
 pub(crate) mod import;

@@ -1,35 +1,14 @@
 //! A topic on one cluster, as far as its deletion is concerned.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use serde_json::{Value, json};
-use tokio::sync::{Mutex, OnceCell};
 use zms_sdk::{ClusterName, TopicName, spi::LogRange};
 
-use crate::{
-    commands::registry::{brokers::Brokers, problem::Problem},
-    context::Context,
-};
+pub(super) use crate::commands::registry::brokers::Connections;
+use crate::commands::registry::{brokers::Brokers, problem::Problem};
 
 pub(super) const COLUMNS: &[&str] = &["topic", "cluster", "partitions", "replicas", "records"];
-
-type Connection = Arc<OnceCell<Result<Arc<Brokers>, Problem>>>;
-
-/// Connects to each cluster once.
-#[derive(Default)]
-pub(super) struct Connections(Mutex<BTreeMap<ClusterName, Connection>>);
-
-impl Connections {
-    pub(super) async fn to(&self, context: &Context, cluster: &ClusterName) -> Result<Arc<Brokers>, Problem> {
-        let connection = Arc::clone(self.0.lock().await.entry(cluster.clone()).or_default());
-        let connect = async || {
-            Ok(Arc::new(
-                Brokers::connect(context, &context.admin().await?, cluster, context.timeout()).await?,
-            ))
-        };
-        connection.get_or_init(connect).await.clone()
-    }
-}
 
 pub(super) struct TopicCopy {
     pub(super) topic: TopicName,
