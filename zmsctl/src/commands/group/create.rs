@@ -19,7 +19,7 @@ use crate::{
 pub(crate) async fn on_brokers(admin: &Admin, name: &GroupName, group: &GroupMeta, timeout: Duration) {
     for meta in group.per_topic() {
         for cluster in clusters_of(&meta.cluster, meta.gate.as_ref()) {
-            if let Err(error) = create(admin, &cluster, name.clone(), meta.topic.clone(), timeout).await {
+            if let Err(error) = on_cluster(admin, &cluster, name.clone(), meta.topic.clone(), timeout).await {
                 note(&format!(
                     "warning: group {name} may be missing on the brokers of cluster {cluster}, where Java consumers \
                      would then receive nothing: {error}; after the fix, run `{}`",
@@ -35,7 +35,7 @@ pub(crate) fn command(name: &GroupName, cluster: &ClusterName) -> String {
     format!("zmsctl group set {} --cluster {}", shell_quoted(name), shell_quoted(cluster))
 }
 
-async fn create(
+pub(super) async fn on_cluster(
     admin: &Admin,
     cluster: &ClusterName,
     group: GroupName,

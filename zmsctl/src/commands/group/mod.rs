@@ -4,10 +4,12 @@ pub(crate) mod create;
 pub(crate) mod java;
 pub(crate) mod lag;
 mod lag_totals;
+pub(crate) mod link_args;
+pub(crate) mod links;
 mod list;
 mod reset;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
@@ -17,11 +19,16 @@ use zms_sdk::{
     consumer::ConsumeFrom,
 };
 
+use self::{
+    link_args::LinkArgs,
+    links::setup::{GroupChange, registered},
+};
 use crate::{
     args::{
         ForceArgs, GrayReleaseArgs, GrayReleaseChangeArgs, NewEntryArgs, gray_release_json, parse_setting,
         update_settings,
     },
+    commands::registry::dry_run::DryRun,
     context::Context,
     error::CommandError,
     java_entries,
@@ -32,6 +39,7 @@ use crate::{
 const ADD_EXAMPLES: &str = "\
 Examples:
   zmsctl group add billing --topic orders
+  zmsctl group add billing --topic orders --retries --dead-letters
   zmsctl group add ledger --topic orders,payments
   zmsctl group add audit --topic orders --consume-from latest --consumer sessionTimeout=10s
 ";
@@ -39,6 +47,8 @@ const SET_EXAMPLES: &str = "\
 Examples:
   zmsctl group set billing --suspend
   zmsctl group set billing --suspend false
+  zmsctl group set billing --retries --dead-letters
+  zmsctl group set billing --retries false
   zmsctl group set billing --topic refunds
   zmsctl group set billing --topic orders,refunds
   zmsctl group set billing --consume-from 2024-05-01T12:00:00Z
@@ -56,7 +66,7 @@ pub(crate) enum Command {
     /// Register a consumer group for one or more topics, on their cluster.
     #[command(after_help = ADD_EXAMPLES)]
     Add(AddArgs),
-    /// Change a group. Running consumers apply the change.
+    /// Change a group. Running consumers apply the change, but use a new retry or dead-letter topic after a restart.
     #[command(after_help = SET_EXAMPLES)]
     Set(SetArgs),
     #[command(flatten)]
@@ -104,13 +114,15 @@ pub(crate) struct AddArgs {
     #[command(flatten)]
     settings: SettingArgs,
     #[command(flatten)]
+    links: LinkArgs,
+    #[command(flatten)]
     entry: NewEntryArgs,
 }
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("change").required(true).multiple(true).args([
     "topic", "cluster", "gate_addresses", "gate_cluster", "no_gate", "consume_from", "broadcast", "suspend",
-    "consumer", "unset_consumer",
+    "consumer", "unset_consumer", "retries", "dead_letters",
 ])))]
 pub(crate) struct SetArgs {
     /// The group name.
@@ -129,6 +141,8 @@ pub(crate) struct SetArgs {
     /// Remove a consumer setting.
     #[arg(long, value_name = "NAME")]
     unset_consumer: Vec<String>,
+    #[command(flatten)]
+    links: LinkArgs,
     #[command(flatten)]
     force: ForceArgs,
 }
@@ -156,8 +170,8 @@ impl Command {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let (admin, timeout) = (&context.admin().await?, context.timeout());
         match self {
-            Self::Add(args) => args.run(admin, timeout).await,
-            Self::Set(args) => args.run(context).await,
+            Self::Add(args) => Box::pin(args.run(context)).await,
+            Self::Set(args) => Box::pin(args.run(context)).await,
             Self::Java(command) => command.run(admin, EntryName::Group).await,
             Self::Show { name } => {
                 let group = admin.group_entry(&name).await?;
@@ -179,8 +193,12 @@ impl Command {
 }
 
 impl AddArgs {
-    async fn run(self, admin: &Admin, timeout: Duration) -> Result<View, CommandError> {
+    async fn run(self, context: &Context) -> Result<View, CommandError> {
+        let admin = &context.admin().await?;
+        let name = &self.name;
+        let link = self.links.change(name)?;
         let fill = |group: &mut GroupMeta| {
+            link(group);
             group.set_topics(&self.topic);
             self.gate.apply(&mut group.gate);
             self.settings.apply(group, &[]);
@@ -192,8 +210,23 @@ impl AddArgs {
         } else {
             self.entry.requested().unwrap_or(Format::Json)
         };
-        let group = admin.add_group(&self.name, format, first, fill).await?;
-        create::on_brokers(admin, &self.name, &group, timeout).await;
+        if self.links.adds() {
+            // A command that was interrupted after its last write can be repeated too.
+            if let Some(existing) = registered(admin.group_entry(name).await)? {
+                let mut wanted = existing.clone();
+                fill(&mut wanted);
+                if wanted == existing && existing.format() == format {
+                    let change = GroupChange { name, before: Some(&existing), after: &existing };
+                    link_args::set_up(context, admin, change).await?;
+                    create::on_brokers(admin, name, &existing, context.timeout()).await;
+                    return Ok(View::One(json(name.as_str(), &existing)));
+                }
+            }
+            let after = &dry_run(admin).add_group(name, format, first, fill).await?;
+            link_args::set_up(context, admin, GroupChange { name, before: None, after }).await?;
+        }
+        let group = admin.add_group(name, format, first, fill).await?;
+        create::on_brokers(admin, name, &group, context.timeout()).await;
         java::note_for_new_group(admin, &group).await;
         java_entries::warn(admin, [EntryName::Group(self.name.clone())]).await;
         Ok(View::One(json(self.name.as_str(), &group)))
@@ -209,15 +242,21 @@ impl SetArgs {
         };
         // Read first: a Java consumer deletes its registration while it restarts for a change.
         let members = admin.members(&self.name).await;
-        let mut before = None;
-        let change = |group: &mut GroupMeta| {
-            before = Some(group.clone());
+        let link = self.links.change(&self.name)?;
+        let edit = |group: &mut GroupMeta, unset: &[String]| {
             group.set_topics(&self.topic);
             if let Some(cluster) = &cluster {
                 group.set_cluster(cluster);
             }
             self.gate.apply(&mut group.gate);
-            self.settings.apply(group, &self.unset_consumer);
+            self.settings.apply(group, unset);
+            link(group);
+        };
+        self.prepare_links(context, &admin, |group| edit(group, &[])).await?;
+        let mut before = None;
+        let change = |group: &mut GroupMeta| {
+            before = Some(group.clone());
+            edit(group, &self.unset_consumer);
         };
         let group = admin.set_group(&self.name, self.force.safety(), change).await?;
         let topics = |group: &GroupMeta| BTreeSet::from_iter(group.topic_names());
@@ -240,6 +279,10 @@ impl SetArgs {
         if cluster.is_some() || before.as_ref().is_some_and(|before| before.gate != group.gate) {
             create::on_brokers(&admin, &self.name, &group, context.timeout()).await;
         }
+        let change = GroupChange { name: &self.name, before: before.as_ref(), after: &group };
+        for advice in link_args::restart_advice(change, members.as_deref().unwrap_or_default()) {
+            note(&advice);
+        }
         java::warn(&admin, &self.name, &group, members).await;
         if let Some(before) = &before {
             if (&before.cluster, &before.gate) != (&group.cluster, &group.gate) {
@@ -253,6 +296,22 @@ impl SetArgs {
         }
         Ok(View::One(json(self.name.as_str(), &group)))
     }
+
+    /// Sets up the topics that the entry will name after `edit`.
+    async fn prepare_links(
+        &self,
+        context: &Context,
+        admin: &Admin,
+        edit: impl Fn(&mut GroupMeta),
+    ) -> Result<(), CommandError> {
+        let name = &self.name;
+        if self.links.adds() {
+            let before = admin.group_entry(name).await.ok();
+            let after = &dry_run(admin).set_group(name, self.force.safety(), edit).await?;
+            link_args::set_up(context, admin, GroupChange { name, before: before.as_ref(), after }).await?;
+        }
+        Ok(())
+    }
 }
 
 impl SettingArgs {
@@ -262,6 +321,11 @@ impl SettingArgs {
         group.suspend = self.suspend.unwrap_or(group.suspend);
         update_settings(&mut group.consumer, &self.consumer, unset);
     }
+}
+
+/// Returns a handle that validates an edit and writes nothing, so that no topic is created for a refused one.
+fn dry_run(admin: &Admin) -> Admin {
+    Admin::new(DryRun::over(admin.registry().clone()))
 }
 
 /// Returns the cluster that all of `topics` are on. There is at least one topic.
@@ -306,5 +370,7 @@ fn json(name: &str, group: &GroupMeta) -> Value {
         "gate": gray_release_json(group.gate.as_ref()),
         "consumer": zms_core::metadata::property::masked(&group.consumer),
         "format": group.format().to_string(),
+        "retryTopic": group.retry_topic.as_ref().map(TopicName::as_str),
+        "deadLetterTopic": group.dead_letter_topic.as_ref().map(TopicName::as_str),
     })
 }

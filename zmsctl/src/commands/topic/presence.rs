@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
-use zms_core::metadata::property::nearest;
-use zms_sdk::{ClusterName, TopicName};
+use zms_core::{consumer::retry_topic, metadata::property::nearest};
+use zms_sdk::{ClusterName, GroupName, TopicName, admin::Admin};
 
 use crate::{
-    commands::registry::{brokers::Brokers, problem::Problem},
+    commands::{
+        group::links::Role,
+        registry::{brokers::Brokers, problem::Problem},
+    },
     context::{Context, has_engine},
     output::print::note,
 };
@@ -38,9 +41,10 @@ async fn check(context: &Context, cluster: &ClusterName, topics: &[&TopicName]) 
             let existing = brokers.topics().await.map(|listing| listing.names).unwrap_or_default();
             let similar = nearest(existing.iter().map(String::as_str), topic.as_str());
             let similar = similar.map(|name| format!(" (did you mean {name}?)")).unwrap_or_default();
+            let create = create_command(&admin, topic).await;
             note(&format!(
-                "warning: topic {topic} does not exist on cluster {cluster}{similar}; create it with `zmsctl topic create \
-                 {topic} --partitions 1`, or remove the entry with `zmsctl topic remove {topic}`"
+                "warning: topic {topic} does not exist on cluster {cluster}{similar}; create it with `{create}`, or remove \
+                 the entry with `zmsctl topic remove {topic}`"
             ));
         } else if brokers.is_closed(topic).await? {
             note(&format!(
@@ -50,4 +54,19 @@ async fn check(context: &Context, cluster: &ClusterName, topics: &[&TopicName]) 
         }
     }
     Ok(())
+}
+
+/// A group's retry or dead-letter topic needs settings that only the group's own command chooses.
+async fn create_command(admin: &Admin, topic: &TopicName) -> String {
+    let retries_of = retry_topic::group_of(topic.as_str());
+    let partitions = if retries_of.is_some() { retry_topic::PARTITIONS } else { 1 };
+    let dead_letters_of = topic.as_str().strip_prefix("dlq.").and_then(|group| GroupName::new(group).ok());
+    for (role, group) in [(Role::Retries, retries_of), (Role::DeadLetters, dead_letters_of)] {
+        if let Some(group) = group
+            && admin.group_entry(&group).await.is_ok()
+        {
+            return role.command(&group, topic);
+        }
+    }
+    format!("zmsctl topic create {topic} --partitions {partitions}")
 }

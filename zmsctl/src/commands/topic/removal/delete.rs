@@ -24,6 +24,7 @@ use super::{
 };
 use crate::{
     commands::{
+        group::links::Role,
         migration::preflight::Checklist,
         registry::{migration::MigrationNodes, problem::Problem},
     },
@@ -217,7 +218,10 @@ async fn check_users(admin: &Admin, topic: &TopicName, is_registered: bool) -> R
     for entry in admin.group_entries().await? {
         let meta = entry.meta.map_err(AdminError::Unreadable)?;
         let takes_dead_letters = topic.as_str().strip_prefix("dlq.") == Some(&entry.name);
-        if meta.is_some_and(|group| takes_dead_letters || group.topic_names().contains(topic)) {
+        let links = |group: &_| Role::ALL.iter().any(|role| role.topic_of(group) == Some(topic));
+        if meta
+            .is_some_and(|group| takes_dead_letters || links(&group) || group.topic_names().contains(topic))
+        {
             users.push(format!("group {}", entry.name));
         }
     }

@@ -1,0 +1,101 @@
+//! The options `--retries` and `--dead-letters` of `group add` and `group set`.
+
+use clap::Args;
+use zms_core::migration::failover::ClientReport;
+use zms_sdk::{
+    GroupName, NameError,
+    admin::{Admin, GroupMeta, LiveClient},
+};
+
+use super::links::{
+    LinkChoice, Role,
+    inspection::Inspection,
+    setup::{GroupChange, SetUp},
+};
+use crate::{context::Context, error::CommandError, output::print::note};
+
+#[derive(Debug, Args)]
+pub(super) struct LinkArgs {
+    /// Give the group the retry topic retry.GROUP. Whatever is missing is created and registered, with settings and a
+    /// standby that suit the group's topics. With false, the group no longer names the topic, which stays.
+    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "true|false")]
+    retries: Option<bool>,
+    /// Give the group a dead-letter topic in the same way. Several groups may share one. Default: the one that it has, or
+    /// dlq.GROUP.
+    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_parser = parse_choice, value_name = "TOPIC|false")]
+    dead_letters: Option<LinkChoice>,
+}
+
+impl LinkArgs {
+    /// Whether a topic is to be set up.
+    pub(super) fn adds(&self) -> bool {
+        self.retries == Some(true) || self.dead_letters.as_ref().is_some_and(|it| *it != LinkChoice::None)
+    }
+
+    /// Returns the change that the options make to the entry of the group `name`.
+    pub(super) fn change(&self, name: &GroupName) -> Result<impl Fn(&mut GroupMeta) + use<>, CommandError> {
+        let retries = self.retries.map(|wanted| if wanted { LinkChoice::Default } else { LinkChoice::None });
+        let retries = retries.map(|choice| Role::Retries.resolve(name, &choice)).transpose();
+        let retries = retries.map_err(CommandError::Usage)?;
+        let dead_letters = self.dead_letters.as_ref().map(|choice| Role::DeadLetters.resolve(name, choice));
+        let dead_letters = dead_letters.transpose().map_err(CommandError::Usage)?;
+        let keeps_own = self.dead_letters == Some(LinkChoice::Default);
+        Ok(move |group: &mut GroupMeta| {
+            if let Some(topic) = &retries {
+                group.retry_topic.clone_from(topic);
+            }
+            if let Some(topic) =
+                dead_letters.as_ref().filter(|_| !keeps_own || group.dead_letter_topic.is_none())
+            {
+                group.dead_letter_topic.clone_from(topic);
+            }
+        })
+    }
+}
+
+/// Creates and registers what the group's links lack, and prints each step.
+pub(super) async fn set_up(
+    context: &Context,
+    admin: &Admin,
+    group: GroupChange<'_>,
+) -> Result<(), CommandError> {
+    let inspection = Inspection::new(context, admin);
+    let setup = Box::pin(SetUp::plan(&inspection, group)).await?;
+    Box::pin(setup.carry_out(&inspection, |action| note(&format!("done: {action}")))).await?;
+    for warning in &setup.warnings {
+        note(&format!("warning: {warning}"));
+    }
+    Ok(())
+}
+
+/// Says which running members do not follow the group's new links, which they read only at their start.
+pub(crate) fn restart_advice(group: GroupChange<'_>, members: &[LiveClient]) -> Vec<String> {
+    let GroupChange { name, before, after } = group;
+    let reports = members.iter().filter_map(|member| member.data.as_ref());
+    let reports: Vec<_> = reports.map(|data| ClientReport::parse(data.to_string().as_bytes())).collect();
+    let is_changed = |role: Role| before.and_then(|before| role.topic_of(before)) != role.topic_of(after);
+    let mut advice = Vec::new();
+    if let Some(topic) = after.retry_topic.as_ref().filter(|_| is_changed(Role::Retries))
+        && reports.iter().any(|report| report.retry_topic.as_ref() != Some(topic))
+    {
+        advice.push(format!("restart the consumers of {name}: running ones do not read {topic} yet"));
+    }
+    let mut used = reports.iter().filter_map(|report| report.dead_letter_topic.as_ref());
+    if is_changed(Role::DeadLetters)
+        && let Some(topic) = used.find(|topic| Some(*topic) != after.dead_letter_topic.as_ref())
+    {
+        advice.push(format!(
+            "running consumers of {name} send dead letters to {topic} until they restart, and after that if their retry \
+             policy names it"
+        ));
+    }
+    advice
+}
+
+fn parse_choice(text: &str) -> Result<LinkChoice, NameError> {
+    match text {
+        "true" => Ok(LinkChoice::Default),
+        "false" => Ok(LinkChoice::None),
+        topic => topic.parse().map(LinkChoice::Topic),
+    }
+}
