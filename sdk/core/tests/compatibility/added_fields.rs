@@ -1,5 +1,5 @@
-//! The meaning of the fields that version 0.1.1 added to the migration record. They are kept among the unknown
-//! fields, so encoding a parsed record does not show that they were read.
+//! The meaning of the fields that versions 0.1.1 and 0.1.2 added to the migration record. They are kept among
+//! the unknown fields, so encoding a parsed record does not show that they were read.
 
 use std::num::NonZeroU64;
 
@@ -81,4 +81,12 @@ fn accepted_risks_are_read() {
     assert_eq!(accepted("compat-risky"), risks);
     assert_eq!(accepted("compat-strict"), [Risk::HistoryLoss, Risk::FewerReplicas]);
     assert_eq!(accepted("compat-copied"), []);
+}
+
+#[test]
+fn the_origins_of_past_migrations_are_read() {
+    let path = "/zms/migration/compat-twice";
+    let record = Record::parse(path, crate::znode("0.1.2", path).as_bytes()).unwrap().unwrap();
+    let origins: Vec<_> = record.past.iter().map(|past| record.origin_of(&past.id).unwrap()).collect();
+    assert_eq!(origins, ["strict", "ordered"].map(|mode| (mode.to_owned(), "zmsctl".to_owned())));
 }

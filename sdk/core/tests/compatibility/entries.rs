@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zms_core::metadata::{
-    BrokerKind, ClusterMeta, ConsumeFrom, Format, GrayRelease, GroupMeta, StatisticsLogger, TopicMeta, path,
+    BrokerKind, ClusterMeta, ConsumeFrom, Format, GrayRelease, GroupMeta, PoolSettings, StatisticsLogger,
+    TopicMeta, path,
 };
 
 use crate::RELEASES;
@@ -141,5 +142,21 @@ fn entries_with_unknown_fields_are_rewritten_as_released() {
         topic.statistics = StatisticsLogger::Disk;
         topic.producer.insert("linger".to_owned(), "5ms".to_owned());
         assert_eq!(topic.encode(), after);
+    }
+}
+
+#[test]
+fn pool_settings_are_read_and_written_as_released() {
+    let settings =
+        PoolSettings { pool: Some("main".to_owned()), max_replicas: Some(12_000), max_rate: Some(300_000) };
+    for format in [Format::Json, Format::Properties] {
+        let path = format!("{}/{format}", path::CLUSTERS);
+        let data = crate::znode("0.1.2", &path);
+        let read = ClusterMeta::parse(&path, data.as_bytes()).unwrap().unwrap();
+        assert_eq!(read.pool_settings().unwrap(), settings);
+
+        let mut new = ClusterMeta::new(&path, format, "127.0.0.1:1");
+        new.set_pool_settings(&settings);
+        assert_eq!(lines(&new.encode()), lines(data.as_bytes()));
     }
 }

@@ -8,10 +8,12 @@ mod entries;
 mod migration;
 mod paths;
 mod registrations;
+mod retry_topic;
 mod settings;
 
 use serde_json::Value;
 
+/// The releases that have every kind of znode. Later ones have only the kinds that they changed.
 const RELEASES: [&str; 2] = ["0.1.0", "0.1.1"];
 
 /// Returns the path and data of every recorded znode write, oldest first.

@@ -27,7 +27,7 @@ fn records_of_every_phase_and_mode_round_trip() {
 
     let mut phases = HashSet::new();
     let mut modes = HashSet::new();
-    for release in RELEASES {
+    for release in RELEASES.into_iter().chain(["0.1.2"]) {
         for (path, data) in released(release, path::migration) {
             let record = Record::parse(&path, data.as_bytes()).unwrap().unwrap();
             // The placeholder that is created with a topic is not written by `encode`.
@@ -84,4 +84,12 @@ fn the_guard_against_version_0_1_0_is_readable() {
     for (path, data) in released("0.1.1", |topic| path::migration_group(topic, &guard)) {
         assert_eq!(GroupRecord::parse(&path, data.as_bytes()).unwrap().unwrap().state, GroupState::Moved);
     }
+}
+
+/// A coordinator starts no migration beside a group record that it cannot read.
+#[test]
+fn the_lock_of_a_deletion_is_no_group_record() {
+    let nodes = crate::znodes("0.1.2");
+    let (path, data) = nodes.iter().find(|(path, _)| path.contains("/g-wait-until-")).unwrap();
+    assert!(GroupRecord::parse(path, data.as_bytes()).is_err());
 }

@@ -218,3 +218,21 @@ mod added_verify {
         Checker, Example, Findings, NumberSet, Order, Position, Report, Stream, Violation, read_stamp, stamp,
     };
 }
+
+// Added in version 0.1.2.
+
+mod added_in_0_1_2 {
+    use zms_core::consumer::retry_topic::{LONGEST_DELAY, PARTITIONS, describe, names_for, partition_for};
+    use zms_core::metadata::PoolSettings;
+    use zms_core::metadata::path::LAYOUTS;
+    use zms_core::metadata::property::{is_plain_secret, masked, names, suggests_secret};
+    use zms_core::migration::failover::{
+        Brokers, ClientReport, Leader, Placement, Readiness, Reporting, Sends, StandbyCheck, WriteHealth,
+        Writes, assess,
+    };
+    use zms_core::migration::{ClosingWaits, TimerReason};
+    use zms_core::placement::{
+        Assignment, Cluster, Move, NEARLY_FULL, Obstacle, Pool, REPLICAS_PER_BROKER, Unit, Usage, WINDOWS,
+        window_starts,
+    };
+}

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use zms_core::migration::{
-    failover::ProducerReport,
+    failover::{ClientReport, ProducerReport, Sends},
     registration::{RegistrationData, RegistrationName, parse_acked_ranges},
 };
 
@@ -33,4 +33,24 @@ fn registrations_with_every_acknowledgement_round_trip() {
     }
     assert_eq!(acknowledged.len(), 5);
     assert_eq!(reports, [ProducerReport { cluster: "a".parse().unwrap(), is_reachable: true }]);
+}
+
+#[test]
+fn the_reports_for_controllers_round_trip() {
+    let mut reports = HashSet::new();
+    for (_, data) in crate::znodes("0.1.2").iter().filter(|(path, _)| path.contains("||")) {
+        let registration = RegistrationData::parse(data.as_bytes()).unwrap();
+        let report = ClientReport::parse(data.as_bytes());
+        assert_eq!(report.engines, ["rocketmq"]);
+        // A client adds its engines first, and the rest when it knows it.
+        let engines = ClientReport { engines: report.engines.clone(), ..ClientReport::default() };
+        let first = engines.added_to(registration.to_json().as_bytes()).unwrap();
+        assert_eq!(&report.added_to(first.as_bytes()).unwrap(), data);
+        reports.insert(report);
+    }
+    let sends: HashSet<_> = reports.iter().filter_map(|report| report.sends).collect();
+    assert_eq!(sends, [Sends::Idle, Sends::Acknowledged].into());
+    let member = reports.iter().find(|report| report.retry_topic.is_some()).unwrap();
+    assert_eq!(member.retry_topic, "retry.compat-billing".parse().ok());
+    assert_eq!(member.dead_letter_topic, "dlq.compat-billing".parse().ok());
 }

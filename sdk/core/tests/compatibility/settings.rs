@@ -7,14 +7,19 @@ use zms_core::metadata::{
 
 #[test]
 fn backups_are_read_whole_and_written_unchanged() {
-    for (parent, count) in [(path::CLUSTERS, 5), (path::TOPICS, 4), (path::GROUPS, 1)] {
+    for (release, parent, count) in [
+        ("0.1.1", path::CLUSTERS, 5),
+        ("0.1.1", path::TOPICS, 4),
+        ("0.1.1", path::GROUPS, 1),
+        ("0.1.2", path::CLUSTERS, 3),
+    ] {
         for format in [Format::Json, Format::Properties] {
             let path = format!("{parent}/{format}");
-            let entry = EntrySettings::of_entry(&path, crate::znode("0.1.1", &path).as_bytes()).unwrap();
+            let entry = EntrySettings::of_entry(&path, crate::znode(release, &path).as_bytes()).unwrap();
             assert!(!entry.may_be_rewritten(), "the marker of {path} is not recognized");
 
             let path = backup_path(&path).unwrap();
-            let data = crate::znode("0.1.1", &path);
+            let data = crate::znode(release, &path);
             let backup = entry.parse_backup(&path, data.as_bytes()).unwrap().unwrap();
             assert_eq!(backup.values().len(), count, "{data}");
             assert_eq!(backup.values(), entry.values());
