@@ -17,6 +17,7 @@ mod compatibility;
 mod context;
 mod error;
 mod failover;
+mod group_links;
 mod java_entries;
 mod listing;
 mod metrics;
@@ -31,6 +32,7 @@ mod suggest;
 #[cfg(test)]
 mod tests;
 mod time;
+mod unhandled;
 mod unread;
 
 use std::{process::ExitCode, time::Duration};

@@ -153,12 +153,7 @@ impl Brokers {
         targets: &[Target],
         indexes: &[usize],
     ) -> Vec<(usize, Reading)> {
-        let skipped = self.skipped.lock().get(cluster).cloned();
-        let client = match skipped {
-            Some(reason) => Err(reason),
-            None => self.client(cluster).await.map_err(Unknown::from),
-        };
-        let client = match client {
+        let client = match self.client_unless_skipped(cluster).await {
             Ok(client) => client,
             Err(unknown) => return indexes.iter().map(|index| (*index, Err(unknown.clone()))).collect(),
         };
@@ -184,6 +179,17 @@ impl Brokers {
         let (mut readings, ends) = join(groups, reader.topics(topics.values().cloned().collect())).await;
         readings.extend(topics.into_keys().zip(ends));
         readings
+    }
+
+    pub(crate) async fn client_unless_skipped(
+        &self,
+        cluster: &ClusterName,
+    ) -> Result<Arc<dyn ClusterAdmin>, Unknown> {
+        let skipped = self.skipped.lock().get(cluster).cloned();
+        match skipped {
+            Some(reason) => Err(reason),
+            None => self.client(cluster).await.map_err(Unknown::from),
+        }
     }
 
     /// Returns the cluster's client, which is reopened when its entry changes.

@@ -6,15 +6,18 @@ use zms_core::{
     metadata::path,
     migration::{GroupRecord, GroupState},
 };
-use zms_sdk::{ClusterName, TopicName, admin::AdminError, consumer::ConsumeFrom};
+use zms_sdk::{
+    ClusterName, GroupName, TopicName,
+    admin::{AdminError, GroupMeta},
+    consumer::ConsumeFrom,
+};
 
-use super::Query;
 use crate::{context::Context, error::CommandError};
 
 /// The end of the records that a completed migration left on a cluster. Groups that were added later are not
 /// meant to read them.
 #[derive(Clone)]
-pub(super) enum MigratedEnds {
+pub(crate) enum MigratedEnds {
     None,
     Offsets {
         migration: String,
@@ -27,14 +30,19 @@ pub(super) enum MigratedEnds {
 }
 
 impl MigratedEnds {
-    pub(super) async fn for_group(self, context: &Context, query: &Query) -> Result<Self, CommandError> {
+    pub(crate) async fn for_group(
+        self,
+        context: &Context,
+        group: &GroupName,
+        meta: &GroupMeta,
+    ) -> Result<Self, CommandError> {
         let Self::Offsets { migration, .. } = &self else { return Ok(self) };
-        let path = path::migration_group(&query.meta.topic, &query.group);
+        let path = path::migration_group(&meta.topic, group);
         let node = context.registry().await?.read(&path).await.map_err(AdminError::from)?;
         let record = node.map_or(Ok(None), |node| GroupRecord::parse(&path, &node.data));
         let skipped = record.map_err(AdminError::Unreadable)?.filter(|record| {
             let wants_backlog =
-                query.meta.consume_from != ConsumeFrom::Latest || record.from_at.iter().any(Option::is_some);
+                meta.consume_from != ConsumeFrom::Latest || record.from_at.iter().any(Option::is_some);
             record.belongs_to(migration) && record.state == GroupState::Skipped && wants_backlog
         });
         Ok(skipped.map_or(self, |record| Self::Skipped(record.from_at)))
@@ -42,7 +50,7 @@ impl MigratedEnds {
 
     /// Returns `None` for the start of the log. A group with offsets in other partitions has used the
     /// cluster, and would have committed in this one too if it had read it.
-    pub(super) fn start(&self, partition: usize, log_end: i64, has_other_offsets: bool) -> Option<i64> {
+    pub(crate) fn start(&self, partition: usize, log_end: i64, has_other_offsets: bool) -> Option<i64> {
         match self {
             Self::None => None,
             Self::Offsets { ends, .. } => ends.get(partition).copied().filter(|_| !has_other_offsets),
@@ -53,7 +61,7 @@ impl MigratedEnds {
 }
 
 /// Returns `None` while a migration is running.
-pub(super) async fn migrated_ends(
+pub(crate) async fn migrated_ends(
     context: &Context,
     topic: &TopicName,
 ) -> Result<Option<BTreeMap<ClusterName, MigratedEnds>>, CommandError> {

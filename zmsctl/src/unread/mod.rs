@@ -1,6 +1,6 @@
 //! Finds records that a group has not read on a cluster that its route does not name.
 
-mod migrated;
+pub(crate) mod migrated;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -138,7 +138,7 @@ pub(crate) async fn search(context: &Context, queries: Vec<Query>, timeout: Dura
             Ok(None) => {}
             Ok(Some(ends)) => {
                 let ends = ends.get(&query.cluster).cloned().unwrap_or(MigratedEnds::None);
-                match ends.for_group(context, &query).await {
+                match ends.for_group(context, &query.group, &query.meta).await {
                     Ok(ends) => by_cluster.entry(query.cluster.clone()).or_default().push((query, ends)),
                     Err(failure) => report.add_unknown(&query, &failure),
                 }

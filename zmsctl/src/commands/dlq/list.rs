@@ -2,8 +2,8 @@
 
 use clap::Args;
 
-use super::{audience, progress::Progress, selection::SelectionArgs, source::SourceArgs};
-use crate::{context::Context, error::CommandError, output::view::View};
+use super::{audience, selection::SelectionArgs, source::SourceArgs};
+use crate::{context::Context, error::CommandError, output::view::View, unhandled::progress::Progress};
 
 pub(super) const ABOUT: &str = "\
 Prints the oldest letter first, from every cluster that has the dead-letter topic. The origin is the topic and

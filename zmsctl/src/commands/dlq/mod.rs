@@ -1,13 +1,12 @@
 //! `zmsctl dlq`: lists and replays a group's dead letters, without a consumer group.
 //!
 //! [`source`] finds the logs of the dead-letter topic on all clusters, [`reader`] merges them into one sequence, and
-//! [`selection`] filters it. A [`letter`] is identified by its content, because a migration changes its offset.
-//! [`progress`] keeps the ids of replayed letters in the registry. [`recent`] serves the web page.
+//! [`selection`] filters it. [`recent`] serves the web page. The letters and the record of replayed ones are in
+//! [`crate::unhandled`], which also counts them.
 
 mod audience;
-mod letter;
+mod display;
 mod list;
-pub(crate) mod progress;
 mod reader;
 pub(crate) mod recent;
 mod replay;

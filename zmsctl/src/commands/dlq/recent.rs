@@ -6,8 +6,12 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use zms_sdk::{ClusterName, GroupName, TopicName};
 
-use super::{letter::Letter, progress::Progress, reader::LetterReader, source::SourceArgs};
-use crate::{context::Context, error::CommandError};
+use super::{reader::LetterReader, source::SourceArgs};
+use crate::{
+    context::Context,
+    error::CommandError,
+    unhandled::{letter::Letter, progress::Progress},
+};
 
 /// The most letters that are returned.
 const LETTERS: usize = 50;

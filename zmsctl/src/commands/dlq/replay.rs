@@ -9,8 +9,6 @@ use zms_sdk::{Producer, Receipt, SendError, TopicName, Zms, admin::BrokerKind, p
 
 use super::{
     audience,
-    letter::{Letter, LetterId, Origin},
-    progress::{PAGE_SIZE, Progress},
     reader::LetterReader,
     selection::SelectionArgs,
     source::{Source, SourceArgs},
@@ -25,6 +23,10 @@ use crate::{
         view::{Output, View},
     },
     signal::Interrupt,
+    unhandled::{
+        letter::{Letter, LetterId, Origin},
+        progress::{PAGE_SIZE, Progress},
+    },
 };
 
 pub(super) const ABOUT: &str = "\
@@ -127,8 +129,10 @@ impl ReplayArgs {
                     .to_owned(),
             ));
         }
-        if source.is_complete {
-            progress.prune(&scan.present).await;
+        if source.is_complete
+            && let Err(error) = progress.prune(&scan.present).await
+        {
+            note(&format!("warning: cannot delete the ids of expired letters: {error}"));
         }
         if scan.selected.is_empty() {
             note("nothing to replay");

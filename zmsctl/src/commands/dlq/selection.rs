@@ -8,12 +8,7 @@ use std::{
 use clap::Args;
 use zms_sdk::{TopicName, consumer::ConsumeFrom};
 
-use super::{
-    letter::{HEADING, Letter, LetterId, PREFIX},
-    progress::Progress,
-    reader::LetterReader,
-    source::Source,
-};
+use super::{display::HEADING, reader::LetterReader, source::Source};
 use crate::{
     error::CommandError,
     output::{
@@ -22,6 +17,10 @@ use crate::{
         view::Output,
     },
     time,
+    unhandled::{
+        letter::{Letter, LetterId, PREFIX},
+        progress::Progress,
+    },
 };
 
 #[derive(Debug, Args)]

@@ -19,10 +19,10 @@ use super::{
     snapshot::{Entries, Snapshot},
 };
 use crate::{
-    commands::dlq::progress,
     context::Context,
     error::CommandError,
     output::{print::note, text::first_few, view::View},
+    unhandled::progress,
 };
 
 pub(crate) const HELP: &str = "\

@@ -3,7 +3,7 @@
 //! Committed offsets would not do: they expire before the letters, cannot express a selection, do not apply to a copied
 //! history, and belong to a group that migrations would have to move.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
@@ -14,10 +14,10 @@ use zms_sdk::{
 };
 
 use super::letter::LetterId;
-use crate::{error::CommandError, output::print::note, time::now_ms};
+use crate::{error::CommandError, time::now_ms};
 
 /// The most ids in one node, and in one call of [`Progress::record`].
-pub(super) const PAGE_SIZE: usize = 512;
+pub(crate) const PAGE_SIZE: usize = 512;
 pub(crate) const ROOT: &str = "/zms/replay";
 const PAGE_PREFIX: &str = "ids-";
 const LOCK_PREFIX: &str = "lock-";
@@ -27,7 +27,7 @@ const MIN_AGE_MS: u64 = 7 * 24 * 3_600_000;
 const WRITE_ATTEMPTS: u32 = 3;
 const CONCURRENT_READS: usize = 16;
 
-pub(super) struct Progress {
+pub(crate) struct Progress {
     registry: SharedRegistry,
     path: String,
     pages: BTreeMap<u64, Page>,
@@ -51,15 +51,13 @@ struct StoredPage {
 
 impl Progress {
     /// Reads the progress. Writes nothing.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         registry: SharedRegistry,
         topic: &TopicName,
         group: &GroupName,
     ) -> Result<Self, CommandError> {
         let path = path(topic, group);
-        let names = registry.children(&path).await.map_err(AdminError::from)?.unwrap_or_default();
-        let numbers: Vec<u64> =
-            names.iter().filter_map(|name| name.strip_prefix(PAGE_PREFIX)?.parse().ok()).collect();
+        let numbers = page_numbers(&registry, &path).await?;
         let pages = stream::iter(numbers).map(|number| read_page(&registry, &path, number));
         let pages: Vec<_> = pages.buffered(CONCURRENT_READS).try_collect().await?;
         let pages: BTreeMap<u64, Page> = pages.into_iter().flatten().collect();
@@ -68,7 +66,7 @@ impl Progress {
     }
 
     /// Keeps other replays out until the registry session ends, and then reads the progress.
-    pub(super) async fn lock(
+    pub(crate) async fn lock(
         registry: SharedRegistry,
         topic: &TopicName,
         group: &GroupName,
@@ -93,12 +91,23 @@ impl Progress {
         Self::read(registry, topic, group).await
     }
 
-    pub(super) fn contains(&self, id: LetterId) -> bool {
+    /// Returns `true` if nothing was recorded or pruned since the progress was read. It reads only the last
+    /// page, because no other is ever rewritten.
+    pub(super) async fn is_current(&self) -> Result<bool, CommandError> {
+        if !page_numbers(&self.registry, &self.path).await?.iter().eq(self.pages.keys()) {
+            return Ok(false);
+        }
+        let Some((number, known)) = self.pages.last_key_value() else { return Ok(true) };
+        let last = read_page(&self.registry, &self.path, *number).await?;
+        Ok(last.is_some_and(|(_, page)| page.ids == known.ids))
+    }
+
+    pub(crate) fn contains(&self, id: LetterId) -> bool {
         self.replayed.contains(&id)
     }
 
     /// Stores the ids of letters whose sends were acknowledged.
-    pub(super) async fn record(&mut self, ids: &[LetterId]) -> Result<(), RegistryError> {
+    pub(crate) async fn record(&mut self, ids: &[LetterId]) -> Result<(), RegistryError> {
         let new: Vec<LetterId> = ids.iter().copied().filter(|id| !self.contains(*id)).collect();
         if new.is_empty() {
             return Ok(());
@@ -116,18 +125,17 @@ impl Progress {
     }
 
     /// Deletes the old pages that have none of the letters that are `present` on any cluster.
-    pub(super) async fn prune(&mut self, present: &HashSet<LetterId>) {
+    pub(crate) async fn prune(&mut self, present: &HashSet<LetterId>) -> Result<(), RegistryError> {
         let is_obsolete = |page: &Page| {
             now_ms().saturating_sub(page.written_at_ms) > MIN_AGE_MS
                 && !page.ids.iter().any(|id| present.contains(id))
         };
         let obsolete = self.pages.iter().filter(|(_, page)| is_obsolete(page));
         for (number, version) in obsolete.map(|(number, page)| (*number, page.version)).collect::<Vec<_>>() {
-            if let Err(error) = self.registry.delete(&page_path(&self.path, number), version).await {
-                return note(&format!("warning: cannot delete the ids of expired letters: {error}"));
-            }
+            self.registry.delete(&page_path(&self.path, number), version).await?;
             self.pages.remove(&number);
         }
+        Ok(())
     }
 
     /// Replaces the page that has `version`, or creates one.
@@ -179,6 +187,11 @@ fn page_path(parent: &str, number: u64) -> String {
     format!("{parent}/{PAGE_PREFIX}{number}")
 }
 
+async fn page_numbers(registry: &SharedRegistry, parent: &str) -> Result<BTreeSet<u64>, CommandError> {
+    let names = registry.children(parent).await.map_err(AdminError::from)?.unwrap_or_default();
+    Ok(names.iter().filter_map(|name| name.strip_prefix(PAGE_PREFIX)?.parse().ok()).collect())
+}
+
 async fn read_page(
     registry: &SharedRegistry,
     parent: &str,
@@ -219,8 +232,13 @@ mod tests {
         let registry = MemoryRegistry::new();
         let (first, second) = (registry.connect(), registry.connect());
         let mut progress = lock(&first).await.unwrap();
+        let topic = "dlq".parse().unwrap();
+        let group = "billing".parse().unwrap();
         for numbers in [0..2, 1..PAGE_SIZE, PAGE_SIZE..PAGE_SIZE + 1] {
+            let before = Progress::read(second.shared(), &topic, &group).await.unwrap();
+            assert!(before.is_current().await.unwrap());
             progress.record(&ids(numbers)).await.unwrap();
+            assert!(!before.is_current().await.unwrap());
         }
         assert_eq!(lock(&second).await.err().unwrap().code(), 5);
         first.close().await;
@@ -237,7 +255,7 @@ mod tests {
             let data = format!(r#"{{"schema":1,"writtenAt":{at},"ids":["{number:016x}"]}}"#);
             registry.create(&page_path(PATH, number), data.into()).await.unwrap();
         }
-        lock(&registry).await.unwrap().prune(&ids(1..2).into_iter().collect()).await;
+        lock(&registry).await.unwrap().prune(&ids(1..2).into_iter().collect()).await.unwrap();
         assert_eq!(registry.children(PATH).await.unwrap().unwrap()[..2], ["ids-1", "ids-2"]);
     }
 

@@ -2,27 +2,15 @@
 
 use std::{fmt, str::FromStr};
 
-use serde_json::{Map, Value, json};
 use zms_sdk::{ClusterName, Message, TopicName, spi::Record};
 
-use crate::{
-    output::{
-        message::{content_json, content_text},
-        text::sanitize,
-    },
-    time::utc,
-};
-
 /// The prefix of the headers that the SDK adds to a dead letter.
-pub(super) const PREFIX: &str = "__zms.dlq.";
-
-/// The names of the fields of [`Letter::text`].
-pub(super) const HEADING: &str = "ID\tFAILED\tORIGIN\tATTEMPTS\tERROR\tKEY\tPAYLOAD\tHEADERS";
+pub(crate) const PREFIX: &str = "__zms.dlq.";
 
 /// A hash of a letter's timestamp, key, payload and headers, all of which a history copy preserves. The headers include
 /// the original's offset, so the letters of two messages differ. Ids are stored, so the hash must never change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct LetterId(u64);
+pub(crate) struct LetterId(u64);
 
 impl LetterId {
     /// Computes the 64-bit FNV-1a hash of the parts, each preceded by its length.
@@ -56,49 +44,31 @@ impl FromStr for LetterId {
 }
 
 /// The location of the message that failed.
-pub(super) struct Origin {
-    pub(super) topic: TopicName,
-    cluster: String,
-    pub(super) partition: i32,
-    offset: i64,
-    timestamp_ms: Option<i64>,
+pub(crate) struct Origin {
+    pub(crate) topic: TopicName,
+    pub(crate) cluster: String,
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) timestamp_ms: Option<i64>,
 }
 
-impl Origin {
-    pub(super) fn json(&self) -> Value {
-        json!({
-            "cluster": self.cluster,
-            "topic": self.topic.as_str(),
-            "partition": self.partition,
-            "offset": self.offset,
-            "timestamp": self.timestamp_ms,
-        })
-    }
-}
-
-impl fmt::Display for Origin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}/{}@{}", self.topic, sanitize(&self.cluster), self.partition, self.offset)
-    }
-}
-
-pub(super) struct Letter {
-    pub(super) id: LetterId,
+pub(crate) struct Letter {
+    pub(crate) id: LetterId,
     /// The cluster, partition and offset of the letter itself.
-    location: (ClusterName, i32, i64),
-    pub(super) failed_at_ms: Option<i64>,
-    pub(super) group: String,
-    pub(super) origin: Origin,
-    pub(super) attempts: Option<u64>,
-    times: Option<u64>,
-    pub(super) error: String,
+    pub(crate) location: (ClusterName, i32, i64),
+    pub(crate) failed_at_ms: Option<i64>,
+    pub(crate) group: String,
+    pub(crate) origin: Origin,
+    pub(crate) attempts: Option<u64>,
+    pub(crate) times: Option<u64>,
+    pub(crate) error: String,
     /// The original's key, payload and headers.
-    pub(super) message: Message,
+    pub(crate) message: Message,
 }
 
 impl Letter {
     /// Returns `None` if the record's headers do not name a group and an origin.
-    pub(super) fn parse(cluster: &ClusterName, record: &Record<'_>) -> Option<Self> {
+    pub(crate) fn parse(cluster: &ClusterName, record: &Record<'_>) -> Option<Self> {
         let origin = Origin {
             topic: header(record, "topic")?,
             cluster: header(record, "cluster")?,
@@ -118,38 +88,6 @@ impl Letter {
             message: original(record),
         })
     }
-
-    pub(super) fn text(&self, is_replayed: bool) -> String {
-        let Self { id, origin, message, .. } = self;
-        let state = if is_replayed { " (replayed)" } else { "" };
-        let failed_at = self.failed_at_ms.map_or_else(|| "-".to_owned(), |millis| utc(millis.unsigned_abs()));
-        let attempts = self.attempts.map_or_else(|| "-".to_owned(), |attempts| attempts.to_string());
-        let content = content_text(bytes(message.key_bytes()), bytes(message.payload()), headers(message));
-        format!("{id}{state}\t{failed_at}\t{origin}\t{attempts}\t{}\t{content}", sanitize(&self.error))
-    }
-
-    /// `topic` is the dead-letter topic. Everything that `consume` does not print is under `deadLetter`.
-    pub(super) fn json(&self, topic: &TopicName, is_replayed: bool) -> Value {
-        let Self { location: (cluster, partition, offset), message, .. } = self;
-        let mut object = Map::new();
-        object.insert("cluster".to_owned(), cluster.as_str().into());
-        object.insert("topic".to_owned(), topic.as_str().into());
-        object.insert("partition".to_owned(), json!(partition));
-        object.insert("offset".to_owned(), json!(offset));
-        object.insert("timestamp".to_owned(), json!(self.failed_at_ms));
-        object.extend(content_json(bytes(message.key_bytes()), bytes(message.payload()), headers(message)));
-        let failure = json!({
-            "id": self.id.to_string(),
-            "group": self.group,
-            "origin": self.origin.json(),
-            "attempts": self.attempts,
-            "times": self.times,
-            "error": self.error,
-            "replayed": is_replayed,
-        });
-        object.insert("deadLetter".to_owned(), failure);
-        Value::Object(object)
-    }
 }
 
 fn header<T: FromStr>(record: &Record<'_>, name: &str) -> Option<T> {
@@ -167,14 +105,6 @@ fn original(record: &Record<'_>) -> Message {
         Some(value) => message.header(header.name, value.to_vec()),
         None => message.null_header(header.name),
     })
-}
-
-fn bytes(part: Option<&impl AsRef<[u8]>>) -> Option<&[u8]> {
-    part.map(AsRef::as_ref)
-}
-
-fn headers(message: &Message) -> impl Iterator<Item = (&str, Option<&[u8]>)> {
-    message.headers().iter().map(|header| (header.name.as_str(), header.value.as_deref()))
 }
 
 #[cfg(test)]
