@@ -1,22 +1,34 @@
-//! `zmsctl group lag` with a wildcard: the total lag of each matching group.
+//! `zmsctl group lag` with a wildcard: the total lag, the waiting retries and the dead letters of each
+//! matching group.
 
-use std::time::Duration;
+use std::collections::{BTreeSet, HashMap};
 
-use futures_util::stream::{self, StreamExt};
+use futures_util::{
+    future::join,
+    stream::{self, StreamExt},
+};
 use serde_json::{Value, json};
 use zms_sdk::{
     ClusterName, GroupName,
     admin::{Admin, Entry, GroupMeta},
 };
 
+use super::lag::age;
 use crate::{
+    context::Context,
     error::CommandError,
     metrics::Brokers,
-    output::view::{PROBLEM, View, list},
+    output::{
+        print::note,
+        view::{PROBLEM, View, list},
+    },
     pattern,
+    unhandled::{self, Counter, Figure, Unhandled},
 };
 
 const COLUMNS: &[&str] = &["group", "topic", "cluster", "broadcast", "lag"];
+/// These are shown if any of the groups has a retry topic or a dead-letter topic.
+const UNHANDLED_COLUMNS: [&str; 3] = ["retries", "overdue", "dead letters"];
 const CONCURRENT_GROUPS: usize = 16;
 
 /// Returns the groups that match `name`, or `None` if it is the name of one group.
@@ -37,14 +49,30 @@ pub(super) async fn matching(
 
 /// A group whose lag cannot be read gets a problem in its row, and sets the exit code.
 pub(super) async fn run(
-    admin: Admin,
+    context: &Context,
     groups: Vec<Entry<GroupMeta>>,
     cluster: Option<&ClusterName>,
-    timeout: Duration,
-) -> View {
-    let brokers = Brokers::new(admin, timeout);
+) -> Result<View, CommandError> {
+    let brokers = Brokers::new(context.admin().await?, context.timeout());
+    let readable = unhandled::readable(&groups);
+    let mut counter = Counter::new(context).await?.hurried();
     let rows = stream::iter(groups).map(|entry| row(&brokers, entry, cluster)).buffered(CONCURRENT_GROUPS);
-    let (rows, failures): (Vec<_>, Vec<_>) = rows.unzip().await;
+    let ((mut rows, failures), figures): ((Vec<_>, Vec<_>), _) =
+        join(rows.unzip(), counter.count(context, &readable)).await;
+    let figures: HashMap<_, _> = readable.iter().map(|(name, _)| name.as_str()).zip(&figures).collect();
+    let problems: BTreeSet<_> = figures.values().flat_map(|unhandled| unhandled.problems()).collect();
+    for problem in problems {
+        note(&format!("warning: {problem}"));
+    }
+    let mut lines = rows.clone();
+    for (row, line) in rows.iter_mut().zip(&mut lines) {
+        if let Some(unhandled) = row["group"].as_str().and_then(|name| figures.get(name)) {
+            unhandled.add_to(row);
+            add_cells(unhandled, line);
+        }
+    }
+    let has_cells = lines.iter().any(|line| UNHANDLED_COLUMNS.iter().any(|key| line.get(key).is_some()));
+    let columns = [COLUMNS, if has_cells { &UNHANDLED_COLUMNS } else { &[] }].concat();
     let failures: Vec<CommandError> = failures.into_iter().flatten().collect();
     let failure = failures.first().map(|first| CommandError::WithCode {
         message: format!(
@@ -54,7 +82,23 @@ pub(super) async fn run(
         ),
         code: first.code(),
     });
-    View::Report { text: list(COLUMNS, &rows), value: Value::Array(rows), failure }
+    Ok(View::Report { text: list(&columns, &lines), value: Value::Array(rows), failure })
+}
+
+/// Leaves the cells of a topic that the group does not have empty.
+fn add_cells(unhandled: &Unhandled, line: &mut Value) {
+    let [retries, overdue, dead_letters] = UNHANDLED_COLUMNS;
+    let cell = |figure: &Figure, text: fn(u64) -> String| {
+        let sign = if figure.is_exact() { "" } else { ">=" };
+        json!(figure.value().map(|value| format!("{sign}{}", text(value))))
+    };
+    if unhandled.may_have_retries() {
+        line[retries] = cell(&unhandled.retries.waiting, |count| count.to_string());
+        line[overdue] = cell(&unhandled.retries.overdue_ms, age);
+    }
+    if unhandled.may_have_dead_letters() {
+        line[dead_letters] = cell(&unhandled.dead_letters, |count| count.to_string());
+    }
 }
 
 async fn row(

@@ -15,13 +15,17 @@ use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{Admin, EntryName, Format, GroupMeta},
+    admin::{Admin, EntryName, Format, GroupMeta, Safety},
     consumer::ConsumeFrom,
 };
 
 use self::{
     link_args::LinkArgs,
-    links::setup::{GroupChange, registered},
+    links::{
+        Role,
+        loss::{Losses, amount},
+        setup::{GroupChange, registered},
+    },
 };
 use crate::{
     args::{
@@ -33,7 +37,7 @@ use crate::{
     error::CommandError,
     java_entries,
     output::{print::note, view::View},
-    time, unread,
+    time, unhandled, unread,
 };
 
 const ADD_EXAMPLES: &str = "\
@@ -92,7 +96,7 @@ pub(crate) enum Command {
     /// Reset the committed offsets of a group that has no members.
     #[command(after_help = reset::EXAMPLES)]
     ResetOffsets(reset::ResetArgs),
-    /// Remove a group without members from the registry. Its committed offsets stay in Kafka.
+    /// Remove a group without members or waiting retries from the registry. Its committed offsets stay in Kafka.
     Remove {
         /// The group name.
         name: GroupName,
@@ -168,7 +172,7 @@ struct SettingArgs {
 
 impl Command {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
-        let (admin, timeout) = (&context.admin().await?, context.timeout());
+        let admin = &context.admin().await?;
         match self {
             Self::Add(args) => Box::pin(args.run(context)).await,
             Self::Set(args) => Box::pin(args.run(context)).await,
@@ -180,12 +184,23 @@ impl Command {
             }
             Self::List(args) => args.run(context).await,
             Self::Lag { name, cluster } => match lag_totals::matching(admin, &name).await? {
-                None => lag::run(admin, name, cluster, timeout).await,
-                Some(groups) => Ok(lag_totals::run(admin.clone(), groups, cluster.as_ref(), timeout).await),
+                None => lag::run(context, name, cluster).await,
+                Some(groups) => lag_totals::run(context, groups, cluster.as_ref()).await,
             },
-            Self::ResetOffsets(args) => args.run(admin, timeout).await,
+            Self::ResetOffsets(args) => Box::pin(args.run(context)).await,
             Self::Remove { name, force } => {
+                // The removal reports an entry that cannot be read.
+                let before = admin.group_entry(&name).await.ok();
+                if let Some(before) = &before {
+                    link_args::accept(
+                        Box::pin(Losses::of_group_change(context, &name, before, None)).await?,
+                        force.safety(),
+                    )?;
+                }
                 admin.remove_group(&name, force.safety()).await?;
+                if let Some(before) = &before {
+                    link_args::note_unlinked(before, None);
+                }
                 Ok(View::removed("group", name.as_str()))
             }
         }
@@ -250,6 +265,9 @@ impl SetArgs {
             }
             self.gate.apply(&mut group.gate);
             self.settings.apply(group, unset);
+            if self.settings.broadcast == Some(true) && self.force.safety() == Safety::Forced {
+                group.retry_topic = None;
+            }
             link(group);
         };
         self.prepare_links(context, &admin, |group| edit(group, &[])).await?;
@@ -280,11 +298,10 @@ impl SetArgs {
             create::on_brokers(&admin, &self.name, &group, context.timeout()).await;
         }
         let change = GroupChange { name: &self.name, before: before.as_ref(), after: &group };
-        for advice in link_args::restart_advice(change, members.as_deref().unwrap_or_default()) {
-            note(&advice);
-        }
+        link_args::advise_restart(&admin, change).await;
         java::warn(&admin, &self.name, &group, members).await;
         if let Some(before) = &before {
+            link_args::note_unlinked(before, Some(&group));
             if (&before.cluster, &before.gate) != (&group.cluster, &group.gate) {
                 java_entries::warn(&admin, [EntryName::Group(self.name.clone())]).await;
             }
@@ -297,7 +314,7 @@ impl SetArgs {
         Ok(View::One(json(self.name.as_str(), &group)))
     }
 
-    /// Sets up the topics that the entry will name after `edit`.
+    /// Checks that `edit` leaves no failed message unattended, and sets up the topics that the entry will name.
     async fn prepare_links(
         &self,
         context: &Context,
@@ -305,8 +322,26 @@ impl SetArgs {
         edit: impl Fn(&mut GroupMeta),
     ) -> Result<(), CommandError> {
         let name = &self.name;
+        // The edit itself reports or repairs an entry that cannot be read.
+        let before = admin.group_entry(name).await.ok();
+        if let Some(before) = &before {
+            let mut after = before.clone();
+            edit(&mut after);
+            if after.broadcast
+                && !before.broadcast
+                && after.retry_topic.is_some()
+                && !self.links.adds_retries()
+            {
+                let waiting = Box::pin(unhandled::of_group(context, name, before)).await?.retries.waiting;
+                return Err(CommandError::Refused(format!(
+                    "a broadcast group cannot have a retry topic, and group {name} has one, with {}; add --retries false",
+                    amount(Role::Retries, &waiting)
+                )));
+            }
+            let losses = Box::pin(Losses::of_group_change(context, name, before, Some(&after))).await?;
+            link_args::accept(losses, self.force.safety())?;
+        }
         if self.links.adds() {
-            let before = admin.group_entry(name).await.ok();
             let after = &dry_run(admin).set_group(name, self.force.safety(), edit).await?;
             link_args::set_up(context, admin, GroupChange { name, before: before.as_ref(), after }).await?;
         }
