@@ -1,5 +1,7 @@
 //! Retries through a group's retry topic.
 
+mod keys;
+
 use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::StreamExt;

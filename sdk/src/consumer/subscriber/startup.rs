@@ -9,7 +9,7 @@ use crate::consumer::{
     control::{context::SubscriptionContext, dead_letter_check::watch_dead_letter_topic},
     cutover::{ClientDriver, CloseGuard, CutoverDriver},
     group_binding::{GroupBinding, GroupClaim, SubscriptionControl},
-    options::Options,
+    options::{Options, ordering::Ordering},
     partition::assigned::SubscriptionShared,
     scheduler::{self, Sleeper},
     status::error::SubscribeError,
@@ -57,6 +57,7 @@ pub(super) fn start(
         HandlerLimiter::new(options.rate().map_err(invalid)?, options.adaptive().map_err(invalid)?.as_ref());
     limiter.slots =
         (options.is_one_of_several || reader.is_some()).then(|| Arc::new(CallSlots::new(workers)));
+    limiter.keys = (reader.is_some() && options.ordering != Ordering::Unordered).then(Arc::default);
     let limiter = Arc::new(limiter);
     let retries = reader.as_ref().map(|reader| reader.sink.clone());
     let handling = Handling { workers, batch_size, runner, limiter: Arc::clone(&limiter), retries };

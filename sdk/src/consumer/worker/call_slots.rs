@@ -1,12 +1,6 @@
 //! Limits the handler calls of a subscription that has one pool of workers for each of several topics.
 
-use std::{
-    num::NonZeroUsize,
-    pin::pin,
-    sync::Arc,
-    task::{Context, Poll, Wake, Waker},
-    thread::{self, Thread},
-};
+use std::{num::NonZeroUsize, sync::Arc};
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -47,18 +41,6 @@ impl CallSlots {
         }
         Slot(self)
     }
-
-    /// Like [`acquire`](Self::acquire), for a worker thread.
-    pub(super) fn acquire_blocking(self: Arc<Self>) -> Slot {
-        let waker = Waker::from(Arc::new(Unpark(thread::current())));
-        let mut acquire = pin!(self.acquire());
-        loop {
-            match acquire.as_mut().poll(&mut Context::from_waker(&waker)) {
-                Poll::Ready(slot) => return slot,
-                Poll::Pending => thread::park(),
-            }
-        }
-    }
 }
 
 impl Drop for Slot {
@@ -68,14 +50,6 @@ impl Drop for Slot {
             Some(surplus) => size.surplus = surplus,
             None => self.0.free.add_permits(1),
         }
-    }
-}
-
-struct Unpark(Thread);
-
-impl Wake for Unpark {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
     }
 }
 

@@ -11,7 +11,7 @@ use futures_util::{FutureExt, future::BoxFuture, task::AtomicWaker};
 use tokio::task::AbortHandle;
 
 use super::{
-    call_slots::Slot,
+    admission::Admission,
     lanes::BatchSize,
     runner::{Runner, Step, Worker, WorkerWaker},
 };
@@ -45,10 +45,10 @@ pub struct ExternalWorker {
 
 enum State {
     Idle,
-    Acquiring(BoxFuture<'static, Slot>),
-    /// A run is open, and holds its slot.
+    Acquiring(BoxFuture<'static, Admission>),
+    /// A run is open, and holds its admission.
     Running {
-        _slot: Option<Slot>,
+        _admission: Option<Admission>,
         is_in_call: bool,
     },
     Ended,
@@ -86,15 +86,19 @@ impl ExternalWorker {
             match &mut self.state {
                 State::Idle => {
                     self.waker.register(waker);
-                    self.state = match (self.worker.step(Instant::now), self.worker.slots()) {
-                        (Step::Handle { .. }, Some(slots)) => State::Acquiring(slots.acquire().boxed()),
-                        (Step::Handle { .. }, None) => State::Running { _slot: None, is_in_call: false },
-                        (Step::Wait(until), _) => return Work::Wait(until),
-                        (Step::End, _) => State::Ended,
+                    self.state = match self.worker.step(Instant::now) {
+                        Step::Handle { .. } => match self.worker.admission() {
+                            Some(admission) => State::Acquiring(admission.boxed()),
+                            None => State::Running { _admission: None, is_in_call: false },
+                        },
+                        Step::Wait(until) => return Work::Wait(until),
+                        Step::End => State::Ended,
                     };
                 }
-                State::Acquiring(slot) => match slot.poll_unpin(&mut Context::from_waker(waker)) {
-                    Poll::Ready(slot) => self.state = State::Running { _slot: Some(slot), is_in_call: false },
+                State::Acquiring(admission) => match admission.poll_unpin(&mut Context::from_waker(waker)) {
+                    Poll::Ready(admission) => {
+                        self.state = State::Running { _admission: Some(admission), is_in_call: false };
+                    }
                     Poll::Pending => return Work::Wait(None),
                 },
                 State::Running { is_in_call, .. } => {

@@ -16,7 +16,7 @@ use zms_core::consumer::{
     rate::{Bucket, Rate},
 };
 
-use super::call_slots::CallSlots;
+use super::{call_slots::CallSlots, key_locks::KeyLocks};
 
 /// Consulted before and after each handler call. Costs nothing without a rate limit or adaptive concurrency.
 pub(crate) struct HandlerLimiter {
@@ -27,6 +27,8 @@ pub(crate) struct HandlerLimiter {
     running: AtomicU32,
     /// Set for a subscription with several topics.
     pub(crate) slots: Option<Arc<CallSlots>>,
+    /// Set, together with `slots`, for an ordered subscription that reads a retry topic.
+    pub(crate) keys: Option<Arc<KeyLocks>>,
 }
 
 /// The state of adaptive concurrency.
@@ -56,6 +58,7 @@ impl HandlerLimiter {
             }),
             running: AtomicU32::new(0),
             slots: None,
+            keys: None,
         }
     }
 

@@ -1,11 +1,13 @@
 //! The worker pool: ordering lanes, handler calls, retries and dead letters.
 
+mod admission;
 pub(crate) mod batch_slice;
 pub(crate) mod call_slots;
 pub(crate) mod dead_letter_publisher;
 pub(crate) mod delayed;
 pub(crate) mod external;
 pub(crate) mod handlers;
+pub(crate) mod key_locks;
 pub(crate) mod lanes;
 pub(crate) mod limiter;
 pub(crate) mod outcome_processor;

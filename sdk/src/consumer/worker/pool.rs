@@ -53,6 +53,9 @@ pub(crate) struct Pool {
     ordering: Ordering,
     batch_size: BatchSize,
     key_hasher: RandomState,
+    /// Whether a key has one lane for all partitions. In a retry topic, it would otherwise occupy a worker
+    /// for each partition, and all but one of them would wait for its lock.
+    has_keys_across_partitions: bool,
     /// Empty between dispatches.
     batches: Vec<BufferedBatch>,
     delayed: Option<Delayed>,
@@ -84,6 +87,7 @@ impl Pool {
             ordering: config.ordering,
             batch_size: config.batch_size,
             key_hasher: RandomState::new(),
+            has_keys_across_partitions: matches!(config.due_rule, Some(DueRule::Retry(_))),
             batches: Vec::new(),
             delayed: config.due_rule.clone().map(Delayed::new),
             waiting: match config.batch_size {
@@ -213,7 +217,8 @@ impl Pool {
     }
 
     fn add_by_key(&mut self, slice: BatchSlice) {
-        let hash = slice.key().map(|key| self.key_hasher.hash_one((slice.assignment().partition, key)));
+        let partition = if self.has_keys_across_partitions { 0 } else { slice.assignment().partition };
+        let hash = slice.key().map(|key| self.key_hasher.hash_one((partition, key)));
         match hash {
             Some(hash) => self.ready.extend(self.shared.lanes.append(hash, slice)),
             None => self.add_to_batch(slice),

@@ -46,8 +46,9 @@ pub(crate) struct WorkerRun {
     /// When the rate limit allows the next message.
     throttled_until: Option<Instant>,
     call: Option<Call>,
-    /// Adaptive concurrency has changed the target number of workers.
-    resized: bool,
+    /// The run must not begin another call. Either adaptive concurrency has changed the number of workers,
+    /// and the pool is resized between runs, or the worker has locked only the first message's key.
+    is_over: bool,
     calls: usize,
     stopwatch: Stopwatch,
 }
@@ -75,7 +76,7 @@ impl WorkerRun {
             deferred: VecDeque::new(),
             throttled_until: None,
             call: None,
-            resized: false,
+            is_over: false,
             calls: 0,
             stopwatch: Stopwatch::new(),
         }
@@ -83,7 +84,8 @@ impl WorkerRun {
 
     /// Starts a run on a queue entry. Returns `false` if there is nothing to handle.
     pub(super) fn open(&mut self, entry: Entry, lanes: &Lanes, batch_size: BatchSize) -> bool {
-        (self.lane, self.resized) = (None, false);
+        self.lane = None;
+        self.is_over = false;
         match entry {
             Entry::Lane(lane, ticket) => {
                 self.lane = Some(lane);
@@ -93,6 +95,10 @@ impl WorkerRun {
             Entry::Many(slices) => self.slices.extend(slices),
         }
         !self.slices.is_empty()
+    }
+
+    pub(super) fn messages(&self) -> impl Iterator<Item = QueuedMessage<'_>> {
+        self.slices.iter().flat_map(BatchSlice::messages)
     }
 
     /// Returns and resets the number of handler calls.
@@ -114,8 +120,7 @@ impl WorkerRun {
 
     /// Begins the call for the first message. `None` ends the run.
     fn begin_next(&mut self) -> Option<()> {
-        // The pool is resized between runs, so a pending resize ends this one.
-        if self.retry_delay.is_some() || self.resized || self.has_dead_letter() {
+        if self.retry_delay.is_some() || self.is_over || self.has_dead_letter() {
             return None;
         }
         self.begin();
@@ -176,7 +181,7 @@ impl WorkerRun {
         let permits = self.permit(self.slices.iter().map(BatchSlice::len).sum())?;
         self.keep_first(permits);
         let mut deliveries = Vec::with_capacity(permits);
-        for message in self.slices.iter().flat_map(BatchSlice::messages) {
+        for message in self.messages() {
             if message.attempt() > 1 {
                 self.processor.stats.retries.increment();
             }
@@ -194,11 +199,10 @@ impl WorkerRun {
             let (outcome, reason) = self.processor.panicked(panic);
             Outcomes::Same(outcome, reason)
         });
-        let messages = || self.slices.iter().flat_map(BatchSlice::messages);
-        if guard.was_cancelled(messages().map(QueuedMessage::offset)) {
+        if guard.was_cancelled(self.messages().map(QueuedMessage::offset)) {
             return;
         }
-        if matches!(outcomes, Outcomes::Same(Outcome::Permanent(_), _)) && messages().nth(1).is_some() {
+        if matches!(outcomes, Outcomes::Same(Outcome::Permanent(_), _)) && self.messages().nth(1).is_some() {
             // One bad message must not take the others with it to the last step of the retry policy.
             self.slices = self.slices.iter().flat_map(BatchSlice::isolate).collect();
             return;
@@ -285,8 +289,9 @@ impl WorkerRun {
     fn end_call(&mut self) {
         self.stopwatch.end(&self.processor.stats.times, Instant::now);
         if let Some(call) = self.call.take() {
-            self.resized = self.processor.limiter.end(call);
+            self.is_over = self.processor.limiter.end(call);
         }
+        self.is_over |= self.processor.limiter.keys.is_some();
     }
 
     fn has_dead_letter(&self) -> bool {

@@ -8,8 +8,8 @@ use tokio::{sync::Notify, task::AbortHandle};
 use zms_core::consumer::run_queue::{Next, WorkerHandle};
 
 use super::{
+    admission::wait_blocking,
     batch_slice::Entry,
-    call_slots::CallSlots,
     handlers::{AsyncHandler, BlockingHandler},
     retry_scheduler,
     run::WorkerRun,
@@ -96,10 +96,6 @@ impl Worker {
         }
     }
 
-    pub(super) fn slots(&self) -> Option<Arc<CallSlots>> {
-        self.shared.processor.limiter.slots.clone()
-    }
-
     pub(super) fn finish_run(&mut self, clock: impl Fn() -> Instant) {
         let left = retry_scheduler::reschedule(&self.shared, self.run.close(), clock);
         if let Some(entry) = left {
@@ -142,7 +138,7 @@ fn run_thread(mut worker: Box<Worker>, parker: &Parker, handler: &impl BlockingH
     loop {
         match worker.step(Instant::now) {
             Step::Handle { .. } => {
-                let _slot = worker.slots().map(CallSlots::acquire_blocking);
+                let _admission = worker.admission().map(wait_blocking);
                 handler.handle(&mut worker.run);
                 worker.finish_run(Instant::now);
             }
@@ -174,12 +170,12 @@ async fn run_task(mut worker: Box<Worker>, notify: &Notify, handler: &impl Async
                     // Tokio may keep a task that this one woke on this thread until it yields.
                     tokio::task::yield_now().await;
                 }
-                let slot = match worker.slots() {
-                    Some(slots) => Some(slots.acquire().await),
+                let admission = match worker.admission() {
+                    Some(admission) => Some(admission.await),
                     None => None,
                 };
                 handler.handle(&mut worker.run).await;
-                drop(slot);
+                drop(admission);
                 worker.finish_run(clock);
                 calls += worker.run.take_calls();
                 if calls >= YIELD_AFTER {

@@ -8,6 +8,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::{FutureExt, future::BoxFuture};
+use tokio::task::coop::unconstrained;
 use zms_core::consumer::run_queue::Next;
 
 use crate::{
@@ -17,6 +19,7 @@ use crate::{
         worker::{
             batch_slice::{BatchSlice, Entry, Lane},
             handlers::{failure, traced},
+            key_locks::KeyGuard,
             lanes::BatchSize,
             outcome_processor::{HandlerResult, NextAction},
             retry_scheduler::{reschedule, retry_in_lane},
@@ -37,6 +40,7 @@ pub(super) struct InFlight {
     guard: Option<RunGuard>,
     pub(super) since: Instant,
     trace: ProcessSpan,
+    keys: Vec<KeyGuard>,
 }
 
 /// One message, and the place in its pool that it came from.
@@ -49,6 +53,8 @@ struct Message {
 
 pub(super) enum Pulled {
     Message(InFlight),
+    /// Yields the message once no other of its key is in flight, unless its assignment has stopped by then.
+    Locking(BoxFuture<'static, Option<InFlight>>),
     /// Pull again when woken, or at this time.
     Nothing {
         until: Option<Instant>,
@@ -68,7 +74,7 @@ impl InFlight {
         loop {
             let next = worker.shared.queue.next(&mut worker.handle, now, &mut worker.wake);
             let pulled = match next {
-                Next::Run(entry) => Message::take(worker, entry).and_then(Self::begin).map(Pulled::Message),
+                Next::Run(entry) => Message::take(worker, entry).and_then(Self::lock_and_begin),
                 Next::Sleep(until) => Some(Pulled::Nothing { until }),
                 Next::End => Some(Pulled::End),
             };
@@ -79,8 +85,19 @@ impl InFlight {
         }
     }
 
+    fn lock_and_begin(message: Message) -> Option<Pulled> {
+        // A stream in partition order yields the messages of a key without waiting for acknowledgements.
+        let is_exclusive = matches!(message.lane, None | Some(Lane::Key(_)));
+        let Some(locks) = message.pool.processor.limiter.keys.as_ref().filter(|_| is_exclusive) else {
+            return Self::begin(message, Vec::new()).map(Pulled::Message);
+        };
+        // The task's budget must not make a free key look busy, or the stream would pull all other messages.
+        let keys = unconstrained(locks.lock(&mut message.slice.messages()));
+        Some(Pulled::Locking(keys.map(|keys| Self::begin(message, keys)).boxed()))
+    }
+
     /// Returns `None` if the message is not for the application.
-    fn begin(message: Message) -> Option<Self> {
+    fn begin(message: Message, keys: Vec<KeyGuard>) -> Option<Self> {
         if message.slice.has_dead_letter() {
             message.reschedule(None, None);
             return None;
@@ -93,7 +110,7 @@ impl InFlight {
             message.pool.processor.stats.retries.increment();
         }
         let trace = ProcessSpan::begin(from_ref(&message.slice.first().delivery()), traced);
-        Some(Self { message, guard: Some(guard), since: now(), trace })
+        Some(Self { message, guard: Some(guard), since: now(), trace, keys })
     }
 
     pub(super) fn delivery(&self) -> Delivery {
@@ -129,7 +146,7 @@ impl InFlight {
     }
 
     pub(super) fn settle(self, result: HandlerResult) {
-        let Self { mut message, guard, since, trace } = self;
+        let Self { mut message, guard, since, trace, keys: _keys } = self;
         trace.end(|| failure(&Ok(&result), |result| HandlerResult::clone(result)));
         let processor = &message.pool.processor;
         processor.stats.times.count(micros(now().saturating_duration_since(since)));

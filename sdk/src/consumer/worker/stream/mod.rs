@@ -16,7 +16,11 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{Stream, StreamExt, stream::poll_fn};
+use futures_util::{
+    Stream, StreamExt,
+    future::BoxFuture,
+    stream::{FuturesUnordered, poll_fn},
+};
 use tokio::{task::coop, time::Sleep};
 
 pub use self::pending::PendingDelivery;
@@ -42,6 +46,8 @@ pub struct DeliveryStream {
     shared: Arc<StreamShared>,
     /// One for each pool, polled in turn.
     workers: VecDeque<Box<Worker>>,
+    /// The messages that wait for their key. The buffer limits bound them.
+    locking: FuturesUnordered<BoxFuture<'static, Option<InFlight>>>,
     /// Expires when a retry is due or the rate limit allows another message.
     timer: Pin<Box<Sleep>>,
     chunk_wait: Duration,
@@ -53,6 +59,7 @@ impl DeliveryStream {
         Self {
             shared,
             workers: VecDeque::new(),
+            locking: FuturesUnordered::new(),
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
             chunk_wait,
         }
@@ -91,13 +98,19 @@ impl DeliveryStream {
 
     fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Option<InFlight>> {
         self.shared.register(cx.waker());
-        loop {
+        'pull: loop {
             let Some(inbox) = self.shared.take_inbox() else {
                 self.workers.clear();
+                self.locking.clear();
                 return Poll::Ready(None);
             };
             self.workers.extend(inbox.workers);
             inbox.dropped.into_iter().for_each(InFlight::fail_dropped);
+            while let Poll::Ready(Some(locked)) = self.locking.poll_next_unpin(cx) {
+                if locked.is_some() {
+                    return Poll::Ready(locked);
+                }
+            }
             let mut due = None;
             for _ in 0..self.workers.len() {
                 let Some(mut worker) = self.workers.pop_front() else { break };
@@ -105,6 +118,11 @@ impl DeliveryStream {
                     Pulled::Message(message) => {
                         self.workers.push_back(worker);
                         return Poll::Ready(Some(message));
+                    }
+                    Pulled::Locking(message) => {
+                        self.workers.push_back(worker);
+                        self.locking.push(message);
+                        continue 'pull;
                     }
                     Pulled::Nothing { until } => {
                         self.workers.push_back(worker);

@@ -1,0 +1,57 @@
+//! The wait of a worker before a run, in a subscription whose pools share their limits.
+
+use std::{
+    pin::pin,
+    sync::Arc,
+    task::{Context, Poll, Wake, Waker},
+    thread::{self, Thread},
+};
+
+use super::{call_slots::Slot, key_locks::KeyGuard, lanes::BatchSize, runner::Worker};
+
+/// Lets a worker call the handler until it is dropped.
+pub(super) struct Admission {
+    _slot: Slot,
+    _keys: Option<Vec<KeyGuard>>,
+}
+
+impl Worker {
+    /// Returns the wait for the run that has just been opened, or `None` if the subscription has one pool.
+    pub(super) fn admission(&self) -> Option<impl Future<Output = Admission> + Send + use<>> {
+        let limiter = &self.shared.processor.limiter;
+        let slots = limiter.slots.clone()?;
+        let count = match self.shared.batch_size {
+            BatchSize::One => 1,
+            BatchSize::UpTo(limit) => limit.get(),
+        };
+        let keys = limiter.keys.as_ref().map(|locks| locks.lock(&mut self.run.messages().take(count)));
+        Some(async move {
+            // A worker that held a slot while it waited for a key could keep the key's holder from running.
+            let keys = match keys {
+                Some(keys) => Some(keys.await),
+                None => None,
+            };
+            Admission { _slot: slots.acquire().await, _keys: keys }
+        })
+    }
+}
+
+/// Waits on a worker thread.
+pub(super) fn wait_blocking(admission: impl Future<Output = Admission>) -> Admission {
+    let waker = Waker::from(Arc::new(Unpark(thread::current())));
+    let mut admission = pin!(admission);
+    loop {
+        match admission.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(admission) => return admission,
+            Poll::Pending => thread::park(),
+        }
+    }
+}
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}
