@@ -11,14 +11,15 @@ use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{Admin, GroupMeta},
+    admin::GroupMeta,
     consumer::ConsumeFrom,
     producer::FailureKind,
     spi::{ClusterAdmin, CommittedOffset, EngineError, GroupMember, LogRange},
 };
 
+use super::links::{Role, loss::amount};
 use crate::{
-    context::{connect_cluster, run_blocking},
+    context::{Context, connect_cluster, run_blocking},
     error::CommandError,
     offsets::{broadcast_notice, retry_coordinator_lookup},
     output::{
@@ -26,7 +27,7 @@ use crate::{
         text::plural,
         view::{View, table},
     },
-    time,
+    time, unhandled,
 };
 
 pub(super) const EXAMPLES: &str = "\
@@ -147,8 +148,9 @@ impl ResetTarget {
 }
 
 impl ResetArgs {
-    /// `timeout` applies to each request.
-    pub(super) async fn run(self, admin: &Admin, timeout: Duration) -> Result<View, CommandError> {
+    pub(super) async fn run(self, context: &Context) -> Result<View, CommandError> {
+        let admin = &context.admin().await?;
+        let timeout = context.timeout();
         let group = admin.group_entry(&self.name).await?;
         if group.broadcast {
             return Err(CommandError::Refused(broadcast_notice(&self.name)));
@@ -165,6 +167,7 @@ impl ResetArgs {
                 timeout,
             });
         }
+        self.note_retries(context, &group).await?;
         let columns = if group.has_several_topics() { TOPIC_COLUMNS } else { COLUMNS };
         let target = self.to.unwrap_or(ResetTarget::Shift(self.shift_by.unwrap_or_default()));
         run_blocking(move || {
@@ -193,6 +196,24 @@ impl ResetArgs {
             Ok(View::Report { value: Value::Array(rows), text, failure: None })
         })
         .await
+    }
+
+    /// Waiting retries have offsets of their own, so they reach the handler whatever the reset skips or repeats.
+    async fn note_retries(&self, context: &Context, group: &GroupMeta) -> Result<(), CommandError> {
+        let name = &self.name;
+        let Some(link) = context.admin().await?.group_links(name, group).await?.retries else {
+            return Ok(());
+        };
+        let waiting = Box::pin(unhandled::of_group(context, name, group)).await?.retries.waiting;
+        if !waiting.is_zero() {
+            note(&format!(
+                "warning: group {name} also has {}, which a reset does not affect; to discard them: zmsctl group \
+                 reset-offsets {} --to latest",
+                amount(Role::Retries, &waiting),
+                link.topic
+            ));
+        }
+        Ok(())
     }
 
     /// Returns the entry as it applies to each topic to reset.

@@ -27,6 +27,7 @@ use crate::{
         ForceArgs, GrayReleaseArgs, GrayReleaseChangeArgs, NewEntryArgs, gray_release_json, parse_setting,
         update_settings,
     },
+    commands::group::{link_args, links::loss::Losses},
     commands::migration::{
         grow::{self, GrowArgs},
         start::{self, MigrateArgs},
@@ -191,6 +192,7 @@ impl Command {
             Self::Tail(args) => args.run(context).await,
             Self::List(args) => list::run(context, &args).await,
             Self::Remove { name, force } => {
+                link_args::accept(Box::pin(Losses::of_topic_removal(context, &name)).await?, force.safety())?;
                 admin.await?.remove_topic(&name, force.safety()).await?;
                 Ok(View::removed("topic", name.as_str()))
             }

@@ -1,21 +1,15 @@
 //! Reads a linked topic on its brokers, and judges its settings.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
 
 use zms_core::{
     consumer::retry_topic::{self, DUE_HEADER, SettingFault},
-    migration::ConfigFence,
+    migration::{ConfigFence, is_fence_config},
 };
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
     admin::Admin,
-    spi::{
-        AssignmentListener, ConsumerControl, ConsumerSpec, Engine, Engines, LogRange, Membership, Start,
-        TopicConfig,
-    },
+    spi::{LogRange, TopicConfig},
 };
 
 use super::Role;
@@ -24,14 +18,13 @@ use crate::{
         brokers::{Brokers, Connections},
         problem::Problem,
     },
-    context::{Context, engines, run_blocking},
+    context::{Context, connect_cluster, run_blocking},
     error::CommandError,
+    unhandled::log_reader::{ClusterLog, LogReader},
 };
 
 /// Room for the headers that the SDK adds to a retry or a dead letter.
-pub(crate) const HEADER_ALLOWANCE: u64 = 4096;
-
-const POLL_TIMEOUT: Duration = Duration::from_millis(100);
+pub(super) const HEADER_ALLOWANCE: u64 = 4096;
 
 /// The registry and the brokers, with one connection to each cluster.
 pub(crate) struct Inspection<'a> {
@@ -125,23 +118,30 @@ impl<'a> Inspection<'a> {
 
     /// Reads the last record of each partition of an existing topic, until one is a retry.
     pub(crate) async fn content(&self, topic: &TopicName, cluster: &ClusterName) -> Result<Content, Problem> {
-        let logs = (0..).zip(self.logs(topic, cluster).await?).filter(|(_, log)| log.low < log.high);
-        let last = LastOffsets(logs.map(|(partition, log)| (partition, log.high - 1)).collect());
-        if last.0.is_empty() {
+        let last = |log: &LogRange| LogRange { low: log.low.max(log.high - 1), high: log.high };
+        let log = ClusterLog {
+            topic: topic.clone(),
+            ranges: self.logs(topic, cluster).await?.iter().map(last).collect(),
+            cluster: Arc::new(self.context.cluster_spec(&self.admin, cluster).await?),
+            admin: connect_cluster(&self.admin, cluster).await?,
+        };
+        if log.is_empty() {
             return Ok(Content::Empty);
         }
-        let spec = ConsumerSpec {
-            cluster: Arc::new(self.context.cluster_spec(&self.admin, cluster).await?),
-            client_id: "zmsctl".to_owned(),
-            // A client needs a group id, even if it neither joins nor commits.
-            group: GroupName::new(topic.as_str()).map_err(CommandError::from)?,
-            topic: topic.clone(),
-            membership: Membership::Alone,
-            properties: Vec::new(),
-        };
-        let engines = engines(&self.admin);
+        let group = GroupName::new(topic.as_str()).map_err(CommandError::from)?;
+        let registry = self.admin.registry().clone();
         let timeout = self.context.timeout();
-        Ok(run_blocking(move || last.read(&engines, &spec, timeout)).await?)
+        let read = run_blocking(move || {
+            let mut reader = LogReader::open(log, &group, &registry)?;
+            let mut has_retry = false;
+            while !has_retry && !reader.remaining().is_empty() {
+                reader.advance(&reader.unfinished(), timeout, |record| {
+                    has_retry |= record.headers.iter().any(|header| header.name == DUE_HEADER);
+                })?;
+            }
+            Ok(if has_retry { Content::Retries } else { Content::Other })
+        });
+        Ok(read.await?)
     }
 }
 
@@ -185,7 +185,7 @@ impl Description {
     }
 
     fn size_fault(&self, sources: &[Description]) -> Option<Fault> {
-        let limit = self.size_limit()?;
+        let limit = self.size_limit().filter(|_| !is_fence_config(&self.config.settings))?;
         let largest = sources.iter().max_by_key(|source| source.size_limit())?;
         let needed = largest.size_limit().filter(|needed| *needed > limit)?;
         let remedy = if self.has_own_settings {
@@ -204,53 +204,4 @@ impl Description {
         );
         Some(Fault { found, remedy, loses_messages: false })
     }
-}
-
-/// The offset of the last record of each partition that has one.
-#[derive(Clone)]
-struct LastOffsets(Vec<(i32, i64)>);
-
-impl LastOffsets {
-    /// Blocks.
-    fn read(
-        mut self,
-        engines: &Engines,
-        spec: &ConsumerSpec,
-        timeout: Duration,
-    ) -> Result<Content, CommandError> {
-        let what = format!("cannot read topic {}", spec.topic);
-        let cluster = &spec.cluster.name;
-        let failed = |error| CommandError::Cluster { cluster: cluster.clone(), what: what.clone(), error };
-        let client = engines.open_consumer(spec, Arc::new(self.clone()));
-        let mut client = client.map_err(|error| CommandError::Refused(error.to_string()))?;
-        client.assign(&self.0.iter().map(|(partition, _)| *partition).collect::<Vec<_>>()).map_err(failed)?;
-        let deadline = Instant::now() + timeout;
-        let mut last_error = None;
-        while !self.0.is_empty() {
-            if Instant::now() >= deadline {
-                let late = || CommandError::Unavailable(format!("cluster {cluster}: {what} in time"));
-                return Err(last_error.map_or_else(late, failed));
-            }
-            let mut batches = Vec::new();
-            // The client retries by itself.
-            last_error = client.poll(POLL_TIMEOUT, self.0.len(), &mut batches).err().or(last_error);
-            for batch in &batches {
-                if batch.iter().any(|record| record.headers.iter().any(|header| header.name == DUE_HEADER)) {
-                    return Ok(Content::Retries);
-                }
-                self.0.retain(|(partition, _)| *partition != batch.partition());
-            }
-            // A transaction marker advances the position without a record.
-            self.0.retain(|(partition, last)| client.fetch_position(*partition).is_none_or(|at| at <= *last));
-        }
-        Ok(Content::Other)
-    }
-}
-
-impl AssignmentListener for LastOffsets {
-    fn assigned(&self, _: &dyn ConsumerControl, _: &[i32]) -> Vec<(i32, Start)> {
-        self.0.iter().map(|(partition, offset)| (*partition, Start::At(*offset))).collect()
-    }
-
-    fn revoked(&self, _: &dyn ConsumerControl, _: &[i32], _: bool) {}
 }

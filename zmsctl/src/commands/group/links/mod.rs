@@ -3,6 +3,7 @@
 //! `group`, `apply` and `doctor` share this module, so nothing in it parses arguments or prints.
 
 pub(crate) mod inspection;
+pub(crate) mod loss;
 pub(crate) mod setup;
 
 use std::fmt;
@@ -50,11 +51,15 @@ impl Role {
         }
     }
 
-    pub(crate) fn flag(self) -> &'static str {
+    fn flag(self) -> &'static str {
         match self {
             Self::Retries => "--retries",
             Self::DeadLetters => "--dead-letters",
         }
+    }
+
+    pub(crate) fn unlink_command(self, group: &GroupName) -> String {
+        format!("zmsctl group set {} {} false", shell_quoted(group), self.flag())
     }
 
     /// Returns the command that sets up `topic` and links it.
