@@ -211,6 +211,13 @@ impl GroupMeta {
     pub fn format(&self) -> Format {
         self.document.format()
     }
+
+    /// Returns the retry topic and the dead-letter topic among the fields that version 0.1.2 exports as unknown.
+    #[doc(hidden)]
+    pub fn links_of_fields(path: &str, fields: &str) -> [Option<TopicName>; 2] {
+        let document = Document::parse(path, fields.as_bytes()).ok().flatten();
+        [RETRY_TOPIC, DEAD_LETTER_TOPIC].map(|key| linked_topic(document.as_ref()?, &key))
+    }
 }
 
 fn linked_topic(document: &Document, key: &Key) -> Option<TopicName> {

@@ -230,6 +230,12 @@ impl<'a> Comparison<'a, '_> {
         }
         (meta.gate, meta.consume_from) = (table.gate.clone(), table.consume_from);
         (meta.broadcast, meta.suspend) = (table.broadcast, table.suspend);
+        meta.retry_topic.clone_from(&table.retry_topic);
+        meta.dead_letter_topic.clone_from(&table.dead_letter_topic);
+        let linked = table.retry_topic.iter().chain(&table.dead_letter_topic);
+        let added =
+            linked.filter(|it| self.file.topics.contains_key(*it) && !self.snapshot.topics.contains(it));
+        step.needs.extend(added.map(|topic| ("topic", topic.to_string())));
         meta.consumer = settings(&table.consumer, &meta.consumer);
         let after = finished(step.place, &path, &meta.encode(), &table.encoding, GroupMeta::parse_entry)?;
         if before.is_none_or(|before| before.encode() != after.encode()) {

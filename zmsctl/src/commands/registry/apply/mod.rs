@@ -5,6 +5,7 @@
 
 mod counter;
 mod entries;
+mod links;
 pub(super) mod plan;
 mod pools;
 mod report;
@@ -51,6 +52,8 @@ A request for a new topic and its group:
 
   [groups.billing]
   topics = [\"orders\"]
+  retries = true
+  dead_letters = true
 
 Examples:
   zmsctl apply registry.toml --plan
@@ -89,6 +92,7 @@ impl ApplyArgs {
             if self.no_broker_checks {
                 plan.check_records();
                 plan.skip_requests(self.plan);
+                plan.skip_links(self.plan);
                 plan.skip_standbys();
             } else {
                 plan.check_routes(context).await;
@@ -96,6 +100,10 @@ impl ApplyArgs {
         }
         if !plan.faults.is_empty() {
             return Ok(report::invalid(&name, plan.faults));
+        }
+        if !self.no_broker_checks {
+            plan.refuse_dependents();
+            Box::pin(plan.check_links(context)).await;
         }
         if self.plan && !self.no_broker_checks {
             Box::pin(plan.check_standbys(context)).await?;

@@ -14,6 +14,7 @@ use super::{
     step::{Change, Edit, Step, explained},
 };
 use crate::{
+    commands::group::{link_args, links::setup::GroupChange},
     commands::registry::{
         CONCURRENCY,
         dry_run::DryRun,
@@ -31,6 +32,8 @@ pub(crate) struct Plan<'a> {
     pub(super) file: &'a RegistryFile,
     pub(super) registry: SharedRegistry,
     pub(super) snapshot: Snapshot,
+    /// The registry as the dry run has left it.
+    pub(super) planned: Admin,
     /// Ordered by kind. A step depends only on those of earlier kinds.
     pub(super) steps: Vec<Step<'a>>,
     /// With any fault, nothing may be written.
@@ -53,14 +56,15 @@ impl<'a> Plan<'a> {
             }
             steps.push(step);
         }
-        let mut plan = Self { file, registry, snapshot, steps, faults };
+        let planned = Admin::new(DryRun::over(registry.clone()));
+        let mut plan = Self { file, registry, snapshot, planned, steps, faults };
         plan.dry_run().await?;
         Ok(plan)
     }
 
     /// Includes the steps that are already refused, whose values must be valid too.
     async fn dry_run(&mut self) -> Result<(), CommandError> {
-        let admin = &Admin::new(DryRun::over(self.registry.clone()));
+        let admin = &self.planned;
         for kind in self.steps.chunk_by_mut(|one, other| one.place.kind == other.place.kind) {
             let writes = stream::iter(kind).map(|step| async move {
                 let result = if let Some(edit) = &step.edit { edit.write(admin).await } else { Ok(true) };
@@ -110,13 +114,11 @@ impl<'a> Plan<'a> {
         let (registry, breaker) = (&self.registry.clone(), &CircuitBreaker::default());
         let mut kinds: Vec<_> = self.steps.iter().map(|step| step.place.kind).collect();
         kinds.dedup();
-        let total = self.steps.iter().filter(|it| it.problem.is_none() && it.has_writes()).count();
+        let is_due = |step: &Step<'_>| step.problem.is_none() && step.has_writes() && step.set_up.is_none();
+        let total = self.steps.iter().filter(|it| is_due(it)).count();
         let counter = &Counter::new(context.output(), total);
         for kind in kinds {
-            let steps = self
-                .steps
-                .iter_mut()
-                .filter(|it| it.place.kind == kind && it.problem.is_none() && it.has_writes());
+            let steps = self.steps.iter_mut().filter(|it| it.place.kind == kind && is_due(it));
             let writes = stream::iter(steps).for_each_concurrent(CONCURRENCY, |step| async move {
                 let result = breaker.call(step.carry_out(registry)).await;
                 step.check(result);
@@ -125,6 +127,7 @@ impl<'a> Plan<'a> {
             writes.await;
             self.refuse_dependents();
         }
+        Box::pin(self.carry_out_links(context)).await;
         self.warn(context).await;
     }
 
@@ -147,6 +150,8 @@ impl<'a> Plan<'a> {
                     written.push(EntryName::Group(name.clone()));
                     if let Some(before) = before {
                         unread::warn_after_group_change(context, name, before, after).await;
+                        let change = GroupChange { name, before: Some(before), after };
+                        link_args::advise_restart(&Admin::new(self.registry.clone()), change).await;
                     }
                 }
             }

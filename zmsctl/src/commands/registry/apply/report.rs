@@ -140,6 +140,9 @@ fn differences(step: &Step<'_>) -> Vec<Difference> {
             add(&format!("config.{}", json!(name)), json!(value));
         }
     }
+    for action in step.set_up.iter().flatten() {
+        add("set_up", json!(action));
+    }
     if step.migration.is_some() {
         add("migration_record", json!("restored"));
     }

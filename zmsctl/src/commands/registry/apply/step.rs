@@ -37,6 +37,8 @@ pub(crate) struct Step<'a> {
     pub(super) brokers: Option<Arc<Brokers>>,
     /// The change of an existing topic's configs, which the brokers have validated.
     pub(super) alteration: Option<Alteration>,
+    /// What a group's links lack. If this is set, the group is written after all other entries.
+    pub(super) set_up: Option<Vec<String>>,
     /// The verdict on each cluster of the pool that the topic was placed in.
     pub(super) placement: &'a [String],
     /// The kinds and names of the entries that must be added first.
@@ -75,6 +77,7 @@ impl<'a> Step<'a> {
             request: None,
             brokers: None,
             alteration: None,
+            set_up: None,
             placement: &[],
             needs,
             warnings,
@@ -92,7 +95,11 @@ impl<'a> Step<'a> {
     }
 
     pub(super) fn has_writes(&self) -> bool {
-        self.edit.is_some() || self.migration.is_some() || self.brokers.is_some() || self.alteration.is_some()
+        self.edit.is_some()
+            || self.migration.is_some()
+            || self.brokers.is_some()
+            || self.alteration.is_some()
+            || self.set_up.as_ref().is_some_and(|actions| !actions.is_empty())
     }
 
     /// The entry comes last, so that clients find the topic and its record as soon as they find the entry.

@@ -70,6 +70,8 @@ pub(crate) fn of_group(path: &str, meta: &GroupMeta) -> Fields {
         "consume_from": (meta.consume_from != ConsumeFrom::Earliest).then(|| meta.consume_from.to_string()),
         "broadcast": meta.broadcast,
         "suspend": meta.suspend,
+        "retries": meta.retry_topic.as_ref().map(ToString::to_string),
+        "dead_letters": meta.dead_letter_topic.as_ref().map(ToString::to_string),
         "gate": gray_release_json(meta.gate.as_ref()),
         "consumer": without_secrets(&meta.consumer),
         EXTRA: extra(path, &meta.encode()),

@@ -91,6 +91,8 @@ pub(super) struct GroupTable {
     pub(super) consume_from: ConsumeFrom,
     pub(super) broadcast: bool,
     pub(super) suspend: bool,
+    pub(super) retry_topic: Option<TopicName>,
+    pub(super) dead_letter_topic: Option<TopicName>,
     pub(super) consumer: Settings,
     pub(super) encoding: Encoding,
 }

@@ -10,7 +10,7 @@ use zms_core::{
 };
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{BrokerKind, Format, GrayRelease, StatisticsLogger},
+    admin::{BrokerKind, Format, GrayRelease, GroupMeta, StatisticsLogger},
     spi::NewTopic,
 };
 
@@ -19,7 +19,10 @@ use super::{
     fields::{EXTRA, OMITTED_SECRETS},
     table::{Fault, Lines, Place, Table, integer},
 };
-use crate::{commands::registry::migration::MigrationNodes, time};
+use crate::{
+    commands::{group::links::Role, registry::migration::MigrationNodes},
+    time,
+};
 
 impl RegistryFile {
     /// Returns every fault that it finds, but only the first syntax error.
@@ -65,7 +68,7 @@ impl Parser {
                 "schema" => self.fault(at, format!("this version of zmsctl reads schema {SCHEMA}")),
                 "clusters" => file.clusters = self.section("cluster", at, value, |_, table| cluster(table)),
                 "topics" => file.topics = self.section("topic", at, value, topic),
-                "groups" => file.groups = self.section("group", at, value, |_, table| group(table)),
+                "groups" => file.groups = self.section("group", at, value, group),
                 "migrations" => file.migrations = self.section("migration", at, value, migration),
                 "unreadable" => {
                     file.unreadable =
@@ -189,7 +192,7 @@ fn topic(name: &TopicName, table: &mut Table<'_>) -> Option<TopicTable> {
     })
 }
 
-fn group(table: &mut Table<'_>) -> Option<GroupTable> {
+fn group(name: &GroupName, table: &mut Table<'_>) -> Option<GroupTable> {
     table.require("topics");
     let listed = table.list("topics", TopicName::from_str);
     let topics = listed.clone().unwrap_or_default();
@@ -208,6 +211,8 @@ fn group(table: &mut Table<'_>) -> Option<GroupTable> {
             ),
         }
     }
+    let mut encoding = encoding(table);
+    let [retry_topic, dead_letter_topic] = take_exported_links(&mut encoding);
     let entry = GroupTable {
         topics,
         cluster: table.parsed("cluster", ClusterName::from_str),
@@ -216,10 +221,37 @@ fn group(table: &mut Table<'_>) -> Option<GroupTable> {
         consume_from: table.parsed("consume_from", time::consume_from).unwrap_or_default(),
         broadcast: table.flag("broadcast"),
         suspend: table.flag("suspend"),
+        retry_topic: link(name, table, "retries", Role::Retries, retry_topic),
+        dead_letter_topic: link(name, table, "dead_letters", Role::DeadLetters, dead_letter_topic),
         consumer: table.settings("consumer"),
-        encoding: encoding(table),
+        encoding,
     };
     table.is_valid().then_some(entry)
+}
+
+/// `exported` applies if the table lacks the key.
+fn link(
+    group: &GroupName,
+    table: &mut Table<'_>,
+    key: &'static str,
+    role: Role,
+    exported: Option<TopicName>,
+) -> Option<TopicName> {
+    let Some(choice) = table.link(key) else { return exported };
+    role.resolve(group, &choice).map_err(|reason| table.fault(key, reason)).ok().flatten()
+}
+
+/// Version 0.1.2 exports a group's retry topic and dead-letter topic among the fields that it does not know.
+fn take_exported_links(encoding: &mut Encoding) -> [Option<TopicName>; 2] {
+    let Some(extra) = &mut encoding.extra else { return [None, None] };
+    let path = format!("{}/exported", path::GROUPS);
+    let links = GroupMeta::links_of_fields(&path, extra);
+    if links.iter().any(Option::is_some)
+        && let Ok(others) = unknown_fields(&path, extra.as_bytes())
+    {
+        *extra = others;
+    }
+    links
 }
 
 fn gate(table: &mut Table<'_>) -> Option<GrayRelease> {

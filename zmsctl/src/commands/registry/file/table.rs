@@ -4,8 +4,10 @@ use std::{collections::BTreeMap, fmt::Display};
 
 use toml::de::{DeTable, DeValue};
 use zms_core::metadata::property::nearest;
+use zms_sdk::TopicName;
 
 use super::Settings;
+use crate::commands::group::links::LinkChoice;
 
 /// An error in the file.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -151,6 +153,16 @@ impl<'a> Table<'a> {
     /// Takes a key if its value is `true`, and otherwise leaves it for another reader.
     pub(super) fn take_if_true(&mut self, key: &'static str) -> bool {
         self.values.get(key).is_some_and(|value| value.as_bool() == Some(true)) && self.flag(key)
+    }
+
+    /// Reads a boolean, or the name of a topic.
+    pub(super) fn link(&mut self, key: &'static str) -> Option<LinkChoice> {
+        self.take(key, |value| match (value.as_bool(), value.as_str()) {
+            (Some(true), _) => Ok(LinkChoice::Default),
+            (Some(false), _) => Ok(LinkChoice::None),
+            (_, Some(name)) => TopicName::new(name).map(LinkChoice::Topic).map_err(|error| error.to_string()),
+            _ => Err("expected true, false or a topic in quotes".to_owned()),
+        })
     }
 
     pub(super) fn count(&mut self, key: &'static str, max: i32) -> Option<i32> {
