@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use zms_core::migration::ConfigFence;
 use zms_sdk::spi::Engines;
 use zms_sdk::{
     ClusterName, TopicName,
@@ -15,7 +16,7 @@ use zms_sdk::{
 };
 
 use super::{
-    finding::{Finding, kind_and_name},
+    finding::{Finding, Severity, kind_and_name},
     limits,
     snapshot::{RegistrySnapshot, uses},
     topic,
@@ -79,6 +80,8 @@ struct ClusterCheck {
     meta: ClusterMeta,
     /// The topics on the cluster, with their producer settings.
     topics: Vec<(TopicName, BTreeMap<String, String>)>,
+    /// The retry and dead-letter topics of groups, with the commands that create them.
+    linked: BTreeMap<TopicName, String>,
 }
 
 fn cluster_check(name: &str, meta: &ClusterMeta, snapshot: &RegistrySnapshot) -> ClusterCheck {
@@ -87,7 +90,7 @@ fn cluster_check(name: &str, meta: &ClusterMeta, snapshot: &RegistrySnapshot) ->
     let topics = topics
         .filter_map(|topic| Some((TopicName::new(topic).ok()?, snapshot.topic(topic)?.producer.clone())))
         .collect();
-    ClusterCheck { name: name.to_owned(), meta: meta.clone(), topics }
+    ClusterCheck { name: name.to_owned(), meta: meta.clone(), topics, linked: snapshot.linked_topics() }
 }
 
 impl ClusterCheck {
@@ -184,16 +187,26 @@ impl ClusterCheck {
                     continue;
                 }
             };
-            findings.extend(topic::check(name, &self.name, &self.meta, description.as_ref()));
+            let mut found = topic::check(name, &self.name, &self.meta, description.as_ref());
             let limits = producer::limits(overrides, &self.meta.properties);
-            if let (Some(description), Ok(limits)) = (description, limits) {
-                findings.extend(limits::topic(
+            if let (Some(description), Ok(limits)) = (&description, limits) {
+                found.extend(limits::topic(
                     &format!("topic {name}"),
                     &description.settings,
                     brokers,
                     &limits,
                 ));
             }
+            match (self.linked.get(name), description) {
+                (Some(command), None) => {
+                    found = found.into_iter().map(|it| it.action(format!("`{command}`"))).collect();
+                }
+                // Its size limit exceeds the others on purpose, to leave room for headers.
+                (Some(_), Some(_)) => found
+                    .retain(|it| it.severity != Severity::Note || !it.found.starts_with(ConfigFence::LIMIT)),
+                (None, _) => {}
+            }
+            findings.append(&mut found);
         }
         findings
     }

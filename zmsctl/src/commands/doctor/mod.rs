@@ -7,10 +7,12 @@ mod java_entries;
 mod java_settings;
 mod kafka;
 mod limits;
+mod links;
 mod load;
 mod members;
 mod migration;
 mod registry;
+mod retries;
 mod secrets;
 mod settings;
 mod snapshot;
@@ -43,6 +45,7 @@ Checks that:
   - the settings of each topic and group are valid for a client
   - each topic exists and has leaders, and the size limits of its brokers, config and producers are consistent
   - the registered consumers of each group are members at the brokers
+  - the retry and dead-letter topics of each group exist and would lose nothing, and no retry is unread or overdue
   - each topic could fail over to its standby, if it has one, and a controller runs
 
 Also reports:
@@ -95,15 +98,17 @@ impl DoctorArgs {
         findings.extend(spelling::check(&snapshot));
         findings.extend(secrets::check(&*context.registry().await?, &snapshot).await);
         findings.extend(settings::check(&admin, &snapshot).await?);
-        let ((clusters, responding), unread, members, fences, loads) = futures_util::future::join5(
+        let ((clusters, responding), unread, members, fences, loads, links) = tokio::join!(
             kafka::check(&admin, &snapshot, context.timeout()),
             unread::check(context, &snapshot, self),
             members::check(&admin, &snapshot, context.timeout()),
             fence::check(context, &snapshot, self),
             Box::pin(load::check(context, &snapshot)),
-        )
-        .await;
-        findings.extend(clusters.into_iter().chain(unread).chain(members).chain(fences).chain(loads));
+            Box::pin(links::check(context, &admin, &snapshot)),
+        );
+        findings.extend(
+            clusters.into_iter().chain(unread).chain(members).chain(fences).chain(loads).chain(links),
+        );
         findings.extend(java_settings::check(&admin, &snapshot).await);
         findings.extend(migration::check(context, &snapshot, self, &responding).await?);
         findings.extend(Box::pin(standby::check(context, &snapshot, &responding)).await?);

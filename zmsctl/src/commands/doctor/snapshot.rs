@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zms_core::{metadata::path, migration::MigrationRecord};
 use zms_sdk::{
-    ClusterName, TopicName,
+    ClusterName, GroupName, TopicName,
     admin::{Admin, AdminError, ClusterMeta, Entry, GroupMeta, MetaError, TopicMeta},
     spi::RegistryError,
 };
 
 use super::{DoctorArgs, finding::Finding};
-use crate::error::CommandError;
+use crate::{commands::group::links::Role, error::CommandError};
 
 /// Entries by name. An empty node is `Ok(None)`.
 pub(super) type Entries<M> = BTreeMap<String, Result<Option<M>, MetaError>>;
@@ -59,6 +59,17 @@ impl RegistrySnapshot {
         }
         snapshot.read_migrations(admin, &mut findings).await?;
         Ok((snapshot, findings))
+    }
+
+    /// Returns each topic that a group's entry names, with the command that sets it up.
+    pub(super) fn linked_topics(&self) -> BTreeMap<TopicName, String> {
+        let groups =
+            self.groups.keys().filter_map(|name| Some((GroupName::new(name).ok()?, self.group(name)?)));
+        let links = groups.flat_map(|(name, group)| {
+            Role::ALL
+                .map(|role| role.topic_of(group).map(|topic| (topic.clone(), role.command(&name, topic))))
+        });
+        links.flatten().collect()
     }
 
     /// Returns a cluster's entry if it is readable.
