@@ -11,6 +11,10 @@ const RELEASED: &[(&str, &[&str])] = &[
     // Version 0.1.1.
     ("zms-sdk", &["default", "signal", "tower", "rocketmq", "ssl-vendored", "gssapi", "oidc"]),
     ("zmsctl", &["default", "ssl", "ssl-vendored", "gssapi", "oidc", "zstd"]),
+    // Version 0.1.2.
+    ("zms-bindings", &["vendored"]),
+    ("zms-c", &["vendored"]),
+    ("zms-python", &["vendored"]),
 ];
 
 #[test]

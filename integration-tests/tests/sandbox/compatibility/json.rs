@@ -52,6 +52,7 @@ async fn inspection_and_progress_keep_their_keys() {
     eventually("the group drains", || billing.inspect().moving.is_some_and(|view| view.phase == "drain"))
         .await;
     assert_keys(RELEASES, "inspection", || json!(billing.inspect())).await;
+    assert_keys(&["0.1.2"], "inspection", || json!(billing.inspect())).await;
 
     let progress = sandbox.moves().status(&topic).await.unwrap().unwrap();
     let states = [TopicState::Waiting, TopicState::Moving(Box::new(progress))];

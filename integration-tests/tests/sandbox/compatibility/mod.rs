@@ -5,9 +5,11 @@ mod features;
 mod json;
 mod paths;
 mod registrations;
+mod retries;
 
 use zms_integration_tests::json_keys;
 
+/// The releases that have every fixture. Later ones have only those that they changed.
 const RELEASES: &[&str] = &["0.1.0", "0.1.1"];
 const SINCE_0_1_1: &[&str] = RELEASES.split_at(1).1;
 

@@ -158,3 +158,11 @@ mod added_status {
 mod added_testing {
     use zms_sdk::testing::{Fault, MemoryRegistry};
 }
+
+// Added in version 0.1.2.
+
+mod added_in_0_1_2 {
+    use zms_sdk::consumer::{ExternalWorker, Work};
+    use zms_sdk::migration::FailureTopics;
+    use zms_sdk::spi::{Footprint, TopicAdmin, TopicSize};
+}
