@@ -1,6 +1,6 @@
-//! Runs the previous release's `zmsctl` beside the current one, in one registry on real servers.
+//! Runs the previous release's `zmsctl` and SDK beside the current ones, in one registry on real servers.
 //!
-//! `ZMS_PREVIOUS_RELEASE` names the directory that holds that program.
+//! `ZMS_PREVIOUS_RELEASE` names the directory that holds that release's `zmsctl` and `retry_member`.
 
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
@@ -9,3 +9,5 @@ mod controllers;
 mod migrations;
 mod registry;
 mod release;
+mod retries;
+mod retry_member;

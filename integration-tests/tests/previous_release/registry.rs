@@ -1,6 +1,7 @@
 //! Each release reads the entries and the exported file of the other.
 
 use serde_json::json;
+use zms_core::metadata::GroupMeta;
 use zms_integration_tests::{
     child::feed,
     cli::{Deployment, QUICK},
@@ -17,6 +18,33 @@ fn the_previous_release_reads_and_restores_what_the_current_one_wrote() {
 #[test]
 fn the_current_release_reads_and_restores_what_the_previous_one_wrote() {
     exchange(Previous, Current);
+}
+
+#[test]
+fn the_previous_release_keeps_the_retry_and_dead_letter_topics_of_a_group() {
+    let deployment = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    let groups = ["json", "properties"].map(|format| {
+        let options = format!("--format {format} --retries --dead-letters $T-dead");
+        Current.done(&deployment, &format!("group add $T-{format} --topic $T {options}"));
+        deployment.expand(&format!("$T-{format}"))
+    });
+    let assert_linked = |group: &str, after: &str| {
+        let path = format!("/zms/consumergroup/{group}");
+        let entry = GroupMeta::parse(&path, deployment.node(&path).unwrap().as_bytes()).unwrap().unwrap();
+        assert_eq!(entry.retry_topic, format!("retry.{group}").parse().ok(), "after {after}");
+        assert_eq!(entry.dead_letter_topic, deployment.expand("$T-dead").parse().ok(), "after {after}");
+        entry
+    };
+    for group in &groups {
+        for change in ["--consumer sessionTimeout=10s", "--unset-consumer sessionTimeout"] {
+            Previous.done(&deployment, &format!("group set {group} {change}"));
+            assert_linked(group, change);
+        }
+    }
+    Previous.done(&deployment, &format!("topic migrate $T --to b {QUICK}"));
+    for group in &groups {
+        assert_eq!(assert_linked(group, "the migration").cluster.as_str(), "b");
+    }
 }
 
 fn exchange(writer: Release, reader: Release) {

@@ -7,7 +7,7 @@ use zms_integration_tests::{
     programs::zmsctl,
 };
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Release {
     Previous,
     Current,
@@ -33,22 +33,21 @@ impl Release {
         self.start(deployment, line).wait().expect(0)
     }
 
+    /// Returns the path of a program of the previous release.
+    pub(crate) fn previous_program(name: &str) -> PathBuf {
+        let directory = env::var_os("ZMS_PREVIOUS_RELEASE").expect(
+            "ZMS_PREVIOUS_RELEASE must name the directory that holds the previous release's programs; \
+             `./dev test releases` builds them and sets the variable",
+        );
+        let program = PathBuf::from(directory).join(name);
+        assert!(program.is_file(), "ZMS_PREVIOUS_RELEASE is set, but {} is missing", program.display());
+        program
+    }
+
     fn program(self) -> PathBuf {
         match self {
             Self::Current => zmsctl().to_owned(),
-            Self::Previous => {
-                let directory = env::var_os("ZMS_PREVIOUS_RELEASE").expect(
-                    "ZMS_PREVIOUS_RELEASE must name the directory that holds the previous release's zmsctl; \
-                     `./dev test releases` builds it and sets the variable",
-                );
-                let program = PathBuf::from(directory).join("zmsctl");
-                assert!(
-                    program.is_file(),
-                    "ZMS_PREVIOUS_RELEASE is set, but {} is missing",
-                    program.display()
-                );
-                program
-            }
+            Self::Previous => Self::previous_program("zmsctl"),
         }
     }
 }
