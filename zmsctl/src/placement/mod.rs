@@ -3,6 +3,7 @@
 //! Every command that shows a load or acts on one gets it from a [`PoolLoad`].
 
 mod choice;
+mod families;
 mod measurement;
 mod model;
 mod rows;
@@ -28,6 +29,7 @@ use crate::{
     commands::registry::{problem::Problem, snapshot::Snapshot},
     context::Context,
     error::CommandError,
+    group_links,
 };
 
 /// Some clusters with their topics. `members` and `units` have the indices of the `model`.
@@ -68,21 +70,8 @@ impl PoolLoad {
         if let Some(name) = outsider.filter(|name| !clusters.contains_key(*name)) {
             clusters.insert(name.clone(), PoolSettings::default());
         }
-        Ok(Self::measure(context, admin, &snapshot, pool, clusters).await)
-    }
-
-    async fn measure(
-        context: &Context,
-        admin: &Admin,
-        snapshot: &Snapshot,
-        pool: &str,
-        clusters: BTreeMap<ClusterName, PoolSettings>,
-    ) -> Self {
-        let measure = async |(name, settings): (ClusterName, PoolSettings)| {
-            let measurement = Measurement::take(context, admin, &name).await;
-            Member { name, settings, measurement }
-        };
-        model::build(pool, join_all(clusters.into_iter().map(&measure)).await, snapshot)
+        let groups = group_links::read(admin, snapshot.groups.readable()).await?;
+        Ok(model::build(pool, Member::measure_all(context, admin, clusters).await, &snapshot, &groups))
     }
 
     pub(crate) fn index_of(&self, cluster: &ClusterName) -> Option<usize> {
@@ -91,6 +80,18 @@ impl PoolLoad {
 }
 
 impl Member {
+    async fn measure_all(
+        context: &Context,
+        admin: &Admin,
+        clusters: BTreeMap<ClusterName, PoolSettings>,
+    ) -> Vec<Self> {
+        let measure = async |(name, settings): (ClusterName, PoolSettings)| {
+            let measurement = Measurement::take(context, admin, &name).await;
+            Self { name, settings, measurement }
+        };
+        join_all(clusters.into_iter().map(&measure)).await
+    }
+
     /// Returns why the cluster's load is unknown, if it is.
     pub(crate) fn problem(&self) -> Option<&Problem> {
         self.measurement.as_ref().err()

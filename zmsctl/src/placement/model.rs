@@ -8,8 +8,11 @@ use zms_core::{
 };
 use zms_sdk::{ClusterName, TopicName, admin::TopicMeta};
 
-use super::{Member, PoolLoad, UnitTopics};
-use crate::{commands::registry::snapshot::Snapshot, unread::clusters_of};
+use super::{
+    Member, PoolLoad, UnitTopics,
+    families::{dependencies, families},
+};
+use crate::{commands::registry::snapshot::Snapshot, group_links::LinkedGroup, unread::clusters_of};
 
 /// The registry's records of one topic.
 struct Topic<'a> {
@@ -22,7 +25,12 @@ struct Topic<'a> {
     groups: u64,
 }
 
-pub(super) fn build(pool: &str, members: Vec<Member>, snapshot: &Snapshot) -> PoolLoad {
+pub(super) fn build(
+    pool: &str,
+    members: Vec<Member>,
+    snapshot: &Snapshot,
+    groups: &[LinkedGroup],
+) -> PoolLoad {
     let mut load = PoolLoad {
         name: pool.to_owned(),
         model: Pool { clusters: members.iter().map(Member::limits).collect(), units: Vec::new() },
@@ -32,8 +40,10 @@ pub(super) fn build(pool: &str, members: Vec<Member>, snapshot: &Snapshot) -> Po
         former_copies: BTreeSet::new(),
     };
     let topics = registered_topics(snapshot);
-    for linked in linked_topics(snapshot, &topics) {
-        load.add_units(&linked, snapshot);
+    let consumed = snapshot.groups.readable().map(|(_, group)| group.topic_names());
+    for family in families(topics.values().map(|topic| &topic.name), consumed, &dependencies(groups)) {
+        let find = |names: &[TopicName]| names.iter().filter_map(|name| topics.get(name.as_str())).collect();
+        load.add_family(find(&family.linked), find(&family.failure_topics), snapshot);
     }
     for index in 0..load.members.len() {
         load.add_other_topics(index, &topics, snapshot);
@@ -59,30 +69,32 @@ fn registered_topics(snapshot: &Snapshot) -> BTreeMap<&str, Topic<'_>> {
     topics
 }
 
-/// Partitions the topics into the sets that groups link.
-fn linked_topics<'a>(snapshot: &Snapshot, topics: &'a BTreeMap<&str, Topic<'a>>) -> Vec<Vec<&'a Topic<'a>>> {
-    let mut neighbours = BTreeMap::<TopicName, Vec<TopicName>>::new();
-    for (_, group) in snapshot.groups.readable() {
-        for pair in group.topic_names().windows(2) {
-            neighbours.entry(pair[0].clone()).or_default().push(pair[1].clone());
-            neighbours.entry(pair[1].clone()).or_default().push(pair[0].clone());
-        }
-    }
-    let (mut seen, mut sets) = (BTreeSet::new(), Vec::new());
-    for topic in topics.values() {
-        let (mut set, mut pending) = (Vec::new(), vec![&topic.name]);
-        while let Some(name) = pending.pop() {
-            if seen.insert(name) {
-                set.extend(topics.get(name.as_str()));
-                pending.extend(neighbours.get(name).into_iter().flatten());
+impl PoolLoad {
+    /// A retry or dead-letter topic on another cluster is a unit of its own, so that it does not restrict the
+    /// `linked` topics. If it moves, it joins them where it can.
+    fn add_family<'a>(
+        &mut self,
+        mut linked: Vec<&'a Topic<'a>>,
+        failure_topics: Vec<&'a Topic<'a>>,
+        snapshot: &Snapshot,
+    ) {
+        let homes: BTreeSet<_> = linked.iter().map(|topic| topic.home).collect();
+        let (beside, apart): (Vec<_>, Vec<_>) =
+            failure_topics.into_iter().partition(|it| homes.contains(it.home));
+        linked.extend(beside);
+        self.add_units(&linked, snapshot);
+        let homes: Vec<_> = homes.into_iter().filter_map(|home| self.index_of(home)).collect();
+        for topic in apart {
+            let index = self.model.units.len();
+            self.add_units(&[topic], snapshot);
+            if let Some(unit) = self.model.units.get_mut(index)
+                && homes.iter().any(|home| !unit.excluded.contains(home))
+            {
+                unit.excluded.extend((0..self.members.len()).filter(|cluster| !homes.contains(cluster)));
             }
         }
-        sets.extend((!set.is_empty()).then_some(set));
     }
-    sets
-}
 
-impl PoolLoad {
     /// Adds one unit for each cluster that has some of the `linked` topics. Usually one cluster has them all.
     fn add_units(&mut self, linked: &[&Topic<'_>], snapshot: &Snapshot) {
         let homes: BTreeSet<_> = linked.iter().map(|topic| topic.home).collect();

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use zms_core::placement::{Assignment, Usage};
 use zms_sdk::{ClusterName, admin::Admin};
 
-use super::{PoolLoad, pools, settings_of};
+use super::{Member, PoolLoad, model, pools, settings_of};
 use crate::{
     commands::registry::snapshot::Snapshot, context::Context, error::CommandError, output::view::PROBLEM,
 };
@@ -42,7 +42,8 @@ pub(crate) async fn all_rows(
     let loads = pools.into_iter().map(|(pool, members)| {
         let (admin, snapshot, filter) = (&admin, &snapshot, &filter);
         async move {
-            let load = PoolLoad::measure(context, admin, snapshot, &pool, members).await;
+            // The groups' links decide what moves together, and do not change a cluster's figures.
+            let load = model::build(&pool, Member::measure_all(context, admin, members).await, snapshot, &[]);
             let rows = load.members.iter().zip(load.rows());
             rows.filter(|(member, _)| filter(&pool, &member.name)).map(|(_, row)| row).collect::<Vec<_>>()
         }

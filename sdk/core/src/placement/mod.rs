@@ -48,7 +48,7 @@ pub struct Cluster {
     pub former_replicas: u64,
 }
 
-/// A topic, or several that share a group and so migrate together.
+/// Topics that migrate together: those that share a group, and their retry and dead-letter topics.
 #[derive(Debug, Clone, Default)]
 pub struct Unit {
     /// The cluster that it is on.

@@ -73,14 +73,14 @@ impl Spread {
 fn no_target(load: &PoolLoad, after: &Assignment<'_>, index: usize) -> Check {
     let unit = &load.model.units[index];
     if unit.is_pinned {
-        let detail = "it is being migrated, or a topic that shares a group with it cannot migrate";
+        let detail = "it is being migrated, or a topic that must move with it cannot migrate";
         return Check::block(NAME, detail, "resolve that, and run the command again");
     }
     let reason = |cluster: usize| match after.load_with(unit, cluster).err()? {
         _ if cluster == unit.cluster => None,
         Obstacle::Closed => Some(format!("{} is down in part or in whole", load.members[cluster].name)),
         Obstacle::Excluded => Some(format!(
-            "{} is its standby, or does not suit a topic that shares a group with it",
+            "{} is its standby, or does not suit a topic that must stay beside it",
             load.members[cluster].name
         )),
         obstacle => Some(format!("{} {obstacle}", load.members[cluster].name)),

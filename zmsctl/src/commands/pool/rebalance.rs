@@ -37,8 +37,9 @@ pub(super) const HELP: &str = "\
 A rebalance starts if a cluster's replicas or traffic, in percent of its limit, are more than 10 points from the pool's
 mean. If a cluster has a load of 80%, 2 points suffice. It ends when all are within 2 points, or no move helps.
 
-Topics that share a group move together. A topic stays if it has migrated in the last day or its preflight checks block,
-and it never moves to its standby. Unfinished migrations within the pool are resumed, so after Ctrl-C run the same command.
+Topics that share a group move together, and with their groups' retry and dead-letter topics. They stay if one has
+migrated in the last day or its preflight checks block, and they never move to a standby. Unfinished migrations within
+the pool are resumed, so after Ctrl-C run the same command.
 
 Examples:
   zmsctl pool rebalance main --plan
@@ -57,7 +58,7 @@ pub(crate) struct RebalanceArgs {
     /// Only show the moves, their checks and the resulting loads.
     #[arg(long)]
     plan: bool,
-    /// Move at most this many topics. Topics that share a group count as one. Default: as many as it takes.
+    /// Move at most this many topics. Topics that move together count as one. Default: as many as it takes.
     #[arg(long, value_name = "NUMBER")]
     max_moves: Option<usize>,
     /// Neither move nor retire the topics that match this pattern. Repeatable.
