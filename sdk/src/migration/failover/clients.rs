@@ -1,10 +1,12 @@
-//! Reads what a topic's producers and consumers report for a failover.
+//! Reads what a topic's producers report for a failover, and which topics its groups send failures to.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use futures_util::future::try_join_all;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use zms_core::{
-    consumer::retry_topic,
     metadata::{
         name::{GroupName, TopicName},
         path,
@@ -13,34 +15,30 @@ use zms_core::{
 };
 
 use crate::{
-    consumer::DEAD_LETTER_PREFIX,
+    admin::{Admin, AdminError, GroupLinks, LinkSource},
     migration::{MigrationError, Migrator, groups::Binding},
     registry::port::RegistryError,
 };
+
+/// The number of a topic's groups that are read at a time.
+const CONCURRENT_GROUPS: usize = 16;
 
 /// The topics that take the messages which a topic's groups fail to handle.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct FailureTopics {
-    /// The dead-letter topics that running members name, and each group's default one if that is registered.
+    /// The dead-letter topics of all groups.
     pub dead_letters: BTreeSet<TopicName>,
-    /// The retry topics that running members name.
+    /// The retry topics that the groups' entries or running members name.
     pub retries: BTreeSet<TopicName>,
-    /// The topics that are set up as retry topics of stopped groups. They may belong to an application.
+    /// The topics that only have the name and the reader of a retry topic. They may belong to an application.
     pub unconfirmed_retries: BTreeSet<TopicName>,
-}
-
-/// One group of a topic, with its registered members.
-struct GroupClients {
-    name: GroupName,
-    members: Vec<ClientReport>,
-    /// `retry.<group>`, if the group of the same name reads it. That alone proves nothing, because an
-    /// application may use these names itself.
-    possible_retry_topic: Option<TopicName>,
+    /// The same topics by group, with the evidence for each.
+    pub groups: BTreeMap<GroupName, GroupLinks>,
 }
 
 impl Migrator {
-    /// Returns the dead-letter topics and retry topics of a topic's groups, from one read of their members.
+    /// Returns the dead-letter topics and retry topics of a topic's groups.
     ///
     /// # Errors
     /// [`MigrationError::Registry`].
@@ -58,52 +56,41 @@ impl Migrator {
         Ok([found.dead_letters, found.retries, found.unconfirmed_retries].into_iter().flatten().collect())
     }
 
+    /// The cache finds the topic's groups, so the number of requests does not depend on the other groups.
     async fn read_failure_topics(&self, topic: &TopicName) -> Result<FailureTopics, RegistryError> {
-        let groups = self.group_clients(topic).await?;
-        let defaults = try_join_all(groups.iter().map(|it| self.default_dead_letter_topic(&it.name))).await?;
+        let bindings = self.shared.groups.read().await?;
+        let groups = bindings.values().filter_map(|binding| match binding {
+            Binding::To(group, topics) if topics.contains(topic) => Some(group.clone()),
+            _ => None,
+        });
+        let reads: Vec<_> = groups.map(|group| self.links_of(group)).collect();
+        let groups: Vec<_> = stream::iter(reads).buffered(CONCURRENT_GROUPS).try_collect().await?;
         let mut found = FailureTopics::default();
-        found.dead_letters.extend(defaults.into_iter().flatten());
-        for group in groups {
-            if group.members.is_empty() {
-                found.unconfirmed_retries.extend(group.possible_retry_topic);
+        for (group, mut links) in groups {
+            links.retries.take_if(|link| link.topic == *topic);
+            links.dead_letters.retain(|link| link.topic != *topic);
+            found.dead_letters.extend(links.dead_letters.iter().map(|link| link.topic.clone()));
+            match &links.retries {
+                Some(link) if link.source == LinkSource::Name => {
+                    found.unconfirmed_retries.insert(link.topic.clone());
+                }
+                link => found.retries.extend(link.iter().map(|link| link.topic.clone())),
             }
-            for member in group.members {
-                found.dead_letters.extend(member.dead_letter_topic);
-                found.retries.extend(member.retry_topic);
-            }
-        }
-        for topics in [&mut found.dead_letters, &mut found.retries, &mut found.unconfirmed_retries] {
-            topics.remove(topic);
+            found.groups.insert(group, links);
         }
         Ok(found)
     }
 
-    /// Returns the default dead-letter topic of a group, if it is registered.
-    async fn default_dead_letter_topic(&self, group: &GroupName) -> Result<Option<TopicName>, RegistryError> {
-        let Ok(name) = TopicName::new(format!("{DEAD_LETTER_PREFIX}{group}")) else { return Ok(None) };
-        let node = self.shared.registry.read(&path::topic(&name)).await?;
-        Ok(node.is_some_and(|node| !node.data.is_empty()).then_some(name))
-    }
-
-    async fn group_clients(&self, topic: &TopicName) -> Result<Vec<GroupClients>, RegistryError> {
-        let bindings = self.shared.groups.read().await?;
-        let groups_of = |topic: &TopicName| -> Vec<GroupName> {
-            let groups = bindings.values().filter_map(|binding| match binding {
-                Binding::To(group, topics) if topics.contains(topic) => Some(group.clone()),
-                _ => None,
-            });
-            groups.collect()
-        };
-        let reads = groups_of(topic).into_iter().map(|name| {
-            let possible_retry_topic = retry_topic::names_for(&name)
-                .ok()
-                .and_then(|(retries, reader)| groups_of(&retries).contains(&reader).then_some(retries));
-            async move {
-                let members = self.reports(&path::group(&name), topic).await?;
-                Ok(GroupClients { name, members, possible_retry_topic })
-            }
-        });
-        try_join_all(reads).await
+    /// Reads the entry again, because the cache lacks the keys that ZMS's console has erased.
+    async fn links_of(&self, group: GroupName) -> Result<(GroupName, GroupLinks), RegistryError> {
+        let admin = Admin::new(Arc::clone(&self.shared.registry));
+        let links = async { admin.group_links(&group, &admin.group_entry(&group).await?).await };
+        match links.await {
+            Ok(links) => Ok((group, links)),
+            Err(AdminError::Registry(error)) => Err(error),
+            // The group has been removed, or is unreadable and blocks every migration of its topic.
+            Err(_) => Ok((group, GroupLinks::default())),
+        }
     }
 
     /// Returns a report for each registered producer.
@@ -111,11 +98,7 @@ impl Migrator {
         &self,
         topic: &TopicName,
     ) -> Result<Vec<ClientReport>, RegistryError> {
-        self.reports(&path::topic(topic), topic).await
-    }
-
-    async fn reports(&self, parent: &str, topic: &TopicName) -> Result<Vec<ClientReport>, RegistryError> {
-        let registrations = self.reader().registrations(parent, topic).await?;
+        let registrations = self.reader().registrations(&path::topic(topic), topic).await?;
         Ok(registrations.values().map(|data| ClientReport::parse(data)).collect())
     }
 }

@@ -9,17 +9,17 @@ use std::{
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use zms_core::{
-    consumer::retry_topic,
     metadata::name::{ClusterName, TopicName},
     migration::failover::{
-        ClusterState, Decision, FailoverPolicy, Leader, Obstacle, Readiness, Reporting, TopicSituation,
-        Votes, assess,
+        ClusterState, Decision, FailoverPolicy, Leader, Obstacle, Readiness, Reporting, Sends,
+        TopicSituation, Votes, assess,
     },
 };
 
 use super::{
     checks::Checks,
     probe::Probes,
+    standby::describe_failure_topic,
     topics::{Registered, Topic, Topics},
 };
 use crate::{engine::survey::WatchedTopics, migration::Migrator, registry::port::RegistryError};
@@ -139,10 +139,20 @@ impl<'a> Round<'a> {
         self.parents.get(&topic.name).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the topics whose producers speak for `topic`. A dead-letter topic rarely has any of its own.
+    /// Returns the topics on the cluster of `topic` whose groups send their failures to it.
+    fn parents_beside<'t>(&'t self, topic: &'t Topic) -> impl Iterator<Item = &'t Topic> {
+        self.parents(topic).iter().copied().filter(|parent| parent.cluster() == topic.cluster())
+    }
+
+    /// Returns whether the producers of other topics speak for `topic`. Every member of its groups is a
+    /// producer of it that rarely sends, and their votes would make it fail over without those topics.
+    fn has_witnesses(&self, topic: &Topic) -> bool {
+        self.parents_beside(topic).next().is_some()
+    }
+
+    /// Returns the topics whose producers speak for `topic`.
     fn witnesses<'t>(&'t self, topic: &'t Topic) -> Vec<&'t Topic> {
-        let beside = self.parents(topic).iter().copied().filter(|parent| parent.cluster() == topic.cluster());
-        beside.chain([topic]).collect()
+        self.parents_beside(topic).chain([topic]).collect()
     }
 
     fn watched(&self, topics: &[&Topic]) -> BTreeMap<ClusterName, WatchedTopics> {
@@ -169,7 +179,9 @@ impl<'a> Round<'a> {
         }
         let mut reports = Vec::new();
         for witness in self.witnesses(topic) {
-            reports.extend(self.monitor.migrator.producer_reports(&witness.name).await?);
+            let counts_idle = !self.has_witnesses(witness);
+            let own = self.monitor.migrator.producer_reports(&witness.name).await?;
+            reports.extend(own.into_iter().filter(|report| counts_idle || report.sends != Some(Sends::Idle)));
         }
         Ok((topic.name.clone(), Votes::on_outage(topic.cluster(), self.responds(topic), &reports)))
     }
@@ -210,11 +222,12 @@ impl<'a> Round<'a> {
             let Reporting { reporting, registered } = checks.producers(witness)?;
             Some(Reporting { reporting: sum.reporting + reporting, registered: sum.registered + registered })
         };
+        let mut witnesses = self.witnesses(topic).into_iter().filter(|it| !self.has_witnesses(it));
         let readiness = Readiness {
             source_responds: self.responds(topic),
             standby: checks.standby(topic).cloned(),
             dead_letters,
-            producers: self.witnesses(topic).into_iter().try_fold(Reporting::default(), add),
+            producers: witnesses.try_fold(Reporting::default(), add),
             leader: self.leader,
         };
         assess(&situation, &readiness)
@@ -222,8 +235,7 @@ impl<'a> Round<'a> {
 
     /// Fails if the dead-letter topic `name` would not accept letters after a failover of `topic`.
     fn dead_letter_problem(&self, topic: &Topic, name: &TopicName) -> Result<(), Obstacle> {
-        let problem =
-            |problem: String| Err(Obstacle::NotReady(format!("{} {problem}", retry_topic::describe(name))));
+        let problem = |problem: String| Err(Obstacle::NotReady(describe_failure_topic(name, &problem)));
         let Some(cluster) = self.registered.cluster_of(name) else {
             return problem("is not registered".to_owned());
         };

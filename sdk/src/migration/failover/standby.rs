@@ -129,7 +129,7 @@ impl Migrator {
             }
             let mut check = accepts_writes(&self.shared.clusters, &name, &cluster).await;
             if check.status != CheckStatus::Pass {
-                check.detail = format!("{} is not usable: {}", retry_topic::describe(&name), check.detail);
+                check.detail = describe_failure_topic(&name, &format!("is not usable: {}", check.detail));
                 return Ok(Some(check));
             }
         }
@@ -278,6 +278,14 @@ impl Migrator {
             Check::block(NAME, format!("the topic cannot be created on {standby}: {reason}"), RETRY)
         }))
     }
+}
+
+/// Describes the `problem` of a retry or dead-letter topic, as the reason why another topic is unprotected.
+pub(super) fn describe_failure_topic(name: &TopicName, problem: &str) -> String {
+    format!(
+        "{} {problem}; this does not keep the topic itself from failing over",
+        retry_topic::describe(name)
+    )
 }
 
 /// Returns whether a block means that clients could not follow to the standby, or could not use it. The plan

@@ -6,7 +6,7 @@ use clap::Args;
 use zms_core::consumer::retry_topic;
 use zms_sdk::{
     ClusterName, TopicName,
-    admin::{Safety, TopicMeta},
+    admin::{GroupMeta, Link, LinkSource, Safety, TopicMeta},
     migration::CheckStatus,
 };
 
@@ -26,7 +26,7 @@ pub(super) struct StandbyArgs {
     #[arg(long, value_name = "CLUSTER", conflicts_with = "cluster")]
     #[expect(clippy::option_option, reason = "clap's type for an option whose value is optional")]
     standby: Option<Option<ClusterName>>,
-    /// Remove the standby. The topic stays on that cluster's brokers.
+    /// Remove the standby, also from the topics that its groups' entries name. The topic stays on that cluster's brokers.
     #[arg(long, conflicts_with = "standby")]
     no_standby: bool,
 }
@@ -82,18 +82,31 @@ impl StandbyArgs {
         Ok(refusals)
     }
 
-    /// Gives the standby to the dead-letter topics of `topics` too, and reports the state of each topic.
+    /// Applies the change to the retry and dead-letter topics of `topics` too, and reports the state of each
+    /// topic that has got a standby.
     pub(super) async fn follow_up(&self, context: &Context, topics: &[TopicName]) {
         if self.standby.is_some()
             && let Err(error) = self.try_follow_up(context, topics).await
         {
             note(&format!("warning: cannot check whether the topics are protected: {error}"));
         }
+        if self.no_standby
+            && let Err(error) = remove_from_failure_topics(context, topics).await
+        {
+            note(&sanitize(&format!(
+                "warning: a retry or dead-letter topic may have kept its standby: {error}"
+            )));
+        }
     }
 
     async fn try_follow_up(&self, context: &Context, topics: &[TopicName]) -> Result<(), CommandError> {
         let admin = context.admin().await?;
-        let dead_letters = dead_letters_left_behind(context, topics).await?;
+        let standby = self.standby.clone().flatten();
+        // The operator has chosen the standby of a topic that no entry names.
+        let is_left_behind = |link: &Link, entry: &TopicMeta| {
+            entry.standby.is_none() || (link.source == LinkSource::Entry && entry.standby != standby)
+        };
+        let dead_letters = failure_topics_beside(context, topics, is_left_behind).await?;
         for (topic, refusal) in dead_letters.iter().zip(self.prepare(context, &dead_letters).await?) {
             let result = match refusal {
                 Some(refusal) => Err(refusal),
@@ -103,7 +116,9 @@ impl StandbyArgs {
             };
             note(&sanitize(&match result {
                 Ok(_) => format!("{} has the same standby now", retry_topic::describe(topic)),
-                Err(error) => format!("warning: {} has no standby: {error}", retry_topic::describe(topic)),
+                Err(error) => {
+                    format!("warning: {} did not get the standby: {error}", retry_topic::describe(topic))
+                }
             }));
         }
         for status in failover::statuses(context, topics).await? {
@@ -116,23 +131,52 @@ impl StandbyArgs {
     }
 }
 
-/// Returns the dead-letter topics that share their cluster with one of `topics`, and have no standby.
-async fn dead_letters_left_behind(
+/// Removes the standby from the topics that the groups' entries name, unless it serves another topic's group.
+async fn remove_from_failure_topics(context: &Context, topics: &[TopicName]) -> Result<(), CommandError> {
+    let admin = context.admin().await?;
+    let has_standby =
+        |link: &Link, entry: &TopicMeta| link.source == LinkSource::Entry && entry.standby.is_some();
+    let found = failure_topics_beside(context, topics, has_standby).await?;
+    let groups = if found.is_empty() { Vec::new() } else { admin.group_entries().await? };
+    for name in &found {
+        let groups = groups.iter().filter_map(|entry| entry.meta.as_ref().ok()?.as_ref());
+        let users =
+            groups.filter(|it| [&it.retry_topic, &it.dead_letter_topic].contains(&&Some(name.clone())));
+        let mut is_needed = false;
+        for parent in users.flat_map(GroupMeta::topic_names) {
+            is_needed |= admin.topic(&parent).await?.standby.is_some();
+        }
+        let outcome = if is_needed {
+            "keeps its standby for another topic"
+        } else {
+            admin.set_topic(name, Safety::Checked, |topic| topic.standby = None).await?;
+            "has no standby now either"
+        };
+        note(&sanitize(&format!("{} {outcome}", retry_topic::describe(name))));
+    }
+    Ok(())
+}
+
+/// Returns the retry and dead-letter topics that share their cluster with one of `topics`, and are `wanted`.
+async fn failure_topics_beside(
     context: &Context,
     topics: &[TopicName],
+    wanted: impl Fn(&Link, &TopicMeta) -> bool,
 ) -> Result<Vec<TopicName>, CommandError> {
     let admin = context.admin().await?;
     let migrator = context.migrator().await?;
     let mut found = BTreeSet::new();
     for topic in topics {
         let cluster = admin.topic(topic).await?.cluster;
-        // An unconfirmed retry topic may belong to an application, so the operator decides about it.
-        let failures = migrator.failure_topics(topic).await?;
-        for dead_letters in failures.dead_letters.into_iter().chain(failures.retries) {
-            // The topic's state names one that is not registered.
-            if admin.topic(&dead_letters).await.is_ok_and(|it| it.cluster == cluster && it.standby.is_none())
-            {
-                found.insert(dead_letters);
+        for links in migrator.failure_topics(topic).await?.groups.into_values() {
+            // A topic that only has the name of a retry topic may belong to an application.
+            let retries = links.retries.filter(|link| link.source != LinkSource::Name);
+            for link in retries.into_iter().chain(links.dead_letters) {
+                // The topic's state names one that is not registered.
+                if admin.topic(&link.topic).await.is_ok_and(|it| it.cluster == cluster && wanted(&link, &it))
+                {
+                    found.insert(link.topic);
+                }
             }
         }
     }

@@ -63,7 +63,8 @@ pub enum Decision {
     Ignore,
     /// The topic's cluster and its standby are up. A controller also checks the topic's readiness.
     Protected,
-    /// The topic would not fail over if its cluster went down now.
+    /// If its cluster went down now, the topic would not fail over, or would do so without a retry or
+    /// dead-letter topic.
     Unprotected(Obstacle),
     /// The topic's cluster does not respond, but the topic stays there.
     Wait(Obstacle),
