@@ -34,7 +34,7 @@ use super::{
     progress::MigrationProgress,
     report::MigrationReport,
 };
-use crate::admin::{Admin, AdminError};
+use crate::admin::{Admin, AdminError, Entry, TopicMeta};
 
 /// The default number of topics that are between their start and their cutover.
 const CONCURRENCY: usize = 50;
@@ -207,7 +207,7 @@ async fn drain(
     preflights: &Preflights,
 ) -> Result<(), MigrationError> {
     let topics = topics_of(migrator, from, each).await?;
-    let batch = &Arc::new(DrainCache::of(topics.iter().map(|(topic, _)| topic)));
+    let batch = &Arc::new(batch_of(migrator, from, each, &topics).await?);
     let waiting = topics.iter().map(|it| TopicDrain { topic: it.0.clone(), state: TopicState::Waiting });
     progress.send_replace(DrainProgress { topics: waiting.collect() });
     let mut all: FuturesUnordered<_> = topics
@@ -278,7 +278,7 @@ pub(super) async fn plan(
     each: &MigrationOptions,
 ) -> Result<Vec<(TopicPlan, Preflight)>, MigrationError> {
     let topics = topics_of(migrator, from, each).await?;
-    let batch = &DrainCache::of(topics.iter().map(|(topic, _)| topic));
+    let batch = &batch_of(migrator, from, each, &topics).await?;
     let plan = |(topic, action)| async move {
         let each = &from.options_for(&topic, each);
         let (resumes, preflight) = match action {
@@ -328,17 +328,62 @@ enum TopicAction {
     },
 }
 
+/// Creates the state that the migrations share. A retry or dead-letter topic that the operator has not named
+/// starts only if the topics of its groups can.
+async fn batch_of(
+    migrator: &Migrator,
+    from: &Selection,
+    each: &MigrationOptions,
+    topics: &[(TopicName, TopicAction)],
+) -> Result<DrainCache, MigrationError> {
+    let mut batch = DrainCache::of(topics.iter().map(|(topic, _)| topic));
+    if matches!(from, Selection::Topics(_)) {
+        return Ok(batch);
+    }
+    let admin = Admin::new(Arc::clone(&migrator.shared.registry));
+    let target = |topic: &TopicName| from.options_for(topic, each).to;
+    for entry in admin.group_entries().await.map_err(listing_failed)? {
+        let Ok(Some(group)) = entry.meta else { continue };
+        for failures in group.retry_topic.iter().chain(&group.dead_letter_topic) {
+            for parent in group.topic_names().iter().filter(|parent| target(parent) == target(failures)) {
+                batch.add_parent(failures, parent);
+            }
+        }
+    }
+    Ok(batch)
+}
+
+/// Reads the entries of the named topics, or else all entries.
+async fn entries_of(migrator: &Migrator, from: &Selection) -> Result<Vec<Entry<TopicMeta>>, AdminError> {
+    let admin = &Admin::new(Arc::clone(&migrator.shared.registry));
+    let Selection::Topics(named) = from else { return admin.topics().await };
+    let read = |topic: TopicName| async move {
+        let meta = match admin.topic(&topic).await {
+            Ok(meta) => Ok(Some(meta)),
+            Err(AdminError::Missing { .. }) => Ok(None),
+            Err(AdminError::Unreadable(error)) => Err(error),
+            Err(error) => return Err(error),
+        };
+        Ok(Entry { name: topic.to_string(), meta })
+    };
+    let named: BTreeSet<_> = named.iter().cloned().collect();
+    stream::iter(named).map(read).buffered(CONCURRENCY).try_collect().await
+}
+
+fn listing_failed(error: AdminError) -> MigrationError {
+    match error {
+        AdminError::Registry(error) => MigrationError::Registry(error),
+        error => MigrationError::BrokeOff(error.to_string()),
+    }
+}
+
 /// Returns the selected topics, including those that are already migrating to the same target.
 async fn topics_of(
     migrator: &Migrator,
     from: &Selection,
     each: &MigrationOptions,
 ) -> Result<Vec<(TopicName, TopicAction)>, MigrationError> {
-    let topics =
-        Admin::new(Arc::clone(&migrator.shared.registry)).topics().await.map_err(|error| match error {
-            AdminError::Registry(error) => MigrationError::Registry(error),
-            error => MigrationError::BrokeOff(error.to_string()),
-        })?;
+    let topics = entries_of(migrator, from).await.map_err(listing_failed)?;
     let mut found = Vec::new();
     if let Selection::Topics(named) = from {
         // The coordinator refuses a topic that is not in the registry.

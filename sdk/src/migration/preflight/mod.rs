@@ -21,7 +21,10 @@ mod target;
 mod target_contents;
 mod transactions;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures_util::future::{BoxFuture, join_all, join3};
 use tokio::sync::{OnceCell, watch};
@@ -96,11 +99,23 @@ pub(super) struct DrainCache {
     groups: ScanCache,
     /// The topics of the drain. A linked one keeps its results here.
     topics: BTreeMap<TopicName, OnceCell<Preflight>>,
+    /// For each retry or dead-letter topic of the drain, the topics whose groups send to it.
+    parents: BTreeMap<TopicName, BTreeSet<TopicName>>,
+    /// The values of `parents`.
+    all_parents: BTreeSet<TopicName>,
 }
 
 impl DrainCache {
     pub(super) fn of<'a>(topics: impl Iterator<Item = &'a TopicName>) -> Self {
         Self { topics: topics.map(|topic| (topic.clone(), OnceCell::new())).collect(), ..Self::default() }
+    }
+
+    /// Keeps `failures` from starting unless `parent` can, if both are in the drain.
+    pub(super) fn add_parent(&mut self, failures: &TopicName, parent: &TopicName) {
+        if self.topics.contains_key(failures) && self.topics.contains_key(parent) {
+            self.parents.entry(failures.clone()).or_default().insert(parent.clone());
+            self.all_parents.insert(parent.clone());
+        }
     }
 }
 
