@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::{StreamExt, stream};
-use zms_core::{metadata::path, migration::failover::standby_of};
+use zms_core::{
+    metadata::{name::shell_quoted, path},
+    migration::failover::standby_of,
+};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
     admin::{AdminError, GroupMeta, TopicMeta},
@@ -23,7 +26,9 @@ use crate::{
     },
     context::Context,
     error::CommandError,
-    output::text::first_few,
+    group_links::{self, LinkedGroup},
+    output::text::{first_few, plural},
+    unhandled::{CopyLetters, letters_in_copy},
     unread::{self, Query, clusters_of},
 };
 
@@ -53,6 +58,8 @@ struct Source<'a> {
     auto_creation: Check,
     /// The registered groups of each topic.
     groups: BTreeMap<TopicName, Vec<(GroupName, GroupMeta)>>,
+    /// The dead-letter topics of the registered groups, each with one of its groups.
+    dead_letter_topics: BTreeMap<TopicName, GroupName>,
 }
 
 /// Checks `topics` on one cluster. Fails if the registry or the cluster cannot be read at all.
@@ -67,7 +74,14 @@ pub(super) async fn examine(
     let bases: Vec<_> =
         stream::iter(topics).map(|topic| Basis::read(registry, topic)).buffered(CONCURRENCY).collect().await;
     let mut groups = BTreeMap::<_, Vec<_>>::new();
-    for entry in context.admin().await?.group_entries().await? {
+    let admin = context.admin().await?;
+    let entries = admin.group_entries().await?;
+    let readable = entries.iter().filter_map(|it| Some((it.name.as_str(), it.meta.as_ref().ok()?.as_ref()?)));
+    let mut dead_letter_topics = BTreeMap::new();
+    for LinkedGroup { name, links, .. } in group_links::read(&admin, readable).await? {
+        dead_letter_topics.extend(links.dead_letters.into_iter().map(|link| (link.topic, name.clone())));
+    }
+    for entry in entries {
         // An unreadable group may be one of any topic.
         let (Some(meta), Ok(name)) =
             (entry.meta.map_err(AdminError::Unreadable)?, GroupName::new(&entry.name))
@@ -82,7 +96,16 @@ pub(super) async fn examine(
     let brokers = connections.to(context, cluster).await?;
     let (readers, auto_creation) =
         tokio::join!(Readers::read(&brokers), check_auto_creation(&brokers, auto_creation));
-    let source = &Source { context, migrator, brokers, connections, readers, auto_creation, groups };
+    let source = &Source {
+        context,
+        migrator,
+        brokers,
+        connections,
+        readers,
+        auto_creation,
+        groups,
+        dead_letter_topics,
+    };
     let examined = stream::iter(topics.iter().zip(bases)).map(|(topic, basis)| source.examine(topic, basis));
     let mut retirements: Vec<_> = examined.buffered(CONCURRENCY).collect().await;
     // The search has a deadline, which suits this many topics.
@@ -149,6 +172,7 @@ impl Source<'_> {
         ]);
         let others = self.check_other_groups(&copy).await;
         retirement.checks.extend(others.unwrap_or_else(|problem| Some(unknown(CONSUMED, &problem))));
+        retirement.checks.extend(self.check_dead_letters(topic).await);
         retirement.copy = Some(copy);
         Ok(())
     }
@@ -258,6 +282,30 @@ impl Source<'_> {
             let detail = format!("groups have unread records on {cluster}: {}", first_few(&behind));
             Check::block(CONSUMED, detail, "let them finish, or delete them with the cluster's own tools")
         }))
+    }
+
+    /// No group reads a dead-letter topic, so its letters are unhandled until they are replayed.
+    async fn check_dead_letters(&self, topic: &TopicName) -> Vec<Check> {
+        // The letters of a group that has been removed can still be replayed.
+        let by_name = || GroupName::new(topic.as_str().strip_prefix("dlq.")?).ok();
+        let Some(group) = self.dead_letter_topics.get(topic).cloned().or_else(by_name) else {
+            return Vec::new();
+        };
+        let cluster = self.brokers.cluster();
+        let letters = match letters_in_copy(self.context, topic, cluster, &group).await {
+            Ok(letters) => letters,
+            Err(error) => return vec![unknown(CONSUMED, &error.into())],
+        };
+        let block = |(group, letters): (GroupName, CopyLetters)| {
+            let count = plural(letters.only_here, "dead letter");
+            let detail = format!("group {group} has {count} on {cluster}, neither replayed nor copied");
+            let remedy = format!(
+                "wait until retention deletes them, or replay them: zmsctl dlq replay {} --dead-letter-topic {topic}",
+                shell_quoted(&group)
+            );
+            Check::block(CONSUMED, detail, remedy)
+        };
+        letters.into_iter().filter(|(_, letters)| letters.only_here > 0).map(block).collect()
     }
 
     /// Uses the search of `doctor`, which knows where a group without committed offsets would start.

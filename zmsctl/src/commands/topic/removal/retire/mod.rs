@@ -32,8 +32,8 @@ use crate::{
 
 pub(crate) const HELP: &str = "\
 The topic must be fenced on that cluster, every group must have consumed it there, and the cluster must not be its
-standby. The command refuses if one of these facts cannot be read. The retained records are deleted, and unless the
-migration has copied them, they exist nowhere else.
+standby. Dead letters must have been replayed or copied. The command refuses if one of these facts cannot be read. The
+retained records are deleted, and unless the migration has copied them, they exist nowhere else.
 
 Examples:
   zmsctl topic retire orders --cluster a --plan
