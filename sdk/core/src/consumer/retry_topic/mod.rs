@@ -1,13 +1,16 @@
-//! The layout of a group's retry topic.
+//! The name, layout and settings of a group's retry topic.
 //!
-//! The topic and the group that reads it are both named `retry.<group>`. Each partition holds the retries of
-//! similar delays, so that a short delay does not wait behind a long one.
+//! The topic and the group that reads it are both named `retry.<group>`.
 
+mod layout;
 mod settings;
 
 use std::time::Duration;
 
-pub use self::settings::{SettingFault, setting_faults};
+pub use self::{
+    layout::{Layout, RecordTimes, Step},
+    settings::{SettingFault, setting_faults},
+};
 use crate::metadata::name::{GroupName, NameError, TopicName};
 
 const PREFIX: &str = "retry.";
@@ -16,7 +19,7 @@ const PREFIX: &str = "retry.";
 #[doc(hidden)]
 pub const DUE_HEADER: &str = "__zms.retry.due";
 
-/// The longest delay of each partition, in seconds. These are the delays of ZMS's handler results.
+/// The longest delay of each partition in version 0.1.2, in seconds.
 const DELAYS: [u64; 18] =
     [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1200, 1800, 3600, 7200];
 
@@ -35,7 +38,7 @@ pub fn names_for(group: &GroupName) -> Result<(TopicName, GroupName), NameError>
     Ok((TopicName::new(&name)?, GroupName::new(&name)?))
 }
 
-/// Returns the partition for a retry that is due after `delay`.
+/// Returns the partition in which version 0.1.2 stores a retry that is due after `delay`.
 pub fn partition_for(delay: Duration) -> i32 {
     DELAYS[..PARTITIONS - 1].iter().map(|seconds| i32::from(delay > Duration::from_secs(*seconds))).sum()
 }
