@@ -1,8 +1,9 @@
 //! Retries through a group's retry topic.
 
 mod keys;
+mod waiting;
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use zms_integration_tests::{
@@ -136,7 +137,7 @@ async fn a_migration_takes_the_waiting_retries_along() {
         found
     };
     assert_eq!(on("a"), on("b"));
-    assert_eq!((on("b")[0].1, calls.count()), (16, 10));
+    assert_eq!((on("b")[0].1, calls.count()), (17, 10));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -189,26 +190,6 @@ async fn batch_handlers_and_streams_get_their_retries() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_retry_that_cannot_be_stored_is_reported_and_not_committed() {
-    let (_sandbox, zms) = deployment(1).await;
-    let calls = Recorder::new();
-    let billing =
-        subscribe(
-            &zms,
-            &calls,
-            |number, _| if number == 2 { Outcome::RetryAfter(HOUR) } else { Outcome::Done },
-        )
-        .await;
-    calls.at_least(10).await;
-    let partition = || billing.inspect().partitions.remove(0);
-    eventually("the cause is shown", || {
-        partition().trouble.is_some_and(|it| it.reason.contains("needs 18 partitions"))
-    })
-    .await;
-    assert_eq!(partition().position, Some(2));
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_subscription_that_cannot_use_a_retry_topic_is_refused() {
     let refusal =
         async |subscriber: Subscriber| subscriber.handle_blocking(drop).await.unwrap_err().to_string();
@@ -231,36 +212,6 @@ async fn a_subscription_that_cannot_use_a_retry_topic_is_refused() {
     sandbox.group("retry.billing", "orders").await.unwrap();
     let error = refusal(zms.subscribe("billing").retry(POLICY)).await;
     assert!(error.contains("must read the retry topic"), "{error}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_delay_above_two_hours_is_stored_again_and_holds_up_no_other() {
-    let (_sandbox, zms) = deployment(18).await;
-    let (calls, stored) = (Recorder::new(), Recorder::new());
-    let _reader = stored.attach(zms.standalone("retry.billing")).await;
-    let (now, hour) =
-        (i64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap(), 3_600_000);
-    for (number, due) in [(10, now + 24 * hour), (11, now)] {
-        let due = due.to_string();
-        let headers = [
-            ("cluster", "a"),
-            ("topic", "orders"),
-            ("partition", "0"),
-            ("offset", "0"),
-            ("attempts", "1"),
-            ("due", &due),
-        ];
-        let mut message = Message::new(number.to_string()).partition(17).timestamp_ms(now - 2 * hour);
-        for (name, value) in headers {
-            message = message.header(format!("__zms.retry.{name}"), value.to_owned());
-        }
-        zms.send("retry.billing", message).await.unwrap();
-    }
-    let _billing = subscribe(&zms, &calls, |_, _| Outcome::Done).await;
-    calls.at_least(11).await;
-    let records = stored.at_least(3).await;
-    assert_eq!(Message::from(&records[2]).headers(), Message::from(&records[0]).headers());
-    assert_eq!([10, 11].map(|number| attempts_of(&calls, number)), [vec![], vec![2]]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,7 +10,7 @@ use super::{
     stored_retry::{NextAttempt, StoredRetry},
 };
 use crate::{
-    engine::Records,
+    engine::{Record, Records},
     message::{ID_HEADER, headers::Headers},
 };
 
@@ -94,9 +94,9 @@ impl RecordBatch {
         self.0.records.offset(index)
     }
 
-    /// Returns the record's own timestamp. A retry's [`Delivery`] has that of its first attempt instead.
-    pub(crate) fn timestamp_ms(&self, index: usize) -> Option<i64> {
-        self.0.records.get(index).timestamp_ms
+    /// Returns the record as it was fetched. A retry's [`Delivery`] describes its first attempt instead.
+    pub(crate) fn record(&self, index: usize) -> Record<'_> {
+        self.0.records.get(index)
     }
 
     pub(crate) fn key(&self, index: usize) -> Option<&[u8]> {

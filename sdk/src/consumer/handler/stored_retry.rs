@@ -1,15 +1,18 @@
 //! The records of a retry topic: a failed message with headers for its origin, its attempts and its due time.
 
-use std::{str::FromStr, time::Duration};
+use std::str::FromStr;
 
 use bytes::Bytes;
 use zms_core::{
-    consumer::retry_topic::partition_for,
+    consumer::retry_topic::RecordTimes,
     metadata::name::{ClusterName, TopicName},
 };
 
 use super::delivery::Delivery;
-use crate::message::{Header, Message, headers::Headers};
+use crate::{
+    engine::Record,
+    message::{Header, Message, headers::Headers},
+};
 
 /// The prefix of the headers that the SDK adds to a retry.
 pub(super) const PREFIX: &str = "__zms.retry.";
@@ -47,6 +50,14 @@ impl StoredRetry {
     }
 }
 
+/// Returns the times of a record in a retry topic, or `None` if the SDK has not written it.
+pub(crate) fn times_of(record: &Record<'_>, fetched_ms: u64) -> Option<RecordTimes> {
+    // Version 0.1.2 writes no such header. The timestamp is second choice, because brokers may replace it.
+    let stored_ms = field(record.headers, "stored").or_else(|| u64::try_from(record.timestamp_ms?).ok());
+    let due_ms = field(record.headers, "due")?;
+    Some(RecordTimes { due_ms, stored_ms: stored_ms.unwrap_or(fetched_ms), fetched_ms })
+}
+
 fn field<T: FromStr>(headers: Headers<'_>, name: &str) -> Option<T> {
     let header = headers.iter().find(|header| header.name.strip_prefix(PREFIX) == Some(name))?;
     std::str::from_utf8(header.value?).ok()?.parse().ok()
@@ -62,11 +73,11 @@ pub(crate) fn record_for(delivery: &Delivery, next: NextAttempt, now_ms: u64) ->
         ("timestamp", delivery.timestamp_ms().map(|ms| ms.to_string())),
         ("attempts", Some(next.failed.to_string())),
         ("due", Some(next.due_ms.to_string())),
+        ("stored", Some(now_ms.to_string())),
     ];
     let mut message = Message::from(delivery);
     message.headers.extend(values.into_iter().filter_map(|(name, value)| {
         Some(Header { name: format!("{PREFIX}{name}"), value: Some(Bytes::from(value?)) })
     }));
-    // The due time was rounded up by a millisecond, which must not select the next partition.
-    message.partition(partition_for(Duration::from_millis(next.due_ms.saturating_sub(now_ms + 1))))
+    message
 }

@@ -13,6 +13,7 @@ use crate::{
         status::inspection::PauseReason,
     },
     engine::ConsumerControl,
+    util::clock::unix_ms,
 };
 
 /// Decides which partitions may fetch and applies the changes to the client. `hold` pauses all partitions.
@@ -42,6 +43,7 @@ pub(super) fn update_pauses(
             hold.or_else(|| requested.reason(partition))
                 .or(awaits_callback)
                 .or_else(|| at_barrier(state, barriers, partition))
+                .or_else(|| state.not_due.map(|_| PauseReason::NotDue))
                 .or(overload)
         };
         waits_for_workers |=
@@ -61,6 +63,15 @@ pub(super) fn update_pauses(
         control.resume(&resume);
     }
     waits_for_workers
+}
+
+/// Ends the pauses for retries that are almost due, or all of them if others wait for this member.
+pub(super) fn end_due_pauses(assigned: &AssignedPartitions, is_urgent: bool) {
+    let now_ms = unix_ms();
+    // Until its seek is done, a partition may still deliver records from beyond the retry.
+    for state in assigned.states().values_mut().filter(|state| !state.seek) {
+        state.not_due.take_if(|not_due| is_urgent || not_due.until_ms <= now_ms);
+    }
 }
 
 fn at_barrier(state: &PartitionState, barriers: &ConsumerBarriers, partition: i32) -> Option<PauseReason> {

@@ -43,8 +43,11 @@ pub(super) fn dispatch(
                 records.len()
             }
             Some(state) if !state.fresh && state.assignment.is_some() => {
-                let reached = barrier::limit(barriers, records.partition())
-                    .filter(|limit| truncate(&mut records, *limit));
+                state.not_due = state.not_due.or_else(|| pool.first_not_due(&records));
+                let limits =
+                    [barrier::limit(barriers, records.partition()), state.not_due.map(|it| it.offset)];
+                let reached =
+                    limits.into_iter().flatten().min().filter(|limit| truncate(&mut records, *limit));
                 let dropped = deliver(assigned, state, records, pool, now, &mut gaps);
                 if let Some(limit) = reached {
                     stop_at(state, limit, &mut gaps);
@@ -71,7 +74,7 @@ fn truncate(records: &mut Records, limit: i64) -> bool {
     records.len() < count
 }
 
-/// Makes the client fetch again from a barrier that it has passed. Every record before the barrier has been delivered.
+/// Makes the client fetch again from a `limit` that it has passed. Every record before that has been delivered.
 fn stop_at(state: &mut PartitionState, limit: i64, gaps: &mut Gaps) {
     // Until a pending seek is done, the client's position is unrelated to the assignment's.
     if let (false, Some(assignment)) = (state.seek, &state.assignment) {

@@ -204,12 +204,18 @@ impl Member {
         if self.failure().is_none() {
             self.metadata.poll(&mut *self.client, &self.target, &self.assigned);
             self.added_partitions.poll(&mut *self.client, &self.lookup_clients);
-            self.retry_topic_check.poll(&*self.client, &self.assigned);
+            if let Some(store) = self.pool.retry_store() {
+                self.retry_topic_check.poll(&*self.client, &self.assigned, store);
+            }
         }
         Ok(())
     }
 
     fn fetch(&mut self, directive: PollDirective) -> Result<(), EngineError> {
+        if self.assigned.origin.retries_of.is_some() {
+            self.pool.set_urgent(directive.urgent);
+            backpressure::end_due_pauses(&self.assigned, directive.urgent);
+        }
         if let Some(timeout) = self.pacing.begin_poll() {
             self.poll_client(timeout, directive)?;
         }
@@ -245,7 +251,7 @@ impl Member {
             directive.hold == Some(PauseReason::Suspended)
                 || self.assigned.shared.pauses.lock().reason(partition).is_some()
         };
-        let due = self.pool.submit_due(self.target.placement.marks.as_deref(), is_paused);
+        let due = self.pool.submit_due(is_paused);
         // Delayed messages can fill the buffer for hours, and no worker will make room.
         if directive.hold != Some(PauseReason::Leaving)
             && self.pool.delays_all(self.assigned.shared.gauge.load().messages)

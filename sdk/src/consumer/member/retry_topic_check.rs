@@ -7,7 +7,10 @@ use zms_core::consumer::retry_topic::PARTITIONS;
 
 use super::REQUEST_TIMEOUT;
 use crate::{
-    consumer::partition::{assigned::AssignedPartitions, timer::Timer},
+    consumer::{
+        partition::{assigned::AssignedPartitions, timer::Timer},
+        worker::retry_store::RetryStore,
+    },
     engine::ConsumerClient,
 };
 
@@ -19,13 +22,19 @@ impl RetryTopicCheck {
         Self(Some(Timer::new(now)))
     }
 
-    pub(super) fn poll(&mut self, client: &dyn ConsumerClient, assigned: &AssignedPartitions) {
+    pub(super) fn poll(
+        &mut self,
+        client: &dyn ConsumerClient,
+        assigned: &AssignedPartitions,
+        store: &RetryStore,
+    ) {
         let Some((timer, group)) = self.0.as_mut().zip(assigned.origin.retries_of.as_ref()) else { return };
         if !assigned.is_joined() || !timer.is_due(Instant::now()) {
             return;
         }
         let Ok(count) = client.partitions(REQUEST_TIMEOUT) else { return timer.fail(Instant::now()) };
-        if usize::try_from(count).is_ok_and(|count| count < PARTITIONS) {
+        if let Ok(count @ 1..PARTITIONS) = usize::try_from(count) {
+            store.set_partitions(count);
             let topic = &assigned.origin.topic;
             warn!(%group, "the retry topic has {count} of {PARTITIONS} partitions, so a longer delay will block its \
                            message; run `zmsctl topic grow {topic} --partitions {PARTITIONS}`");

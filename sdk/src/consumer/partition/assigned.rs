@@ -127,6 +127,15 @@ pub(crate) struct PartitionState {
     /// The pause state last applied to the client. A new partition fetches unless the listener pauses it.
     pub(crate) paused: Option<PauseReason>,
     pub(crate) notification: Notification,
+    pub(crate) not_due: Option<NotDue>,
+}
+
+/// The first record of a retry topic's partition that is too far from due to be kept in memory.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct NotDue {
+    pub(crate) offset: i64,
+    /// When to fetch it again, in milliseconds since the Unix epoch.
+    pub(crate) until_ms: u64,
 }
 
 impl PartitionState {
@@ -141,6 +150,7 @@ impl PartitionState {
             ahead: Backpressure::default(),
             paused,
             notification: Notification::Done,
+            not_due: None,
         }
     }
 
@@ -321,6 +331,7 @@ impl AssignedPartitions {
         }
         state.assignment = Some(self.open(partition, StartOffset::uncommitted(offset)));
         state.seek = true;
+        state.not_due = None;
         self.request_purge();
         true
     }

@@ -201,6 +201,8 @@ pub enum PauseReason {
     /// Partitions were added, or are being added. The next message waits until the whole group has handled those that were
     /// sent before.
     Barrier,
+    /// The partition belongs to a retry topic, and its next retry is not due.
+    NotDue,
 }
 
 /// A partition that a migration is waiting to see drained.

@@ -1,17 +1,19 @@
 //! The part of a subscription that reads its group's retry topic, as a member of a second group.
 
+use std::sync::Arc;
+
 use zms_core::{consumer::retry_topic::LONGEST_DELAY, metadata::ConsumeFrom};
 
 use crate::consumer::{
     group_binding::GroupBinding,
     options::{Options, ordering::Ordering},
-    worker::dead_letter_publisher::RetrySink,
+    worker::retry_store::RetryStore,
 };
 
 pub(super) struct RetryReader {
     pub(super) binding: GroupBinding,
     pub(super) options: Options,
-    pub(super) sink: RetrySink,
+    pub(super) store: Arc<RetryStore>,
 }
 
 impl RetryReader {
@@ -36,8 +38,8 @@ impl RetryReader {
         };
         options.buffer.messages = options.buffer.messages.div_ceil(2);
         options.buffer.bytes = options.buffer.bytes.div_ceil(2);
-        let sink = RetrySink { topic: binding.route.borrow().topic.clone(), sender };
-        Ok(Some(Self { binding: *binding, options: reader_options(options.clone(), group), sink }))
+        let store = Arc::new(RetryStore::new(binding.route.borrow().topic.clone(), sender));
+        Ok(Some(Self { binding: *binding, options: reader_options(options.clone(), group), store }))
     }
 }
 
@@ -48,7 +50,7 @@ fn reader_options(mut options: Options, group: &GroupBinding) -> Options {
     // A member may store a retry before the reader has its first offsets.
     options.mode.consume_from = Some(ConsumeFrom::Earliest);
     options.mode.tags = None;
-    // All retries with one delay are in one partition, which would get only one worker.
+    // A slow retry must not delay the others of its partition.
     if options.ordering == Ordering::Partition {
         options.ordering = Ordering::Key;
     }

@@ -15,15 +15,9 @@ use crate::consumer::{
     status::error::SubscribeError,
     subscription::Subscription,
     worker::{
-        call_slots::CallSlots,
-        dead_letter_publisher::{DeadLetterPublisher, RetrySink},
-        delayed::DueRule,
-        lanes::BatchSize,
-        limiter::HandlerLimiter,
-        outcome_processor::OutcomeProcessor,
-        pool::PoolConfig,
-        pool_sizer::PoolSizer,
-        runner::Runner,
+        call_slots::CallSlots, dead_letter_publisher::DeadLetterPublisher, delayed::DueRule,
+        lanes::BatchSize, limiter::HandlerLimiter, outcome_processor::OutcomeProcessor, pool::PoolConfig,
+        pool_sizer::PoolSizer, retry_store::RetryStore, runner::Runner,
     },
 };
 
@@ -59,7 +53,7 @@ pub(super) fn start(
         (options.is_one_of_several || reader.is_some()).then(|| Arc::new(CallSlots::new(workers)));
     limiter.keys = (reader.is_some() && options.ordering != Ordering::Unordered).then(Arc::default);
     let limiter = Arc::new(limiter);
-    let retries = reader.as_ref().map(|reader| reader.sink.clone());
+    let retries = reader.as_ref().map(|reader| Arc::clone(&reader.store));
     let handling = Handling { workers, batch_size, runner, limiter: Arc::clone(&limiter), retries };
     let topics = std::iter::once(binding).chain(others).map(|binding| (binding, options.clone()));
     let mut loops: Vec<PollLoop> = Vec::new();
@@ -76,14 +70,14 @@ pub(super) fn start(
     Ok(Subscription::new(control, limiter.slots.clone(), options.drain_limit * 2))
 }
 
-/// The handler, limits and retry sink that the poll loops of a subscription share.
+/// The handler, limits and retry topic that the poll loops of a subscription share.
 #[derive(Clone)]
 struct Handling {
     workers: NonZeroUsize,
     batch_size: BatchSize,
     runner: Arc<dyn Runner>,
     limiter: Arc<HandlerLimiter>,
-    retries: Option<RetrySink>,
+    retries: Option<Arc<RetryStore>>,
 }
 
 /// Prepares the consumer of one topic. `beside` is the subscription's first topic, unless this is the first.
@@ -104,8 +98,8 @@ fn prepare(
     let sink = options.dead_letters.clone().or(dead_letters);
     let owner = beside.map_or(&group, |first| &first.group);
     let mut publisher = DeadLetterPublisher::new(sink, &options.retry, owner, Arc::clone(&shared.stats));
-    let retry_topic = retries.as_ref().map(|sink| sink.topic.clone()).filter(|topic| *topic != first.topic);
-    publisher.retries = retries;
+    let retry_topic = retries.as_ref().map(|store| store.topic.clone()).filter(|topic| *topic != first.topic);
+    publisher.retries.clone_from(&retries);
     publisher
         .check(&options.retry, &first.topic)
         .map_err(|reason| invalid(format!("dead letters: {reason}")))?;
@@ -131,8 +125,8 @@ fn prepare(
         work_stealing: options.work_stealing,
         batch_size,
         batch_wait: options.batch_wait,
-        due_rule: match &options.retries_of {
-            Some(route) => Some(DueRule::Retry(route.clone())),
+        due_rule: match options.retries_of.clone().zip(retries) {
+            Some((route, store)) => Some(DueRule::Retry(route, store)),
             None => (!options.delay.is_zero()).then_some(DueRule::Age(options.delay)),
         },
         runner,

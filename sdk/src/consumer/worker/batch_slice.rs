@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use zms_core::consumer::{backpressure::Load, run_queue::Homed};
 
-use crate::consumer::{
-    handler::{
-        delivery::{Delivery, RecordBatch},
-        stored_retry::NextAttempt,
+use crate::{
+    consumer::{
+        handler::{
+            delivery::{Delivery, RecordBatch},
+            stored_retry::NextAttempt,
+        },
+        partition::epoch::PartitionEpoch,
     },
-    partition::epoch::PartitionEpoch,
+    engine::Record,
 };
 
 /// Messages fetched together from one partition. They share one allocation, so they count against the buffer limits
@@ -68,8 +71,8 @@ impl<'a> QueuedMessage<'a> {
         self.batch.records.offset(self.index as usize)
     }
 
-    pub(super) fn timestamp_ms(self) -> Option<i64> {
-        self.batch.records.timestamp_ms(self.index as usize)
+    pub(super) fn record(self) -> Record<'a> {
+        self.batch.records.record(self.index as usize)
     }
 
     /// Returns what the retry topic has stored about the message.

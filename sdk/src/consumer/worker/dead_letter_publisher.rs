@@ -11,17 +11,18 @@ use zms_core::{
     metadata::name::{GroupName, TopicName},
 };
 
+use super::retry_store::RetryStore;
 use crate::{
     consumer::{
         handler::{
             dead_letter::{DeadLetter, DeadLetterCallback, DeadLetterError, DeadLetterSink},
             delivery::Delivery,
             retry_policy::{DEAD_LETTER_PREFIX, RetryPolicy},
-            stored_retry::{self, NextAttempt},
+            stored_retry::NextAttempt,
         },
         status::{counts::Stats, inspection::FailingRecord},
     },
-    util::{clock::unix_ms, log_throttle::LogThrottle, panic::panic_message},
+    util::{log_throttle::LogThrottle, panic::panic_message},
 };
 
 /// Publishes, counts and logs the dead letters of one subscription.
@@ -29,17 +30,10 @@ pub(crate) struct DeadLetterPublisher {
     sink: Option<Arc<dyn DeadLetterSink>>,
     /// The dead-letter topic and whether the application chose it, or the reason why its name is invalid.
     topic: Result<(TopicName, bool), String>,
-    pub(crate) retries: Option<RetrySink>,
+    pub(crate) retries: Option<Arc<RetryStore>>,
     stats: Arc<Stats>,
     published_log: LogThrottle,
     failure_log: Arc<LogThrottle>,
-}
-
-/// The retry topic and the handle's sender. An application's own sink gets only dead letters.
-#[derive(Clone)]
-pub(crate) struct RetrySink {
-    pub(crate) topic: TopicName,
-    pub(crate) sender: Arc<dyn DeadLetterSink>,
 }
 
 /// One attempt to publish a dead letter.
@@ -51,6 +45,13 @@ pub(crate) struct DeadLetterAttempt<'a> {
     pub(crate) failures: u32,
     /// Set if the message goes to the retry topic.
     pub(crate) retry: Option<NextAttempt>,
+}
+
+impl DeadLetterAttempt<'_> {
+    /// Returns `true` if a waiting retry is stored again, without a handler call since its fetch.
+    pub(super) fn is_move(&self) -> bool {
+        self.retry.is_some_and(|next| next.failed < self.delivery.attempt())
+    }
 }
 
 impl DeadLetterPublisher {
@@ -96,9 +97,8 @@ impl DeadLetterPublisher {
         done: impl FnOnce(Result<(), DeadLetterError>) + Send + 'static,
     ) {
         let done = self.instrument(attempt, done);
-        if let Some((next, RetrySink { topic, sender })) = attempt.retry.zip(self.retries.as_ref()) {
-            let message = stored_retry::record_for(attempt.delivery, next, unix_ms());
-            return sender.bury(DeadLetter { topic: topic.clone(), message }, done);
+        if let Some((next, store)) = attempt.retry.zip(self.retries.as_ref()) {
+            return store.store(attempt.delivery, next, done);
         }
         let topic = match self.topic_for(attempt.delivery.topic()) {
             Ok(topic) => topic.clone(),
@@ -141,8 +141,10 @@ impl DeadLetterPublisher {
         let (stats, throttle) = (Arc::clone(&self.stats), Arc::clone(&self.failure_log));
         let (delivery, first) = (attempt.delivery.clone(), attempt.failures == 0);
         let is_retry = attempt.retry.is_some();
+        let is_move = attempt.is_move();
         let once = CallOnDrop(Some(Box::new(move |result: Result<(), DeadLetterError>| {
             match &result {
+                Ok(()) if is_move => {}
                 Ok(()) if is_retry => stats.stored_retries.increment(),
                 Ok(()) => stats.dead_lettered.increment(),
                 Err(reason) => {

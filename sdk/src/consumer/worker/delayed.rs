@@ -7,34 +7,62 @@ use std::{
 };
 
 use tokio::sync::watch;
-use zms_core::{consumer::retry_topic::LONGEST_DELAY, routing::route::GroupRoute};
+use zms_core::{
+    consumer::retry_topic::{Layout, RecordTimes, Step},
+    routing::route::GroupRoute,
+};
 
-use super::batch_slice::{BatchSlice, PendingDeadLetter, QueuedMessage};
+use super::{
+    batch_slice::{BatchSlice, PendingDeadLetter, QueuedMessage},
+    retry_store::RetryStore,
+};
+use crate::{
+    consumer::{handler::stored_retry, partition::assigned::NotDue},
+    engine::{Record, Records},
+};
 
 /// The rule for when a message is due.
 #[derive(Clone)]
 pub(crate) enum DueRule {
     /// When it has this age.
     Age(Duration),
-    /// At the time that the retry topic has stored, unless the group with this route is suspended. A record
-    /// waits for [`LONGEST_DELAY`] at most and is then stored again, so that it holds up no shorter delay.
-    Retry(watch::Receiver<Arc<GroupRoute>>),
+    /// As the [`Layout`] of the retry topic says, unless the group with this route is suspended.
+    Retry(watch::Receiver<Arc<GroupRoute>>, Arc<RetryStore>),
+}
+
+/// The circumstances under which a partition's messages wait.
+#[derive(Clone, Copy)]
+struct Circumstances {
+    /// The handler must get no message.
+    is_paused: bool,
+    /// A migration, a switch or a barrier waits for the messages.
+    is_urgent: bool,
 }
 
 impl DueRule {
-    /// Returns the time, in milliseconds since the Unix epoch, of a message that was fetched at `fetched_ms`.
-    fn due_ms(&self, message: QueuedMessage<'_>, fetched_ms: u64) -> u64 {
-        // A timestamp in the future must not stop the partition for longer than the delay.
-        let sent_ms = message.timestamp_ms().and_then(|ms| u64::try_from(ms).ok());
-        let sent_ms = sent_ms.unwrap_or(fetched_ms).min(fetched_ms);
+    /// Returns the next step for a record that was fetched at `fetched_ms`, or `None` while it has none.
+    fn step(&self, record: &Record<'_>, fetched_ms: u64, when: Circumstances) -> Option<Step> {
+        let handle_at = |at_ms| Step { at_ms, stores_again: false };
         match self {
-            Self::Age(age) => ms_after(sent_ms, *age),
-            Self::Retry(_) => message.stored().due_ms.min(ms_after(sent_ms, LONGEST_DELAY)),
+            Self::Age(age) => {
+                // A timestamp in the future must not stop the partition for longer than the delay.
+                let sent_ms = record.timestamp_ms.and_then(|ms| u64::try_from(ms).ok());
+                let sent_ms = sent_ms.unwrap_or(fetched_ms).min(fetched_ms);
+                (!when.is_paused).then(|| handle_at(ms_after(sent_ms, *age)))
+            }
+            Self::Retry(_, store) => {
+                let times = stored_retry::times_of(record, fetched_ms);
+                let usual = times.map_or(handle_at(0), |times| store.layout().step(record.partition, times));
+                // A copy with the same due time goes to the new cluster, so that nothing waits for the retry.
+                let aside = times.unwrap_or(RecordTimes { due_ms: 0, stored_ms: 0, fetched_ms }).step_aside();
+                let steps = [(!when.is_paused).then_some(usual), when.is_urgent.then_some(aside)];
+                steps.into_iter().flatten().min_by_key(|step| step.at_ms)
+            }
         }
     }
 
     fn is_suspended(&self) -> bool {
-        matches!(self, Self::Retry(route) if route.borrow().suspended)
+        matches!(self, Self::Retry(route, _) if route.borrow().suspended)
     }
 }
 
@@ -45,9 +73,10 @@ pub(super) fn ms_after(start_ms: u64, delay: Duration) -> u64 {
 }
 
 /// Marks a retry to be stored again, with its due time.
-fn store_again(mut single: BatchSlice, reason: &str) -> BatchSlice {
+fn store_again(mut single: BatchSlice) -> BatchSlice {
     let retry = Some(single.first().stored());
-    single.set_dead_letter(PendingDeadLetter { reason: reason.to_owned(), failures: 0, retry });
+    let reason = "none; the retry is moving to another partition".to_owned();
+    single.set_dead_letter(PendingDeadLetter { reason, failures: 0, retry });
     single
 }
 
@@ -56,50 +85,66 @@ fn store_again(mut single: BatchSlice, reason: &str) -> BatchSlice {
 /// buffer limits, so their partition pauses once it has filled its share.
 pub(super) struct Delayed {
     rule: DueRule,
+    /// See [`Circumstances::is_urgent`].
+    pub(super) is_urgent: bool,
     /// By epoch, each slice with the time of its fetch. No queue is empty.
     assignments: BTreeMap<u64, VecDeque<(BatchSlice, u64)>>,
 }
 
 impl Delayed {
     pub(super) fn new(rule: DueRule) -> Self {
-        Self { rule, assignments: BTreeMap::new() }
+        Self { rule, is_urgent: false, assignments: BTreeMap::new() }
     }
 
     pub(super) fn add(&mut self, slice: BatchSlice, now_ms: u64) {
         self.assignments.entry(slice.assignment().epoch.0).or_default().push_back((slice, now_ms));
     }
 
+    /// Finds the first of a retry topic's fetched records that must be fetched again later. Such records could
+    /// otherwise fill the buffer, and keep the retries of other partitions waiting.
+    pub(super) fn first_not_due(&self, records: &Records, now_ms: u64) -> Option<NotDue> {
+        if !matches!(self.rule, DueRule::Retry(..)) {
+            return None;
+        }
+        let when = Circumstances { is_paused: false, is_urgent: self.is_urgent };
+        records.iter().find_map(|record| {
+            let at_ms = self.rule.step(&record, now_ms, when)?.at_ms;
+            // Half of the horizon is left for the fetch, and the other half saves fetches.
+            (at_ms > now_ms + Layout::HORIZON_MS)
+                .then(|| NotDue { offset: record.offset, until_ms: at_ms - Layout::HORIZON_MS / 2 })
+        })
+    }
+
+    fn circumstances(&self, slice: &BatchSlice, is_paused: impl Fn(i32) -> bool) -> Circumstances {
+        let is_paused = self.rule.is_suspended() || is_paused(slice.assignment().partition);
+        Circumstances { is_paused, is_urgent: self.is_urgent }
+    }
+
     /// Takes each partition's messages up to the first that is not due. A paused partition keeps them,
-    /// because they could otherwise reach the handler hours after the pause began. A retry that must wait
-    /// longer is returned by itself, marked to be stored again.
+    /// because they could otherwise reach the handler hours after the pause began. A retry that must be
+    /// stored again is returned by itself, with that mark.
     pub(super) fn take_due(&mut self, now_ms: u64, is_paused: impl Fn(i32) -> bool) -> Vec<BatchSlice> {
         let mut due = Vec::new();
-        if self.rule.is_suspended() {
-            return due;
-        }
-        self.assignments.retain(|_, queue| {
+        let mut assignments = std::mem::take(&mut self.assignments);
+        assignments.retain(|_, queue| {
             while let Some((first, fetched_ms)) = queue.front_mut() {
-                if is_paused(first.assignment().partition) {
-                    break;
-                }
-                let count =
-                    first.messages().take_while(|it| self.rule.due_ms(*it, *fetched_ms) <= now_ms).count();
-                if count < first.len() {
-                    due.extend((count > 0).then(|| first.split(count)).flatten());
-                    break;
-                }
-                due.extend(queue.pop_front().map(|(slice, _)| slice));
+                let when = self.circumstances(first, &is_paused);
+                let step = |message: QueuedMessage<'_>| {
+                    self.rule.step(&message.record(), *fetched_ms, when).filter(|step| step.at_ms <= now_ms)
+                };
+                let Some(Step { stores_again, .. }) = step(first.first()) else { break };
+                let count = if stores_again {
+                    1
+                } else {
+                    first.messages().map_while(step).take_while(|step| !step.stores_again).count()
+                };
+                let taken = first.split(count.max(1)).or_else(|| Some(queue.pop_front()?.0));
+                due.extend(taken.map(|slice| if stores_again { store_again(slice) } else { slice }));
             }
             !queue.is_empty()
         });
-        let is_early = |message: QueuedMessage<'_>| message.stored().due_ms > now_ms;
-        if !due.iter().flat_map(BatchSlice::messages).any(is_early) {
-            return due;
-        }
-        let mark = |it: BatchSlice| {
-            if is_early(it.first()) { store_again(it, "none; the retry is not due") } else { it }
-        };
-        due.iter().flat_map(BatchSlice::singles).map(mark).collect()
+        self.assignments = assignments;
+        due
     }
 
     /// Returns the number of messages that are held back.
@@ -107,37 +152,13 @@ impl Delayed {
         self.assignments.values().flatten().map(|(slice, _)| slice.len()).sum()
     }
 
-    /// Takes the retries before a migration's `cutover` offsets, marked to be stored again. They then reach
-    /// the target cluster with their due times, and the migration does not wait for them.
-    pub(super) fn take_migrating(&mut self, cutover: &[i64]) -> Vec<BatchSlice> {
-        let mut migrating = Vec::new();
-        if !matches!(self.rule, DueRule::Retry(_)) {
-            return migrating;
-        }
-        let is_before_cutover = |(slice, _): &(BatchSlice, u64)| {
-            let end = usize::try_from(slice.assignment().partition).ok().and_then(|index| cutover.get(index));
-            end.is_some_and(|end| slice.first().offset() < *end)
-        };
-        self.assignments.retain(|_, queue| {
-            let count = queue.iter().take_while(|it| is_before_cutover(it)).count();
-            for (slice, _) in queue.drain(..count) {
-                migrating
-                    .extend(slice.singles().map(|single| store_again(single, "none; the topic migrates")));
-            }
-            !queue.is_empty()
-        });
-        migrating
-    }
-
     /// Returns the time until the next message is due.
     pub(super) fn next_wait(&self, now_ms: u64, is_paused: impl Fn(i32) -> bool) -> Option<Duration> {
-        if self.rule.is_suspended() {
-            return None;
-        }
-        let firsts = self.assignments.values().filter_map(VecDeque::front);
-        let firsts = firsts.filter(|(slice, _)| !is_paused(slice.assignment().partition));
-        let due_ms = firsts.map(|(slice, fetched_ms)| self.rule.due_ms(slice.first(), *fetched_ms)).min()?;
-        Some(Duration::from_millis(due_ms.saturating_sub(now_ms)))
+        let step = |(slice, fetched_ms): &(BatchSlice, u64)| {
+            self.rule.step(&slice.first().record(), *fetched_ms, self.circumstances(slice, &is_paused))
+        };
+        let steps = self.assignments.values().filter_map(VecDeque::front).filter_map(step);
+        Some(Duration::from_millis(steps.map(|step| step.at_ms).min()?.saturating_sub(now_ms)))
     }
 
     /// Drops the messages of stopped assignments and returns their number.

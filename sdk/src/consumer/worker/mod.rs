@@ -14,6 +14,7 @@ pub(crate) mod outcome_processor;
 pub(crate) mod pool;
 pub(crate) mod pool_sizer;
 mod retry_scheduler;
+pub(crate) mod retry_store;
 pub(crate) mod run;
 pub(crate) mod runner;
 #[cfg(feature = "tower")]

@@ -156,7 +156,12 @@ impl OutcomeProcessor {
         result: Result<(), DeadLetterError>,
     ) -> Option<Duration> {
         let Err(failure) = result else {
-            self.complete(message, guard, 0);
+            if attempt.is_move() {
+                // This is no handled message. If the assignment has ended, the next owner stores a second copy.
+                guard.complete(message.offset());
+            } else {
+                self.complete(message, guard, 0);
+            }
             return None;
         };
         message.assignment().set_failing(describe_failure(attempt, &failure));

@@ -15,12 +15,18 @@ use super::{
     delayed::{Delayed, DueRule},
     lanes::{BatchSize, Lanes},
     outcome_processor::OutcomeProcessor,
+    retry_scheduler,
+    retry_store::RetryStore,
     runner::Runner,
     shared::PoolState,
     waiting_batches::WaitingBatches,
 };
 use crate::{
-    consumer::{options::ordering::Ordering, partition::epoch::PartitionEpoch},
+    consumer::{
+        options::ordering::Ordering,
+        partition::{assigned::NotDue, epoch::PartitionEpoch},
+    },
+    engine::Records,
     util::{clock::unix_ms, timeout::bounded},
 };
 
@@ -87,7 +93,7 @@ impl Pool {
             ordering: config.ordering,
             batch_size: config.batch_size,
             key_hasher: RandomState::new(),
-            has_keys_across_partitions: matches!(config.due_rule, Some(DueRule::Retry(_))),
+            has_keys_across_partitions: matches!(config.due_rule, Some(DueRule::Retry(..))),
             batches: Vec::new(),
             delayed: config.due_rule.clone().map(Delayed::new),
             waiting: match config.batch_size {
@@ -124,22 +130,33 @@ impl Pool {
         self.queue_ready();
     }
 
-    /// Passes on the delayed messages that are due. Returns the time at which the next one is. `cutover` has
-    /// a migration's offsets if the topic is leaving this cluster.
-    pub(crate) fn submit_due(
-        &mut self,
-        cutover: Option<&[i64]>,
-        is_paused: impl Fn(i32) -> bool,
-    ) -> Option<Instant> {
-        for slice in self.delayed.as_mut()?.take_due(unix_ms(), &is_paused) {
-            if slice.has_retry_to_store() {
-                self.ready.push(Entry::One(slice));
-            } else {
-                self.add_due(slice);
-            }
+    /// Returns the subscription's retry topic, if it has one.
+    pub(crate) fn retry_store(&self) -> Option<&Arc<RetryStore>> {
+        self.shared.processor.publisher.retries.as_ref()
+    }
+
+    /// Says whether a migration, a switch or a barrier waits for the delayed messages.
+    pub(crate) fn set_urgent(&mut self, is_urgent: bool) {
+        if let Some(delayed) = &mut self.delayed {
+            delayed.is_urgent = is_urgent;
         }
-        if let Some((delayed, cutover)) = self.delayed.as_mut().zip(cutover) {
-            self.ready.extend(delayed.take_migrating(cutover).into_iter().map(Entry::One));
+    }
+
+    /// Finds the first of the fetched records that must be fetched again later.
+    pub(crate) fn first_not_due(&self, records: &Records) -> Option<NotDue> {
+        self.delayed.as_ref()?.first_not_due(records, unix_ms())
+    }
+
+    /// Passes on the delayed messages that are due. Returns the time at which the next one is.
+    pub(crate) fn submit_due(&mut self, is_paused: impl Fn(i32) -> bool) -> Option<Instant> {
+        for slice in self.delayed.as_mut()?.take_due(unix_ms(), &is_paused) {
+            // A retry that is only stored again needs no worker, and must not wait for one.
+            match slice.split_dead_letter() {
+                Ok((retry, pending, _)) => {
+                    retry_scheduler::publish_unordered(&self.shared, retry, pending, None);
+                }
+                Err(slice) => self.add_due(slice),
+            }
         }
         self.queue_ready();
         Some(Instant::now() + bounded(self.delayed.as_ref()?.next_wait(unix_ms(), is_paused)?))

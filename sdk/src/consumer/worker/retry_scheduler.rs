@@ -54,7 +54,7 @@ fn store_retries(pool: &Arc<PoolState>, slices: &mut VecDeque<BatchSlice>, guard
     }
 }
 
-fn publish_unordered(
+pub(super) fn publish_unordered(
     pool: &Arc<PoolState>,
     message: BatchSlice,
     dead_letter: Box<PendingDeadLetter>,
