@@ -44,7 +44,7 @@ fn send_failed(error: &SendError) -> DeadLetterError {
     let too_large =
         matches!(error, SendError::TooLarge { .. } | SendError::NotSent { kind: FailureKind::TooLarge, .. });
     let remedy = if too_large {
-        "; a dead letter adds headers to its message: raise the topic's max.message.bytes and, if necessary, the producer's size limit"
+        "; a dead letter or a retry adds headers to its message: raise the topic's max.message.bytes and, if necessary, the producer's size limit"
     } else {
         ""
     };

@@ -13,7 +13,7 @@ use super::{
     control::{
         combine,
         context::{Dropped, Phase, RegistryProbe, SubscriptionContext},
-        inspect,
+        inspect, retry_health,
         stop::StopDeadline,
     },
     cutover::RegistrationHandle,
@@ -137,7 +137,10 @@ impl SubscriptionControl {
     }
 
     pub(crate) fn health(&self) -> Health {
-        self.others().map(inspect::health).fold(inspect::health(self.first()), combine::health)
+        let (own, reader) = self.0.split_at(self.own().len());
+        let own = own.iter().map(|context| inspect::health(context));
+        let reader = reader.iter().map(|context| retry_health::health(context));
+        own.chain(reader).fold(Health::Healthy, combine::health)
     }
 
     pub(crate) fn inspect(&self) -> Inspection {

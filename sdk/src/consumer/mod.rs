@@ -10,13 +10,16 @@
 //! When the route changes to another cluster, the subscription first drains the old cluster. It then starts on the new
 //! one at the first message that the group has not handled.
 
-/// Logs an event with the coordinates of a delivery as fields.
+/// Logs an event with the place from which a delivery was fetched, where an operator would reset the offset.
+/// The field `original` has the topic, partition and offset of a retry's first attempt.
 macro_rules! log_of {
     ($level:ident, $delivery:expr, $($rest:tt)+) => {{
         let of = $delivery;
+        let origin = of.origin();
         tracing::$level!(
-            group = %of.group(), cluster = %of.cluster(), topic = %of.topic(), partition = of.partition(),
-            offset = of.offset(), $($rest)+
+            group = %origin.group, cluster = %origin.cluster, topic = %origin.topic,
+            partition = of.fetched_partition(), offset = of.fetched_offset(),
+            original = of.original_place().map(tracing::field::display), $($rest)+
         );
     }};
 }

@@ -1,5 +1,6 @@
 //! Retries through a group's retry topic.
 
+mod fallback;
 mod keys;
 mod waiting;
 
@@ -7,8 +8,6 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use zms_integration_tests::{
-    captured_log::Log,
-    isolation::is_isolated,
     recorder::{Recorder, number_of},
     sandbox::orders_and_billing,
     wait::{TIMEOUT, eventually, eventually_async, within},
@@ -17,7 +16,7 @@ use zms_sdk::{
     Delivery, Message, Outcome, RetryPolicy, Subscriber, Subscription, Zms,
     admin::Safety,
     consumer::{Batch, Exhausted},
-    status::Health,
+    status::{Cause, Health},
     testing::Sandbox,
 };
 
@@ -50,6 +49,15 @@ async fn subscribe(zms: &Zms, calls: &Recorder, decide: fn(usize, u32) -> Outcom
 
 async fn await_stored(subscription: &Subscription, count: u64) {
     eventually("the retries are stored", || subscription.inspect().counts.stored_retries >= count).await;
+}
+
+/// Waits until the subscription is degraded for its retry topic, with this text in the reason.
+async fn await_problem(subscription: &Subscription, text: &str) {
+    eventually(&format!("the health says: {text}"), || {
+        let Health::Degraded { causes } = subscription.health() else { return false };
+        causes.iter().any(|cause| matches!(cause, Cause::RetryTopic { reason } if reason.contains(text)))
+    })
+    .await;
 }
 
 fn attempts_of(calls: &Recorder, number: usize) -> Vec<u32> {
@@ -215,21 +223,6 @@ async fn a_subscription_that_cannot_use_a_retry_topic_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_subscription_is_starting_until_it_has_joined_the_retry_group() {
-    let (sandbox, zms) = deployment(18).await;
-    sandbox.topic("retry.audit", 18, "b").await.unwrap();
-    sandbox.group("retry.audit", "retry.audit").await.unwrap();
-    sandbox.group("audit", "orders").await.unwrap();
-    sandbox.cluster("b").unwrap().all_brokers_down().unwrap();
-    let calls = Recorder::new();
-    let audit = calls.attach(zms.subscribe("audit").retry(POLICY.then(Exhausted::Skip))).await;
-    calls.at_least(10).await;
-    assert!(matches!(audit.health(), Health::Starting { .. }), "{:?}", audit.health());
-    sandbox.cluster("b").unwrap().all_brokers_up().unwrap();
-    eventually("both groups are joined", || matches!(audit.health(), Health::Healthy)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn only_running_members_make_a_topic_a_retry_topic() {
     let (sandbox, zms) = deployment(18).await;
     let (migrator, orders) = (sandbox.migrator(), "orders".parse().unwrap());
@@ -244,15 +237,4 @@ async fn only_running_members_make_a_topic_a_retry_topic() {
         migrator.failure_topics(&orders).await.unwrap().retries.contains(&retries)
     })
     .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn too_few_partitions_are_reported_before_any_failure() {
-    if !is_isolated("retry_topic::too_few_partitions") {
-        return;
-    }
-    let log = Log::at(tracing::Level::WARN);
-    let (_sandbox, zms) = deployment(3).await;
-    let _billing = subscribe(&zms, &Recorder::new(), |_, _| Outcome::Done).await;
-    eventually("the remedy is logged", || log.lines("topic grow retry.billing --partitions 18") == 1).await;
 }

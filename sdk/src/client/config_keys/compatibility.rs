@@ -7,7 +7,7 @@ use crate::{
     config::{ConfigFault, ConfigSource},
 };
 
-const RELEASES: [&str; 2] = ["0.1.0", "0.1.1"];
+const RELEASES: [&str; 3] = ["0.1.0", "0.1.1", "0.1.2"];
 
 fn fixture(release: &str, name: &str) -> PathBuf {
     format!("../integration-tests/tests/fixtures/{release}/{name}").into()

@@ -19,7 +19,7 @@ use super::{
 use crate::consumer::{
     partition::assigned::{AssignedPartitions, SubscriptionShared},
     status::{error::Fault, health::PersistentFailureKind},
-    worker::pool_sizer::PoolSizer,
+    worker::{pool_sizer::PoolSizer, retry_store::RetryStore},
 };
 
 pub(crate) struct SubscriptionContext {
@@ -34,6 +34,8 @@ pub(crate) struct SubscriptionContext {
     pub(crate) fault: OnceLock<Fault>,
     pub(crate) dropped: OnceLock<Dropped>,
     pub(crate) phase: watch::Sender<Phase>,
+    /// The subscription's retry topic, if it has one.
+    pub(crate) retries: Option<Arc<RetryStore>>,
     pub(super) registry: Option<RegistryProbe>,
     view: Mutex<PollStatus>,
 }
@@ -113,6 +115,7 @@ impl SubscriptionContext {
             fault: OnceLock::new(),
             dropped: OnceLock::new(),
             phase: watch::Sender::new(Phase::Opening),
+            retries: None,
             registry,
             view: Mutex::new(PollStatus {
                 cluster: route.cluster.name.clone(),

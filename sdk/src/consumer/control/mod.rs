@@ -6,6 +6,7 @@ pub(crate) mod dead_letter_check;
 pub(crate) mod health_monitor;
 pub(crate) mod inspect;
 pub(crate) mod migration_status;
+pub(crate) mod retry_health;
 pub(crate) mod seek_queue;
 pub(crate) mod stop;
 pub(crate) mod worker_monitor;

@@ -115,7 +115,7 @@ impl Delivery {
         &self.batch.0.records
     }
 
-    fn origin(&self) -> &Origin {
+    pub(crate) fn origin(&self) -> &Origin {
         &self.batch.0.origin
     }
 
@@ -128,6 +128,15 @@ impl Delivery {
     /// topic.
     pub(crate) fn fetched_offset(&self) -> i64 {
         self.records().offset(self.index)
+    }
+
+    pub(crate) fn fetched_partition(&self) -> i32 {
+        self.records().partition()
+    }
+
+    /// Describes the place of a retry's first attempt.
+    pub(crate) fn original_place(&self) -> Option<String> {
+        self.retry().map(|retry| format!("{}/{}@{}", retry.topic, retry.partition, retry.offset))
     }
 
     pub(super) fn cancellation(&self) -> &Arc<Cancellation> {

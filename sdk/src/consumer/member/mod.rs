@@ -204,8 +204,8 @@ impl Member {
         if self.failure().is_none() {
             self.metadata.poll(&mut *self.client, &self.target, &self.assigned);
             self.added_partitions.poll(&mut *self.client, &self.lookup_clients);
-            if let Some(store) = self.pool.retry_store() {
-                self.retry_topic_check.poll(&*self.client, &self.assigned, store);
+            if let Some(store) = self.pool.retry_store().filter(|_| self.target.placement.handled) {
+                self.retry_topic_check.poll(&self.assigned, &self.lookup_clients, store);
             }
         }
         Ok(())
@@ -222,6 +222,9 @@ impl Member {
         if self.assigned.take_purge_request() {
             let dropped = self.pool.purge();
             self.assigned.shared.stats.dropped.add(dropped);
+        }
+        if let Some(store) = self.pool.retry_store() {
+            store.give_up_on_due_sends();
         }
         self.resolve_start_offsets();
         self.regulate(directive);

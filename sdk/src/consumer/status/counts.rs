@@ -69,7 +69,7 @@ counters! {
     dead_lettered,
     /// Messages that the [retry topic](crate::RetryPolicy::via_retry_topic) has acknowledged.
     stored_retries,
-    /// Failed attempts to send a dead letter or a retry. Each is retried while its message stays blocked.
+    /// Failed attempts to send a dead letter or a retry. Each is repeated, unless the retry is due first.
     dead_letter_failures,
     /// Messages that finished after their partition was revoked. The next owner handles them again.
     late_completions,

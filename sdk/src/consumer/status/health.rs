@@ -69,7 +69,8 @@ pub enum Cause {
     /// A message has exhausted its attempts or cannot be dead-lettered, and blocks the messages ordered after it.
     /// [`Inspection`](crate::status::Inspection) shows which.
     Blocked {
-        /// The affected partitions, in ascending order.
+        /// The affected partitions, in ascending order. A [`RetryTopic`](Self::RetryTopic) cause names those
+        /// of the retry topic instead.
         partitions: Vec<i32>,
     },
     /// The retry policy needs a dead-letter topic that is not registered. A message that fails would block.
@@ -107,7 +108,7 @@ pub enum Cause {
     /// A handler call has not returned within [`stuck_after`](crate::consumer::Subscriber::stuck_after), or a
     /// delivery of a stream has not been acknowledged within that time.
     StuckHandler {
-        /// The partitions of all such calls, in order.
+        /// The partitions of all such calls, in order, except for those of the retry topic.
         partitions: Vec<i32>,
         /// When the oldest of the calls started.
         #[serde(rename = "sinceMs", serialize_with = "serialize::time")]
@@ -130,6 +131,12 @@ pub enum Cause {
         /// The affected partitions, in ascending order.
         partitions: Vec<i32>,
         /// The callback's error.
+        reason: String,
+    },
+    /// The group's retry topic cannot be written or read, has settings that lose or delay retries, or holds a
+    /// message that is blocked. New messages are still handled.
+    RetryTopic {
+        /// The problem, and its remedy if there is one.
         reason: String,
     },
 }

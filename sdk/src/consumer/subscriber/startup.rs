@@ -125,14 +125,15 @@ fn prepare(
         work_stealing: options.work_stealing,
         batch_size,
         batch_wait: options.batch_wait,
-        due_rule: match options.retries_of.clone().zip(retries) {
+        due_rule: match options.retries_of.clone().zip(retries.clone()) {
             Some((route, store)) => Some(DueRule::Retry(route, store)),
             None => (!options.delay.is_zero()).then_some(DueRule::Age(options.delay)),
         },
         runner,
         processor,
     };
-    let context = SubscriptionContext::new(Arc::new(shared), Arc::new(sizer), &first, registry);
+    let mut context = SubscriptionContext::new(Arc::new(shared), Arc::new(sizer), &first, registry);
+    context.retries = retries;
     let context = Arc::new(match beside {
         Some(first) => context.beside(first),
         None => context,

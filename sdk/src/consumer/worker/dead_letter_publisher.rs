@@ -6,10 +6,7 @@ use std::{
 };
 
 use tracing::warn;
-use zms_core::{
-    consumer::retry_topic::PARTITIONS,
-    metadata::name::{GroupName, TopicName},
-};
+use zms_core::metadata::name::{GroupName, TopicName};
 
 use super::retry_store::RetryStore;
 use crate::{
@@ -151,9 +148,12 @@ impl DeadLetterPublisher {
                     stats.dead_letter_failures.increment();
                     // Log only a message's first failure.
                     if first && let Some(not_logged) = throttle.pass() {
-                        let what = if is_retry { "retry" } else { "dead letter" };
-                        log_of!(error, &delivery, %reason, not_logged,
-                               "{what} not sent; retrying, and the message stays blocked until then");
+                        let text = if is_retry {
+                            "retry not stored; it waits in memory until it is stored or due"
+                        } else {
+                            "dead letter not sent; retrying, and the message stays blocked until then"
+                        };
+                        log_of!(error, &delivery, %reason, not_logged, "{text}");
                     }
                 }
             }
@@ -171,10 +171,7 @@ const NO_SINK: &str = "no dead-letter sink: this subscription was created withou
 /// Describes a failed attempt for `Subscription::inspect`.
 pub(crate) fn describe_failure(attempt: &DeadLetterAttempt<'_>, failure: &DeadLetterError) -> FailingRecord {
     let DeadLetterAttempt { delivery, reason, failures, retry } = attempt;
-    let what = match retry {
-        Some(_) => format!("not stored in the retry topic, which needs {PARTITIONS} partitions"),
-        None => "not dead-lettered".to_owned(),
-    };
+    let what = if retry.is_some() { "not stored in the retry topic" } else { "not dead-lettered" };
     let reason = format!(
         "{what} ({} attempts): {failure}. The handler's failure: {reason}",
         failures.saturating_add(1)

@@ -30,6 +30,9 @@ pub(crate) type HandlerResult = (Outcome, Option<String>);
 /// The reason for a failure that the handler did not explain.
 const DEFAULT_REASON: &str = "the handler asked for a retry";
 
+/// The shortest time after which a retry that was not stored is sent again.
+const MIN_STORE_DELAY: Duration = Duration::from_millis(100);
+
 /// The next step for a message after a handler call.
 pub(crate) enum NextAction {
     Done,
@@ -165,9 +168,13 @@ impl OutcomeProcessor {
             return None;
         };
         message.assignment().set_failing(describe_failure(attempt, &failure));
+        let delay = self.retry.dead_letter_delay(attempt.failures.saturating_add(1), fastrand::u64(..));
+        if attempt.retry.is_some() {
+            // The send can fail at once, and the policy's backoff can be zero.
+            return Some(delay.max(MIN_STORE_DELAY));
+        }
         message.assignment().mark_blocked(message.offset());
-        let failures = attempt.failures.saturating_add(1);
-        Some(self.retry.dead_letter_delay(failures, fastrand::u64(..)))
+        Some(delay)
     }
 
     pub(super) fn complete(&self, message: QueuedMessage<'_>, guard: &RunGuard, worker: usize) {

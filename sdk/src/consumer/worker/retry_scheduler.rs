@@ -15,7 +15,10 @@ use super::{
     run::Unfinished,
     shared::PoolState,
 };
-use crate::consumer::{handler::dead_letter::DeadLetterError, partition::epoch::RunGuard};
+use crate::{
+    consumer::{handler::dead_letter::DeadLetterError, partition::epoch::RunGuard},
+    util::clock::unix_ms,
+};
 
 /// Reschedules the remainder of a run. Returns the entry that can run again immediately, if any.
 pub(super) fn reschedule(
@@ -180,13 +183,24 @@ impl InFlightDeadLetter {
             failures: dead_letter.failures,
             retry: dead_letter.retry,
         };
-        let publish_delay = pool.processor.process_dead_letter(message.first(), &guard, &attempt, result);
+        let mut publish_delay = pool.processor.process_dead_letter(message.first(), &guard, &attempt, result);
+        let is_move = attempt.is_move();
         // If the assignment has stopped, its retries are gone and must not delay the next assignment's messages.
         let retry_delay = retry_delay.filter(|_| !guard.is_stopped());
         drop((guard, delivery));
-        let unpublished = if publish_delay.is_some() {
-            dead_letter.failures = dead_letter.failures.saturating_add(1);
-            message.set_dead_letter(*dead_letter);
+        let unpublished = if let Some(delay) = &mut publish_delay {
+            let due_in =
+                dead_letter.retry.map(|next| Duration::from_millis(next.due_ms.saturating_sub(unix_ms())));
+            if let Some(due_in) = due_in.filter(|due_in| due_in <= delay) {
+                // The retry is due before it could be sent again, so it runs from memory.
+                *delay = due_in;
+                if !is_move {
+                    message.fail();
+                }
+            } else {
+                dead_letter.failures = dead_letter.failures.saturating_add(1);
+                message.set_dead_letter(*dead_letter);
+            }
             Some(message)
         } else {
             drop(message);
