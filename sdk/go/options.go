@@ -59,14 +59,15 @@ func Backoff(first, limit time.Duration) ConsumeOption {
 	return consumeOption("backoff", duration(first), "max_backoff", duration(limit))
 }
 
-// ThenDeadLetter sends a message to the topic dlq.<group> after its last attempt.
+// ThenDeadLetter sends a message to the group's dead-letter topic after its last attempt.
 func ThenDeadLetter() ConsumeOption { return consumeOption("exhausted", "dead-letter") }
 
 // ThenSkip counts a message as done after its last attempt.
 func ThenSkip() ConsumeOption { return consumeOption("exhausted", "skip") }
 
 // ViaRetryTopic keeps retries in the topic retry.<group>, where they block nothing and survive a restart. It
-// gives up the order per key, and needs [ThenDeadLetter] or [ThenSkip].
+// gives up the order per key. It needs [ThenDeadLetter] or [ThenSkip], unless the group's entry names a
+// dead-letter topic.
 func ViaRetryTopic() ConsumeOption { return consumeOption("retry_topic", "true") }
 
 // Broadcast gives this process every message, instead of its share of the group's.

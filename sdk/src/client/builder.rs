@@ -7,6 +7,7 @@ use zms_core::{metadata::BrokerKind, stats::statistics::Reporter};
 
 use super::{
     error::ConnectError,
+    failure_routes::FailureRoutes,
     handle::{Inner, Zms},
     status::metrics_sampler,
     subscriptions::{Subscriptions, client_sampler},
@@ -334,6 +335,7 @@ impl ZmsBuilder {
         };
         let zms = Zms {
             inner: Arc::new(Inner {
+                failure_routes: FailureRoutes::new(Arc::clone(&registry), Arc::clone(&resolver)),
                 statistics,
                 producers,
                 router,

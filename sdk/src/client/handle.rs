@@ -4,6 +4,7 @@ use std::{fmt, panic::resume_unwind, path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::future::try_join_all;
 use tokio::{runtime::Handle, time::Instant};
+use tracing::warn;
 use zms_core::{
     consumer::retry_topic,
     metadata::name::{GroupName, TopicName},
@@ -17,14 +18,15 @@ use super::{
     builder::ZmsBuilder,
     dead_letters::DeadLetterSender,
     error::{CloseError, ConnectError},
+    failure_routes::FailureRoutes,
     health::{StaleTopic, UnusableTopic, ZmsHealth},
     status::Status,
     subscriptions::{SubscriptionGuard, Subscriptions},
 };
 use crate::{
     consumer::{
-        BindRequest, Configured, GroupBinding, GroupClaim, PendingBinding, RegistrationHandle, RegistryProbe,
-        SubscribeError, Subscriber, SubscriptionControl,
+        BindRequest, Configured, FailureTopics, GroupBinding, GroupClaim, PendingBinding, RegistrationHandle,
+        RegistryProbe, SubscribeError, Subscriber, SubscriptionControl,
     },
     engine::Engine,
     producer::{ProducerConfigError, Producers, Resolver},
@@ -53,6 +55,7 @@ pub(super) struct Inner {
     pub(super) producers: Arc<Producers>,
     pub(super) instance: String,
     pub(super) resolver: Arc<Resolver>,
+    pub(super) failure_routes: Arc<FailureRoutes>,
     pub(super) subscriptions: Arc<Subscriptions>,
     pub(super) statistics: Statistics,
     /// The configured defaults of subscriptions.
@@ -169,7 +172,12 @@ impl Zms {
     /// Returns the handle's health, for readiness and liveness probes. Cheap enough to call every second.
     pub fn health(&self) -> ZmsHealth {
         let inner = &self.inner;
-        let unusable = inner.producers.unusable().into_iter();
+        // A subscription reports these topics when it needs them, and handles other messages meanwhile.
+        let unusable = inner
+            .producers
+            .unusable()
+            .into_iter()
+            .filter(|(topic, ..)| !inner.failure_routes.contains(topic));
         ZmsHealth {
             registry_away: inner.router.away_since(),
             subscriptions: inner.subscriptions.health(),
@@ -210,27 +218,38 @@ impl Zms {
 
     async fn bind(&self, group: &str, request: BindRequest) -> Result<GroupBinding, SubscribeError> {
         let mut binding = self.bind_group(group, request.is_manual_assign).await?;
-        if request.has_retry_topic {
-            binding.retries = Some(Box::new(self.bind_retries(&binding.group).await?));
+        let linked = binding.registry.as_ref().and_then(|registry| registry.links.current().retries);
+        let reads_linked = linked.is_some() && request.can_read_retries && !binding.route.borrow().broadcast;
+        if request.needs_retry_topic || reads_linked {
+            match self.bind_retries(&binding.group, linked).await {
+                Ok(reader) => binding.retries = Some(Box::new(reader)),
+                Err(error) if request.needs_retry_topic => return Err(error),
+                // The service has not asked for this topic, so it must be able to start. The health says so.
+                Err(error) => warn!(group, %error, "cannot read the group's retry topic"),
+            }
         }
         Ok(binding)
     }
 
-    async fn bind_retries(&self, group: &GroupName) -> Result<GroupBinding, SubscribeError> {
-        let (topic, reader) = retry_topic::names_for(group)?;
-        let reason = match self.bind_group(reader.as_str(), false).await {
+    async fn bind_retries(
+        &self,
+        group: &GroupName,
+        linked: Option<TopicName>,
+    ) -> Result<GroupBinding, SubscribeError> {
+        let topic = linked.map_or_else(|| retry_topic::names_for(group).map(|(topic, _)| topic), Ok)?;
+        let reason = match self.bind_group(topic.as_str(), false).await {
             Ok(binding) if binding.other_topics.is_empty() && binding.route.borrow().topic == topic => {
                 if !binding.route.borrow().broadcast {
                     return Ok(binding);
                 }
-                format!("group {reader} reads the retry topic, and must not broadcast")
+                format!("group {topic} reads the retry topic, and must not broadcast")
             }
-            Ok(_) => format!("group {reader} must read the retry topic {topic}, and no other"),
-            Err(SubscribeError::Unresolved(ResolveError::UnknownGroup { .. })) => format!(
-                "the group of the retry topic is missing; run `zmsctl group add {reader} --topic {topic}`, after `zmsctl \
-                 topic create {topic} --cluster <cluster> --partitions {} --register` unless the topic exists",
-                retry_topic::PARTITIONS
-            ),
+            Ok(_) => format!("group {topic} must read the retry topic {topic}, and no other"),
+            Err(SubscribeError::Unresolved(ResolveError::UnknownGroup { .. })) => {
+                format!(
+                    "the retry topic is not set up; run `zmsctl group set {group} --retries --dead-letters`"
+                )
+            }
             Err(error) => return Err(error),
         };
         Err(SubscribeError::Option { group: group.clone(), reason })
@@ -284,12 +303,13 @@ impl Zms {
 
     fn binding(&self, group: GroupName, guard: Arc<SubscriptionGuard>, lease: GroupLease) -> GroupBinding {
         let router = Arc::downgrade(&self.inner.router);
-        let nodes = Arc::downgrade(&self.inner.registry);
+        let failure_routes = Arc::downgrade(&self.inner.failure_routes);
         let registry = RegistryProbe {
-            has_topic: Arc::new(move |topic| {
-                let (registry, path) = (nodes.upgrade(), zms_core::metadata::path::topic(&topic));
-                Box::pin(async move { Some(registry?.read(&path).await.ok()?.is_some()) })
+            keep_route: Arc::new(move |topic| {
+                let alive = failure_routes.upgrade();
+                Box::pin(async move { alive?.keep(topic).await })
             }),
+            links: lease.links(),
             away_since: Arc::new(move || router.upgrade()?.away_since()),
             stale_reason: Arc::new(lease.stale_probe()),
         };
@@ -304,6 +324,7 @@ impl Zms {
             claim: Box::new(Registration { guard, _lease: lease }),
             other_topics: Vec::new(),
             retries: None,
+            failure_topics: FailureTopics::default(),
         }
     }
 }

@@ -4,6 +4,7 @@ mod builder;
 mod config_keys;
 mod dead_letters;
 mod error;
+mod failure_routes;
 
 mod handle;
 mod health;

@@ -13,6 +13,7 @@ use super::{
     control::{
         combine,
         context::{Dropped, Phase, RegistryProbe, SubscriptionContext},
+        failure_topics::FailureTopics,
         inspect, retry_health,
         stop::StopDeadline,
     },
@@ -43,8 +44,10 @@ pub(crate) struct GroupBinding {
     pub(crate) claim: Box<dyn GroupClaim>,
     /// The bindings of the group's further topics.
     pub(crate) other_topics: Vec<GroupBinding>,
-    /// The binding of the group that reads the retry topic, if the subscription has asked for it.
+    /// The binding of the group that reads the retry topic, if the entry or the retry policy asks for it.
     pub(crate) retries: Option<Box<GroupBinding>>,
+    /// Set by [`PendingBinding::resolve`].
+    pub(crate) failure_topics: FailureTopics,
 }
 
 /// A subscription's claim on its group. The poll loop drops it after leaving the group.
@@ -62,7 +65,10 @@ impl GroupClaim for () {
 pub(crate) struct BindRequest {
     /// The options select broadcast or standalone mode.
     pub(crate) is_manual_assign: bool,
-    pub(crate) has_retry_topic: bool,
+    /// The retry policy writes to a retry topic, so the subscription cannot start without one.
+    pub(crate) needs_retry_topic: bool,
+    /// The other options allow the subscription to read a retry topic.
+    pub(crate) can_read_retries: bool,
 }
 
 /// A [`GroupBinding`] that is resolved when the subscription starts.
@@ -78,10 +84,22 @@ impl PendingBinding {
         Self(Box::new(|request| Box::pin(bind(request))))
     }
 
-    pub(crate) async fn resolve(self, options: &Options) -> Result<GroupBinding, SubscribeError> {
+    /// Also completes the retry policy in `options` from the group's entry.
+    pub(crate) async fn resolve(self, options: &mut Options) -> Result<GroupBinding, SubscribeError> {
         let is_manual_assign = options.mode.is_manual_assign();
-        let has_retry_topic = options.retry.has_retry_topic && !is_manual_assign;
-        (self.0)(BindRequest { is_manual_assign, has_retry_topic }).await
+        let request = BindRequest {
+            is_manual_assign,
+            needs_retry_topic: options.retry.has_retry_topic && !is_manual_assign,
+            can_read_retries: options.on_assignment.is_none() && !is_manual_assign,
+        };
+        let mut binding = (self.0)(request).await?;
+        if let Some(registry) = &binding.registry {
+            let linked = registry.links.current().dead_letters;
+            let retries = binding.retries.as_ref().map(|reader| reader.route.borrow().topic.clone());
+            binding.failure_topics = FailureTopics::choose(&binding.group, options, linked.as_ref(), retries);
+            binding.failure_topics.resolve(registry).await;
+        }
+        Ok(binding)
     }
 }
 

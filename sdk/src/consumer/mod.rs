@@ -41,7 +41,7 @@ pub(crate) use self::control::context::Dropped;
 pub(crate) use self::cutover::RegistrationHandle;
 pub(crate) use self::options::configured::Configured;
 pub(crate) use self::{
-    control::context::RegistryProbe,
+    control::{context::RegistryProbe, failure_topics::FailureTopics},
     group_binding::{
         BindRequest, GroupBinding, GroupClaim, GroupMetrics, PendingBinding, SubscriptionControl,
     },

@@ -11,7 +11,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use zms_core::{
-    metadata::{TopicMeta, name::TopicName, path},
+    metadata::{GroupMeta, TopicMeta, name::TopicName, path},
     migration::failover::ClientReport,
     routing::route::Source,
 };
@@ -20,6 +20,7 @@ use super::{
     adoption::Adoption,
     fault::RouteFault,
     group_topics::unfollowed_change,
+    links::LinkedTopics,
     migration_writer::MigrationWriter,
     peers::group_entry,
     registration::Registration,
@@ -59,6 +60,8 @@ pub(super) struct EntryStatus {
     pub(super) route: Option<Route>,
     /// The topics in the group entry that the route was read from.
     pub(super) group_topics: Vec<TopicName>,
+    /// The retry topic and the dead-letter topic in that entry.
+    pub(super) links: Option<Arc<LinkedTopics>>,
     /// Whether the topic entry that the route was read from has a standby.
     pub(super) has_standby: bool,
     /// Whether a route is being pushed to the client.
@@ -164,10 +167,14 @@ impl Entry {
 
     /// Publishes the route that the client now uses.
     pub(super) fn set_route(&self, Resolution { route, nodes }: &Resolution) {
-        let topics = group_entry(nodes).map(|entry| entry.topic_names()).unwrap_or_default();
+        let group = group_entry(nodes);
+        let topics = group.as_ref().map(GroupMeta::topic_names).unwrap_or_default();
+        let links =
+            group.map(|it| LinkedTopics { retries: it.retry_topic, dead_letters: it.dead_letter_topic });
         let has_standby = matches!(route, Route::Topic(route) if has_standby(&route.topic, nodes));
         self.update(|status| {
             status.has_standby = has_standby;
+            status.links = links.map(Arc::new);
             let is_change = status.route.is_some() && status.group_topics != topics;
             status.group_topics = topics;
             if is_change && let Some(reason) = self.unfollowed_change(status) {

@@ -6,7 +6,8 @@ use tokio::sync::{oneshot, watch};
 use zms_core::{metadata::name::TopicName, routing::route::GroupRoute};
 
 use super::{
-    entry::Entry, migration_writer::MigrationWriter, peers::PeerReader, reconcile::RETRY, router::Router,
+    entry::Entry, links::LinkWatch, migration_writer::MigrationWriter, peers::PeerReader, reconcile::RETRY,
+    router::Router,
 };
 use crate::registry::port::RegistryError;
 
@@ -42,6 +43,10 @@ impl GroupLease {
     /// Returns the topics in the group's entry.
     pub(crate) fn topics(&self) -> Vec<TopicName> {
         self.lease.entry.status().borrow().group_topics.clone()
+    }
+
+    pub(crate) fn links(&self) -> LinkWatch {
+        LinkWatch(self.lease.entry.status())
     }
 
     pub(crate) fn peers(&self) -> PeerReader {

@@ -16,6 +16,7 @@ mod group_topics;
 mod inspection;
 mod interner;
 mod lease;
+mod links;
 mod migration_writer;
 mod peers;
 #[cfg(feature = "testing")]
@@ -41,6 +42,7 @@ pub use error::ResolveError;
 pub use inspection::RoutingCounters;
 pub(crate) use inspection::{EntryInspection, RoutingInspection};
 pub(crate) use lease::{GroupLease, TopicLease};
+pub(crate) use links::{LinkWatch, LinkedTopics};
 pub(crate) use migration_writer::MigrationWriter;
 pub(crate) use peers::PeerReader;
 pub(crate) use router::Router;

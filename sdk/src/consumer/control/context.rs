@@ -16,10 +16,16 @@ use zms_core::{
 use super::{
     health_monitor::HealthMonitor, migration_status::MigrationStatus, seek_queue::SeekQueue, stop::StopSignal,
 };
-use crate::consumer::{
-    partition::assigned::{AssignedPartitions, SubscriptionShared},
-    status::{error::Fault, health::PersistentFailureKind},
-    worker::{pool_sizer::PoolSizer, retry_store::RetryStore},
+use crate::{
+    consumer::{
+        partition::assigned::{AssignedPartitions, SubscriptionShared},
+        status::{
+            error::Fault,
+            health::{Cause, PersistentFailureKind},
+        },
+        worker::{pool_sizer::PoolSizer, retry_store::RetryStore},
+    },
+    routing::LinkWatch,
 };
 
 pub(crate) struct SubscriptionContext {
@@ -62,6 +68,8 @@ pub(crate) struct PollStatus {
     pub(crate) unused_settings: Option<String>,
     /// Why the dead-letter topic cannot be used.
     pub(crate) dead_letter_topic: Option<String>,
+    /// The topics in the group's entry that the subscription does not use.
+    pub(crate) unused_links: Vec<Cause>,
     pub(crate) migration: MigrationStatus,
     /// The subscription has received an assignment at some point.
     pub(crate) has_run: bool,
@@ -85,8 +93,10 @@ pub(crate) struct RegistryProbe {
     pub(crate) away_since: Arc<dyn Fn() -> Option<SystemTime> + Send + Sync>,
     /// Returns the reason why the subscription cannot follow its entry.
     pub(crate) stale_reason: Arc<dyn Fn() -> Option<String> + Send + Sync>,
-    /// Returns whether a topic is registered, or `None` if the registry does not answer.
-    pub(crate) has_topic: Arc<dyn Fn(TopicName) -> BoxFuture<'static, Option<bool>> + Send + Sync>,
+    /// Makes the handle's producers follow a topic's route from now on, which also puts it into the snapshot.
+    /// Returns whether the topic is registered, or `None` if the registry does not answer.
+    pub(crate) keep_route: Arc<dyn Fn(TopicName) -> BoxFuture<'static, Option<bool>> + Send + Sync>,
+    pub(crate) links: LinkWatch,
 }
 
 /// The state in which the application dropped a subscription that it had not shut down.
@@ -125,6 +135,7 @@ impl SubscriptionContext {
                 failure: None,
                 unused_settings: None,
                 dead_letter_topic: None,
+                unused_links: Vec::new(),
                 migration: MigrationStatus::default(),
                 has_run: false,
                 unassigned_since: Some(SystemTime::now()),

@@ -80,6 +80,7 @@ pub(crate) fn health(context: &SubscriptionContext) -> Health {
     let stalled = seen.0.elapsed() >= STALL_TIMEOUT + context.shared.drain_limit;
     let settings = context.view().unused_settings.clone().map(|reason| Cause::Settings { reason });
     let dead_letter_topic = context.view().dead_letter_topic.clone();
+    let unused_links = context.view().unused_links.clone();
     let causes: Vec<Cause> = [
         error,
         settings,
@@ -99,6 +100,7 @@ pub(crate) fn health(context: &SubscriptionContext) -> Health {
     ]
     .into_iter()
     .flatten()
+    .chain(unused_links)
     .collect();
     match (has_run, causes.is_empty()) {
         (false, _) => Health::Starting { causes },

@@ -2,7 +2,7 @@
 
 pub(crate) mod combine;
 pub(crate) mod context;
-pub(crate) mod dead_letter_check;
+pub(crate) mod failure_topics;
 pub(crate) mod health_monitor;
 pub(crate) mod inspect;
 pub(crate) mod migration_status;

@@ -23,14 +23,24 @@ use super::outcome::Outcome;
 ///     .then(Exhausted::DeadLetter);
 /// # let _ = policy;
 /// ```
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Eq)]
 pub struct RetryPolicy {
     attempts: u32,
     pub(crate) initial_backoff: Duration,
     pub(crate) max_backoff: Duration,
-    exhausted: Exhausted,
+    /// `None` unless the application has chosen one.
+    exhausted: Option<Exhausted>,
     dead_letter_topic: Option<String>,
     pub(crate) has_retry_topic: bool,
+}
+
+/// The default last step equals an explicit [`Exhausted::Block`].
+impl PartialEq for RetryPolicy {
+    fn eq(&self, other: &Self) -> bool {
+        let limits =
+            |it: &Self| (it.attempts, it.initial_backoff, it.max_backoff, it.last_step(), it.has_retry_topic);
+        limits(self) == limits(other) && self.dead_letter_topic == other.dead_letter_topic
+    }
 }
 
 /// The action for a message that has failed its last attempt.
@@ -61,7 +71,7 @@ pub(crate) enum RetryDecision {
     Done,
     Skip,
     DeadLetter,
-    /// `blocks` is set for the call that exhausts the attempts, and for a permanent failure before that.
+    /// `blocks` is set once the attempts are exhausted, and for a permanent failure before that.
     Retry {
         delay: Duration,
         blocks: bool,
@@ -81,7 +91,7 @@ impl RetryPolicy {
             attempts: 5,
             initial_backoff: Duration::from_millis(100),
             max_backoff: Duration::from_secs(30),
-            exhausted: Exhausted::Block,
+            exhausted: None,
             dead_letter_topic: None,
             has_retry_topic: false,
         }
@@ -102,14 +112,16 @@ impl RetryPolicy {
         self
     }
 
-    /// Sets the action after the last attempt or a [permanent error](crate::consumer::PermanentError). Default: [`Exhausted::Block`].
+    /// Sets the action after the last attempt or a [permanent error](crate::consumer::PermanentError).
+    /// Default: [`Exhausted::Block`], except with a [retry topic](Self::via_retry_topic).
     #[must_use]
     pub const fn then(mut self, exhausted: Exhausted) -> Self {
-        self.exhausted = exhausted;
+        self.exhausted = Some(exhausted);
         self
     }
 
-    /// Sets the dead-letter topic, which must be registered like any other. Default: `dlq.<group>`.
+    /// Sets the dead-letter topic, which must be registered like any other. Default: the one in the group's
+    /// entry, or else `dlq.<group>`.
     ///
     /// Groups can share a topic, because each dead letter names its group. To prevent loops, a group that consumes a
     /// dead-letter topic (its own, or any that starts with `dlq.`) must set a different one here.
@@ -123,24 +135,41 @@ impl RetryPolicy {
     /// no other message, and its delay and attempt number survive a restart. Default: off.
     ///
     /// **This gives up the order per key.** Later messages pass the failed one, and any member may handle its
-    /// retry, even while another handles the same key.
+    /// retry. One member never runs two calls for a key at once, but two members can.
     ///
-    /// The topic needs 18 partitions, and a group of the same name. The subscription joins that group too,
-    /// with the same handler and limits. A retry never runs early. It can wait for an earlier one until the
-    /// next of [ZMS's delays](crate::consumer::ZmsAnswer) has passed.
+    /// An operator sets the topic up with `zmsctl group set GROUP --retries --dead-letters`. Every member then
+    /// reads it, with the same handler and limits, and this option decides whether the member writes there. A
+    /// retry never runs early. One that the topic does not take waits in memory.
     ///
-    /// The policy must [end](Self::then) in [`Exhausted::DeadLetter`] or [`Exhausted::Skip`]. The
-    /// subscription must be a member of its group, and cannot have an [assignment
-    /// callback](crate::Subscriber::on_assignment).
+    /// The policy must [end](Self::then) in [`Exhausted::DeadLetter`] or [`Exhausted::Skip`]. The first is
+    /// the default if the group's entry names a dead-letter topic. The subscription must be a member of its
+    /// group, and cannot have an [assignment callback](crate::Subscriber::on_assignment).
     #[must_use]
     pub const fn via_retry_topic(mut self) -> Self {
         self.has_retry_topic = true;
         self
     }
 
+    /// Applies the defaults that depend on the dead-letter topic in the group's entry.
+    pub(crate) fn with_linked_dead_letters(mut self, linked: Option<&TopicName>) -> Self {
+        if self.has_retry_topic && linked.is_some() {
+            self.exhausted.get_or_insert(Exhausted::DeadLetter);
+        }
+        self.dead_letter_topic = self.dead_letter_topic.or_else(|| linked.map(ToString::to_string));
+        self
+    }
+
+    fn last_step(&self) -> Exhausted {
+        self.exhausted.unwrap_or_default()
+    }
+
     /// Returns `true` if a message is retried for ever.
     pub(crate) fn blocks(&self) -> bool {
-        self.exhausted == Exhausted::Block
+        self.last_step() == Exhausted::Block
+    }
+
+    pub(crate) fn names_dead_letter_topic(&self) -> bool {
+        self.dead_letter_topic.is_some()
     }
 
     /// Returns the dead-letter topic of `group`, and whether it was set explicitly.
@@ -153,7 +182,7 @@ impl RetryPolicy {
 
     /// Returns `true` if the policy mentions dead letters, so that the subscription must be able to send them.
     pub(crate) fn uses_dead_letters(&self) -> bool {
-        self.exhausted == Exhausted::DeadLetter || self.dead_letter_topic.is_some()
+        self.last_step() == Exhausted::DeadLetter || self.names_dead_letter_topic()
     }
 
     fn delay(&self, failures: u32, random: u64) -> Duration {
@@ -176,14 +205,14 @@ impl RetryPolicy {
             Outcome::Permanent(_) => (attempt.max(last), None),
         };
         if attempt >= last {
-            match self.exhausted {
+            match self.last_step() {
                 Exhausted::Skip => return RetryDecision::Skip,
                 Exhausted::DeadLetter => return RetryDecision::DeadLetter,
                 Exhausted::Block => {}
             }
         }
         let delay = requested.unwrap_or_else(|| self.delay(attempt, random)).min(MAX_DELAY);
-        RetryDecision::Retry { delay, blocks: attempt == last }
+        RetryDecision::Retry { delay, blocks: attempt >= last }
     }
 }
 
@@ -202,7 +231,7 @@ mod tests {
     fn a_blocked_message_is_retried_forever_at_the_maximum_delay() {
         assert_eq!(POLICY.decide(1, &Outcome::Retry, 0), retry(5, false));
         assert_eq!(POLICY.decide(2, &Outcome::Retry, 0), retry(10, true));
-        assert_eq!(POLICY.decide(1000, &Outcome::Retry, 0), retry(20, false));
+        assert_eq!(POLICY.decide(1000, &Outcome::Retry, 0), retry(20, true));
         assert_eq!(POLICY.decide(1001, &Outcome::Done, 0), RetryDecision::Done);
     }
 

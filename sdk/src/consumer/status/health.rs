@@ -73,9 +73,10 @@ pub enum Cause {
         /// of the retry topic instead.
         partitions: Vec<i32>,
     },
-    /// The retry policy needs a dead-letter topic that is not registered. A message that fails would block.
+    /// The dead-letter topic is not registered, so a message that fails would block. Or the group's entry has
+    /// named another one since the subscription started.
     DeadLetterTopic {
-        /// The topic, and how to create it.
+        /// The topic, and the remedy.
         reason: String,
     },
     /// The subscription's client on the other cluster of a migration is failing. Messages are still handled, but the

@@ -34,11 +34,11 @@ impl Subscriber {
     /// See [`handle`](Self::handle).
     #[doc(hidden)]
     pub async fn handle_external(
-        self,
+        mut self,
         max: Option<usize>,
         start_worker: impl Fn(ExternalWorker) + Send + Sync + 'static,
     ) -> Result<Subscription, SubscribeError> {
-        let binding = self.pending.resolve(&self.options).await?;
+        let binding = self.pending.resolve(&mut self.options).await?;
         let batch_size = max.map_or(Ok(BatchSize::One), |max| batch_size_of(&binding, max))?;
         start(binding, self.options.for_blocking(), batch_size, Arc::new(External(start_worker)))
     }

@@ -18,6 +18,7 @@ use zms_core::{
 
 use self::startup::{runtime_of, start};
 use super::{
+    control::failure_topics::FailureTopics,
     group_binding::{GroupBinding, PendingBinding},
     handler::{
         assignment::{AssignmentCallback, AssignmentChange},
@@ -62,6 +63,7 @@ impl Subscriber {
                 claim: Box::new(()),
                 other_topics: Vec::new(),
                 retries: None,
+                failure_topics: FailureTopics::default(),
             })
         }))
     }
@@ -327,13 +329,13 @@ impl Subscriber {
     /// # Errors
     /// Fails if the group cannot be resolved or is already subscribed, an option is invalid, or a thread cannot be
     /// started.
-    pub async fn handle<H, F, O>(self, handler: H) -> Result<Subscription, SubscribeError>
+    pub async fn handle<H, F, O>(mut self, handler: H) -> Result<Subscription, SubscribeError>
     where
         H: Fn(Delivery) -> F + Send + Sync + 'static,
         F: Future<Output = O> + Send + 'static,
         O: IntoOutcome + 'static,
     {
-        let binding = self.pending.resolve(&self.options).await?;
+        let binding = self.pending.resolve(&mut self.options).await?;
         let runtime = runtime_of(&binding)?;
         let runner = Tasks { runtime, handler: Arc::new(PerMessage(handler)) };
         start(binding, self.options, BatchSize::One, Arc::new(runner))
@@ -362,12 +364,12 @@ impl Subscriber {
     ///
     /// # Errors
     /// See [`handle`](Self::handle).
-    pub async fn handle_blocking<H, O>(self, handler: H) -> Result<Subscription, SubscribeError>
+    pub async fn handle_blocking<H, O>(mut self, handler: H) -> Result<Subscription, SubscribeError>
     where
         H: Fn(Delivery) -> O + Send + Sync + 'static,
         O: IntoOutcome + 'static,
     {
-        let binding = self.pending.resolve(&self.options).await?;
+        let binding = self.pending.resolve(&mut self.options).await?;
         let runner = Threads { name: thread_name(&binding), handler: Arc::new(PerMessage(handler)) };
         start(binding, self.options.for_blocking(), BatchSize::One, Arc::new(runner))
     }
@@ -382,13 +384,17 @@ impl Subscriber {
     ///
     /// # Errors
     /// See [`handle`](Self::handle). Also fails if `max` is 0.
-    pub async fn handle_batch<H, F, O>(self, max: usize, handler: H) -> Result<Subscription, SubscribeError>
+    pub async fn handle_batch<H, F, O>(
+        mut self,
+        max: usize,
+        handler: H,
+    ) -> Result<Subscription, SubscribeError>
     where
         H: Fn(Batch) -> F + Send + Sync + 'static,
         F: Future<Output = O> + Send + 'static,
         O: IntoOutcomes + 'static,
     {
-        let binding = self.pending.resolve(&self.options).await?;
+        let binding = self.pending.resolve(&mut self.options).await?;
         let batch_size = batch_size_of(&binding, max)?;
         let runtime = runtime_of(&binding)?;
         let runner = Tasks { runtime, handler: Arc::new(PerBatch(handler)) };
@@ -400,7 +406,7 @@ impl Subscriber {
     /// # Errors
     /// See [`handle_batch`](Self::handle_batch).
     pub async fn handle_batch_blocking<H, O>(
-        self,
+        mut self,
         max: usize,
         handler: H,
     ) -> Result<Subscription, SubscribeError>
@@ -408,7 +414,7 @@ impl Subscriber {
         H: Fn(Batch) -> O + Send + Sync + 'static,
         O: IntoOutcomes + 'static,
     {
-        let binding = self.pending.resolve(&self.options).await?;
+        let binding = self.pending.resolve(&mut self.options).await?;
         let batch_size = batch_size_of(&binding, max)?;
         let runner = Threads { name: thread_name(&binding), handler: Arc::new(PerBatch(handler)) };
         start(binding, self.options.for_blocking(), batch_size, Arc::new(runner))

@@ -17,30 +17,34 @@ pub(super) struct RetryReader {
 }
 
 impl RetryReader {
-    /// Takes the reader's binding and half of the buffer, if the retry policy has a retry topic.
+    /// Takes the reader's binding and half of the buffer, if the group has a retry topic.
     pub(super) fn split_off(group: &mut GroupBinding, options: &mut Options) -> Result<Option<Self>, String> {
-        if !options.retry.has_retry_topic {
-            return Ok(None);
-        }
-        if options.retry.blocks() {
-            return Err(
-                "a retry topic needs a last step; set `exhausted` or RetryPolicy::then to dead-letter or skip".to_owned()
-            );
-        }
-        if options.on_assignment.is_some() {
-            let reason =
-                "on_assignment and a retry topic exclude each other, because any member may get a retry";
-            return Err(reason.to_owned());
-        }
         let binding = group.retries.take().filter(|_| !group.route.borrow().broadcast);
-        let Some((binding, sender)) = binding.zip(group.dead_letters.clone()) else {
-            return Err("a retry topic needs a subscription with a group, without broadcast".to_owned());
-        };
+        if options.retry.has_retry_topic {
+            check_policy(options)?;
+            if binding.is_none() {
+                return Err("a retry topic needs a subscription with a group, without broadcast".to_owned());
+            }
+        }
+        let Some((binding, sender)) = binding.zip(group.dead_letters.clone()) else { return Ok(None) };
         options.buffer.messages = options.buffer.messages.div_ceil(2);
         options.buffer.bytes = options.buffer.bytes.div_ceil(2);
         let store = Arc::new(RetryStore::new(binding.route.borrow().topic.clone(), sender));
         Ok(Some(Self { binding: *binding, options: reader_options(options.clone(), group), store }))
     }
+}
+
+fn check_policy(options: &Options) -> Result<(), &'static str> {
+    if options.retry.blocks() {
+        return Err(
+            "a retry topic needs a last step; set `exhausted` or RetryPolicy::then to dead-letter or skip, \
+                    or leave it unset and run `zmsctl group set` with --dead-letters",
+        );
+    }
+    if options.on_assignment.is_some() {
+        return Err("on_assignment and a retry topic exclude each other, because any member may get a retry");
+    }
+    Ok(())
 }
 
 fn reader_options(mut options: Options, group: &GroupBinding) -> Options {

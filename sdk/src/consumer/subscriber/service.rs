@@ -26,14 +26,14 @@ impl Subscriber {
     ///
     /// # Errors
     /// See [`handle`](Self::handle).
-    pub async fn handle_service<S>(self, service: S) -> Result<Subscription, SubscribeError>
+    pub async fn handle_service<S>(mut self, service: S) -> Result<Subscription, SubscribeError>
     where
         S: Service<Delivery> + Send + 'static,
         S::Response: IntoOutcome + 'static,
         S::Error: Display + 'static,
         S::Future: Send,
     {
-        let binding = self.pending.resolve(&self.options).await?;
+        let binding = self.pending.resolve(&mut self.options).await?;
         let (runtime, group) = (runtime_of(&binding)?, binding.group.clone());
         let (service, failed) = SharedService::new(service);
         let runner = Tasks { runtime: runtime.clone(), handler: Arc::new(service) };

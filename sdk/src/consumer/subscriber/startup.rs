@@ -2,11 +2,11 @@
 
 use std::{num::NonZeroUsize, sync::Arc};
 
-use zms_core::{metadata::name::TopicName, migration::failover::ClientReport};
+use zms_core::migration::failover::ClientReport;
 
 use super::retry_reader::RetryReader;
 use crate::consumer::{
-    control::{context::SubscriptionContext, dead_letter_check::watch_dead_letter_topic},
+    control::{context::SubscriptionContext, failure_topics::FailureTopics},
     cutover::{ClientDriver, CloseGuard, CutoverDriver},
     group_binding::{GroupBinding, GroupClaim, SubscriptionControl},
     options::{Options, ordering::Ordering},
@@ -54,12 +54,14 @@ pub(super) fn start(
     limiter.keys = (reader.is_some() && options.ordering != Ordering::Unordered).then(Arc::default);
     let limiter = Arc::new(limiter);
     let retries = reader.as_ref().map(|reader| Arc::clone(&reader.store));
+    let failure_topics = std::mem::take(&mut binding.failure_topics);
+    let is_member = !options.mode.is_manual_assign() && !binding.route.borrow().broadcast;
     let handling = Handling { workers, batch_size, runner, limiter: Arc::clone(&limiter), retries };
     let topics = std::iter::once(binding).chain(others).map(|binding| (binding, options.clone()));
     let mut loops: Vec<PollLoop> = Vec::new();
     for (binding, options) in topics.chain(reader.map(|reader| (reader.binding, reader.options))) {
         let beside = loops.first().map(|first| &*first.close_guard.context);
-        let prepared = prepare(binding, options, handling.clone(), beside)?;
+        let prepared = prepare(binding, options, handling.clone(), &failure_topics, beside)?;
         loops.push(prepared);
     }
     let control = SubscriptionControl(loops.iter().map(|it| Arc::clone(&it.close_guard.context)).collect());
@@ -67,6 +69,7 @@ pub(super) fn start(
     for prepared in loops {
         prepared.spawn()?;
     }
+    failure_topics.watch(&control.0[0], is_member);
     Ok(Subscription::new(control, limiter.slots.clone(), options.drain_limit * 2))
 }
 
@@ -85,6 +88,7 @@ fn prepare(
     binding: GroupBinding,
     mut options: Options,
     Handling { workers, batch_size, runner, limiter, retries }: Handling,
+    failure_topics: &FailureTopics,
     beside: Option<&SubscriptionContext>,
 ) -> Result<PollLoop, SubscribeError> {
     let GroupBinding { group, engine, route, registration, dead_letters, registry, peers, claim, .. } =
@@ -98,19 +102,19 @@ fn prepare(
     let sink = options.dead_letters.clone().or(dead_letters);
     let owner = beside.map_or(&group, |first| &first.group);
     let mut publisher = DeadLetterPublisher::new(sink, &options.retry, owner, Arc::clone(&shared.stats));
-    let retry_topic = retries.as_ref().map(|store| store.topic.clone()).filter(|topic| *topic != first.topic);
     publisher.retries.clone_from(&retries);
     publisher
         .check(&options.retry, &first.topic)
         .map_err(|reason| invalid(format!("dead letters: {reason}")))?;
-    let sends_dead_letters = options.retry.uses_dead_letters() && options.dead_letters.is_none();
-    let dead_letter_topic = publisher.topic().filter(|_| sends_dead_letters).cloned();
-    let report =
-        ClientReport { dead_letter_topic: dead_letter_topic.clone(), retry_topic, ..ClientReport::default() };
+    // Operators' tools learn from this which topics a group uses if its entry does not name them.
+    let report = ClientReport {
+        dead_letter_topic: failure_topics.needed_dead_letters().cloned(),
+        retry_topic: failure_topics.retries.clone().filter(|topic| *topic != first.topic),
+        ..ClientReport::default()
+    };
     if let Some(registration) = registration.as_ref().filter(|_| report != ClientReport::default()) {
         registration.writer.report(report);
     }
-    let dead_letter_topic = dead_letter_topic.filter(|_| beside.is_none());
     let sizer = PoolSizer::new(workers, limiter.is_adaptive(), options.stuck_after);
     let processor = OutcomeProcessor::new(
         options.retry.clone(),
@@ -142,7 +146,7 @@ fn prepare(
     options.drain_timeouts.stalled += options.delay;
     let client = ClientDriver::new(Arc::clone(&context), engine, options, pool_config, peers);
     let driver = CutoverDriver::new(client, route, registration);
-    Ok(PollLoop { driver, claim, close_guard: CloseGuard { context, running: 0 }, dead_letter_topic })
+    Ok(PollLoop { driver, claim, close_guard: CloseGuard { context, running: 0 } })
 }
 
 /// The poll loop of one topic, before it starts. Dropping it stops the subscription.
@@ -150,20 +154,13 @@ struct PollLoop {
     driver: CutoverDriver,
     claim: Box<dyn GroupClaim>,
     close_guard: CloseGuard,
-    /// The topic to check for, if the handle sends this subscription's dead letters.
-    dead_letter_topic: Option<TopicName>,
 }
 
 impl PollLoop {
-    fn spawn(mut self) -> Result<(), SubscribeError> {
-        let (context, dead_letter_topic) =
-            (Arc::clone(&self.close_guard.context), self.dead_letter_topic.take());
+    fn spawn(self) -> Result<(), SubscribeError> {
+        let context = Arc::clone(&self.close_guard.context);
         scheduler::spawn(&context.shared.wakeup, |sleeper| self.run(sleeper))
-            .map_err(|source| SubscribeError::Thread { group: context.group.clone(), source })?;
-        if let Some(topic) = dead_letter_topic {
-            watch_dead_letter_topic(&context, topic);
-        }
-        Ok(())
+            .map_err(|source| SubscribeError::Thread { group: context.group.clone(), source })
     }
 
     async fn run(self, sleeper: Sleeper) {

@@ -50,8 +50,8 @@ impl Subscriber {
     ///
     /// # Errors
     /// See [`handle`](Self::handle).
-    pub async fn stream(self) -> Result<(Subscription, DeliveryStream), SubscribeError> {
-        let binding = self.pending.resolve(&self.options).await?;
+    pub async fn stream(mut self) -> Result<(Subscription, DeliveryStream), SubscribeError> {
+        let binding = self.pending.resolve(&mut self.options).await?;
         let (runtime, group) = (runtime_of(&binding)?, binding.group.clone());
         let (shared, timeout) = (Arc::new(StreamShared::default()), self.options.timeout);
         let subscription = start(binding, self.options.for_stream(), BatchSize::One, shared.runner())?;

@@ -82,11 +82,6 @@ impl DeadLetterPublisher {
         self.topic_for(source).map(drop)
     }
 
-    /// Returns the dead-letter topic, unless its name is invalid.
-    pub(crate) fn topic(&self) -> Option<&TopicName> {
-        self.topic.as_ref().ok().map(|(topic, _)| topic)
-    }
-
     /// Publishes a dead letter without blocking. Calls `done` exactly once, on any thread, possibly before returning.
     pub(crate) fn publish(
         &self,

@@ -157,6 +157,19 @@ impl Resolver {
         Ok(TopicRef::Resolved(Arc::clone(&requested)))
     }
 
+    /// Starts to follow a topic's route, however many topics there are, and waits for the first one. Dropping
+    /// the future does not end the lookup.
+    pub(crate) async fn follow(self: &Arc<Self>, name: &TopicName) -> Result<(), ResolveError> {
+        match self.request(name, Demand::Detached)? {
+            TopicRef::Pending(request) => request.finished().await,
+            TopicRef::Resolved(_) | TopicRef::Lazy(_) => Ok(()),
+        }
+    }
+
+    pub(crate) fn has_route(&self, name: &TopicName) -> bool {
+        matches!(self.topics.lock().get(name), Some(TopicEntry::Resolved { .. }))
+    }
+
     /// Returns the number of topics that are resolved or being resolved.
     pub(crate) fn len(&self) -> usize {
         self.topics.lock().len()
