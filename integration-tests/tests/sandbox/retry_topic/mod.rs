@@ -2,6 +2,8 @@
 
 mod fallback;
 mod keys;
+mod links;
+mod options;
 mod waiting;
 
 use std::time::{Duration, Instant};
@@ -216,7 +218,7 @@ async fn a_subscription_that_cannot_use_a_retry_topic_is_refused() {
     let sandbox = orders_and_billing(1).await;
     let zms = sandbox.builder().resolve_timeout(Duration::from_secs(2)).connect().await.unwrap();
     let error = refusal(zms.subscribe("billing").retry(POLICY)).await;
-    assert!(error.contains("zmsctl group add retry.billing --topic retry.billing"), "{error}");
+    assert!(error.contains("zmsctl group set billing --retries --dead-letters"), "{error}");
     sandbox.group("retry.billing", "orders").await.unwrap();
     let error = refusal(zms.subscribe("billing").retry(POLICY)).await;
     assert!(error.contains("must read the retry topic"), "{error}");
