@@ -84,7 +84,7 @@ pub(crate) enum Command {
     #[command(after_help = list::EXAMPLES)]
     List(list::GroupListArgs),
     /// Show a group's committed offset, lag and consumer for each partition. Without a committed offset, the whole log
-    /// counts as lag.
+    /// counts as lag. Also shows the group's waiting retries and its unreplayed dead letters, from all clusters.
     #[command(after_help = LAG_EXAMPLES)]
     Lag {
         /// The group name. With the wildcards *, ? or [a-z], the total lag of each matching group is shown.
