@@ -29,8 +29,8 @@ const PIPELINED: usize = 64;
 /// Topics of each kind that are read at a time. Each may have a consumer open.
 const CONCURRENT_TOPICS: usize = 8;
 
-/// A group without such topics costs no request to a cluster, and topics that have never had a record share
-/// one batch of requests.
+/// A group without such topics costs no request to a cluster. On Kafka, the topics that have never had a
+/// record share one batch of requests.
 pub(crate) struct Counter {
     brokers: Brokers,
     is_hurried: bool,

@@ -108,7 +108,6 @@ impl DeadLetterTopic {
 
 /// The unreplayed letters of one group in one cluster's copy of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(dead_code, reason = "the commands that destroy records are about to use it")]
 pub(crate) struct CopyLetters {
     pub(crate) unreplayed: u64,
     /// Those of them that were found on no other cluster, and so would be lost with this copy.
@@ -120,7 +119,6 @@ pub(crate) struct CopyLetters {
 /// absent.
 ///
 /// The client identifies itself as `group`, which may be any group that uses the topic.
-#[allow(dead_code, reason = "the commands that destroy records are about to use it")]
 pub(crate) async fn letters_in_copy(
     context: &Context,
     topic: &TopicName,

@@ -26,7 +26,6 @@ use zms_sdk::{
     admin::{Entry, GroupMeta},
 };
 
-#[allow(unused_imports, reason = "the commands that destroy records are about to use them")]
 pub(crate) use self::dead_letters::{CopyLetters, letters_in_copy};
 pub(crate) use self::{counter::Counter, figure::Figure, retries::Retries};
 use crate::{context::Context, error::CommandError};
@@ -45,7 +44,6 @@ pub(crate) struct Unhandled {
 
 /// Counts the failed messages of the group `name`, whose entry is `group`. Fails only if the registry cannot
 /// be connected; any other failure is part of a [`Figure`].
-#[allow(dead_code, reason = "the commands that destroy records are about to use it")]
 pub(crate) async fn of_group(
     context: &Context,
     name: &GroupName,

@@ -86,8 +86,10 @@ impl Survey {
 
     /// Fails if a registered topic exists nowhere, because brokers also hide a topic that may not be read.
     pub(super) fn require(&self, topic: &TopicName, hosts: &Hosts) -> Result<(), CommandError> {
+        let copies = self.copies(topic);
+        let is_absent = |cluster| copies.iter().all(|(name, copy)| name != cluster && copy.is_err());
         match &hosts.current {
-            Some(cluster) if self.copies(topic).is_empty() => Err(CommandError::Missing(format!(
+            Some(cluster) if is_absent(cluster) => Err(CommandError::Missing(format!(
                 "topic {topic} does not exist on cluster {cluster}, or may not be described"
             ))),
             _ => Ok(()),
