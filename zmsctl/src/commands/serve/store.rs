@@ -8,12 +8,15 @@ use std::{
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::watch;
-use zms_sdk::spi::{Session, SessionState};
+use zms_sdk::{
+    ClusterName,
+    spi::{Session, SessionState},
+};
 
 use super::{details::Details, history::History};
-use crate::time::now_ms;
+use crate::{time::now_ms, unhandled::Unhandled};
 
 /// The time by which a round may be later than the previous one suggests, before its data counts as stale.
 const GRACE: Duration = Duration::from_secs(5);
@@ -25,6 +28,8 @@ pub(super) struct Store {
     pub(super) session: OnceLock<watch::Receiver<Session>>,
     pub(super) clusters: Source<Vec<Cluster>>,
     pub(super) traffic: Source<Traffic>,
+    /// By group.
+    pub(super) unhandled: Source<BTreeMap<String, GroupFailures>>,
     pub(super) clients: Source<Vec<Value>>,
     pub(super) migrations: Source<Vec<Value>>,
     pub(super) findings: Source<Vec<Value>>,
@@ -55,6 +60,7 @@ impl Store {
             // Probes continue without the registry.
             ("clusters", self.clusters.freshness(now, true)),
             ("traffic", self.traffic.freshness(now, is_connected)),
+            ("unhandled", self.unhandled.freshness(now, is_connected)),
             ("clients", self.clients.freshness(now, is_connected)),
             ("migrations", self.migrations.freshness(now, is_connected)),
             ("pools", self.pools.freshness(now, is_connected)),
@@ -109,6 +115,23 @@ pub(super) struct Totals {
     pub(super) groups: usize,
     pub(super) rate: Option<f64>,
     pub(super) lag: Option<f64>,
+}
+
+/// A group's waiting retries and dead letters.
+pub(super) struct GroupFailures {
+    /// The cluster in the group's entry.
+    pub(super) cluster: String,
+    pub(super) figures: Unhandled,
+    /// The fields that the group's row gains.
+    pub(super) fields: Value,
+}
+
+impl GroupFailures {
+    pub(super) fn new(cluster: &ClusterName, figures: Unhandled) -> Self {
+        let mut fields = json!({});
+        figures.add_to(&mut fields);
+        Self { cluster: cluster.to_string(), figures, fields }
+    }
 }
 
 /// The failover controller's status.

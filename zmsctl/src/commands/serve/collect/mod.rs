@@ -6,6 +6,7 @@ mod controller;
 mod details;
 mod migrations;
 mod traffic;
+mod unhandled;
 
 use std::{
     panic::AssertUnwindSafe,
@@ -50,6 +51,7 @@ impl Schedule {
     const TRAFFIC: Self = Self { intervals: 1, entries_per_interval: 2500 };
     const MIGRATIONS: Self = Self { intervals: 1, entries_per_interval: 5000 };
     const CLIENTS: Self = Self { intervals: 3, entries_per_interval: 800 };
+    const UNHANDLED: Self = Self { intervals: 3, entries_per_interval: 800 };
     const POOLS: Self = Self { intervals: 12, entries_per_interval: 400 };
     const FINDINGS: Self = Self { intervals: 12, entries_per_interval: 40 };
 
@@ -67,11 +69,12 @@ pub(super) enum Job {
     Registrations,
     Findings,
     Details,
+    Unhandled,
 }
 
 impl Job {
-    pub(super) const ALL: [Self; 5] =
-        [Self::Health, Self::Traffic, Self::Registrations, Self::Findings, Self::Details];
+    pub(super) const ALL: [Self; 6] =
+        [Self::Health, Self::Traffic, Self::Registrations, Self::Findings, Self::Details, Self::Unhandled];
 }
 
 pub(super) struct Collectors {
@@ -121,6 +124,7 @@ impl Collectors {
                 join!(self.list_clients(), self.list_migrations(), self.find_blockers());
             }
             Job::Details => self.read_details().await,
+            Job::Unhandled => self.count_unhandled().await,
             Job::Findings => {
                 // In a large registry, the checks would delay the first list of topics.
                 self.store.traffic.first_round().await;

@@ -55,6 +55,8 @@ impl Table {
             ],
             Self::Groups => &[
                 "group", "topics", "cluster", "instances", "rate", "source", "failures", "p50Ms", "p99Ms", "maxMs", "lag",
+                "waitingRetries", "overdueMs", "deadLetters", "lowerBounds", "retryTopic", "retriesSuspended",
+                "deadLetterTopics", "countProblems",
             ],
             Self::Clients => &["role", "of", "ip", "instance", "version", "started", "moves"],
             Self::Migrations => &[
@@ -71,7 +73,7 @@ impl Table {
         let plain = |rows: &[Value]| (rows.len(), query.select(rows.iter().map(Row::plain)));
         let (source, (total, (matched, mut rows))) = match self {
             Self::Topics => ("traffic", topics(store, &query)),
-            Self::Groups => ("traffic", plain(&store.traffic.get().groups)),
+            Self::Groups => ("traffic", groups(store, &query)),
             Self::Clients => ("clients", plain(&store.clients.get())),
             Self::Migrations => ("migrations", migrations(store, &query)),
             Self::Findings => ("findings", plain(&store.findings.get())),
@@ -102,6 +104,16 @@ fn topics(store: &Store, query: &Query) -> Selection {
         Row([name.and_then(|name| controller.topics.get(name)), phases.get(&name), Some(row)])
     });
     (traffic.topics.len(), query.select(rows))
+}
+
+fn groups(store: &Store, query: &Query) -> Selection {
+    let traffic = store.traffic.get();
+    let unhandled = store.unhandled.get();
+    let rows = traffic.groups.iter().map(|row| {
+        let failures = row["group"].as_str().and_then(|name| unhandled.get(name));
+        Row([Some(row), failures.map(|it| &it.fields), None])
+    });
+    (traffic.groups.len(), query.select(rows))
 }
 
 fn migrations(store: &Store, query: &Query) -> Selection {

@@ -2,11 +2,14 @@
 //!
 //! An unknown or stale value has no sample, so that an alert never evaluates an old number as a current one.
 
-use std::fmt::Write as _;
+use std::{collections::BTreeMap, fmt::Write as _};
 
 use serde_json::Value;
 
-use crate::commands::serve::store::{ClusterState, Controller, Store};
+use crate::{
+    commands::serve::store::{ClusterState, Controller, GroupFailures, Store},
+    unhandled::Unhandled,
+};
 
 pub(super) const TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -60,6 +63,9 @@ pub(super) fn render(store: &Store) -> String {
             1.0,
         );
     }
+    if is_current("unhandled") {
+        unhandled(&mut out, &store.unhandled.get());
+    }
     if is_current("migrations") {
         let mut gauge = out.gauge("migration_running", "1 for each running migration.");
         for row in &*store.migrations.get() {
@@ -77,6 +83,51 @@ pub(super) fn render(store: &Store) -> String {
     let controller = store.controller.lock().clone();
     failover(&mut out, &controller);
     out.0
+}
+
+/// Only the groups that have a retry topic or a dead-letter topic get samples.
+fn unhandled(out: &mut Exposition, groups: &BTreeMap<String, GroupFailures>) {
+    let retries: fn(&Unhandled) -> bool = Unhandled::may_have_retries;
+    let letters: fn(&Unhandled) -> bool = Unhandled::may_have_dead_letters;
+    let mut gauge =
+        |name, help, applies: fn(&Unhandled) -> bool, value: fn(&GroupFailures) -> Option<f64>| {
+            let mut gauge = out.gauge(name, help);
+            for (name, group) in groups.iter().filter(|(_, group)| applies(&group.figures)) {
+                if let Some(value) = value(group) {
+                    gauge.sample(&[("group", name), ("cluster", &group.cluster)], value);
+                }
+            }
+        };
+    gauge("group_waiting_retries", "Messages that wait in the group's retry topic.", retries, |it| {
+        it.fields["waitingRetries"].as_f64()
+    });
+    gauge(
+        "group_retry_overdue_seconds",
+        "The time since the most overdue retry was due, or 0. A lower bound if many wait.",
+        retries,
+        |it| Some(it.fields["overdueMs"].as_f64()? / 1000.0),
+    );
+    gauge(
+        "group_retries_suspended",
+        "1 if the group or its retry topic's reader is suspended.",
+        retries,
+        |it| Some(it.figures.retries.is_suspended.into()),
+    );
+    gauge(
+        "group_retries_unknown",
+        "1 if some retries or their due times could not be read.",
+        retries,
+        |it| Some(it.figures.retries.overdue_ms.failure().is_some().into()),
+    );
+    gauge(
+        "group_dead_letters",
+        "Dead letters that have not been replayed. A lower bound in a large topic.",
+        letters,
+        |it| it.fields["deadLetters"].as_f64(),
+    );
+    gauge("group_dead_letters_unknown", "1 if some dead letters could not be read.", letters, |it| {
+        Some(it.figures.dead_letters.failure().is_some().into())
+    });
 }
 
 fn failover(out: &mut Exposition, controller: &Controller) {
@@ -162,6 +213,11 @@ mod tests {
         let next_in = Duration::from_secs(3600);
         store.clusters.publish(vec![cluster], next_in);
         store.traffic.publish(Traffic { topics: rows(), groups: rows(), ..Traffic::default() }, next_in);
+        let mut figures = Unhandled::default();
+        figures.retries.topic = "retry.g".parse().ok();
+        figures.dead_letter_topics.push("dlq.g".parse().unwrap());
+        let failures = GroupFailures::new(&"a".parse().unwrap(), figures);
+        store.unhandled.publish([("g".to_owned(), failures)].into(), next_in);
         store.migrations.publish(rows(), next_in);
         store.findings.publish(rows(), next_in);
         store.pools.publish(vec![json!({ "load": 1 })], next_in);

@@ -22,7 +22,7 @@
  * @typedef {object} Status
  * @property {number} nowMs
  * @property {{ address: string, connected: boolean }} registry
- * @property {Record<'clusters' | 'traffic' | 'clients' | 'migrations' | 'findings' | 'pools', Freshness>} freshness
+ * @property {Record<'clusters' | 'traffic' | 'unhandled' | 'clients' | 'migrations' | 'findings' | 'pools', Freshness>} freshness
  * @property {Cluster[]} clusters
  * @property {Record<keyof Rows | 'errors' | 'warnings' | 'notes', number | undefined>} counts
  * @property {string[]} problems
@@ -32,7 +32,11 @@
  * @typedef {Record<'instances' | 'rate' | 'failures' | 'p99Ms', number | null>} Measurements
  * @typedef {Measurements & { cluster: string | null, trend: (number | null)[] }} Traffic
  * @typedef {Traffic & Record<'standby' | 'failover' | 'failoverReason' | 'migration', string | null> & { topic: string }} Topic
- * @typedef {Traffic & { group: string, topics: string[], lag: number | null }} Group
+ * @typedef {'waitingRetries' | 'overdueMs' | 'deadLetters'} Figure
+ * @typedef {Record<'lowerBounds' | 'deadLetterTopics' | 'countProblems', string[] | null>} FigureNotes
+ * @typedef {{ retryTopic: string | null, retriesSuspended: boolean | null }} RetryTopic
+ * @typedef {Record<Figure, number | null> & FigureNotes & RetryTopic} Unhandled
+ * @typedef {Traffic & Unhandled & { group: string, topics: string[], lag: number | null }} Group
  * @typedef {Record<'role' | 'of' | 'moves', string> & Record<'ip' | 'instance' | 'version' | 'started', string | null>} Client
  * @typedef {Record<'severity' | 'subject' | 'found' | 'meaning' | 'action', string> & { subjects: string[] }} Finding
  *

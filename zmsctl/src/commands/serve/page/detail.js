@@ -2,13 +2,13 @@
 
 import { getDetail, getHistory, getPage } from './api.js';
 import { chart } from './chart.js';
-import { href, html } from './dom.js';
-import { empty, number, panel, prose } from './format.js';
+import { entryLink, href, html } from './dom.js';
+import { badge, empty, number, panel, prose } from './format.js';
 import { events } from './overview.js';
 import { deadLetters, lag, partitions } from './partitions.js';
 import { CLIENTS, GROUPS, migration, TOPICS, table } from './table.js';
 
-/** @import { History, Page, Params, Status } from './api.js' */
+/** @import { Group, History, Page, Params, Status } from './api.js' */
 /** @import { View } from './app.js' */
 /** @import { Column } from './table.js' */
 
@@ -69,6 +69,17 @@ export async function topic({ name = '' }, status) {
   ];
 }
 
+/** Says where a group's retries and dead letters are, and why a figure is missing. @param {Group} row */
+function failureTopics({ retryTopic, retriesSuspended, deadLetterTopics, countProblems }) {
+  const topics = [retryTopic ?? [], deadLetterTopics ?? []].flat();
+  const links = topics.flatMap((name, index) => [index > 0 && ', ', entryLink('topic', name)]);
+  const state = retriesSuspended && badge('retries are suspended', 'warn');
+  return [
+    topics.length > 0 && html('p', {}, 'The group keeps failed messages in ', links, '. ', state),
+    ...(countProblems ?? []).map((text) => html('small', { class: 'problem' }, text)),
+  ];
+}
+
 /** @type {View} */
 export async function group({ name = '', deadLetterTopic }, status) {
   const ofClients = { role: 'member', of: name };
@@ -84,7 +95,7 @@ export async function group({ name = '', deadLetterTopic }, status) {
     ? await Promise.all([getDetail('lag', { group: name }), getDetail('dead-letters', ofLetters)])
     : [];
   return () => [
-    excerpt(`Group ${name}`, GROUPS, entry, status, ''),
+    panel(`Group ${name}`, entry.freshness, table(GROUPS, [row], status), ...failureTopics(row)),
     html(
       'div',
       { class: 'pair' },

@@ -4,9 +4,9 @@ import { getHistory, getPage } from './api.js';
 import { chart } from './chart.js';
 import { entryLink, href, html } from './dom.js';
 import { badge, clock, colour, duration, empty, health, number, panel, plural, prose } from './format.js';
-import { finding, migration, TOPICS, table } from './table.js';
+import { finding, GROUPS, migration, TOPICS, table } from './table.js';
 
-/** @import { Cluster, ControllerEvent, Page, Status } from './api.js' */
+/** @import { Cluster, ControllerEvent, Group, Page, Status } from './api.js' */
 /** @import { View } from './app.js' */
 
 /** @type {(cluster: Cluster, status: Status) => Element} */
@@ -87,13 +87,26 @@ const more = (view, { total, rows }) =>
 /** @type {(page: Page<unknown>, text: string) => Element | false} */
 const nothing = (page, text) => page.total === 0 && page.freshness.ageMs !== null && empty(text);
 
+/** Returns the groups with the most overdue retries, the most retries and the most dead letters. */
+async function failingGroups() {
+  const keys = /** @type {const} */ (['overdueMs', 'waitingRetries', 'deadLetters']);
+  const first = keys.map(async (key) => {
+    const { rows } = await getPage('groups', { sort: `-${key}`, limit: '3' });
+    return rows.filter((row) => row[key]);
+  });
+  /** @type {Map<string, Group>} */
+  const byName = new Map((await Promise.all(first)).flat().map((row) => [row.group, row]));
+  return [...byName.values()];
+}
+
 /** @type {View} */
 export async function overview(_, status) {
-  const [history, topics, migrations, findings] = await Promise.all([
+  const [history, topics, migrations, findings, failing] = await Promise.all([
     getHistory({}),
     getPage('topics', { sort: '-rate', limit: '6' }),
     getPage('migrations', { limit: '1' }),
     getPage('findings', { limit: '3' }),
+    failingGroups(),
   ]);
   const marks = status.controller?.events.flatMap((event) => (event.topic ? event.atMs : [])) ?? [];
   /** @type {(title: string, key: 'rate' | 'lag') => Element} */
@@ -126,6 +139,13 @@ export async function overview(_, status) {
         more('migrations', migrations),
       ),
     ),
+    failing.length > 0 &&
+      panel(
+        'Groups with retries or dead letters',
+        status.freshness.unhandled,
+        table(GROUPS, failing, status),
+        html('a', { class: 'more', href: href('groups', { sort: '-overdueMs' }) }, 'All groups →'),
+      ),
     panel(
       'Busiest topics',
       topics.freshness,

@@ -4,7 +4,7 @@ import { sparkline } from './chart.js';
 import { entryLink, html } from './dom.js';
 import { badge, clusterLink, duration, number, prose } from './format.js';
 
-/** @import { Client, Finding, Group, Migration, Status, Topic, Traffic } from './api.js' */
+/** @import { Client, Figure, Finding, Group, Migration, Status, Topic, Traffic } from './api.js' */
 /** @import { Child } from './dom.js' */
 
 /**
@@ -20,6 +20,8 @@ import { badge, clusterLink, duration, number, prose } from './format.js';
 
 /** The number of names that a merged finding lists. */
 const LISTED_SUBJECTS = 20;
+/** A retry that is overdue by this time is highlighted. */
+const LATE_MS = 60_000;
 
 /** @type {<Key extends string>(title: string, key: Key) => Column<Record<Key, number | null>>} */
 const numeric = (title, key) => ({ title, key, isNumber: true, cell: (row) => number(row[key]) });
@@ -54,6 +56,24 @@ export const TOPICS = [
   numeric('p99 ms', 'p99Ms'),
 ];
 
+/**
+ * A figure of failed messages. Its cell is empty for a group that has no topic for them.
+ * @type {(title: string, key: Figure, show: (value: number, row: Group) => Child) => Column<Group>}
+ */
+const unhandled = (title, key, show) => ({
+  title,
+  key,
+  isNumber: true,
+  cell(row, status) {
+    const value = row[key];
+    const hasTopic = key === 'deadLetters' ? row.deadLetterTopics?.length : row.retryTopic;
+    if (value === 0 && !hasTopic) return '';
+    const attributes = { class: status.freshness.unhandled.stale && 'stale', title: row.countProblems?.join('; ') };
+    const sign = row.lowerBounds?.includes(key) && '≥ ';
+    return html('span', attributes, sign, value === null ? '–' : show(value, row));
+  },
+});
+
 /** @type {Column<Group>[]} */
 export const GROUPS = [
   { title: 'Group', key: 'group', cell: (row) => entryLink('group', row.group) },
@@ -66,6 +86,11 @@ export const GROUPS = [
   numeric('Messages/s', 'rate'),
   numeric('Lag', 'lag'),
   trend('Recent lag'),
+  unhandled('Retries', 'waitingRetries', (count) => number(count)),
+  unhandled('Overdue', 'overdueMs', (ms, row) =>
+    ms >= LATE_MS && !row.retriesSuspended ? badge(duration(ms), 'bad') : duration(ms),
+  ),
+  unhandled('Dead letters', 'deadLetters', (count) => number(count)),
   numeric('Failures/s', 'failures'),
   numeric('p99 ms', 'p99Ms'),
 ];
