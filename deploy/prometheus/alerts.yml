@@ -55,6 +55,23 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Group {{ $labels.group }} has a backlog, and its rate is unknown."
+      # Members of version 0.1.2 can run a retry late by up to its delay. Raise the threshold for those.
+      - alert: ZmsRetriesOverdue
+        expr: >-
+          max by (group) (zmsctl_group_retry_overdue_seconds) > 600
+          unless max by (group) (zmsctl_group_retries_suspended) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Retries of group {{ $labels.group }} are due, and no member has run them."
+      - alert: ZmsRetriesUnknown
+        expr: >-
+          min by (group) (zmsctl_group_retries_unknown) == 1
+          unless max by (group) (zmsctl_group_retries_suspended) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Retries of group {{ $labels.group }} cannot be read; `zmsctl group lag` says why."
       - alert: ZmsMigrationStuck
         expr: max by (topic, phase) (zmsctl_migration_running)
         for: 30m

@@ -126,6 +126,56 @@ tests:
         values: 900x40
     alert_rule_test: [{ eval_time: 35m, alertname: ZmsGroupRateUnknown }]
 
+  # Only billing is overdue for long without being suspended.
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_group_retry_overdue_seconds{group="billing",cluster="a"}'
+        values: 0+60x40
+      - series: 'zmsctl_group_retries_suspended{group="billing",cluster="a"}'
+        values: 0x40
+      - series: 'zmsctl_group_retry_overdue_seconds{group="suspended",cluster="a"}'
+        values: 0+60x40
+      - series: 'zmsctl_group_retries_suspended{group="suspended",cluster="a"}'
+        values: 1x40
+      - series: 'zmsctl_group_retry_overdue_seconds{group="punctual",cluster="a"}'
+        values: 5x40
+      - series: 'zmsctl_group_retries_suspended{group="punctual",cluster="a"}'
+        values: 0x40
+      - series: 'zmsctl_group_retry_overdue_seconds{group="resumed",cluster="a"}'
+        values: 0x32 9000 9000 0x6
+      - series: 'zmsctl_group_retries_suspended{group="resumed",cluster="a"}'
+        values: 0x40
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsRetriesOverdue
+        exp_alerts:
+          - exp_labels: { severity: warning, group: billing }
+            exp_annotations: { summary: "Retries of group billing are due, and no member has run them." }
+      - { eval_time: 34m, alertname: ZmsRetriesUnknown }
+
+  # One of two controllers can read the retries of audit.
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_group_retries_unknown{group="billing",cluster="a"}'
+        values: 1x40
+      - series: 'zmsctl_group_retries_suspended{group="billing",cluster="a"}'
+        values: 0x40
+      - series: 'zmsctl_group_retries_unknown{group="suspended",cluster="a"}'
+        values: 1x40
+      - series: 'zmsctl_group_retries_suspended{group="suspended",cluster="a"}'
+        values: 1x40
+      - series: 'zmsctl_group_retries_unknown{group="audit",cluster="a",instance="x"}'
+        values: 1x40
+      - series: 'zmsctl_group_retries_unknown{group="audit",cluster="a",instance="y"}'
+        values: 0x40
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsRetriesUnknown
+        exp_alerts:
+          - exp_labels: { severity: warning, group: billing }
+            exp_annotations: { summary: "Retries of group billing cannot be read; `zmsctl group lag` says why." }
+      - { eval_time: 35m, alertname: ZmsRetriesOverdue }
+
   - interval: 1m
     input_series:
       - series: 'zmsctl_migration_running{topic="orders",phase="drain"}'
