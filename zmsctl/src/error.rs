@@ -32,7 +32,7 @@ Exit codes:
   23  apply --plan --exit-code: the file differs from the registry
   30  topic migrate, migrate: interrupted; the migration can be resumed
   31  topic migrate, migrate: the topic did not end up on the requested cluster
-  32  cluster drain, pool rebalance: not all topics are on their target cluster
+  32  any command that migrates several topics: not all topics are on their target cluster
   33  any command that migrates: migrated, but the target rejects writes or a consumer has not followed";
 
 /// The error of a command. [`Self::code`] maps it to the exit code.

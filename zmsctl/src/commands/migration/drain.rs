@@ -1,6 +1,11 @@
 //! `zmsctl cluster drain`.
 
-use std::{collections::BTreeMap, future::Future, num::NonZeroU16, time::Duration};
+use std::{
+    collections::{BTreeMap, HashSet},
+    future::Future,
+    num::NonZeroU16,
+    time::Duration,
+};
 
 use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
@@ -15,7 +20,7 @@ use zms_sdk::{
 };
 
 use super::{
-    drain_display::TopicCounts,
+    drain_display::{DrainDisplay, TopicCounts, warnings},
     drain_to_pool::Spread,
     options::{MigrationFlags, TimingArgs},
     plan::Plan,
@@ -47,7 +52,7 @@ pub(super) const RESULTS: &[&str] = &["topic", "state", "detail"];
 /// The exit code if a topic was not migrated.
 pub(crate) const INCOMPLETE: u8 = 32;
 /// How often the display is refreshed while nothing changes.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("target").required(true).args(["to", "to_pool"])))]
@@ -216,10 +221,10 @@ impl DrainArgs {
 
     /// The plan of a topic that stays where it is.
     fn refusal(&self, topic: TopicName, reason: Check) -> Plan {
-        let mut preflight = Preflight::default();
-        preflight.survey.refusals.push(Blocker::Check(Box::new(reason.clone())));
-        preflight.checks.push(reason);
-        self.plan(TopicPlan { topic, resumes: None, survey: MigrationPlan::default() }, preflight, &self.name)
+        let plan = TopicPlan { topic, resumes: None, survey: MigrationPlan::default() };
+        let mut plan = self.plan(plan, Preflight::default(), &self.name);
+        plan.refuse(reason);
+        plan
     }
 
     fn result(&self, ended: &DrainProgress, inventory: Option<&Inventory>) -> View {
@@ -292,7 +297,7 @@ pub(crate) fn outcome(ended: &DrainProgress, place: &str) -> (String, Option<Com
 }
 
 /// Displays the drain, with the checks of each topic, until it ends or the operator stops it.
-pub(super) async fn watch(
+async fn watch(
     drain: impl Future<Output = Result<ClusterDrain, CommandError>>,
     interrupt: Interrupt,
     output: Output,
@@ -315,11 +320,10 @@ async fn follow(
     shows_checks: bool,
 ) -> Result<DrainProgress, CommandError> {
     let mut drain = interrupt.cancellable(drain).await.unwrap_or_else(|| Err(not_started()))?;
-    let mut display = super::drain_display::DrainDisplay::new(output);
+    let mut watcher = Watcher::new(output, shows_checks);
     // None until the topics are listed.
     let mut progress = None;
     let mut is_stopping = false;
-    let mut warned = std::collections::HashSet::new();
     let mut has_ended = false;
     while !has_ended {
         tokio::select! {
@@ -336,22 +340,39 @@ async fn follow(
                 }
                 is_stopping = true;
                 drain.begin_no_more();
-                display.print("starting no more migrations, and completing the running ones; press Ctrl-C again to stop now");
+                watcher.display.print("starting no more migrations, and completing the running ones; press Ctrl-C again to stop now");
             }
         }
-        for (topic, preflight) in drain.take_preflights().iter().filter(|_| shows_checks) {
-            display.print(&Checklist::new(topic, preflight).brief(topic));
+        watcher.show(&drain, progress.as_ref());
+    }
+    Ok(drain.end().await?)
+}
+
+/// Displays the progress of a drain, and each check and warning once.
+pub(super) struct Watcher {
+    pub(super) display: DrainDisplay,
+    output: Output,
+    shows_checks: bool,
+    warned: HashSet<String>,
+}
+
+impl Watcher {
+    pub(super) fn new(output: Output, shows_checks: bool) -> Self {
+        Self { display: DrainDisplay::new(output), output, shows_checks, warned: HashSet::new() }
+    }
+
+    pub(super) fn show(&mut self, drain: &ClusterDrain, progress: Option<&DrainProgress>) {
+        for (topic, preflight) in drain.take_preflights().iter().filter(|_| self.shows_checks) {
+            self.display.print(&Checklist::new(topic, preflight).brief(topic));
         }
-        if let Some(progress) = &progress {
-            display.show(progress);
-            for warning in super::drain_display::warnings(progress, output) {
-                if warned.insert(warning.clone()) {
-                    display.print(&warning);
-                }
+        let Some(progress) = progress else { return };
+        self.display.show(progress);
+        for warning in warnings(progress, self.output) {
+            if self.warned.insert(warning.clone()) {
+                self.display.print(&warning);
             }
         }
     }
-    Ok(drain.end().await?)
 }
 
 fn not_started() -> CommandError {

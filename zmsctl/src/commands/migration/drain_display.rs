@@ -7,8 +7,9 @@ use std::{
 
 use indicatif::ProgressBar;
 use serde_json::json;
+use zms_core::consumer::retry_topic;
 use zms_sdk::{
-    TopicName,
+    GroupName, TopicName,
     migration::{CopyProgress, DrainProgress, MigrationError, MigrationOutcome, Phase, TopicState, Warning},
 };
 
@@ -108,7 +109,11 @@ impl DrainDisplay {
                 bar.set_position(counts.moved + counts.unverified + counts.failed);
                 bar.set_message(counts.text());
             }
-            Self::Lines { output, printed } => print_changes(*output, printed, progress),
+            Self::Lines { output, printed } => {
+                for line in changes(*output, printed, progress) {
+                    note(&line);
+                }
+            }
         }
     }
 
@@ -141,7 +146,10 @@ pub(super) fn warnings(progress: &DrainProgress, output: Output) -> Vec<String> 
         });
         let stopped =
             progress.waits_for.iter().filter_map(|blocker| progress::stopped_group(progress, blocker));
-        let waits = stopped.map(|(group, remedy)| format!("group {group} has unread records{remedy}"));
+        let waits = stopped.map(|(group, remedy)| match retry_owner(&topic.topic, &group) {
+            Some(owner) => format!("group {owner} has waiting retries{remedy}"),
+            None => format!("group {group} has unread records{remedy}"),
+        });
         for reason in deviations.chain(waits) {
             lines.push(match output {
                 Output::Table => format!("{}: {reason}", topic.topic),
@@ -152,11 +160,22 @@ pub(super) fn warnings(progress: &DrainProgress, output: Output) -> Vec<String> 
     lines
 }
 
+/// Returns the group whose retries `reader` reads, if `topic` is a retry topic.
+fn retry_owner(topic: &TopicName, reader: &str) -> Option<GroupName> {
+    retry_topic::group_of(reader).filter(|_| topic.as_str() == reader)
+}
+
 fn copy_of(state: &TopicState) -> Option<CopyProgress> {
     if let TopicState::Moving(progress) = state { progress.copy() } else { None }
 }
 
-fn print_changes(output: Output, printed: &mut BTreeMap<TopicName, String>, progress: &DrainProgress) {
+/// Returns a line for each topic whose state is not the one that was last `printed`.
+pub(super) fn changes(
+    output: Output,
+    printed: &mut BTreeMap<TopicName, String>,
+    progress: &DrainProgress,
+) -> Vec<String> {
+    let mut lines = Vec::new();
     for topic in &progress.topics {
         let state = match &topic.state {
             TopicState::Waiting => continue,
@@ -176,7 +195,7 @@ fn print_changes(output: Output, printed: &mut BTreeMap<TopicName, String>, prog
             continue;
         }
         let name = topic.topic.as_str();
-        note(&match (output, copy) {
+        lines.push(match (output, copy) {
             (Output::Table, None) => format!("{name}: {state}"),
             (Output::Table, Some(copy)) => {
                 format!("{name}: {state}, {}", progress::copied(copy.copied, copy.total))
@@ -186,4 +205,5 @@ fn print_changes(output: Output, printed: &mut BTreeMap<TopicName, String>, prog
         });
         printed.insert(topic.topic.clone(), key);
     }
+    lines
 }

@@ -7,6 +7,7 @@ mod display;
 pub(crate) mod drain;
 mod drain_display;
 mod drain_to_pool;
+mod failure_topics;
 mod fence;
 pub(crate) mod grow;
 pub(crate) mod messages;
@@ -16,6 +17,7 @@ mod plan;
 pub(crate) mod preflight;
 pub(crate) mod progress;
 mod report;
+mod resume;
 pub(crate) mod start;
 mod status;
 #[cfg(test)]
@@ -23,17 +25,14 @@ mod tests;
 mod together;
 mod verify;
 
-use clap::{Args, Subcommand};
-use zms_sdk::{
-    GroupName, TopicName,
-    migration::{Migrator, SafetyOverrides},
-};
+use clap::Subcommand;
+use zms_sdk::{GroupName, TopicName};
 
 use self::{
-    monitor::{Expected, monitor},
-    options::{TimingArgs, VerifyArgs},
+    options::VerifyArgs,
+    resume::{OverrideArgs, RunArgs},
 };
-use crate::{context::Context, error::CommandError, output::view::View, signal::Interrupt};
+use crate::{context::Context, error::CommandError, output::view::View};
 
 const STATUS_EXAMPLES: &str = "\
 Examples:
@@ -48,7 +47,8 @@ Examples:
 ";
 const SKIP_EXAMPLES: &str = "\
 Examples:
-  zmsctl migrate skip-group orders audit          # audit never starts, so do not wait for its backlog
+  zmsctl migrate skip-group orders audit                   # audit never starts, so do not wait for its backlog
+  zmsctl migrate skip-group orders billing retry.billing   # nor for the waiting retries of billing
 ";
 
 #[derive(Debug, Subcommand)]
@@ -107,32 +107,6 @@ pub(crate) enum Command {
     },
 }
 
-#[derive(Debug, Args)]
-pub(crate) struct RunArgs {
-    /// The topic.
-    topic: TopicName,
-    /// Replace the rate limit of a history copy, in bytes per second, such as 20MiB.
-    #[arg(long, value_parser = options::copy_rate, value_name = "BYTES")]
-    copy_rate: Option<std::num::NonZeroU64>,
-    #[command(flatten)]
-    timing: TimingArgs,
-}
-
-#[derive(Debug, Default, Args)]
-pub(crate) struct OverrideArgs {
-    /// Abandon the old cluster: groups switch immediately, and order is not kept. Its backlog is consumed when it is
-    /// back.
-    #[arg(long)]
-    source_is_dead: bool,
-    /// Do not wait for this group's backlog, like `migrate skip-group`. Repeatable.
-    #[arg(long, value_name = "GROUP")]
-    skip_group: Vec<GroupName>,
-    /// Switch this group without committing its start offsets, if the new cluster rejects them. Its consumers may
-    /// repeat or miss messages there. Repeatable.
-    #[arg(long, value_name = "GROUP")]
-    without_offsets: Vec<GroupName>,
-}
-
 impl Command {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         match self {
@@ -140,73 +114,13 @@ impl Command {
             Self::Status { topic: Some(topic) } => status::one(context, &topic).await,
             Self::Verify { topic, options } => verify::run(context, &topic, options.verify_timeout).await,
             Self::History { topic } => status::history(context, &topic).await,
-            Self::Abort { args } => {
-                let run = async { Ok(args.migrator(context).await?.abort(&args.topic)) };
-                monitor(&args.topic, run, Interrupt::install()?, Expected::Aborted, context.output()).await
-            }
+            Self::Abort { args } => args.abort(context).await,
             Self::Resume { args, overrides } => args.resume(context, overrides, false).await,
             Self::Finish { args, accept_stragglers, overrides } => {
                 args.resume(context, overrides, accept_stragglers).await
             }
             Self::SkipGroup { args, groups } => {
-                args.resume(context, OverrideArgs { skip_group: groups, ..OverrideArgs::default() }, false)
-                    .await
-            }
-        }
-    }
-}
-
-impl RunArgs {
-    /// Fails unless the topic is registered or has a migration record. A misspelled topic would otherwise succeed with
-    /// nothing to do.
-    async fn migrator(&self, context: &Context) -> Result<Migrator, CommandError> {
-        let migrator = self.timing.migrator(context).await?.copy_rate(self.copy_rate);
-        let entry = context.admin().await?.topic(&self.topic).await;
-        match entry {
-            Err(missing) if migrator.status(&self.topic).await?.is_none() => Err(missing.into()),
-            _ => Ok(migrator),
-        }
-    }
-
-    async fn resume(
-        &self,
-        context: &Context,
-        overrides: OverrideArgs,
-        accept_stragglers: bool,
-    ) -> Result<View, CommandError> {
-        let OverrideArgs { source_is_dead, skip_group: skip, without_offsets } = overrides;
-        let overrides = SafetyOverrides { source_is_dead, accept_stragglers, skip };
-        let run = async {
-            let migrator = self.migrator(context).await?;
-            self.check_groups(&migrator, &[&overrides.skip[..], &without_offsets].concat()).await?;
-            Ok(migrator.resume_without_offsets(&self.topic, overrides, without_offsets))
-        };
-        let monitored =
-            monitor(&self.topic, run, Interrupt::install()?, Expected::Migrated, context.output());
-        let mut view = Box::pin(monitored).await?;
-        if accept_stragglers {
-            report::mark_unchecked(&mut view);
-        }
-        Ok(fence::add_to_report(context, &self.topic, view).await)
-    }
-
-    /// Fails unless all `groups` belong to the migration. A misspelled name would otherwise have no effect.
-    async fn check_groups(&self, migrator: &Migrator, groups: &[GroupName]) -> Result<(), CommandError> {
-        if groups.is_empty() {
-            return Ok(());
-        }
-        let status = migrator.status(&self.topic).await?;
-        let known = status.map(|progress| progress.groups);
-        let known: Vec<_> = known.unwrap_or_default().into_iter().map(|group| group.name).collect();
-        match groups.iter().find(|group| !known.contains(group)) {
-            None => Ok(()),
-            Some(group) => {
-                let names: Vec<_> = known.iter().map(GroupName::as_str).collect();
-                Err(CommandError::Missing(format!(
-                    "group {group} does not consume {}; its groups are: {}",
-                    self.topic,
-                    names.join(", ")
-                )))
+                args.resume(context, OverrideArgs::skipping(groups), false).await
             }
         }
     }

@@ -10,6 +10,7 @@ use zms_sdk::{
 
 use super::{
     display::{ProgressDisplay, with_times},
+    failure_topics::Runs,
     messages::{remedy, stopped},
     preflight::Checklist,
     report,
@@ -26,9 +27,12 @@ use crate::{
 /// How often the display is refreshed while nothing changes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for reading the migration's state after an interrupt.
-const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The exit code after Ctrl-C.
-const INTERRUPTED: u8 = 30;
+pub(super) const INTERRUPTED: u8 = 30;
+/// The response to the first Ctrl-C while a migration pauses producers.
+pub(super) const PAUSED: &str =
+    "producers are paused: stopping as soon as they resume; press Ctrl-C again to stop now";
 
 /// The outcome for which the command exits with 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,18 +45,50 @@ pub(super) enum Expected {
 pub(super) async fn monitor(
     topic: &TopicName,
     run: impl Future<Output = Result<MigrationHandle, CommandError>>,
-    mut interrupt: Interrupt,
+    interrupt: Interrupt,
     expected: Expected,
     output: Output,
 ) -> Result<View, CommandError> {
-    let mut run = interrupt.cancellable(run).await.unwrap_or_else(|| Err(not_started(topic)))?;
+    let run = async { Ok((run.await?, Runs::default())) };
+    Ok(Box::pin(monitor_all(topic, run, interrupt, expected, output)).await?.0)
+}
+
+/// Like [`monitor`], with the migrations of the topic's retry and dead-letter topics. The caller adds their
+/// results to the report.
+pub(super) async fn monitor_all(
+    topic: &TopicName,
+    run: impl Future<Output = Result<(MigrationHandle, Runs), CommandError>>,
+    mut interrupt: Interrupt,
+    expected: Expected,
+    output: Output,
+) -> Result<(View, Runs), CommandError> {
+    let (run, mut others) = interrupt.cancellable(run).await.unwrap_or_else(|| Err(not_started(topic)))?;
+    let result = follow(topic, run, &mut others, &mut interrupt, expected, output).await;
+    if result.is_err() {
+        others.begin_stopping();
+    }
+    others.finish(&mut interrupt).await;
+    match result {
+        Ok(view) => Ok((view, others)),
+        Err(error) => Err(others.add_to_error(topic, error)),
+    }
+}
+
+/// Displays all migrations until that of `topic` ends or is interrupted.
+async fn follow(
+    topic: &TopicName,
+    mut run: MigrationHandle,
+    others: &mut Runs,
+    interrupt: &mut Interrupt,
+    expected: Expected,
+    output: Output,
+) -> Result<View, CommandError> {
     let mut display = ProgressDisplay::new(output);
     let mut progress = run.progress();
     let mut received = Instant::now();
     // Verification follows the last phase, when the migration is idle again.
     let mut last_running = run.progress();
     let mut warned = Vec::new();
-    let mut is_stopping = false;
     // With JSON output, every line of stderr is a progress object.
     let mut checklist_is_due = output == Output::Table;
     loop {
@@ -62,20 +98,25 @@ pub(super) async fn monitor(
                 Ok(None) => break,
                 Err(_elapsed) => {}
             },
+            () = others.changed() => {}
             () = interrupt.received() => {
-                if is_stopping || !pauses_producers(&progress) {
+                if others.begin_stopping() {
+                    others.stop().await;
                     return Err(stop(run, &last_running).await);
                 }
-                is_stopping = true;
-                display.print("producers are paused: stopping as soon as they resume; press Ctrl-C again to stop now");
+                if pauses_producers(&progress) || others.pauses_producers() {
+                    display.print(PAUSED);
+                }
             }
         }
         if progress.phase != Phase::Idle {
             last_running.clone_from(&progress);
         }
-        if is_stopping && !pauses_producers(&progress) {
+        if others.is_stopping() && !pauses_producers(&progress) && !others.pauses_producers() {
+            others.stop().await;
             return Err(stop(run, &last_running).await);
         }
+        others.observe(&progress);
         if checklist_is_due && let Some(preflight) = run.preflight() {
             display.print(&Checklist::new(topic, &preflight).text_for(subject(&run.progress())));
             warned = preflight.survey.warnings;
@@ -88,6 +129,9 @@ pub(super) async fn monitor(
                 warned.push(warning.clone());
             }
         }
+        for line in others.update().await {
+            display.print(&line);
+        }
     }
     if checklist_is_due && let Some(preflight) = run.preflight() {
         display.print(&Checklist::new(topic, &preflight).text_for(subject(&run.progress())));
@@ -96,10 +140,14 @@ pub(super) async fn monitor(
     let view = if run.progress().mode.is_grow() { super::grow::report } else { report::view };
     let report = match run.end().await {
         Err(MigrationError::Unverified { report, failures, .. }) => {
+            others.release(topic);
             return Ok(super::verify::unverified(&report, failures));
         }
         ended => ended.map_err(|error| refused(topic, error))?,
     };
+    if matches!(report.ending, MigrationOutcome::Moved(_)) {
+        others.release(topic);
+    }
     let is_expected = match report.ending {
         MigrationOutcome::Moved(_) => expected != Expected::Aborted,
         MigrationOutcome::Aborted(None) => expected != Expected::Migrated,
@@ -114,7 +162,7 @@ fn subject(progress: &MigrationProgress) -> &'static str {
 }
 
 /// Producers stay paused in these phases until the coordinator advances or a timeout expires.
-fn pauses_producers(progress: &MigrationProgress) -> bool {
+pub(super) fn pauses_producers(progress: &MigrationProgress) -> bool {
     matches!(progress.phase, Phase::Fence | Phase::Cut)
 }
 

@@ -5,9 +5,10 @@ use std::{num::NonZeroU64, time::Duration};
 use clap::{Args, ValueEnum};
 use zms_sdk::{
     ClusterName,
-    migration::{CoordinatorConfig, FenceKind, MigrationOptions, Migrator, Mode, Risk},
+    migration::{CoordinatorConfig, FenceKind, MigrationOptions, Migrator, Mode, Risk, SafetyOverrides},
 };
 
+use super::failure_topics::{Action, Covered, FailureTopic, Stage};
 use crate::{context::Context, error::CommandError, time::parse_duration};
 
 #[derive(Debug, Clone, Copy, Default, ValueEnum)]
@@ -145,6 +146,21 @@ impl MigrationArgs {
     pub(super) fn to_options(&self) -> MigrationOptions {
         self.flags.to_options(&self.to)
     }
+
+    /// Returns the options for a topic that migrates with the named ones.
+    pub(super) fn to_options_for(&self, topic: &FailureTopic) -> MigrationOptions {
+        topic.options(self.flags.without_copy(&self.to), self.flags.copy_history)
+    }
+
+    /// Returns what the command does with such a topic.
+    pub(super) fn action(&self, covered: &Covered) -> Action {
+        match covered.stage {
+            Stage::NotStarted => {
+                Action::Start(self.to.clone(), Box::new(self.to_options_for(&covered.topic)))
+            }
+            _ => Action::Resume(SafetyOverrides::default(), Vec::new()),
+        }
+    }
 }
 
 impl MigrationFlags {
@@ -168,6 +184,11 @@ impl MigrationFlags {
     }
 
     pub(crate) fn to_options(&self, to: &ClusterName) -> MigrationOptions {
+        let options = self.without_copy(to);
+        if self.copy_history { options.copy_history() } else { options }
+    }
+
+    fn without_copy(&self, to: &ClusterName) -> MigrationOptions {
         let options = MigrationOptions::to(to.clone()).mode(self.mode()).hold_limit(self.hold_limit);
         let options = self.risks.accepted().fold(options, MigrationOptions::accept);
         let options = match self.fence {
@@ -175,7 +196,6 @@ impl MigrationFlags {
             Some(FenceArg::Acl) => options.fence(FenceKind::Acl),
             None => options,
         };
-        let options = if self.copy_history { options.copy_history() } else { options };
         if self.legacy { options.accept_legacy() } else { options }
     }
 }

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use serde_json::{Value, json};
 use zms_sdk::{
     ClusterName, TopicName,
-    migration::{Blocker, Mode, Phase, Preflight},
+    migration::{Blocker, Check, Mode, Phase, Preflight},
 };
 
 use super::{
@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The plan for a new migration, or for resuming one.
-pub(super) struct Plan {
+pub(crate) struct Plan {
     pub(super) topic: TopicName,
     pub(super) from: ClusterName,
     pub(super) to: ClusterName,
@@ -31,6 +31,12 @@ pub(super) struct Plan {
 impl Plan {
     pub(super) fn can_begin(&self) -> bool {
         self.preflight.can_begin()
+    }
+
+    /// Adds a check that keeps the migration from starting.
+    pub(super) fn refuse(&mut self, check: Check) {
+        self.preflight.survey.refusals.push(Blocker::Check(Box::new(check.clone())));
+        self.preflight.checks.push(check);
     }
 
     /// The short form, for a cluster drain.
@@ -85,6 +91,7 @@ impl Plan {
             self.steps().enumerate().map(|(at, (phase, what))| format!("  {}. {phase:8} {what}", at + 1)),
         );
         lines.push(match &self.resumes {
+            Some(Phase::Idle) => "This migration has ended, and would be verified again.".to_owned(),
             Some(phase) => {
                 format!("This migration has already started, and would be resumed in phase {phase}.")
             }

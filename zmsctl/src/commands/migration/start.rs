@@ -7,11 +7,12 @@ use zms_core::migration::Record;
 use zms_sdk::{
     TopicName,
     admin::AdminError,
-    migration::{MigrationHandle, Migrator, Phase, Preflight, SafetyOverrides},
+    migration::{MigrationError, MigrationHandle, Migrator, Phase, Preflight, SafetyOverrides},
 };
 
 use super::{
-    monitor::{Expected, monitor, not_started},
+    failure_topics::{Runs, Selection},
+    monitor::{Expected, monitor_all, not_started, refused},
     options::{MigrationArgs, TimingArgs},
     plan::Plan,
     together::Together,
@@ -35,7 +36,7 @@ Examples:
   zmsctl topic migrate orders --to b --mode forced  # the source cluster is down
   zmsctl topic migrate orders payments --to b       # topics that share a group migrate together
 
-The retry topics of the topic's running groups migrate with it, as if they were named too.
+The retry and dead-letter topics of the topic's groups migrate with it, starting at its cutover.
 
 After Ctrl-C or a lost connection the migration stays in its phase, and nothing is lost. The same command resumes it, and
 `zmsctl migrate status orders` shows its progress.
@@ -63,87 +64,112 @@ impl MigrateArgs {
             return self.plan(context).await;
         }
         let mut interrupt = Interrupt::install()?;
-        let together = interrupt.cancellable(self.together(context)).await;
-        if let Some((together, migrator)) = together.unwrap_or_else(|| Err(not_started(&self.name)))? {
-            return together.migrate(&migrator, interrupt).await;
+        let selected = interrupt.cancellable(self.select(context)).await;
+        let (migrator, selection) = selected.unwrap_or_else(|| Err(not_started(&self.name)))?;
+        if self.is_together(&selection) {
+            let together = Together::new(context, self.names(), selection, &self.options);
+            return Box::pin(together.migrate(&migrator, interrupt)).await;
         }
-        let run = self.start_or_resume(context);
-        let report = monitor(&self.name, run, interrupt, Expected::Migrated, context.output()).await?;
-        Ok(super::fence::add_to_report(context, &self.name, report).await)
+        let run = Box::pin(self.start_or_resume(context, &migrator, selection));
+        let monitored = monitor_all(&self.name, run, interrupt, Expected::Migrated, context.output());
+        let (report, others) = Box::pin(monitored).await?;
+        let report = super::fence::add_to_report(context, &self.name, report).await;
+        Ok(others.add_to_report(context, &self.name, report).await)
     }
 
-    /// Returns `None` if only one topic migrates.
-    async fn together<'a>(
-        &'a self,
-        context: &'a Context,
-    ) -> Result<Option<(Together<'a>, Migrator)>, CommandError> {
-        let names = Vec::from_iter(self.with_retry_topics(context).await?);
-        if names.len() == 1 {
-            return Ok(None);
-        }
-        let migrator = self.migrator(context).await?;
-        Ok(Some((Together::new(context, &names, &self.options).await?, migrator)))
+    fn names(&self) -> Vec<TopicName> {
+        Vec::from_iter(self.more.iter().chain([&self.name]).cloned().collect::<BTreeSet<_>>())
+    }
+
+    /// Returns whether the output is that for several topics.
+    fn is_together(&self, selection: &Selection) -> bool {
+        self.names().len() > 1 || selection.has_members_retry_topic()
+    }
+
+    /// Fails unless the target cluster is registered.
+    async fn select(&self, context: &Context) -> Result<(Migrator, Selection), CommandError> {
+        context.admin().await?.cluster(&self.options.to).await?;
+        let migrator = self.timing.migrator(context).await?.copy_rate(self.options.flags.copy_rate);
+        let selection = Selection::for_target(context, &migrator, &self.names(), &self.options.to).await?;
+        selection.announce_staying(context.output());
+        Ok((migrator, selection))
     }
 
     async fn plan(self, context: &Context) -> Result<View, CommandError> {
-        if let Some((together, migrator)) = self.together(context).await? {
-            return together.plan(&migrator).await;
+        let (migrator, selection) = self.select(context).await?;
+        if self.is_together(&selection) {
+            return Together::new(context, self.names(), selection, &self.options).plan(&migrator).await;
         }
-        let migrator = self.migrator(context).await?;
-        let current = context.admin().await?.topic(&self.name).await?.cluster;
-        let (from, resumes, preflight) = match self.unfinished(context).await? {
-            Some(record) => (record.from.unwrap_or(current), Some(record.phase), Preflight::default()),
-            None => (current, None, migrator.preflight(&self.name, &self.options.to_options()).await?),
+        let mut plan = Plan {
+            topic: self.name.clone(),
+            from: context.admin().await?.topic(&self.name).await?.cluster,
+            to: self.options.to.clone(),
+            mode: self.options.mode(),
+            resumes: None,
+            preflight: Preflight::default(),
         };
-        let (to, mode) = (self.options.to.clone(), self.options.mode());
-        Ok(Plan { topic: self.name, from, to, mode, resumes, preflight }.view())
+        match self.to_resume(context, &selection).await? {
+            Some(record) => {
+                plan.from = record.from.unwrap_or(plan.from);
+                plan.resumes = Some(record.phase);
+            }
+            None => plan.preflight = migrator.preflight(&self.name, &self.options.to_options()).await?,
+        }
+        let others = selection.plans(&migrator, &self.options).await?;
+        if let Some(check) = selection.obstacle(&others, &self.options) {
+            plan.refuse(check);
+        }
+        Ok(selection.add_to_plan(&others, plan.view()))
     }
 
-    /// Returns the named topics, and their groups' retry topics unless those are on an unrelated cluster.
-    async fn with_retry_topics(&self, context: &Context) -> Result<BTreeSet<TopicName>, CommandError> {
-        let admin = context.admin().await?;
-        let migrator = context.migrator().await?;
-        let mut names = BTreeSet::new();
-        let mut unconfirmed = BTreeSet::new();
-        for topic in self.more.iter().chain([&self.name]) {
-            names.insert(topic.clone());
-            let found = migrator.failure_topics(topic).await?;
-            unconfirmed.extend(found.unconfirmed_retries);
-            for retries in found.retries {
-                // The topic may have reached the target in an earlier run of this command.
-                let source = admin.migration(topic).await?.and_then(|record| record.from);
-                let related =
-                    [Some(admin.topic(topic).await?.cluster), source, Some(self.options.to.clone())];
-                if related.contains(&Some(admin.topic(&retries).await?.cluster)) {
-                    names.insert(retries);
-                }
+    async fn start_or_resume(
+        &self,
+        context: &Context,
+        migrator: &Migrator,
+        selection: Selection,
+    ) -> Result<(MigrationHandle, Runs), CommandError> {
+        let is_table = context.output() == Output::Table;
+        let resumed = self.to_resume(context, &selection).await?;
+        if selection.holds_parents(&self.options) {
+            let plans = selection.plans(migrator, &self.options).await?;
+            if let Some(check) = selection.obstacle(&plans, &self.options) {
+                let blocked = plans.iter().filter(|plan| !plan.can_begin());
+                let reasons = blocked.map(|plan| {
+                    refused(&plan.topic, MigrationError::Refused(plan.preflight.survey.refusals.clone()))
+                        .to_string()
+                });
+                let reasons: Vec<_> = reasons.collect();
+                return Err(CommandError::Refused(format!(
+                    "{}: {}\n  {}",
+                    self.name,
+                    check.detail,
+                    reasons.join("\n  ")
+                )));
             }
         }
-        for retries in unconfirmed.difference(&names) {
-            let cluster = admin.topic(retries).await?.cluster;
-            let to = &self.options.to;
-            if cluster != *to && context.output() == Output::Table {
-                note(&format!(
-                    "{retries} stays on {cluster}, because no running member names it as its retry topic. It \
-                     works from there; `zmsctl topic migrate {retries} --to {to}` moves it too"
-                ));
-            }
-        }
-        Ok(names)
-    }
-
-    async fn start_or_resume(&self, context: &Context) -> Result<MigrationHandle, CommandError> {
-        let migrator = self.migrator(context).await?;
-        let Some(record) = self.unfinished(context).await? else {
-            return Ok(migrator.start(&self.name, self.options.to_options()));
+        let others = Runs::begin(context, migrator, selection, |it| Some(self.options.action(it))).await?;
+        let Some(record) = resumed else {
+            return Ok((migrator.start(&self.name, self.options.to_options()), others));
         };
-        if context.output() == Output::Table {
+        if is_table && record.is_running() {
             note(&format!(
                 "resuming the migration in phase {}, with its original --fence, --hold-limit and --legacy",
                 record.phase
             ));
         }
-        Ok(migrator.resume(&self.name, SafetyOverrides::default()))
+        Ok((migrator.resume(&self.name, SafetyOverrides::default()), others))
+    }
+
+    /// Returns the topic's migration if it is unfinished, or if it has ended before those of the `selection`.
+    async fn to_resume(
+        &self,
+        context: &Context,
+        selection: &Selection,
+    ) -> Result<Option<Record>, CommandError> {
+        if selection.are_parents_on_target() && selection.unfinished().next().is_some() {
+            return Ok(Some(selection.record.clone()));
+        }
+        self.unfinished(context).await
     }
 
     /// Returns the topic's unfinished migration if it has the requested target and mode.
@@ -171,11 +197,5 @@ impl MigrateArgs {
             )));
         }
         Ok(record)
-    }
-
-    /// Fails unless the target cluster is registered.
-    async fn migrator(&self, context: &Context) -> Result<Migrator, CommandError> {
-        context.admin().await?.cluster(&self.options.to).await?;
-        Ok(self.timing.migrator(context).await?.copy_rate(self.options.flags.copy_rate))
     }
 }

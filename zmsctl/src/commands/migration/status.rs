@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 use zms_sdk::{
     TopicName,
-    migration::{Blocker, MigrationProgress, PastMigration, PastOutcome, Phase},
+    migration::{Blocker, MigrationProgress, Migrator, PastMigration, PastOutcome, Phase},
 };
 
-use super::{messages::rollback_command, progress};
+use super::{failure_topics::Selection, messages::rollback_command, progress};
 use crate::{
     context::Context,
     error::CommandError,
@@ -50,9 +50,15 @@ fn short_blockers(progress: &MigrationProgress) -> String {
     first_few(&blockers.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
-/// Shows one topic's migration in detail.
+/// Shows one topic's migration in detail, with those of its retry and dead-letter topics.
 pub(super) async fn one(context: &Context, topic: &TopicName) -> Result<View, CommandError> {
     let migrator = context.migrator().await?;
+    let view = own(context, &migrator, topic).await?;
+    let selection = Selection::of_last_migration(context, &migrator, topic).await?;
+    selection.add_to_status(&migrator, topic, view).await
+}
+
+async fn own(context: &Context, migrator: &Migrator, topic: &TopicName) -> Result<View, CommandError> {
     let Some(progress) = migrator.status(topic).await? else {
         let cluster = context.admin().await?.topic(topic).await?.cluster;
         let value = json!({ "topic": topic.as_str(), "phase": "idle", "cluster": cluster.as_str() });

@@ -1,14 +1,22 @@
 //! `zmsctl topic migrate` with several topics.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
+use tokio::time::timeout;
 use zms_sdk::{
     ClusterName, TopicName,
-    migration::{Migrator, TopicPlan},
+    migration::{
+        ClusterDrain, DrainProgress, MigrationError, MigrationOutcome, Migrator, TopicDrain, TopicPlan,
+        TopicState,
+    },
 };
 
 use super::{
-    drain::{RESULTS, row, watch},
+    drain::{REFRESH_INTERVAL, RESULTS, Watcher, row},
     drain_display::TopicCounts,
+    failure_topics::{Runs, Selection},
+    monitor::{INTERRUPTED, PAUSED, STOP_TIMEOUT, not_started, pauses_producers},
     options::MigrationArgs,
     plan::Plan,
 };
@@ -17,41 +25,48 @@ use crate::{
     error::CommandError,
     output::{
         text::plural,
-        view::{View, table},
+        view::{Output, View, table},
     },
     signal::Interrupt,
 };
 
-/// Registered topics that migrate in one command.
+/// Topics that migrate in one command.
 pub(super) struct Together<'a> {
     context: &'a Context,
-    /// Each topic with its current cluster.
-    topics: Vec<(TopicName, ClusterName)>,
+    named: Vec<TopicName>,
+    /// The named topics and their retry and dead-letter topics, sorted.
+    all: Vec<TopicName>,
+    selection: Selection,
     options: &'a MigrationArgs,
 }
 
 impl<'a> Together<'a> {
-    /// Fails unless every topic is registered, so that a misspelled name starts nothing.
-    pub(super) async fn new(
+    pub(super) fn new(
         context: &'a Context,
-        names: &[TopicName],
+        named: Vec<TopicName>,
+        selection: Selection,
         options: &'a MigrationArgs,
-    ) -> Result<Self, CommandError> {
-        let admin = context.admin().await?;
-        let mut topics = Vec::new();
-        for name in names {
-            topics.push((name.clone(), admin.topic(name).await?.cluster));
-        }
-        Ok(Self { context, topics, options })
+    ) -> Self {
+        let mut all: Vec<_> =
+            selection.covered.iter().map(|it| &it.topic.name).chain(&named).cloned().collect();
+        all.sort();
+        Self { context, named, all, selection, options }
     }
 
-    fn names(&self) -> Vec<TopicName> {
-        self.topics.iter().map(|(name, _)| name.clone()).collect()
+    /// Returns the cluster of each named topic. Fails unless all are registered, so that a misspelled name
+    /// starts nothing.
+    async fn clusters(&self) -> Result<BTreeMap<&TopicName, ClusterName>, CommandError> {
+        let admin = self.context.admin().await?;
+        let mut clusters = BTreeMap::new();
+        for name in &self.named {
+            clusters.insert(name, admin.topic(name).await?.cluster);
+        }
+        Ok(clusters)
     }
 
     /// Returns the topics that are not `listed`, because they are on the target.
     fn already_there(&self, is_listed: impl Fn(&TopicName) -> bool) -> Vec<&str> {
-        self.topics.iter().filter(|(name, _)| !is_listed(name)).map(|(name, _)| name.as_str()).collect()
+        self.all.iter().filter(|name| !is_listed(name)).map(TopicName::as_str).collect()
     }
 
     fn describe_already_there(&self, topics: &[&str]) -> Option<String> {
@@ -60,20 +75,24 @@ impl<'a> Together<'a> {
 
     pub(super) async fn plan(&self, migrator: &Migrator) -> Result<View, CommandError> {
         let to = &self.options.to;
-        let mut plans = Vec::new();
-        for (plan, preflight) in
-            migrator.preflight_together(&self.names(), &self.options.to_options()).await?
-        {
+        let clusters = self.clusters().await?;
+        let mut plans = self.selection.plans(migrator, self.options).await?;
+        let obstacle = self.selection.obstacle(&plans, self.options);
+        for (plan, preflight) in migrator.preflight_together(&self.named, &self.options.to_options()).await? {
             let TopicPlan { topic, resumes, .. } = plan;
-            let current =
-                self.topics.iter().find(|(name, _)| *name == topic).map_or(to, |(_, cluster)| cluster);
+            let current = clusters.get(&topic).unwrap_or(to);
             let (from, mode, resumes) = match resumes {
                 Some(progress) => (progress.from, progress.mode, Some(progress.phase)),
                 None => (None, self.options.mode(), None),
             };
             let from = from.unwrap_or_else(|| current.clone());
-            plans.push(Plan { topic, from, to: to.clone(), mode, resumes, preflight });
+            let mut plan = Plan { topic, from, to: to.clone(), mode, resumes, preflight };
+            if let Some(check) = &obstacle {
+                plan.refuse(check.clone());
+            }
+            plans.push(plan);
         }
+        plans.sort_by(|one, other| one.topic.cmp(&other.topic));
         let blocked: Vec<_> =
             plans.iter().filter(|plan| !plan.can_begin()).map(|plan| plan.topic.as_str()).collect();
         let failure = (!blocked.is_empty()).then(|| {
@@ -90,13 +109,126 @@ impl<'a> Together<'a> {
     }
 
     pub(super) async fn migrate(
-        &self,
+        mut self,
         migrator: &Migrator,
-        interrupt: Interrupt,
+        mut interrupt: Interrupt,
     ) -> Result<View, CommandError> {
+        let refusal = interrupt.cancellable(self.refusal(migrator)).await;
+        if let Some(refusal) = refusal.unwrap_or_else(|| Err(not_started(&self.named[0])))? {
+            return Ok(self.report(refusal, false).await);
+        }
+        let selection = std::mem::take(&mut self.selection);
+        let mut others =
+            Runs::begin(self.context, migrator, selection, |it| Some(self.options.action(it))).await?;
+        let drain = migrator.start_together(&self.named, self.options.to_options());
+        let ended = self.follow(drain, &mut others, &mut interrupt).await;
+        if ended.is_err() {
+            others.begin_stopping();
+        }
+        others.finish(&mut interrupt).await;
+        let mut ended = ended.map_err(|error| others.add_to_error(&self.named[0], error))?;
+        ended.topics.extend(others.progress().topics);
+        Ok(self.report(ended, others.is_stopping()).await)
+    }
+
+    /// Returns the state of each topic if a retry or dead-letter topic keeps them all from starting.
+    async fn refusal(&self, migrator: &Migrator) -> Result<Option<DrainProgress>, CommandError> {
+        let clusters = self.clusters().await?;
+        if !self.selection.holds_parents(self.options) {
+            return Ok(None);
+        }
+        let plans = self.selection.plans(migrator, self.options).await?;
+        if self.selection.obstacle(&plans, self.options).is_none() {
+            return Ok(None);
+        }
+        let named = clusters.into_iter().filter(|(_, cluster)| *cluster != self.options.to);
+        let named = named.map(|(topic, _)| TopicDrain { topic: topic.clone(), state: TopicState::Waiting });
+        let others = plans.into_iter().map(|plan| {
+            let state = if plan.can_begin() {
+                TopicState::Waiting
+            } else {
+                TopicState::Failed(MigrationError::Refused(plan.preflight.survey.refusals))
+            };
+            TopicDrain { topic: plan.topic, state }
+        });
+        Ok(Some(DrainProgress { topics: named.chain(others).collect() }))
+    }
+
+    /// Displays all migrations until those of the named topics have ended or are interrupted.
+    async fn follow(
+        &self,
+        mut drain: ClusterDrain,
+        others: &mut Runs,
+        interrupt: &mut Interrupt,
+    ) -> Result<DrainProgress, CommandError> {
+        let output = self.context.output();
+        let mut watcher = Watcher::new(output, output == Output::Table);
+        // None until the topics are listed.
+        let mut progress = None;
+        loop {
+            tokio::select! {
+                // Progress is polled first, so that the report includes every migration that has started.
+                biased;
+                changed = timeout(REFRESH_INTERVAL, drain.changed()) => match changed {
+                    Ok(Some(changed)) => progress = Some(changed),
+                    Ok(None) => {
+                        watcher.show(&drain, progress.as_ref());
+                        return Ok(drain.end().await?);
+                    }
+                    Err(_elapsed) => {}
+                },
+                () = others.changed() => {}
+                () = interrupt.received() => {
+                    if others.begin_stopping() {
+                        break;
+                    }
+                    drain.begin_no_more();
+                    if has_paused_producers(progress.as_ref()) || others.pauses_producers() {
+                        watcher.display.print(PAUSED);
+                    }
+                }
+            }
+            if others.is_stopping() && !has_paused_producers(progress.as_ref()) && !others.pauses_producers()
+            {
+                break;
+            }
+            for TopicDrain { topic, state } in progress.iter().flat_map(|progress| &progress.topics) {
+                match state {
+                    TopicState::Moving(progress) => others.observe(progress),
+                    TopicState::Ended(report) if matches!(report.ending, MigrationOutcome::Moved(_)) => {
+                        others.release(topic);
+                    }
+                    TopicState::Failed(MigrationError::Unverified { .. }) => others.release(topic),
+                    _ => {}
+                }
+            }
+            watcher.show(&drain, progress.as_ref());
+            for line in others.update().await {
+                watcher.display.print(&line);
+            }
+        }
+        drop(drain);
+        others.stop().await;
+        let mut progress = progress.ok_or_else(|| not_started(&self.named[0]))?;
+        // Without an answer, the report has the phases that were last seen.
+        let _ = timeout(STOP_TIMEOUT, self.read_phases(&mut progress)).await;
+        Ok(progress)
+    }
+
+    /// A coordinator may have advanced since its last progress.
+    async fn read_phases(&self, progress: &mut DrainProgress) -> Result<(), CommandError> {
+        let admin = self.context.admin().await?;
+        for TopicDrain { topic, state } in &mut progress.topics {
+            if let TopicState::Moving(progress) = state {
+                progress.phase = admin.migration(topic).await?.unwrap_or_default().phase;
+            }
+        }
+        Ok(())
+    }
+
+    async fn report(&self, mut ended: DrainProgress, was_interrupted: bool) -> View {
         let to = &self.options.to;
-        let start = async { Ok(migrator.start_together(&self.names(), self.options.to_options())) };
-        let ended = watch(start, interrupt, self.context.output()).await?;
+        ended.topics.sort_by(|one, other| one.topic.cmp(&other.topic));
         let there = self.already_there(|name| ended.topics.iter().any(|listed| listed.topic == *name));
         let counts = TopicCounts::of(&ended);
         let moved = counts.moved + counts.unverified;
@@ -113,8 +245,18 @@ impl<'a> Together<'a> {
             "topics": ended.topics,
             "alreadyThere": there,
         });
-        let failure = counts.failure(&message);
-        Ok(super::fence::add_to_drain_report(self.context, &ended, View::Report { value, text, failure })
-            .await)
+        let failure = match counts.failure(&message) {
+            Some(_) if was_interrupted => Some(CommandError::WithCode {
+                message: format!("interrupted; {message}, and the same command resumes the others"),
+                code: INTERRUPTED,
+            }),
+            failure => failure,
+        };
+        super::fence::add_to_drain_report(self.context, &ended, View::Report { value, text, failure }).await
     }
+}
+
+fn has_paused_producers(progress: Option<&DrainProgress>) -> bool {
+    let mut topics = progress.into_iter().flat_map(|progress| &progress.topics);
+    topics.any(|topic| matches!(&topic.state, TopicState::Moving(progress) if pauses_producers(progress)))
 }

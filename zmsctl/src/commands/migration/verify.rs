@@ -8,7 +8,7 @@ use zms_sdk::{
     migration::{Check, CheckStatus, MigrationReport},
 };
 
-use super::{preflight::Checklist, report};
+use super::{failure_topics::Selection, preflight::Checklist, report};
 use crate::{
     context::Context,
     error::CommandError,
@@ -25,11 +25,13 @@ pub(super) async fn run(
 ) -> Result<View, CommandError> {
     context.admin().await?.topic(topic).await?;
     let migrator = context.migrator().await?.verify_timeout(timeout);
-    let checks = migrator.verify(topic).await?.ok_or_else(|| {
+    let mut checks = migrator.verify(topic).await?.ok_or_else(|| {
         CommandError::Refused(format!(
             "{topic} has no completed migration to verify; do: zmsctl migrate status {topic}"
         ))
     })?;
+    let selection = Selection::of_last_migration(context, &migrator, topic).await?;
+    checks.extend(selection.verify(&migrator, topic).await?);
     let failure =
         checks.iter().any(|check| check.status == CheckStatus::Block).then(|| failure(topic, &checks));
     let checklist = Checklist(checks);
