@@ -10,3 +10,4 @@ mod page;
 mod pools;
 mod safety;
 mod server;
+mod unhandled;

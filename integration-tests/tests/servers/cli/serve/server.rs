@@ -90,6 +90,19 @@ impl Server {
         }
     }
 
+    /// Returns the first metrics that contain `part`.
+    #[track_caller]
+    pub(super) fn await_metrics(&self, part: &str) -> String {
+        let response = retry(TIMEOUT, POLL, || {
+            let metrics = self.get("/metrics").body;
+            if metrics.contains(part) { Ok(metrics) } else { Err(metrics) }
+        });
+        match response {
+            Ok(metrics) => metrics,
+            Err(last) => panic!("{part} is not among {last}"),
+        }
+    }
+
     /// Waits until every source is current, and returns the status.
     #[track_caller]
     pub(super) fn await_current(&self) -> Value {
