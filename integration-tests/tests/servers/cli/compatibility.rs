@@ -51,10 +51,31 @@ fn a_dead_letter_that_a_release_has_replayed_stays_replayed() {
 }
 
 #[test]
+fn commands_that_alter_list_and_delete_topics_keep_their_exit_codes_and_json_keys() {
+    replay("0.1.2", "topics");
+}
+
+#[test]
+fn pool_commands_keep_their_exit_codes_and_json_keys() {
+    replay("0.1.2", "pools");
+}
+
+#[test]
+fn commands_on_a_group_whose_retry_topic_was_made_by_hand_keep_their_exit_codes_and_json_keys() {
+    replay("0.1.2", "retry-topic");
+}
+
+#[test]
 fn a_released_export_is_restored_whole() {
+    for release in ["0.1.1", "0.1.2"] {
+        restore_export(release);
+    }
+}
+
+fn restore_export(release: &str) {
     let operator = Operator::new();
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let released = fs::read_to_string("tests/fixtures/0.1.1/registry.toml").unwrap();
+    let released = fs::read_to_string(format!("tests/fixtures/{release}/registry.toml")).unwrap();
     // The recorded addresses may belong to other servers on this machine.
     let bootstrap = format!("bootstrap = \"{}\"", silent.local_addr().unwrap());
     let file: Vec<&str> = released
@@ -74,45 +95,63 @@ fn a_released_export_is_restored_whole() {
 /// The registry of a transcript, and the commands that it has left running.
 pub(super) struct Replayed {
     pub(super) operator: Operator,
-    _background: Vec<Background>,
+    name: String,
+    silent: TcpListener,
+    background: Vec<Background>,
 }
 
 pub(super) fn replay(release: &str, transcript: &str) -> Replayed {
-    let operator = Operator::new();
-    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let transcript = fs::read_to_string(format!("tests/fixtures/{release}/{transcript}.jsonl"))
-        .unwrap()
-        .replace("../sdk/tests/fixtures", "tests/fixtures")
-        .replace("$NAME", &Shared::unique("released"))
-        .replace("$KAFKA_A", &Shared::get().a().bootstrap())
-        .replace("$KAFKA_B", &Shared::get().b().bootstrap())
-        .replace("$SILENT", &silent.local_addr().unwrap().to_string());
-    let mut background = Vec::new();
-    for line in transcript.lines() {
-        let step: Value = serde_json::from_str(line).unwrap();
-        if let Some(command) = step.get("start") {
-            background.push(operator.background(&arguments(command)));
-            continue;
-        }
-        if let Some(path) = step["znode"].as_str() {
-            operator.create_nodes(&[(path, step["data"].as_str().unwrap())]);
-            continue;
-        }
-        if step.get("statistics").is_some() {
-            add_statistics_topics(&operator);
-            continue;
-        }
-        let ended = if let Some(command) = step.get("poll") {
-            poll(&operator, &arguments(command), &step)
-        } else if step.get("interrupt").is_some() {
-            background.pop().unwrap().stop()
-        } else {
-            operator.feed(&arguments(&step["run"]), step["stdin"].as_str().unwrap_or_default())
-        };
-        let differences = differences(&step, &ended);
-        assert!(differences.is_empty(), "missing: {differences:?}\n{release}: {line}\nnow: {ended:?}");
+    let mut replayed = Replayed {
+        operator: Operator::new(),
+        name: Shared::unique("released"),
+        silent: TcpListener::bind("127.0.0.1:0").unwrap(),
+        background: Vec::new(),
+    };
+    replayed.continue_with(release, transcript);
+    replayed
+}
+
+impl Replayed {
+    /// Reads a fixture, and fills in its placeholders.
+    pub(super) fn fixture(&self, release: &str, file: &str) -> String {
+        fs::read_to_string(format!("tests/fixtures/{release}/{file}"))
+            .unwrap()
+            .replace("../sdk/tests/fixtures", "tests/fixtures")
+            .replace("$NAME", &self.name)
+            .replace("$KAFKA_A", &Shared::get().a().bootstrap())
+            .replace("$KAFKA_B", &Shared::get().b().bootstrap())
+            .replace("$SILENT", &self.silent.local_addr().unwrap().to_string())
     }
-    Replayed { operator, _background: background }
+
+    /// Replays a transcript in this registry.
+    pub(super) fn continue_with(&mut self, release: &str, transcript: &str) {
+        let operator = &self.operator;
+        let transcript = self.fixture(release, &format!("{transcript}.jsonl"));
+        for line in transcript.lines() {
+            let step: Value = serde_json::from_str(line).unwrap();
+            if let Some(command) = step.get("start") {
+                self.background.push(operator.background(&arguments(command)));
+                continue;
+            }
+            if let Some(path) = step["znode"].as_str() {
+                operator.create_nodes(&[(path, step["data"].as_str().unwrap())]);
+                continue;
+            }
+            if step.get("statistics").is_some() {
+                add_statistics_topics(operator);
+                continue;
+            }
+            let ended = if let Some(command) = step.get("poll") {
+                poll(operator, &arguments(command), &step)
+            } else if step.get("interrupt").is_some() {
+                self.background.pop().unwrap().stop()
+            } else {
+                operator.feed(&arguments(&step["run"]), step["stdin"].as_str().unwrap_or_default())
+            };
+            let differences = differences(&step, &ended);
+            assert!(differences.is_empty(), "missing: {differences:?}\n{release}: {line}\nnow: {ended:?}");
+        }
+    }
 }
 
 fn arguments(command: &Value) -> Vec<&str> {

@@ -1,6 +1,6 @@
-//! Compares the JSON keys and the metrics of `zmsctl serve` with the responses of version 0.1.1.
+//! Compares the JSON keys and the metrics of `zmsctl serve` with the responses of each release.
 
-use std::{collections::BTreeSet, fs};
+use std::collections::BTreeSet;
 
 use serde_json::Value;
 use zms_integration_tests::{
@@ -9,27 +9,28 @@ use zms_integration_tests::{
 };
 
 use super::server::{POLL, Server};
-use crate::cli::compatibility::replay;
+use crate::cli::compatibility::{Replayed, replay};
 
 #[test]
 fn responses_keep_their_json_keys_and_metrics() {
-    // The transcript leaves clients and a migration running.
-    let replayed = replay("0.1.1", "serve");
-    let server = Server::start(&replayed.operator);
+    // The first transcript leaves clients and a migration running. The second adds a pool and a dead letter.
+    let mut replayed = replay("0.1.1", "serve");
+    let server = Server::spawn(Server::command(&replayed.operator).arg("--show-payloads"));
+    compare(&server, &replayed, "0.1.1");
+    replayed.continue_with("0.1.2", "serve");
+    compare(&server, &replayed, "0.1.2");
+}
 
-    for line in fixture("serve-responses.jsonl").lines() {
+fn compare(server: &Server, replayed: &Replayed, release: &str) {
+    for line in replayed.fixture(release, "serve-responses.jsonl").lines() {
         let released: Value = line.parse().unwrap();
         let path = released["get"].as_str().unwrap();
         await_nothing_missing(path, || missing_keys(&released["body"], &server.get(path).json()));
     }
-    let released = metrics(&fixture("serve-metrics.txt"));
+    let released = metrics(&replayed.fixture(release, "serve-metrics.txt"));
     await_nothing_missing("/metrics", || {
         released.difference(&metrics(&server.get("/metrics").body)).cloned().collect()
     });
-}
-
-fn fixture(name: &str) -> String {
-    fs::read_to_string(format!("tests/fixtures/0.1.1/{name}")).unwrap()
 }
 
 #[track_caller]
