@@ -11,6 +11,8 @@
 
 mod checks;
 mod clients;
+#[cfg(test)]
+mod compatibility;
 mod controller;
 mod election;
 mod findings;
