@@ -5,5 +5,6 @@ mod group_settings;
 mod handlers;
 mod modes;
 mod offsets;
+mod retry_topic;
 mod work_stealing;
 mod workers;
