@@ -221,6 +221,7 @@ fn a_delivery_time_is_refused_without_a_timer() {
         let message = numbered(0).deliver_at(SystemTime::now() + Duration::from_secs(3600));
         let sent = site.serve(async |zms| zms.send(&site.name, message).await);
         assert!(matches!(sent, Err(SendError::NotSent { kind: FailureKind::Unsupported, .. })), "{sent:?}");
+        assert!(!sent.unwrap_err().to_string().contains("max.message.bytes"));
     });
 }
 

@@ -285,7 +285,7 @@ impl Drop for ReportScope {
 
 /// Adds the likely causes to a rejection by the cluster that the topic is routed to.
 pub(super) fn explain_rejection(route: &TopicRoute, error: &EngineError, size: usize) -> EngineError {
-    if matches!(error.kind, FailureKind::Other | FailureKind::Denied) {
+    if matches!(error.kind, FailureKind::Other | FailureKind::Denied | FailureKind::Unsupported) {
         // The size of this record is not the cause.
         return error.clone();
     }
