@@ -180,6 +180,31 @@ fn the_retry_topic_of_a_stopped_group_is_needed_for_protection_and_fails_over() 
 }
 
 #[test]
+fn the_linked_topics_of_a_stopped_group_fail_over_with_their_topic_and_not_without_it() {
+    let source = KafkaCluster::start(1).unwrap();
+    let topic = Protected::start(&source, "", |deployment| {
+        deployment.done("group add $T --topic $T --retries --dead-letters failed.$T --wait 60s");
+        deployment.done("topic create $T-quiet --cluster a --partitions 1 --register");
+        deployment.done("group add $T-quiet --topic $T-quiet --retries --wait 60s");
+        deployment.done("topic set $T-quiet --standby b --wait 60s");
+    });
+    let deployment = &topic.deployment;
+    // A member is an idle producer of its retry topic, whereas no producer speaks for the quiet topic.
+    let idle = r#"{"proto":3,"role":"producer","probe":{"cluster":"a","reachable":false},"sends":"idle"}"#;
+    deployment.register("/zms/topic/retry.$T-quiet/member", idle);
+    let cluster = |name: &str| {
+        let listed = deployment.run(&format!("topic list {name} --no-broker-checks -o json"));
+        listed.expect(0).json()[0]["cluster"].clone()
+    };
+
+    source.kill();
+    await_that("all have failed over", || ["$T", "retry.$T", "failed.$T"].map(cluster) == ["b"; 3]);
+    deployment.done("migrate finish $T --accept-stragglers");
+    assert_eq!(deployment.run("migrate status -o json").expect(0).json(), serde_json::json!([]));
+    assert_eq!(["$T-quiet", "retry.$T-quiet"].map(cluster), ["a"; 2]);
+}
+
+#[test]
 fn a_retry_topic_fails_over_with_its_group() {
     let source = KafkaCluster::start(1).unwrap();
     let topic = with_retry_topic(&source);
