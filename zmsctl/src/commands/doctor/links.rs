@@ -113,10 +113,11 @@ impl LinkCheck<'_> {
             } else {
                 "is not in the registry"
             };
-            let is_only_a_name = link.source == LinkSource::Name;
-            return Vec::from_iter(
-                (!is_only_a_name).then(|| subject.unusable(&format!("its {role} {topic} {state}"))),
-            );
+            if link.source == LinkSource::Name {
+                return Vec::new();
+            }
+            let unusable = subject.unusable(&format!("its {role} {topic} {state}"));
+            return subject.unstored().into_iter().chain([unusable]).collect();
         };
         let cluster = &entry.cluster;
         let found = self.inspection.describe(topic, cluster).await;
