@@ -9,6 +9,7 @@ mod commands;
 mod conformance;
 mod elections;
 mod faults;
+mod group_links;
 mod guarantees;
 mod java;
 mod maintenance;

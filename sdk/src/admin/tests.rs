@@ -66,6 +66,43 @@ impl Fixture {
 }
 
 #[tokio::test]
+async fn a_linked_topic_and_its_reader_cannot_be_taken_away_unless_forced() {
+    let admin = Admin::new(MemoryRegistry::new().shared());
+    let billing = group("billing");
+    let reader = group("retry.billing");
+    let a = cluster("a");
+    admin.add_cluster(&a, Format::Json, |it| it.bootstrap = "a:9092".to_owned()).await.unwrap();
+    for name in ["orders", "retry.billing", "failed"] {
+        admin.add_topic(&topic(name), Format::Json, &a, |_| ()).await.unwrap();
+    }
+    admin.add_group(&reader, Format::Json, &topic("retry.billing"), |_| ()).await.unwrap();
+    let link = |it: &mut GroupMeta| {
+        it.retry_topic = Some(topic("retry.billing"));
+        it.dead_letter_topic = Some(topic("failed"));
+    };
+    admin.add_group(&billing, Format::Json, &topic("orders"), link).await.unwrap();
+
+    for result in [
+        admin.remove_topic(&topic("failed"), Safety::Checked).await,
+        admin.remove_group(&reader, Safety::Checked).await,
+        admin.set_group(&reader, Safety::Checked, |it| it.broadcast = true).await.map(drop),
+        admin.set_group(&reader, Safety::Checked, |it| it.topic = topic("orders")).await.map(drop),
+    ] {
+        assert!(matches!(result, Err(AdminError::InUse { .. })), "{result:?}");
+    }
+    let invalid: [fn(&mut GroupMeta); 3] = [
+        |it| it.broadcast = true,
+        |it| it.topic = topic("failed"),
+        |it| it.retry_topic = Some(topic("failed")),
+    ];
+    for change in invalid {
+        let result = admin.set_group(&billing, Safety::Forced, change).await;
+        assert!(matches!(result, Err(AdminError::Invalid { .. })), "{result:?}");
+    }
+    admin.remove_group(&reader, Safety::Forced).await.unwrap();
+}
+
+#[tokio::test]
 async fn entries_keep_the_format_they_were_created_in() {
     let fixture = fixture(Format::Properties).await;
     let created = "clusterName=a\ntype=topic\ngatedIps=\ngatedCluster=";

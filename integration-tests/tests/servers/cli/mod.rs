@@ -8,6 +8,7 @@ mod dead_letters;
 mod doctor;
 mod escaping;
 mod getting_started;
+mod group_links;
 mod group_names;
 mod import;
 mod inspection;
