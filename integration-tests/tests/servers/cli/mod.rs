@@ -17,6 +17,7 @@ mod lists;
 mod messages;
 mod outage_messages;
 mod output;
+mod placed_together;
 mod pools;
 mod secrets;
 mod secured;
