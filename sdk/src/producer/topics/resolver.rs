@@ -142,7 +142,8 @@ impl Resolver {
     /// Returns the topic for a producer that the application may keep, once it is known to have a route.
     pub(crate) async fn open(self: &Arc<Self>, name: &TopicName) -> Result<TopicRef, ResolveError> {
         let may_be_lazy = self.len() >= EAGER_TOPICS && !self.topics.lock().contains_key(name);
-        if may_be_lazy && self.router.is_resolvable(name, Arc::clone(&self.sink)).await {
+        // Boxed to keep the caller's future small.
+        if may_be_lazy && Box::pin(self.router.is_resolvable(name, Arc::clone(&self.sink))).await {
             let lazy = LazyTopic::new(name.clone(), Arc::clone(&self.table), Arc::downgrade(self));
             return Ok(TopicRef::Lazy(Arc::new(lazy)));
         }
