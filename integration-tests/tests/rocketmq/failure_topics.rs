@@ -1,0 +1,43 @@
+//! The retry and dead-letter topics of a stopped group leave `RocketMQ` with their topic.
+
+use zms_integration_tests::{
+    cli::{QUICK, assert_contains},
+    services::Shared,
+    wait::{TIMEOUT, eventually},
+};
+use zms_sdk::{Delivery, Outcome, RetryPolicy, consumer::Exhausted};
+
+use crate::site::{Site, on_each_version, shared};
+
+#[test]
+fn they_migrate_to_kafka_and_unreplayed_letters_are_not_retired() {
+    on_each_version(|version| {
+        let site = Site::on(shared(version));
+        let name = &site.name;
+        let run = |line: String| site.operator.run_line(&line);
+        run(format!("group set {name} --retries --dead-letters --wait 60s")).expect(0);
+        run(format!("cluster add b --bootstrap {}", Shared::get().b().bootstrap())).expect(0);
+        site.serve(async |zms| {
+            let subscriber =
+                zms.subscribe(name).retry(RetryPolicy::new().then(Exhausted::DeadLetter).attempts(1));
+            let member = subscriber.handle_blocking(|_: Delivery| Outcome::Retry).await.unwrap();
+            site.send(zms, 0..1).await;
+            eventually("the letter is stored", || !run(format!("dlq list {name} -o json")).stdout.is_empty())
+                .await;
+            member.shutdown(TIMEOUT).await.unwrap();
+        });
+
+        let risks = "--accept-smaller-message-limit --accept-shorter-retention";
+        let report = run(format!("topic migrate {name} --to b {risks} {QUICK} -o json")).expect(0).json();
+        for index in 0..2 {
+            assert_eq!(
+                report["failureTopics"][index]["state"]["ended"]["ending"]["moved"], "b",
+                "{report:#}"
+            );
+        }
+        let retire = format!("topic retire dlq.{name} --cluster r --accept-auto-creation --plan --wait 60s");
+        assert_contains(&run(retire.clone()).expect(5).stdout, "1 dead letter on r");
+        run(format!("dlq replay {name} --wait 60s")).expect(0);
+        assert_contains(&run(retire).stdout, "no group has an unread record on r");
+    });
+}
