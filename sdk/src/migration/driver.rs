@@ -118,6 +118,7 @@ impl Driver {
         std::mem::take(&mut self.standbys).leave().await;
         drop(self);
         let report = report?;
+        migrator.unseal_dead_letters(&report.topic).await?;
         if has_nothing_to_verify { Ok(report) } else { migrator.verified(report, &progress).await }
     }
 

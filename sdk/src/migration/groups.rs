@@ -21,8 +21,8 @@ pub(super) type Groups = NodeCache<Binding>;
 /// The topics that a group's entry names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Binding {
-    /// The group consumes these topics.
-    To(GroupName, Vec<TopicName>),
+    /// The group consumes these topics, and may name a dead-letter topic.
+    To(GroupName, Vec<TopicName>, Option<TopicName>),
     /// The entry was created but not yet filled.
     Empty,
     /// The entry cannot be parsed.
@@ -46,7 +46,7 @@ impl Cached for Binding {
         let group = GroupName::new(name).map_err(|error| error.to_string());
         let meta = GroupMeta::parse_entry(path, &node.data).map_err(|error| error.to_string());
         Box::pin(std::future::ready(Ok(match group.and_then(|group| Ok((group, meta?))) {
-            Ok((group, Some(meta))) => Self::To(group, meta.topic_names()),
+            Ok((group, Some(meta))) => Self::To(group, meta.topic_names(), meta.dead_letter_topic),
             Ok((_, None)) => Self::Empty,
             Err(reason) => Self::Unreadable {
                 path: path.to_owned(),

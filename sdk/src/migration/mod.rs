@@ -62,6 +62,7 @@
 
 mod clusters;
 mod copy;
+mod dead_letters;
 mod drain;
 mod driver;
 mod error;

@@ -120,7 +120,7 @@ impl<'a> Reader<'a> {
         let mut groups = Vec::new();
         for binding in self.groups.read().await?.values() {
             match binding {
-                Binding::To(group, of) if of.contains(topic) => groups.push(group.clone()),
+                Binding::To(group, of, _) if of.contains(topic) => groups.push(group.clone()),
                 Binding::Unreadable { path, reason, topics } => {
                     // An unreadable group that belongs to other topics does not block this one.
                     if topics.as_ref().is_none_or(|topics| topics.iter().any(|it| it == topic.as_str())) {

@@ -60,7 +60,7 @@ impl Migrator {
     async fn read_failure_topics(&self, topic: &TopicName) -> Result<FailureTopics, RegistryError> {
         let bindings = self.shared.groups.read().await?;
         let groups = bindings.values().filter_map(|binding| match binding {
-            Binding::To(group, topics) if topics.contains(topic) => Some(group.clone()),
+            Binding::To(group, topics, _) if topics.contains(topic) => Some(group.clone()),
             _ => None,
         });
         let reads: Vec<_> = groups.map(|group| self.links_of(group)).collect();

@@ -117,7 +117,7 @@ async fn linked(shared: &Shared, topic: &TopicName, target: &ClusterName) -> Res
     let (mut seen, mut pending) = (BTreeSet::from([topic]), vec![topic]);
     while let Some(current) = pending.pop() {
         for binding in bindings.values() {
-            let Binding::To(group, topics) = binding else { continue };
+            let Binding::To(group, topics, _) = binding else { continue };
             if topics.len() < 2 || !topics.contains(current) {
                 continue;
             }

@@ -9,7 +9,7 @@ use crate::{
 async fn bound(groups: &Groups) -> Vec<(String, String)> {
     let read = groups.read().await.unwrap();
     let of = |(name, binding): (&String, &Binding)| match binding {
-        Binding::To(_, topic) => (name.clone(), topic[0].to_string()),
+        Binding::To(_, topic, _) => (name.clone(), topic[0].to_string()),
         other => (name.clone(), format!("{other:?}")),
     };
     read.iter().map(of).collect()
