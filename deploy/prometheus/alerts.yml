@@ -37,7 +37,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "Topic {{ $labels.topic }} would not fail over now; `zmsctl topic show` says why."
+          summary: "Topic {{ $labels.topic }} is not protected; `zmsctl topic show` says why."
       # Retries wait in their topic until they are due. Also exclude any group that uses `Subscriber::delay`.
       - alert: ZmsGroupLagging
         expr: >-

@@ -81,7 +81,7 @@ tests:
         alertname: ZmsTopicUnprotected
         exp_alerts:
           - exp_labels: { severity: warning, topic: orders }
-            exp_annotations: { summary: "Topic orders would not fail over now; `zmsctl topic show` says why." }
+            exp_annotations: { summary: "Topic orders is not protected; `zmsctl topic show` says why." }
   - interval: 1m
     input_series:
       - series: 'zmsctl_topic_failover{topic="orders",state="protected"}'
