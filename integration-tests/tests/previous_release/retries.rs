@@ -50,7 +50,8 @@ fn a_retry_of_either_release_runs_on_either_and_is_neither_lost_nor_early() {
     });
     journal.await_retries(Previous, Previous);
 
-    // The assignment decides who reads what while both run. A member that stops leaves its retries to the other.
+    // The assignment decides who reads what while both run. A member that stops leaves its retries to the
+    // other.
     let current =
         block_on(Zms::builder().zookeeper(&deployment.operator.registry).without_snapshot().connect());
     let current = current.unwrap();
@@ -82,7 +83,8 @@ fn start_previous(deployment: &Deployment<'_>, journal: &Journal) -> Background 
     Background::start(command.arg(&deployment.topic).arg(journal.0.path()).stdin(Stdio::piped()))
 }
 
-/// Waits until both members own partitions of both topics, and each has then failed messages with long delays.
+/// Waits until both members own partitions of both topics, and each has then failed messages with long
+/// delays.
 fn await_both(deployment: &Deployment<'_>, journal: &Journal) {
     for group in ["$T", "retry.$T"] {
         await_that(&format!("{group} has two members"), || {

@@ -1,5 +1,5 @@
-//! A member with a retry topic. The tests call [`join`] for the current release, and `./dev` builds this file as
-//! a program of the previous one.
+//! A member with a retry topic. The tests call [`join`] for the current release, and `./dev` builds this file
+//! as a program of the previous one.
 //!
 //! Usage: `retry_member GROUP JOURNAL`. The program runs until its standard input closes.
 

@@ -71,8 +71,8 @@ impl Admin {
     /// Removes a topic from the registry. The Kafka topic and its migration record remain.
     ///
     /// # Errors
-    /// [`AdminError::Missing`]; [`AdminError::Moving`]; [`AdminError::InUse`] with its groups and producers, or
-    /// with the groups whose retries or dead letters it holds, unless forced.
+    /// [`AdminError::Missing`]; [`AdminError::Moving`]; [`AdminError::InUse`] with its groups and producers,
+    /// or with the groups whose retries or dead letters it holds, unless forced.
     pub async fn remove_topic(&self, name: &TopicName, safety: Safety) -> Result<(), AdminError> {
         for _ in 0..ATTEMPTS {
             if safety == Safety::Checked {

@@ -18,8 +18,8 @@ impl FailureRoutes {
         Arc::new(Self { registry, resolver, topics: Mutex::default() })
     }
 
-    /// Makes the producers follow the topic's route for as long as the handle lives. Returns whether the topic
-    /// is registered, or `None` if the registry does not answer.
+    /// Makes the producers follow the topic's route for as long as the handle lives. Returns whether the
+    /// topic is registered, or `None` if the registry does not answer.
     pub(super) async fn keep(&self, topic: TopicName) -> Option<bool> {
         if self.resolver.has_route(&topic) {
             return Some(true);

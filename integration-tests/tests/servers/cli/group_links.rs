@@ -1,4 +1,5 @@
-//! The set-up of a group's retry and dead-letter topics, by `group` and `apply`, and what `doctor` says about them.
+//! The set-up of a group's retry and dead-letter topics, by `group` and `apply`, and what `doctor` says about
+//! them.
 
 use std::time::SystemTime;
 

@@ -212,7 +212,8 @@ impl GroupMeta {
         self.document.format()
     }
 
-    /// Returns the retry topic and the dead-letter topic among the fields that version 0.1.2 exports as unknown.
+    /// Returns the retry topic and the dead-letter topic among the fields that version 0.1.2 exports as
+    /// unknown.
     #[doc(hidden)]
     pub fn links_of_fields(path: &str, fields: &str) -> [Option<TopicName>; 2] {
         let document = Document::parse(path, fields.as_bytes()).ok().flatten();

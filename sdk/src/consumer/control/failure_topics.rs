@@ -56,8 +56,8 @@ impl FailureTopics {
         self.dead_letters.as_ref().filter(|_| self.needs_dead_letters)
     }
 
-    /// Resolves the routes, so that the first failure does not depend on the registry. The subscription starts
-    /// even if that fails, because other messages do not need these topics.
+    /// Resolves the routes, so that the first failure does not depend on the registry. The subscription
+    /// starts even if that fails, because other messages do not need these topics.
     pub(crate) async fn resolve(&self, registry: &RegistryProbe) {
         if (registry.away_since)().is_none() {
             let topics = self.retries.iter().chain(&self.dead_letters);

@@ -137,9 +137,9 @@ impl RetryPolicy {
     /// **This gives up the order per key.** Later messages pass the failed one, and any member may handle its
     /// retry. One member never runs two calls for a key at once, but two members can.
     ///
-    /// An operator sets the topic up with `zmsctl group set GROUP --retries --dead-letters`. Every member then
-    /// reads it, with the same handler and limits, and this option decides whether the member writes there. A
-    /// retry never runs early. One that the topic does not take waits in memory.
+    /// An operator sets the topic up with `zmsctl group set GROUP --retries --dead-letters`. Every member
+    /// then reads it, with the same handler and limits, and this option decides whether the member writes
+    /// there. A retry never runs early. One that the topic does not take waits in memory.
     ///
     /// The policy must [end](Self::then) in [`Exhausted::DeadLetter`] or [`Exhausted::Skip`]. The first is
     /// the default if the group's entry names a dead-letter topic. The subscription must be a member of its

@@ -74,7 +74,8 @@ fn truncate(records: &mut Records, limit: i64) -> bool {
     records.len() < count
 }
 
-/// Makes the client fetch again from a `limit` that it has passed. Every record before that has been delivered.
+/// Makes the client fetch again from a `limit` that it has passed. Every record before that has been
+/// delivered.
 fn stop_at(state: &mut PartitionState, limit: i64, gaps: &mut Gaps) {
     // Until a pending seek is done, the client's position is unrelated to the assignment's.
     if let (false, Some(assignment)) = (state.seek, &state.assignment) {

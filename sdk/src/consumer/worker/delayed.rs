@@ -100,8 +100,8 @@ impl Delayed {
         self.assignments.entry(slice.assignment().epoch.0).or_default().push_back((slice, now_ms));
     }
 
-    /// Finds the first of a retry topic's fetched records that must be fetched again later. Such records could
-    /// otherwise fill the buffer, and keep the retries of other partitions waiting.
+    /// Finds the first of a retry topic's fetched records that must be fetched again later. Such records
+    /// could otherwise fill the buffer, and keep the retries of other partitions waiting.
     pub(super) fn first_not_due(&self, records: &Records, now_ms: u64) -> Option<NotDue> {
         if !matches!(self.rule, DueRule::Retry(..)) {
             return None;

@@ -160,7 +160,8 @@ impl OutcomeProcessor {
     ) -> Option<Duration> {
         let Err(failure) = result else {
             if attempt.is_move() {
-                // This is no handled message. If the assignment has ended, the next owner stores a second copy.
+                // This is no handled message. If the assignment has ended, the next owner stores a second
+                // copy.
                 guard.complete(message.offset());
             } else {
                 self.complete(message, guard, 0);

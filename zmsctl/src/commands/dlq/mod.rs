@@ -1,8 +1,8 @@
 //! `zmsctl dlq`: lists and replays a group's dead letters, without a consumer group.
 //!
 //! [`source`] finds the logs of the dead-letter topic on all clusters, [`reader`] merges them into one sequence, and
-//! [`selection`] filters it. [`recent`] serves the web page. The letters and the record of replayed ones are in
-//! [`crate::unhandled`], which also counts them.
+//! [`selection`] filters it. [`recent`] serves the web page. The letters and the record of replayed ones are
+//! in [`crate::unhandled`], which also counts them.
 
 mod audience;
 mod display;

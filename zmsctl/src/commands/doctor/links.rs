@@ -46,7 +46,8 @@ pub(super) async fn check(context: &Context, admin: &Admin, snapshot: &RegistryS
     findings
 }
 
-/// Returns a group if it or one of its topics is in scope. A reader's failures belong to the group that it works for.
+/// Returns a group if it or one of its topics is in scope. A reader's failures belong to the group that it
+/// works for.
 fn selected<'a>(name: &str, snapshot: &'a RegistrySnapshot) -> Option<(GroupName, &'a GroupMeta)> {
     let entry = snapshot.group(name)?;
     let name = GroupName::new(name).ok()?;
@@ -149,7 +150,8 @@ impl LinkCheck<'_> {
         findings
     }
 
-    /// Finds the faults in the entries of the group and its reader, which a forced edit or another tool can cause.
+    /// Finds the faults in the entries of the group and its reader, which a forced edit or another tool can
+    /// cause.
     fn entry_fault(&self, subject: &Subject<'_>) -> Option<Finding> {
         let Subject { group, role, link } = *subject;
         let topic = &link.topic;

@@ -17,12 +17,13 @@ use crate::{context::Context, error::CommandError, output::print::note};
 
 #[derive(Debug, Args)]
 pub(super) struct LinkArgs {
-    /// Give the group the retry topic retry.GROUP. Whatever is missing is created and registered, with settings and a
-    /// standby that suit the group's topics. With false, the group no longer names the topic, which stays.
+    /// Give the group the retry topic retry.GROUP. Whatever is missing is created and registered, with
+    /// settings and a standby that suit the group's topics. With false, the group no longer names the topic,
+    /// which stays.
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "true|false")]
     retries: Option<bool>,
-    /// Give the group a dead-letter topic in the same way. Several groups may share one. Default: the one that it has, or
-    /// dlq.GROUP.
+    /// Give the group a dead-letter topic in the same way. Several groups may share one. Default: the one
+    /// that it has, or dlq.GROUP.
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_parser = parse_choice, value_name = "TOPIC|false")]
     dead_letters: Option<LinkChoice>,
 }

@@ -70,7 +70,8 @@ pub(crate) enum Command {
     /// Register a consumer group for one or more topics, on their cluster.
     #[command(after_help = ADD_EXAMPLES)]
     Add(AddArgs),
-    /// Change a group. Running consumers apply the change, but use a new retry or dead-letter topic after a restart.
+    /// Change a group. Running consumers apply the change, but use a new retry or dead-letter topic after a
+    /// restart.
     #[command(after_help = SET_EXAMPLES)]
     Set(SetArgs),
     #[command(flatten)]
@@ -84,7 +85,8 @@ pub(crate) enum Command {
     #[command(after_help = list::EXAMPLES)]
     List(list::GroupListArgs),
     /// Show a group's committed offset, lag and consumer for each partition. Without a committed offset, the whole log
-    /// counts as lag. Also shows the group's waiting retries and its unreplayed dead letters, from all clusters.
+    /// counts as lag. Also shows the group's waiting retries and its unreplayed dead letters, from all
+    /// clusters.
     #[command(after_help = LAG_EXAMPLES)]
     Lag {
         /// The group name. With the wildcards *, ? or [a-z], the total lag of each matching group is shown.
@@ -96,7 +98,8 @@ pub(crate) enum Command {
     /// Reset the committed offsets of a group that has no members.
     #[command(after_help = reset::EXAMPLES)]
     ResetOffsets(reset::ResetArgs),
-    /// Remove a group without members or waiting retries from the registry. Its committed offsets stay in Kafka.
+    /// Remove a group without members or waiting retries from the registry. Its committed offsets stay in
+    /// Kafka.
     Remove {
         /// The group name.
         name: GroupName,
@@ -314,7 +317,8 @@ impl SetArgs {
         Ok(View::One(json(self.name.as_str(), &group)))
     }
 
-    /// Checks that `edit` leaves no failed message unattended, and sets up the topics that the entry will name.
+    /// Checks that `edit` leaves no failed message unattended, and sets up the topics that the entry will
+    /// name.
     async fn prepare_links(
         &self,
         context: &Context,

@@ -198,7 +198,8 @@ impl ResetArgs {
         .await
     }
 
-    /// Waiting retries have offsets of their own, so they reach the handler whatever the reset skips or repeats.
+    /// Waiting retries have offsets of their own, so they reach the handler whatever the reset skips or
+    /// repeats.
     async fn note_retries(&self, context: &Context, group: &GroupMeta) -> Result<(), CommandError> {
         let name = &self.name;
         let Some(link) = context.admin().await?.group_links(name, group).await?.retries else {

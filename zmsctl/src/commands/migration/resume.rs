@@ -41,15 +41,15 @@ pub(crate) struct RunArgs {
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct OverrideArgs {
-    /// Abandon the old cluster: groups switch immediately, and order is not kept. Its backlog is consumed when it is
-    /// back.
+    /// Abandon the old cluster: groups switch immediately, and order is not kept. Its backlog is consumed
+    /// when it is back.
     #[arg(long)]
     source_is_dead: bool,
     /// Do not wait for this group's backlog, like `migrate skip-group`. Repeatable.
     #[arg(long, value_name = "GROUP")]
     skip_group: Vec<GroupName>,
-    /// Switch this group without committing its start offsets, if the new cluster rejects them. Its consumers may
-    /// repeat or miss messages there. Repeatable.
+    /// Switch this group without committing its start offsets, if the new cluster rejects them. Its consumers
+    /// may repeat or miss messages there. Repeatable.
     #[arg(long, value_name = "GROUP")]
     without_offsets: Vec<GroupName>,
 }

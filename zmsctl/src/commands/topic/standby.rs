@@ -26,7 +26,8 @@ pub(super) struct StandbyArgs {
     #[arg(long, value_name = "CLUSTER", conflicts_with = "cluster")]
     #[expect(clippy::option_option, reason = "clap's type for an option whose value is optional")]
     standby: Option<Option<ClusterName>>,
-    /// Remove the standby, also from the topics that its groups' entries name. The topic stays on that cluster's brokers.
+    /// Remove the standby, also from the topics that its groups' entries name. The topic stays on that
+    /// cluster's brokers.
     #[arg(long, conflicts_with = "standby")]
     no_standby: bool,
 }

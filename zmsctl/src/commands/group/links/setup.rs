@@ -1,7 +1,7 @@
 //! Creates and registers whatever the links of a group need.
 //!
-//! The caller writes the group's entry afterwards. An interrupted run therefore leaves no dangling link, and the
-//! next one continues it.
+//! The caller writes the group's entry afterwards. An interrupted run therefore leaves no dangling link, and
+//! the next one continues it.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -28,7 +28,8 @@ use crate::{
 };
 
 const DAY_MS: i64 = 86_400_000;
-/// The settings that a new topic takes from the group's topic, if that does not inherit them from the brokers.
+/// The settings that a new topic takes from the group's topic, if that does not inherit them from the
+/// brokers.
 const COPIED_SETTINGS: [&str; 2] = ["min.insync.replicas", "unclean.leader.election.enable"];
 
 /// What is missing for the links of one group.
@@ -234,8 +235,8 @@ impl SetUp {
         Ok(())
     }
 
-    /// A failed message is kept at least as long as its original. Its size can be up to the limit of its topic,
-    /// or up to that of the clients if it was compressed there.
+    /// A failed message is kept at least as long as its original. Its size can be up to the limit of its
+    /// topic, or up to that of the clients if it was compressed there.
     fn settings(&self, role: Role, cluster: &BTreeMap<String, String>) -> BTreeMap<String, String> {
         let least = DAY_MS * if role == Role::Retries { 7 } else { 30 };
         let retentions = self.sources.iter().filter_map(|source| source.number("retention.ms"));

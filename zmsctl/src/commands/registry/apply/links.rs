@@ -47,8 +47,8 @@ impl Plan<'_> {
         }
     }
 
-    /// Finds what the groups' links lack once the file's entries are written, and refuses the changes that would
-    /// leave failed messages unattended.
+    /// Finds what the groups' links lack once the file's entries are written, and refuses the changes that
+    /// would leave failed messages unattended.
     pub(super) async fn check_links(&mut self, context: &Context) {
         let inspection = &Inspection::new(context, &self.planned);
         let file = self.file;
@@ -72,7 +72,8 @@ impl Plan<'_> {
         checks.await;
     }
 
-    /// Sets up and writes the groups whose links lack something. They take turns, because they may share a topic.
+    /// Sets up and writes the groups whose links lack something. They take turns, because they may share a
+    /// topic.
     pub(super) async fn carry_out_links(&mut self, context: &Context) {
         let inspection = &Inspection::new(context, &Admin::new(self.registry.clone()));
         for step in self.steps.iter_mut().filter(|step| step.problem.is_none() && step.set_up.is_some()) {
