@@ -130,7 +130,7 @@ async fn a_backlog_under_a_rate_limit_does_not_keep_retries_waiting() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn none_of_three_members_runs_more_than_half_of_the_retries() {
-    const MESSAGES: usize = 290;
+    const EACH: usize = 280;
     let (sandbox, zms) = deployment(18).await;
     let mut members = Vec::new();
     for _ in 0..3 {
@@ -141,9 +141,12 @@ async fn none_of_three_members_runs_more_than_half_of_the_retries() {
     }
     let share = |member: &Subscription| member.inspect().topics[1].partitions.len();
     eventually("the members share the retry topic", || members.iter().all(|it| share(&it.0) == 6)).await;
-    let messages = (10..MESSAGES).map(|number| Message::new(number.to_string())).collect();
+    let messages = (10..10 + 2 * EACH).map(|number| Message::new(number.to_string())).collect();
     assert!(within("the sends", zms.send_batch("orders", messages)).await.iter().all(Result::is_ok));
-    let counts = || members.iter().map(|it| it.1.count_where(|it| number_of(it) >= 10)).collect::<Vec<_>>();
-    eventually("all retries have run", || counts().iter().sum::<usize>() >= MESSAGES - 10).await;
-    assert!(counts().iter().all(|count| count * 2 <= MESSAGES - 10), "{:?}", counts());
+    for parity in [0, 1] {
+        let has_delay = |it: &Delivery| number_of(it) >= 10 && number_of(it) % 2 == parity;
+        let counts = || members.iter().map(|it| it.1.count_where(has_delay)).collect::<Vec<_>>();
+        eventually("all retries with one delay have run", || counts().iter().sum::<usize>() >= EACH).await;
+        assert!(counts().iter().all(|count| count * 2 <= EACH), "{:?}", counts());
+    }
 }
