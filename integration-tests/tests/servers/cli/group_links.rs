@@ -118,6 +118,13 @@ fn a_topic_that_cannot_serve_is_refused_before_anything_is_written() {
     fixture.done("group add retry.$T --topic retry.$T");
     assert!(!doctor(&fixture).to_string().contains("retry"), "the topic is an application's");
     fixture.done("group remove retry.$T");
+    fixture.done("topic create other-$T --cluster a --partitions 1 --register");
+    fixture.done("group add other-$T --topic other-$T");
+    let borrow = "group set $T --dead-letters other-$T";
+    reports(&fixture, borrow, 5, "consumes it");
+    write_records(fixture.source(), &fixture.expand("other-$T"), 0, &[PlainRecord::text("key", "own")]);
+    reports(&fixture, borrow, 5, "its records are not dead letters");
+    fixture.done("group set $T --dead-letters False");
 
     let record = r#"{"schema":1,"id":"m1","phase":"prepare","from":"a","to":"b"}"#;
     fixture.operator.with_registry(async |registry| {

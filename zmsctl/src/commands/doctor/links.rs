@@ -124,12 +124,12 @@ impl LinkCheck<'_> {
         let found = self.inspection.describe(topic, cluster).await;
         if role == Role::Retries && link.source == LinkSource::Name {
             let content = match &found {
-                Ok(Some(_)) => self.inspection.content(topic, cluster).await,
+                Ok(Some(_)) => self.inspection.content(role, topic, cluster).await,
                 Ok(None) => Ok(Content::Empty),
                 Err(problem) => Err(problem.clone()),
             };
             match content {
-                Ok(Content::Retries) => {}
+                Ok(Content::Failures) => {}
                 Ok(Content::Other) => return Vec::new(),
                 Ok(Content::Empty) => return vec![subject.unconfirmed()],
                 Err(problem) => return vec![subject.unknown(cluster, &problem)],

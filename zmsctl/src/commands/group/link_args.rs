@@ -135,9 +135,10 @@ pub(crate) async fn advise_restart(admin: &Admin, group: GroupChange<'_>) {
 }
 
 fn parse_choice(text: &str) -> Result<LinkChoice, NameError> {
-    match text {
-        "true" => Ok(LinkChoice::Default),
-        "false" => Ok(LinkChoice::None),
-        topic => topic.parse().map(LinkChoice::Topic),
+    // These words are valid topic names too, but nobody means them as such.
+    match text.to_ascii_lowercase().as_str() {
+        "true" | "yes" | "on" => Ok(LinkChoice::Default),
+        "false" | "no" | "off" | "none" => Ok(LinkChoice::None),
+        _ => text.parse().map(LinkChoice::Topic),
     }
 }

@@ -20,7 +20,10 @@ use crate::{
     },
     context::{Context, connect_cluster, run_blocking},
     error::CommandError,
-    unhandled::log_reader::{ClusterLog, LogReader},
+    unhandled::{
+        letter,
+        log_reader::{ClusterLog, LogReader},
+    },
 };
 
 /// Room for the headers that the SDK adds to a retry or a dead letter.
@@ -52,11 +55,12 @@ pub(crate) struct Fault {
     pub(crate) loses_messages: bool,
 }
 
-/// What the newest records say about a topic that has the name of a retry topic.
+/// The kind of a topic's newest records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Content {
     Empty,
-    Retries,
+    /// Retries or dead letters, whichever the topic's role asks for.
+    Failures,
     Other,
 }
 
@@ -116,8 +120,13 @@ impl<'a> Inspection<'a> {
             .await
     }
 
-    /// Reads the last record of each partition of an existing topic, until one is a retry.
-    pub(crate) async fn content(&self, topic: &TopicName, cluster: &ClusterName) -> Result<Content, Problem> {
+    /// Reads the last record of each partition of an existing topic, until one suits `role`.
+    pub(crate) async fn content(
+        &self,
+        role: Role,
+        topic: &TopicName,
+        cluster: &ClusterName,
+    ) -> Result<Content, Problem> {
         let last = |log: &LogRange| LogRange { low: log.low.max(log.high - 1), high: log.high };
         let log = ClusterLog {
             topic: topic.clone(),
@@ -133,13 +142,16 @@ impl<'a> Inspection<'a> {
         let timeout = self.context.timeout();
         let read = run_blocking(move || {
             let mut reader = LogReader::open(log, &group, &registry)?;
-            let mut has_retry = false;
-            while !has_retry && !reader.remaining().is_empty() {
+            let mut has_failure = false;
+            while !has_failure && !reader.remaining().is_empty() {
                 reader.advance(&reader.unfinished(), timeout, |record| {
-                    has_retry |= record.headers.iter().any(|header| header.name == DUE_HEADER);
+                    has_failure |= record.headers.iter().any(|header| match role {
+                        Role::Retries => header.name == DUE_HEADER,
+                        Role::DeadLetters => header.name.starts_with(letter::PREFIX),
+                    });
                 })?;
             }
-            Ok(if has_retry { Content::Retries } else { Content::Other })
+            Ok(if has_failure { Content::Failures } else { Content::Other })
         });
         Ok(read.await?)
     }

@@ -40,9 +40,7 @@ impl Losses {
         let found = Box::pin(unhandled::of_group(context, name, before)).await?;
         if has_retries && !found.retries.waiting.is_zero() {
             let waiting = amount(Role::Retries, &found.retries.waiting);
-            losses
-                .0
-                .push(format!("group {name} has {waiting}, which its members would not handle as before"));
+            losses.0.push(format!("group {name} has {waiting}, which no member might read afterwards"));
         }
         if let Some(topic) = forgotten.filter(|_| !found.dead_letters.is_zero()) {
             let letters = amount(Role::DeadLetters, &found.dead_letters);

@@ -297,11 +297,50 @@ impl Link<'_> {
         }
         match role {
             Role::Retries => self.check_retry_use(inspection, group).await,
-            Role::DeadLetters => match retry_owner(inspection, topic.as_str()).await? {
-                Some(owner) => Err(self.refusal(&format!("it is the retry topic of group {owner}"))),
-                None => Ok(()),
-            },
+            Role::DeadLetters => self.check_dead_letter_use(inspection, group).await,
         }
+    }
+
+    async fn check_dead_letter_use(
+        &self,
+        inspection: &Inspection<'_>,
+        group: GroupChange<'_>,
+    ) -> Result<(), Problem> {
+        let Self { role, topic, cluster, .. } = *self;
+        let admin = &inspection.admin;
+        if let Some(owner) = retry_owner(inspection, topic.as_str()).await? {
+            return Err(self.refusal(&format!("it is the retry topic of group {owner}")));
+        }
+        // A second group may read a dead-letter topic, so only the name tells an empty one from any other.
+        if self.entry.is_none() || topic.as_str().starts_with("dlq.") {
+            return Ok(());
+        }
+        let own = match group.before {
+            Some(before) => admin.group_links(group.name, before).await?.dead_letters,
+            None => Vec::new(),
+        };
+        let entries = admin.group_entries().await?;
+        let mut linked = entries.iter().filter_map(|it| role.topic_of(it.meta.as_ref().ok()?.as_ref()?));
+        if own.iter().any(|link| link.topic == *topic) || linked.any(|other| other == topic) {
+            return Ok(());
+        }
+        let content = if self.found.is_some() {
+            inspection.content(role, topic, cluster).await?
+        } else {
+            Content::Empty
+        };
+        let sign = match content {
+            Content::Failures => None,
+            Content::Other => Some("its records are not dead letters".to_owned()),
+            Content::Empty if !admin.producers(topic).await?.is_empty() => {
+                Some("it has producers".to_owned())
+            }
+            Content::Empty => {
+                let groups = inspection.context.groups_of(topic).await?;
+                groups.first().map(|other| format!("group {other} consumes it"))
+            }
+        };
+        sign.map_or(Ok(()), |sign| Err(self.refusal(&format!("an application seems to use it, as {sign}"))))
     }
 
     async fn check_retry_use(
@@ -332,10 +371,13 @@ impl Link<'_> {
         if is_known || self.entry.is_none() {
             return Ok(());
         }
-        let content =
-            if self.found.is_some() { inspection.content(topic, cluster).await? } else { Content::Empty };
+        let content = if self.found.is_some() {
+            inspection.content(self.role, topic, cluster).await?
+        } else {
+            Content::Empty
+        };
         let sign = match content {
-            Content::Retries => None,
+            Content::Failures => None,
             Content::Other => Some("its records are not retries".to_owned()),
             Content::Empty if !admin.producers(topic).await?.is_empty() => {
                 Some("it has producers".to_owned())

@@ -233,7 +233,8 @@ async fn check_users(admin: &Admin, topic: &TopicName, is_registered: bool) -> R
         users => Check::block(
             USERS,
             format!("the topic is in use by {}", first_few(users)),
-            "stop the services, and remove each group: zmsctl group remove NAME",
+            "stop the services, and remove each group: zmsctl group remove NAME; for a group that only sends \
+             failures there: zmsctl group set NAME with --retries false or --dead-letters false",
         ),
     })
 }
