@@ -11,7 +11,7 @@ use zms_integration_tests::{
     services::{KafkaCluster, RocketMqCluster, Shared},
     wait::{TIMEOUT, eventually_within},
 };
-use zms_sdk::{Delivery, Outcome, RetryPolicy, Subscription, Zms, consumer::Exhausted, status::Health};
+use zms_sdk::{Delivery, Outcome, RetryPolicy, Subscription, Zms, status::Health};
 
 use crate::site::{Site, numbered, on_each_engine, on_each_version, prepare};
 
@@ -139,7 +139,7 @@ fn through_a_registry_outage_a_rollback_and_an_interrupted_migration() {
             second.close(TIMEOUT).await.unwrap();
 
             // The option is rolled back while retries wait.
-            let member = service.start(zms, RetryPolicy::new().then(Exhausted::DeadLetter)).await;
+            let member = service.start(zms, RetryPolicy::new()).await;
             service.assert_settled(400).await;
             assert_eq!(member.inspect().counts.stored_retries, 0);
             member.shutdown(TIMEOUT).await.unwrap();

@@ -9,6 +9,7 @@ use zms_integration_tests::{
 use zms_sdk::{
     Delivery, Message, Outcome, RetryPolicy,
     admin::{GroupMeta, Safety},
+    consumer::Exhausted,
     status::{Cause, Health},
     testing::Sandbox,
 };
@@ -77,7 +78,7 @@ async fn a_blocked_retry_is_not_reported_as_a_partition_of_the_groups_topic() {
     link(&sandbox, "dlq.billing").await;
     store(&zms, 10, 7, 0, 0).await;
     // The stored attempt has used up this policy already.
-    let subscriber = zms.subscribe("billing").retry(RetryPolicy::new().attempts(1));
+    let subscriber = zms.subscribe("billing").retry(RetryPolicy::new().attempts(1).then(Exhausted::Block));
     let handler = |it: Delivery| if number_of(&it) == 10 { Outcome::Retry } else { Outcome::Done };
     let billing = subscriber.handle_blocking(handler).await.unwrap();
     await_problem(&billing, "a retry is blocked in partition 7 of the group retry.billing").await;

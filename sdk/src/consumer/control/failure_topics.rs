@@ -19,12 +19,15 @@ const START_LIMIT: Duration = Duration::from_secs(5);
 
 /// The topics to which a subscription sends through its handle.
 #[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(crate) struct FailureTopics {
     pub(crate) retries: Option<TopicName>,
     /// A handler can ask for a dead letter under any policy.
     dead_letters: Option<TopicName>,
     /// The policy or the group's entry mentions dead letters, so their topic must exist.
     needs_dead_letters: bool,
+    /// The group's entry names a dead-letter topic.
+    pub(crate) has_linked_dead_letters: bool,
     /// The application has not chosen where dead letters go.
     follows_entry: bool,
     has_assignment_callback: bool,
@@ -46,6 +49,7 @@ impl FailureTopics {
             retries,
             dead_letters: dead_letters.map(|(topic, _)| topic),
             needs_dead_letters: options.retry.uses_dead_letters(),
+            has_linked_dead_letters: linked_dead_letters.is_some(),
             follows_entry,
             has_assignment_callback: options.on_assignment.is_some(),
         }

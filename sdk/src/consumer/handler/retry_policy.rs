@@ -153,10 +153,15 @@ impl RetryPolicy {
     /// Applies the defaults that depend on the dead-letter topic in the group's entry.
     pub(crate) fn with_linked_dead_letters(mut self, linked: Option<&TopicName>) -> Self {
         if self.has_retry_topic && linked.is_some() {
-            self.exhausted.get_or_insert(Exhausted::DeadLetter);
+            self.default_to_dead_letters();
         }
         self.dead_letter_topic = self.dead_letter_topic.or_else(|| linked.map(ToString::to_string));
         self
+    }
+
+    /// Makes the last step a dead letter, unless the application has chosen one.
+    pub(crate) fn default_to_dead_letters(&mut self) {
+        self.exhausted.get_or_insert(Exhausted::DeadLetter);
     }
 
     fn last_step(&self) -> Exhausted {

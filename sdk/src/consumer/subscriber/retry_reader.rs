@@ -49,6 +49,10 @@ fn check_policy(options: &Options) -> Result<(), &'static str> {
 
 fn reader_options(mut options: Options, group: &GroupBinding) -> Options {
     options.retries_of = Some(group.route.clone());
+    // A stored retry still ends in a dead letter after the option that stored it has been rolled back.
+    if group.failure_topics.has_linked_dead_letters {
+        options.retry.default_to_dead_letters();
+    }
     // The longest wait that a manual switch allows for.
     options.delay = LONGEST_DELAY;
     // A member may store a retry before the reader has its first offsets.
