@@ -7,7 +7,7 @@ use zms_sdk::{ClusterName, TopicName, admin::AdminError};
 
 use crate::{context::Context, error::CommandError, unread::clusters_of};
 
-/// What the registry says about a topic's clusters. A manual switch is not recorded, so others can have
+/// A topic's clusters according to the registry. A manual switch is not recorded, so others can have
 /// records too.
 pub(crate) struct Hosts {
     /// `None` if the topic is not registered.

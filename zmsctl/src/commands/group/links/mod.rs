@@ -11,7 +11,7 @@ use std::fmt;
 use zms_core::{consumer::retry_topic, metadata::name::shell_quoted};
 use zms_sdk::{GroupName, TopicName, admin::GroupMeta};
 
-/// What a group uses a linked topic for.
+/// The purpose of a linked topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
     Retries,

@@ -32,7 +32,7 @@ const DAY_MS: i64 = 86_400_000;
 /// brokers.
 const COPIED_SETTINGS: [&str; 2] = ["min.insync.replicas", "unclean.leader.election.enable"];
 
-/// What is missing for the links of one group.
+/// The steps that complete the links of one group.
 #[derive(Debug)]
 pub(crate) struct SetUp {
     /// In the order in which they are carried out.

@@ -37,7 +37,7 @@ use crate::{
     signal::Interrupt,
 };
 
-/// What a command does with one topic.
+/// A command's action on one topic.
 pub(crate) enum Action {
     /// Starts a migration to this cluster once the parents have cut over.
     Start(ClusterName, Box<MigrationOptions>),

@@ -37,7 +37,7 @@ pub(crate) struct Step<'a> {
     pub(super) brokers: Option<Arc<Brokers>>,
     /// The change of an existing topic's configs, which the brokers have validated.
     pub(super) alteration: Option<Alteration>,
-    /// What a group's links lack. If this is set, the group is written after all other entries.
+    /// The set-up of a group's links. If this is set, the group is written after all other entries.
     pub(super) set_up: Option<Vec<String>>,
     /// The verdict on each cluster of the pool that the topic was placed in.
     pub(super) placement: &'a [String],
