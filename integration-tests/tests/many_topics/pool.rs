@@ -7,7 +7,7 @@ use zms_integration_tests::{
     deployment::{Pace, Workload},
     guarantees::Check,
     services::KafkaCluster,
-    wait::{await_that, block_on},
+    wait::{TIMEOUT, await_that, block_on},
 };
 use zms_sdk::Zms;
 
@@ -62,6 +62,10 @@ fn one_rebalance_levels_the_pool_under_load_and_frees_the_first_cluster() {
     }
     for workload in &workloads {
         block_on(workload.assert_handled_once());
+    }
+    // Their threads must not run while the process exits.
+    for zms in [producer, consumer] {
+        block_on(zms.close(TIMEOUT)).unwrap();
     }
 
     let column =

@@ -24,7 +24,7 @@ use zms_integration_tests::{
     kafka::read_records,
     resources::Resources,
     services::{KafkaCluster, Shared},
-    wait::{eventually, within},
+    wait::{eventually, eventually_drained, within},
 };
 use zms_sdk::{
     ClusterName, Message, Producer, Receipt, TopicName, Zms,
@@ -183,9 +183,9 @@ async fn fail_over_with_a_full_buffer(batch: usize, changes_thread: bool) {
     let full = Resources::now().resident.saturating_sub(idle);
     let _migration = service.fail_over();
     let mut peak = 0;
-    eventually("the standby has acknowledged everything", || {
+    eventually_drained("the standby has acknowledged everything", || {
         peak = peak.max(Resources::now().resident.saturating_sub(idle));
-        acknowledged.load(Relaxed) == TOTAL
+        (TOTAL - acknowledged.load(Relaxed)) as u64
     })
     .await;
     sending.join().unwrap();

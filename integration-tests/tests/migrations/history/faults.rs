@@ -39,7 +39,8 @@ impl MigrateAtOnce for Deployment<'_> {
             };
             let run = Migrator::with(Arc::new(registry), settings)
                 .start(&TopicName::new(&self.topic).unwrap(), options);
-            tokio::time::timeout(super::TIMEOUT, run.end())
+            // The verification that follows the migration may take the usual timeout by itself.
+            tokio::time::timeout(super::TIMEOUT * 3, run.end())
                 .await
                 .unwrap_or_else(|_| panic!("{}", self.status()))
                 .unwrap();
