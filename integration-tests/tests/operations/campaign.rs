@@ -1,0 +1,325 @@
+//! Draws the steps.
+
+use std::{fs, time::Instant};
+
+use fastrand::Rng;
+use zms_integration_tests::{cli::QUICK, wait::await_that};
+
+use crate::{
+    bystander::Bystander,
+    ledger::Fate,
+    site::{CLUSTERS, Site},
+    stream::{Reader, Stream},
+};
+
+/// A topic migrates again only after this many steps, by which its cooldown of a minute is nearly over.
+const COOLDOWN_STEPS: u64 = 50;
+const READERS: [Reader; 3] = [Reader::Group, Reader::Nobody, Reader::GroupWithRetryTopic];
+
+type Step<'a> = fn(&mut Campaign<'a>, usize);
+
+pub(crate) struct Campaign<'a> {
+    site: &'a Site,
+    random: Rng,
+    step: u64,
+    streams: Vec<Stream>,
+    bystanders: Vec<Bystander>,
+}
+
+impl<'a> Campaign<'a> {
+    /// Each kind of step with its weight. A step gets the index of a random stream.
+    const STEPS: [(usize, Step<'a>); 14] = [
+        (3, Self::send),
+        (2, Self::stop_or_start),
+        (2, Self::audit),
+        (4, Self::migrate),
+        (4, Self::retire),
+        (3, Self::shorten_retention),
+        (2, Self::rebalance),
+        (2, Self::add_or_delete_namesake),
+        (1, Self::import),
+        (1, Self::try_standby),
+        (1, Self::replay),
+        (1, Self::reset),
+        (1, Self::remove_cluster),
+        (2, Self::delete),
+    ];
+
+    pub(crate) fn run(site: &'a Site, seed: u64, steps: u64) {
+        println!("seed {seed}");
+        let started = Instant::now();
+        let mut campaign =
+            Self { site, random: Rng::with_seed(seed), step: 0, streams: Vec::new(), bystanders: Vec::new() };
+        for (index, reader) in READERS.into_iter().enumerate() {
+            let stream = campaign.new_stream(format!("first{index}"), reader);
+            campaign.streams.push(stream);
+        }
+        let choices: Vec<_> = Self::STEPS.iter().flat_map(|(weight, step)| vec![*step; *weight]).collect();
+        for step in 1..=steps {
+            println!("step {step} of seed {seed}, after {:.0?}", started.elapsed());
+            campaign.step = step;
+            let index = campaign.random.usize(..campaign.streams.len());
+            let draw = choices[campaign.random.usize(..choices.len())];
+            draw(&mut campaign, index);
+            campaign.check();
+        }
+        for stream in &mut campaign.streams {
+            if stream.reader != Reader::Nobody {
+                stream.settle(site);
+            }
+            stream.close();
+        }
+        println!("seed {seed} has passed {steps} steps in {:.0?}", started.elapsed());
+    }
+
+    fn check(&self) {
+        self.streams.iter().for_each(|stream| stream.assert_nothing_is_lost(self.site));
+        self.bystanders.iter().for_each(|bystander| bystander.assert_unchanged(self.site));
+    }
+
+    /// Every topic starts with messages, and every group with a dead letter.
+    fn new_stream(&mut self, name: String, reader: Reader) -> Stream {
+        let mut stream = Stream::create(self.site, name, reader, usize::from(self.one_in(4)));
+        stream.send(8, self.site.is_kafka);
+        if reader != Reader::Nobody {
+            stream.settle(self.site);
+        }
+        stream
+    }
+
+    fn one_in(&mut self, chances: u32) -> bool {
+        self.random.u32(..chances) == 0
+    }
+
+    /// Returns `flag` in one of three calls.
+    fn maybe(&mut self, flag: &'static str) -> &'static str {
+        if self.one_in(3) { flag } else { "" }
+    }
+
+    fn send(&mut self, index: usize) {
+        let is_old = self.random.bool() && self.site.is_kafka;
+        self.streams[index].send(self.random.u64(1..20), is_old);
+    }
+
+    fn stop_or_start(&mut self, index: usize) {
+        self.send(index);
+        let stream = &mut self.streams[index];
+        if stream.is_running() { stream.stop() } else { stream.start() }
+    }
+
+    fn audit(&mut self, index: usize) {
+        let stream = &mut self.streams[index];
+        if stream.reader != Reader::Nobody {
+            stream.audit(self.site, self.random.u64(1..10), self.site.is_kafka);
+        }
+    }
+
+    fn migrate(&mut self, index: usize) {
+        let site = self.site;
+        let copy = if site.is_kafka { self.maybe("--copy-history") } else { "" };
+        let Stream { name, reader, cluster: source, migrated_in, .. } = &self.streams[index];
+        let name = name.clone();
+        let source = *source;
+        let may_skip_group = *reader == Reader::Group;
+        let line = format!("topic migrate {name} --to {} {copy} {QUICK}", CLUSTERS[1 - source]);
+        if migrated_in.is_some_and(|step| self.step < step + COOLDOWN_STEPS) || self.one_in(6) {
+            site.attempt(&format!("{line} --plan"));
+            return;
+        }
+        if may_skip_group && self.one_in(3) {
+            self.audit(index);
+            if self.interrupt(index, &line, &["drain"]) {
+                site.done(&format!("migrate skip-group {name} {name} {QUICK}"));
+                let mut ledger = self.streams[index].ledger.lock();
+                ledger.change(Fate::Stranded, |it| it.fate == Fate::Unread && it.cluster == source);
+            }
+        } else {
+            self.streams[index].start();
+            if self.random.bool() && self.interrupt(index, &line, &["prepare", "drain", "closing"]) {
+                site.attempt(&format!("topic retire {name} --cluster {} --yes", CLUSTERS[source]));
+            }
+            site.attempt(&line);
+        }
+        let stream = &self.streams[index];
+        if !copy.is_empty() && stream.reader == Reader::Nobody && site.cluster_of(&name) != source {
+            // The copy has other offsets, so only the start of its log is checked.
+            for entry in stream.ledger.lock().entries.values_mut().filter(|it| it.cluster == source) {
+                entry.cluster = 1 - source;
+                entry.offset = 0;
+            }
+        }
+        self.follow_migration(index);
+    }
+
+    /// Starts a migration under traffic, and kills its command in one of `phases`. Returns `false` if the
+    /// command has ended before that.
+    fn interrupt(&mut self, index: usize, line: &str, phases: &[&str]) -> bool {
+        let mut command = self.site.start(line);
+        self.send(index);
+        let status = format!("migrate status {}", self.streams[index].name);
+        await_that("the migration is under way", || {
+            let shown = self.site.start(&status).wait();
+            command.exit_status().is_some()
+                || (shown.code == 0 && phases.iter().any(|phase| shown.json()["phase"] == *phase))
+        });
+        let is_running = command.exit_status().is_none();
+        println!("    killed: {is_running}");
+        command.kill();
+        is_running
+    }
+
+    fn follow_migration(&mut self, index: usize) {
+        let stream = &mut self.streams[index];
+        let cluster = self.site.cluster_of(&stream.name);
+        if cluster != stream.cluster {
+            stream.cluster = cluster;
+            stream.migrated_in = Some(self.step);
+            // A group that returns may start behind the records that the operator had it skip.
+            stream
+                .ledger
+                .lock()
+                .change(Fate::Forgiven, |it| it.fate == Fate::Stranded && it.cluster == cluster);
+        }
+    }
+
+    fn retire(&mut self, _: usize) {
+        for index in 0..self.streams.len() {
+            let Stream { name, reader, cluster, migrated_in, .. } = &self.streams[index];
+            if migrated_in.is_none() {
+                continue;
+            }
+            let name = name.clone();
+            let former = 1 - *cluster;
+            let is_served = *reader != Reader::Nobody;
+            let topic = if is_served && self.random.bool() { format!("dlq.{name}") } else { name.clone() };
+            let plan = self.maybe("--plan");
+            self.site.attempt(&format!("topic retire {topic} --cluster {} --yes {plan}", CLUSTERS[former]));
+        }
+    }
+
+    fn shorten_retention(&mut self, index: usize) {
+        let site = self.site;
+        let name = self.streams[index].name.clone();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let line = if self.one_in(3) {
+            let cluster = CLUSTERS[self.streams[index].cluster];
+            let table = format!("cluster = '{cluster}'\npartitions = 2\nconfig.retention.ms = 3600000");
+            fs::write(&file, format!("[topics.{name}]\n{table}\n")).unwrap();
+            format!("apply {}", file.path().display())
+        } else {
+            format!("topic alter {name} --config retention.ms=3600000")
+        };
+        let plan = self.maybe("--plan");
+        if site.attempt(&format!("{line} {plan}")).code == 0 {
+            self.check();
+            site.attempt(&format!("topic alter {name} --unset-config retention.ms"));
+        }
+    }
+
+    /// The limits make one of the clusters the fuller one.
+    fn rebalance(&mut self, _: usize) {
+        let full = usize::from(self.one_in(4));
+        for (cluster, replicas) in [(full, 50), (1 - full, 5000)] {
+            let limit = replicas * self.site.replication;
+            self.site.done(&format!("cluster set {} --max-replicas {limit}", CLUSTERS[cluster]));
+        }
+        let plan = self.maybe("--plan");
+        let ended = self
+            .site
+            .start(&format!("pool rebalance main --max-moves 1 --retire --yes {plan} {QUICK}"))
+            .wait();
+        assert!([0, 5, 32].contains(&ended.code), "{ended:?}");
+        assert_eq!(self.site.done("migrate status").json(), serde_json::json!([]), "{ended:?}");
+        for index in 0..self.streams.len() {
+            self.follow_migration(index);
+        }
+    }
+
+    fn add_or_delete_namesake(&mut self, index: usize) {
+        let Stream { name, cluster, .. } = &self.streams[index];
+        if let Some(at) = self.bystanders.iter().position(|it| it.topic == *name) {
+            self.bystanders.remove(at).delete(self.site);
+        } else if self.site.logs(name, 1 - cluster).is_empty() {
+            self.bystanders.push(Bystander::create(self.site, name, 1 - cluster, 2, self.random.bool()));
+        }
+    }
+
+    /// The topic is large, so that a rebalance would choose it.
+    fn import(&mut self, _: usize) {
+        if let Some(at) = self.bystanders.iter().position(|it| it.topic.starts_with("state")) {
+            let bystander = self.bystanders.remove(at);
+            self.site.done(&format!("topic remove {}", bystander.topic));
+            return bystander.delete(self.site);
+        }
+        let topic = format!("state{}", self.step);
+        self.bystanders.push(Bystander::create(self.site, &topic, 0, 25, false));
+        self.site.done(&format!("cluster import a --match {topic}"));
+    }
+
+    fn try_standby(&mut self, index: usize) {
+        let Stream { name, cluster, .. } = &self.streams[index];
+        if self.site.attempt(&format!("topic set {name} --standby {}", CLUSTERS[1 - cluster])).code == 0 {
+            self.site.attempt(&format!("topic alter {name} --config segment.ms={}", 86_400_000 + self.step));
+            self.site.done(&format!("topic set {name} --no-standby"));
+        }
+    }
+
+    fn replay(&mut self, index: usize) {
+        let stream = &mut self.streams[index];
+        if stream.reader != Reader::Nobody {
+            stream.settle(self.site);
+            let letters = stream.ledger.lock().numbers(|it| it.fate == Fate::Letter);
+            stream.ledger.lock().repaired.extend(letters);
+            stream.ledger.lock().change(Fate::Failed, |it| it.fate == Fate::Letter);
+            self.site.done(&format!("dlq replay {}", stream.name));
+            stream.settle(self.site);
+        }
+    }
+
+    fn reset(&mut self, index: usize) {
+        self.audit(index);
+        let stream = &self.streams[index];
+        if stream.reader != Reader::Nobody
+            && self.site.attempt(&format!("group reset-offsets {} --to latest", stream.name)).code == 0
+        {
+            stream.ledger.lock().change(Fate::Forgiven, |it| it.fate == Fate::Unread);
+        }
+    }
+
+    fn remove_cluster(&mut self, _: usize) {
+        let cluster = self.random.usize(..CLUSTERS.len());
+        if self.site.attempt(&format!("cluster remove {}", CLUSTERS[cluster])).code == 0 {
+            for stream in &self.streams {
+                let hidden =
+                    stream.ledger.lock().numbers(|it| it.cluster == cluster && it.needs_its_record());
+                assert!(hidden.is_empty(), "unread messages of {} are out of reach: {hidden:?}", stream.name);
+            }
+            self.check();
+            self.site.done(&self.site.registrations[cluster]);
+        }
+    }
+
+    /// These commands exist to discard, so only the bystanders must survive them.
+    fn delete(&mut self, index: usize) {
+        let stream = &mut self.streams[index];
+        stream.close();
+        let name = stream.name.clone();
+        let reader = stream.reader;
+        let prefixes = match reader {
+            Reader::Nobody => &[""][..],
+            Reader::Group => &["", "dlq."],
+            Reader::GroupWithRetryTopic => &["", "dlq.", "retry."],
+        };
+        for prefix in prefixes {
+            if reader != Reader::Nobody && *prefix != "dlq." {
+                self.site.done(&format!("group remove {prefix}{name} --force"));
+            }
+            self.site.attempt(&format!("topic delete {prefix}{name} --yes"));
+        }
+        self.streams[index] = self.new_stream(format!("orders{}", self.step), reader);
+        if let Some(at) = self.bystanders.iter().position(|it| it.topic == name) {
+            self.check();
+            self.bystanders.remove(at).delete(self.site);
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Runs random sequences of operator commands on real servers, and checks after each that no unhandled
+//! message is gone and that no other team's topic has changed.
+//!
+//! A failure prints its seed and its commands. `ZMS_CAMPAIGN_SEED` repeats one seed of a long run, and
+//! `ZMS_CAMPAIGN_STEPS` changes its length.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod bystander;
+mod campaign;
+mod commands;
+mod ledger;
+mod site;
+mod stream;
+
+use std::env;
+
+use zms_integration_tests::services::{RocketMqVersion, confine_to_loopback};
+
+use self::{campaign::Campaign, site::Site};
+
+fn long_run(default_steps: u64, start: impl Fn() -> Site) {
+    let number = |name| env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
+    for seed in number("ZMS_CAMPAIGN_SEED").map_or(1..=5, |seed| seed..=seed) {
+        Campaign::run(&start(), seed, number("ZMS_CAMPAIGN_STEPS").unwrap_or(default_steps));
+    }
+}
+
+#[test]
+fn a_short_run_on_kafka() {
+    Campaign::run(&Site::on_kafka(1), 1, 30);
+}
+
+#[test]
+#[ignore = "slow: ./dev chaos operations kafka"]
+fn long_runs_on_kafka() {
+    long_run(500, || Site::on_kafka(3));
+}
+
+#[test]
+#[ignore = "slow: ./dev chaos operations rocketmq"]
+fn long_runs_on_rocketmq() {
+    confine_to_loopback(&[RocketMqVersion::V5_3]);
+    long_run(200, || Site::on_rocketmq(RocketMqVersion::V5_3));
+}
