@@ -8,9 +8,9 @@ use crate::{
         clients, cluster, config, consume, dlq, doctor, group, migration, pool, produce, registry, serve,
         settings, top, topic, verify, watch,
     },
-    context::{Context, RegistryArgs},
+    context::{Context, Output, RegistryArgs},
     error::{CommandError, EXIT_CODES},
-    output::view::{Output, View},
+    output::view::View,
 };
 
 const ENVIRONMENT: &str = "\

@@ -16,7 +16,7 @@ use zms_sdk::{
     },
 };
 
-use crate::{error::CommandError, output::view::Output, time::parse_duration};
+use crate::{error::CommandError, time::parse_duration};
 
 /// The instance name in registrations and broker logs.
 const INSTANCE: &str = "zmsctl";
@@ -58,6 +58,14 @@ pub(crate) struct RegistryArgs {
     /// command runs.
     #[arg(long, global = true, default_value = "10s", value_parser = parse_duration, value_name = "DURATION")]
     wait: Duration,
+}
+
+/// The output format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
+pub(crate) enum Output {
+    #[default]
+    Table,
+    Json,
 }
 
 /// The global options, and the registry connection, which is opened on first use.

@@ -8,10 +8,8 @@ use zms_sdk::{
 };
 
 use crate::{
-    commands::migration::preflight::Checklist,
-    context::Context,
-    error::CommandError,
-    output::{print::note, text::sanitize},
+    context::Context, error::CommandError, ops::migration::checklist::Checklist, output::print::note,
+    text::sanitize,
 };
 
 /// Replaces the standby of a topic that has failed over with the cluster that it would fail over to now. The

@@ -9,8 +9,9 @@ use crate::{
     context::Context,
     error::CommandError,
     metrics::{Brokers, Target},
-    output::{print::note, text::first_few},
+    output::print::note,
     pattern,
+    text::first_few,
 };
 
 #[derive(Debug, Args)]

@@ -17,11 +17,10 @@ mod compatibility;
 mod context;
 mod error;
 mod failover;
-mod group_links;
 mod java_entries;
 mod listing;
 mod metrics;
-mod offsets;
+mod ops;
 mod output;
 mod pattern;
 mod placement;
@@ -31,8 +30,8 @@ mod signal;
 mod suggest;
 #[cfg(test)]
 mod tests;
+mod text;
 mod time;
-mod unhandled;
 mod unread;
 
 use std::{process::ExitCode, time::Duration};
@@ -59,7 +58,7 @@ fn main() -> ExitCode {
         }
         Err(help) => help.exit(),
     };
-    output::details::set_verbose(cli.verbose || cli.output == Output::Json);
+    text::details::set_verbose(cli.verbose || cli.output == Output::Json);
     print::init_logging(cli.output);
     let output = cli.output;
     let result = match &cli.command {

@@ -7,9 +7,9 @@ use zms_sdk::{spi::Registry, testing::MemoryRegistry};
 
 use crate::{
     cli::Cli,
-    context::Context,
+    context::{Context, Output},
     error::CommandError,
-    output::view::{Output, View},
+    output::view::View,
 };
 
 /// Runs command lines against an in-memory registry.

@@ -11,7 +11,8 @@ use zms_sdk::{
 
 use crate::{
     error::CommandError,
-    output::{print::note, text::plural, view::View},
+    output::{print::note, view::View},
+    text::plural,
 };
 
 const COLUMNS: &[&str] = &["role", "of", "ip", "instance", "version", "started", "moves"];

@@ -16,15 +16,15 @@ use zms_sdk::{
 };
 
 use crate::{
-    context::Context,
+    context::{Context, Output},
     error::CommandError,
     output::{
         message::{content_json, content_text},
         print::{self, StdoutError, note},
-        text::plural,
-        view::{Output, View},
+        view::View,
     },
     signal::Interrupt,
+    text::plural,
     time::parse_duration,
 };
 

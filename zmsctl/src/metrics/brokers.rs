@@ -25,7 +25,7 @@ use super::{
 use crate::{
     context::{open_cluster, run_blocking},
     error::CommandError,
-    offsets::{GroupOffsets, broadcast_notice},
+    ops::offsets::{GroupOffsets, broadcast_notice},
 };
 
 /// Groups queried at a time on each cluster.

@@ -11,7 +11,7 @@ use clap::Args;
 use tokio::time::Instant;
 use zms_sdk::{ClusterName, TopicName, spi::LogRange};
 
-use crate::{offsets::GroupOffsets, time::parse_duration};
+use crate::{ops::offsets::GroupOffsets, time::parse_duration};
 
 const WINDOW: Duration = Duration::from_secs(60);
 /// Twice Kafka's default `auto.commit.interval.ms`, so that a working group commits within it.

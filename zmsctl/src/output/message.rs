@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use super::text::{display_bytes, insert_bytes, sanitize};
+use crate::text::{display_bytes, insert_bytes, sanitize};
 
 /// Formats the key, the payload and each header, separated by tabs.
 pub(crate) fn content_text<'a>(

@@ -1,7 +1,5 @@
 //! Renders results as tables or JSON, and writes them with control characters escaped.
 
-pub(crate) mod details;
 pub(crate) mod message;
 pub(crate) mod print;
-pub(crate) mod text;
 pub(crate) mod view;

@@ -9,10 +9,7 @@ use std::{
 use serde_json::Value;
 use tracing_subscriber::{EnvFilter, field::MakeExt, fmt::format::debug_fn};
 
-use crate::{
-    error::CommandError,
-    output::{details, view::Output},
-};
+use crate::{context::Output, error::CommandError, text::details};
 
 /// A write to stdout failed, for example because the pipe is closed or the disk is full.
 #[derive(Debug)]

@@ -4,15 +4,7 @@ use comfy_table::{ContentArrangement, Table, presets};
 use serde_json::{Map, Value};
 use zms_sdk::admin::Entry;
 
-use crate::{error::CommandError, output::text::sanitize};
-
-/// The output format.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
-pub(crate) enum Output {
-    #[default]
-    Table,
-    Json,
-}
+use crate::{context::Output, error::CommandError, text::sanitize};
 
 /// The result of a command.
 #[derive(Debug)]

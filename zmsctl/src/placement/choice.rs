@@ -6,9 +6,9 @@ use zms_sdk::{ClusterName, TopicName, admin::Admin, spi::NewTopic};
 
 use super::{PoolLoad, percent, settings_of};
 use crate::{
-    context::Context,
+    context::{Context, Output},
     error::CommandError,
-    output::{text::sanitize, view::Output},
+    text::sanitize,
 };
 
 /// The verdict on each cluster of a pool.

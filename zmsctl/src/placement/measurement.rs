@@ -12,9 +12,9 @@ use zms_sdk::{
 };
 
 use crate::{
-    commands::registry::{brokers::Brokers, problem::Problem},
     context::Context,
     error::CommandError,
+    ops::{brokers::Brokers, problem::Problem},
     time::now_ms,
 };
 

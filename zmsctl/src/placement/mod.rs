@@ -26,10 +26,9 @@ pub(crate) use self::{
     rows::{COLUMNS, all_rows, percent},
 };
 use crate::{
-    commands::registry::{problem::Problem, snapshot::Snapshot},
     context::Context,
     error::CommandError,
-    group_links,
+    ops::{group_links, problem::Problem, snapshot::Snapshot},
 };
 
 /// Some clusters with their topics. `members` and `units` have the indices of the `model`.

@@ -5,9 +5,7 @@ use zms_core::placement::{Assignment, Usage};
 use zms_sdk::{ClusterName, admin::Admin};
 
 use super::{Member, PoolLoad, model, pools, settings_of};
-use crate::{
-    commands::registry::snapshot::Snapshot, context::Context, error::CommandError, output::view::PROBLEM,
-};
+use crate::{context::Context, error::CommandError, ops::snapshot::Snapshot, output::view::PROBLEM};
 
 pub(crate) const COLUMNS: &[&str] = &[
     "pool",

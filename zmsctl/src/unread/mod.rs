@@ -22,11 +22,9 @@ use self::migrated::{MigratedEnds, migrated_ends};
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
-    offsets::GroupOffsets,
-    output::{
-        print::note,
-        text::{first_few, plural},
-    },
+    ops::offsets::GroupOffsets,
+    output::print::note,
+    text::{first_few, plural},
 };
 
 /// The request timeout after a route change, which may be a failover from a dead cluster.

@@ -11,9 +11,10 @@ use zms_core::migration::HistoryCopy;
 use zms_sdk::{ClusterName, GroupName, TopicName, admin::Admin, spi::BrokerGroup};
 
 use crate::{
-    context::{Context, run_blocking},
+    context::{Context, Output, run_blocking},
     error::CommandError,
-    output::{print::note, text::plural, view::Output},
+    output::print::note,
+    text::plural,
     unread::clusters_of,
 };
 

@@ -6,12 +6,10 @@ use serde_json::{Map, Value, json};
 use zms_sdk::{Message, TopicName};
 
 use crate::{
-    output::{
-        message::{content_json, content_text},
-        text::sanitize,
-    },
+    ops::unhandled::letter::{Letter, Origin},
+    output::message::{content_json, content_text},
+    text::sanitize,
     time::utc,
-    unhandled::letter::{Letter, Origin},
 };
 
 /// The names of the fields of [`Letter::text`].

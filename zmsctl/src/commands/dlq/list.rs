@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::{audience, selection::SelectionArgs, source::SourceArgs};
-use crate::{context::Context, error::CommandError, output::view::View, unhandled::progress::Progress};
+use crate::{context::Context, error::CommandError, ops::unhandled::progress::Progress, output::view::View};
 
 pub(super) const ABOUT: &str = "\
 Prints the oldest letter first, from every cluster that has the dead-letter topic. The origin is the topic and

@@ -2,7 +2,7 @@
 //!
 //! [`source`] finds the logs of the dead-letter topic on all clusters, [`reader`] merges them into one sequence, and
 //! [`selection`] filters it. [`recent`] serves the web page. The letters and the record of replayed ones are
-//! in [`crate::unhandled`], which also counts them.
+//! in [`crate::ops::unhandled`], which also counts them.
 
 mod audience;
 mod display;

@@ -13,7 +13,7 @@ use tokio::{sync::mpsc, task::JoinHandle};
 use super::source::Source;
 use crate::{
     error::CommandError,
-    unhandled::{
+    ops::unhandled::{
         letter::Letter,
         log_reader::{ClusterLog, LogReader},
     },

@@ -10,7 +10,7 @@ use super::{reader::LetterReader, source::SourceArgs};
 use crate::{
     context::Context,
     error::CommandError,
-    unhandled::{letter::Letter, progress::Progress},
+    ops::unhandled::{letter::Letter, progress::Progress},
 };
 
 /// The most letters that are returned.

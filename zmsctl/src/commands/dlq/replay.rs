@@ -15,18 +15,18 @@ use super::{
 };
 use crate::{
     commands::produce::{location, receipt_json},
-    context::{Context, connect_cluster, run_blocking},
+    context::{Context, Output, connect_cluster, run_blocking},
     error::CommandError,
-    output::{
-        print::{self, StdoutError, note},
-        text::plural,
-        view::{Output, View},
-    },
-    signal::Interrupt,
-    unhandled::{
+    ops::unhandled::{
         letter::{Letter, LetterId, Origin},
         progress::{PAGE_SIZE, Progress},
     },
+    output::{
+        print::{self, StdoutError, note},
+        view::View,
+    },
+    signal::Interrupt,
+    text::plural,
 };
 
 pub(super) const ABOUT: &str = "\

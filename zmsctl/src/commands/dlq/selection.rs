@@ -10,17 +10,15 @@ use zms_sdk::{TopicName, consumer::ConsumeFrom};
 
 use super::{display::HEADING, reader::LetterReader, source::Source};
 use crate::{
+    context::Output,
     error::CommandError,
-    output::{
-        print::{self, StdoutError, note},
-        text::plural,
-        view::Output,
-    },
-    time,
-    unhandled::{
+    ops::unhandled::{
         letter::{Letter, LetterId, PREFIX},
         progress::Progress,
     },
+    output::print::{self, StdoutError, note},
+    text::plural,
+    time,
 };
 
 #[derive(Debug, Args)]

@@ -14,8 +14,8 @@ use crate::{
     context::Context,
     error::CommandError,
     metrics::Brokers,
+    ops::unhandled::{dead_letters::unsearched, hosts::Hosts, log_reader::ClusterLog, survey::Survey},
     output::print::note,
-    unhandled::{dead_letters::unsearched, hosts::Hosts, log_reader::ClusterLog, survey::Survey},
 };
 
 #[derive(Debug, Args)]

@@ -20,7 +20,7 @@ use super::{
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
-    output::text::plural,
+    text::plural,
 };
 
 /// A topic on a cluster that it has left.

@@ -21,7 +21,7 @@ use super::{
     snapshot::{RegistrySnapshot, uses},
     topic,
 };
-use crate::{context::open_cluster, output::text::plural};
+use crate::{context::open_cluster, text::plural};
 
 /// The time allowed for checking all topics of one cluster.
 const TOPICS_TIMEOUT: Duration = Duration::from_secs(60);

@@ -9,15 +9,13 @@ use zms_sdk::{
 
 use super::{finding::Finding, retries, snapshot::RegistrySnapshot};
 use crate::{
-    commands::{
-        group::links::{
-            LinkChoice, Role,
-            inspection::{Content, Description, Fault, Inspection},
-            reader_fault,
-        },
-        registry::{CONCURRENCY, problem::Problem},
+    commands::group::links::{
+        LinkChoice, Role,
+        inspection::{Content, Description, Fault, Inspection},
+        reader_fault,
     },
     context::Context,
+    ops::{CONCURRENCY, problem::Problem},
 };
 
 /// A group that has such topics.

@@ -8,9 +8,9 @@ use zms_sdk::{
 
 use super::{DoctorArgs, finding::Finding, snapshot::RegistrySnapshot};
 use crate::{
-    commands::migration::preflight::{Checklist, remedy},
     context::Context,
     error::CommandError,
+    ops::migration::checklist::{Checklist, remedy},
 };
 
 /// `clusters` have responded, so that a dead one does not cost a second timeout.

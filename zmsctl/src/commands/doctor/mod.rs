@@ -30,12 +30,10 @@ use self::{
     snapshot::{RegistrySnapshot, Scope},
 };
 use crate::{
-    context::Context,
+    context::{Context, Output},
     error::CommandError,
-    output::{
-        text::plural,
-        view::{Output, View},
-    },
+    output::view::View,
+    text::plural,
 };
 
 pub(crate) const ABOUT: &str = "\

@@ -12,8 +12,8 @@ use super::{finding::Finding, links::LinkedGroup, snapshot::RegistrySnapshot};
 use crate::{
     commands::group::links::{Role, loss::amount, setup::registered},
     context::Context,
+    ops::unhandled::{Counter, Retries},
     time,
-    unhandled::{Counter, Retries},
 };
 
 /// The threshold of the alert `ZmsRetriesOverdue`. A rebalance or a restart delays a retry for less.

@@ -6,7 +6,7 @@ use zms_sdk::{
 };
 
 use super::{finding::Finding, kafka::TopicDescription, limits::number};
-use crate::output::text::plural;
+use crate::text::plural;
 
 /// librdkafka's default of `message.max.bytes`, which the SDK does not change.
 const CLIENT_LIMIT: u64 = 1_000_000;

@@ -9,7 +9,7 @@ use zms_sdk::{
     consumer::ConsumeFrom,
 };
 
-use crate::output::{print::note, text::first_few};
+use crate::{output::print::note, text::first_few};
 
 /// A setting that does not have its documented effect on the registered Java clients.
 #[derive(Debug)]

@@ -12,9 +12,11 @@ use zms_sdk::{
 use crate::{
     context::{Context, connect_cluster, run_blocking},
     error::CommandError,
-    offsets::{GroupOffsets, broadcast_notice},
+    ops::{
+        offsets::{GroupOffsets, broadcast_notice},
+        unhandled::{Counter, Unhandled},
+    },
     output::{print::note, view::View},
-    unhandled::{Counter, Unhandled},
 };
 
 const COLUMNS: &[&str] = &["partition", "committed", "end", "lag", "member", "clientId", "host"];

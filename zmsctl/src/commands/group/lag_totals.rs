@@ -18,12 +18,12 @@ use crate::{
     context::Context,
     error::CommandError,
     metrics::Brokers,
+    ops::unhandled::{self, Counter, Figure, Unhandled},
     output::{
         print::note,
         view::{PROBLEM, View, list},
     },
     pattern,
-    unhandled::{self, Counter, Figure, Unhandled},
 };
 
 const COLUMNS: &[&str] = &["group", "topic", "cluster", "broadcast", "lag"];

@@ -32,12 +32,12 @@ use crate::{
         ForceArgs, GrayReleaseArgs, GrayReleaseChangeArgs, NewEntryArgs, gray_release_json, parse_setting,
         update_settings,
     },
-    commands::registry::dry_run::DryRun,
     context::Context,
     error::CommandError,
     java_entries,
+    ops::{dry_run::DryRun, unhandled},
     output::{print::note, view::View},
-    time, unhandled, unread,
+    time, unread,
 };
 
 const ADD_EXAMPLES: &str = "\

@@ -21,13 +21,16 @@ use super::links::{Role, loss::amount};
 use crate::{
     context::{Context, connect_cluster, run_blocking},
     error::CommandError,
-    offsets::{broadcast_notice, retry_coordinator_lookup},
+    ops::{
+        offsets::{broadcast_notice, retry_coordinator_lookup},
+        unhandled,
+    },
     output::{
         print::note,
-        text::plural,
         view::{View, table},
     },
-    time, unhandled,
+    text::plural,
+    time,
 };
 
 pub(super) const EXAMPLES: &str = "\

@@ -14,10 +14,10 @@ use zms_sdk::{
 };
 
 use super::progress::{acks, blockers, copied, group, headline, lines, value};
-use crate::output::{
-    print::{escape, note},
+use crate::{
+    context::Output,
+    output::print::{escape, note},
     text::sanitize,
-    view::Output,
 };
 
 /// The minimum interval between progress lines within one phase.
@@ -34,7 +34,7 @@ pub(super) enum ProgressDisplay {
 }
 
 impl ProgressDisplay {
-    pub(super) fn new(output: Output) -> Self {
+    pub(crate) fn new(output: Output) -> Self {
         if output == Output::Table && io::stderr().is_terminal() {
             Self::Bars(Bars::new())
         } else {
@@ -54,7 +54,7 @@ impl ProgressDisplay {
     }
 
     /// Prints a warning that does not block the migration. JSON output has it in the progress object.
-    pub(super) fn warn(&self, warning: &Warning) {
+    pub(crate) fn warn(&self, warning: &Warning) {
         if !matches!(self, Self::Lines(Lines { output: Output::Json, .. })) {
             self.print(&format!("  warning: {}", sanitize(&warning.to_string())));
         }
@@ -162,7 +162,7 @@ struct Printed {
 }
 
 impl Lines {
-    pub(super) fn new(output: Output) -> Self {
+    pub(crate) fn new(output: Output) -> Self {
         Self { output, printed: None }
     }
 

@@ -24,18 +24,18 @@ use super::{
     drain_to_pool::Spread,
     options::{MigrationFlags, TimingArgs},
     plan::Plan,
-    preflight::{Checklist, without_repeated_outages},
     report,
 };
 use crate::{
-    context::Context,
+    context::{Context, Output},
     error::CommandError,
+    ops::migration::checklist::{Checklist, without_repeated_outages},
     output::{
         print::note,
-        text::{first_few, plural, sanitize},
-        view::{Output, View, table},
+        view::{View, table},
     },
     signal::Interrupt,
+    text::{first_few, plural, sanitize},
 };
 
 pub(crate) const EXAMPLES: &str = "\
@@ -357,7 +357,7 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    pub(super) fn new(output: Output, shows_checks: bool) -> Self {
+    pub(crate) fn new(output: Output, shows_checks: bool) -> Self {
         Self { display: DrainDisplay::new(output), output, shows_checks, warned: HashSet::new() }
     }
 

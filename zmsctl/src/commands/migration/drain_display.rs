@@ -17,15 +17,12 @@ use super::{
     display::{TICK, style},
     progress, report,
 };
-use crate::{
-    error::CommandError,
-    output::{print::note, view::Output},
-};
+use crate::{context::Output, error::CommandError, output::print::note};
 
 /// The number of topics in each state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct TopicCounts {
-    pub(super) all: u64,
+    pub(crate) all: u64,
     pub(super) moved: u64,
     /// Migrated, but failed verification.
     pub(super) unverified: u64,
@@ -39,7 +36,7 @@ pub(super) struct TopicCounts {
 }
 
 impl TopicCounts {
-    pub(super) fn of(progress: &DrainProgress) -> Self {
+    pub(crate) fn of(progress: &DrainProgress) -> Self {
         let mut counts = Self { all: progress.topics.len() as u64, ..Self::default() };
         for topic in &progress.topics {
             if let Some(copy) = copy_of(&topic.state) {
@@ -92,7 +89,7 @@ pub(super) enum DrainDisplay {
 }
 
 impl DrainDisplay {
-    pub(super) fn new(output: Output) -> Self {
+    pub(crate) fn new(output: Output) -> Self {
         if output == Output::Json || !io::stderr().is_terminal() {
             return Self::Lines { output, printed: BTreeMap::new() };
         }
@@ -136,7 +133,7 @@ impl Drop for DrainDisplay {
 
 /// Returns one line for each way in which a topic's copy differs from its source, and for each stopped group
 /// that a migration waits for.
-pub(super) fn warnings(progress: &DrainProgress, output: Output) -> Vec<String> {
+pub(crate) fn warnings(progress: &DrainProgress, output: Output) -> Vec<String> {
     let mut lines = Vec::new();
     for topic in &progress.topics {
         let TopicState::Moving(progress) = &topic.state else { continue };

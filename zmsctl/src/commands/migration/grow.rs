@@ -14,17 +14,20 @@ use zms_sdk::{
 };
 
 use super::{
-    messages::{describe_phase, phases},
     monitor::{Expected, monitor, refused},
     options::migrator,
-    preflight::Checklist,
     report::{pauses, seconds},
 };
 use crate::{
     context::Context,
     error::CommandError,
-    output::{print::note, text::sanitize, view::View},
+    ops::migration::{
+        checklist::Checklist,
+        messages::{describe_phase, phases},
+    },
+    output::{print::note, view::View},
     signal::Interrupt,
+    text::sanitize,
     time::parse_duration,
 };
 

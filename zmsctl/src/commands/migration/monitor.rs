@@ -11,17 +11,18 @@ use zms_sdk::{
 use super::{
     display::{ProgressDisplay, with_times},
     failure_topics::Runs,
-    messages::{remedy, stopped},
-    preflight::Checklist,
     report,
 };
 use crate::{
+    context::Output,
     error::CommandError,
-    output::{
-        text::sanitize,
-        view::{Output, View},
+    ops::migration::{
+        checklist::Checklist,
+        messages::{remedy, stopped},
     },
+    output::view::View,
     signal::Interrupt,
+    text::sanitize,
 };
 
 /// How often the display is refreshed while nothing changes.

@@ -37,7 +37,7 @@ enum FenceArg {
 pub(crate) struct MigrationArgs {
     /// The target cluster.
     #[arg(long, value_name = "CLUSTER")]
-    pub(super) to: ClusterName,
+    pub(crate) to: ClusterName,
     #[command(flatten)]
     pub(super) flags: MigrationFlags,
 }
@@ -120,26 +120,8 @@ impl RiskArgs {
     }
 }
 
-/// Returns the flag that accepts `risk`.
-pub(super) fn override_flag(risk: Risk) -> Option<&'static str> {
-    match risk {
-        Risk::StrandedConsumers => Some("--accept-stranded-consumers"),
-        Risk::StrandedProducers => Some("--accept-stranded-producers"),
-        Risk::DeniedClients => Some("--accept-denied-clients"),
-        Risk::HistoryLoss => Some("--accept-history-loss"),
-        Risk::FewerReplicas => Some("--accept-fewer-replicas"),
-        Risk::UnderMinIsr => Some("--accept-under-min-isr"),
-        Risk::ShorterRetention => Some("--accept-shorter-retention"),
-        Risk::CleanupPolicy => Some("--accept-cleanup-policy"),
-        Risk::SmallerMessageLimit => Some("--accept-smaller-message-limit"),
-        Risk::UnorderedClients => Some("--accept-unordered-clients"),
-        Risk::UncompactedKeys => Some("--accept-uncompacted-keys"),
-        _ => None,
-    }
-}
-
 impl MigrationArgs {
-    pub(super) fn mode(&self) -> Mode {
+    pub(crate) fn mode(&self) -> Mode {
         self.flags.mode()
     }
 
@@ -174,7 +156,7 @@ impl MigrationFlags {
         )))
     }
 
-    pub(super) fn mode(&self) -> Mode {
+    pub(crate) fn mode(&self) -> Mode {
         match self.mode {
             ModeArg::Ordered => Mode::Ordered,
             ModeArg::Strict => Mode::Strict,

@@ -8,24 +8,25 @@ use zms_sdk::{
     migration::{Blocker, Check, Mode, Phase, Preflight},
 };
 
-use super::{
-    messages::{describe_phase, phases, remedy},
-    preflight::Checklist,
-};
 use crate::{
     error::CommandError,
-    output::{text::sanitize, view::View},
+    ops::migration::{
+        checklist::Checklist,
+        messages::{describe_phase, phases, remedy},
+    },
+    output::view::View,
+    text::sanitize,
 };
 
 /// The plan for a new migration, or for resuming one.
 pub(crate) struct Plan {
-    pub(super) topic: TopicName,
-    pub(super) from: ClusterName,
-    pub(super) to: ClusterName,
-    pub(super) mode: Mode,
+    pub(crate) topic: TopicName,
+    pub(crate) from: ClusterName,
+    pub(crate) to: ClusterName,
+    pub(crate) mode: Mode,
     /// The phase in which it would be resumed.
     pub(super) resumes: Option<Phase>,
-    pub(super) preflight: Preflight,
+    pub(crate) preflight: Preflight,
 }
 
 impl Plan {
@@ -40,7 +41,7 @@ impl Plan {
     }
 
     /// The short form, for a cluster drain.
-    pub(super) fn brief(&self) -> String {
+    pub(crate) fn brief(&self) -> String {
         match &self.resumes {
             Some(phase) => format!("{}: would be resumed in phase {phase}.", self.topic),
             None => self.checklist().brief(&self.topic),
@@ -53,7 +54,7 @@ impl Plan {
         View::Report { value: self.value(), text: self.text(), failure }
     }
 
-    pub(super) fn value(&self) -> Value {
+    pub(crate) fn value(&self) -> Value {
         let refusal = |refusal: &Blocker| json!({ "reason": refusal.to_string(), "remedy": remedy(&self.topic, refusal) });
         let step = |(phase, what)| json!({ "phase": phase, "what": what });
         json!({
@@ -83,7 +84,7 @@ impl Plan {
             .map(move |phase| (phase.to_string(), describe_phase(&self.mode, phase, from, to)))
     }
 
-    pub(super) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let Self { topic, from, to, mode, .. } = self;
         let mut lines =
             vec![format!("{topic}  {from} -> {to}  {mode}; nothing was changed"), "Steps:".to_owned()];

@@ -5,8 +5,10 @@ use std::fmt::Write as _;
 use zms_core::metadata::name::shell_quoted;
 use zms_sdk::migration::{AckStatus, Blocker, ClientRole, GroupProgress, MigrationProgress, Phase};
 
-use super::messages::{current_phase, remedy_in_phase};
-use crate::output::text::{plural, sanitize};
+use crate::{
+    ops::migration::messages::{current_phase, remedy_in_phase},
+    text::{plural, sanitize},
+};
 
 /// The maximum number of blockers listed. The rest are counted.
 const MAX_BLOCKERS: usize = 6;
@@ -88,7 +90,7 @@ pub(crate) fn copied(copied: u64, total: u64) -> String {
     format!("{copied} of {total} offsets copied ({percent}%)")
 }
 
-pub(super) fn value(progress: &MigrationProgress) -> serde_json::Value {
+pub(crate) fn value(progress: &MigrationProgress) -> serde_json::Value {
     let mut value = serde_json::json!(progress);
     if let Some(copy) = progress.copy() {
         value["copy"] = serde_json::json!(copy);
@@ -96,7 +98,7 @@ pub(super) fn value(progress: &MigrationProgress) -> serde_json::Value {
     value
 }
 
-pub(super) fn lines(progress: &MigrationProgress) -> Vec<String> {
+pub(crate) fn lines(progress: &MigrationProgress) -> Vec<String> {
     let mut lines = vec![headline(progress)];
     if progress.phase != Phase::Idle {
         lines.extend(progress.copy().map(|copy| format!("  history  {}", copied(copy.copied, copy.total))));

@@ -7,10 +7,8 @@ use zms_sdk::migration::{MigrationOutcome, MigrationReport};
 
 use crate::{
     error::CommandError,
-    output::{
-        text::{plural, sanitize},
-        view::View,
-    },
+    output::view::View,
+    text::{plural, sanitize},
 };
 
 const LATE_MESSAGES: &str = "late messages";
@@ -22,7 +20,7 @@ pub(super) fn view(report: &MigrationReport, is_expected: bool) -> View {
 }
 
 /// Describes the outcome in one sentence.
-pub(super) fn summary(report: &MigrationReport) -> String {
+pub(crate) fn summary(report: &MigrationReport) -> String {
     let topic = &report.topic;
     match &report.ending {
         MigrationOutcome::Moved(to) => format!("{topic} is on {to}"),
@@ -37,7 +35,7 @@ pub(super) fn summary(report: &MigrationReport) -> String {
 }
 
 /// Formats the report. It covers only what this run of the coordinator observed.
-pub(super) fn text(report: &MigrationReport) -> String {
+pub(crate) fn text(report: &MigrationReport) -> String {
     let mut lines = vec![summary(report)];
     if report.ending != MigrationOutcome::NothingToDo {
         let mut line = |name: &str, value: String| lines.push(format!("  {name:18} {value}"));

@@ -18,14 +18,11 @@ use super::{
     report,
 };
 use crate::{
-    context::Context,
+    context::{Context, Output},
     error::CommandError,
-    output::{
-        print::note,
-        text::sanitize,
-        view::{Output, View},
-    },
+    output::{print::note, view::View},
     signal::Interrupt,
+    text::sanitize,
 };
 
 #[derive(Debug, Args)]
@@ -61,7 +58,7 @@ impl OverrideArgs {
 }
 
 impl RunArgs {
-    pub(super) async fn resume(
+    pub(crate) async fn resume(
         &self,
         context: &Context,
         overrides: OverrideArgs,
@@ -110,7 +107,7 @@ impl RunArgs {
         Ok(others.add_to_report(context, &self.topic, view).await)
     }
 
-    pub(super) async fn abort(&self, context: &Context) -> Result<View, CommandError> {
+    pub(crate) async fn abort(&self, context: &Context) -> Result<View, CommandError> {
         let topic = &self.topic;
         let run = async {
             let migrator = self.migrator(context).await?;

@@ -18,12 +18,9 @@ use super::{
     together::Together,
 };
 use crate::{
-    context::Context,
+    context::{Context, Output},
     error::CommandError,
-    output::{
-        print::note,
-        view::{Output, View},
-    },
+    output::{print::note, view::View},
     signal::Interrupt,
 };
 

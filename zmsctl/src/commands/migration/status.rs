@@ -6,14 +6,13 @@ use zms_sdk::{
     migration::{Blocker, MigrationProgress, Migrator, PastMigration, PastOutcome, Phase},
 };
 
-use super::{failure_topics::Selection, messages::rollback_command, progress};
+use super::{failure_topics::Selection, progress};
 use crate::{
-    context::Context,
+    context::{Context, Output},
     error::CommandError,
-    output::{
-        text::{first_few, plural, sanitize},
-        view::{Output, View, table},
-    },
+    ops::migration::messages::rollback_command,
+    output::view::{View, table},
+    text::{first_few, plural, sanitize},
     time::utc,
 };
 
@@ -22,7 +21,7 @@ const PAST: &[&str] = &["endedAt", "from", "to", "outcome", "id", "mode", "begun
 const CLIENTS: &[&str] = &["client", "role", "status"];
 
 /// Lists the running migrations.
-pub(super) async fn all(context: &Context) -> Result<View, CommandError> {
+pub(crate) async fn all(context: &Context) -> Result<View, CommandError> {
     let migrator = context.migrator().await?;
     let running = migrator.running().await?;
     let row = |progress| {
@@ -51,7 +50,7 @@ fn short_blockers(progress: &MigrationProgress) -> String {
 }
 
 /// Shows one topic's migration in detail, with those of its retry and dead-letter topics.
-pub(super) async fn one(context: &Context, topic: &TopicName) -> Result<View, CommandError> {
+pub(crate) async fn one(context: &Context, topic: &TopicName) -> Result<View, CommandError> {
     let migrator = context.migrator().await?;
     let view = own(context, &migrator, topic).await?;
     let selection = Selection::of_last_migration(context, &migrator, topic).await?;
@@ -72,7 +71,7 @@ async fn own(context: &Context, migrator: &Migrator, topic: &TopicName) -> Resul
 }
 
 /// Lists the outcomes of a topic's recent migrations and partition increases.
-pub(super) async fn history(context: &Context, topic: &TopicName) -> Result<View, CommandError> {
+pub(crate) async fn history(context: &Context, topic: &TopicName) -> Result<View, CommandError> {
     let migrator = context.migrator().await?;
     let past = migrator.history(topic).await?;
     if past.is_empty() {

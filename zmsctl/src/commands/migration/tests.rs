@@ -7,12 +7,11 @@ use zms_sdk::{
     },
 };
 
-use super::{
-    display::Lines,
-    messages::{describe_phase, phases, rollback_command, stopped},
-    progress::lines,
+use super::{display::Lines, progress::lines};
+use crate::{
+    context::Output,
+    ops::migration::messages::{describe_phase, phases, rollback_command, stopped},
 };
-use crate::output::view::Output;
 
 fn cluster(name: &str) -> ClusterName {
     ClusterName::new(name).unwrap()

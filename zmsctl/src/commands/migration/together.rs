@@ -21,13 +21,11 @@ use super::{
     plan::Plan,
 };
 use crate::{
-    context::Context,
+    context::{Context, Output},
     error::CommandError,
-    output::{
-        text::plural,
-        view::{Output, View, table},
-    },
+    output::view::{View, table},
     signal::Interrupt,
+    text::plural,
 };
 
 /// Topics that migrate in one command.
@@ -41,7 +39,7 @@ pub(super) struct Together<'a> {
 }
 
 impl<'a> Together<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         context: &'a Context,
         named: Vec<TopicName>,
         selection: Selection,
@@ -108,7 +106,7 @@ impl<'a> Together<'a> {
         Ok(View::Report { value, text: texts.join("\n"), failure })
     }
 
-    pub(super) async fn migrate(
+    pub(crate) async fn migrate(
         mut self,
         migrator: &Migrator,
         mut interrupt: Interrupt,

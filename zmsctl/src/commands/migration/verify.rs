@@ -8,11 +8,10 @@ use zms_sdk::{
     migration::{Check, CheckStatus, MigrationReport},
 };
 
-use super::{failure_topics::Selection, preflight::Checklist, report};
+use super::{failure_topics::Selection, report};
 use crate::{
-    context::Context,
-    error::CommandError,
-    output::{text::sanitize, view::View},
+    context::Context, error::CommandError, ops::migration::checklist::Checklist, output::view::View,
+    text::sanitize,
 };
 
 /// The exit code when a topic has migrated, but its target rejects writes or a consumer has not followed.

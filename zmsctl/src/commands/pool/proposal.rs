@@ -7,12 +7,10 @@ use zms_sdk::{ClusterName, TopicName};
 
 use super::moves::CheckedMoves;
 use crate::{
-    commands::migration::preflight::{Checklist, remedy},
-    output::{
-        text::{first_few, plural, sanitize},
-        view::{list, table},
-    },
+    ops::migration::checklist::{Checklist, remedy},
+    output::view::{list, table},
     placement::{COLUMNS, PoolLoad},
+    text::{first_few, plural, sanitize},
 };
 
 const MOVES: &[&str] = &["topics", "from", "to", "replicas", "peakRate", "resumed"];

@@ -22,14 +22,14 @@ use crate::{
             retire::{self, AutoCreationArgs},
         },
     },
-    context::Context,
+    context::{Context, Output},
     error::CommandError,
     output::{
         print::note,
-        text::plural,
-        view::{Output, View, list},
+        view::{View, list},
     },
     placement::{COLUMNS, PoolLoad},
+    text::plural,
     time::now_ms,
 };
 

@@ -6,10 +6,7 @@ use tokio::sync::mpsc;
 use zms_sdk::Message;
 
 use super::{ProduceArgs, line::LineParser};
-use crate::{
-    error::CommandError,
-    output::{print::note, text::plural},
-};
+use crate::{error::CommandError, output::print::note, text::plural};
 
 /// The number of lines to read ahead.
 const READ_AHEAD: usize = 64;

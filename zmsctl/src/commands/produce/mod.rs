@@ -17,14 +17,14 @@ use zms_sdk::{Message, Producer, Receipt, SendError, TopicName, producer::SendOu
 use self::{input::Input, json::JsonArgs};
 use crate::{
     args::parse_key_value,
-    context::Context,
+    context::{Context, Output},
     error::CommandError,
     output::{
         print::{self, StdoutError, note},
-        text::plural,
-        view::{Output, View},
+        view::View,
     },
     signal::Interrupt,
+    text::plural,
 };
 
 pub(crate) const ABOUT: &str = "\

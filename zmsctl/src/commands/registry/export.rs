@@ -16,13 +16,16 @@ use super::{
         fields::{self, Fields},
         write,
     },
-    snapshot::{Entries, Snapshot},
 };
 use crate::{
     context::Context,
     error::CommandError,
-    output::{print::note, text::first_few, view::View},
-    unhandled::progress,
+    ops::{
+        snapshot::{Entries, Snapshot},
+        unhandled::progress,
+    },
+    output::{print::note, view::View},
+    text::first_few,
 };
 
 pub(crate) const HELP: &str = "\

@@ -16,7 +16,7 @@ use zms_sdk::{
 };
 
 use super::{details::Details, history::History};
-use crate::{time::now_ms, unhandled::Unhandled};
+use crate::{ops::unhandled::Unhandled, time::now_ms};
 
 /// The time by which a round may be later than the previous one suggests, before its data counts as stale.
 const GRACE: Duration = Duration::from_secs(5);

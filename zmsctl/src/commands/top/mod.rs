@@ -26,15 +26,15 @@ use self::{
     table::{GROUP_COLUMNS, Sort, TOPIC_COLUMNS},
 };
 use crate::{
-    context::Context,
+    context::{Context, Output},
     error::CommandError,
     metrics::{Brokers, Sampler, StatsReader, WindowArgs},
     output::{
         print::{self, note},
-        text::sanitize,
-        view::{Output, View, list},
+        view::{View, list},
     },
     signal::Interrupt,
+    text::sanitize,
     time::{parse_duration, ticker},
 };
 

@@ -14,9 +14,9 @@ use super::{
     layout::{Column, fit, shorten},
     table::{GROUP_COLUMNS, Sort, TOPIC_COLUMNS, Tables},
 };
-use crate::output::{
+use crate::{
+    output::view::cell,
     text::{plural, sanitize},
-    view::cell,
 };
 
 /// The state of the interactive view.

@@ -67,7 +67,7 @@ pub(crate) struct CreateArgs {
 }
 
 impl CreateArgs {
-    pub(super) async fn run(mut self, context: &Context) -> Result<View, CommandError> {
+    pub(crate) async fn run(mut self, context: &Context) -> Result<View, CommandError> {
         let admin = context.admin().await?;
         let registered = match admin.topic(&self.name).await {
             Ok(topic) => Some(topic.cluster),

@@ -26,7 +26,7 @@ pub(crate) struct Description {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Partition {
     #[serde(rename = "partition")]
-    pub(super) id: i32,
+    pub(crate) id: i32,
     #[serde(skip)]
     pub(super) has_leader: bool,
     leader: Option<String>,

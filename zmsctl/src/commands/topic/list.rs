@@ -17,7 +17,7 @@ Examples:
   zmsctl topic list 'orders*' --cluster a
 ";
 
-pub(super) async fn run(context: &Context, args: &ListArgs) -> Result<View, CommandError> {
+pub(crate) async fn run(context: &Context, args: &ListArgs) -> Result<View, CommandError> {
     let admin = context.admin().await?;
     let mut entries = args.select(admin.topics().await?, |topic, cluster| topic.cluster == *cluster);
     let mut targets = Vec::new();

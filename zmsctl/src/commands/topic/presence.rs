@@ -6,11 +6,9 @@ use zms_core::{consumer::retry_topic, metadata::property::nearest};
 use zms_sdk::{ClusterName, GroupName, TopicName, admin::Admin};
 
 use crate::{
-    commands::{
-        group::links::Role,
-        registry::{brokers::Brokers, problem::Problem},
-    },
+    commands::group::links::Role,
     context::{Context, has_engine},
+    ops::{brokers::Brokers, problem::Problem},
     output::print::note,
 };
 

@@ -32,7 +32,7 @@ pub(crate) struct ReopenArgs {
 }
 
 impl ReopenArgs {
-    pub(super) async fn run(self, context: &Context) -> Result<View, CommandError> {
+    pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let (admin, topic) = (context.admin().await?, &self.name);
         let migrator = context.migrator().await?;
         let (cluster, live) = match (self.cluster, admin.topic(topic).await) {

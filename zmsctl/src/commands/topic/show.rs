@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Shows whatever can be read. Only the topic's own entry is required.
-pub(super) async fn run(context: &Context, name: TopicName) -> Result<View, CommandError> {
+pub(crate) async fn run(context: &Context, name: TopicName) -> Result<View, CommandError> {
     let admin = context.admin().await?;
     let mut topic = admin.topic(&name).await?;
     failover::show_effective_standby(&admin, &name, &mut topic).await;

@@ -11,11 +11,7 @@ use zms_sdk::{
 };
 
 use crate::{
-    context::Context,
-    error::CommandError,
-    failover,
-    output::{print::note, text::sanitize},
-    placement,
+    context::Context, error::CommandError, failover, output::print::note, placement, text::sanitize,
 };
 
 #[derive(Debug, Args)]
@@ -33,7 +29,7 @@ pub(super) struct StandbyArgs {
 }
 
 impl StandbyArgs {
-    pub(super) fn to(standby: ClusterName) -> Self {
+    pub(crate) fn to(standby: ClusterName) -> Self {
         Self { standby: Some(Some(standby)), no_standby: false }
     }
 

@@ -41,7 +41,7 @@ pub(crate) struct TailArgs {
 }
 
 impl TailArgs {
-    pub(super) async fn run(self, context: &Context) -> Result<View, CommandError> {
+    pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let mut interrupt = Interrupt::install()?;
         let topic = &self.name;
         context.admin().await?.topic(topic).await?;

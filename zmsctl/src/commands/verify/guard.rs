@@ -7,10 +7,8 @@ use zms_sdk::{Delivery, admin::Admin};
 use super::VerifyArgs;
 use crate::{
     error::CommandError,
-    output::{
-        print::note,
-        text::{first_few, plural},
-    },
+    output::print::note,
+    text::{first_few, plural},
     time::now_ms,
 };
 

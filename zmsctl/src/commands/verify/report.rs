@@ -7,10 +7,8 @@ use serde_json::{Value, json};
 use super::{VerifyArgs, tracker::Summary};
 use crate::{
     error::CommandError,
-    output::{
-        text::{plural, sanitize},
-        view::{View, fields},
-    },
+    output::view::{View, fields},
+    text::{plural, sanitize},
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -29,13 +29,13 @@ use self::{
     wildcard::WildcardRule,
 };
 use crate::{
-    context::Context,
+    context::{Context, Output},
     error::CommandError,
     metrics::{Brokers, Sampler, StatsReader, Target, WindowArgs},
-    offsets::broadcast_notice,
+    ops::offsets::broadcast_notice,
     output::{
         print::{self, note},
-        view::{Output, View},
+        view::View,
     },
     pattern::has_wildcard,
     signal::Interrupt,

@@ -14,15 +14,15 @@ use zms_sdk::{
 
 use super::Role;
 use crate::{
-    commands::registry::{
-        brokers::{Brokers, Connections},
-        problem::Problem,
-    },
     context::{Context, connect_cluster, run_blocking},
     error::CommandError,
-    unhandled::{
-        letter,
-        log_reader::{ClusterLog, LogReader},
+    ops::{
+        brokers::{Brokers, Connections},
+        problem::Problem,
+        unhandled::{
+            letter,
+            log_reader::{ClusterLog, LogReader},
+        },
     },
 };
 

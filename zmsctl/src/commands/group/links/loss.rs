@@ -7,7 +7,7 @@ use super::{LinkChoice, Role};
 use crate::{
     context::Context,
     error::CommandError,
-    unhandled::{self, Counter, Figure},
+    ops::unhandled::{self, Counter, Figure},
 };
 
 /// The reasons to refuse an edit unless it is forced. A figure that cannot be read is one too.

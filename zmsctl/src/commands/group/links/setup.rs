@@ -21,11 +21,7 @@ use super::{
     inspection::{Content, Description, HEADER_ALLOWANCE, Inspection},
     reader_fault,
 };
-use crate::{
-    commands::{group::create, registry::problem::Problem},
-    error::CommandError,
-    failover,
-};
+use crate::{commands::group::create, error::CommandError, failover, ops::problem::Problem};
 
 const DAY_MS: i64 = 86_400_000;
 /// The settings that a new topic takes from the group's topic, if that does not inherit them from the

@@ -13,7 +13,8 @@ use super::{Covered, KEY, Selection, Stage};
 use crate::{
     commands::migration::{options::MigrationArgs, plan::Plan, progress},
     error::CommandError,
-    output::{text::sanitize, view::View},
+    output::view::View,
+    text::sanitize,
 };
 
 const CHECK: &str = "failure-topics";

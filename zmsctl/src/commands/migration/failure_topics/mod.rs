@@ -22,7 +22,7 @@ use zms_sdk::{
     migration::{FenceKind, MigrationOptions, Mode, Risk},
 };
 
-pub(super) use self::{
+pub(crate) use self::{
     runs::{Action, Runs},
     selection::{Selection, has_same_route},
 };
@@ -46,8 +46,8 @@ const RISKS: [Risk; 9] = [
 /// A retry or dead-letter topic of a group.
 #[derive(Debug, Clone)]
 pub(crate) struct FailureTopic {
-    pub(super) name: TopicName,
-    pub(super) group: GroupName,
+    pub(crate) name: TopicName,
+    pub(crate) group: GroupName,
     pub(super) is_retries: bool,
     source: LinkSource,
 }
@@ -55,9 +55,9 @@ pub(crate) struct FailureTopic {
 /// A topic that a command covers.
 #[derive(Debug, Clone)]
 pub(crate) struct Covered {
-    pub(super) topic: FailureTopic,
+    pub(crate) topic: FailureTopic,
     /// The cluster in its entry.
-    pub(super) cluster: ClusterName,
+    pub(crate) cluster: ClusterName,
     pub(super) stage: Stage,
     /// The topics that must still cut over before it starts.
     awaited: Vec<TopicName>,

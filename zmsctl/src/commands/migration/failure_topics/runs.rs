@@ -24,17 +24,14 @@ use crate::{
         drain_display::{changes, warnings},
         fence,
         monitor::{INTERRUPTED, PAUSED, STOP_TIMEOUT, pauses_producers, refused},
-        preflight::Checklist,
         verify::UNVERIFIED,
     },
-    context::Context,
+    context::{Context, Output},
     error::CommandError,
-    output::{
-        print::note,
-        text::sanitize,
-        view::{Output, View},
-    },
+    ops::migration::checklist::Checklist,
+    output::{print::note, view::View},
     signal::Interrupt,
+    text::sanitize,
 };
 
 /// A command's action on one topic.

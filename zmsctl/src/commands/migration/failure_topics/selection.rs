@@ -12,9 +12,10 @@ use zms_sdk::{
 
 use super::{Covered, FailureTopic, Stage};
 use crate::{
-    context::Context,
+    context::{Context, Output},
     error::CommandError,
-    output::{print::note, text::sanitize, view::Output},
+    output::print::note,
+    text::sanitize,
 };
 
 /// The retry and dead-letter topics of some parent topics.

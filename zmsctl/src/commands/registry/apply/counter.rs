@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use serde_json::json;
 
-use crate::output::{print::note, view::Output};
+use crate::{context::Output, output::print::note};
 
 const ENTRIES_PER_LINE: usize = 250;
 

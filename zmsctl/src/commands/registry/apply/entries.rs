@@ -12,14 +12,12 @@ use zms_sdk::{
 };
 
 use super::step::{Change, Edit, Step};
-use crate::commands::registry::{
-    file::{
+use crate::{
+    commands::registry::file::{
         ClusterTable, Encoding, Fault, GroupTable, Place, RegistryFile, TopicTable,
         fields::{EXTRA, OMITTED_SECRETS},
     },
-    migration::MigrationNodes,
-    problem::Problem,
-    snapshot::Snapshot,
+    ops::{migration::nodes::MigrationNodes, problem::Problem, snapshot::Snapshot},
 };
 
 /// Compares a file with the registry.

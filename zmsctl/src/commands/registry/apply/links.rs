@@ -18,9 +18,10 @@ use crate::{
             loss::{Losses, affects_links},
             setup::{ActionKind, GroupChange, SetUp},
         },
-        registry::{CONCURRENCY, file::RegistryFile, problem::Problem, snapshot::Snapshot},
+        registry::file::RegistryFile,
     },
     context::Context,
+    ops::{CONCURRENCY, problem::Problem, snapshot::Snapshot},
 };
 
 impl Plan<'_> {

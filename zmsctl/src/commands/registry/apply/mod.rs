@@ -6,7 +6,7 @@
 mod counter;
 mod entries;
 mod links;
-pub(super) mod plan;
+pub(crate) mod plan;
 mod pools;
 mod report;
 mod routes;

@@ -14,17 +14,19 @@ use super::{
     step::{Change, Edit, Step, explained},
 };
 use crate::{
-    commands::group::{link_args, links::setup::GroupChange},
-    commands::registry::{
-        CONCURRENCY,
-        dry_run::DryRun,
-        file::{Fault, Place, RegistryFile},
-        problem::{CircuitBreaker, Problem},
-        snapshot::Snapshot,
+    commands::{
+        group::{link_args, links::setup::GroupChange},
+        registry::file::{Fault, Place, RegistryFile},
     },
     context::Context,
     error::CommandError,
     java_entries,
+    ops::{
+        CONCURRENCY,
+        dry_run::DryRun,
+        problem::{CircuitBreaker, Problem},
+        snapshot::Snapshot,
+    },
     unread::{self, TopicChange, clusters_of},
 };
 

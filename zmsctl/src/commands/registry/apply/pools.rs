@@ -7,14 +7,10 @@ use zms_sdk::{ClusterName, TopicName, admin::Admin, spi::SharedRegistry};
 
 use super::{plan::Plan, step::Edit};
 use crate::{
-    commands::registry::{
-        dry_run::DryRun,
-        file::{RegistryFile, TopicTable},
-        problem::Problem,
-        snapshot::Snapshot,
-    },
+    commands::registry::file::{RegistryFile, TopicTable},
     context::Context,
     error::CommandError,
+    ops::{dry_run::DryRun, problem::Problem, snapshot::Snapshot},
     placement::{self, PoolLoad, settings_of},
 };
 

@@ -6,13 +6,13 @@ use serde_json::{Value, json};
 
 use super::step::{Difference, Edit, Step};
 use crate::{
-    commands::registry::file::{Fault, Place, write},
-    commands::topic::alter::alteration::Alteration,
-    error::CommandError,
-    output::{
-        text::{plural, sanitize},
-        view::{PROBLEM, View},
+    commands::{
+        registry::file::{Fault, Place, write},
+        topic::alter::alteration::Alteration,
     },
+    error::CommandError,
+    output::view::{PROBLEM, View},
+    text::{plural, sanitize},
 };
 
 /// The exit code for an invalid file.

@@ -19,16 +19,12 @@ use super::{
     step::{Change, Edit, Step},
 };
 use crate::{
-    commands::registry::{
-        CONCURRENCY,
-        brokers::Brokers,
-        dry_run::DryRun,
-        file::{Fault, RegistryFile},
-        problem::Problem,
-        snapshot::Snapshot,
+    commands::{
+        registry::file::{Fault, RegistryFile},
+        topic::alter::alteration::{Alteration, Settings, is_same_config},
     },
-    commands::topic::alter::alteration::{Alteration, Settings, is_same_config},
     context::{Context, has_engine},
+    ops::{CONCURRENCY, brokers::Brokers, dry_run::DryRun, problem::Problem, snapshot::Snapshot},
 };
 
 /// A cluster that has responded, with the names of its topics.

@@ -10,7 +10,7 @@ use super::{
     plan::Plan,
     step::{Change, Edit, Step},
 };
-use crate::{commands::registry::problem::Problem, context::Context, error::CommandError, failover};
+use crate::{context::Context, error::CommandError, failover, ops::problem::Problem};
 
 impl Step<'_> {
     /// Returns the topic and the standby that this step gives it.

@@ -11,18 +11,16 @@ use zms_sdk::{
 };
 
 use crate::{
-    commands::registry::{
-        brokers::Brokers,
-        file::{
+    commands::{
+        registry::file::{
             Place,
             fields::{self, Fields},
             write::flatten,
         },
-        migration::MigrationNodes,
-        problem::Problem,
+        topic::alter::alteration::Alteration,
     },
-    commands::topic::alter::alteration::Alteration,
     error::CommandError,
+    ops::{brokers::Brokers, migration::nodes::MigrationNodes, problem::Problem},
 };
 
 pub(crate) struct Step<'a> {

@@ -10,7 +10,10 @@ use serde_json::{Value, json};
 use zms_sdk::{spi::Registry, testing::MemoryRegistry};
 
 use super::{Plan, RegistryFile};
-use crate::{cli::Cli, context::Context, output::view::Output};
+use crate::{
+    cli::Cli,
+    context::{Context, Output},
+};
 
 /// A migration of `orders` from a to b that has fenced a.
 const MIGRATED: &str = r#"{"schema":1,"id":"m1","phase":"idle","from":"a","to":"b","closed":{"from":true,"prev":{"a":"5000"}},"new":1}"#;

@@ -3,7 +3,7 @@
 pub(super) mod fields;
 mod parse;
 mod table;
-pub(super) mod write;
+pub(crate) mod write;
 
 use std::collections::BTreeMap;
 
@@ -15,8 +15,8 @@ use zms_sdk::{
     spi::NewTopic,
 };
 
-pub(super) use self::table::{Fault, Place};
-use super::{migration::MigrationNodes, problem::Problem};
+pub(crate) use self::table::{Fault, Place};
+use crate::ops::{migration::nodes::MigrationNodes, problem::Problem};
 
 /// The version of the file's layout.
 pub(super) const SCHEMA: i32 = 1;
@@ -25,25 +25,25 @@ type Settings = BTreeMap<String, String>;
 
 #[derive(Default)]
 pub(super) struct RegistryFile {
-    pub(super) clusters: BTreeMap<ClusterName, (Place, ClusterTable)>,
-    pub(super) topics: BTreeMap<TopicName, (Place, TopicTable)>,
-    pub(super) groups: BTreeMap<GroupName, (Place, GroupTable)>,
-    pub(super) migrations: BTreeMap<TopicName, (Place, MigrationNodes)>,
+    pub(crate) clusters: BTreeMap<ClusterName, (Place, ClusterTable)>,
+    pub(crate) topics: BTreeMap<TopicName, (Place, TopicTable)>,
+    pub(crate) groups: BTreeMap<GroupName, (Place, GroupTable)>,
+    pub(crate) migrations: BTreeMap<TopicName, (Place, MigrationNodes)>,
     /// The znodes that the export could not parse, by path.
     pub(super) unreadable: BTreeMap<String, (Place, ())>,
 }
 
 /// The keys of every kind of entry. `None` keeps what the registry has.
 pub(super) struct Encoding {
-    pub(super) format: Option<Format>,
+    pub(crate) format: Option<Format>,
     /// The unknown fields.
     pub(super) extra: Option<String>,
 }
 
 pub(super) struct ClusterTable {
-    pub(super) bootstrap: String,
-    pub(super) broker: BrokerKind,
-    pub(super) cluster_id: Option<String>,
+    pub(crate) bootstrap: String,
+    pub(crate) broker: BrokerKind,
+    pub(crate) cluster_id: Option<String>,
     pub(super) server_ips: Option<String>,
     pub(super) pool: PoolSettings,
     pub(super) properties: Settings,
@@ -59,7 +59,7 @@ pub(super) struct Placement {
     pub(super) needs_standby: bool,
     /// The verdict on each cluster.
     pub(super) reasons: Vec<String>,
-    pub(super) problem: Option<Problem>,
+    pub(crate) problem: Option<Problem>,
 }
 
 impl Placement {
@@ -70,21 +70,21 @@ impl Placement {
 
 pub(super) struct TopicTable {
     /// `None` until it is chosen from the pool.
-    pub(super) cluster: Option<ClusterName>,
+    pub(crate) cluster: Option<ClusterName>,
     pub(super) placement: Placement,
     pub(super) standby: Option<ClusterName>,
     pub(super) gate: Option<GrayRelease>,
     pub(super) statistics: StatisticsLogger,
-    pub(super) producer: Settings,
+    pub(crate) producer: Settings,
     /// The topic to create in Kafka.
-    pub(super) request: Option<NewTopic>,
+    pub(crate) request: Option<NewTopic>,
     pub(super) encoding: Encoding,
 }
 
 pub(super) struct GroupTable {
     /// Never empty.
-    pub(super) topics: Vec<TopicName>,
-    pub(super) cluster: Option<ClusterName>,
+    pub(crate) topics: Vec<TopicName>,
+    pub(crate) cluster: Option<ClusterName>,
     /// The topics that the group reads from another cluster than `cluster`.
     pub(super) topic_clusters: BTreeMap<TopicName, ClusterName>,
     pub(super) gate: Option<GrayRelease>,
@@ -93,6 +93,6 @@ pub(super) struct GroupTable {
     pub(super) suspend: bool,
     pub(super) retry_topic: Option<TopicName>,
     pub(super) dead_letter_topic: Option<TopicName>,
-    pub(super) consumer: Settings,
+    pub(crate) consumer: Settings,
     pub(super) encoding: Encoding,
 }

@@ -15,8 +15,8 @@ use super::{
     report::{Outcome, Outcomes, Report},
 };
 use crate::{
-    commands::registry::{CONCURRENCY, problem::Problem},
-    output::text::first_few,
+    ops::{CONCURRENCY, problem::Problem},
+    text::first_few,
 };
 
 /// The prefixes of the groups that a migration's own clients use.

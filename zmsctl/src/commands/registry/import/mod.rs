@@ -12,13 +12,19 @@ use zms_sdk::{
 };
 
 use self::report::{Outcome, Report};
-use super::{
-    brokers::Brokers,
-    dry_run::DryRun,
-    problem::{CircuitBreaker, Problem},
-    snapshot::Snapshot,
+use crate::{
+    args::NewEntryArgs,
+    context::Context,
+    error::CommandError,
+    java_entries,
+    ops::{
+        brokers::Brokers,
+        dry_run::DryRun,
+        problem::{CircuitBreaker, Problem},
+        snapshot::Snapshot,
+    },
+    output::view::View,
 };
-use crate::{args::NewEntryArgs, context::Context, error::CommandError, java_entries, output::view::View};
 
 pub(crate) const HELP: &str = "\
 A group is registered for the topics on which it has committed offsets or members. It keeps its offsets: the command

@@ -6,13 +6,13 @@ use serde_json::{Value, json};
 use zms_sdk::ClusterName;
 
 use crate::{
-    commands::registry::problem::Problem,
     error::CommandError,
+    ops::problem::Problem,
     output::{
         print::note,
-        text::plural,
         view::{View, table},
     },
+    text::plural,
 };
 
 /// The result for one topic or group.

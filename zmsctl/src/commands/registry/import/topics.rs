@@ -8,7 +8,7 @@ use super::{
     Import, left_out,
     report::{Outcome, Report},
 };
-use crate::commands::registry::{CONCURRENCY, problem::Problem};
+use crate::ops::{CONCURRENCY, problem::Problem};
 
 /// The prefixes of the topics that Kafka and the services around it keep their own state in.
 const INTERNAL_PREFIXES: [&str; 3] = ["__", "_schemas", "_confluent"];

@@ -18,7 +18,7 @@ use crate::{
         topic::description::Description,
     },
     error::CommandError,
-    offsets::broadcast_notice,
+    ops::offsets::broadcast_notice,
 };
 
 impl Collectors {

@@ -16,11 +16,9 @@ use zms_sdk::{
 
 use super::{Collectors, Schedule, catch_panic};
 use crate::{
-    commands::{
-        migration::{messages, progress},
-        serve::store::migration_key,
-    },
+    commands::{migration::progress, serve::store::migration_key},
     error::CommandError,
+    ops::migration::messages,
     time::now_ms,
 };
 

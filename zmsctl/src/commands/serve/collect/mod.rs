@@ -192,7 +192,7 @@ mod tests {
     use zms_sdk::testing::MemoryRegistry;
 
     use super::*;
-    use crate::output::view::Output;
+    use crate::context::Output;
 
     #[test]
     fn a_large_registry_is_read_less_often() {

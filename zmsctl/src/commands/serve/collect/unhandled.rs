@@ -9,7 +9,7 @@ use crate::{
         GroupFailures,
     },
     error::CommandError,
-    unhandled::{self, Counter},
+    ops::unhandled::{self, Counter},
 };
 
 impl Collectors {

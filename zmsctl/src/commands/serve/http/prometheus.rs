@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::{
     commands::serve::store::{ClusterState, Controller, GroupFailures, Store},
-    unhandled::Unhandled,
+    ops::unhandled::Unhandled,
 };
 
 pub(super) const TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";

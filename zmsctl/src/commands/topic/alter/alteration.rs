@@ -13,7 +13,7 @@ use zms_sdk::{
 };
 
 use crate::{
-    commands::registry::{brokers::Brokers, problem::Problem},
+    ops::{brokers::Brokers, problem::Problem},
     unread::clusters_of,
 };
 

@@ -11,9 +11,9 @@ use zms_sdk::TopicName;
 use self::alteration::Alteration;
 use crate::{
     args::parse_key_value,
-    commands::registry::brokers::Brokers,
     context::Context,
     error::CommandError,
+    ops::brokers::Brokers,
     output::{
         print::note,
         view::{View, table},
@@ -45,7 +45,7 @@ pub(crate) struct AlterArgs {
 }
 
 impl AlterArgs {
-    pub(super) async fn run(self, context: &Context) -> Result<View, CommandError> {
+    pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let set = self.config.into_iter().map(|(name, value)| (name, Some(value)));
         let mut settings = BTreeMap::new();
         for (name, value) in set.chain(self.unset_config.into_iter().map(|name| (name, None))) {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use zms_sdk::{ClusterName, TopicName, spi::LogRange};
 
-pub(super) use crate::commands::registry::brokers::Connections;
-use crate::commands::registry::{brokers::Brokers, problem::Problem};
+pub(crate) use crate::ops::brokers::Connections;
+use crate::ops::{brokers::Brokers, problem::Problem};
 
 pub(super) const COLUMNS: &[&str] = &["topic", "cluster", "partitions", "replicas", "records"];
 
 pub(super) struct TopicCopy {
-    pub(super) topic: TopicName,
+    pub(crate) topic: TopicName,
     pub(super) brokers: Arc<Brokers>,
     pub(super) logs: Vec<LogRange>,
     replication: i32,
@@ -19,7 +19,7 @@ pub(super) struct TopicCopy {
 
 impl TopicCopy {
     /// Returns `None` if the topic does not exist on the cluster.
-    pub(super) async fn read(brokers: Arc<Brokers>, topic: &TopicName) -> Result<Option<Self>, Problem> {
+    pub(crate) async fn read(brokers: Arc<Brokers>, topic: &TopicName) -> Result<Option<Self>, Problem> {
         let Some(info) = brokers.topic(topic).await? else { return Ok(None) };
         let name = topic.clone();
         let logs = brokers
@@ -28,12 +28,12 @@ impl TopicCopy {
         Ok(Some(Self { topic: topic.clone(), brokers, logs, replication: info.replication }))
     }
 
-    pub(super) fn cluster(&self) -> &ClusterName {
+    pub(crate) fn cluster(&self) -> &ClusterName {
         self.brokers.cluster()
     }
 
     /// Counts offsets, of which compaction and transactions leave some without a record.
-    pub(super) fn records(&self) -> u64 {
+    pub(crate) fn records(&self) -> u64 {
         self.logs.iter().map(|log| log.high.abs_diff(log.low)).sum()
     }
 
@@ -48,7 +48,7 @@ impl TopicCopy {
     }
 
     /// Deletes the topic unless it has received records since it was read, and waits until it is gone.
-    pub(super) async fn delete(&self) -> Result<(), Problem> {
+    pub(crate) async fn delete(&self) -> Result<(), Problem> {
         let Some(now) = Self::read(Arc::clone(&self.brokers), &self.topic).await? else { return Ok(()) };
         if !now.logs.iter().map(|log| log.high).eq(self.logs.iter().map(|log| log.high)) {
             return Err(Problem::refused(format!(

@@ -15,26 +15,29 @@ use zms_sdk::{
 };
 
 use super::{
-    Confirmation, LOCK_PREFIX,
+    Confirmation,
     copy::{COLUMNS, Connections, TopicCopy},
-    lock::{BLANK_RECORD, Basis},
     obstacle,
     readers::Readers,
     unknown,
 };
 use crate::{
-    commands::{
-        group::links::Role,
-        migration::preflight::Checklist,
-        registry::{migration::MigrationNodes, problem::Problem},
-    },
-    context::Context,
+    commands::group::links::Role,
+    context::{Context, Output},
     error::CommandError,
+    ops::{
+        migration::{
+            checklist::Checklist,
+            lock::{BLANK_RECORD, Basis, LOCK_PREFIX},
+            nodes::MigrationNodes,
+        },
+        problem::Problem,
+    },
     output::{
         print::note,
-        text::first_few,
-        view::{Output, View, table},
+        view::{View, table},
     },
+    text::first_few,
     unread::clusters_of,
 };
 

@@ -1,11 +1,10 @@
 //! The commands that delete a topic on brokers: `topic retire` and `topic delete`.
 //!
 //! Both read their facts, show what they would destroy, and ask for a confirmation. They then read the facts
-//! again, and act only while a [`lock`] keeps migrations away.
+//! again, and act only while a lock keeps migrations away.
 
 mod copy;
-pub(super) mod delete;
-mod lock;
+pub(crate) mod delete;
 mod readers;
 pub(crate) mod retire;
 
@@ -14,8 +13,7 @@ use std::io::{self, IsTerminal, Write};
 use clap::Args;
 use zms_sdk::migration::{Check, CheckStatus};
 
-pub(crate) use self::lock::PREFIX as LOCK_PREFIX;
-use crate::{commands::registry::problem::Problem, context::run_blocking, error::CommandError};
+use crate::{context::run_blocking, error::CommandError, ops::problem::Problem};
 
 #[derive(Debug, Args)]
 pub(crate) struct Confirmation {

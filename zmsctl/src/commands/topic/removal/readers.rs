@@ -7,7 +7,7 @@ use zms_core::migration::HistoryCopy;
 use zms_sdk::spi::BrokerGroup;
 
 use super::copy::TopicCopy;
-use crate::commands::registry::{
+use crate::ops::{
     CONCURRENCY,
     brokers::{Brokers, Client},
     problem::Problem,
@@ -17,7 +17,7 @@ use crate::commands::registry::{
 pub(super) struct Readers(BTreeMap<String, BrokerGroup>);
 
 impl Readers {
-    pub(super) async fn read(brokers: &Brokers) -> Result<Self, Problem> {
+    pub(crate) async fn read(brokers: &Brokers) -> Result<Self, Problem> {
         let listing = brokers.groups().await?;
         if !listing.is_complete {
             return Err(Problem::refused(format!(

@@ -15,20 +15,22 @@ use zms_sdk::{
 
 use super::AutoCreationArgs;
 use crate::{
-    commands::{
-        registry::{CONCURRENCY, brokers::Brokers, migration::MigrationNodes, problem::Problem},
-        topic::removal::{
-            copy::{Connections, TopicCopy},
-            lock::Basis,
-            readers::Readers,
-            unknown,
-        },
+    commands::topic::removal::{
+        copy::{Connections, TopicCopy},
+        readers::Readers,
+        unknown,
     },
     context::Context,
     error::CommandError,
-    group_links::{self, LinkedGroup},
-    output::text::{first_few, plural},
-    unhandled::{CopyLetters, letters_in_copy},
+    ops::{
+        CONCURRENCY,
+        brokers::Brokers,
+        group_links::{self, LinkedGroup},
+        migration::{lock::Basis, nodes::MigrationNodes},
+        problem::Problem,
+        unhandled::{CopyLetters, letters_in_copy},
+    },
+    text::{first_few, plural},
     unread::{self, Query, clusters_of},
 };
 

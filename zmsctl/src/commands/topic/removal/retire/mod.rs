@@ -19,15 +19,15 @@ use super::{
     obstacle,
 };
 use crate::{
-    commands::{migration::preflight::Checklist, registry::problem::Problem},
-    context::Context,
+    context::{Context, Output},
     error::CommandError,
+    ops::{migration::checklist::Checklist, problem::Problem},
     output::{
         print::note,
-        text::plural,
-        view::{Output, PROBLEM, View, list, table},
+        view::{PROBLEM, View, list, table},
     },
     signal::Interrupt,
+    text::plural,
 };
 
 pub(crate) const HELP: &str = "\

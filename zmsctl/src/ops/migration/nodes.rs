@@ -12,22 +12,22 @@ use zms_sdk::{
     spi::{Node, Op, Registry, RegistryError},
 };
 
-use super::problem::Problem;
-use crate::{commands::topic::removal::LOCK_PREFIX, error::CommandError};
+use super::lock::LOCK_PREFIX;
+use crate::{error::CommandError, ops::problem::Problem};
 
 #[derive(Debug, Clone)]
 pub(crate) struct MigrationNodes {
-    pub(super) record: Record,
+    pub(crate) record: Record,
     history: History,
     /// The record as it is stored.
-    pub(super) data: String,
+    pub(crate) data: String,
     /// The record's children, by name.
-    pub(super) children: BTreeMap<String, String>,
+    pub(crate) children: BTreeMap<String, String>,
 }
 
 impl MigrationNodes {
     /// Returns `None` if the topic has neither migrated nor grown.
-    pub(super) fn parse(
+    pub(crate) fn parse(
         path: &str,
         data: String,
         children: BTreeMap<String, String>,
@@ -56,7 +56,7 @@ impl MigrationNodes {
     }
 
     /// Whether a migration has set a write fence on `cluster` that has not been removed since.
-    pub(super) fn is_fenced(&self, cluster: &ClusterName) -> bool {
+    pub(crate) fn is_fenced(&self, cluster: &ClusterName) -> bool {
         self.record.closed.previous.contains_key(cluster)
             || self.record.write_fence(cluster).is_some_and(|fence| fence.kind() != FenceKind::Unfenced)
     }
@@ -73,7 +73,7 @@ impl MigrationNodes {
     ///
     /// The children may not fit into one request. The record is therefore written last, so that an interrupted restore can
     /// be repeated, and every write checks the record's version.
-    pub(super) async fn restore(&self, registry: &dyn Registry, topic: &TopicName) -> Result<(), Problem> {
+    pub(crate) async fn restore(&self, registry: &dyn Registry, topic: &TopicName) -> Result<(), Problem> {
         let path = path::migration(topic);
         match registry.create(&path, Bytes::new()).await {
             Ok(()) | Err(RegistryError::Exists { .. }) => {}

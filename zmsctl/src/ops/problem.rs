@@ -24,7 +24,7 @@ impl Problem {
         CommandError::Refused(message).into()
     }
 
-    pub(super) fn is_timeout(&self) -> bool {
+    pub(crate) fn is_timeout(&self) -> bool {
         matches!(self.code, 6 | 8)
     }
 }
@@ -61,13 +61,13 @@ impl From<Problem> for CommandError {
 
 /// Fails requests at once after many have timed out, so that an outage does not cost one timeout for each entry.
 #[derive(Debug, Default)]
-pub(super) struct CircuitBreaker {
+pub(crate) struct CircuitBreaker {
     timeouts: AtomicUsize,
     cause: OnceLock<Problem>,
 }
 
 impl CircuitBreaker {
-    pub(super) async fn call<T>(
+    pub(crate) async fn call<T>(
         &self,
         request: impl Future<Output = Result<T, Problem>>,
     ) -> Result<T, Problem> {

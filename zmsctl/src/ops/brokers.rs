@@ -110,7 +110,7 @@ impl Brokers {
         self.request(what, move |it| it.inspector.has_write_fence(&topic, it.timeout)).await
     }
 
-    pub(super) async fn settings(&self, topic: &TopicName) -> Result<BTreeMap<String, String>, Problem> {
+    pub(crate) async fn settings(&self, topic: &TopicName) -> Result<BTreeMap<String, String>, Problem> {
         let topic = topic.clone();
         self.request("cannot read the topic's configs", move |it| it.admin.topic_settings(&topic, it.timeout))
             .await
@@ -121,7 +121,7 @@ impl Brokers {
     }
 
     /// Returns the protocol type of each group that is not a consumer group.
-    pub(super) async fn other_groups(&self) -> Result<BTreeMap<String, String>, Problem> {
+    pub(crate) async fn other_groups(&self) -> Result<BTreeMap<String, String>, Problem> {
         let what = "cannot list the groups that are not consumer groups";
         self.request(what, |it| it.inspector.other_groups(it.timeout)).await
     }
@@ -132,7 +132,7 @@ impl Brokers {
     }
 
     /// Returns the reason why the brokers would reject a new topic, if they would.
-    pub(super) async fn validate(&self, topic: &NewTopic) -> Result<Option<String>, Problem> {
+    pub(crate) async fn validate(&self, topic: &NewTopic) -> Result<Option<String>, Problem> {
         let topic = topic.clone();
         self.request("cannot create the topic", move |it| {
             let validate = |topic: &NewTopic| it.migration.create_topic(topic, true, it.timeout);

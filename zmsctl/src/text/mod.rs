@@ -1,4 +1,6 @@
-//! Formats untrusted bytes and text for display.
+//! Formats counts, lists and untrusted text for messages.
+
+pub(crate) mod details;
 
 use std::fmt::Write as _;
 
@@ -6,7 +8,7 @@ use serde_json::{Map, Value};
 
 /// Prepares a name or a message for one line of output.
 pub(crate) fn sanitize(text: &str) -> String {
-    on_one_line(&super::details::shown(text))
+    on_one_line(&details::shown(text))
 }
 
 /// Replaces control characters, newlines and tabs included, so that a value stays within its line and column.

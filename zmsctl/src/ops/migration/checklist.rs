@@ -1,18 +1,15 @@
-//! Prints the results of the preflight checks.
+//! Formats the results of the preflight checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use zms_sdk::{
     TopicName,
-    migration::{Blocker, Check, CheckStatus, Preflight},
+    migration::{Blocker, Check, CheckStatus, Preflight, Risk},
 };
 
-use super::{messages, options::override_flag};
-use crate::output::{
-    details::is_verbose,
-    text::{plural, sanitize},
-};
+use super::messages;
+use crate::text::{details::is_verbose, plural, sanitize};
 
 /// The results of one migration's checks, with remedies for the command line.
 pub(crate) struct Checklist(pub(crate) Vec<Check>);
@@ -85,17 +82,17 @@ impl Checklist {
         checks
     }
 
-    pub(super) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         self.text_for("the migration")
     }
 
     /// Like [`text`](Self::text), for another operation.
-    pub(super) fn text_for(&self, subject: &str) -> String {
+    pub(crate) fn text_for(&self, subject: &str) -> String {
         format!("Checks:\n{}\n{}", self.lines().join("\n"), self.summary_for(subject))
     }
 
     /// The summary and the results that did not pass, for one of many topics.
-    pub(super) fn brief(mut self, topic: &TopicName) -> String {
+    pub(crate) fn brief(mut self, topic: &TopicName) -> String {
         let heading = format!("{topic}: {}", self.summary());
         self.0.retain(|check| check.status != CheckStatus::Pass);
         [vec![heading], self.lines()].concat().join("\n")
@@ -118,7 +115,7 @@ impl Checklist {
     }
 
     /// Counts the verdicts, and states their consequence.
-    pub(super) fn summary(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         self.summary_for("the migration")
     }
 
@@ -156,7 +153,7 @@ fn outage(detail: &str) -> Option<(&str, &str)> {
 
 /// Keeps the first line about each silent cluster in the plans of many topics, and drops the others'
 /// remedies.
-pub(super) fn without_repeated_outages(text: &str) -> String {
+pub(crate) fn without_repeated_outages(text: &str) -> String {
     let mut clusters = BTreeSet::new();
     let mut is_repeated = false;
     let is_shown = |line: &&'_ str| {
@@ -166,4 +163,22 @@ pub(super) fn without_repeated_outages(text: &str) -> String {
         !is_repeated || is_verbose()
     };
     text.split_inclusive('\n').filter(is_shown).collect()
+}
+
+/// Returns the flag that accepts `risk`.
+fn override_flag(risk: Risk) -> Option<&'static str> {
+    match risk {
+        Risk::StrandedConsumers => Some("--accept-stranded-consumers"),
+        Risk::StrandedProducers => Some("--accept-stranded-producers"),
+        Risk::DeniedClients => Some("--accept-denied-clients"),
+        Risk::HistoryLoss => Some("--accept-history-loss"),
+        Risk::FewerReplicas => Some("--accept-fewer-replicas"),
+        Risk::UnderMinIsr => Some("--accept-under-min-isr"),
+        Risk::ShorterRetention => Some("--accept-shorter-retention"),
+        Risk::CleanupPolicy => Some("--accept-cleanup-policy"),
+        Risk::SmallerMessageLimit => Some("--accept-smaller-message-limit"),
+        Risk::UnorderedClients => Some("--accept-unordered-clients"),
+        Risk::UncompactedKeys => Some("--accept-uncompacted-keys"),
+        _ => None,
+    }
 }

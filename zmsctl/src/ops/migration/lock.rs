@@ -12,25 +12,25 @@ use zms_sdk::{
     spi::{Op, RegistryError, SharedRegistry},
 };
 
-use crate::{commands::registry::problem::Problem, error::CommandError, time::now_ms};
+use crate::{error::CommandError, ops::problem::Problem, time::now_ms};
 
 /// A refused migration prints the node's path.
-pub(crate) const PREFIX: &str = "g-wait-until-zmsctl-has-deleted-a-copy-";
+pub(crate) const LOCK_PREFIX: &str = "g-wait-until-zmsctl-has-deleted-a-copy-";
 const DATA: &[u8] = br#"{"schema":2,"lock":1}"#;
 /// The record of a topic that has never migrated.
-pub(super) const BLANK_RECORD: &[u8] = br#"{"schema":1,"phase":"idle"}"#;
+pub(crate) const BLANK_RECORD: &[u8] = br#"{"schema":1,"phase":"idle"}"#;
 
 /// The nodes that a decision to delete was based on.
-pub(super) struct Basis {
+pub(crate) struct Basis {
     /// The migration record, which is idle.
-    pub(super) record: Record,
+    pub(crate) record: Record,
     record_version: Option<i32>,
     entry_version: Option<i32>,
 }
 
 impl Basis {
     /// Must precede every other read about the topic. Fails while a migration runs.
-    pub(super) async fn read(registry: &SharedRegistry, topic: &TopicName) -> Result<Self, AdminError> {
+    pub(crate) async fn read(registry: &SharedRegistry, topic: &TopicName) -> Result<Self, AdminError> {
         let path = path::migration(topic);
         let node = registry.read(&path).await?;
         let record =
@@ -44,7 +44,7 @@ impl Basis {
     }
 
     /// Stores `self.record`, and runs `work` under the lock. Fails if the record or the entry has changed.
-    pub(super) async fn locked(
+    pub(crate) async fn locked(
         &self,
         registry: &SharedRegistry,
         topic: &TopicName,
@@ -54,7 +54,7 @@ impl Basis {
         if self.record_version.is_none() {
             registry.create(&record, Bytes::from_static(BLANK_RECORD)).await.map_err(concurrent)?;
         }
-        let lock = format!("{record}/{PREFIX}{}-{}", std::process::id(), now_ms());
+        let lock = format!("{record}/{LOCK_PREFIX}{}-{}", std::process::id(), now_ms());
         registry.register(&lock, Bytes::from_static(DATA)).await?;
         let mut ops = vec![Op::Set {
             path: record,

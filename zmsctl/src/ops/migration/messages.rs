@@ -57,7 +57,7 @@ pub(crate) fn describe_phase(mode: &Mode, phase: &Phase, from: &str, to: &str) -
 }
 
 /// Describes the current phase with its position: `drain (4 of 5): …`.
-pub(super) fn current_phase(progress: &MigrationProgress) -> String {
+pub(crate) fn current_phase(progress: &MigrationProgress) -> String {
     let (from, to) = (cluster_name(progress.from.as_ref()), cluster_name(progress.to.as_ref()));
     if let [Blocker::Unverified { .. }, ..] = progress.waits_for[..] {
         return format!("verifying that {to} accepts writes and that the consumers have joined it");
@@ -88,7 +88,7 @@ fn is_refencing_target(progress: &MigrationProgress) -> bool {
 
 /// Describes the state in which an interrupted command leaves the migration, and how to continue. `seen` is the last
 /// state that it displayed.
-pub(super) fn stopped(seen: &MigrationProgress, now: &MigrationProgress) -> String {
+pub(crate) fn stopped(seen: &MigrationProgress, now: &MigrationProgress) -> String {
     let (topic, phase) = (&now.topic, &now.phase);
 
     let effect = match phase {
@@ -121,7 +121,7 @@ pub(super) fn stopped(seen: &MigrationProgress, now: &MigrationProgress) -> Stri
 }
 
 /// Returns the command that puts the topic back on its source cluster.
-pub(super) fn rollback_command(progress: &MigrationProgress) -> String {
+pub(crate) fn rollback_command(progress: &MigrationProgress) -> String {
     let topic = &progress.topic;
     match (&progress.phase, &progress.from) {
         (phase, _) if ABORTABLE.contains(phase) => format!("zmsctl migrate abort {topic}"),
@@ -131,7 +131,7 @@ pub(super) fn rollback_command(progress: &MigrationProgress) -> String {
 }
 
 /// Returns the remedy for a blocker of a running migration. For unresponsive brokers, it depends on the phase.
-pub(super) fn remedy_in_phase(progress: &MigrationProgress, blocker: &Blocker) -> Option<String> {
+pub(crate) fn remedy_in_phase(progress: &MigrationProgress, blocker: &Blocker) -> Option<String> {
     let topic = &progress.topic;
     if progress.mode.is_grow() && matches!(blocker, Blocker::UnknownWriter { .. }) {
         return Some(format!(
@@ -157,7 +157,7 @@ pub(super) fn remedy_in_phase(progress: &MigrationProgress, blocker: &Blocker) -
 }
 
 /// Returns the remedy for a blocker, if its own message does not give one.
-pub(super) fn remedy(topic: &TopicName, blocker: &Blocker) -> Option<String> {
+pub(crate) fn remedy(topic: &TopicName, blocker: &Blocker) -> Option<String> {
     Some(match blocker {
         Blocker::AnotherMove { phase, .. } if *phase == Phase::Closing.to_string() => format!(
             "zmsctl migrate status {topic} shows what it waits for; zmsctl migrate resume {topic} continues it"
@@ -171,7 +171,7 @@ pub(super) fn remedy(topic: &TopicName, blocker: &Blocker) -> Option<String> {
                 resume
             }
         }
-        Blocker::Check(check) => return super::preflight::remedy(check),
+        Blocker::Check(check) => return super::checklist::remedy(check),
         Blocker::TooLate { .. } => format!("zmsctl migrate resume {topic}"),
         Blocker::NoTopic => "zmsctl topic list".to_owned(),
         Blocker::GroupElsewhere { group, topic_on, .. } => {

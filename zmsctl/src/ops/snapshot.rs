@@ -13,7 +13,7 @@ use zms_sdk::{
     spi::{RegistryError, SharedRegistry},
 };
 
-use super::{CONCURRENCY, migration::MigrationNodes, problem::Problem};
+use super::{CONCURRENCY, migration::nodes::MigrationNodes, problem::Problem};
 
 pub(crate) struct Snapshot {
     pub(crate) migrations: Entries<MigrationNodes>,
@@ -23,7 +23,7 @@ pub(crate) struct Snapshot {
 }
 
 /// The entries of one kind by name, without empty nodes.
-pub(crate) struct Entries<M>(pub(super) BTreeMap<String, Result<M, MetaError>>);
+pub(crate) struct Entries<M>(pub(crate) BTreeMap<String, Result<M, MetaError>>);
 
 impl Snapshot {
     /// Reads the records first, as clients do, so that no route is older than its record.
@@ -55,12 +55,12 @@ impl Snapshot {
     }
 
     /// Returns whether a topic's migration only waits for the cluster that it has failed over from.
-    pub(super) fn has_failed_over(&self, topic: &TopicName) -> bool {
+    pub(crate) fn has_failed_over(&self, topic: &TopicName) -> bool {
         self.record(topic).and_then(Record::failed_over_to).is_some()
     }
 
     /// Fails if the topic is being migrated, or its record cannot be read.
-    pub(super) fn ensure_idle(&self, topic: &TopicName) -> Result<(), Problem> {
+    pub(crate) fn ensure_idle(&self, topic: &TopicName) -> Result<(), Problem> {
         match self.migrations.get(topic)? {
             Some(MigrationNodes { record, .. }) if record.is_running() => {
                 let state = format!("migration {}, phase {}", record.id, record.phase);
@@ -77,7 +77,7 @@ impl<M> Entries<M> {
         entry.map_err(|error| AdminError::Unreadable(error.clone()).into())
     }
 
-    pub(super) fn contains(&self, name: impl AsRef<str>) -> bool {
+    pub(crate) fn contains(&self, name: impl AsRef<str>) -> bool {
         self.0.contains_key(name.as_ref())
     }
 

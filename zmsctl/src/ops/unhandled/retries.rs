@@ -22,7 +22,7 @@ use crate::{
     context::{Context, run_blocking},
     error::CommandError,
     metrics::Unknown,
-    offsets::GroupOffsets,
+    ops::offsets::GroupOffsets,
     time::now_ms,
     unread::{
         clusters_of,

@@ -1,0 +1,16 @@
+//! The operations behind the commands.
+//!
+//! They read and change the registry and the brokers, and return their results. They neither parse flags nor
+//! print, so any command can use any of them.
+
+pub(crate) mod brokers;
+pub(crate) mod dry_run;
+pub(crate) mod group_links;
+pub(crate) mod migration;
+pub(crate) mod offsets;
+pub(crate) mod problem;
+pub(crate) mod snapshot;
+pub(crate) mod unhandled;
+
+/// The number of entries that are read, checked or written at a time.
+pub(crate) const CONCURRENCY: usize = 32;
