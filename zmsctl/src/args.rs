@@ -1,6 +1,6 @@
 //! Arguments that several commands share.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use clap::Args;
 use zms_sdk::{
@@ -8,7 +8,7 @@ use zms_sdk::{
     admin::{Admin, AdminError, Format, GrayRelease, Safety},
 };
 
-use crate::output::print::note;
+use crate::{output::print::note, time::parse_duration};
 
 /// The format of a registry entry.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
@@ -137,4 +137,12 @@ pub(crate) fn gray_release_json(gate: Option<&GrayRelease>) -> serde_json::Value
         serde_json::Value::Null,
         |gate| serde_json::json!({ "addresses": gate.addresses, "cluster": gate.cluster.as_str() }),
     )
+}
+
+#[derive(Debug, Clone, Copy, Default, Args)]
+pub(crate) struct WindowArgs {
+    /// The period over which rates from broker offsets are averaged. The first rate takes this long. Choose at least
+    /// twice the consumers' commit interval. [default: 10s at first, growing to 1m]
+    #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
+    pub(crate) window: Option<Duration>,
 }

@@ -13,9 +13,10 @@ use zms_sdk::{
 use crate::{
     args::{ForceArgs, FormatArg},
     error::CommandError,
+    ops::problem::PROBLEM,
     output::{
         print::note,
-        view::{PROBLEM, View, list},
+        view::{View, list},
     },
 };
 

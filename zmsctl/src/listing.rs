@@ -8,7 +8,7 @@ use zms_sdk::{ClusterName, admin::Entry};
 use crate::{
     context::Context,
     error::CommandError,
-    metrics::{Brokers, Target},
+    ops::metrics::{Brokers, Target},
     output::print::note,
     pattern,
     text::first_few,

@@ -16,14 +16,11 @@ mod commands;
 mod compatibility;
 mod context;
 mod error;
-mod failover;
 mod java_entries;
 mod listing;
-mod metrics;
 mod ops;
 mod output;
 mod pattern;
-mod placement;
 #[cfg(test)]
 mod reference;
 mod signal;
@@ -32,7 +29,6 @@ mod suggest;
 mod tests;
 mod text;
 mod time;
-mod unread;
 
 use std::{process::ExitCode, time::Duration};
 

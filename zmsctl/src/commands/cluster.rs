@@ -22,8 +22,8 @@ use crate::{
     context::{Context, connect_cluster, open_cluster, run_blocking},
     error::CommandError,
     java_entries,
+    ops::placement::ensure_one_engine,
     output::{print::note, view::View},
-    placement::ensure_one_engine,
 };
 
 const COLUMNS: &[&str] = &["name", "broker", "bootstrap", "clusterId", "format", "pool"];

@@ -8,7 +8,8 @@ use zms_sdk::admin::{AdminError, BackupState};
 use crate::{
     context::Context,
     error::CommandError,
-    output::view::{self, PROBLEM, View},
+    ops::problem::PROBLEM,
+    output::view::{self, View},
 };
 
 /// Entries that are written concurrently.

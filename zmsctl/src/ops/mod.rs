@@ -3,14 +3,23 @@
 //! They read and change the registry and the brokers, and return their results. They neither parse flags nor
 //! print, so any command can use any of them.
 
+pub(crate) mod alteration;
 pub(crate) mod brokers;
+pub(crate) mod description;
 pub(crate) mod dry_run;
+pub(crate) mod failover;
+pub(crate) mod group_creation;
 pub(crate) mod group_links;
+pub(crate) mod java;
+pub(crate) mod links;
+pub(crate) mod metrics;
 pub(crate) mod migration;
 pub(crate) mod offsets;
+pub(crate) mod placement;
 pub(crate) mod problem;
 pub(crate) mod snapshot;
 pub(crate) mod unhandled;
+pub(crate) mod unread;
 
 /// The number of entries that are read, checked or written at a time.
 pub(crate) const CONCURRENCY: usize = 32;

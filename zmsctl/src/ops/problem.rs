@@ -12,6 +12,9 @@ use zms_sdk::{admin::AdminError, spi::RegistryError};
 
 use crate::error::CommandError;
 
+/// The key under which a row holds its error.
+pub(crate) const PROBLEM: &str = "problem";
+
 /// The message and exit code of a [`CommandError`], which several entries can share.
 #[derive(Debug, Clone)]
 pub(crate) struct Problem {

@@ -4,7 +4,7 @@ use comfy_table::{ContentArrangement, Table, presets};
 use serde_json::{Map, Value};
 use zms_sdk::admin::Entry;
 
-use crate::{context::Output, error::CommandError, text::sanitize};
+use crate::{context::Output, error::CommandError, ops::problem::PROBLEM, text::sanitize};
 
 /// The result of a command.
 #[derive(Debug)]
@@ -18,9 +18,6 @@ pub(crate) enum View {
     /// The command has already streamed its output.
     Printed,
 }
-
-/// The key under which a row holds its error.
-pub(crate) const PROBLEM: &str = "problem";
 
 impl View {
     /// Lists registry entries, formatted by `json`. An unreadable entry gets a [`PROBLEM`] instead.

@@ -13,9 +13,9 @@ use zms_sdk::{ClusterName, GroupName, TopicName, admin::Admin, spi::BrokerGroup}
 use crate::{
     context::{Context, Output, run_blocking},
     error::CommandError,
+    ops::unread::clusters_of,
     output::print::note,
     text::plural,
-    unread::clusters_of,
 };
 
 const CONCURRENT_REQUESTS: usize = 16;

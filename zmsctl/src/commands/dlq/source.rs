@@ -13,8 +13,10 @@ use zms_sdk::{
 use crate::{
     context::Context,
     error::CommandError,
-    metrics::Brokers,
-    ops::unhandled::{dead_letters::unsearched, hosts::Hosts, log_reader::ClusterLog, survey::Survey},
+    ops::{
+        metrics::Brokers,
+        unhandled::{dead_letters::unsearched, hosts::Hosts, log_reader::ClusterLog, survey::Survey},
+    },
     output::print::note,
 };
 

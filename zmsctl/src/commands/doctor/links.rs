@@ -9,13 +9,16 @@ use zms_sdk::{
 
 use super::{finding::Finding, retries, snapshot::RegistrySnapshot};
 use crate::{
-    commands::group::links::{
-        LinkChoice, Role,
-        inspection::{Content, Description, Fault, Inspection},
-        reader_fault,
-    },
     context::Context,
-    ops::{CONCURRENCY, problem::Problem},
+    ops::{
+        CONCURRENCY,
+        links::{
+            LinkChoice, Role,
+            inspection::{Content, Description, Fault, Inspection},
+            reader_fault,
+        },
+        problem::Problem,
+    },
 };
 
 /// A group that has such topics.

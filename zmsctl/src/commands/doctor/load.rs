@@ -6,8 +6,11 @@ use zms_core::placement::NEARLY_FULL;
 use super::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::{
     context::Context,
-    output::view::{PROBLEM, cell},
-    placement::{self, percent},
+    ops::{
+        placement::{self, percent},
+        problem::PROBLEM,
+    },
+    output::view::cell,
 };
 
 pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot) -> Vec<Finding> {

@@ -22,10 +22,9 @@ use zms_sdk::{
 
 use super::{assignor, finding::Finding, snapshot::RegistrySnapshot, topic::partition_list};
 use crate::{
-    commands::group::create,
     context::{open_cluster, run_blocking},
     error::CommandError,
-    unread::clusters_of,
+    ops::{group_creation, unread::clusters_of},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -134,7 +133,7 @@ impl Comparison<'_> {
         let group = GroupName::new(name).ok()?;
         let meta = self.snapshot.group(name)?;
         self.snapshot.cluster(meta.cluster.as_str()).filter(|it| it.broker != BrokerKind::Kafka)?;
-        let remedy = format!("`{}`", create::command(&group, &meta.cluster));
+        let remedy = format!("`{}`", group_creation::command(&group, &meta.cluster));
         let timeout = self.timeout;
         let lacking =
             self.request(&meta.cluster, move |client| match client.brokers_without_group(&group, timeout) {

@@ -10,9 +10,11 @@ use zms_sdk::{
 
 use super::{finding::Finding, links::LinkedGroup, snapshot::RegistrySnapshot};
 use crate::{
-    commands::group::links::{Role, loss::amount, setup::registered},
     context::Context,
-    ops::unhandled::{Counter, Retries},
+    ops::{
+        links::{Role, loss::amount, setup::registered},
+        unhandled::{Counter, Retries},
+    },
     time,
 };
 

@@ -10,7 +10,7 @@ use zms_sdk::{
 };
 
 use super::{DoctorArgs, finding::Finding};
-use crate::{commands::group::links::Role, error::CommandError};
+use crate::{error::CommandError, ops::links::Role};
 
 /// Entries by name. An empty node is `Ok(None)`.
 pub(super) type Entries<M> = BTreeMap<String, Result<Option<M>, MetaError>>;

@@ -7,7 +7,7 @@ use zms_sdk::{ClusterName, GroupName};
 use super::{DoctorArgs, finding::Finding, snapshot::RegistrySnapshot};
 use crate::{
     context::Context,
-    unread::{Query, clusters_of, search},
+    ops::unread::{Query, clusters_of, search},
 };
 
 /// Filters by `args` because the snapshot's scope holds only the clusters that routes name.

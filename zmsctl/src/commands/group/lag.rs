@@ -23,7 +23,7 @@ const COLUMNS: &[&str] = &["partition", "committed", "end", "lag", "member", "cl
 const TOPIC_COLUMNS: &[&str] =
     &["topic", "partition", "committed", "end", "lag", "member", "clientId", "host"];
 
-pub(super) async fn run(
+pub(crate) async fn run(
     context: &Context,
     name: GroupName,
     cluster: Option<ClusterName>,

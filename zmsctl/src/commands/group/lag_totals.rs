@@ -17,11 +17,14 @@ use super::lag::age;
 use crate::{
     context::Context,
     error::CommandError,
-    metrics::Brokers,
-    ops::unhandled::{self, Counter, Figure, Unhandled},
+    ops::{
+        metrics::Brokers,
+        problem::PROBLEM,
+        unhandled::{self, Counter, Figure, Unhandled},
+    },
     output::{
         print::note,
-        view::{PROBLEM, View, list},
+        view::{View, list},
     },
     pattern,
 };
@@ -48,7 +51,7 @@ pub(super) async fn matching(
 }
 
 /// A group whose lag cannot be read gets a problem in its row, and sets the exit code.
-pub(super) async fn run(
+pub(crate) async fn run(
     context: &Context,
     groups: Vec<Entry<GroupMeta>>,
     cluster: Option<&ClusterName>,

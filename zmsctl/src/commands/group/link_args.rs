@@ -1,19 +1,21 @@
 //! The options `--retries` and `--dead-letters` of `group add` and `group set`.
 
 use clap::Args;
-use zms_core::migration::failover::ClientReport;
 use zms_sdk::{
     GroupName, NameError,
-    admin::{Admin, GroupMeta, Safety},
+    admin::{Admin, GroupMeta},
 };
 
-use super::links::{
-    LinkChoice, Role,
-    inspection::Inspection,
-    loss::Losses,
-    setup::{GroupChange, SetUp},
+use crate::{
+    context::Context,
+    error::CommandError,
+    ops::links::{
+        LinkChoice, Role,
+        inspection::Inspection,
+        setup::{GroupChange, SetUp},
+    },
+    output::print::note,
 };
-use crate::{context::Context, error::CommandError, output::print::note};
 
 #[derive(Debug, Args)]
 pub(super) struct LinkArgs {
@@ -30,7 +32,7 @@ pub(super) struct LinkArgs {
 
 impl LinkArgs {
     /// Whether a topic is to be set up.
-    pub(super) fn adds(&self) -> bool {
+    pub(crate) fn adds(&self) -> bool {
         self.adds_retries() || self.dead_letters.as_ref().is_some_and(|it| *it != LinkChoice::None)
     }
 
@@ -39,7 +41,7 @@ impl LinkArgs {
     }
 
     /// Returns the change that the options make to the entry of the group `name`.
-    pub(super) fn change(&self, name: &GroupName) -> Result<impl Fn(&mut GroupMeta) + use<>, CommandError> {
+    pub(crate) fn change(&self, name: &GroupName) -> Result<impl Fn(&mut GroupMeta) + use<>, CommandError> {
         let retries = self.retries.map(|wanted| if wanted { LinkChoice::Default } else { LinkChoice::None });
         let retries = retries.map(|choice| Role::Retries.resolve(name, &choice)).transpose();
         let retries = retries.map_err(CommandError::Usage)?;
@@ -74,20 +76,6 @@ pub(super) async fn set_up(
     Ok(())
 }
 
-/// Refuses an edit that has losses, unless it is forced.
-pub(crate) fn accept(Losses(losses): Losses, safety: Safety) -> Result<(), CommandError> {
-    if safety == Safety::Checked && !losses.is_empty() {
-        return Err(CommandError::Refused(format!(
-            "{}; nothing was changed. --force accepts that",
-            losses.join("; ")
-        )));
-    }
-    for loss in losses {
-        note(&format!("warning: {loss}"));
-    }
-    Ok(())
-}
-
 /// Names the topics that stay after a group has given them up, or has been removed.
 pub(super) fn note_unlinked(before: &GroupMeta, after: Option<&GroupMeta>) {
     for role in Role::ALL {
@@ -103,34 +91,6 @@ pub(super) fn note_unlinked(before: &GroupMeta, after: Option<&GroupMeta>) {
                 "the {role} {topic} stays; once nothing uses it: {reader}zmsctl topic delete {topic}"
             ));
         }
-    }
-}
-
-/// Says which running members do not follow the group's new links, which they read only at their start.
-pub(crate) async fn advise_restart(admin: &Admin, group: GroupChange<'_>) {
-    let GroupChange { name, before, after } = group;
-    let is_changed = |role: Role| before.and_then(|before| role.topic_of(before)) != role.topic_of(after);
-    if !Role::ALL.into_iter().any(is_changed) {
-        return;
-    }
-    let Ok(members) = admin.members(name).await else {
-        return note(&format!("restart any running consumers of {name}, so that they follow the change"));
-    };
-    let reports = members.into_iter().filter_map(|member| member.data);
-    let reports: Vec<_> = reports.map(|data| ClientReport::parse(data.to_string().as_bytes())).collect();
-    if let Some(topic) = after.retry_topic.as_ref().filter(|_| is_changed(Role::Retries))
-        && reports.iter().any(|report| report.retry_topic.as_ref() != Some(topic))
-    {
-        note(&format!("restart the consumers of {name}: running ones do not read {topic} yet"));
-    }
-    let mut used = reports.iter().filter_map(|report| report.dead_letter_topic.as_ref());
-    if is_changed(Role::DeadLetters)
-        && let Some(topic) = used.find(|topic| Some(*topic) != after.dead_letter_topic.as_ref())
-    {
-        note(&format!(
-            "running consumers of {name} send dead letters to {topic} until they restart, and after that if their retry \
-             policy names it"
-        ));
     }
 }
 

@@ -3,7 +3,9 @@
 use clap::Args;
 use zms_sdk::{GroupName, TopicName};
 
-use crate::{context::Context, error::CommandError, listing::ListArgs, metrics::Target, output::view::View};
+use crate::{
+    context::Context, error::CommandError, listing::ListArgs, ops::metrics::Target, output::view::View,
+};
 
 const COLUMNS: &[&str] =
     &["name", "topic", "cluster", "lag", "consumeFrom", "broadcast", "suspend", "gate", "format"];
@@ -31,7 +33,7 @@ pub(crate) struct GroupListArgs {
 }
 
 impl GroupListArgs {
-    pub(super) async fn run(self, context: &Context) -> Result<View, CommandError> {
+    pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let admin = context.admin().await?;
         let entries = admin.group_entries().await?;
         let mut entries =

@@ -1,11 +1,9 @@
 //! `zmsctl group`.
 
-pub(crate) mod create;
-pub(crate) mod java;
+mod java_warnings;
 pub(crate) mod lag;
 mod lag_totals;
 pub(crate) mod link_args;
-pub(crate) mod links;
 mod list;
 mod reset;
 
@@ -19,14 +17,7 @@ use zms_sdk::{
     consumer::ConsumeFrom,
 };
 
-use self::{
-    link_args::LinkArgs,
-    links::{
-        Role,
-        loss::{Losses, amount},
-        setup::{GroupChange, registered},
-    },
-};
+use self::link_args::LinkArgs;
 use crate::{
     args::{
         ForceArgs, GrayReleaseArgs, GrayReleaseChangeArgs, NewEntryArgs, gray_release_json, parse_setting,
@@ -35,9 +26,18 @@ use crate::{
     context::Context,
     error::CommandError,
     java_entries,
-    ops::{dry_run::DryRun, unhandled},
-    output::{print::note, view::View},
-    time, unread,
+    ops::{
+        dry_run::DryRun,
+        links::{
+            Role,
+            loss::{Losses, amount},
+            setup::{GroupChange, registered},
+            topics_of,
+        },
+        unhandled,
+    },
+    output::{print::note, view::View, warnings},
+    time,
 };
 
 const ADD_EXAMPLES: &str = "\
@@ -182,7 +182,7 @@ impl Command {
             Self::Java(command) => command.run(admin, EntryName::Group).await,
             Self::Show { name } => {
                 let group = admin.group_entry(&name).await?;
-                java::warn(admin, &name, &group, admin.members(&name).await).await;
+                java_warnings::warn(admin, &name, &group, admin.members(&name).await).await;
                 Ok(View::One(json(name.as_str(), &group)))
             }
             Self::List(args) => args.run(context).await,
@@ -195,7 +195,7 @@ impl Command {
                 // The removal reports an entry that cannot be read.
                 let before = admin.group_entry(&name).await.ok();
                 if let Some(before) = &before {
-                    link_args::accept(
+                    warnings::accept_losses(
                         Box::pin(Losses::of_group_change(context, &name, before, None)).await?,
                         force.safety(),
                     )?;
@@ -236,7 +236,7 @@ impl AddArgs {
                 if wanted == existing && existing.format() == format {
                     let change = GroupChange { name, before: Some(&existing), after: &existing };
                     link_args::set_up(context, admin, change).await?;
-                    create::on_brokers(admin, name, &existing, context.timeout()).await;
+                    warnings::create_group_on_brokers(admin, name, &existing, context.timeout()).await;
                     return Ok(View::One(json(name.as_str(), &existing)));
                 }
             }
@@ -244,8 +244,8 @@ impl AddArgs {
             link_args::set_up(context, admin, GroupChange { name, before: None, after }).await?;
         }
         let group = admin.add_group(name, format, first, fill).await?;
-        create::on_brokers(admin, name, &group, context.timeout()).await;
-        java::note_for_new_group(admin, &group).await;
+        warnings::create_group_on_brokers(admin, name, &group, context.timeout()).await;
+        java_warnings::note_for_new_group(admin, &group).await;
         java_entries::warn(admin, [EntryName::Group(self.name.clone())]).await;
         Ok(View::One(json(self.name.as_str(), &group)))
     }
@@ -298,11 +298,11 @@ impl SetArgs {
             ));
         }
         if cluster.is_some() || before.as_ref().is_some_and(|before| before.gate != group.gate) {
-            create::on_brokers(&admin, &self.name, &group, context.timeout()).await;
+            warnings::create_group_on_brokers(&admin, &self.name, &group, context.timeout()).await;
         }
         let change = GroupChange { name: &self.name, before: before.as_ref(), after: &group };
-        link_args::advise_restart(&admin, change).await;
-        java::warn(&admin, &self.name, &group, members).await;
+        warnings::advise_restart(&admin, change).await;
+        java_warnings::warn(&admin, &self.name, &group, members).await;
         if let Some(before) = &before {
             link_args::note_unlinked(before, Some(&group));
             if (&before.cluster, &before.gate) != (&group.cluster, &group.gate) {
@@ -310,7 +310,7 @@ impl SetArgs {
             }
             for after in group.per_topic() {
                 if let Some(before) = before.for_topic(&after.topic) {
-                    unread::warn_after_group_change(context, &self.name, &before, &after).await;
+                    warnings::warn_after_group_change(context, &self.name, &before, &after).await;
                 }
             }
         }
@@ -343,7 +343,7 @@ impl SetArgs {
                 )));
             }
             let losses = Box::pin(Losses::of_group_change(context, name, before, Some(&after))).await?;
-            link_args::accept(losses, self.force.safety())?;
+            warnings::accept_losses(losses, self.force.safety())?;
         }
         if self.links.adds() {
             let after = &dry_run(admin).set_group(name, self.force.safety(), edit).await?;
@@ -381,11 +381,6 @@ async fn common_cluster(admin: &Admin, topics: &[TopicName]) -> Result<ClusterNa
         }
     }
     Ok(cluster)
-}
-
-/// Lists a group's topics as `--topic` accepts them.
-fn topics_of(group: &GroupMeta) -> String {
-    group.topic_names().iter().map(TopicName::as_str).collect::<Vec<_>>().join(",")
 }
 
 /// Names a group's cluster, or that of each topic while they differ.

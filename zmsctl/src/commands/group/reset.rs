@@ -17,11 +17,11 @@ use zms_sdk::{
     spi::{ClusterAdmin, CommittedOffset, EngineError, GroupMember, LogRange},
 };
 
-use super::links::{Role, loss::amount};
 use crate::{
     context::{Context, connect_cluster, run_blocking},
     error::CommandError,
     ops::{
+        links::{Role, loss::amount},
         offsets::{broadcast_notice, retry_coordinator_lookup},
         unhandled,
     },
@@ -151,7 +151,7 @@ impl ResetTarget {
 }
 
 impl ResetArgs {
-    pub(super) async fn run(self, context: &Context) -> Result<View, CommandError> {
+    pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let admin = &context.admin().await?;
         let timeout = context.timeout();
         let group = admin.group_entry(&self.name).await?;
@@ -223,7 +223,7 @@ impl ResetArgs {
     /// Returns the entry as it applies to each topic to reset.
     fn selected(&self, group: &GroupMeta) -> Result<Vec<GroupMeta>, CommandError> {
         let name = &self.name;
-        let topics = super::topics_of(group);
+        let topics = crate::ops::links::topics_of(group);
         let names_a_position = !self.partitions.is_empty() || matches!(self.to, Some(ResetTarget::Offset(_)));
         match &self.topic {
             Some(topic) => group.for_topic(topic).map(|view| vec![view]).ok_or_else(|| {

@@ -13,8 +13,8 @@ use crate::{
     commands::pool::moves::CheckedMoves,
     context::Context,
     error::CommandError,
-    output::view::list,
-    placement::{COLUMNS, PoolLoad},
+    ops::placement::PoolLoad,
+    output::{placement::COLUMNS, view::list},
 };
 
 const NAME: &str = "placement";

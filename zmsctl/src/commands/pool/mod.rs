@@ -11,8 +11,11 @@ use zms_core::metadata::PoolSettings;
 use crate::{
     context::Context,
     error::CommandError,
-    output::view::{View, list},
-    placement::{self, COLUMNS},
+    ops::placement,
+    output::{
+        placement::COLUMNS,
+        view::{View, list},
+    },
 };
 
 const SHOW_HELP: &str = "\

@@ -8,7 +8,7 @@ use zms_sdk::{
     migration::{Check, CheckStatus, Migrator, Preflight},
 };
 
-use crate::{commands::migration::options::MigrationFlags, error::CommandError, placement::PoolLoad};
+use crate::{commands::migration::options::MigrationFlags, error::CommandError, ops::placement::PoolLoad};
 
 /// The checks whose result can be different for another target, besides those that are named after the
 /// target.

@@ -7,9 +7,14 @@ use zms_sdk::{ClusterName, TopicName};
 
 use super::moves::CheckedMoves;
 use crate::{
-    ops::migration::checklist::{Checklist, remedy},
-    output::view::{list, table},
-    placement::{COLUMNS, PoolLoad},
+    ops::{
+        migration::checklist::{Checklist, remedy},
+        placement::PoolLoad,
+    },
+    output::{
+        placement::COLUMNS,
+        view::{list, table},
+    },
     text::{first_few, plural, sanitize},
 };
 

@@ -24,11 +24,12 @@ use crate::{
     },
     context::{Context, Output},
     error::CommandError,
+    ops::placement::PoolLoad,
     output::{
+        placement::COLUMNS,
         print::note,
         view::{View, list},
     },
-    placement::{COLUMNS, PoolLoad},
     text::plural,
     time::now_ms,
 };

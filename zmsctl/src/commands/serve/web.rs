@@ -27,9 +27,9 @@ use super::{
     store::Store,
 };
 use crate::{
+    args::WindowArgs,
     context::{Context, run_blocking},
     error::CommandError,
-    metrics::WindowArgs,
     output::print::{self, note},
     time::parse_duration,
 };

@@ -7,7 +7,7 @@ use zms_sdk::{GroupName, TopicName};
 
 use crate::{
     error::CommandError,
-    metrics::{Kind, Observation, Sampler, Target, Unknown},
+    ops::metrics::{Kind, Observation, Sampler, Target, Unknown},
 };
 
 /// Registry requests in flight at a time.

@@ -26,9 +26,10 @@ use self::{
     table::{GROUP_COLUMNS, Sort, TOPIC_COLUMNS},
 };
 use crate::{
+    args::WindowArgs,
     context::{Context, Output},
     error::CommandError,
-    metrics::{Brokers, Sampler, StatsReader, WindowArgs},
+    ops::metrics::{Brokers, Sampler, StatsReader},
     output::{
         print::{self, note},
         view::{View, list},
@@ -83,9 +84,9 @@ impl TopArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let admin = context.admin().await?;
         let brokers = Arc::new(Brokers::new(admin.clone(), context.timeout()));
-        let reader = StatsReader::open(context, &admin).await?;
-        reader.caught_up(context.timeout()).await;
-        let mut sampler = Sampler::new(context.registry().await?, brokers, self.window);
+        let reader = StatsReader::open(context, &admin, note).await?;
+        reader.caught_up(context.timeout(), note).await;
+        let mut sampler = Sampler::new(context.registry().await?, brokers, self.window.window);
         let result = match context.output() {
             Output::Json if !self.once => self.stream(&mut sampler, &reader).await,
             Output::Table if !self.once && stdout().is_terminal() => {

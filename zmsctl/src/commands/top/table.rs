@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::collector::Snapshot;
-use crate::metrics::{ClientStats, Kind, Summary, Unknown};
+use crate::ops::metrics::{ClientStats, Kind, Summary, Unknown};
 
 pub(super) const TOPIC_COLUMNS: &[&str] =
     &["topic", "cluster", "instances", "rate", "source", "failures", "p50Ms", "p99Ms", "maxMs"];
@@ -150,7 +150,7 @@ fn row(mut row: Value, summary: Summary, reported: &ClientStats) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::{Observation, OffsetRate};
+    use crate::ops::metrics::{Observation, OffsetRate};
 
     fn tables(filter: &str) -> Tables {
         let observed = |kind, name: &str, instances, lag| {

@@ -20,9 +20,12 @@ use crate::{
     args::{NewEntryArgs, parse_key_value},
     context::{Context, connect_cluster, run_blocking},
     error::CommandError,
-    failover, java_entries,
-    output::view::{View, fields},
-    placement::PoolLoad,
+    java_entries,
+    ops::placement::PoolLoad,
+    output::{
+        view::{View, fields},
+        warnings,
+    },
 };
 
 pub(super) const EXAMPLES: &str = "\
@@ -82,7 +85,7 @@ impl CreateArgs {
             let replicas = self.create(&admin, &cluster, context.timeout()).await?;
             self.register(&admin, &cluster, format).await?;
             java_entries::warn(&admin, [EntryName::Topic(self.name.clone())]).await;
-            failover::warn_of_dead_letters(context, &self.name).await;
+            warnings::warn_of_dead_letters(context, &self.name).await;
             replicas
         } else {
             self.create(&admin, &cluster, context.timeout()).await?

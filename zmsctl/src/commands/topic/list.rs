@@ -3,8 +3,11 @@
 use zms_sdk::TopicName;
 
 use crate::{
-    context::Context, error::CommandError, failover::show_effective_standby, listing::ListArgs,
-    metrics::Target, output::view::View,
+    context::Context,
+    error::CommandError,
+    listing::ListArgs,
+    ops::{failover::show_effective_standby, metrics::Target},
+    output::view::View,
 };
 
 const COLUMNS: &[&str] = &["name", "cluster", "partitions", "gate", "producer", "format", "standby"];

@@ -2,7 +2,6 @@
 
 pub(crate) mod alter;
 mod create;
-pub(crate) mod description;
 mod list;
 mod presence;
 pub(crate) mod removal;
@@ -27,21 +26,25 @@ use crate::{
         ForceArgs, GrayReleaseArgs, GrayReleaseChangeArgs, NewEntryArgs, gray_release_json, parse_setting,
         update_settings,
     },
-    commands::group::{link_args, links::loss::Losses},
     commands::migration::{
         grow::{self, GrowArgs},
         start::{self, MigrateArgs},
     },
     context::Context,
     error::CommandError,
-    failover::{show_effective_standby, warn_of_dead_letters},
     java_entries,
     listing::ListArgs,
+    ops::{
+        failover::show_effective_standby,
+        links::loss::Losses,
+        problem::PROBLEM,
+        unread::{TopicChange, clusters_of},
+    },
     output::{
         print::note,
-        view::{PROBLEM, View, list},
+        view::{View, list},
+        warnings,
     },
-    unread::{self, TopicChange, clusters_of},
 };
 
 const COLUMNS: &[&str] = &["name", "cluster", "gate", "producer", "format", "standby"];
@@ -192,7 +195,10 @@ impl Command {
             Self::Tail(args) => args.run(context).await,
             Self::List(args) => list::run(context, &args).await,
             Self::Remove { name, force } => {
-                link_args::accept(Box::pin(Losses::of_topic_removal(context, &name)).await?, force.safety())?;
+                warnings::accept_losses(
+                    Box::pin(Losses::of_topic_removal(context, &name)).await?,
+                    force.safety(),
+                )?;
                 admin.await?.remove_topic(&name, force.safety()).await?;
                 Ok(View::removed("topic", name.as_str()))
             }
@@ -211,7 +217,7 @@ impl AddArgs {
         let topic = admin.add_topic(&self.name, format, &self.cluster, fill).await?;
         java_entries::warn(admin, [EntryName::Topic(self.name.clone())]).await;
         presence::warn(context, &self.cluster, [&self.name]).await;
-        warn_of_dead_letters(context, &self.name).await;
+        warnings::warn_of_dead_letters(context, &self.name).await;
         Ok(View::One(json(self.name.as_str(), &topic)))
     }
 }
@@ -254,7 +260,7 @@ impl SetArgs {
         if let Some(cluster) = &self.cluster {
             presence::warn(context, cluster, changes.keys()).await;
         }
-        unread::warn_after_topic_change(context, &changes).await;
+        warnings::warn_after_topic_change(context, &changes).await;
         self.standby.follow_up(context, &changes.into_keys().collect::<Vec<_>>()).await;
         view
     }

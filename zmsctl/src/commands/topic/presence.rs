@@ -6,9 +6,8 @@ use zms_core::{consumer::retry_topic, metadata::property::nearest};
 use zms_sdk::{ClusterName, GroupName, TopicName, admin::Admin};
 
 use crate::{
-    commands::group::links::Role,
     context::{Context, has_engine},
-    ops::{brokers::Brokers, problem::Problem},
+    ops::{brokers::Brokers, links::Role, problem::Problem},
     output::print::note,
 };
 

@@ -4,11 +4,13 @@ use serde_json::{Value, json};
 use zms_core::migration::Record;
 use zms_sdk::{ClusterName, TopicName, admin::Admin};
 
-use super::description::{Description, Partition};
 use crate::{
     context::Context,
     error::CommandError,
-    failover,
+    ops::{
+        description::{Description, Partition},
+        failover,
+    },
     output::{print::note, view::View},
 };
 

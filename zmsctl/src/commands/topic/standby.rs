@@ -11,7 +11,11 @@ use zms_sdk::{
 };
 
 use crate::{
-    context::Context, error::CommandError, failover, output::print::note, placement, text::sanitize,
+    context::Context,
+    error::CommandError,
+    ops::{failover, placement},
+    output::print::note,
+    text::sanitize,
 };
 
 #[derive(Debug, Args)]

@@ -8,8 +8,8 @@ use tokio::{sync::Mutex, time::Instant};
 use crate::{
     context::Context,
     error::CommandError,
-    output::view::{PROBLEM, cell},
-    placement,
+    ops::{placement, problem::PROBLEM},
+    output::view::cell,
 };
 
 /// A measurement asks about every partition, so all rules share one for this long.

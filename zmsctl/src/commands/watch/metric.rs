@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     error::CommandError,
-    metrics::{
+    ops::metrics::{
         Brokers, ClientStats, GroupProgress, Kind, Observation, Rate, Sampler, StatsReader, Summary, Target,
         Unknown,
     },

@@ -29,10 +29,13 @@ use self::{
     wildcard::WildcardRule,
 };
 use crate::{
+    args::WindowArgs,
     context::{Context, Output},
     error::CommandError,
-    metrics::{Brokers, Sampler, StatsReader, Target, WindowArgs},
-    ops::offsets::broadcast_notice,
+    ops::{
+        metrics::{Brokers, Sampler, StatsReader, Target},
+        offsets::broadcast_notice,
+    },
     output::{
         print::{self, note},
         view::View,
@@ -119,7 +122,8 @@ impl WatchArgs {
     ) -> Result<(), CommandError> {
         let (registry, admin) = (context.registry().await?, context.admin().await?);
         let watch = |rule, permits| {
-            let sampler = Sampler::new(Arc::clone(&registry), Arc::clone(&sources.brokers), self.window);
+            let sampler =
+                Sampler::new(Arc::clone(&registry), Arc::clone(&sources.brokers), self.window.window);
             let task = RuleTask {
                 rule,
                 metric_reader: MetricReader::new(Arc::clone(sources), sampler, self.once),
@@ -187,7 +191,8 @@ impl WatchArgs {
             Metric::Rate(kind) | Metric::Failures(kind) => Some((rule, kind)),
         });
         let needed: Vec<_> = needed.collect();
-        let reader = if needed.is_empty() { None } else { Some(StatsReader::open(context, &admin).await?) };
+        let reader =
+            if needed.is_empty() { None } else { Some(StatsReader::open(context, &admin, note).await?) };
         if let Some(reader) = &reader {
             for (rule, kind) in needed {
                 let target = Target::read(&admin, kind, &rule.name).await;
@@ -203,7 +208,7 @@ impl WatchArgs {
                     return Err(CommandError::Missing(format!("{rule}: {reason}")));
                 }
             }
-            reader.caught_up(context.timeout()).await;
+            reader.caught_up(context.timeout(), note).await;
         }
         Ok(Sources {
             brokers: Arc::new(Brokers::new(admin, context.timeout())),

@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr, time::Duration};
 
 use zms_sdk::{ClusterName, GroupName, TopicName};
 
-use crate::{metrics::Kind, pattern::has_wildcard, text::sanitize, time::parse_duration};
+use crate::{ops::metrics::Kind, pattern::has_wildcard, text::sanitize, time::parse_duration};
 
 /// An alert rule.
 #[derive(Debug, Clone, PartialEq)]

@@ -9,7 +9,7 @@ use tokio::{sync::Semaphore, task::AbortHandle};
 use zms_sdk::admin::{Admin, AdminError};
 
 use super::rule::{Metric, Rule};
-use crate::{metrics::Kind, output::print::note, pattern};
+use crate::{ops::metrics::Kind, output::print::note, pattern};
 
 /// How many names of one wildcard are measured at a time.
 const CONCURRENT_NAMES: usize = 16;

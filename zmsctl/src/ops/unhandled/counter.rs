@@ -21,7 +21,7 @@ use super::{
 use crate::{
     context::Context,
     error::CommandError,
-    metrics::{Brokers, Unknown},
+    ops::metrics::{Brokers, Unknown},
 };
 
 /// Groups whose links are read from the registry at a time.

@@ -18,7 +18,7 @@ use super::{
     progress::Progress,
     survey::Survey,
 };
-use crate::{context::Context, error::CommandError, metrics::Brokers};
+use crate::{context::Context, error::CommandError, ops::metrics::Brokers};
 
 /// A count reads this many of the newest records on each cluster. The partitions have equal shares.
 const RECORDS_PER_CLUSTER: i64 = 200_000;

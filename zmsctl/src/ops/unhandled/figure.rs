@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::metrics::Unknown;
+use crate::ops::metrics::Unknown;
 
 /// A count or an age. It is exact, a lower bound or unknown. The default is exactly 0.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

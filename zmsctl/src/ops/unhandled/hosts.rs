@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use zms_core::migration::Record;
 use zms_sdk::{ClusterName, TopicName, admin::AdminError};
 
-use crate::{context::Context, error::CommandError, unread::clusters_of};
+use crate::{context::Context, error::CommandError, ops::unread::clusters_of};
 
 /// A topic's clusters according to the registry. A manual switch is not recorded, so others can have
 /// records too.

@@ -21,13 +21,15 @@ use super::{
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
-    metrics::Unknown,
-    ops::offsets::GroupOffsets,
-    time::now_ms,
-    unread::{
-        clusters_of,
-        migrated::{MigratedEnds, migrated_ends},
+    ops::{
+        metrics::Unknown,
+        offsets::GroupOffsets,
+        unread::{
+            clusters_of,
+            migrated::{MigratedEnds, migrated_ends},
+        },
     },
+    time::now_ms,
 };
 
 /// The due times of this many waiting retries are read in each partition, oldest first.

@@ -18,7 +18,7 @@ use super::{hosts::Hosts, log_reader::ClusterLog};
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
-    metrics::{Brokers, Unknown},
+    ops::metrics::{Brokers, Unknown},
 };
 
 /// The clusters on which some topics exist.

@@ -11,17 +11,19 @@ use super::{
     step::{Change, Edit, Step},
 };
 use crate::{
-    commands::{
-        group::links::{
+    commands::registry::file::RegistryFile,
+    context::Context,
+    ops::{
+        CONCURRENCY,
+        links::{
             Role,
             inspection::Inspection,
             loss::{Losses, affects_links},
             setup::{ActionKind, GroupChange, SetUp},
         },
-        registry::file::RegistryFile,
+        problem::Problem,
+        snapshot::Snapshot,
     },
-    context::Context,
-    ops::{CONCURRENCY, problem::Problem, snapshot::Snapshot},
 };
 
 impl Plan<'_> {

@@ -14,20 +14,19 @@ use super::{
     step::{Change, Edit, Step, explained},
 };
 use crate::{
-    commands::{
-        group::{link_args, links::setup::GroupChange},
-        registry::file::{Fault, Place, RegistryFile},
-    },
+    commands::registry::file::{Fault, Place, RegistryFile},
     context::Context,
     error::CommandError,
     java_entries,
     ops::{
         CONCURRENCY,
         dry_run::DryRun,
+        links::setup::GroupChange,
         problem::{CircuitBreaker, Problem},
         snapshot::Snapshot,
+        unread::{TopicChange, clusters_of},
     },
-    unread::{self, TopicChange, clusters_of},
+    output::warnings,
 };
 
 pub(crate) struct Plan<'a> {
@@ -43,7 +42,7 @@ pub(crate) struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
-    pub(crate) async fn new(
+    pub(in crate::commands::registry) async fn new(
         file: &'a RegistryFile,
         registry: SharedRegistry,
         format: Option<Format>,
@@ -151,15 +150,15 @@ impl<'a> Plan<'a> {
                 Edit::Group(name, Change { before, after }) => {
                     written.push(EntryName::Group(name.clone()));
                     if let Some(before) = before {
-                        unread::warn_after_group_change(context, name, before, after).await;
+                        warnings::warn_after_group_change(context, name, before, after).await;
                         let change = GroupChange { name, before: Some(before), after };
-                        link_args::advise_restart(&Admin::new(self.registry.clone()), change).await;
+                        warnings::advise_restart(&Admin::new(self.registry.clone()), change).await;
                     }
                 }
             }
         }
         java_entries::warn(&Admin::new(self.registry.clone()), written).await;
-        unread::warn_after_topic_change(context, &topics).await;
+        warnings::warn_after_topic_change(context, &topics).await;
     }
 
     /// Creates the groups that were written on the brokers that need that.
@@ -169,7 +168,7 @@ impl<'a> Plan<'a> {
             self.steps.iter().filter(|step| step.problem.is_none()).filter_map(|step| step.edit.as_ref());
         let create = async |edit: &Edit| {
             if let Edit::Group(name, Change { after, .. }) = edit {
-                crate::commands::group::create::on_brokers(&admin, name, after, context.timeout()).await;
+                warnings::create_group_on_brokers(&admin, name, after, context.timeout()).await;
             }
         };
         stream::iter(edits).for_each_concurrent(java_entries::CONCURRENCY, &create).await;

@@ -10,8 +10,12 @@ use crate::{
     commands::registry::file::{RegistryFile, TopicTable},
     context::Context,
     error::CommandError,
-    ops::{dry_run::DryRun, problem::Problem, snapshot::Snapshot},
-    placement::{self, PoolLoad, settings_of},
+    ops::{
+        dry_run::DryRun,
+        placement::{self, PoolLoad, settings_of},
+        problem::Problem,
+        snapshot::Snapshot,
+    },
 };
 
 struct Chooser<'a> {

@@ -6,12 +6,10 @@ use serde_json::{Value, json};
 
 use super::step::{Difference, Edit, Step};
 use crate::{
-    commands::{
-        registry::file::{Fault, Place, write},
-        topic::alter::alteration::Alteration,
-    },
+    commands::registry::file::{Fault, Place, write},
     error::CommandError,
-    output::view::{PROBLEM, View},
+    ops::{alteration::Alteration, problem::PROBLEM},
+    output::view::View,
     text::{plural, sanitize},
 };
 

@@ -19,12 +19,16 @@ use super::{
     step::{Change, Edit, Step},
 };
 use crate::{
-    commands::{
-        registry::file::{Fault, RegistryFile},
-        topic::alter::alteration::{Alteration, Settings, is_same_config},
-    },
+    commands::registry::file::{Fault, RegistryFile},
     context::{Context, has_engine},
-    ops::{CONCURRENCY, brokers::Brokers, dry_run::DryRun, problem::Problem, snapshot::Snapshot},
+    ops::{
+        CONCURRENCY,
+        alteration::{Alteration, Settings, is_same_config},
+        brokers::Brokers,
+        dry_run::DryRun,
+        problem::Problem,
+        snapshot::Snapshot,
+    },
 };
 
 /// A cluster that has responded, with the names of its topics.

@@ -10,7 +10,11 @@ use super::{
     plan::Plan,
     step::{Change, Edit, Step},
 };
-use crate::{context::Context, error::CommandError, failover, ops::problem::Problem};
+use crate::{
+    context::Context,
+    error::CommandError,
+    ops::{failover, problem::Problem},
+};
 
 impl Step<'_> {
     /// Returns the topic and the standby that this step gives it.

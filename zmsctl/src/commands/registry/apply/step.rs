@@ -11,16 +11,13 @@ use zms_sdk::{
 };
 
 use crate::{
-    commands::{
-        registry::file::{
-            Place,
-            fields::{self, Fields},
-            write::flatten,
-        },
-        topic::alter::alteration::Alteration,
+    commands::registry::file::{
+        Place,
+        fields::{self, Fields},
+        write::flatten,
     },
     error::CommandError,
-    ops::{brokers::Brokers, migration::nodes::MigrationNodes, problem::Problem},
+    ops::{alteration::Alteration, brokers::Brokers, migration::nodes::MigrationNodes, problem::Problem},
 };
 
 pub(crate) struct Step<'a> {

@@ -19,7 +19,10 @@ use super::{
     fields::{EXTRA, OMITTED_SECRETS},
     table::{Fault, Lines, Place, Table, integer},
 };
-use crate::{commands::group::links::Role, ops::migration::nodes::MigrationNodes, time};
+use crate::{
+    ops::{links::Role, migration::nodes::MigrationNodes},
+    time,
+};
 
 impl RegistryFile {
     /// Returns every fault that it finds, but only the first syntax error.

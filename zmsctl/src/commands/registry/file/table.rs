@@ -7,7 +7,7 @@ use zms_core::metadata::property::nearest;
 use zms_sdk::TopicName;
 
 use super::Settings;
-use crate::commands::group::links::LinkChoice;
+use crate::ops::links::LinkChoice;
 
 /// An error in the file.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -15,10 +15,9 @@ use crate::{
             details::Detail,
             store::{ClusterState, Source},
         },
-        topic::description::Description,
     },
     error::CommandError,
-    ops::offsets::broadcast_notice,
+    ops::{description::Description, offsets::broadcast_notice},
 };
 
 impl Collectors {

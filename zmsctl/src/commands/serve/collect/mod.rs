@@ -29,11 +29,11 @@ use zms_sdk::{admin::Admin, spi::SharedRegistry};
 
 use super::store::{Source, Store};
 use crate::{
+    args::WindowArgs,
     commands::doctor,
     context::Context,
     error::CommandError,
-    metrics::{StatsReader, WindowArgs},
-    placement,
+    ops::{metrics::StatsReader, placement},
 };
 
 /// How often a source is read, in multiples of `--every`.

@@ -22,7 +22,7 @@ use crate::{
         top::{Snapshot, Tables},
     },
     error::CommandError,
-    metrics::{Brokers, Kind, Sampler, StatsReader, Unknown},
+    ops::metrics::{Brokers, Kind, Sampler, StatsReader, Unknown},
     output::print::note,
     time::now_ms,
 };
@@ -50,7 +50,7 @@ impl Collectors {
         let skipped: &[_] = if sampler.is_none() { &[Down, Failing] } else { &[Down] };
         let (sampler, brokers) = sampler.get_or_insert_with(|| {
             let brokers = Arc::new(Brokers::new(admin, self.context.timeout()));
-            (Sampler::new(registry, Arc::clone(&brokers), self.window), brokers)
+            (Sampler::new(registry, Arc::clone(&brokers), self.window.window), brokers)
         });
         brokers.skip(self.clusters_in(skipped));
         let snapshot = Snapshot::collect(sampler, "").await?;
@@ -93,7 +93,7 @@ impl Collectors {
                     let reader = if registered.is_empty() {
                         None
                     } else {
-                        Some(StatsReader::open(&self.context, &admin).await?)
+                        Some(StatsReader::open(&self.context, &admin, note).await?)
                     };
                     self.replace_statistics(reader).await;
                     opened = registered;

@@ -22,23 +22,23 @@ use super::{
     unknown,
 };
 use crate::{
-    commands::group::links::Role,
     context::{Context, Output},
     error::CommandError,
     ops::{
+        links::Role,
         migration::{
             checklist::Checklist,
             lock::{BLANK_RECORD, Basis, LOCK_PREFIX},
             nodes::MigrationNodes,
         },
         problem::Problem,
+        unread::clusters_of,
     },
     output::{
         print::note,
         view::{View, table},
     },
     text::first_few,
-    unread::clusters_of,
 };
 
 pub(crate) const HELP: &str = "\

@@ -29,9 +29,9 @@ use crate::{
         migration::{lock::Basis, nodes::MigrationNodes},
         problem::Problem,
         unhandled::{CopyLetters, letters_in_copy},
+        unread::{self, Query, clusters_of},
     },
     text::{first_few, plural},
-    unread::{self, Query, clusters_of},
 };
 
 const ROUTES: &str = "registry";

@@ -21,10 +21,13 @@ use super::{
 use crate::{
     context::{Context, Output},
     error::CommandError,
-    ops::{migration::checklist::Checklist, problem::Problem},
+    ops::{
+        migration::checklist::Checklist,
+        problem::{PROBLEM, Problem},
+    },
     output::{
         print::note,
-        view::{PROBLEM, View, list, table},
+        view::{View, list, table},
     },
     signal::Interrupt,
     text::plural,

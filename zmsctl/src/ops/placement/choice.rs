@@ -5,16 +5,12 @@ use zms_core::placement::{Assignment, Obstacle, Unit, Usage};
 use zms_sdk::{ClusterName, TopicName, admin::Admin, spi::NewTopic};
 
 use super::{PoolLoad, percent, settings_of};
-use crate::{
-    context::{Context, Output},
-    error::CommandError,
-    text::sanitize,
-};
+use crate::{context::Context, error::CommandError, text::sanitize};
 
 /// The verdict on each cluster of a pool.
 #[derive(Debug, Clone)]
 pub(crate) struct Choice {
-    pool: String,
+    pub(crate) pool: String,
     chosen: Option<ClusterName>,
     candidates: Vec<Candidate>,
 }
@@ -123,20 +119,6 @@ impl Choice {
                 self.lines().join("; ")
             ))
         })
-    }
-
-    /// Prints each candidate with its reason, and returns the chosen one. `role` says what it is chosen as.
-    pub(crate) fn announce(&self, role: &str, output: Output) -> Result<ClusterName, CommandError> {
-        let cluster = self.cluster()?;
-        crate::output::print::note(&match output {
-            Output::Table => {
-                format!("choosing {role} from pool {}:\n  {}", self.pool, self.lines().join("\n  "))
-            }
-            Output::Json => {
-                json!({ "choosing": role, "pool": self.pool, "candidates": self.value() }).to_string()
-            }
-        });
-        Ok(cluster.clone())
     }
 
     pub(crate) fn lines(&self) -> Vec<String> {

@@ -7,10 +7,7 @@ use zms_sdk::{
     migration::{Check, CheckStatus, FailoverState, TopicStatus},
 };
 
-use crate::{
-    context::Context, error::CommandError, ops::migration::checklist::Checklist, output::print::note,
-    text::sanitize,
-};
+use crate::{context::Context, error::CommandError, ops::migration::checklist::Checklist};
 
 /// Replaces the standby of a topic that has failed over with the cluster that it would fail over to now. The
 /// entry keeps naming the cluster that the topic is on.
@@ -71,13 +68,6 @@ pub(crate) async fn dead_letter_warnings(context: &Context, name: &TopicName) ->
         Err(error) => {
             vec![format!("cannot check whether the topics of group {group} are protected: {error}")]
         }
-    }
-}
-
-/// Prints the [`dead_letter_warnings`] for a topic that has just been registered.
-pub(crate) async fn warn_of_dead_letters(context: &Context, name: &TopicName) {
-    for warning in dead_letter_warnings(context, name).await {
-        note(&format!("warning: {}", sanitize(&warning)));
     }
 }
 

@@ -18,7 +18,6 @@ use super::{
 use crate::{
     context::{Context, connect_cluster, run_blocking},
     error::CommandError,
-    output::print::note,
     time::now_ms,
 };
 
@@ -38,8 +37,8 @@ pub(crate) struct StatsReader {
 }
 
 impl StatsReader {
-    /// Starts reading. A statistics topic that is not registered causes a note, not an error.
-    pub(crate) async fn open(context: &Context, admin: &Admin) -> Result<Self, CommandError> {
+    /// Starts reading. A statistics topic that is not registered causes a call of `note`, not an error.
+    pub(crate) async fn open(context: &Context, admin: &Admin, note: fn(&str)) -> Result<Self, CommandError> {
         let zms = context.zms().await?;
         let state = Arc::new(ReadState::default());
         let since = i64::try_from(now_ms().saturating_sub(LOOKBACK_MS)).unwrap_or(i64::MAX);
@@ -96,7 +95,7 @@ impl StatsReader {
     }
 
     /// Waits at most `timeout` for the initial backlog to be read.
-    pub(crate) async fn caught_up(&self, timeout: Duration) {
+    pub(crate) async fn caught_up(&self, timeout: Duration, note: fn(&str)) {
         if tokio::time::timeout(timeout, self.state.caught_up()).await.is_err() {
             note("timed out reading statistics; some clients may be missing");
         }

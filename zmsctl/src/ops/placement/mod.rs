@@ -22,8 +22,8 @@ use zms_sdk::{
 
 use self::measurement::Measurement;
 pub(crate) use self::{
-    choice::choose_standby,
-    rows::{COLUMNS, all_rows, percent},
+    choice::{Choice, choose_standby},
+    rows::{all_rows, percent},
 };
 use crate::{
     context::Context,

@@ -12,10 +12,7 @@ use super::{
     Member, PoolLoad, UnitTopics,
     families::{dependencies, families},
 };
-use crate::{
-    ops::{group_links::LinkedGroup, snapshot::Snapshot},
-    unread::clusters_of,
-};
+use crate::ops::{group_links::LinkedGroup, snapshot::Snapshot, unread::clusters_of};
 
 /// The registry's records of one topic.
 struct Topic<'a> {

@@ -1,19 +1,19 @@
 //! `zmsctl topic alter`.
 
-pub(crate) mod alteration;
-
 use std::{collections::BTreeMap, sync::Arc};
 
 use clap::{ArgGroup, Args};
 use serde_json::json;
 use zms_sdk::TopicName;
 
-use self::alteration::Alteration;
 use crate::{
     args::parse_key_value,
     context::Context,
     error::CommandError,
-    ops::brokers::Brokers,
+    ops::{
+        alteration::{Alteration, Change},
+        brokers::Brokers,
+    },
     output::{
         print::note,
         view::{View, table},
@@ -64,7 +64,7 @@ impl AlterArgs {
         if !self.plan {
             alteration.carry_out(&admin).await?;
         }
-        let row = |it: &alteration::Change| json!({ "cluster": it.cluster.as_str(), "config": it.name, "from": it.from, "to": it.to });
+        let row = |it: &Change| json!({ "cluster": it.cluster.as_str(), "config": it.name, "from": it.from, "to": it.to });
         let rows: Vec<_> = alteration.changes().map(row).collect();
         let text = match (rows.is_empty(), self.plan) {
             (true, _) => format!("{} has these settings already\n", self.name),

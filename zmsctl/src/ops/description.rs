@@ -28,19 +28,19 @@ pub(crate) struct Partition {
     #[serde(rename = "partition")]
     pub(crate) id: i32,
     #[serde(skip)]
-    pub(super) has_leader: bool,
+    pub(crate) has_leader: bool,
     leader: Option<String>,
-    pub(super) replicas: i32,
-    pub(super) in_sync: i32,
+    pub(crate) replicas: i32,
+    pub(crate) in_sync: i32,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Setting {
-    pub(super) name: String,
-    pub(super) value: String,
+    pub(crate) name: String,
+    pub(crate) value: String,
     /// The topic overrides the brokers' default.
-    pub(super) is_own: bool,
+    pub(crate) is_own: bool,
 }
 
 impl Description {

@@ -1,6 +1,6 @@
 //! Observes topics and groups without their clients' statistics: instances, lag and the rate of their offsets.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use zms_core::metadata::path;
@@ -11,7 +11,7 @@ use zms_sdk::{
 };
 
 use super::{
-    Brokers, Kind, OffsetRate, Target, Unknown, WindowArgs,
+    Brokers, Kind, OffsetRate, Target, Unknown,
     rate::{Offsets, RateMeter, Sample},
 };
 use crate::error::CommandError;
@@ -57,12 +57,12 @@ impl Observation {
 pub(crate) struct Sampler {
     registry: SharedRegistry,
     brokers: Arc<Brokers>,
-    window: WindowArgs,
+    window: Option<Duration>,
     meters: BTreeMap<((Kind, String), TopicName), RateMeter>,
 }
 
 impl Sampler {
-    pub(crate) fn new(registry: SharedRegistry, brokers: Arc<Brokers>, window: WindowArgs) -> Self {
+    pub(crate) fn new(registry: SharedRegistry, brokers: Arc<Brokers>, window: Option<Duration>) -> Self {
         Self { registry, brokers, window, meters: BTreeMap::new() }
     }
 
@@ -148,7 +148,7 @@ fn rate(
     meter: &mut RateMeter,
     target: &Target,
     sample: Sample,
-    window: WindowArgs,
+    window: Option<Duration>,
 ) -> Result<OffsetRate, Unknown> {
     let lacks_commits = sample.clusters.values().all(|offsets| {
         matches!(offsets, Offsets::Group { offsets, members: Some(1..) } if offsets.committed.is_empty() && offsets.lag() > 0)

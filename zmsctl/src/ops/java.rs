@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zms_core::metadata::BrokerKind;
 use zms_sdk::{
-    ClusterName, GroupName,
-    admin::{Admin, AdminError, Format, GrayRelease, GroupMeta, LiveClient, TopicMeta},
+    ClusterName,
+    admin::{Admin, GrayRelease, GroupMeta, LiveClient, TopicMeta},
     consumer::ConsumeFrom,
 };
 
-use crate::{output::print::note, text::first_few};
+use crate::text::first_few;
 
 /// A setting that does not have its documented effect on the registered Java clients.
 #[derive(Debug)]
@@ -17,38 +17,6 @@ pub(crate) struct Difference {
     pub(crate) found: String,
     pub(crate) effect: &'static str,
     pub(crate) remedy: &'static str,
-}
-
-/// Prints a warning for each difference. The command has succeeded by now, so an error is a warning too.
-pub(super) async fn warn(
-    admin: &Admin,
-    name: &GroupName,
-    group: &GroupMeta,
-    members: Result<Vec<LiveClient>, AdminError>,
-) {
-    if !affects_group(group) {
-        return;
-    }
-    let on_kafka = is_on_kafka(admin, &group.cluster).await;
-    match members {
-        Ok(clients) => {
-            for Difference { found, effect, remedy } in of_group(group, on_kafka, &clients) {
-                note(&format!("warning: group {name}: {found}: {effect}; {remedy}"));
-            }
-        }
-        Err(error) => note(&format!("warning: cannot check group {name} for Java consumers: {error}")),
-    }
-}
-
-/// Java consumers cannot register before their group exists, so a new group in their format gets a note instead.
-pub(super) async fn note_for_new_group(admin: &Admin, group: &GroupMeta) {
-    if group.format() == Format::Properties {
-        for Difference { found, effect, .. } in
-            group_settings(group, is_on_kafka(admin, &group.cluster).await)
-        {
-            note(&format!("note: ZMS's Java consumers would ignore {found}: {effect}"));
-        }
-    }
 }
 
 pub(crate) async fn is_on_kafka(admin: &Admin, cluster: &ClusterName) -> bool {
@@ -102,7 +70,7 @@ fn differences(
 }
 
 /// The settings that Java ignores, each named in `found`.
-fn group_settings(group: &GroupMeta, on_kafka: bool) -> Vec<Difference> {
+pub(crate) fn group_settings(group: &GroupMeta, on_kafka: bool) -> Vec<Difference> {
     if !on_kafka {
         let suspend = group.suspend.then(|| Difference {
             found: "suspend".to_owned(),

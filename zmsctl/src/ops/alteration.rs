@@ -12,10 +12,8 @@ use zms_sdk::{
     spi::{Op, TopicConfig},
 };
 
-use crate::{
-    ops::{brokers::Brokers, problem::Problem},
-    unread::clusters_of,
-};
+use super::unread::clusters_of;
+use crate::ops::{brokers::Brokers, problem::Problem};
 
 /// A size limit up to this rejects every record, and would be taken for a write fence.
 const FENCE_LIMIT: i64 = 78;

@@ -5,20 +5,11 @@ use zms_core::placement::{Assignment, Usage};
 use zms_sdk::{ClusterName, admin::Admin};
 
 use super::{Member, PoolLoad, model, pools, settings_of};
-use crate::{context::Context, error::CommandError, ops::snapshot::Snapshot, output::view::PROBLEM};
-
-pub(crate) const COLUMNS: &[&str] = &[
-    "pool",
-    "cluster",
-    "topics",
-    "replicas",
-    "former",
-    "maxReplicas",
-    "peakRate",
-    "maxRate",
-    "load",
-    "headroom",
-];
+use crate::{
+    context::Context,
+    error::CommandError,
+    ops::{problem::PROBLEM, snapshot::Snapshot},
+};
 
 /// Converts a share to a percentage with one decimal.
 pub(crate) fn percent(share: f64) -> f64 {

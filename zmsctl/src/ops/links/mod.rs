@@ -1,6 +1,4 @@
 //! The retry topic and the dead-letter topic that a group's entry names.
-//!
-//! `group`, `apply` and `doctor` share this module, so nothing in it parses arguments or prints.
 
 pub(crate) mod inspection;
 pub(crate) mod loss;
@@ -86,8 +84,13 @@ pub(crate) fn reader_fault(topic: &TopicName, reader: &GroupMeta) -> Option<Stri
     if reader.topic_names() != [topic.clone()] {
         return Some(format!(
             "group {topic} must read the topic {topic} and no other, but reads {}",
-            super::topics_of(reader)
+            topics_of(reader)
         ));
     }
     reader.broadcast.then(|| format!("group {topic} must not be a broadcast group"))
+}
+
+/// Lists a group's topics as `--topic` accepts them.
+pub(crate) fn topics_of(group: &GroupMeta) -> String {
+    group.topic_names().iter().map(TopicName::as_str).collect::<Vec<_>>().join(",")
 }

@@ -12,7 +12,7 @@ use std::{
 use futures_util::{StreamExt, future::join_all, stream};
 use zms_core::metadata::name::shell_quoted;
 use zms_sdk::{
-    ClusterName, GroupName, TopicName,
+    ClusterName, GroupName,
     admin::{ClusterMeta, GrayRelease, GroupMeta, TopicMeta},
     producer::FailureKind,
     spi::{ClusterAdmin, EngineError},
@@ -23,12 +23,9 @@ use crate::{
     context::{Context, run_blocking},
     error::CommandError,
     ops::offsets::GroupOffsets,
-    output::print::note,
     text::{first_few, plural},
 };
 
-/// The request timeout after a route change, which may be a failover from a dead cluster.
-const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// All requests to one cluster share this many request timeouts.
 const TIMEOUTS_PER_CLUSTER: u32 = 4;
 const CONCURRENT_REGISTRY_READS: usize = 32;
@@ -58,67 +55,6 @@ pub(crate) fn clusters_of(cluster: &ClusterName, gate: Option<&GrayRelease>) -> 
 pub(crate) struct TopicChange {
     pub(crate) meta: TopicMeta,
     pub(crate) left: BTreeSet<ClusterName>,
-}
-
-/// Warns about the groups of `topics` that will not read the clusters that those have left.
-pub(crate) async fn warn_after_topic_change(context: &Context, topics: &BTreeMap<TopicName, TopicChange>) {
-    if topics.values().all(|topic| topic.left.is_empty()) {
-        return;
-    }
-    let groups = match async { Ok::<_, CommandError>(context.admin().await?.group_entries().await?) }.await {
-        Ok(groups) => groups,
-        Err(failure) => return warn_unchecked(&failure),
-    };
-    let mut queries = Vec::new();
-    for entry in groups {
-        let meta = entry.meta.inspect_err(|error| warn_unchecked(error));
-        let (Ok(group), Ok(Some(meta))) = (GroupName::new(&entry.name), meta) else { continue };
-        for meta in meta.per_topic() {
-            let Some(topic) = topics.get(&meta.topic) else { continue };
-            queries.extend(Query::for_clusters(&group, &meta, &topic.meta, &topic.left));
-        }
-    }
-    if !queries.is_empty() {
-        warn(context, queries).await;
-        note("sends in flight may still reach the previous cluster; `zmsctl doctor` finds those records");
-    }
-}
-
-/// Warns about unread records on the clusters that a group has left.
-pub(crate) async fn warn_after_group_change(
-    context: &Context,
-    group: &GroupName,
-    before: &GroupMeta,
-    after: &GroupMeta,
-) {
-    let left = &clusters_of(&before.cluster, before.gate.as_ref())
-        - &clusters_of(&after.cluster, after.gate.as_ref());
-    if left.is_empty() || before.topic != after.topic {
-        return;
-    }
-    match async { Ok::<_, CommandError>(context.admin().await?.topic(&after.topic).await?) }.await {
-        Ok(topic) => warn(context, Query::for_clusters(group, after, &topic, &left)).await,
-        Err(failure) => warn_unchecked(&failure),
-    }
-}
-
-async fn warn(context: &Context, queries: Vec<Query>) {
-    let report = search(context, queries, context.timeout().min(SHORT_TIMEOUT)).await;
-    for unread in &report.unread {
-        let level = if unread.is_stranded() { "warning" } else { "note" };
-        note(&format!("{level}: group {} {}", unread.query.group, unread.summary()));
-        note(&format!("  {}", unread.meaning()));
-        note(&format!("  do: {}", unread.action()));
-    }
-    for (cluster, unknown) in &report.unknown {
-        note(&format!("warning: cluster {cluster}: {}; `zmsctl doctor` checks again", unknown.summary()));
-    }
-}
-
-fn warn_unchecked(error: &dyn std::fmt::Display) {
-    note(&format!(
-        "warning: unread records on the previous cluster are unknown: {error}; `zmsctl doctor` checks again"
-    ));
 }
 
 /// Queries the clusters in parallel, with `timeout` for each request. Skips topics with a running migration.

@@ -10,7 +10,7 @@ use zms_sdk::{
 };
 
 use super::Kind;
-use crate::{error::CommandError, unread::clusters_of};
+use crate::{error::CommandError, ops::unread::clusters_of};
 
 /// A topic or group to measure.
 #[derive(Debug)]

@@ -21,7 +21,10 @@ use super::{
     inspection::{Content, Description, HEADER_ALLOWANCE, Inspection},
     reader_fault,
 };
-use crate::{commands::group::create, error::CommandError, failover, ops::problem::Problem};
+use crate::{
+    error::CommandError,
+    ops::{failover, group_creation, problem::Problem},
+};
 
 const DAY_MS: i64 = 86_400_000;
 /// The settings that a new topic takes from the group's topic, if that does not inherit them from the
@@ -127,7 +130,7 @@ impl SetUp {
                 ActionKind::AddReader => {
                     let reader = reader_of(topic)?;
                     // The entry comes last, because a repeated run skips a reader that has one.
-                    create::on_cluster(
+                    group_creation::on_cluster(
                         admin,
                         cluster,
                         reader.clone(),

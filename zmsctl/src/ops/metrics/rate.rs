@@ -7,23 +7,14 @@ use std::{
     time::Duration,
 };
 
-use clap::Args;
 use tokio::time::Instant;
 use zms_sdk::{ClusterName, TopicName, spi::LogRange};
 
-use crate::{ops::offsets::GroupOffsets, time::parse_duration};
+use crate::ops::offsets::GroupOffsets;
 
 const WINDOW: Duration = Duration::from_secs(60);
 /// Twice Kafka's default `auto.commit.interval.ms`, so that a working group commits within it.
 const FIRST_WINDOW: Duration = Duration::from_secs(10);
-
-#[derive(Debug, Clone, Copy, Default, Args)]
-pub(crate) struct WindowArgs {
-    /// The period over which rates from broker offsets are averaged. The first rate takes this long. Choose at least
-    /// twice the consumers' commit interval. [default: 10s at first, growing to 1m]
-    #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
-    window: Option<Duration>,
-}
 
 /// The offsets of a topic or group on one cluster.
 pub(super) enum Offsets {
@@ -61,7 +52,7 @@ pub(super) struct RateMeter {
 
 impl RateMeter {
     #[expect(clippy::cast_precision_loss, reason = "a window holds far fewer than 2^53 offsets")]
-    pub(super) fn record(&mut self, sample: Sample, WindowArgs { window }: WindowArgs) -> OffsetRate {
+    pub(super) fn record(&mut self, sample: Sample, window: Option<Duration>) -> OffsetRate {
         let (shortest, longest) = (window.unwrap_or(FIRST_WINDOW), window.unwrap_or(WINDOW));
         let now = sample.at;
         if let Some(last) = self.last.take()
@@ -164,7 +155,7 @@ mod tests {
                     .map(|(name, it)| (ClusterName::new(name).unwrap(), it))
                     .collect(),
             };
-            match meter.record(sample, WindowArgs::default()) {
+            match meter.record(sample, None) {
                 OffsetRate::PerSecond(rate) => Some(rate),
                 OffsetRate::Pending(_) => None,
             }

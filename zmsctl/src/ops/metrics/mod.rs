@@ -11,7 +11,7 @@ mod summary;
 mod target;
 
 pub(crate) use self::aggregator::{ClientStats, Kind, StatsAggregator};
-pub(crate) use self::rate::{OffsetRate, WindowArgs};
+pub(crate) use self::rate::OffsetRate;
 pub(crate) use self::reader::StatsReader;
 pub(crate) use brokers::{Brokers, GroupProgress};
 pub(crate) use sampler::{Observation, Sampler};
