@@ -5,7 +5,7 @@ use clap_complete::Shell;
 
 use crate::{
     commands::{
-        clients, cluster, config, consume, dlq, doctor, group, migration, pool, produce, registry, serve,
+        clients, cluster, config, consume, dlq, doctor, group, migrate, pool, produce, registry, serve,
         settings, top, topic, verify, watch,
     },
     context::{Context, Output, RegistryArgs},
@@ -78,7 +78,7 @@ pub(crate) enum Command {
     Group(group::Command),
     /// Inspect and control migrations. Start one with `topic migrate`.
     #[command(subcommand)]
-    Migrate(migration::Command),
+    Migrate(migrate::Command),
     /// Print the registry as a TOML file, for a backup or for version control.
     #[command(after_help = registry::export::HELP)]
     Export,

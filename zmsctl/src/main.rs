@@ -18,6 +18,7 @@ mod context;
 mod error;
 mod java_entries;
 mod listing;
+mod migration;
 mod ops;
 mod output;
 mod pattern;

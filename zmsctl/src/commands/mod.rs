@@ -7,7 +7,7 @@ pub(crate) mod consume;
 pub(crate) mod dlq;
 pub(crate) mod doctor;
 pub(crate) mod group;
-pub(crate) mod migration;
+pub(crate) mod migrate;
 pub(crate) mod pool;
 pub(crate) mod produce;
 pub(crate) mod registry;

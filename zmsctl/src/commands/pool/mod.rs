@@ -1,6 +1,5 @@
 //! `zmsctl pool`.
 
-pub(crate) mod moves;
 mod proposal;
 mod rebalance;
 

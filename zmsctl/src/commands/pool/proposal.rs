@@ -5,11 +5,10 @@ use std::{collections::BTreeMap, fmt::Write as _};
 use serde_json::{Value, json};
 use zms_sdk::{ClusterName, TopicName};
 
-use super::moves::CheckedMoves;
 use crate::{
     ops::{
         migration::checklist::{Checklist, remedy},
-        placement::PoolLoad,
+        placement::{PoolLoad, moves::CheckedMoves},
     },
     output::{
         placement::COLUMNS,
@@ -33,7 +32,7 @@ pub(super) struct Proposal {
 
 impl Proposal {
     /// `resting` are the topics that stay because they have migrated recently.
-    pub(super) fn new(
+    pub(crate) fn new(
         load: &PoolLoad,
         checked: &CheckedMoves,
         resting: &[TopicName],

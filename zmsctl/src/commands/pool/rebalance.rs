@@ -10,21 +10,19 @@ use zms_sdk::{
     migration::{Check, DrainOptions, DrainProgress, MigrationOutcome, Migrator, TopicState},
 };
 
-use super::{moves::CheckedMoves, proposal::Proposal, unknown_loads};
+use super::{proposal::Proposal, unknown_loads};
 use crate::{
-    commands::{
-        migration::{
-            drain::{self, INCOMPLETE},
-            options::{MigrationFlags, TimingArgs},
-        },
-        topic::removal::{
-            Confirmation,
-            retire::{self, AutoCreationArgs},
-        },
+    commands::topic::removal::{
+        Confirmation,
+        retire::{self, AutoCreationArgs},
     },
     context::{Context, Output},
     error::CommandError,
-    ops::placement::PoolLoad,
+    migration::{
+        drain_monitor::{self, INCOMPLETE},
+        options::{MigrationFlags, TimingArgs},
+    },
+    ops::placement::{PoolLoad, moves::CheckedMoves},
     output::{
         placement::COLUMNS,
         print::note,
@@ -111,10 +109,10 @@ impl RebalanceArgs {
                 .await?;
         }
         let ended = self.migrate(context, &migrator, &proposal).await?;
-        let (mut text, mut failure) = drain::outcome(&ended, "on their new clusters");
+        let (mut text, mut failure) = drain_monitor::outcome(&ended, "on their new clusters");
         let mut value = proposal.value;
         value["topics"] = json!(ended.topics);
-        if copies > 0 && !drain::was_interrupted(&ended) {
+        if copies > 0 && !drain_monitor::was_interrupted(&ended) {
             let copies = without_unverified(proposal.retirements, &ended);
             let retired = retire::retire_all(context, &copies, self.auto_creation).await?;
             text += &retired.text;
@@ -166,7 +164,7 @@ impl RebalanceArgs {
             resting.extend(names.topics.iter().filter(|_| is_resting).cloned());
         }
         let level = |assignment: &mut Assignment<'_>| assignment.level(self.max_moves.unwrap_or(usize::MAX));
-        let checked = CheckedMoves::plan(&mut load, migrator, &self.flags, level).await?;
+        let checked = CheckedMoves::plan(&mut load, migrator, |to| self.flags.to_options(to), level).await?;
         let includes = |topic: &TopicName| !self.excludes(topic);
         let mut proposal = Proposal::new(&load, &checked, &resting, includes);
         if self.retire {
@@ -185,7 +183,8 @@ impl RebalanceArgs {
         let options =
             DrainOptions::new(self.flags.to_options(any)).concurrency(self.concurrency.get().into());
         let targets = proposal.routes.iter().map(|(topic, (_, to))| (topic.clone(), to.clone())).collect();
-        drain::watch_quietly(async { Ok(migrator.start_each(targets, options)) }, context.output()).await
+        drain_monitor::watch_quietly(async { Ok(migrator.start_each(targets, options)) }, context.output())
+            .await
     }
 }
 

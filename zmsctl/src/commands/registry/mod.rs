@@ -6,5 +6,4 @@
 pub(crate) mod apply;
 pub(crate) mod export;
 mod file;
-pub(crate) mod import;
 

@@ -2,7 +2,9 @@
 
 pub(crate) mod alter;
 mod create;
+mod grow;
 mod list;
+mod migrate;
 mod presence;
 pub(crate) mod removal;
 mod reopen;
@@ -20,15 +22,11 @@ use zms_sdk::{
     admin::{Admin, AdminError, EntryName, Format, StatisticsLogger, TopicMeta},
 };
 
-use self::{create::CreateArgs, standby::StandbyArgs};
+use self::{create::CreateArgs, grow::GrowArgs, migrate::MigrateArgs, standby::StandbyArgs};
 use crate::{
     args::{
         ForceArgs, GrayReleaseArgs, GrayReleaseChangeArgs, NewEntryArgs, gray_release_json, parse_setting,
         update_settings,
-    },
-    commands::migration::{
-        grow::{self, GrowArgs},
-        start::{self, MigrateArgs},
     },
     context::Context,
     error::CommandError,
@@ -81,7 +79,7 @@ pub(crate) enum Command {
     #[command(flatten)]
     Java(java_entries::Command),
     /// Migrate a topic and its consumer groups to another cluster while services keep running.
-    #[command(after_help = start::EXAMPLES)]
+    #[command(after_help = migrate::EXAMPLES)]
     Migrate(MigrateArgs),
     /// Add partitions to a topic while services keep running, and keep the order per key.
     #[command(after_help = grow::EXAMPLES)]

@@ -6,6 +6,7 @@ mod choice;
 mod families;
 mod measurement;
 mod model;
+pub(crate) mod moves;
 mod rows;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -74,7 +74,7 @@ pub(super) struct TopicTable {
     pub(super) placement: Placement,
     pub(super) standby: Option<ClusterName>,
     pub(super) gate: Option<GrayRelease>,
-    pub(super) statistics: StatisticsLogger,
+    pub(crate) statistics: StatisticsLogger,
     pub(crate) producer: Settings,
     /// The topic to create in Kafka.
     pub(crate) request: Option<NewTopic>,
@@ -86,10 +86,10 @@ pub(super) struct GroupTable {
     pub(crate) topics: Vec<TopicName>,
     pub(crate) cluster: Option<ClusterName>,
     /// The topics that the group reads from another cluster than `cluster`.
-    pub(super) topic_clusters: BTreeMap<TopicName, ClusterName>,
+    pub(crate) topic_clusters: BTreeMap<TopicName, ClusterName>,
     pub(super) gate: Option<GrayRelease>,
     pub(super) consume_from: ConsumeFrom,
-    pub(super) broadcast: bool,
+    pub(crate) broadcast: bool,
     pub(super) suspend: bool,
     pub(super) retry_topic: Option<TopicName>,
     pub(super) dead_letter_topic: Option<TopicName>,

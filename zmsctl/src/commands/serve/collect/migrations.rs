@@ -16,10 +16,8 @@ use zms_sdk::{
 
 use super::{Collectors, Schedule, catch_panic};
 use crate::{
-    commands::{migration::progress, serve::store::migration_key},
-    error::CommandError,
-    ops::migration::messages,
-    time::now_ms,
+    commands::serve::store::migration_key, error::CommandError, migration::progress,
+    ops::migration::messages, time::now_ms,
 };
 
 /// Registry requests in flight at a time.

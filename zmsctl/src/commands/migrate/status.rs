@@ -6,10 +6,10 @@ use zms_sdk::{
     migration::{Blocker, MigrationProgress, Migrator, PastMigration, PastOutcome, Phase},
 };
 
-use super::{failure_topics::Selection, progress};
 use crate::{
     context::{Context, Output},
     error::CommandError,
+    migration::{failure_topics::Selection, progress},
     ops::migration::messages::rollback_command,
     output::view::{View, table},
     text::{first_few, plural, sanitize},

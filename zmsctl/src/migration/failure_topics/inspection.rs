@@ -11,8 +11,8 @@ use zms_sdk::{
 
 use super::{Covered, KEY, Selection, Stage};
 use crate::{
-    commands::migration::{options::MigrationArgs, plan::Plan, progress},
     error::CommandError,
+    migration::{options::MigrationArgs, plan::Plan, progress},
     output::view::View,
     text::sanitize,
 };

@@ -1,5 +1,9 @@
 //! `zmsctl cluster`.
 
+mod drain;
+mod drain_to_pool;
+mod import;
+
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
@@ -13,12 +17,9 @@ use zms_sdk::{
     admin::{Admin, AdminError, BrokerKind, ClusterMeta, EntryName, Format, shown_properties},
 };
 
+use self::{drain::DrainArgs, import::ImportArgs};
 use crate::{
     args::{ForceArgs, NewEntryArgs, parse_setting, update_settings},
-    commands::{
-        migration::drain::{self, DrainArgs},
-        registry::import::{self, ImportArgs},
-    },
     context::{Context, connect_cluster, open_cluster, run_blocking},
     error::CommandError,
     java_entries,

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use zms_core::placement::{Assignment, Move};
 use zms_sdk::{
     ClusterName, TopicName,
-    migration::{Check, CheckStatus, Migrator, Preflight},
+    migration::{Check, CheckStatus, MigrationOptions, Migrator, Preflight},
 };
 
-use crate::{commands::migration::options::MigrationFlags, error::CommandError, ops::placement::PoolLoad};
+use crate::{error::CommandError, ops::placement::PoolLoad};
 
 /// The checks whose result can be different for another target, besides those that are named after the
 /// target.
@@ -31,7 +31,7 @@ impl CheckedMoves {
     pub(crate) async fn plan(
         load: &mut PoolLoad,
         migrator: &Migrator,
-        flags: &MigrationFlags,
+        options_for: impl Fn(&ClusterName) -> MigrationOptions,
         decide: impl Fn(&mut Assignment<'_>),
     ) -> Result<Self, CommandError> {
         let (mut checked, mut blocked) = (BTreeMap::new(), BTreeMap::new());
@@ -43,7 +43,7 @@ impl CheckedMoves {
             let mut unchecked = targets.clone();
             unchecked.retain(|topic, to| !checked.contains_key(&(topic.clone(), to.clone())));
             if let Some(any) = unchecked.values().next() {
-                let options = flags.to_options(any);
+                let options = options_for(any);
                 for (plan, preflight) in migrator.preflight_each(unchecked.clone(), &options).await? {
                     checked.insert((plan.topic.clone(), unchecked[&plan.topic].clone()), preflight);
                 }

@@ -39,7 +39,7 @@ pub(crate) struct MigrationArgs {
     #[arg(long, value_name = "CLUSTER")]
     pub(crate) to: ClusterName,
     #[command(flatten)]
-    pub(super) flags: MigrationFlags,
+    pub(crate) flags: MigrationFlags,
 }
 
 /// The options that do not depend on the target.
@@ -61,7 +61,7 @@ pub(crate) struct MigrationFlags {
     hold_limit: Duration,
     /// Copy the retained records to the new cluster before the cutover. Existing groups skip them; new groups read them.
     #[arg(long)]
-    pub(super) copy_history: bool,
+    pub(crate) copy_history: bool,
     /// Limit the copy to this many bytes per second, such as 20MiB, over all topics. Default: unlimited.
     #[arg(long, value_parser = copy_rate, value_name = "BYTES", requires = "copy_history")]
     pub(crate) copy_rate: Option<NonZeroU64>,
@@ -125,7 +125,7 @@ impl MigrationArgs {
         self.flags.mode()
     }
 
-    pub(super) fn to_options(&self) -> MigrationOptions {
+    pub(crate) fn to_options(&self) -> MigrationOptions {
         self.flags.to_options(&self.to)
     }
 
@@ -135,7 +135,7 @@ impl MigrationArgs {
     }
 
     /// Returns what the command does with such a topic.
-    pub(super) fn action(&self, covered: &Covered) -> Action {
+    pub(crate) fn action(&self, covered: &Covered) -> Action {
         match covered.stage {
             Stage::NotStarted => {
                 Action::Start(self.to.clone(), Box::new(self.to_options_for(&covered.topic)))
@@ -202,7 +202,7 @@ pub(crate) struct TimingArgs {
 pub(crate) struct VerifyArgs {
     /// How long to wait at the end for the new cluster to accept writes and for the consumers to join it.
     #[arg(long, default_value = "60s", value_parser = parse_duration, value_name = "DURATION")]
-    pub(super) verify_timeout: Duration,
+    pub(crate) verify_timeout: Duration,
 }
 
 impl TimingArgs {
@@ -214,12 +214,12 @@ impl TimingArgs {
 }
 
 /// Returns a migrator with the default waiting periods.
-pub(super) async fn migrator(context: &Context) -> Result<Migrator, CommandError> {
+pub(crate) async fn migrator(context: &Context) -> Result<Migrator, CommandError> {
     let config = CoordinatorConfig { name: coordinator_name(), ..CoordinatorConfig::default() };
     Ok(Migrator::with(context.registry().await?, config))
 }
 
-pub(super) fn copy_rate(text: &str) -> Result<NonZeroU64, String> {
+pub(crate) fn copy_rate(text: &str) -> Result<NonZeroU64, String> {
     let bytes = zms_core::metadata::input::size(text.strip_suffix("/s").unwrap_or(text));
     bytes
         .and_then(NonZeroU64::new)

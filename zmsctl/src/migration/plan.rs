@@ -25,17 +25,17 @@ pub(crate) struct Plan {
     pub(crate) to: ClusterName,
     pub(crate) mode: Mode,
     /// The phase in which it would be resumed.
-    pub(super) resumes: Option<Phase>,
+    pub(crate) resumes: Option<Phase>,
     pub(crate) preflight: Preflight,
 }
 
 impl Plan {
-    pub(super) fn can_begin(&self) -> bool {
+    pub(crate) fn can_begin(&self) -> bool {
         self.preflight.can_begin()
     }
 
     /// Adds a check that keeps the migration from starting.
-    pub(super) fn refuse(&mut self, check: Check) {
+    pub(crate) fn refuse(&mut self, check: Check) {
         self.preflight.survey.refusals.push(Blocker::Check(Box::new(check.clone())));
         self.preflight.checks.push(check);
     }
@@ -48,7 +48,7 @@ impl Plan {
         }
     }
 
-    pub(super) fn view(&self) -> View {
+    pub(crate) fn view(&self) -> View {
         let reason = format!("{} cannot be migrated to {}; see the blocking checks", self.topic, self.to);
         let failure = (!self.can_begin()).then_some(CommandError::Refused(reason));
         View::Report { value: self.value(), text: self.text(), failure }
@@ -72,7 +72,7 @@ impl Plan {
         })
     }
 
-    pub(super) fn checklist(&self) -> Checklist {
+    pub(crate) fn checklist(&self) -> Checklist {
         Checklist::new(&self.topic, &self.preflight)
     }
 

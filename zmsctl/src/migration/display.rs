@@ -42,7 +42,7 @@ impl ProgressDisplay {
         }
     }
 
-    pub(super) fn show(&mut self, progress: &MigrationProgress) {
+    pub(crate) fn show(&mut self, progress: &MigrationProgress) {
         if progress.phase == Phase::Idle && progress.waits_for.is_empty() && progress.trouble.is_none() {
             // The migration has not started, or has ended and will be reported by the caller.
             return;
@@ -61,7 +61,7 @@ impl ProgressDisplay {
     }
 
     /// Prints a line that stays above the progress bars.
-    pub(super) fn print(&self, text: &str) {
+    pub(crate) fn print(&self, text: &str) {
         match self {
             Self::Bars(bars) => bars.all.suspend(|| note(text)),
             Self::Lines(_) => note(text),

@@ -13,8 +13,8 @@ use zms_sdk::{
 };
 
 use super::{
-    drain::{REFRESH_INTERVAL, RESULTS, Watcher, row},
     drain_display::TopicCounts,
+    drain_monitor::{REFRESH_INTERVAL, RESULTS, Watcher, row},
     failure_topics::{Runs, Selection},
     monitor::{INTERRUPTED, PAUSED, STOP_TIMEOUT, not_started, pauses_producers},
     options::MigrationArgs,
@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// Topics that migrate in one command.
-pub(super) struct Together<'a> {
+pub(crate) struct Together<'a> {
     context: &'a Context,
     named: Vec<TopicName>,
     /// The named topics and their retry and dead-letter topics, sorted.
@@ -71,7 +71,7 @@ impl<'a> Together<'a> {
         (!topics.is_empty()).then(|| format!("already on {}: {}", self.options.to, topics.join(", ")))
     }
 
-    pub(super) async fn plan(&self, migrator: &Migrator) -> Result<View, CommandError> {
+    pub(crate) async fn plan(&self, migrator: &Migrator) -> Result<View, CommandError> {
         let to = &self.options.to;
         let clusters = self.clusters().await?;
         let mut plans = self.selection.plans(migrator, self.options).await?;

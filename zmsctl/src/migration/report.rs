@@ -14,7 +14,7 @@ use crate::{
 const LATE_MESSAGES: &str = "late messages";
 
 /// Returns the report, which is a failure unless the outcome is the expected one.
-pub(super) fn view(report: &MigrationReport, is_expected: bool) -> View {
+pub(crate) fn view(report: &MigrationReport, is_expected: bool) -> View {
     let failure = (!is_expected).then(|| CommandError::WithCode { message: summary(report), code: 31 });
     View::Report { value: json!(report), text: text(report), failure }
 }
@@ -62,7 +62,7 @@ pub(crate) fn text(report: &MigrationReport) -> String {
 }
 
 /// Replaces the report's last line, on late messages, after `--accept-stragglers` has skipped the wait for them.
-pub(super) fn mark_unchecked(view: &mut View) {
+pub(crate) fn mark_unchecked(view: &mut View) {
     if let View::Report { text, .. } = view
         && let Some(start) = text.rfind(&format!("\n  {LATE_MESSAGES}"))
     {
@@ -95,4 +95,42 @@ fn stragglers(number: u64) -> String {
 /// Formats a duration as `0.21 s`.
 pub(super) fn seconds(duration: Duration) -> String {
     format!("{:.2} s", duration.as_secs_f64())
+}
+
+/// Returns the final report of an increase, which is a failure unless the outcome is the expected one.
+/// The report of a partition increase.
+pub(super) fn of_growth(report: &MigrationReport, is_expected: bool) -> View {
+    let topic = &report.topic;
+    let (outcome, reason, summary) = match &report.ending {
+        MigrationOutcome::Moved(cluster) => {
+            ("grown", None, format!("the partitions of {topic} were added on {cluster}"))
+        }
+        MigrationOutcome::NothingToDo => ("unchanged", None, format!("{topic} has these partitions already")),
+        MigrationOutcome::Aborted(reason) => {
+            let cause = reason.as_deref().map_or_else(|| "the increase was aborted".to_owned(), sanitize);
+            ("aborted", reason.as_ref(), format!("{topic} has not grown: {cause}"))
+        }
+    };
+    let mut lines = vec![summary.clone()];
+    if report.ending != MigrationOutcome::NothingToDo {
+        lines.push(format!("  took            {}", seconds(report.took)));
+        lines.extend((report.rounds > 0).then(|| format!("  clients paused  {}", pauses(report))));
+    }
+    if let MigrationOutcome::Moved(_) = report.ending {
+        lines.push(
+            "Each group of SDK consumers handles its earlier messages before any newer one.".to_owned(),
+        );
+    }
+    let all = json!(report);
+    let value = json!({
+        "topic": topic.as_str(),
+        "outcome": outcome,
+        "reason": reason,
+        "rounds": report.rounds,
+        "longestHold": all["longestHold"],
+        "holdMeasured": all["holdMeasured"],
+        "took": all["took"],
+    });
+    let failure = (!is_expected).then_some(CommandError::WithCode { message: summary, code: 31 });
+    View::Report { value, text: lines.join("\n") + "\n", failure }
 }

@@ -8,19 +8,16 @@ use zms_core::migration::{CheckStatus, failover::standby_of};
 use zms_sdk::{
     TopicName,
     admin::AdminError,
-    migration::{
-        GrowOptions, MigrationHandle, MigrationOutcome, MigrationReport, Mode, Phase, Risk, SafetyOverrides,
-    },
+    migration::{GrowOptions, MigrationHandle, Mode, Phase, Risk, SafetyOverrides},
 };
 
-use super::{
-    monitor::{Expected, monitor, refused},
-    options::migrator,
-    report::{pauses, seconds},
-};
 use crate::{
     context::Context,
     error::CommandError,
+    migration::{
+        monitor::{Expected, monitor, refused},
+        options::migrator,
+    },
     ops::migration::{
         checklist::Checklist,
         messages::{describe_phase, phases},
@@ -164,41 +161,4 @@ async fn grow_standby(context: &Context, topic: &TopicName) -> Result<(), Comman
             Err(CommandError::Refused(format!("the standby {standby} would not work: {}", block.detail)))
         }
     }
-}
-
-/// Returns the final report of an increase, which is a failure unless the outcome is the expected one.
-pub(super) fn report(report: &MigrationReport, is_expected: bool) -> View {
-    let topic = &report.topic;
-    let (outcome, reason, summary) = match &report.ending {
-        MigrationOutcome::Moved(cluster) => {
-            ("grown", None, format!("the partitions of {topic} were added on {cluster}"))
-        }
-        MigrationOutcome::NothingToDo => ("unchanged", None, format!("{topic} has these partitions already")),
-        MigrationOutcome::Aborted(reason) => {
-            let cause = reason.as_deref().map_or_else(|| "the increase was aborted".to_owned(), sanitize);
-            ("aborted", reason.as_ref(), format!("{topic} has not grown: {cause}"))
-        }
-    };
-    let mut lines = vec![summary.clone()];
-    if report.ending != MigrationOutcome::NothingToDo {
-        lines.push(format!("  took            {}", seconds(report.took)));
-        lines.extend((report.rounds > 0).then(|| format!("  clients paused  {}", pauses(report))));
-    }
-    if let MigrationOutcome::Moved(_) = report.ending {
-        lines.push(
-            "Each group of SDK consumers handles its earlier messages before any newer one.".to_owned(),
-        );
-    }
-    let all = json!(report);
-    let value = json!({
-        "topic": topic.as_str(),
-        "outcome": outcome,
-        "reason": reason,
-        "rounds": report.rounds,
-        "longestHold": all["longestHold"],
-        "holdMeasured": all["holdMeasured"],
-        "took": all["took"],
-    });
-    let failure = (!is_expected).then_some(CommandError::WithCode { message: summary, code: 31 });
-    View::Report { value, text: lines.join("\n") + "\n", failure }
 }

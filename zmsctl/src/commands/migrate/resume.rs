@@ -10,16 +10,16 @@ use zms_sdk::{
     migration::{Migrator, Mode, Phase, SafetyOverrides},
 };
 
-use super::{
-    failure_topics::{Action, Covered, Runs, Selection, Stage, has_same_route, recorded_options},
-    fence,
-    monitor::{Expected, monitor_all},
-    options::{self, TimingArgs},
-    report,
-};
 use crate::{
     context::{Context, Output},
     error::CommandError,
+    migration::{
+        failure_topics::{Action, Covered, Runs, Selection, Stage, has_same_route, recorded_options},
+        fence,
+        monitor::{Expected, monitor_all},
+        options::{self, TimingArgs},
+        report,
+    },
     output::{print::note, view::View},
     signal::Interrupt,
     text::sanitize,
@@ -52,7 +52,7 @@ pub(crate) struct OverrideArgs {
 }
 
 impl OverrideArgs {
-    pub(super) fn skipping(groups: Vec<GroupName>) -> Self {
+    pub(crate) fn skipping(groups: Vec<GroupName>) -> Self {
         Self { skip_group: groups, ..Self::default() }
     }
 }

@@ -19,15 +19,15 @@ use zms_sdk::{
 
 use super::{Covered, Selection, Stage, selection::Position};
 use crate::{
-    commands::migration::{
-        drain::INCOMPLETE,
+    context::{Context, Output},
+    error::CommandError,
+    migration::{
         drain_display::{changes, warnings},
+        drain_monitor::INCOMPLETE,
         fence,
         monitor::{INTERRUPTED, PAUSED, STOP_TIMEOUT, pauses_producers, refused},
         verify::UNVERIFIED,
     },
-    context::{Context, Output},
-    error::CommandError,
     ops::migration::checklist::Checklist,
     output::{print::note, view::View},
     signal::Interrupt,

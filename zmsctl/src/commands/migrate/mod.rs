@@ -1,36 +1,14 @@
-//! The migration commands: `topic migrate`, `topic grow`, `cluster drain` and `migrate`.
-//!
-//! The protocol and its coordinator are in [`zms_sdk::migration`]. This module parses the [`options`], runs the
-//! coordinator under a [`mod@monitor`] that shows its [`progress`] on a [`display`], and prints the final [`report`].
+//! `zmsctl migrate`.
 
-mod display;
-pub(crate) mod drain;
-mod drain_display;
-mod drain_to_pool;
-mod failure_topics;
-mod fence;
-pub(crate) mod grow;
-mod monitor;
-pub(crate) mod options;
-mod plan;
-pub(crate) mod progress;
-mod report;
 mod resume;
-pub(crate) mod start;
 mod status;
-#[cfg(test)]
-mod tests;
-mod together;
 mod verify;
 
 use clap::Subcommand;
 use zms_sdk::{GroupName, TopicName};
 
-use self::{
-    options::VerifyArgs,
-    resume::{OverrideArgs, RunArgs},
-};
-use crate::{context::Context, error::CommandError, output::view::View};
+use self::resume::{OverrideArgs, RunArgs};
+use crate::{context::Context, error::CommandError, migration::options::VerifyArgs, output::view::View};
 
 const STATUS_EXAMPLES: &str = "\
 Examples:

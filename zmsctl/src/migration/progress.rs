@@ -113,14 +113,14 @@ pub(crate) fn lines(progress: &MigrationProgress) -> Vec<String> {
     lines
 }
 
-pub(super) fn role(role: &ClientRole) -> String {
+pub(crate) fn role(role: &ClientRole) -> String {
     match role {
         ClientRole::Producer => "producer".to_owned(),
         ClientRole::Member(group) => format!("consumer in {group}"),
     }
 }
 
-pub(super) fn ack_status(answer: AckStatus) -> &'static str {
+pub(crate) fn ack_status(answer: AckStatus) -> &'static str {
     match answer {
         AckStatus::Given => "ready",
         AckStatus::Awaited => "pending",

@@ -21,11 +21,11 @@ use crate::{context::Output, error::CommandError, output::print::note};
 
 /// The number of topics in each state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct TopicCounts {
+pub(crate) struct TopicCounts {
     pub(crate) all: u64,
-    pub(super) moved: u64,
+    pub(crate) moved: u64,
     /// Migrated, but failed verification.
-    pub(super) unverified: u64,
+    pub(crate) unverified: u64,
     failed: u64,
     /// Cut over, while the source is being fenced and its late messages consumed.
     closing: u64,
@@ -60,10 +60,10 @@ impl TopicCounts {
 
     /// Returns the error unless every topic has migrated and is verified. `summary` counts those that have
     /// migrated.
-    pub(super) fn failure(self, summary: &str) -> Option<CommandError> {
+    pub(crate) fn failure(self, summary: &str) -> Option<CommandError> {
         if self.moved + self.unverified < self.all {
             let message = format!("{summary}; fix the cause, and run the same command again");
-            return Some(CommandError::WithCode { message, code: super::drain::INCOMPLETE });
+            return Some(CommandError::WithCode { message, code: super::drain_monitor::INCOMPLETE });
         }
         (self.unverified > 0).then(|| CommandError::WithCode {
             message: format!("{summary}, but {} failed verification", self.unverified),
@@ -98,7 +98,7 @@ impl DrainDisplay {
         Self::Bar(bar)
     }
 
-    pub(super) fn show(&mut self, progress: &DrainProgress) {
+    pub(crate) fn show(&mut self, progress: &DrainProgress) {
         match self {
             Self::Bar(bar) => {
                 let counts = TopicCounts::of(progress);
@@ -115,7 +115,7 @@ impl DrainDisplay {
     }
 
     /// Prints a line that stays above the progress bars.
-    pub(super) fn print(&self, text: &str) {
+    pub(crate) fn print(&self, text: &str) {
         match self {
             Self::Bar(bar) => bar.suspend(|| note(text)),
             Self::Lines { .. } => note(text),
@@ -167,7 +167,7 @@ fn copy_of(state: &TopicState) -> Option<CopyProgress> {
 }
 
 /// Returns a line for each topic whose state is not the one that was last `printed`.
-pub(super) fn changes(
+pub(crate) fn changes(
     output: Output,
     printed: &mut BTreeMap<TopicName, String>,
     progress: &DrainProgress,

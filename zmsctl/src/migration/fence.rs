@@ -10,7 +10,7 @@ use zms_sdk::{
 use crate::{context::Context, output::view::View};
 
 /// For the report of one topic.
-pub(super) async fn add_to_report(context: &Context, topic: &TopicName, mut view: View) -> View {
+pub(crate) async fn add_to_report(context: &Context, topic: &TopicName, mut view: View) -> View {
     if let View::Report { value, text, .. } = &mut view
         && value["ending"].get("moved").is_some()
     {
@@ -22,7 +22,7 @@ pub(super) async fn add_to_report(context: &Context, topic: &TopicName, mut view
 }
 
 /// For the report of a cluster drain. The text names only the topics without a confirmed fence.
-pub(super) async fn add_to_drain_report(context: &Context, drain: &DrainProgress, mut view: View) -> View {
+pub(crate) async fn add_to_drain_report(context: &Context, drain: &DrainProgress, mut view: View) -> View {
     let View::Report { value, text, .. } = &mut view else { return view };
     for (row, drained) in value["topics"].as_array_mut().into_iter().flatten().zip(&drain.topics) {
         let TopicState::Ended(report) = &drained.state else { continue };

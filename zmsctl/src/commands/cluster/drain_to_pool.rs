@@ -8,12 +8,11 @@ use zms_sdk::{
     migration::{Check, Migrator},
 };
 
-use super::options::MigrationFlags;
 use crate::{
-    commands::pool::moves::CheckedMoves,
     context::Context,
     error::CommandError,
-    ops::placement::PoolLoad,
+    migration::options::MigrationFlags,
+    ops::placement::{PoolLoad, moves::CheckedMoves},
     output::{placement::COLUMNS, view::list},
 };
 
@@ -30,7 +29,7 @@ pub(super) struct Spread {
 }
 
 impl Spread {
-    pub(super) async fn plan(
+    pub(crate) async fn plan(
         context: &Context,
         migrator: &Migrator,
         (from, pool): (&ClusterName, &str),
@@ -44,8 +43,13 @@ impl Spread {
             return Err(problem.clone().into());
         }
         load.model.clusters[source].is_open = false;
-        let checked =
-            CheckedMoves::plan(&mut load, migrator, flags, |assignment| assignment.drain(source)).await?;
+        let checked = CheckedMoves::plan(
+            &mut load,
+            migrator,
+            |to| flags.to_options(to),
+            |assignment| assignment.drain(source),
+        )
+        .await?;
         let after = checked.assignment(&load);
         let loads = format!(
             "Before:\n{}After:\n{}",

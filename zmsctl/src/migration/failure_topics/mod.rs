@@ -48,7 +48,7 @@ const RISKS: [Risk; 9] = [
 pub(crate) struct FailureTopic {
     pub(crate) name: TopicName,
     pub(crate) group: GroupName,
-    pub(super) is_retries: bool,
+    pub(crate) is_retries: bool,
     source: LinkSource,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Covered {
     pub(crate) topic: FailureTopic,
     /// The cluster in its entry.
     pub(crate) cluster: ClusterName,
-    pub(super) stage: Stage,
+    pub(crate) stage: Stage,
     /// The topics that must still cut over before it starts.
     awaited: Vec<TopicName>,
 }
@@ -93,13 +93,13 @@ impl FailureTopic {
 
     /// Completes the options that the topic shares with its parent. The members move the waiting retries
     /// themselves, and no new group ever reads a retry topic, so its history is not copied.
-    pub(super) fn options(&self, shared: MigrationOptions, copies_history: bool) -> MigrationOptions {
+    pub(crate) fn options(&self, shared: MigrationOptions, copies_history: bool) -> MigrationOptions {
         if copies_history && !self.is_retries { shared.copy_history() } else { shared }
     }
 }
 
 /// Returns the options that started the migration of `record`, apart from the history copy.
-pub(super) fn recorded_options(record: &Record) -> Option<MigrationOptions> {
+pub(crate) fn recorded_options(record: &Record) -> Option<MigrationOptions> {
     // A source that has confirmed its fence is back.
     let is_back = record.mode == Mode::Forced && record.closed.from;
     let options = MigrationOptions::to(record.to.clone()?)

@@ -37,13 +37,13 @@ pub(super) const PAUSED: &str =
 
 /// The outcome for which the command exits with 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Expected {
+pub(crate) enum Expected {
     Migrated,
     Aborted,
 }
 
 /// Starts a migration through `run`, and displays it until it ends or is interrupted.
-pub(super) async fn monitor(
+pub(crate) async fn monitor(
     topic: &TopicName,
     run: impl Future<Output = Result<MigrationHandle, CommandError>>,
     interrupt: Interrupt,
@@ -56,7 +56,7 @@ pub(super) async fn monitor(
 
 /// Like [`monitor`], with the migrations of the topic's retry and dead-letter topics. The caller adds their
 /// results to the report.
-pub(super) async fn monitor_all(
+pub(crate) async fn monitor_all(
     topic: &TopicName,
     run: impl Future<Output = Result<(MigrationHandle, Runs), CommandError>>,
     mut interrupt: Interrupt,
@@ -138,7 +138,7 @@ async fn follow(
         display.print(&Checklist::new(topic, &preflight).text_for(subject(&run.progress())));
     }
     drop(display);
-    let view = if run.progress().mode.is_grow() { super::grow::report } else { report::view };
+    let view = if run.progress().mode.is_grow() { report::of_growth } else { report::view };
     let report = match run.end().await {
         Err(MigrationError::Unverified { report, failures, .. }) => {
             others.release(topic);
@@ -181,7 +181,7 @@ async fn stop(run: MigrationHandle, seen: &MigrationProgress) -> CommandError {
 }
 
 /// The error for an interrupt before anything was written to the registry.
-pub(super) fn not_started(topic: &TopicName) -> CommandError {
+pub(crate) fn not_started(topic: &TopicName) -> CommandError {
     let message = format!(
         "interrupted before the start; nothing has changed\n  \
          check: zmsctl migrate status {topic}"
@@ -190,7 +190,7 @@ pub(super) fn not_started(topic: &TopicName) -> CommandError {
 }
 
 /// Adds the remedies to the error of a refused migration.
-pub(super) fn refused(topic: &TopicName, error: MigrationError) -> CommandError {
+pub(crate) fn refused(topic: &TopicName, error: MigrationError) -> CommandError {
     let MigrationError::Refused(blockers) = error else { return error.into() };
     if let [Blocker::Stopped(stopped)] = &blockers[..] {
         let lines: Vec<_> = stopped.lines().iter().map(|line| sanitize(line)).collect();

@@ -1,34 +1,28 @@
 //! `zmsctl cluster drain`.
 
-use std::{
-    collections::{BTreeMap, HashSet},
-    future::Future,
-    num::NonZeroU16,
-    time::Duration,
-};
+use std::{collections::BTreeMap, num::NonZeroU16};
 
 use clap::{ArgGroup, Args};
 use serde_json::{Value, json};
-use tokio::time::timeout;
 use zms_core::metadata::PoolSettings;
 use zms_sdk::{
     ClusterName, TopicName,
     migration::{
-        Blocker, Check, ClusterDrain, DrainOptions, DrainProgress, Inventory, MigrationError,
-        MigrationOutcome, MigrationPlan, Migrator, Mode, Preflight, TopicDrain, TopicPlan, TopicState,
+        Blocker, Check, DrainOptions, DrainProgress, Inventory, MigrationError, MigrationPlan, Migrator,
+        Mode, Preflight, TopicDrain, TopicPlan, TopicState,
     },
 };
 
-use super::{
-    drain_display::{DrainDisplay, TopicCounts, warnings},
-    drain_to_pool::Spread,
-    options::{MigrationFlags, TimingArgs},
-    plan::Plan,
-    report,
-};
+use super::drain_to_pool::Spread;
 use crate::{
     context::{Context, Output},
     error::CommandError,
+    migration::{
+        drain_display::TopicCounts,
+        drain_monitor::{INCOMPLETE, RESULTS, row, was_interrupted, watch},
+        options::{MigrationFlags, TimingArgs},
+        plan::Plan,
+    },
     ops::migration::checklist::{Checklist, without_repeated_outages},
     output::{
         print::note,
@@ -48,11 +42,6 @@ Examples:
 After Ctrl-C, no more migrations start and the running ones complete. A second Ctrl-C stops immediately. Run the same
 command again to resume.
 ";
-pub(super) const RESULTS: &[&str] = &["topic", "state", "detail"];
-/// The exit code if a topic was not migrated.
-pub(crate) const INCOMPLETE: u8 = 32;
-/// How often the display is refreshed while nothing changes.
-pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("target").required(true).args(["to", "to_pool"])))]
@@ -109,7 +98,12 @@ impl DrainArgs {
         } else {
             self.inventory(&self.migrator(context).await?).await?
         };
-        Ok(super::fence::add_to_drain_report(context, &ended, self.result(&ended, inventory.as_ref())).await)
+        Ok(crate::migration::fence::add_to_drain_report(
+            context,
+            &ended,
+            self.result(&ended, inventory.as_ref()),
+        )
+        .await)
     }
 
     /// Returns `None` for a drain to one cluster.
@@ -236,7 +230,7 @@ impl DrainArgs {
         let message = format!("{moved} of {} are on {to}", plural(counts.all, "topic"));
         let unverified = (counts.unverified > 0).then(|| CommandError::WithCode {
             message: format!("{message}, but {} failed verification", counts.unverified),
-            code: super::verify::UNVERIFIED,
+            code: crate::migration::verify::UNVERIFIED,
         });
         let rows: Vec<_> = ended.topics.iter().map(row).collect();
         let value = json!({
@@ -279,123 +273,4 @@ fn unregistered(inventory: &Inventory) -> Value {
         "strandedGroups": inventory.stranded_groups.iter().map(|(topic, groups)| (topic.as_str(), groups.clone())).collect::<Value>(),
         "unknown": Checklist(inventory.unknown.clone()).value(),
     })
-}
-
-pub(crate) fn was_interrupted(ended: &DrainProgress) -> bool {
-    ended.topics.iter().any(|it| matches!(it.state, TopicState::Waiting | TopicState::Moving(_)))
-}
-
-/// Lists the topics that have not migrated or were not verified, and counts those that are at their `place`.
-pub(crate) fn outcome(ended: &DrainProgress, place: &str) -> (String, Option<CommandError>) {
-    let counts = TopicCounts::of(ended);
-    let moved = counts.moved + counts.unverified;
-    let message = format!("{moved} of {} are {place}", plural(counts.all, "topic"));
-    let rows: Vec<_> = ended.topics.iter().map(row).filter(|row| row["state"] != "migrated").collect();
-    let summary = if counts.all == 0 { String::new() } else { format!("{message}\n") };
-    let text = if rows.is_empty() { summary } else { table(RESULTS, &rows) + &summary };
-    (text, counts.failure(&message))
-}
-
-/// Displays the drain, with the checks of each topic, until it ends or the operator stops it.
-async fn watch(
-    drain: impl Future<Output = Result<ClusterDrain, CommandError>>,
-    interrupt: Interrupt,
-    output: Output,
-) -> Result<DrainProgress, CommandError> {
-    follow(drain, interrupt, output, output == Output::Table).await
-}
-
-/// Like [`watch`], for a caller that has shown the checks.
-pub(crate) async fn watch_quietly(
-    drain: impl Future<Output = Result<ClusterDrain, CommandError>>,
-    output: Output,
-) -> Result<DrainProgress, CommandError> {
-    follow(drain, Interrupt::install()?, output, false).await
-}
-
-async fn follow(
-    drain: impl Future<Output = Result<ClusterDrain, CommandError>>,
-    mut interrupt: Interrupt,
-    output: Output,
-    shows_checks: bool,
-) -> Result<DrainProgress, CommandError> {
-    let mut drain = interrupt.cancellable(drain).await.unwrap_or_else(|| Err(not_started()))?;
-    let mut watcher = Watcher::new(output, shows_checks);
-    // None until the topics are listed.
-    let mut progress = None;
-    let mut is_stopping = false;
-    let mut has_ended = false;
-    while !has_ended {
-        tokio::select! {
-            // Progress is polled first, so that the report includes every migration that has started.
-            biased;
-            changed = timeout(REFRESH_INTERVAL, drain.changed()) => match changed {
-                Ok(Some(changed)) => progress = Some(changed),
-                Ok(None) => has_ended = true,
-                Err(_elapsed) => {}
-            },
-            () = interrupt.received() => {
-                if is_stopping {
-                    return progress.ok_or_else(not_started);
-                }
-                is_stopping = true;
-                drain.begin_no_more();
-                watcher.display.print("starting no more migrations, and completing the running ones; press Ctrl-C again to stop now");
-            }
-        }
-        watcher.show(&drain, progress.as_ref());
-    }
-    Ok(drain.end().await?)
-}
-
-/// Displays the progress of a drain, and each check and warning once.
-pub(super) struct Watcher {
-    pub(super) display: DrainDisplay,
-    output: Output,
-    shows_checks: bool,
-    warned: HashSet<String>,
-}
-
-impl Watcher {
-    pub(crate) fn new(output: Output, shows_checks: bool) -> Self {
-        Self { display: DrainDisplay::new(output), output, shows_checks, warned: HashSet::new() }
-    }
-
-    pub(super) fn show(&mut self, drain: &ClusterDrain, progress: Option<&DrainProgress>) {
-        for (topic, preflight) in drain.take_preflights().iter().filter(|_| self.shows_checks) {
-            self.display.print(&Checklist::new(topic, preflight).brief(topic));
-        }
-        let Some(progress) = progress else { return };
-        self.display.show(progress);
-        for warning in warnings(progress, self.output) {
-            if self.warned.insert(warning.clone()) {
-                self.display.print(&warning);
-            }
-        }
-    }
-}
-
-fn not_started() -> CommandError {
-    CommandError::WithCode {
-        message: "interrupted before the start; nothing has changed".to_owned(),
-        code: INCOMPLETE,
-    }
-}
-
-pub(super) fn row(topic: &TopicDrain) -> Value {
-    let (state, detail) = match &topic.state {
-        TopicState::Waiting => ("not started", String::new()),
-        TopicState::Moving(progress) => {
-            ("stopped", format!("in phase {}; zmsctl migrate resume {}", progress.phase, topic.topic))
-        }
-        TopicState::Ended(report) => match report.ending {
-            MigrationOutcome::Moved(_) => ("migrated", format!("{report}")),
-            _ => ("not migrated", report::summary(report)),
-        },
-        TopicState::Failed(error @ MigrationError::Unverified { .. }) => {
-            ("unverified", sanitize(&error.to_string()))
-        }
-        TopicState::Failed(error) => ("failed", sanitize(&error.to_string())),
-    };
-    json!({ "topic": topic.topic.as_str(), "state": state, "detail": detail })
 }

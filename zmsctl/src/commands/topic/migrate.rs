@@ -10,16 +10,16 @@ use zms_sdk::{
     migration::{MigrationError, MigrationHandle, Migrator, Phase, Preflight, SafetyOverrides},
 };
 
-use super::{
-    failure_topics::{Runs, Selection},
-    monitor::{Expected, monitor_all, not_started, refused},
-    options::{MigrationArgs, TimingArgs},
-    plan::Plan,
-    together::Together,
-};
 use crate::{
     context::{Context, Output},
     error::CommandError,
+    migration::{
+        failure_topics::{Runs, Selection},
+        monitor::{Expected, monitor_all, not_started, refused},
+        options::{MigrationArgs, TimingArgs},
+        plan::Plan,
+        together::Together,
+    },
     output::{print::note, view::View},
     signal::Interrupt,
 };
@@ -70,7 +70,7 @@ impl MigrateArgs {
         let run = Box::pin(self.start_or_resume(context, &migrator, selection));
         let monitored = monitor_all(&self.name, run, interrupt, Expected::Migrated, context.output());
         let (report, others) = Box::pin(monitored).await?;
-        let report = super::fence::add_to_report(context, &self.name, report).await;
+        let report = crate::migration::fence::add_to_report(context, &self.name, report).await;
         Ok(others.add_to_report(context, &self.name, report).await)
     }
 

@@ -1,0 +1,21 @@
+//! Runs migrations in the foreground, for `topic migrate`, `topic grow`, `cluster drain`, `pool rebalance` and
+//! `migrate`.
+//!
+//! The protocol and its coordinator are in [`zms_sdk::migration`]. This module parses the [`options`], runs the
+//! coordinator under a [`mod@monitor`] that shows its [`progress`] on a [`display`], and prints the final
+//! [`report`].
+
+mod display;
+pub(crate) mod drain_display;
+pub(crate) mod drain_monitor;
+pub(crate) mod failure_topics;
+pub(crate) mod fence;
+pub(crate) mod monitor;
+pub(crate) mod options;
+pub(crate) mod plan;
+pub(crate) mod progress;
+pub(crate) mod report;
+#[cfg(test)]
+mod tests;
+pub(crate) mod together;
+pub(crate) mod verify;

@@ -1,0 +1,30 @@
+//! The report of a migration that failed its verification.
+
+use serde_json::json;
+use zms_sdk::{
+    TopicName,
+    migration::{Check, CheckStatus, MigrationReport},
+};
+
+use super::report;
+use crate::{error::CommandError, ops::migration::checklist::Checklist, output::view::View, text::sanitize};
+
+/// The exit code when a topic has migrated, but its target rejects writes or a consumer has not followed.
+pub(crate) const UNVERIFIED: u8 = 33;
+
+pub(crate) fn unverified(report: &MigrationReport, failures: Vec<Check>) -> View {
+    let failure = Some(failure(&report.topic, &failures));
+    let mut value = json!(report);
+    value["unverified"] = Checklist(failures).value();
+    View::Report { value, text: report::text(report), failure }
+}
+
+pub(crate) fn failure(topic: &TopicName, checks: &[Check]) -> CommandError {
+    let mut lines = vec![format!("{topic} has migrated, but failed verification:")];
+    for check in checks.iter().filter(|check| check.status == CheckStatus::Block) {
+        lines.push(format!("  {}", sanitize(&check.detail)));
+        lines.extend(check.remedy.iter().map(|remedy| format!("    do: {}", sanitize(remedy))));
+    }
+    lines.push(format!("  check again: zmsctl migrate verify {topic}"));
+    CommandError::WithCode { message: lines.join("\n"), code: UNVERIFIED }
+}
