@@ -5,12 +5,15 @@
 
 pub(crate) mod alteration;
 pub(crate) mod brokers;
+pub(crate) mod clients;
 pub(crate) mod description;
 pub(crate) mod dry_run;
 pub(crate) mod failover;
 pub(crate) mod group_creation;
 pub(crate) mod group_links;
 pub(crate) mod java;
+pub(crate) mod lag;
+pub(crate) mod letters;
 pub(crate) mod links;
 pub(crate) mod metrics;
 pub(crate) mod migration;

@@ -1,6 +1,7 @@
-//! Formats the content of a message. `produce --input json` reads the JSON form.
+//! Formats the content and the location of a message. `produce --input json` reads the JSON form.
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
+use zms_sdk::Receipt;
 
 use crate::text::{display_bytes, insert_bytes, sanitize};
 
@@ -30,4 +31,19 @@ pub(crate) fn content_json<'a>(
     });
     object.insert("headers".to_owned(), headers.collect());
     object
+}
+
+pub(crate) fn location(receipt: &Receipt) -> String {
+    let offset = receipt.offset.map_or_else(|| "?".to_owned(), |offset| offset.to_string());
+    format!("{}/{}@{offset}", receipt.cluster, receipt.partition)
+}
+
+pub(crate) fn receipt_json(receipt: &Receipt) -> Value {
+    json!({
+        "cluster": receipt.cluster.as_str(),
+        "topic": receipt.topic.as_str(),
+        "partition": receipt.partition,
+        "offset": receipt.offset,
+        "timestamp": receipt.timestamp_ms,
+    })
 }

@@ -3,5 +3,6 @@
 pub(crate) mod message;
 pub(crate) mod placement;
 pub(crate) mod print;
+pub(crate) mod subscription;
 pub(crate) mod view;
 pub(crate) mod warnings;

@@ -15,18 +15,6 @@ use crate::{
 /// The names of the fields of [`Letter::text`].
 pub(super) const HEADING: &str = "ID\tFAILED\tORIGIN\tATTEMPTS\tERROR\tKEY\tPAYLOAD\tHEADERS";
 
-impl Origin {
-    pub(super) fn json(&self) -> Value {
-        json!({
-            "cluster": self.cluster,
-            "topic": self.topic.as_str(),
-            "partition": self.partition,
-            "offset": self.offset,
-            "timestamp": self.timestamp_ms,
-        })
-    }
-}
-
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}/{}@{}", self.topic, sanitize(&self.cluster), self.partition, self.offset)
@@ -34,7 +22,7 @@ impl fmt::Display for Origin {
 }
 
 impl Letter {
-    pub(super) fn text(&self, is_replayed: bool) -> String {
+    pub(crate) fn text(&self, is_replayed: bool) -> String {
         let Self { id, origin, message, .. } = self;
         let state = if is_replayed { " (replayed)" } else { "" };
         let failed_at = self.failed_at_ms.map_or_else(|| "-".to_owned(), |millis| utc(millis.unsigned_abs()));
@@ -44,7 +32,7 @@ impl Letter {
     }
 
     /// `topic` is the dead-letter topic. Everything that `consume` does not print is under `deadLetter`.
-    pub(super) fn json(&self, topic: &TopicName, is_replayed: bool) -> Value {
+    pub(crate) fn json(&self, topic: &TopicName, is_replayed: bool) -> Value {
         let Self { location: (cluster, partition, offset), message, .. } = self;
         let mut object = Map::new();
         object.insert("cluster".to_owned(), cluster.as_str().into());

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::{audience, selection::SelectionArgs, source::SourceArgs};
+use super::{audience, selection::SelectionArgs, source_args::SourceArgs};
 use crate::{context::Context, error::CommandError, ops::unhandled::progress::Progress, output::view::View};
 
 pub(super) const ABOUT: &str = "\

@@ -1,17 +1,13 @@
 //! `zmsctl dlq`: lists and replays a group's dead letters, without a consumer group.
 //!
-//! [`source`] finds the logs of the dead-letter topic on all clusters, [`reader`] merges them into one sequence, and
-//! [`selection`] filters it. [`recent`] serves the web page. The letters and the record of replayed ones are
-//! in [`crate::ops::unhandled`], which also counts them.
+//! [`crate::ops::letters`] reads them from all clusters, and [`selection`] filters them.
 
 mod audience;
 mod display;
 mod list;
-mod reader;
-pub(crate) mod recent;
 mod replay;
 mod selection;
-mod source;
+mod source_args;
 
 use clap::Subcommand;
 

@@ -7,21 +7,19 @@ use serde_json::json;
 use tokio::sync::oneshot;
 use zms_sdk::{Producer, Receipt, SendError, TopicName, Zms, admin::BrokerKind, producer::SendOutcome};
 
-use super::{
-    audience,
-    reader::LetterReader,
-    selection::SelectionArgs,
-    source::{Source, SourceArgs},
-};
+use super::{audience, selection::SelectionArgs, source_args::SourceArgs};
 use crate::{
-    commands::produce::{location, receipt_json},
     context::{Context, Output, connect_cluster, run_blocking},
     error::CommandError,
-    ops::unhandled::{
-        letter::{Letter, LetterId, Origin},
-        progress::{PAGE_SIZE, Progress},
+    ops::{
+        letters::{reader::LetterReader, source::Source},
+        unhandled::{
+            letter::{Letter, LetterId, Origin},
+            progress::{PAGE_SIZE, Progress},
+        },
     },
     output::{
+        message::{location, receipt_json},
         print::{self, StdoutError, note},
         view::View,
     },

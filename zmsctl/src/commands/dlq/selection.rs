@@ -8,13 +8,16 @@ use std::{
 use clap::Args;
 use zms_sdk::{TopicName, consumer::ConsumeFrom};
 
-use super::{display::HEADING, reader::LetterReader, source::Source};
+use super::display::HEADING;
 use crate::{
     context::Output,
     error::CommandError,
-    ops::unhandled::{
-        letter::{Letter, LetterId, PREFIX},
-        progress::Progress,
+    ops::{
+        letters::{reader::LetterReader, source::Source},
+        unhandled::{
+            letter::{Letter, LetterId, PREFIX},
+            progress::Progress,
+        },
     },
     output::print::{self, StdoutError, note},
     text::plural,

@@ -1,9 +1,9 @@
 //! `zmsctl group`.
 
 mod java_warnings;
-pub(crate) mod lag;
+mod lag;
 mod lag_totals;
-pub(crate) mod link_args;
+mod link_args;
 mod list;
 mod reset;
 

@@ -20,6 +20,7 @@ use crate::{
     context::{Context, Output},
     error::CommandError,
     output::{
+        message::{location, receipt_json},
         print::{self, StdoutError, note},
         view::View,
     },
@@ -283,19 +284,4 @@ impl Receipts {
             "interrupted; {acknowledged} acknowledged, the rest was not sent"
         ))
     }
-}
-
-pub(crate) fn location(receipt: &Receipt) -> String {
-    let offset = receipt.offset.map_or_else(|| "?".to_owned(), |offset| offset.to_string());
-    format!("{}/{}@{offset}", receipt.cluster, receipt.partition)
-}
-
-pub(crate) fn receipt_json(receipt: &Receipt) -> Value {
-    json!({
-        "cluster": receipt.cluster.as_str(),
-        "topic": receipt.topic.as_str(),
-        "partition": receipt.partition,
-        "offset": receipt.offset,
-        "timestamp": receipt.timestamp_ms,
-    })
 }

@@ -6,10 +6,9 @@ use clap::Args;
 use zms_sdk::{TopicName, consumer::ConsumeFrom};
 
 use crate::{
-    commands::consume::Printing,
     context::Context,
     error::CommandError,
-    output::{print::note, view::View},
+    output::{print::note, subscription::Printing, view::View},
     signal::Interrupt,
     time::{self, parse_duration},
 };

@@ -24,10 +24,9 @@ use zms_sdk::{
 
 use self::{guard::CommitGuard, loss_check::LossCheck, progress::ProgressLine, tracker::ProbeTracker};
 use crate::{
-    commands::consume::LEAVE_UNREAD,
     context::Context,
     error::CommandError,
-    output::{print::note, view::View},
+    output::{print::note, subscription::LEAVE_UNREAD, view::View},
     signal::Interrupt,
     time::parse_duration,
 };

@@ -2,6 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
+use serde_json::{Value, json};
 use zms_sdk::{ClusterName, Message, TopicName, spi::Record};
 
 /// The prefix of the headers that the SDK adds to a dead letter.
@@ -50,6 +51,18 @@ pub(crate) struct Origin {
     pub(crate) partition: i32,
     pub(crate) offset: i64,
     pub(crate) timestamp_ms: Option<i64>,
+}
+
+impl Origin {
+    pub(crate) fn json(&self) -> Value {
+        json!({
+            "cluster": self.cluster,
+            "topic": self.topic.as_str(),
+            "partition": self.partition,
+            "offset": self.offset,
+            "timestamp": self.timestamp_ms,
+        })
+    }
 }
 
 pub(crate) struct Letter {

@@ -4,7 +4,7 @@ use serde_json::Value;
 use zms_sdk::{GroupName, TopicName};
 
 use super::{Collectors, Schedule};
-use crate::{commands::clients, error::CommandError};
+use crate::{error::CommandError, ops::clients};
 
 impl Collectors {
     pub(super) async fn list_clients(&self) {

@@ -8,16 +8,14 @@ use zms_sdk::{GroupName, TopicName};
 
 use super::{Collectors, Schedule};
 use crate::{
-    commands::{
-        dlq::recent::RecentLetters,
-        group::lag::TopicLag,
-        serve::{
-            details::Detail,
-            store::{ClusterState, Source},
-        },
+    commands::serve::{
+        details::Detail,
+        store::{ClusterState, Source},
     },
     error::CommandError,
-    ops::{description::Description, offsets::broadcast_notice},
+    ops::{
+        description::Description, lag::TopicLag, letters::recent::RecentLetters, offsets::broadcast_notice,
+    },
 };
 
 impl Collectors {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use zms_sdk::{ClusterName, GroupName, TopicName};
 
-use super::{reader::LetterReader, source::SourceArgs};
+use super::{reader::LetterReader, source::Search};
 use crate::{
     context::Context,
     error::CommandError,
@@ -35,13 +35,13 @@ impl RecentLetters {
         let down =
             self.down.iter().map(|it| format!("cluster {it} is down, so any letters there are missing"));
         let mut problems: Vec<_> = down.collect();
-        let args = SourceArgs { group: self.group, dead_letter_topic: self.topic, skip_cluster: self.down };
+        let args = Search { group: self.group, dead_letter_topic: self.topic, skip_cluster: self.down };
         if let Err(CommandError::Missing(_) | CommandError::Usage(_)) =
             args.topic(&context.admin().await?).await
         {
             return Ok(json!({ "topic": null, "letters": [], "isPartial": false, "problems": [] }));
         }
-        let mut source = args.find_with(context, |warning| problems.push(warning)).await?;
+        let mut source = args.find(context, |warning| problems.push(warning)).await?;
         let mut is_partial = false;
         for log in &mut source.logs {
             let filled = log.ranges.iter().filter(|range| range.low < range.high).count();

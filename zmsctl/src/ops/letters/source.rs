@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use clap::Args;
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
     admin::{Admin, AdminError, Link, LinkSource},
@@ -17,42 +16,31 @@ use crate::{
         metrics::Brokers,
         unhandled::{dead_letters::unsearched, hosts::Hosts, log_reader::ClusterLog, survey::Survey},
     },
-    output::print::note,
 };
 
-#[derive(Debug, Args)]
-pub(super) struct SourceArgs {
-    /// The group whose handler failed.
-    pub(super) group: GroupName,
-    /// The dead-letter topic, which other groups may share. Default: the one in the group's entry, or else
-    /// dlq.GROUP.
-    #[arg(long, value_name = "TOPIC")]
-    pub(super) dead_letter_topic: Option<TopicName>,
-    /// Do not look for letters on this cluster, for example because it is down. Repeatable.
-    #[arg(long, value_name = "CLUSTER")]
-    pub(super) skip_cluster: Vec<ClusterName>,
+/// Says whose letters to look for, and where.
+pub(crate) struct Search {
+    pub(crate) group: GroupName,
+    /// `None` selects the group's own dead-letter topic.
+    pub(crate) dead_letter_topic: Option<TopicName>,
+    pub(crate) skip_cluster: Vec<ClusterName>,
 }
 
 /// The logs that may hold a group's dead letters, with the offsets that they had when they were found.
 #[derive(Clone)]
-pub(super) struct Source {
-    pub(super) group: GroupName,
-    pub(super) topic: TopicName,
+pub(crate) struct Source {
+    pub(crate) group: GroupName,
+    pub(crate) topic: TopicName,
     /// The topic's current cluster comes last.
-    pub(super) logs: Vec<ClusterLog>,
+    pub(crate) logs: Vec<ClusterLog>,
     /// Every registered cluster was searched.
-    pub(super) is_complete: bool,
-    pub(super) registry: SharedRegistry,
+    pub(crate) is_complete: bool,
+    pub(crate) registry: SharedRegistry,
 }
 
-impl SourceArgs {
+impl Search {
     /// Fails if a cluster that is known to have hosted the topic cannot be searched, and warns for any other.
-    pub(super) async fn find(&self, context: &Context) -> Result<Source, CommandError> {
-        self.find_with(context, |warning| note(&format!("warning: {warning}"))).await
-    }
-
-    /// Like [`find`](Self::find), but passes the warnings to `warn`.
-    pub(super) async fn find_with(
+    pub(crate) async fn find(
         &self,
         context: &Context,
         mut warn: impl FnMut(String),
@@ -104,7 +92,7 @@ impl SourceArgs {
     }
 
     /// Returns the dead-letter topic, which is registered.
-    pub(super) async fn topic(&self, admin: &Admin) -> Result<TopicName, CommandError> {
+    pub(crate) async fn topic(&self, admin: &Admin) -> Result<TopicName, CommandError> {
         const HINT: &str = "name the group's dead-letter topic with --dead-letter-topic";
         if let Some(topic) = &self.dead_letter_topic {
             admin.topic(topic).await?;

@@ -22,7 +22,7 @@ use crate::{
 const READ_AHEAD: usize = 64;
 
 /// The letters of all groups, oldest first. A letter that was copied to another cluster appears once for each.
-pub(super) struct LetterReader {
+pub(crate) struct LetterReader {
     letters: mpsc::Receiver<Letter>,
     /// Returns the number of records that are not dead letters.
     task: JoinHandle<Result<u64, CommandError>>,
@@ -30,19 +30,19 @@ pub(super) struct LetterReader {
 
 impl LetterReader {
     /// Reading fails if a cluster delivers nothing for `timeout`.
-    pub(super) fn start(source: &Source, timeout: Duration) -> Self {
+    pub(crate) fn start(source: &Source, timeout: Duration) -> Self {
         let (sender, letters) = mpsc::channel(READ_AHEAD);
         let source = source.clone();
         Self { letters, task: tokio::task::spawn_blocking(move || merge(&source, timeout, &sender)) }
     }
 
     /// Returns `None` at the end or after a failure, which [`finish`](Self::finish) tells apart. Cancel safe.
-    pub(super) async fn next(&mut self) -> Option<Letter> {
+    pub(crate) async fn next(&mut self) -> Option<Letter> {
         self.letters.recv().await
     }
 
     /// Stops reading, and returns the number of records that were not dead letters.
-    pub(super) async fn finish(self) -> Result<u64, CommandError> {
+    pub(crate) async fn finish(self) -> Result<u64, CommandError> {
         drop(self.letters);
         self.task
             .await
