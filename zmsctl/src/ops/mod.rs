@@ -7,6 +7,7 @@ pub(crate) mod alteration;
 pub(crate) mod brokers;
 pub(crate) mod clients;
 pub(crate) mod description;
+pub(crate) mod doctor;
 pub(crate) mod dry_run;
 pub(crate) mod failover;
 pub(crate) mod group_creation;

@@ -1,6 +1,5 @@
 //! `zmsctl top`.
 
-mod collector;
 mod layout;
 mod screen;
 mod table;
@@ -20,7 +19,6 @@ use tokio::{
     time::sleep_until,
 };
 
-pub(crate) use self::{collector::Snapshot, table::Tables};
 use self::{
     screen::{KeyAction, Screen},
     table::{GROUP_COLUMNS, Sort, TOPIC_COLUMNS},
@@ -29,7 +27,7 @@ use crate::{
     args::WindowArgs,
     context::{Context, Output},
     error::CommandError,
-    ops::metrics::{Brokers, Sampler, StatsReader},
+    ops::metrics::{Brokers, Sampler, StatsReader, collector::Snapshot, rows::Tables},
     output::{
         print::{self, note},
         view::{View, list},

@@ -12,9 +12,10 @@ use serde_json::Value;
 
 use super::{
     layout::{Column, fit, shorten},
-    table::{GROUP_COLUMNS, Sort, TOPIC_COLUMNS, Tables},
+    table::{GROUP_COLUMNS, Sort, TOPIC_COLUMNS},
 };
 use crate::{
+    ops::metrics::rows::Tables,
     output::view::cell,
     text::{plural, sanitize},
 };
@@ -24,7 +25,7 @@ use crate::{
 pub(super) struct Screen {
     pub(super) sort: Sort,
     pub(super) is_reversed: bool,
-    pub(super) filter: String,
+    pub(crate) filter: String,
     /// Key presses edit the filter.
     is_editing_filter: bool,
     /// The scroll offset, in rows.
@@ -41,7 +42,7 @@ pub(super) enum KeyAction {
 const HELP: &str = "q quit   s sort by the next column   r reverse   / filter   ↑ ↓ scroll";
 
 impl Screen {
-    pub(super) fn new(sort: Sort, filter: &str) -> Self {
+    pub(crate) fn new(sort: Sort, filter: &str) -> Self {
         Self { sort, filter: filter.to_owned(), ..Self::default() }
     }
 

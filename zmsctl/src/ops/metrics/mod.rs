@@ -2,10 +2,12 @@
 
 mod aggregator;
 mod brokers;
+pub(crate) mod collector;
 mod rate;
 mod read_state;
 mod reader;
 mod report;
+pub(crate) mod rows;
 mod sampler;
 mod summary;
 mod target;

@@ -30,10 +30,9 @@ use zms_sdk::{admin::Admin, spi::SharedRegistry};
 use super::store::{Source, Store};
 use crate::{
     args::WindowArgs,
-    commands::doctor,
     context::Context,
     error::CommandError,
-    ops::{metrics::StatsReader, placement},
+    ops::{doctor, metrics::StatsReader, placement},
 };
 
 /// How often a source is read, in multiples of `--every`.

@@ -11,18 +11,15 @@ use zms_sdk::ClusterName;
 
 use super::{Collectors, Schedule, catch_panic};
 use crate::{
-    commands::{
-        serve::{
-            history::{Sample, Subject},
-            store::{
-                ClusterState::{self, Down, Failing},
-                Totals, Traffic,
-            },
+    commands::serve::{
+        history::{Sample, Subject},
+        store::{
+            ClusterState::{self, Down, Failing},
+            Totals, Traffic,
         },
-        top::{Snapshot, Tables},
     },
     error::CommandError,
-    ops::metrics::{Brokers, Kind, Sampler, StatsReader, Unknown},
+    ops::metrics::{Brokers, Kind, Sampler, StatsReader, Unknown, collector::Snapshot, rows::Tables},
     output::print::note,
     time::now_ms,
 };

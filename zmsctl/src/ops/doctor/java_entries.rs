@@ -5,7 +5,7 @@ use zms_core::migration::{Check, CheckStatus};
 use zms_sdk::admin::{Admin, AdminError, EntryName, Format};
 
 use super::{finding::Finding, snapshot::RegistrySnapshot};
-use crate::java_entries::CONCURRENCY;
+use crate::ops::CONCURRENCY;
 
 pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot) -> Vec<Finding> {
     // A JSON topic or group is reported only if its cluster is not: that is the first entry to convert.

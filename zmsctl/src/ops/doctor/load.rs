@@ -10,7 +10,6 @@ use crate::{
         placement::{self, percent},
         problem::PROBLEM,
     },
-    output::view::cell,
 };
 
 pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot) -> Vec<Finding> {
@@ -25,10 +24,10 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot) -> Vec
 
 fn finding(row: &Value) -> Option<Finding> {
     let [pool, cluster, replicas, max_replicas, rate, former] =
-        ["pool", "cluster", "replicas", "maxReplicas", "peakRate", "former"].map(|key| cell(&row[key]));
+        ["pool", "cluster", "replicas", "maxReplicas", "peakRate", "former"].map(|key| text(&row[key]));
     let subject = format!("cluster {cluster}");
     let Some(load) = row["load"].as_f64() else {
-        return Some(unknown(subject, cell(&row[PROBLEM])).without_reading(&cluster));
+        return Some(unknown(subject, text(&row[PROBLEM])).without_reading(&cluster));
     };
     let traffic =
         row["maxRate"].as_u64().map(|limit| format!(", and a peak of {rate} of {limit} messages per second"));
@@ -52,4 +51,8 @@ fn unknown(subject: String, found: String) -> Finding {
     Finding::warning(subject, found)
         .means("no topic is placed on a cluster whose load is unknown")
         .action("fix the cause and run this again")
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }

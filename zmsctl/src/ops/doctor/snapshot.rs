@@ -9,7 +9,7 @@ use zms_sdk::{
     spi::RegistryError,
 };
 
-use super::{DoctorArgs, finding::Finding};
+use super::{Request, finding::Finding};
 use crate::{error::CommandError, ops::links::Role};
 
 /// Entries by name. An empty node is `Ok(None)`.
@@ -29,10 +29,10 @@ pub(super) struct RegistrySnapshot {
 
 /// The entries that `--cluster` and `--topic` select, or all of them.
 #[derive(Debug, Default)]
-pub(super) struct Scope {
-    pub(super) clusters: BTreeSet<String>,
-    pub(super) topics: BTreeSet<String>,
-    pub(super) groups: BTreeSet<String>,
+pub(crate) struct Scope {
+    pub(crate) clusters: BTreeSet<String>,
+    pub(crate) topics: BTreeSet<String>,
+    pub(crate) groups: BTreeSet<String>,
 }
 
 fn reads_from(group: &GroupMeta, cluster: &str) -> bool {
@@ -41,7 +41,7 @@ fn reads_from(group: &GroupMeta, cluster: &str) -> bool {
 
 impl RegistrySnapshot {
     /// Reads the registry. Unreadable nodes become findings, and only an unreachable registry is an error.
-    pub(super) async fn read(admin: &Admin, args: &DoctorArgs) -> Result<(Self, Vec<Finding>), CommandError> {
+    pub(super) async fn read(admin: &Admin, args: &Request) -> Result<(Self, Vec<Finding>), CommandError> {
         let mut findings = Vec::new();
         let mut snapshot = Self {
             clusters: listed(path::CLUSTERS, admin.clusters().await, &mut findings)?,
@@ -97,7 +97,7 @@ impl RegistrySnapshot {
         self.group(name).map(GroupMeta::per_topic).unwrap_or_default()
     }
 
-    fn select_scope(&self, args: &DoctorArgs) -> Result<Scope, CommandError> {
+    fn select_scope(&self, args: &Request) -> Result<Scope, CommandError> {
         let (cluster, topic) =
             (args.cluster.as_ref().map(ClusterName::as_str), args.topic.as_ref().map(TopicName::as_str));
         for (kind, name, is_known) in [

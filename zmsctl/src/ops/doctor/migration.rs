@@ -6,7 +6,7 @@ use zms_sdk::{
     migration::{Check, CheckStatus, Inventory, MigrationOptions, Migrator},
 };
 
-use super::{DoctorArgs, finding::Finding, snapshot::RegistrySnapshot};
+use super::{Request, finding::Finding, snapshot::RegistrySnapshot};
 use crate::{
     context::Context,
     error::CommandError,
@@ -17,7 +17,7 @@ use crate::{
 pub(super) async fn check(
     context: &Context,
     snapshot: &RegistrySnapshot,
-    args: &DoctorArgs,
+    args: &Request,
     clusters: &[ClusterName],
 ) -> Result<Vec<Finding>, CommandError> {
     let migrator = context.migrator().await?;
@@ -56,7 +56,7 @@ pub(super) async fn check(
 const INCOMPLETE: &str =
     "unregistered topics and groups, and consumers left behind by a migration, may go unreported";
 
-fn differences(cluster: &ClusterName, inventory: &Inventory, args: &DoctorArgs) -> Vec<Finding> {
+fn differences(cluster: &ClusterName, inventory: &Inventory, args: &Request) -> Vec<Finding> {
     let mut findings = Vec::new();
     let stranded = inventory.stranded_groups.iter();
     for (topic, groups) in stranded.filter(|(topic, _)| args.topic.as_ref().is_none_or(|only| only == *topic))
@@ -91,7 +91,7 @@ fn differences(cluster: &ClusterName, inventory: &Inventory, args: &DoctorArgs) 
 
 async fn preflight(
     migrator: &Migrator,
-    args: &DoctorArgs,
+    args: &Request,
     clusters: &[ClusterName],
     target: &ClusterName,
 ) -> Result<Vec<Finding>, CommandError> {

@@ -1,37 +1,16 @@
-//! `zmsctl doctor`: checks the registry and the clusters, and reports each problem with its impact and remedy.
-
-mod assignor;
-mod fence;
-mod finding;
-mod java_entries;
-mod java_settings;
-mod kafka;
-mod limits;
-mod links;
-mod load;
-mod members;
-mod migration;
-mod registry;
-mod retries;
-mod secrets;
-mod settings;
-mod snapshot;
-mod spelling;
-mod standby;
-mod topic;
-mod unread;
+//! `zmsctl doctor`.
 
 use clap::Args;
 use serde_json::{Value, json};
 use zms_sdk::{ClusterName, TopicName};
 
-use self::{
-    finding::{Finding, Severity},
-    snapshot::{RegistrySnapshot, Scope},
-};
 use crate::{
     context::{Context, Output},
     error::CommandError,
+    ops::doctor::{
+        Request, Scope,
+        finding::{self, Finding, Severity},
+    },
     output::view::View,
     text::plural,
 };
@@ -65,7 +44,7 @@ Examples:
   zmsctl doctor --output json | jq '.findings[] | select(.severity == \"error\")'
 ";
 
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Args)]
 #[command(after_help = ABOUT)]
 pub(crate) struct DoctorArgs {
     /// Check only this cluster, with its topics and groups.
@@ -81,43 +60,13 @@ pub(crate) struct DoctorArgs {
 
 impl DoctorArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
-        match self.examine(context).await {
+        let request = Request { cluster: self.cluster, topic: self.topic, to: self.to };
+        match request.examine(context).await {
             Ok((scope, findings)) => Ok(report(&scope, &findings, context.output())),
             Err(failure) if failure.code() == 6 => Ok(no_registry(failure, context.output())),
             Err(failure) => Err(failure),
         }
     }
-
-    async fn examine(&self, context: &Context) -> Result<(Scope, Vec<Finding>), CommandError> {
-        let admin = context.admin().await?;
-        let (snapshot, mut findings) = RegistrySnapshot::read(&admin, self).await?;
-        findings.extend(java_entries::check(&admin, &snapshot).await);
-        findings.extend(registry::check(&snapshot));
-        findings.extend(spelling::check(&snapshot));
-        findings.extend(secrets::check(&*context.registry().await?, &snapshot).await);
-        findings.extend(settings::check(&admin, &snapshot).await?);
-        let ((clusters, responding), unread, members, fences, loads, links) = tokio::join!(
-            kafka::check(&admin, &snapshot, context.timeout()),
-            unread::check(context, &snapshot, self),
-            members::check(&admin, &snapshot, context.timeout()),
-            fence::check(context, &snapshot, self),
-            Box::pin(load::check(context, &snapshot)),
-            Box::pin(links::check(context, &admin, &snapshot)),
-        );
-        findings.extend(
-            clusters.into_iter().chain(unread).chain(members).chain(fences).chain(loads).chain(links),
-        );
-        findings.extend(java_settings::check(&admin, &snapshot).await);
-        findings.extend(migration::check(context, &snapshot, self, &responding).await?);
-        findings.extend(Box::pin(standby::check(context, &snapshot, &responding)).await?);
-        findings.sort_by(|one, other| (one.severity, &one.subject).cmp(&(other.severity, &other.subject)));
-        Ok((snapshot.scope, findings))
-    }
-}
-
-/// Runs all checks. A finding that applies to several entries is returned once, with their names in `subjects`.
-pub(crate) async fn merged_findings(context: &Context) -> Result<Vec<Value>, CommandError> {
-    Ok(finding::merged_json(&DoctorArgs::default().examine(context).await?.1))
 }
 
 fn report(scope: &Scope, findings: &[Finding], output: Output) -> View {

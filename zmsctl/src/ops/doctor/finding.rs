@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::text::{first_few, sanitize};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Severity {
+pub(crate) enum Severity {
     /// Something is broken, or will fail when it is needed.
     Error,
     /// Something is at risk, or does not behave as configured.
@@ -17,7 +17,7 @@ pub(super) enum Severity {
 }
 
 impl Severity {
-    pub(super) fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Error => "error",
             Self::Warning => "warning",
@@ -28,13 +28,13 @@ impl Severity {
 
 /// A problem with its impact and its remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Finding {
-    pub(super) severity: Severity,
+pub(crate) struct Finding {
+    pub(crate) severity: Severity,
     /// `registry`, or the kind and name of an entry: `topic orders`.
-    pub(super) subject: String,
-    pub(super) found: String,
-    pub(super) meaning: String,
-    pub(super) action: String,
+    pub(crate) subject: String,
+    pub(crate) found: String,
+    pub(crate) meaning: String,
+    pub(crate) action: String,
     /// The cluster that the check could not read.
     unread_cluster: Option<String>,
     /// Whether this finding says why that cluster cannot be read.
@@ -42,15 +42,15 @@ pub(super) struct Finding {
 }
 
 impl Finding {
-    pub(super) fn error(subject: impl Into<String>, found: impl Into<String>) -> Self {
+    pub(crate) fn error(subject: impl Into<String>, found: impl Into<String>) -> Self {
         Self::new(Severity::Error, subject, found)
     }
 
-    pub(super) fn warning(subject: impl Into<String>, found: impl Into<String>) -> Self {
+    pub(crate) fn warning(subject: impl Into<String>, found: impl Into<String>) -> Self {
         Self::new(Severity::Warning, subject, found)
     }
 
-    pub(super) fn note(subject: impl Into<String>, found: impl Into<String>) -> Self {
+    pub(crate) fn note(subject: impl Into<String>, found: impl Into<String>) -> Self {
         Self::new(Severity::Note, subject, found)
     }
 
@@ -67,29 +67,29 @@ impl Finding {
         }
     }
 
-    pub(super) fn means(mut self, meaning: impl Into<String>) -> Self {
+    pub(crate) fn means(mut self, meaning: impl Into<String>) -> Self {
         self.meaning = meaning.into();
         self
     }
 
-    pub(super) fn action(mut self, action: impl Into<String>) -> Self {
+    pub(crate) fn action(mut self, action: impl Into<String>) -> Self {
         self.action = action.into();
         self
     }
 
     /// Names the cluster that the check could not read. If another finding gives the cause, people see no such
     /// warning.
-    pub(super) fn without_reading(mut self, cluster: &str) -> Self {
+    pub(crate) fn without_reading(mut self, cluster: &str) -> Self {
         self.unread_cluster = Some(cluster.to_owned());
         self
     }
 
     /// Marks this finding as the reason why no check can read `cluster`.
-    pub(super) fn cause_for(self, cluster: &str) -> Self {
+    pub(crate) fn cause_for(self, cluster: &str) -> Self {
         Self { is_cause: true, ..self.without_reading(cluster) }
     }
 
-    pub(super) fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         json!({
             "severity": self.severity.as_str(),
             "subject": self.subject,
@@ -121,12 +121,12 @@ impl Finding {
 }
 
 /// Formats findings in order, merging those that say the same about several entries of one kind.
-pub(super) fn list(findings: &[Finding]) -> String {
+pub(crate) fn list(findings: &[Finding]) -> String {
     merge(findings).iter().map(|(finding, subjects)| finding.text(subjects) + "\n").collect()
 }
 
 /// Merges findings as [`list`] does.
-pub(super) fn merged_json(findings: &[Finding]) -> Vec<Value> {
+pub(crate) fn merged_json(findings: &[Finding]) -> Vec<Value> {
     let json = |(finding, subjects): (&Finding, Vec<&str>)| {
         let mut json = finding.json();
         json["subjects"] = json!(subjects);
@@ -136,7 +136,7 @@ pub(super) fn merged_json(findings: &[Finding]) -> Vec<Value> {
 }
 
 /// Counts the findings of a severity as [`list`] prints them.
-pub(super) fn count_listed(findings: &[Finding], severity: Severity) -> u64 {
+pub(crate) fn count_listed(findings: &[Finding], severity: Severity) -> u64 {
     merge(findings).iter().filter(|(finding, _)| finding.severity == severity).count() as u64
 }
 
@@ -167,7 +167,7 @@ fn merge(findings: &[Finding]) -> Vec<(&Finding, Vec<&str>)> {
 }
 
 /// Splits a subject such as `topic orders`.
-pub(super) fn kind_and_name(subject: &str) -> (&str, &str) {
+pub(crate) fn kind_and_name(subject: &str) -> (&str, &str) {
     subject.split_once(' ').unwrap_or((subject, ""))
 }
 

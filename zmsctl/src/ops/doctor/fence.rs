@@ -13,7 +13,7 @@ use zms_sdk::{
 };
 
 use super::{
-    DoctorArgs,
+    Request,
     finding::Finding,
     snapshot::{RegistrySnapshot, uses},
 };
@@ -35,7 +35,7 @@ struct FormerTopic {
 }
 
 /// Filters by `args` because the snapshot's scope holds only the clusters that routes name.
-pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: &DoctorArgs) -> Vec<Finding> {
+pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: &Request) -> Vec<Finding> {
     let clusters = snapshot.clusters.keys().filter_map(|name| ClusterName::new(name).ok());
     let clusters: Vec<_> =
         clusters.filter(|name| args.cluster.as_ref().is_none_or(|only| only == name)).collect();

@@ -15,11 +15,11 @@ const PIPELINED: usize = 64;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Snapshot {
-    pub(super) observations: BTreeMap<(Kind, String), Observation>,
+    pub(crate) observations: BTreeMap<(Kind, String), Observation>,
     /// The topics of each group.
     pub(crate) group_topics: BTreeMap<String, Vec<String>>,
     /// The error of the last refresh.
-    pub(super) error: Option<String>,
+    pub(crate) error: Option<String>,
 }
 
 impl Snapshot {
@@ -49,7 +49,7 @@ impl Snapshot {
     }
 
     /// Observes again. Without the registry, only the names and their clusters are kept.
-    pub(super) async fn refresh(&mut self, sampler: &mut Sampler, filter: &str) {
+    pub(crate) async fn refresh(&mut self, sampler: &mut Sampler, filter: &str) {
         match Self::collect(sampler, filter).await {
             Ok(snapshot) => *self = snapshot,
             Err(error) => {

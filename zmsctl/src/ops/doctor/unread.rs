@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use zms_sdk::{ClusterName, GroupName};
 
-use super::{DoctorArgs, finding::Finding, snapshot::RegistrySnapshot};
+use super::{Request, finding::Finding, snapshot::RegistrySnapshot};
 use crate::{
     context::Context,
     ops::unread::{Query, clusters_of, search},
 };
 
 /// Filters by `args` because the snapshot's scope holds only the clusters that routes name.
-pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: &DoctorArgs) -> Vec<Finding> {
+pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: &Request) -> Vec<Finding> {
     let clusters: BTreeSet<_> = match &args.cluster {
         Some(cluster) => [cluster.clone()].into(),
         None => snapshot.clusters.keys().filter_map(|name| ClusterName::new(name).ok()).collect(),

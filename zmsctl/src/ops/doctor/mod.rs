@@ -1,0 +1,71 @@
+//! Checks the registry and the clusters, and describes each problem with its impact and remedy.
+
+mod assignor;
+mod fence;
+pub(crate) mod finding;
+mod java_entries;
+mod java_settings;
+mod kafka;
+mod limits;
+mod links;
+mod load;
+mod members;
+mod migration;
+mod registry;
+mod retries;
+mod secrets;
+mod settings;
+mod snapshot;
+mod spelling;
+mod standby;
+mod topic;
+mod unread;
+
+use serde_json::Value;
+use zms_sdk::{ClusterName, TopicName};
+
+pub(crate) use self::snapshot::Scope;
+use self::{finding::Finding, snapshot::RegistrySnapshot};
+use crate::{context::Context, error::CommandError};
+
+/// Says what to check. The default is everything.
+#[derive(Debug, Default)]
+pub(crate) struct Request {
+    pub(crate) cluster: Option<ClusterName>,
+    pub(crate) topic: Option<TopicName>,
+    /// The target of a migration whose preflight checks run too.
+    pub(crate) to: Option<ClusterName>,
+}
+
+impl Request {
+    pub(crate) async fn examine(&self, context: &Context) -> Result<(Scope, Vec<Finding>), CommandError> {
+        let admin = context.admin().await?;
+        let (snapshot, mut findings) = RegistrySnapshot::read(&admin, self).await?;
+        findings.extend(java_entries::check(&admin, &snapshot).await);
+        findings.extend(registry::check(&snapshot));
+        findings.extend(spelling::check(&snapshot));
+        findings.extend(secrets::check(&*context.registry().await?, &snapshot).await);
+        findings.extend(settings::check(&admin, &snapshot).await?);
+        let ((clusters, responding), unread, members, fences, loads, links) = tokio::join!(
+            kafka::check(&admin, &snapshot, context.timeout()),
+            unread::check(context, &snapshot, self),
+            members::check(&admin, &snapshot, context.timeout()),
+            fence::check(context, &snapshot, self),
+            Box::pin(load::check(context, &snapshot)),
+            Box::pin(links::check(context, &admin, &snapshot)),
+        );
+        findings.extend(
+            clusters.into_iter().chain(unread).chain(members).chain(fences).chain(loads).chain(links),
+        );
+        findings.extend(java_settings::check(&admin, &snapshot).await);
+        findings.extend(migration::check(context, &snapshot, self, &responding).await?);
+        findings.extend(Box::pin(standby::check(context, &snapshot, &responding)).await?);
+        findings.sort_by(|one, other| (one.severity, &one.subject).cmp(&(other.severity, &other.subject)));
+        Ok((snapshot.scope, findings))
+    }
+}
+
+/// Runs all checks. A finding that applies to several entries is returned once, with their names in `subjects`.
+pub(crate) async fn merged_findings(context: &Context) -> Result<Vec<Value>, CommandError> {
+    Ok(finding::merged_json(&Request::default().examine(context).await?.1))
+}
