@@ -21,6 +21,7 @@ pub(crate) mod migration;
 pub(crate) mod offsets;
 pub(crate) mod placement;
 pub(crate) mod problem;
+pub(crate) mod removal;
 pub(crate) mod snapshot;
 pub(crate) mod unhandled;
 pub(crate) mod unread;

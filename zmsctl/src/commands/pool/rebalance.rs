@@ -12,20 +12,21 @@ use zms_sdk::{
 
 use super::{proposal::Proposal, unknown_loads};
 use crate::{
-    commands::topic::removal::{
-        Confirmation,
-        retire::{self, AutoCreationArgs},
-    },
+    args::removal::{AutoCreationArgs, Confirmation},
     context::{Context, Output},
     error::CommandError,
     migration::{
         drain_monitor::{self, INCOMPLETE},
         options::{MigrationFlags, TimingArgs},
     },
-    ops::placement::{PoolLoad, moves::CheckedMoves},
+    ops::{
+        placement::{PoolLoad, moves::CheckedMoves},
+        removal::retire,
+    },
     output::{
         placement::COLUMNS,
         print::note,
+        removal::Report,
         view::{View, list},
     },
     text::plural,
@@ -87,7 +88,8 @@ impl RebalanceArgs {
         let proposal = self.propose(context, &migrator).await?;
         let mut refusal = None;
         for cluster in proposal.retirements.keys() {
-            let obstacle = retire::cluster_obstacle(context, cluster, self.auto_creation).await?;
+            let obstacle =
+                retire::cluster_obstacle(context, cluster, self.auto_creation.accept_auto_creation).await?;
             let reason = |check: Check| format!("{}; do: {}", check.detail, check.remedy.unwrap_or_default());
             refusal = refusal.or(obstacle.map(reason).map(CommandError::Refused));
         }
@@ -114,7 +116,9 @@ impl RebalanceArgs {
         value["topics"] = json!(ended.topics);
         if copies > 0 && !drain_monitor::was_interrupted(&ended) {
             let copies = without_unverified(proposal.retirements, &ended);
-            let retired = retire::retire_all(context, &copies, self.auto_creation).await?;
+            let retired =
+                retire::retire_all(context, &copies, self.auto_creation.accept_auto_creation).await?;
+            let retired = Report::of(&retired, copies.values().map(Vec::len).sum());
             text += &retired.text;
             value["retired"] = retired.value;
             failure = failure.or(retired.failure);

@@ -1,13 +1,14 @@
 //! `zmsctl topic`.
 
-pub(crate) mod alter;
+mod alter;
 mod create;
+mod delete;
 mod grow;
 mod list;
 mod migrate;
 mod presence;
-pub(crate) mod removal;
 mod reopen;
+mod retire;
 mod show;
 mod standby;
 mod tail;
@@ -88,11 +89,11 @@ pub(crate) enum Command {
     #[command(after_help = alter::EXAMPLES)]
     Alter(alter::AlterArgs),
     /// Delete the copy of a topic that a migration has left on a cluster.
-    #[command(after_help = removal::retire::HELP)]
-    Retire(removal::retire::RetireArgs),
+    #[command(after_help = retire::HELP)]
+    Retire(retire::RetireArgs),
     /// Delete a topic with its records on every cluster, and remove it from the registry.
-    #[command(after_help = removal::delete::HELP)]
-    Delete(removal::delete::DeleteArgs),
+    #[command(after_help = delete::HELP)]
+    Delete(delete::DeleteArgs),
     /// Remove the write fence that a migration has left on a cluster.
     #[command(after_help = reopen::EXAMPLES)]
     Reopen(reopen::ReopenArgs),

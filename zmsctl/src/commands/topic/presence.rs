@@ -14,7 +14,7 @@ use crate::{
 /// The entry is already written, so an unreachable cluster must not delay the command for long.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(super) async fn warn(
+pub(crate) async fn warn(
     context: &Context,
     cluster: &ClusterName,
     topics: impl IntoIterator<Item = &TopicName>,

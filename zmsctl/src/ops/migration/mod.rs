@@ -1,6 +1,5 @@
 //! What the operations know and say about migrations, which [`zms_sdk::migration`] runs.
 
 pub(crate) mod checklist;
-pub(crate) mod lock;
 pub(crate) mod messages;
 pub(crate) mod nodes;

@@ -12,8 +12,10 @@ use zms_sdk::{
     spi::{Node, Op, Registry, RegistryError},
 };
 
-use super::lock::LOCK_PREFIX;
-use crate::{error::CommandError, ops::problem::Problem};
+use crate::{
+    error::CommandError,
+    ops::{problem::Problem, removal::lock::LOCK_PREFIX},
+};
 
 #[derive(Debug, Clone)]
 pub(crate) struct MigrationNodes {

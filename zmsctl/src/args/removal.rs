@@ -1,19 +1,10 @@
-//! The commands that delete a topic on brokers: `topic retire` and `topic delete`.
-//!
-//! Both read their facts, show what they would destroy, and ask for a confirmation. They then read the facts
-//! again, and act only while a lock keeps migrations away.
-
-mod copy;
-pub(crate) mod delete;
-mod readers;
-pub(crate) mod retire;
+//! The options of the commands that delete records.
 
 use std::io::{self, IsTerminal, Write};
 
 use clap::Args;
-use zms_sdk::migration::{Check, CheckStatus};
 
-use crate::{context::run_blocking, error::CommandError, ops::problem::Problem};
+use crate::{context::run_blocking, error::CommandError};
 
 #[derive(Debug, Args)]
 pub(crate) struct Confirmation {
@@ -44,11 +35,10 @@ impl Confirmation {
     }
 }
 
-/// Returns the first check that forbids a deletion. Unlike in a migration, an unknown fact does.
-fn obstacle(checks: &[Check]) -> Option<&Check> {
-    checks.iter().find(|check| matches!(check.status, CheckStatus::Block | CheckStatus::Unknown))
-}
-
-fn unknown(name: &'static str, problem: &Problem) -> Check {
-    Check::unknown(name, problem.to_string(), "fix the cause, and run the command again")
+#[derive(Debug, Clone, Copy, Args)]
+pub(crate) struct AutoCreationArgs {
+    /// Retire topics even if the brokers create missing topics. A producer that has missed the migration then
+    /// creates the topic again, and nobody consumes its records.
+    #[arg(long)]
+    pub(crate) accept_auto_creation: bool,
 }

@@ -1,5 +1,7 @@
 //! Arguments that several commands share.
 
+pub(crate) mod removal;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use clap::Args;

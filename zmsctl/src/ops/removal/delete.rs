@@ -1,11 +1,9 @@
-//! `zmsctl topic delete`: deletes a topic on every cluster, and in the registry.
+//! Deletes a topic on every cluster, and in the registry.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use clap::Args;
 use futures_util::future::join_all;
-use serde_json::{Value, json};
 use zms_core::{metadata::path, migration::failover::standby_of};
 use zms_sdk::{
     ClusterName, TopicName,
@@ -15,114 +13,38 @@ use zms_sdk::{
 };
 
 use super::{
-    Confirmation,
-    copy::{COLUMNS, Connections, TopicCopy},
-    obstacle,
+    copy::TopicCopy,
+    lock::{BLANK_RECORD, Basis, LOCK_PREFIX},
     readers::Readers,
     unknown,
 };
 use crate::{
-    context::{Context, Output},
+    context::Context,
     error::CommandError,
     ops::{
-        links::Role,
-        migration::{
-            checklist::Checklist,
-            lock::{BLANK_RECORD, Basis, LOCK_PREFIX},
-            nodes::MigrationNodes,
-        },
-        problem::Problem,
+        brokers::Connections, links::Role, migration::nodes::MigrationNodes, problem::Problem,
         unread::clusters_of,
-    },
-    output::{
-        print::note,
-        view::{View, table},
     },
     text::first_few,
 };
-
-pub(crate) const HELP: &str = "\
-The topic is deleted on its cluster, on its standby and on the clusters that it has left, and then in the registry.
-Stop its producers and remove its groups first. The command refuses if one of those clusters cannot be read. After a
-failure, run it again.
-
-Examples:
-  zmsctl topic delete orders --plan
-  zmsctl group remove billing && zmsctl topic delete orders
-";
 
 const USERS: &str = "registry";
 const CLUSTERS: &str = "clusters";
 const CONSUMERS: &str = "consumers";
 
-#[derive(Debug, Args)]
-pub(crate) struct DeleteArgs {
-    /// The topic name.
-    name: TopicName,
-    /// Only run the checks, and show what would be deleted.
-    #[arg(long)]
-    plan: bool,
-    #[command(flatten)]
-    confirmation: Confirmation,
-}
-
 /// The facts about the topic.
-struct Deletion {
-    basis: Basis,
+pub(crate) struct Deletion {
+    pub(crate) basis: Basis,
     is_registered: bool,
     /// The topic's own cluster is last, so that a failure leaves the topic usable.
-    copies: Vec<TopicCopy>,
+    pub(crate) copies: Vec<TopicCopy>,
     /// The registered clusters on which a migration has fenced the topic.
     fenced: Vec<ClusterName>,
-    checks: Vec<Check>,
-}
-
-impl DeleteArgs {
-    pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
-        let topic = &self.name;
-        let shown = Deletion::examine(context, topic).await?;
-        if self.plan || obstacle(&shown.checks).is_some() {
-            return Ok(shown.preview(topic));
-        }
-        if let View::Report { text, value, .. } = shown.preview(topic) {
-            note(&if context.output() == Output::Table {
-                text.trim_end().to_owned()
-            } else {
-                json!({ "plan": value }).to_string()
-            });
-        }
-        self.confirmation.obtain(&format!("delete topic {topic} everywhere")).await?;
-        let deletion = Deletion::examine(context, topic).await?;
-        if obstacle(&deletion.checks).is_some() {
-            return Ok(deletion.preview(topic));
-        }
-        let ends = |it: &Deletion| -> Vec<_> {
-            it.copies
-                .iter()
-                .map(|copy| {
-                    (copy.cluster().clone(), copy.logs.iter().map(|log| log.high).collect::<Vec<_>>())
-                })
-                .collect()
-        };
-        if ends(&deletion) != ends(&shown) {
-            return Err(CommandError::Refused(format!(
-                "nothing was deleted, because {topic} has received records or changed meanwhile"
-            )));
-        }
-        let admin = context.admin().await?;
-        deletion.basis.locked(admin.registry(), topic, deletion.carry_out(context, &admin, topic)).await?;
-        let copies = deletion.rows();
-        let text = format!("Deleted {topic}, with these copies:\n{}", table(COLUMNS, &copies));
-        Ok(View::Report {
-            value: json!({ "deleted": topic.as_str(), "copies": copies }),
-            text,
-            failure: None,
-        })
-    }
+    pub(crate) checks: Vec<Check>,
 }
 
 impl Deletion {
-    async fn examine(context: &Context, topic: &TopicName) -> Result<Self, CommandError> {
+    pub(crate) async fn examine(context: &Context, topic: &TopicName) -> Result<Self, CommandError> {
         let admin = context.admin().await?;
         let basis = Basis::read(admin.registry(), topic).await?;
         let nodes = MigrationNodes::read(&**admin.registry(), &path::migration(topic))
@@ -182,25 +104,13 @@ impl Deletion {
         }
     }
 
-    fn rows(&self) -> Vec<Value> {
-        self.copies.iter().map(TopicCopy::row).collect()
-    }
-
-    fn preview(&self, topic: &TopicName) -> View {
-        let (checklist, can_delete) = (Checklist(self.checks.clone()), obstacle(&self.checks).is_none());
-        let text = format!(
-            "Checks:\n{}\nTo be deleted are the registry's nodes of {topic}, and these copies:\n{}",
-            checklist.lines().join("\n"),
-            table(COLUMNS, &self.rows())
-        );
-        let value = json!({ "topic": topic.as_str(), "canDelete": can_delete, "copies": self.rows(), "checks": checklist.value() });
-        let failure =
-            (!can_delete).then(|| CommandError::Refused(format!("{topic} was not deleted; see the checks")));
-        View::Report { value, text, failure }
-    }
-
     /// The registry comes last, because a repetition needs it to find the copies.
-    async fn carry_out(&self, context: &Context, admin: &Admin, topic: &TopicName) -> Result<(), Problem> {
+    pub(crate) async fn carry_out(
+        &self,
+        context: &Context,
+        admin: &Admin,
+        topic: &TopicName,
+    ) -> Result<(), Problem> {
         for copy in &self.copies {
             copy.delete().await?;
         }

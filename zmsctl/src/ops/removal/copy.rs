@@ -2,18 +2,16 @@
 
 use std::sync::Arc;
 
-use serde_json::{Value, json};
 use zms_sdk::{ClusterName, TopicName, spi::LogRange};
 
-pub(crate) use crate::ops::brokers::Connections;
 use crate::ops::{brokers::Brokers, problem::Problem};
 
-pub(super) const COLUMNS: &[&str] = &["topic", "cluster", "partitions", "replicas", "records"];
+pub(crate) use crate::ops::brokers::Connections;
 
-pub(super) struct TopicCopy {
+pub(crate) struct TopicCopy {
     pub(crate) topic: TopicName,
-    pub(super) brokers: Arc<Brokers>,
-    pub(super) logs: Vec<LogRange>,
+    pub(crate) brokers: Arc<Brokers>,
+    pub(crate) logs: Vec<LogRange>,
     replication: i32,
 }
 
@@ -37,14 +35,8 @@ impl TopicCopy {
         self.logs.iter().map(|log| log.high.abs_diff(log.low)).sum()
     }
 
-    pub(super) fn row(&self) -> Value {
-        json!({
-            "topic": self.topic.as_str(),
-            "cluster": self.cluster().as_str(),
-            "partitions": self.logs.len(),
-            "replicas": self.logs.len() as u64 * u64::from(self.replication.unsigned_abs()),
-            "records": self.records(),
-        })
+    pub(crate) fn replicas(&self) -> u64 {
+        self.logs.len() as u64 * u64::from(self.replication.unsigned_abs())
     }
 
     /// Deletes the topic unless it has received records since it was read, and waits until it is gone.

@@ -13,21 +13,16 @@ use zms_sdk::{
     migration::{Check, Migrator},
 };
 
-use super::AutoCreationArgs;
 use crate::{
-    commands::topic::removal::{
-        copy::{Connections, TopicCopy},
-        readers::Readers,
-        unknown,
-    },
     context::Context,
     error::CommandError,
     ops::{
         CONCURRENCY,
-        brokers::Brokers,
+        brokers::{Brokers, Connections},
         group_links::{self, LinkedGroup},
-        migration::{lock::Basis, nodes::MigrationNodes},
+        migration::nodes::MigrationNodes,
         problem::Problem,
+        removal::{copy::TopicCopy, lock::Basis, readers::Readers, unknown},
         unhandled::{CopyLetters, letters_in_copy},
         unread::{self, Query, clusters_of},
     },
@@ -41,13 +36,13 @@ const TARGET: &str = "current-cluster";
 const AUTO_CREATION: &str = "auto-creation";
 
 /// The facts about one topic.
-pub(super) struct Retirement {
-    pub(super) topic: TopicName,
+pub(crate) struct Retirement {
+    pub(crate) topic: TopicName,
     /// `None` if it could not be read.
-    pub(super) basis: Option<Basis>,
+    pub(crate) basis: Option<Basis>,
     /// `None` if the topic does not exist on the cluster, or a check says why it was not read.
-    pub(super) copy: Option<TopicCopy>,
-    pub(super) checks: Vec<Check>,
+    pub(crate) copy: Option<TopicCopy>,
+    pub(crate) checks: Vec<Check>,
 }
 
 /// The facts that the topics of one cluster share.
@@ -65,12 +60,12 @@ struct Source<'a> {
 }
 
 /// Checks `topics` on one cluster. Fails if the registry or the cluster cannot be read at all.
-pub(super) async fn examine(
+pub(crate) async fn examine(
     context: &Context,
     migrator: &Migrator,
     cluster: &ClusterName,
     topics: &[TopicName],
-    auto_creation: AutoCreationArgs,
+    accepts_auto_creation: bool,
 ) -> Result<Vec<Retirement>, CommandError> {
     let registry = &context.registry().await?;
     let bases: Vec<_> =
@@ -97,7 +92,7 @@ pub(super) async fn examine(
     let connections = Connections::default();
     let brokers = connections.to(context, cluster).await?;
     let (readers, auto_creation) =
-        tokio::join!(Readers::read(&brokers), check_auto_creation(&brokers, auto_creation));
+        tokio::join!(Readers::read(&brokers), check_auto_creation(&brokers, accepts_auto_creation));
     let source = &Source {
         context,
         migrator,
@@ -117,7 +112,7 @@ pub(super) async fn examine(
     Ok(retirements)
 }
 
-pub(super) async fn check_auto_creation(brokers: &Brokers, args: AutoCreationArgs) -> Check {
+pub(super) async fn check_auto_creation(brokers: &Brokers, is_accepted: bool) -> Check {
     let cluster = brokers.cluster();
     let detail = format!(
         "the brokers of {cluster} create missing topics, so a producer that has missed the migration would create this \
@@ -131,12 +126,12 @@ pub(super) async fn check_auto_creation(brokers: &Brokers, args: AutoCreationArg
         .await
     {
         Ok(false) => Check::pass(AUTO_CREATION, format!("the brokers of {cluster} create no missing topics")),
-        Ok(true) if args.accept_auto_creation => Check::warn(AUTO_CREATION, detail, remedy),
+        Ok(true) if is_accepted => Check::warn(AUTO_CREATION, detail, remedy),
         Ok(true) => {
             let remedy = format!("{remedy}, or add --accept-auto-creation if every producer uses this SDK");
             Check::block(AUTO_CREATION, detail, remedy)
         }
-        Err(problem) if args.accept_auto_creation => Check::warn(AUTO_CREATION, problem.to_string(), remedy),
+        Err(problem) if is_accepted => Check::warn(AUTO_CREATION, problem.to_string(), remedy),
         Err(problem) => unknown(AUTO_CREATION, &problem),
     }
 }
