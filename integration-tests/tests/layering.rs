@@ -1,4 +1,4 @@
-//! Checks that imports in both libraries point one way. Test code is exempt.
+//! Checks that imports in both libraries and in `zmsctl` point one way. Test code is exempt.
 
 use std::{
     fs,
@@ -22,6 +22,10 @@ struct Rules {
     layers: &'static [Layers],
     /// A top-level module, and the only higher modules that may import it.
     restricted: &'static [(&'static str, &'static str)],
+    /// The top-level modules whose children may not import each other.
+    separate: &'static [&'static str],
+    /// A top-level module, and a crate that it may not use.
+    without_crate: &'static [(&'static str, &'static str)],
 }
 
 const SDK: Rules = Rules {
@@ -45,6 +49,8 @@ const SDK: Rules = Rules {
         ("rocketmq", "default_engines"),
         ("producer", "status testing client migration admin telemetry"),
     ],
+    separate: &[],
+    without_crate: &[],
 };
 
 const CORE: Rules = Rules {
@@ -53,6 +59,19 @@ const CORE: Rules = Rules {
         children: "compat verify placement routing migration consumer producer stats metadata backoff",
     }],
     restricted: &[],
+    separate: &[],
+    without_crate: &[],
+};
+
+const ZMSCTL: Rules = Rules {
+    layers: &[Layers {
+        parent: "",
+        children: "suggest cli commands migration listing java_entries args output ops context signal pattern time \
+                   text error",
+    }],
+    restricted: &[],
+    separate: &["commands"],
+    without_crate: &[("ops", "clap")],
 };
 
 impl Rules {
@@ -62,7 +81,12 @@ impl Rules {
         let is_excluded = |&(module, importers): &(&str, &str)| {
             module == target && module != source && !importers.split(' ').any(|name| name == source)
         };
-        !self.restricted.iter().any(is_excluded) && self.layers.iter().all(|layers| layers.allow(from, to))
+        let is_sibling = source == target
+            && self.separate.contains(&source.as_str())
+            && from.get(1).is_some_and(|child| to.get(1) != Some(child));
+        !is_sibling
+            && !self.restricted.iter().any(is_excluded)
+            && self.layers.iter().all(|layers| layers.allow(from, to))
     }
 }
 
@@ -97,7 +121,8 @@ struct Checker<'a> {
 impl Checker<'_> {
     fn visit_module_file(&mut self) {
         let base = self.source.join(self.module.iter().collect::<PathBuf>());
-        let candidates = [base.join("lib.rs"), base.join("mod.rs"), base.with_extension("rs")];
+        let candidates =
+            [base.join("lib.rs"), base.join("main.rs"), base.join("mod.rs"), base.with_extension("rs")];
         let text = candidates.iter().find_map(|path| fs::read_to_string(path).ok());
         let text = text.unwrap_or_else(|| panic!("no file for the module {}", base.display()));
         self.visit_file(&syn::parse_file(&text).expect("the module is valid Rust"));
@@ -110,7 +135,16 @@ impl Checker<'_> {
             _ if levels_up > 0 => {
                 [&self.module[..self.module.len() - levels_up], &path[levels_up..]].concat()
             }
-            _ => return,
+            [first, ..] => {
+                let is_forbidden = |(module, name): &(&str, &str)| {
+                    name == first && self.module.first().is_some_and(|own| own == module)
+                };
+                if self.rules.without_crate.iter().any(is_forbidden) {
+                    self.violations.push(format!("{} uses {first}", self.module.join("::")));
+                }
+                return;
+            }
+            [] => return,
         };
         if !self.rules.allow(&self.module, &absolute) {
             self.violations.push(format!("{} imports {}", self.module.join("::"), absolute.join("::")));
@@ -179,11 +213,13 @@ fn checker<'a>(rules: &'a Rules, source: &'a str) -> Checker<'a> {
 
 #[test]
 fn imports_point_one_way() {
-    let violations = [checker(&SDK, "../sdk/src"), checker(&CORE, "../sdk/core/src")].map(|mut checker| {
+    let checkers =
+        [checker(&SDK, "../sdk/src"), checker(&CORE, "../sdk/core/src"), checker(&ZMSCTL, "../zmsctl/src")];
+    let violations = checkers.map(|mut checker| {
         checker.visit_module_file();
         checker.violations
     });
-    assert!(violations.concat().is_empty(), "upward imports in zms-sdk and zms-core: {violations:#?}");
+    assert!(violations.concat().is_empty(), "imports that break the rules: {violations:#?}");
 }
 
 #[test]
@@ -204,4 +240,20 @@ fn every_form_of_upward_import_is_found() {
         "Zms::is_open",
     ];
     assert_eq!(checker.violations, expected.map(|path| format!("consumer::worker imports {path}")));
+}
+
+#[test]
+fn a_command_imports_no_other_and_an_operation_neither_parses_nor_prints() {
+    let code = "
+        mod commands { mod pool { use super::topic::retire; use crate::{commands::pool::show, ops::removal}; } }
+        mod ops { use clap::Args; use crate::{commands::pool, output::print, text::plural}; }";
+    let mut checker = checker(&ZMSCTL, "");
+    checker.visit_file(&syn::parse_file(code).unwrap());
+    let expected = [
+        "commands::pool imports commands::topic::retire",
+        "ops uses clap",
+        "ops imports commands::pool",
+        "ops imports output::print",
+    ];
+    assert_eq!(checker.violations, expected);
 }

@@ -1,8 +1,9 @@
 //! `zmsctl`, the command line for ZMS registries and their Kafka clusters.
 //!
-//! [`cli`] parses the command line and dispatches to a module of [`commands`]. A command returns a [`View`], which
-//! `main` prints as a table or as JSON, or a [`CommandError`], which selects the exit code. Streaming commands such as
-//! `consume` write through [`output::print`] instead. Only [`context`] opens connections.
+//! [`cli`] parses the command line and dispatches to a module of [`commands`]. A command calls [`ops`] and
+//! returns a [`View`], which `main` prints as a table or as JSON, or a [`CommandError`], which selects the exit
+//! code. Streaming commands such as `consume` write through [`output::print`] instead. Only [`context`] opens
+//! connections.
 
 #![allow(
     clippy::doc_markdown,
@@ -37,12 +38,9 @@ use clap::{CommandFactory, Parser};
 use serde_json::json;
 
 use cli::{Cli, Command};
-use context::Context;
+use context::{Context, Output};
 use error::CommandError;
-use output::{
-    print,
-    view::{Output, View},
-};
+use output::{print, view::View};
 
 fn main() -> ExitCode {
     let cli = match Cli::try_parse() {

@@ -1,9 +1,8 @@
-//! The commands that read or write many entries at once: `cluster import`, `export` and `apply`.
+//! The commands that read and write the registry as a file: `export` and `apply`.
 //!
-//! They write entries through `Admin`, so every rule of `add` and `set` holds for them. A plan makes the same calls on a
-//! [`crate::ops::dry_run::DryRun`].
+//! `apply` writes entries through `Admin`, so every rule of `add` and `set` holds for it. A plan makes the same
+//! calls on a [`crate::ops::dry_run::DryRun`].
 
 pub(crate) mod apply;
 pub(crate) mod export;
 mod file;
-
