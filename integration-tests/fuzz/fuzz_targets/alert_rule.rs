@@ -3,29 +3,25 @@
 
 #[path = "../../../zmsctl/src/commands/watch/alert.rs"]
 mod alert;
-#[expect(dead_code, reason = "rules need only `sanitize`")]
-#[path = "../../../zmsctl/src/output/details.rs"]
-pub(crate) mod details;
 #[path = "../../../zmsctl/src/pattern.rs"]
 mod pattern;
 #[path = "../../../zmsctl/src/commands/watch/rule.rs"]
 mod rule;
 #[expect(dead_code, reason = "rules need only `sanitize`")]
-#[path = "../../../zmsctl/src/output/text.rs"]
-pub(crate) mod text;
+#[path = "../../../zmsctl/src/text/mod.rs"]
+mod text;
 #[expect(dead_code, reason = "rules need only the parser of durations")]
 #[path = "../../../zmsctl/src/time.rs"]
 mod time;
 
-// These two stand in for the modules of zmsctl that `rule` imports.
-mod output {
-    pub(crate) use crate::text;
-}
-mod metrics {
-    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub(crate) enum Kind {
-        Topic,
-        Group,
+// This stands in for the module of zmsctl that `rule` imports.
+mod ops {
+    pub(crate) mod metrics {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub(crate) enum Kind {
+            Topic,
+            Group,
+        }
     }
 }
 

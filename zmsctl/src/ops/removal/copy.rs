@@ -6,8 +6,6 @@ use zms_sdk::{ClusterName, TopicName, spi::LogRange};
 
 use crate::ops::{brokers::Brokers, problem::Problem};
 
-pub(crate) use crate::ops::brokers::Connections;
-
 pub(crate) struct TopicCopy {
     pub(crate) topic: TopicName,
     pub(crate) brokers: Arc<Brokers>,
