@@ -3,10 +3,14 @@
 use serde_json::json;
 use zms_sdk::ClusterName;
 
-use super::print::note;
-use crate::{context::Output, error::CommandError, ops::placement::Choice};
+use super::{print::note, view::list};
+use crate::{
+    context::Output,
+    error::CommandError,
+    ops::placement::{Choice, LoadRow},
+};
 
-pub(crate) const COLUMNS: &[&str] = &[
+const COLUMNS: &[&str] = &[
     "pool",
     "cluster",
     "topics",
@@ -18,6 +22,11 @@ pub(crate) const COLUMNS: &[&str] = &[
     "load",
     "headroom",
 ];
+
+/// Renders a table with one row for each cluster.
+pub(crate) fn loads(rows: &[LoadRow]) -> String {
+    list(COLUMNS, &rows.iter().map(|row| json!(row)).collect::<Vec<_>>())
+}
 
 impl Choice {
     /// Prints each candidate with its reason, and returns the chosen one. `role` says what it is chosen as.

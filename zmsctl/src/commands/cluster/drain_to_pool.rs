@@ -13,7 +13,7 @@ use crate::{
     error::CommandError,
     migration::options::MigrationFlags,
     ops::placement::{PoolLoad, moves::CheckedMoves},
-    output::{placement::COLUMNS, view::list},
+    output::placement::loads,
 };
 
 const NAME: &str = "placement";
@@ -51,11 +51,8 @@ impl Spread {
         )
         .await?;
         let after = checked.assignment(&load);
-        let loads = format!(
-            "Before:\n{}After:\n{}",
-            list(COLUMNS, &load.rows()),
-            list(COLUMNS, &load.rows_after(&after, false))
-        );
+        let loads =
+            format!("Before:\n{}After:\n{}", loads(&load.rows()), loads(&load.rows_after(&after, |_| 0)));
         let CheckedMoves { mut targets, mut blocked, .. } = checked;
         let running = load.running.iter().filter(|(_, (source, _))| source == from);
         targets.extend(running.map(|(topic, (_, to))| (topic.clone(), to.clone())));

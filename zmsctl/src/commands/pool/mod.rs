@@ -4,17 +4,14 @@ mod proposal;
 mod rebalance;
 
 use clap::Subcommand;
-use serde_json::Value;
+use serde_json::json;
 use zms_core::metadata::PoolSettings;
 
 use crate::{
     context::Context,
     error::CommandError,
-    ops::placement,
-    output::{
-        placement::COLUMNS,
-        view::{View, list},
-    },
+    ops::placement::{self, LoadRow},
+    output::{placement::loads, view::View},
 };
 
 const SHOW_HELP: &str = "\
@@ -56,12 +53,12 @@ async fn show(context: &Context, name: Option<&str>) -> Result<View, CommandErro
     if let Some(name) = name.filter(|_| rows.is_empty()) {
         return Err(placement::no_such_pool(name));
     }
-    Ok(View::Report { text: list(COLUMNS, &rows), failure: unknown_loads(&rows), value: Value::Array(rows) })
+    Ok(View::Report { text: loads(&rows), failure: unknown_loads(&rows), value: json!(rows) })
 }
 
-fn unknown_loads(rows: &[Value]) -> Option<CommandError> {
+fn unknown_loads(rows: &[LoadRow]) -> Option<CommandError> {
     let unknown: Vec<_> =
-        rows.iter().filter(|row| row["load"].is_null()).filter_map(|row| row["cluster"].as_str()).collect();
+        rows.iter().filter(|row| row.load.is_none()).map(|row| row.cluster.as_str()).collect();
     (!unknown.is_empty())
         .then(|| CommandError::Unavailable(format!("the load of {} is unknown", unknown.join(", "))))
 }

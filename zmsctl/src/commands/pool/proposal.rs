@@ -8,12 +8,9 @@ use zms_sdk::{ClusterName, TopicName};
 use crate::{
     ops::{
         migration::checklist::{Checklist, remedy},
-        placement::{PoolLoad, moves::CheckedMoves},
+        placement::{LoadRow, PoolLoad, moves::CheckedMoves},
     },
-    output::{
-        placement::COLUMNS,
-        view::{list, table},
-    },
+    output::{placement::loads, view::table},
     text::{first_few, plural, sanitize},
 };
 
@@ -57,19 +54,13 @@ impl Proposal {
         }
         let after = checked.assignment(load);
         let [before, migrated, retired] =
-            [load.rows(), load.rows_after(&after, false), load.rows_after(&after, true)];
-        let mut text = format!("Before:\n{}", list(COLUMNS, &before));
+            [load.rows(), load.rows_after(&after, |_| 0), load.rows_after(&after, |_| u64::MAX)];
+        let mut text = format!("Before:\n{}", loads(&before));
         if !moves.is_empty() {
-            let _ = write!(
-                text,
-                "Moves:\n{}After the moves:\n{}",
-                table(MOVES, &moves),
-                list(COLUMNS, &migrated)
-            );
+            let _ = write!(text, "Moves:\n{}After the moves:\n{}", table(MOVES, &moves), loads(&migrated));
         }
         if retired != migrated {
-            let _ =
-                write!(text, "After the former copies are retired (--retire):\n{}", list(COLUMNS, &retired));
+            let _ = write!(text, "After the former copies are retired (--retire):\n{}", loads(&retired));
         }
         text += &Checklist::shared_warnings(&checked.preflights);
         for (topic, check) in &checked.blocked {
@@ -129,9 +120,9 @@ impl Proposal {
     }
 }
 
-fn above_limit(rows: &[Value]) -> Option<String> {
-    let row = rows.iter().find(|row| row["load"].as_f64().is_some_and(|load| load > 100.0))?;
-    Some(format!("cluster {} stays above its limit", row["cluster"].as_str()?))
+fn above_limit(rows: &[LoadRow]) -> Option<String> {
+    let row = rows.iter().find(|row| row.load.is_some_and(|load| load > 100.0))?;
+    Some(format!("cluster {} stays above its limit", row.cluster))
 }
 
 fn names(topics: &[TopicName]) -> Vec<&str> {

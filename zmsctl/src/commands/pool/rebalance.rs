@@ -23,12 +23,7 @@ use crate::{
         placement::{PoolLoad, moves::CheckedMoves},
         removal::retire,
     },
-    output::{
-        placement::COLUMNS,
-        print::note,
-        removal::Report,
-        view::{View, list},
-    },
+    output::{placement::loads, print::note, removal::Report, view::View},
     text::plural,
     time::now_ms,
 };
@@ -124,11 +119,11 @@ impl RebalanceArgs {
             failure = failure.or(retired.failure);
         }
         let rows = PoolLoad::read(context, &context.admin().await?, &self.name, None).await?.rows();
-        let _ = write!(text, "Now:\n{}", list(COLUMNS, &rows));
+        let _ = write!(text, "Now:\n{}", loads(&rows));
         let shortfall =
             proposal.shortfall.map(|message| CommandError::WithCode { message, code: INCOMPLETE });
         let failure = failure.or(shortfall).or(unknown_loads(&rows));
-        value["now"] = rows.into();
+        value["now"] = json!(rows);
         Ok(View::Report { value, text, failure })
     }
 

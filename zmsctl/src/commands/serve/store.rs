@@ -16,7 +16,10 @@ use zms_sdk::{
 };
 
 use super::{details::Details, history::History};
-use crate::{ops::unhandled::Unhandled, time::now_ms};
+use crate::{
+    ops::{placement::LoadRow, unhandled::Unhandled},
+    time::now_ms,
+};
 
 /// The time by which a round may be later than the previous one suggests, before its data counts as stale.
 const GRACE: Duration = Duration::from_secs(5);
@@ -34,7 +37,7 @@ pub(super) struct Store {
     pub(super) migrations: Source<Vec<Value>>,
     pub(super) findings: Source<Vec<Value>>,
     /// The rows of `zmsctl pool show`.
-    pub(super) pools: Source<Vec<Value>>,
+    pub(super) pools: Source<Vec<LoadRow>>,
     /// What each running migration waits for, by [`migration_key`].
     pub(super) blockers: Mutex<HashMap<String, Arc<Value>>>,
     pub(super) controller: Mutex<Arc<Controller>>,

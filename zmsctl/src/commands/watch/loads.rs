@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
 use tokio::{sync::Mutex, time::Instant};
 
 use crate::{
     context::Context,
     error::CommandError,
-    ops::{placement, problem::PROBLEM},
-    output::view::cell,
+    ops::placement::{self, LoadRow},
 };
 
 /// A measurement asks about every partition, so all rules share one for this long.
@@ -18,7 +16,7 @@ const MAX_AGE: Duration = Duration::from_secs(60);
 pub(super) struct Loads {
     /// It has its own session, which starts with the first measurement.
     pub(super) context: Context,
-    last: Mutex<Option<(Instant, Vec<Value>)>>,
+    last: Mutex<Option<(Instant, Vec<LoadRow>)>>,
 }
 
 impl Loads {
@@ -34,8 +32,8 @@ impl Loads {
             None => (Instant::now(), Box::pin(placement::all_rows(&self.context, |_, _| true)).await?),
         };
         let (_, rows) = last.insert(rows);
-        let row = rows.iter().find(|row| row["cluster"] == cluster);
+        let row = rows.iter().find(|row| row.cluster == cluster);
         let row = row.ok_or_else(|| CommandError::Missing(format!("cluster {cluster} is in no pool")))?;
-        row["load"].as_f64().ok_or_else(|| CommandError::Unavailable(cell(&row[PROBLEM])))
+        row.load.ok_or_else(|| CommandError::Unavailable(row.problem.clone().unwrap_or_default()))
     }
 }

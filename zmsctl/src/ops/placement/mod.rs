@@ -24,7 +24,7 @@ use zms_sdk::{
 use self::measurement::Measurement;
 pub(crate) use self::{
     choice::{Choice, choose_standby},
-    rows::{all_rows, percent},
+    rows::{LoadRow, all_rows, percent},
 };
 use crate::{
     context::Context,

@@ -1,15 +1,31 @@
 //! The load of each cluster, as `pool show`, `doctor`, `watch` and `serve` report it.
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use zms_core::placement::{Assignment, Usage};
 use zms_sdk::{ClusterName, admin::Admin};
 
 use super::{Member, PoolLoad, model, pools, settings_of};
-use crate::{
-    context::Context,
-    error::CommandError,
-    ops::{problem::PROBLEM, snapshot::Snapshot},
-};
+use crate::{context::Context, error::CommandError, ops::snapshot::Snapshot};
+
+/// One cluster of a pool. The figures are `None` if its load is unknown.
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct LoadRow {
+    pub(crate) pool: Option<String>,
+    pub(crate) cluster: String,
+    pub(crate) topics: usize,
+    pub(crate) replicas: Option<u64>,
+    pub(crate) former: Option<u64>,
+    pub(crate) max_replicas: Option<u64>,
+    pub(crate) peak_rate: Option<f64>,
+    pub(crate) max_rate: Option<u64>,
+    /// In percent, like the headroom.
+    pub(crate) load: Option<f64>,
+    pub(crate) headroom: Option<f64>,
+    /// Why the cluster takes no topics.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) problem: Option<String>,
+}
 
 /// Converts a share to a percentage with one decimal.
 pub(crate) fn percent(share: f64) -> f64 {
@@ -20,7 +36,7 @@ pub(crate) fn percent(share: f64) -> f64 {
 pub(crate) async fn all_rows(
     context: &Context,
     filter: impl Fn(&str, &ClusterName) -> bool,
-) -> Result<Vec<Value>, CommandError> {
+) -> Result<Vec<LoadRow>, CommandError> {
     let admin = context.admin().await?;
     if !has_pools(&admin).await? {
         return Ok(Vec::new());
@@ -54,43 +70,49 @@ async fn has_pools(admin: &Admin) -> Result<bool, CommandError> {
 
 impl PoolLoad {
     /// Describes each cluster as it is now.
-    pub(crate) fn rows(&self) -> Vec<Value> {
-        self.rows_after(&Assignment::new(&self.model), false)
+    pub(crate) fn rows(&self) -> Vec<LoadRow> {
+        self.rows_after(&Assignment::new(&self.model), |_| 0)
     }
 
-    /// Describes each cluster after the moves of `assignment`, with or without the copies that they leave
-    /// behind.
-    pub(crate) fn rows_after(&self, assignment: &Assignment<'_>, is_retired: bool) -> Vec<Value> {
+    /// Describes each cluster after the moves of `assignment`, and after up to `retired` replicas of its former
+    /// copies have been deleted.
+    pub(crate) fn rows_after(
+        &self,
+        assignment: &Assignment<'_>,
+        retired: impl Fn(&ClusterName) -> u64,
+    ) -> Vec<LoadRow> {
         let mut topics = vec![0; self.members.len()];
         for (index, unit) in self.units.iter().enumerate() {
             topics[assignment.cluster_of(index)] += unit.topics.len();
         }
-        let row = |index: usize| {
-            let (member, live) = (&self.members[index], assignment.live(index));
-            let mut row = json!({ "pool": member.settings.pool, "cluster": member.name.as_str(), "topics": topics[index] });
-            let usage = if is_retired { live } else { assignment.held(index) };
-            for (key, value) in self.figures(index, &usage, usage.replicas - live.replicas) {
-                row[key] = if member.problem().is_none() { value } else { Value::Null };
+        let row = |(index, member): (usize, &Member)| {
+            let row = LoadRow {
+                pool: member.settings.pool.clone(),
+                cluster: member.name.to_string(),
+                topics: topics[index],
+                problem: member.closure(),
+                ..LoadRow::default()
+            };
+            if member.problem().is_some() {
+                return row;
             }
-            if let Some(closure) = member.closure() {
-                row[PROBLEM] = closure.into();
+            let live = assignment.live(index);
+            let former =
+                (assignment.held(index).replicas - live.replicas).saturating_sub(retired(&member.name));
+            let usage = Usage { replicas: live.replicas + former, ..live };
+            let limits = &self.model.clusters[index];
+            let load = limits.load(&usage);
+            LoadRow {
+                replicas: Some(usage.replicas),
+                former: Some(former),
+                max_replicas: Some(limits.max_replicas),
+                peak_rate: Some((usage.peak_rate() * 10.0).round() / 10.0),
+                max_rate: limits.max_rate,
+                load: Some(percent(load)),
+                headroom: Some(percent((1.0 - load).max(0.0))),
+                ..row
             }
-            row
         };
-        (0..self.members.len()).map(row).collect()
-    }
-
-    fn figures(&self, index: usize, usage: &Usage, former: u64) -> [(&'static str, Value); 7] {
-        let limits = &self.model.clusters[index];
-        let load = limits.load(usage);
-        [
-            ("replicas", usage.replicas.into()),
-            ("former", former.into()),
-            ("maxReplicas", limits.max_replicas.into()),
-            ("peakRate", ((usage.peak_rate() * 10.0).round() / 10.0).into()),
-            ("maxRate", limits.max_rate.into()),
-            ("load", percent(load).into()),
-            ("headroom", percent((1.0 - load).max(0.0)).into()),
-        ]
+        self.members.iter().enumerate().map(row).collect()
     }
 }

@@ -139,7 +139,7 @@ pub(super) fn status(store: &Store) -> Value {
     let clusters = clusters.iter().map(|cluster| {
         let mut value = json!(cluster);
         value["totals"] = json!(traffic.totals.get(&cluster.name).copied().unwrap_or_default());
-        value["placement"] = json!(pools.iter().find(|row| row["cluster"] == cluster.name));
+        value["placement"] = json!(pools.iter().find(|row| row.cluster == cluster.name));
         value
     });
     let mut failover = BTreeMap::<_, usize>::new();

@@ -44,8 +44,8 @@ pub(super) fn render(store: &Store) -> String {
             "The larger of a pooled cluster's replicas and traffic, by its limit.",
         );
         for row in &*store.pools.get() {
-            if let Some(percent) = row["load"].as_f64() {
-                gauge.sample(&["pool", "cluster"].map(|key| (key, text(&row[key]))), percent / 100.0);
+            if let Some((pool, percent)) = row.pool.as_deref().zip(row.load) {
+                gauge.sample(&[("pool", pool), ("cluster", &row.cluster)], percent / 100.0);
             }
         }
     }
@@ -194,7 +194,10 @@ mod tests {
     use zms_sdk::{spi::Registry, testing::MemoryRegistry};
 
     use super::*;
-    use crate::commands::serve::store::{Cluster, Traffic};
+    use crate::{
+        commands::serve::store::{Cluster, Traffic},
+        ops::placement::LoadRow,
+    };
 
     #[test]
     fn the_reference_of_metrics_is_current() {
@@ -220,7 +223,10 @@ mod tests {
         store.unhandled.publish([("g".to_owned(), failures)].into(), next_in);
         store.migrations.publish(rows(), next_in);
         store.findings.publish(rows(), next_in);
-        store.pools.publish(vec![json!({ "load": 1 })], next_in);
+        store.pools.publish(
+            vec![LoadRow { pool: Some("main".to_owned()), load: Some(1.0), ..LoadRow::default() }],
+            next_in,
+        );
         *store.controller.lock() = Arc::new(json!({ "isLeader": true, "topics": [{ "name": "t" }] }).into());
 
         let mut page =
