@@ -1,6 +1,7 @@
 //! `zmsctl clients`.
 
 use clap::Args;
+use serde_json::json;
 use zms_sdk::{GroupName, TopicName, admin::Admin};
 
 use crate::{
@@ -33,7 +34,7 @@ impl ClientsArgs {
             self.group = groups.iter().filter_map(|entry| GroupName::new(&entry.name).ok()).collect();
         }
         let rows = rows(admin, &self.topic, &self.group, all).await?;
-        let legacy = rows.iter().filter(|row| row["moves"] != TAKES_PART).count() as u64;
+        let legacy = rows.iter().filter(|row| row.moves != TAKES_PART).count() as u64;
         if legacy > 0 {
             note(&format!(
                 "{} cannot take part in migrations, which blocks ordered mode; upgrade them, or see \
@@ -41,6 +42,6 @@ impl ClientsArgs {
                 plural(legacy, "client")
             ));
         }
-        Ok(View::Many { columns: COLUMNS, rows })
+        Ok(View::Many { columns: COLUMNS, rows: rows.iter().map(|row| json!(row)).collect() })
     }
 }

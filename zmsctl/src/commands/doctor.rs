@@ -1,7 +1,7 @@
 //! `zmsctl doctor`.
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 use zms_sdk::{ClusterName, TopicName};
 
 use crate::{
@@ -78,7 +78,7 @@ fn report(scope: &Scope, findings: &[Finding], output: Output) -> View {
         (number(Severity::Error), number(Severity::Warning), number(Severity::Note));
     let (clusters, topics, groups) = (scope.clusters.len(), scope.topics.len(), scope.groups.len());
     let value = json!({
-        "findings": findings.iter().map(Finding::json).collect::<Vec<Value>>(),
+        "findings": findings,
         "errors": errors,
         "warnings": warnings,
         "notes": notes,

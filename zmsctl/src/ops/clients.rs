@@ -1,7 +1,8 @@
 //! Lists the registered clients, and whether each takes part in migrations.
 
 use futures_util::future::join_all;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 use zms_core::migration::PROTO;
 use zms_sdk::{
     GroupName, TopicName,
@@ -13,13 +14,28 @@ use crate::error::CommandError;
 /// Registry requests in flight at a time.
 const PIPELINED: usize = 64;
 
+#[derive(Debug, Serialize)]
+pub(crate) struct ClientRow {
+    role: &'static str,
+    /// The topic or group.
+    of: String,
+    ip: Option<String>,
+    instance: Option<String>,
+    version: Option<String>,
+    started: Option<String>,
+    pub(crate) moves: &'static str,
+    proto: Option<u32>,
+    pub(crate) data: Option<Value>,
+    node: String,
+}
+
 /// Returns one row for each client, producers first.
 pub(crate) async fn rows(
     admin: &Admin,
     topics: &[TopicName],
     groups: &[GroupName],
     skips_missing: bool,
-) -> Result<Vec<Value>, CommandError> {
+) -> Result<Vec<ClientRow>, CommandError> {
     let mut rows = Vec::new();
     for topics in topics.chunks(PIPELINED) {
         for (topic, clients) in topics.iter().zip(join_all(topics.iter().map(|it| admin.producers(it))).await)
@@ -47,8 +63,8 @@ fn migration_support(client: &LiveClient) -> &'static str {
 
 /// Appends the clients of one entry. `skips_missing` ignores one that was removed concurrently.
 fn collect(
-    rows: &mut Vec<Value>,
-    role: &str,
+    rows: &mut Vec<ClientRow>,
+    role: &'static str,
     name: &str,
     clients: Result<Vec<LiveClient>, AdminError>,
     skips_missing: bool,
@@ -57,21 +73,12 @@ fn collect(
         Err(AdminError::Missing { .. }) if skips_missing => Vec::new(),
         clients => clients?,
     };
-    rows.extend(clients.iter().map(|client| row(role, name, client)));
+    rows.extend(clients.into_iter().map(|client| row(role, name, client)));
     Ok(())
 }
 
-fn row(role: &str, name: &str, client: &LiveClient) -> Value {
-    json!({
-        "role": role,
-        "of": name,
-        "ip": client.ip,
-        "instance": client.instance,
-        "version": client.version,
-        "started": client.started,
-        "moves": migration_support(client),
-        "proto": client.proto,
-        "data": client.data,
-        "node": client.node,
-    })
+fn row(role: &'static str, name: &str, client: LiveClient) -> ClientRow {
+    let moves = migration_support(&client);
+    let LiveClient { node, ip, instance, version, started, proto, data } = client;
+    ClientRow { role, of: name.to_owned(), ip, instance, version, started, moves, proto, data, node }
 }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
+    ops::Deref,
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
@@ -17,7 +18,13 @@ use zms_sdk::{
 
 use super::{details::Details, history::History};
 use crate::{
-    ops::{placement::LoadRow, unhandled::Unhandled},
+    ops::{
+        clients::ClientRow,
+        doctor::finding::Merged,
+        metrics::rows::{GroupRow, TopicRow},
+        placement::LoadRow,
+        unhandled::Unhandled,
+    },
     time::now_ms,
 };
 
@@ -33,9 +40,9 @@ pub(super) struct Store {
     pub(super) traffic: Source<Traffic>,
     /// By group.
     pub(super) unhandled: Source<BTreeMap<String, GroupFailures>>,
-    pub(super) clients: Source<Vec<Value>>,
-    pub(super) migrations: Source<Vec<Value>>,
-    pub(super) findings: Source<Vec<Value>>,
+    pub(super) clients: Source<Rows<ClientRow>>,
+    pub(super) migrations: Source<Rows<MigrationRow>>,
+    pub(super) findings: Source<Rows<Merged>>,
     /// The rows of `zmsctl pool show`.
     pub(super) pools: Source<Vec<LoadRow>>,
     /// What each running migration waits for, by [`migration_key`].
@@ -72,9 +79,64 @@ impl Store {
     }
 }
 
+/// The rows of a table, with the JSON that requests search and sort.
+#[derive(Debug)]
+pub(super) struct Rows<T> {
+    typed: Vec<T>,
+    json: Vec<Value>,
+}
+
+impl<T> Rows<T> {
+    pub(super) fn with_json(&self) -> impl Iterator<Item = (&T, &Value)> {
+        self.typed.iter().zip(&self.json)
+    }
+}
+
+impl<T: Serialize> From<Vec<T>> for Rows<T> {
+    fn from(typed: Vec<T>) -> Self {
+        Self { json: typed.iter().map(|row| json!(row)).collect(), typed }
+    }
+}
+
+impl<T> Default for Rows<T> {
+    fn default() -> Self {
+        Self { typed: Vec::new(), json: Vec::new() }
+    }
+}
+
+impl<T> Deref for Rows<T> {
+    type Target = [T];
+
+    fn deref(&self) -> &[T] {
+        &self.typed
+    }
+}
+
+/// A running migration. One whose record is unreadable has only a topic, a phase and a description.
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct MigrationRow {
+    pub(super) topic: String,
+    pub(super) id: Option<String>,
+    pub(super) from: Option<String>,
+    pub(super) to: Option<String>,
+    pub(super) mode: Option<String>,
+    pub(super) phase: String,
+    pub(super) phases: Option<Vec<String>>,
+    pub(super) description: String,
+    pub(super) started_at_ms: Option<u64>,
+    pub(super) begun_by: Option<String>,
+}
+
+impl MigrationRow {
+    pub(super) fn key(&self) -> String {
+        migration_key(&self.topic, self.id.as_deref().unwrap_or_default(), &self.phase)
+    }
+}
+
 /// Identifies one phase of one migration, because blockers say nothing about another.
-pub(super) fn migration_key(migration: &Value) -> String {
-    format!("{} {} {}", migration["topic"], migration["id"], migration["phase"])
+pub(super) fn migration_key(topic: &str, id: &str, phase: &str) -> String {
+    format!("{topic} {id} {phase}")
 }
 
 /// A cluster and the result of its probes. It has none of the entry's properties, which can hold secrets.
@@ -103,8 +165,8 @@ pub(super) enum ClusterState {
 /// The rows of `zmsctl top`.
 #[derive(Debug, Default)]
 pub(super) struct Traffic {
-    pub(super) topics: Vec<Value>,
-    pub(super) groups: Vec<Value>,
+    pub(super) topics: Rows<TopicRow>,
+    pub(super) groups: Rows<GroupRow>,
     /// By cluster.
     pub(super) totals: BTreeMap<String, Totals>,
     /// The reasons why some values are unknown.

@@ -21,13 +21,13 @@ use tokio::{
 
 use self::{
     screen::{KeyAction, Screen},
-    table::{GROUP_COLUMNS, Sort, TOPIC_COLUMNS},
+    table::{GROUP_COLUMNS, Sort, TOPIC_COLUMNS, Tables},
 };
 use crate::{
     args::WindowArgs,
     context::{Context, Output},
     error::CommandError,
-    ops::metrics::{Brokers, Sampler, StatsReader, collector::Snapshot, rows::Tables},
+    ops::metrics::{Brokers, Sampler, StatsReader, collector::Snapshot, rows::Rows},
     output::{
         print::{self, note},
         view::{View, list},
@@ -98,7 +98,7 @@ impl TopArgs {
 
     fn tables(&self, snapshot: &Snapshot, reader: &StatsReader) -> Tables {
         let stats = reader.snapshot();
-        Tables::new(snapshot, &stats, &reader.problems(), &self.filter).sorted(self.sort, false)
+        Tables::from(Rows::new(snapshot, &stats, &reader.problems(), &self.filter)).sorted(self.sort, false)
     }
 
     async fn print_once(&self, sampler: &mut Sampler, reader: &StatsReader) -> Result<View, CommandError> {
@@ -159,8 +159,8 @@ impl TopArgs {
         let mut terminal = ratatui::try_init().map_err(|error| terminal_error(&error))?;
         let ended = loop {
             let stats = reader.snapshot();
-            let tables = Tables::new(&snapshots.borrow(), &stats, &reader.problems(), &screen.filter);
-            let tables = tables.sorted(screen.sort, screen.is_reversed);
+            let rows = Rows::new(&snapshots.borrow(), &stats, &reader.problems(), &screen.filter);
+            let tables = Tables::from(rows).sorted(screen.sort, screen.is_reversed);
             if let Err(error) = terminal.draw(|frame| screen.draw(frame, &tables, &sanitize(address))) {
                 break Err(terminal_error(&error));
             }

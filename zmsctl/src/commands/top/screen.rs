@@ -12,10 +12,9 @@ use serde_json::Value;
 
 use super::{
     layout::{Column, fit, shorten},
-    table::{GROUP_COLUMNS, Sort, TOPIC_COLUMNS},
+    table::{GROUP_COLUMNS, Sort, TOPIC_COLUMNS, Tables},
 };
 use crate::{
-    ops::metrics::rows::Tables,
     output::view::cell,
     text::{plural, sanitize},
 };

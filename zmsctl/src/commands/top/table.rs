@@ -1,8 +1,11 @@
 //! Sorts the rows of the topic and group tables.
 
-use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
-use crate::ops::metrics::rows::Tables;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::ops::metrics::rows::Rows;
 
 pub(super) const TOPIC_COLUMNS: &[&str] =
     &["topic", "cluster", "instances", "rate", "source", "failures", "p50Ms", "p99Ms", "maxMs"];
@@ -47,6 +50,24 @@ impl Sort {
     }
 }
 
+/// The [`Rows`] by column name, which is how the screen sorts and lays them out.
+#[derive(Debug, Default)]
+pub(super) struct Tables {
+    pub(super) topics: Vec<Value>,
+    pub(super) groups: Vec<Value>,
+    pub(super) problems: Vec<String>,
+    pub(super) offset_problems: BTreeMap<String, String>,
+    pub(super) pending: Option<Instant>,
+}
+
+impl From<Rows> for Tables {
+    fn from(Rows { topics, groups, problems, offset_problems, pending }: Rows) -> Self {
+        let topics = topics.iter().map(|row| json!(row)).collect();
+        let groups = groups.iter().map(|row| json!(row)).collect();
+        Self { topics, groups, problems, offset_problems, pending }
+    }
+}
+
 impl Tables {
     /// Sorts numbers in descending and names in ascending order, unless `is_reversed`.
     pub(super) fn sorted(mut self, sort: Sort, is_reversed: bool) -> Self {
@@ -75,8 +96,6 @@ fn name(row: &Value) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
     use crate::ops::metrics::{ClientStats, Kind, Observation, OffsetRate, collector::Snapshot};
 
@@ -100,7 +119,7 @@ mod tests {
             ((Kind::Topic, "refunds".to_owned()), busy(20.0)),
             ((Kind::Group, "billing".to_owned()), busy(9.0)),
         ];
-        Tables::new(&snapshot, &stats.into(), &BTreeMap::new(), filter)
+        Rows::new(&snapshot, &stats.into(), &BTreeMap::new(), filter).into()
     }
 
     fn names(rows: &[Value]) -> Vec<&str> {

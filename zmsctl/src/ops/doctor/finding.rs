@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::text::{first_few, sanitize};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub(crate) enum Severity {
     /// Something is broken, or will fail when it is needed.
     Error,
@@ -27,7 +28,7 @@ impl Severity {
 }
 
 /// A problem with its impact and its remedy.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct Finding {
     pub(crate) severity: Severity,
     /// `registry`, or the kind and name of an entry: `topic orders`.
@@ -36,9 +37,19 @@ pub(crate) struct Finding {
     pub(crate) meaning: String,
     pub(crate) action: String,
     /// The cluster that the check could not read.
+    #[serde(skip)]
     unread_cluster: Option<String>,
     /// Whether this finding says why that cluster cannot be read.
+    #[serde(skip)]
     is_cause: bool,
+}
+
+/// A finding that stands for the equal ones of several entries.
+#[derive(Debug, Serialize)]
+pub(crate) struct Merged {
+    #[serde(flatten)]
+    pub(crate) finding: Finding,
+    pub(crate) subjects: Vec<String>,
 }
 
 impl Finding {
@@ -89,16 +100,6 @@ impl Finding {
         Self { is_cause: true, ..self.without_reading(cluster) }
     }
 
-    pub(crate) fn json(&self) -> Value {
-        json!({
-            "severity": self.severity.as_str(),
-            "subject": self.subject,
-            "found": self.found,
-            "meaning": self.meaning,
-            "action": self.action,
-        })
-    }
-
     /// Formats this finding once for all of `subjects`, of which its own is the first.
     fn text(&self, subjects: &[&str]) -> String {
         let shown = [&self.subject, &self.found, &self.meaning, &self.action].map(|text| sanitize(text));
@@ -126,13 +127,12 @@ pub(crate) fn list(findings: &[Finding]) -> String {
 }
 
 /// Merges findings as [`list`] does.
-pub(crate) fn merged_json(findings: &[Finding]) -> Vec<Value> {
-    let json = |(finding, subjects): (&Finding, Vec<&str>)| {
-        let mut json = finding.json();
-        json["subjects"] = json!(subjects);
-        json
+pub(crate) fn merged(findings: &[Finding]) -> Vec<Merged> {
+    let owned = |(finding, subjects): (&Finding, Vec<&str>)| Merged {
+        finding: finding.clone(),
+        subjects: subjects.into_iter().map(str::to_owned).collect(),
     };
-    merge(findings).into_iter().map(json).collect()
+    merge(findings).into_iter().map(owned).collect()
 }
 
 /// Counts the findings of a severity as [`list`] prints them.

@@ -21,12 +21,12 @@ mod standby;
 mod topic;
 mod unread;
 
-use serde_json::Value;
 use zms_sdk::{ClusterName, TopicName};
 
-pub(crate) use self::snapshot::Scope;
 use self::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::{context::Context, error::CommandError};
+
+pub(crate) use self::snapshot::Scope;
 
 /// Says what to check. The default is everything.
 #[derive(Debug, Default)]
@@ -66,6 +66,6 @@ impl Request {
 }
 
 /// Runs all checks. A finding that applies to several entries is returned once, with their names in `subjects`.
-pub(crate) async fn merged_findings(context: &Context) -> Result<Vec<Value>, CommandError> {
-    Ok(finding::merged_json(&Request::default().examine(context).await?.1))
+pub(crate) async fn merged_findings(context: &Context) -> Result<Vec<finding::Merged>, CommandError> {
+    Ok(finding::merged(&Request::default().examine(context).await?.1))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
+use serde::Serialize;
 use tokio::time::Instant;
 
 use super::collector::Snapshot;
@@ -10,9 +10,9 @@ use crate::ops::metrics::{ClientStats, Kind, Summary, Unknown};
 
 /// The topics and groups that are registered or reported.
 #[derive(Debug, Default)]
-pub(crate) struct Tables {
-    pub(crate) topics: Vec<Value>,
-    pub(crate) groups: Vec<Value>,
+pub(crate) struct Rows {
+    pub(crate) topics: Vec<TopicRow>,
+    pub(crate) groups: Vec<GroupRow>,
     /// The reasons why some values are unknown.
     pub(crate) problems: Vec<String>,
     /// For each cluster, the first reason why offsets are unknown.
@@ -21,7 +21,40 @@ pub(crate) struct Tables {
     pub(crate) pending: Option<Instant>,
 }
 
-impl Tables {
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct TopicRow {
+    pub(crate) topic: String,
+    #[serde(flatten)]
+    pub(crate) figures: Figures,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct GroupRow {
+    pub(crate) group: String,
+    #[serde(flatten)]
+    pub(crate) figures: Figures,
+    pub(crate) lag: Option<i64>,
+    /// Only `serve` lists them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) topics: Option<Vec<String>>,
+}
+
+/// The measurements of a topic or group. An unknown one is `None`.
+#[derive(Debug, Clone, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Figures {
+    /// `None` for a name that clients report, and that is not registered.
+    pub(crate) cluster: Option<String>,
+    pub(crate) instances: Option<usize>,
+    pub(crate) rate: Option<f64>,
+    pub(crate) failures: Option<f64>,
+    pub(crate) p50_ms: Option<f64>,
+    pub(crate) p99_ms: Option<f64>,
+    pub(crate) max_ms: Option<f64>,
+    pub(crate) source: Option<&'static str>,
+}
+
+impl Rows {
     /// Includes only names that contain `filter`. `problems` has the kinds whose reports may be missing.
     pub(crate) fn new(
         snapshot: &Snapshot,
@@ -45,13 +78,12 @@ impl Tables {
             {
                 tables.offset_problems.entry(cluster.clone()).or_insert_with(|| unknown.reason.clone());
             }
-            let row = |names| row(names, summary, &reports.unwrap_or_default());
+            let figures = Figures::new(cluster, summary, &reports.unwrap_or_default());
             match kind {
-                Kind::Topic => tables.topics.push(row(json!({ "topic": name, "cluster": cluster }))),
+                Kind::Topic => tables.topics.push(TopicRow { topic: name.clone(), figures }),
                 Kind::Group => {
-                    let mut row = row(json!({ "group": name, "cluster": cluster }));
-                    row["lag"] = json!(observed.and_then(|it| it.lag));
-                    tables.groups.push(row);
+                    let lag = observed.and_then(|it| it.lag);
+                    tables.groups.push(GroupRow { group: name.clone(), figures, lag, topics: None });
                 }
             }
         }
@@ -59,23 +91,29 @@ impl Tables {
     }
 }
 
-/// Adds the measurements to a row.
-fn row(mut row: Value, summary: Summary, reported: &ClientStats) -> Value {
-    row["instances"] = json!(summary.instances);
-    // A zero from some of the clients says nothing about the others.
-    let [rate, failures] = [summary.rate, summary.failures]
-        .map(|rate| rate.ok().filter(|it| !it.is_partial || it.per_second >= 0.05));
-    let timed = |ms: f64| (ms > 0.0).then_some(ms);
-    let numbers = [
-        ("rate", rate.map(|rate| rate.per_second)),
-        ("failures", failures.map(|failures| failures.per_second)),
-        ("p50Ms", timed(reported.median_ms)),
-        ("p99Ms", timed(reported.p99_ms)),
-        ("maxMs", timed(reported.max_ms)),
-    ];
-    for (column, number) in numbers {
-        row[column] = json!(number.map(|number| (number * 10.0).round() / 10.0));
+impl GroupRow {
+    #[expect(clippy::cast_precision_loss, reason = "a lag is far below 2^53")]
+    pub(crate) fn lag_as_f64(&self) -> Option<f64> {
+        self.lag.map(|lag| lag as f64)
     }
-    row["source"] = json!(rate.map(|rate| rate.source));
-    row
+}
+
+impl Figures {
+    fn new(cluster: Option<String>, summary: Summary, reported: &ClientStats) -> Self {
+        // A zero from some of the clients says nothing about the others.
+        let [rate, failures] = [summary.rate, summary.failures]
+            .map(|rate| rate.ok().filter(|it| !it.is_partial || it.per_second >= 0.05));
+        let rounded = |number: f64| (number * 10.0).round() / 10.0;
+        let timed = |ms: f64| (ms > 0.0).then(|| rounded(ms));
+        Self {
+            cluster,
+            instances: summary.instances,
+            rate: rate.map(|rate| rounded(rate.per_second)),
+            failures: failures.map(|failures| rounded(failures.per_second)),
+            p50_ms: timed(reported.median_ms),
+            p99_ms: timed(reported.p99_ms),
+            max_ms: timed(reported.max_ms),
+            source: rate.map(|rate| rate.source),
+        }
+    }
 }

@@ -16,8 +16,11 @@ use zms_sdk::{
 
 use super::{Collectors, Schedule, catch_panic};
 use crate::{
-    commands::serve::store::migration_key, error::CommandError, migration::progress,
-    ops::migration::messages, time::now_ms,
+    commands::serve::store::{MigrationRow, Rows, migration_key},
+    error::CommandError,
+    migration::progress,
+    ops::migration::messages,
+    time::now_ms,
 };
 
 /// Registry requests in flight at a time.
@@ -31,7 +34,7 @@ impl Collectors {
         self.repeat(&self.store.migrations, Schedule::MIGRATIONS, async || self.migrations().await).await;
     }
 
-    async fn migrations(&self) -> Result<Vec<Value>, CommandError> {
+    async fn migrations(&self) -> Result<Rows<MigrationRow>, CommandError> {
         let (registry, admin) = (self.registry().await?, self.admin().await?);
         let names = registry.children(path::MIGRATIONS).await.map_err(AdminError::from)?.unwrap_or_default();
         let topics: Vec<_> = names.iter().filter_map(|name| TopicName::new(name).ok()).collect();
@@ -44,16 +47,17 @@ impl Collectors {
                     Ok(record) => {
                         rows.extend(record.filter(MigrationRecord::is_running).map(|it| row(topic, &it)));
                     }
-                    Err(error @ AdminError::Unreadable(_)) => rows.push(json!({
-                        "topic": topic.as_str(),
-                        "phase": "unreadable",
-                        "description": error.to_string(),
-                    })),
+                    Err(error @ AdminError::Unreadable(_)) => rows.push(MigrationRow {
+                        topic: topic.to_string(),
+                        phase: "unreadable".to_owned(),
+                        description: error.to_string(),
+                        ..MigrationRow::default()
+                    }),
                     Err(error) => return Err(error.into()),
                 }
             }
         }
-        Ok(rows)
+        Ok(rows.into())
     }
 
     pub(super) async fn find_blockers(&self) {
@@ -61,7 +65,7 @@ impl Collectors {
         let mut migrator = None;
         loop {
             let running = self.store.migrations.get();
-            let keys: HashSet<_> = running.iter().map(migration_key).collect();
+            let keys: HashSet<_> = running.iter().map(MigrationRow::key).collect();
             self.store.blockers.lock().retain(|key, _| keys.contains(key));
             if running.is_empty() {
                 migrator = None;
@@ -69,7 +73,7 @@ impl Collectors {
                 migrator = self.context.migrator().await.ok();
             }
             if let Some(migrator) = &migrator {
-                stream::iter(&*running)
+                stream::iter(running.iter())
                     .for_each_concurrent(CONCURRENT, |row| self.examine(migrator, row))
                     .await;
             }
@@ -78,31 +82,31 @@ impl Collectors {
     }
 
     /// A failure leaves the last blockers in place, with their time.
-    async fn examine(&self, migrator: &Migrator, row: &Value) {
-        let Some(Ok(topic)) = row["topic"].as_str().map(TopicName::new) else { return };
+    async fn examine(&self, migrator: &Migrator, row: &MigrationRow) {
+        let Ok(topic) = TopicName::new(&row.topic) else { return };
         if let Ok(Some(status)) = catch_panic(async { Ok(migrator.status(&topic).await?) }).await {
-            let key = json!({ "topic": topic.as_str(), "id": status.id, "phase": status.phase.to_string() });
-            self.store.blockers.lock().insert(migration_key(&key), Arc::new(blockers(&status)));
+            let key = migration_key(topic.as_str(), &status.id, &status.phase.to_string());
+            self.store.blockers.lock().insert(key, Arc::new(blockers(&status)));
         }
     }
 }
 
-fn row(topic: &TopicName, record: &MigrationRecord) -> Value {
+fn row(topic: &TopicName, record: &MigrationRecord) -> MigrationRow {
     let [from, to] = [&record.from, &record.to].map(|cluster| cluster.as_ref().map(ClusterName::as_str));
     let description =
         messages::describe_phase(&record.mode, &record.phase, from.unwrap_or("?"), to.unwrap_or("?"));
-    json!({
-        "topic": topic.as_str(),
-        "id": record.id,
-        "from": from,
-        "to": to,
-        "mode": record.mode.to_string(),
-        "phase": record.phase.to_string(),
-        "phases": messages::phases(&record.mode).iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "description": description,
-        "startedAtMs": record.started_at_ms,
-        "begunBy": record.coordinator,
-    })
+    MigrationRow {
+        topic: topic.to_string(),
+        id: Some(record.id.clone()),
+        from: from.map(str::to_owned),
+        to: to.map(str::to_owned),
+        mode: Some(record.mode.to_string()),
+        phase: record.phase.to_string(),
+        phases: Some(messages::phases(&record.mode).iter().map(ToString::to_string).collect()),
+        description,
+        started_at_ms: Some(record.started_at_ms),
+        begun_by: Some(record.coordinator.clone()),
+    }
 }
 
 /// The lines of `zmsctl migrate status`.

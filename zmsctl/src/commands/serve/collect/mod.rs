@@ -127,7 +127,8 @@ impl Collectors {
             Job::Findings => {
                 // In a large registry, the checks would delay the first list of topics.
                 self.store.traffic.first_round().await;
-                let findings = async || Box::pin(doctor::merged_findings(&self.context)).await;
+                let findings =
+                    async || Box::pin(doctor::merged_findings(&self.context)).await.map(Into::into);
                 let pools = async || Box::pin(placement::all_rows(&self.context, |_, _| true)).await;
                 join!(
                     self.repeat(&self.store.findings, Schedule::FINDINGS, findings),

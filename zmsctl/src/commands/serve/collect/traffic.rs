@@ -5,7 +5,6 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use serde_json::{Value, json};
 use tokio::time::sleep;
 use zms_sdk::ClusterName;
 
@@ -19,7 +18,11 @@ use crate::{
         },
     },
     error::CommandError,
-    ops::metrics::{Brokers, Kind, Sampler, StatsReader, Unknown, collector::Snapshot, rows::Tables},
+    ops::metrics::{
+        Brokers, Kind, Sampler, StatsReader, Unknown,
+        collector::Snapshot,
+        rows::{GroupRow, Rows, TopicRow},
+    },
     output::print::note,
     time::now_ms,
 };
@@ -58,16 +61,15 @@ impl Collectors {
             let missing = |kind| (kind, CommandError::Missing(NO_STATISTICS.to_owned()).into());
             (BTreeMap::new(), [Kind::Topic, Kind::Group].map(missing).into())
         };
-        let Tables { topics, mut groups, mut problems, offset_problems, .. } =
-            Tables::new(&snapshot, &stats, &problems, "");
+        let Rows { topics, mut groups, mut problems, offset_problems, .. } =
+            Rows::new(&snapshot, &stats, &problems, "");
         problems.extend(offset_problems.into_values());
         for group in &mut groups {
-            let topics = group["group"].as_str().and_then(|name| snapshot.group_topics.get(name));
-            group["topics"] = json!(topics.map_or(&[][..], Vec::as_slice));
+            group.topics = Some(snapshot.group_topics.get(&group.group).cloned().unwrap_or_default());
         }
         let totals = totals(&topics, &groups);
         self.entries.store(totals.values().map(|it| it.topics + it.groups).sum(), Ordering::Relaxed);
-        Ok(Traffic { topics, groups, totals, problems })
+        Ok(Traffic { topics: topics.into(), groups: groups.into(), totals, problems })
     }
 
     pub(super) fn clusters_in(&self, states: &[ClusterState]) -> HashMap<ClusterName, Unknown> {
@@ -117,23 +119,24 @@ impl Collectors {
 }
 
 /// Adds up the rates of each cluster's topics, and the lags of its groups.
-fn totals(topics: &[Value], groups: &[Value]) -> BTreeMap<String, Totals> {
-    let add = |sum: &mut Option<f64>, value: &Value| {
-        if let Some(value) = value.as_f64() {
+fn totals(topics: &[TopicRow], groups: &[GroupRow]) -> BTreeMap<String, Totals> {
+    let add = |sum: &mut Option<f64>, value: Option<f64>| {
+        if let Some(value) = value {
             *sum = Some(((sum.unwrap_or(0.0) + value) * 10.0).round() / 10.0);
         }
     };
     let mut totals = BTreeMap::<String, Totals>::new();
-    for row in topics.iter().chain(groups) {
-        let Some(cluster) = row["cluster"].as_str() else { continue };
-        let total = totals.entry(cluster.to_owned()).or_default();
-        if row.get("topic").is_some() {
-            total.topics += 1;
-            add(&mut total.rate, &row["rate"]);
-        } else {
-            total.groups += 1;
-            add(&mut total.lag, &row["lag"]);
-        }
+    for TopicRow { figures, .. } in topics {
+        let Some(cluster) = &figures.cluster else { continue };
+        let total = totals.entry(cluster.clone()).or_default();
+        total.topics += 1;
+        add(&mut total.rate, figures.rate);
+    }
+    for row in groups {
+        let Some(cluster) = &row.figures.cluster else { continue };
+        let total = totals.entry(cluster.clone()).or_default();
+        total.groups += 1;
+        add(&mut total.lag, row.lag_as_f64());
     }
     totals
 }
@@ -141,31 +144,35 @@ fn totals(topics: &[Value], groups: &[Value]) -> BTreeMap<String, Totals> {
 /// Leaves out names that are only reported, because anyone can write to the statistics topics.
 fn samples(traffic: &Traffic) -> impl Iterator<Item = Sample<'_>> {
     let clusters = traffic.totals.iter().map(|(name, it)| (Subject::Cluster, name.as_str(), it.rate, it.lag));
-    let tables = [(Subject::Topic, "topic", &traffic.topics), (Subject::Group, "group", &traffic.groups)];
-    clusters.chain(tables.into_iter().flat_map(|(subject, key, rows)| {
-        let registered = rows.iter().filter(|row| !row["cluster"].is_null());
-        registered.filter_map(move |row| {
-            Some((subject, row[key].as_str()?, row["rate"].as_f64(), row["lag"].as_f64()))
-        })
-    }))
+    let topics = traffic.topics.iter().filter(|row| row.figures.cluster.is_some());
+    let topics = topics.map(|row| (Subject::Topic, row.topic.as_str(), row.figures.rate, None));
+    let groups = traffic.groups.iter().filter(|row| row.figures.cluster.is_some());
+    let groups = groups.map(|row| (Subject::Group, row.group.as_str(), row.figures.rate, row.lag_as_f64()));
+    clusters.chain(topics).chain(groups)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ops::metrics::rows::Figures;
 
     #[test]
     fn a_total_is_unknown_only_if_all_of_its_values_are() {
-        let topic = |cluster: Option<&str>, rate: Option<f64>| json!({ "topic": "t", "cluster": cluster, "rate": rate });
-        let (a, b) = (Some("a"), Some("b"));
+        let figures = |cluster: Option<&str>, rate| Figures {
+            cluster: cluster.map(str::to_owned),
+            rate,
+            ..Figures::default()
+        };
         let topics = [
-            topic(a, Some(0.1)),
-            topic(a, Some(0.2)),
-            topic(a, None),
-            topic(b, None),
-            topic(None, Some(9.0)),
-        ];
-        let totals = totals(&topics, &[json!({ "group": "g", "cluster": "b", "rate": 5.0, "lag": 7 })]);
+            (Some("a"), Some(0.1)),
+            (Some("a"), Some(0.2)),
+            (Some("a"), None),
+            (Some("b"), None),
+            (None, Some(9.0)),
+        ]
+        .map(|(cluster, rate)| TopicRow { topic: "t".to_owned(), figures: figures(cluster, rate) });
+        let group = GroupRow { figures: figures(Some("b"), Some(5.0)), lag: Some(7), ..GroupRow::default() };
+        let totals = totals(&topics, &[group]);
         assert_eq!(totals.len(), 2);
         assert_eq!(totals["a"], Totals { topics: 3, groups: 0, rate: Some(0.3), lag: None });
         assert_eq!(totals["b"], Totals { topics: 1, groups: 1, rate: None, lag: Some(7.0) });

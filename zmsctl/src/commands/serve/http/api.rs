@@ -14,8 +14,9 @@ use crate::{
     commands::serve::{
         details::Detail,
         history::Subject,
-        store::{Freshness, Store, migration_key},
+        store::{Freshness, Rows, Store},
     },
+    ops::doctor::finding::Severity,
     time::now_ms,
 };
 
@@ -70,13 +71,12 @@ impl Table {
     /// Returns one page of the table.
     pub(super) fn page(self, store: &Store, query: &str) -> Result<Value, String> {
         let query = Query::parse(query, self.columns())?;
-        let plain = |rows: &[Value]| (rows.len(), query.select(rows.iter().map(Row::plain)));
         let (source, (total, (matched, mut rows))) = match self {
             Self::Topics => ("traffic", topics(store, &query)),
             Self::Groups => ("traffic", groups(store, &query)),
-            Self::Clients => ("clients", plain(&store.clients.get())),
+            Self::Clients => ("clients", plain(&store.clients.get(), &query)),
             Self::Migrations => ("migrations", migrations(store, &query)),
-            Self::Findings => ("findings", plain(&store.findings.get())),
+            Self::Findings => ("findings", plain(&store.findings.get(), &query)),
         };
         match self {
             Self::Topics => add_trends(store, Subject::Topic, "topic", &mut rows),
@@ -93,15 +93,18 @@ impl Table {
 /// The number of all rows, the number of matching rows, and a page of those.
 type Selection = (usize, (usize, Vec<Value>));
 
+fn plain<T>(rows: &Rows<T>, query: &Query) -> Selection {
+    (rows.len(), query.select(rows.with_json().map(|(_, json)| Row::plain(json))))
+}
+
 fn topics(store: &Store, query: &Query) -> Selection {
     let (traffic, migrations, controller) =
         (store.traffic.get(), store.migrations.get(), store.controller.lock().clone());
     let phases: HashMap<_, _> =
-        migrations.iter().map(|row| (row["topic"].as_str(), json!({ "migration": row["phase"] }))).collect();
-    let rows = traffic.topics.iter().map(|row| {
-        let name = row["topic"].as_str();
+        migrations.iter().map(|row| (&row.topic, json!({ "migration": row.phase }))).collect();
+    let rows = traffic.topics.with_json().map(|(row, json)| {
         // The controller's `cluster` comes first, so that it agrees with `standby`.
-        Row([name.and_then(|name| controller.topics.get(name)), phases.get(&name), Some(row)])
+        Row([controller.topics.get(&row.topic), phases.get(&row.topic), Some(json)])
     });
     (traffic.topics.len(), query.select(rows))
 }
@@ -109,18 +112,18 @@ fn topics(store: &Store, query: &Query) -> Selection {
 fn groups(store: &Store, query: &Query) -> Selection {
     let traffic = store.traffic.get();
     let unhandled = store.unhandled.get();
-    let rows = traffic.groups.iter().map(|row| {
-        let failures = row["group"].as_str().and_then(|name| unhandled.get(name));
-        Row([Some(row), failures.map(|it| &it.fields), None])
-    });
+    let rows = traffic
+        .groups
+        .with_json()
+        .map(|(row, json)| Row([Some(json), unhandled.get(&row.group).map(|it| &it.fields), None]));
     (traffic.groups.len(), query.select(rows))
 }
 
 fn migrations(store: &Store, query: &Query) -> Selection {
     let (migrations, blockers) = (store.migrations.get(), store.blockers.lock().clone());
     let rows = migrations
-        .iter()
-        .map(|row| Row([Some(row), blockers.get(&migration_key(row)).map(|it| &**it), None]));
+        .with_json()
+        .map(|(row, json)| Row([Some(json), blockers.get(&row.key()).map(|it| &**it), None]));
     (migrations.len(), query.select(rows))
 }
 
@@ -146,7 +149,7 @@ pub(super) fn status(store: &Store) -> Value {
     for state in controller.topics.values().filter_map(|topic| topic["failover"].as_str()) {
         *failover.entry(state).or_default() += 1;
     }
-    let found = |severity: &str| findings.iter().filter(|finding| finding["severity"] == severity).count();
+    let found = |severity| findings.iter().filter(|it| it.finding.severity == severity).count();
     json!({
         "version": env!("CARGO_PKG_VERSION"),
         "nowMs": now_ms(),
@@ -158,9 +161,9 @@ pub(super) fn status(store: &Store) -> Value {
             "groups": traffic.groups.len(),
             "clients": store.clients.get().len(),
             "migrations": store.migrations.get().len(),
-            "errors": found("error"),
-            "warnings": found("warning"),
-            "notes": found("note"),
+            "errors": found(Severity::Error),
+            "warnings": found(Severity::Warning),
+            "notes": found(Severity::Note),
         },
         "problems": traffic.problems,
         "failover": failover,

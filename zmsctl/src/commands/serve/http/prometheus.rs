@@ -8,17 +8,19 @@ use serde_json::Value;
 
 use crate::{
     commands::serve::store::{ClusterState, Controller, GroupFailures, Store},
-    ops::unhandled::Unhandled,
+    ops::{doctor::finding::Severity, metrics::rows::Figures, unhandled::Unhandled},
 };
 
 pub(super) const TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// The gauges of topics and of groups: the column of `top`, its divisor, the name's suffix and the help text.
-const COLUMNS: [(&str, f64, &str, &str); 4] = [
-    ("instances", 1.0, "instances", "Connected clients."),
-    ("rate", 1.0, "messages_per_second", "Messages sent or handled per second."),
-    ("failures", 1.0, "failures_per_second", "Failed sends or handler calls per second."),
-    ("p99Ms", 1000.0, "latency_p99_seconds", "The 99th percentile of the slowest instance."),
+type Measure = fn(&Figures) -> Option<f64>;
+
+/// The gauges of topics and of groups: the value, the name's suffix and the help text.
+const GAUGES: [(Measure, &str, &str); 4] = [
+    (|it| Some(u32::try_from(it.instances?).ok()?.into()), "instances", "Connected clients."),
+    (|it| it.rate, "messages_per_second", "Messages sent or handled per second."),
+    (|it| it.failures, "failures_per_second", "Failed sends or handler calls per second."),
+    (|it| Some(it.p99_ms? / 1000.0), "latency_p99_seconds", "The 99th percentile of the slowest instance."),
 ];
 
 pub(super) fn render(store: &Store) -> String {
@@ -51,33 +53,41 @@ pub(super) fn render(store: &Store) -> String {
     }
     if is_current("traffic") {
         let traffic = store.traffic.get();
-        for (kind, rows) in [("topic", &traffic.topics), ("group", &traffic.groups)] {
-            for (column, divisor, suffix, help) in COLUMNS {
-                out.gauge(&format!("{kind}_{suffix}"), help).column(kind, rows, column, divisor);
+        let topics: Vec<_> = traffic.topics.iter().map(|row| (&row.topic, &row.figures)).collect();
+        let groups: Vec<_> = traffic.groups.iter().map(|row| (&row.group, &row.figures)).collect();
+        for (kind, rows) in [("topic", topics), ("group", groups)] {
+            for (measure, suffix, help) in GAUGES {
+                let mut gauge = out.gauge(&format!("{kind}_{suffix}"), help);
+                for (name, figures) in &rows {
+                    gauge.of_entry((kind, name), figures, measure(figures));
+                }
             }
         }
-        out.gauge("group_lag", "Messages after the committed offsets.").column(
-            "group",
-            &traffic.groups,
-            "lag",
-            1.0,
-        );
+        let mut gauge = out.gauge("group_lag", "Messages after the committed offsets.");
+        for row in traffic.groups.iter() {
+            gauge.of_entry(("group", &row.group), &row.figures, row.lag_as_f64());
+        }
     }
     if is_current("unhandled") {
         unhandled(&mut out, &store.unhandled.get());
     }
     if is_current("migrations") {
         let mut gauge = out.gauge("migration_running", "1 for each running migration.");
-        for row in &*store.migrations.get() {
-            gauge.sample(&["topic", "from", "to", "mode", "phase"].map(|key| (key, text(&row[key]))), 1);
+        for row in store.migrations.get().iter() {
+            let [from, to, mode] =
+                [&row.from, &row.to, &row.mode].map(|it| it.as_deref().unwrap_or_default());
+            gauge.sample(
+                &[("topic", &row.topic), ("from", from), ("to", to), ("mode", mode), ("phase", &row.phase)],
+                1,
+            );
         }
     }
     if is_current("findings") {
         let (findings, mut gauge) =
             (store.findings.get(), out.gauge("findings", "The findings of zmsctl doctor."));
-        for severity in ["error", "warning", "note"] {
-            let count = findings.iter().filter(|finding| finding["severity"] == severity).count();
-            gauge.sample(&[("severity", severity)], u32::try_from(count).unwrap_or(u32::MAX));
+        for severity in [Severity::Error, Severity::Warning, Severity::Note] {
+            let count = findings.iter().filter(|it| it.finding.severity == severity).count();
+            gauge.sample(&[("severity", severity.as_str())], u32::try_from(count).unwrap_or(u32::MAX));
         }
     }
     let controller = store.controller.lock().clone();
@@ -176,11 +186,9 @@ impl Gauge<'_> {
     }
 
     /// Leaves out names that are only reported, because anyone can write to the statistics topics.
-    fn column(&mut self, kind: &str, rows: &[Value], column: &str, divisor: f64) {
-        for row in rows {
-            if let (Some(cluster), Some(value)) = (row["cluster"].as_str(), row[column].as_f64()) {
-                self.sample(&[(kind, text(&row[kind])), ("cluster", cluster)], value / divisor);
-            }
+    fn of_entry(&mut self, name: (&str, &str), figures: &Figures, value: Option<f64>) {
+        if let Some((cluster, value)) = figures.cluster.as_deref().zip(value) {
+            self.sample(&[name, ("cluster", cluster)], value);
         }
     }
 }
@@ -195,8 +203,11 @@ mod tests {
 
     use super::*;
     use crate::{
-        commands::serve::store::{Cluster, Traffic},
-        ops::placement::LoadRow,
+        commands::serve::store::{Cluster, MigrationRow, Traffic},
+        ops::{
+            metrics::rows::{GroupRow, TopicRow},
+            placement::LoadRow,
+        },
     };
 
     #[test]
@@ -204,8 +215,17 @@ mod tests {
         let store = Store::default();
         let registry = MemoryRegistry::new();
         store.session.get_or_init(|| registry.session());
-        let row = json!({ "cluster": "a", "instances": 1, "rate": 1, "failures": 1, "p99Ms": 1, "lag": 1 });
-        let rows = || vec![row.clone()];
+        let one = Some(1.0);
+        let figures = Figures {
+            cluster: Some("a".to_owned()),
+            instances: Some(1),
+            rate: one,
+            failures: one,
+            p99_ms: one,
+            ..Figures::default()
+        };
+        let topics = vec![TopicRow { figures: figures.clone(), ..TopicRow::default() }].into();
+        let groups = vec![GroupRow { figures, lag: Some(1), ..GroupRow::default() }].into();
         let cluster = Cluster {
             name: "a".to_owned(),
             bootstrap: None,
@@ -215,14 +235,14 @@ mod tests {
         };
         let next_in = Duration::from_secs(3600);
         store.clusters.publish(vec![cluster], next_in);
-        store.traffic.publish(Traffic { topics: rows(), groups: rows(), ..Traffic::default() }, next_in);
+        store.traffic.publish(Traffic { topics, groups, ..Traffic::default() }, next_in);
         let mut figures = Unhandled::default();
         figures.retries.topic = "retry.g".parse().ok();
         figures.dead_letter_topics.push("dlq.g".parse().unwrap());
         let failures = GroupFailures::new(&"a".parse().unwrap(), figures);
         store.unhandled.publish([("g".to_owned(), failures)].into(), next_in);
-        store.migrations.publish(rows(), next_in);
-        store.findings.publish(rows(), next_in);
+        store.migrations.publish(vec![MigrationRow::default()].into(), next_in);
+        store.findings.publish(Vec::new().into(), next_in);
         store.pools.publish(
             vec![LoadRow { pool: Some("main".to_owned()), load: Some(1.0), ..LoadRow::default() }],
             next_in,
