@@ -10,7 +10,7 @@ use zms_sdk::{
     admin::{Admin, AdminError, Format, GrayRelease, Safety},
 };
 
-use crate::{output::print::note, time::parse_duration};
+use crate::{ops::configs, output::print::note, time::parse_duration};
 
 /// The format of a registry entry.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
@@ -125,6 +125,13 @@ pub(crate) fn parse_key_value(text: &str) -> Result<(String, String), String> {
         Some((name, value)) if !name.trim().is_empty() => Ok((name.trim().to_owned(), value.to_owned())),
         _ => Err("expected name=value".to_owned()),
     }
+}
+
+/// Parses `name=value` for a Kafka topic, and converts a unit in the value.
+pub(crate) fn parse_config(text: &str) -> Result<(String, String), String> {
+    let (name, value) = parse_key_value(text)?;
+    let value = configs::parse(&name, &value);
+    Ok((name, value))
 }
 
 /// Parses `name=value` for a registry entry, and rewrites the value in the form that all client versions read.

@@ -9,6 +9,7 @@ use zms_sdk::{
     spi::{EngineError, MigrationClient},
 };
 
+use super::configs;
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
@@ -39,6 +40,8 @@ pub(crate) struct Partition {
 pub(crate) struct Setting {
     pub(crate) name: String,
     pub(crate) value: String,
+    /// The value with its unit.
+    pub(crate) shown: String,
     /// The topic overrides the brokers' default.
     pub(crate) is_own: bool,
 }
@@ -90,6 +93,7 @@ impl Description {
         if let Some(config) = client.topic_config(topic, timeout)? {
             let settings = config.settings.into_iter().map(|(name, value)| Setting {
                 is_own: config.overrides.contains(&name),
+                shown: configs::shown(&name, &value),
                 name,
                 value,
             });

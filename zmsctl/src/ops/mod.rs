@@ -6,6 +6,7 @@
 pub(crate) mod alteration;
 pub(crate) mod brokers;
 pub(crate) mod clients;
+pub(crate) mod configs;
 pub(crate) mod description;
 pub(crate) mod doctor;
 pub(crate) mod dry_run;

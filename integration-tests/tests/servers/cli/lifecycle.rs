@@ -59,7 +59,7 @@ fn a_config_changes_on_the_cluster_and_the_standby_or_on_neither() {
     let fixture = deployment("--config segment.ms=3600000");
     fixture.done("topic set $T --standby b");
     let both = || [fixture.source(), fixture.target()].map(|cluster| fixture.overrides(cluster));
-    let change = "topic alter $T --config retention.ms=7200000 --unset-config segment.ms";
+    let change = "topic alter $T --config retention.ms=2h --unset-config segment.ms";
     let plan = fixture.run(&format!("{change} --plan -o json")).expect(0).json();
     assert_eq!(plan["changes"].as_array().unwrap().len(), 4, "{plan}");
     for (invalid, code, reason) in [
@@ -78,14 +78,15 @@ fn a_config_changes_on_the_cluster_and_the_standby_or_on_neither() {
 
     fixture.done(change);
     assert_eq!(both(), [["retention.ms=7200000"]; 2]);
+    assert_contains(&fixture.done("topic show $T"), "retention.ms=2h");
     assert_contains(&fixture.done(change), "has these settings already");
 
     let file = fixture
-        .expand("[topics.$T]\ncluster = 'a'\nstandby = 'b'\npartitions = 2\nconfig.retention.ms = 9000000\n");
+        .expand("[topics.$T]\ncluster = 'a'\nstandby = 'b'\npartitions = 2\nconfig.retention.ms = '150m'\n");
     let apply = |flags: &[&str]| fixture.operator.feed(&[&["apply", "-"], flags].concat(), &file);
     assert_contains(
         &apply(&["--plan", "--exit-code"]).expect(23).stdout,
-        r#"- config."retention.ms" = "7200000""#,
+        r#"- config."retention.ms" = "2h""#,
     );
     apply(&[]).expect(0);
     assert_eq!(both(), [["retention.ms=9000000"]; 2]);

@@ -35,7 +35,7 @@ Acknowledged letters are recorded in the registry, and are not sent again. The c
 Ctrl-C, and the same command continues. Letters that arrive after it has started are left for the next replay.
 
 Examples:
-  zmsctl dlq replay billing --dry-run
+  zmsctl dlq replay billing --plan
   zmsctl dlq replay billing
   zmsctl dlq replay billing --error timeout --max 100 --force
 ";
@@ -48,7 +48,7 @@ pub(crate) struct ReplayArgs {
     #[command(flatten)]
     source: SourceArgs,
     /// Print the letters and the groups that would receive them, and change nothing.
-    #[arg(long)]
+    #[arg(long = "plan", visible_alias = "dry-run")]
     dry_run: bool,
     /// Replay even if other groups receive the letters too, or cannot be listed.
     #[arg(long)]

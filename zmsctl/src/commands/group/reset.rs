@@ -35,7 +35,7 @@ use crate::{
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
-  zmsctl group reset-offsets billing --to earliest --dry-run
+  zmsctl group reset-offsets billing --to earliest --plan
   zmsctl group reset-offsets billing --to 2024-05-01T12:00:00Z
   zmsctl group reset-offsets billing --to -2h                      # two hours ago
   zmsctl group reset-offsets billing --to 1234 --partition 3
@@ -72,7 +72,7 @@ pub(crate) struct ResetArgs {
     #[arg(long)]
     cluster: Option<ClusterName>,
     /// Print the new offsets without committing them.
-    #[arg(long)]
+    #[arg(long = "plan", visible_alias = "dry-run")]
     dry_run: bool,
 }
 
@@ -186,7 +186,7 @@ impl ResetArgs {
             let rows = rows.concat();
             let count = plural(rows.len() as u64, "partition");
             let result = if self.dry_run {
-                format!("Dry run: nothing was changed. Without --dry-run, {count} would be reset.")
+                format!("Dry run: nothing was changed. Without --plan, {count} would be reset.")
             } else {
                 let clusters: BTreeSet<_> = resets.iter().map(|reset| reset.cluster.as_str()).collect();
                 format!(

@@ -16,7 +16,7 @@ use crate::{error::CommandError, output::print::note, time::parse_duration};
 #[command(next_help_heading = "Failover")]
 pub(super) struct ControllerArgs {
     /// Report what the controller would do, without writing to the registry or taking part in the election.
-    #[arg(long)]
+    #[arg(long, visible_alias = "plan")]
     dry_run: bool,
     /// How long a cluster must be silent, or unable to accept writes, before it counts as down.
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = parse_duration)]

@@ -7,12 +7,13 @@ use serde_json::json;
 use zms_sdk::TopicName;
 
 use crate::{
-    args::parse_key_value,
+    args::parse_config,
     context::Context,
     error::CommandError,
     ops::{
         alteration::{Alteration, Change},
         brokers::Brokers,
+        configs,
     },
     output::{
         print::note,
@@ -24,8 +25,8 @@ pub(super) const EXAMPLES: &str = "\
 The brokers of both clusters validate the change before either applies it. Other settings stay as they are.
 
 Examples:
-  zmsctl topic alter orders --config retention.ms=86400000 --plan
-  zmsctl topic alter orders --config retention.ms=86400000 --unset-config segment.bytes
+  zmsctl topic alter orders --config retention.ms=1d --plan
+  zmsctl topic alter orders --config retention.ms=1d --unset-config segment.bytes
 ";
 
 #[derive(Debug, Args)]
@@ -33,8 +34,8 @@ Examples:
 pub(crate) struct AlterArgs {
     /// The topic name.
     name: TopicName,
-    /// A Kafka topic config. Repeatable.
-    #[arg(long, value_parser = parse_key_value, value_name = "NAME=VALUE")]
+    /// A Kafka topic config, such as retention.ms=7d or retention.bytes=10GiB. Repeatable.
+    #[arg(long, value_parser = parse_config, value_name = "NAME=VALUE")]
     config: Vec<(String, String)>,
     /// Return a config to the brokers' default. Repeatable.
     #[arg(long, value_name = "NAME")]
@@ -66,10 +67,17 @@ impl AlterArgs {
         }
         let row = |it: &Change| json!({ "cluster": it.cluster.as_str(), "config": it.name, "from": it.from, "to": it.to });
         let rows: Vec<_> = alteration.changes().map(row).collect();
+        let shown = |it: &Change| {
+            let [from, to] = [&it.from, &it.to].map(|value| Some(configs::shown(&it.name, value.as_ref()?)));
+            let to = to.unwrap_or_else(|| "default".to_owned());
+            json!({ "cluster": it.cluster.as_str(), "config": it.name, "from": from, "to": to })
+        };
+        let changes =
+            table(&["cluster", "config", "from", "to"], &alteration.changes().map(shown).collect::<Vec<_>>());
         let text = match (rows.is_empty(), self.plan) {
             (true, _) => format!("{} has these settings already\n", self.name),
-            (false, true) => table(&["cluster", "config", "from", "to"], &rows) + "Nothing was changed.\n",
-            (false, false) => table(&["cluster", "config", "from", "to"], &rows),
+            (false, true) => changes + "Nothing was changed.\n",
+            (false, false) => changes,
         };
         Ok(View::Report {
             value: json!({ "topic": self.name.as_str(), "plan": self.plan, "changes": rows }),

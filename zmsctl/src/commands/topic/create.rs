@@ -17,7 +17,7 @@ use zms_sdk::{
 
 use super::standby::StandbyArgs;
 use crate::{
-    args::{NewEntryArgs, parse_key_value},
+    args::{NewEntryArgs, parse_config},
     context::{Context, connect_cluster, run_blocking},
     error::CommandError,
     java_entries,
@@ -37,7 +37,7 @@ With --pool, the command chooses the cluster that has the lowest load with the t
 Examples:
   zmsctl topic create orders --pool main --partitions 12 --standby
   zmsctl topic create orders --cluster a --partitions 12 --replication 3 --register
-  zmsctl topic create orders --cluster b --partitions 12 --config retention.ms=604800000
+  zmsctl topic create orders --cluster b --partitions 12 --config retention.ms=7d
 ";
 
 #[derive(Debug, Args)]
@@ -59,8 +59,8 @@ pub(crate) struct CreateArgs {
     /// The replication factor. Default: that of the brokers.
     #[arg(long, value_parser = clap::value_parser!(i32).range(1..=100))]
     replication: Option<i32>,
-    /// A Kafka topic config. Repeatable.
-    #[arg(long, value_parser = parse_key_value, value_name = "NAME=VALUE")]
+    /// A Kafka topic config, such as retention.ms=7d or retention.bytes=10GiB. Repeatable.
+    #[arg(long, value_parser = parse_config, value_name = "NAME=VALUE")]
     config: Vec<(String, String)>,
     /// Also add the topic to the registry, unless it is already registered.
     #[arg(long)]

@@ -8,10 +8,13 @@ use crate::{
     context::Context,
     error::CommandError,
     ops::{
-        description::{Description, Partition},
+        description::{Description, Partition, Setting},
         failover,
     },
-    output::{print::note, view::View},
+    output::{
+        print::note,
+        view::{View, fields},
+    },
 };
 
 /// Shows whatever can be read. Only the topic's own entry is required.
@@ -40,14 +43,19 @@ pub(crate) async fn run(context: &Context, name: TopicName) -> Result<View, Comm
     shown["replication"] = json!(partitions.and_then(|all| all.iter().map(|it| it.replicas).min()));
     shown["leaderless"] = those(|it| !it.has_leader);
     shown["underReplicated"] = those(|it| it.in_sync < it.replicas);
-    let own = description
-        .settings
-        .map(|all| all.into_iter().filter(|it| it.is_own).map(|it| (it.name, it.value)).collect::<Value>());
-    shown["config"] = own.unwrap_or_default();
+    let own = |value: fn(&Setting) -> &String| {
+        let own = description.settings.as_ref().map(|all| all.iter().filter(|it| it.is_own));
+        own.map(|own| own.map(|it| (it.name.as_str(), value(it).as_str())).collect::<Value>())
+            .unwrap_or_default()
+    };
+    let with_units = own(|it| &it.shown);
+    shown["config"] = own(|it| &it.value);
     if let Some(failure) = description.failure {
         shown["kafkaError"] = failure.to_string().into();
     }
-    Ok(View::One(shown))
+    let value = shown.clone();
+    shown["config"] = with_units;
+    Ok(View::Report { value, text: fields(&shown), failure: None })
 }
 
 fn or_warn(what: &str, value: Result<Value, CommandError>) -> Value {

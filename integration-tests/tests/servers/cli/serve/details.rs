@@ -29,7 +29,7 @@ fn the_page_shows_partitions_settings_lag_and_owners() {
     let second = &described["partitions"][1];
     assert_eq!(json!([second["partition"], second["replicas"], second["inSync"]]), json!([1, 1, 1]));
     assert!(second["leader"].is_string(), "{second}");
-    let own = json!({ "name": "retention.ms", "value": "7200000", "isOwn": true });
+    let own = json!({ "name": "retention.ms", "value": "7200000", "shown": "2h", "isOwn": true });
     assert!(described["settings"].as_array().unwrap().contains(&own), "{described}");
 
     let lag = format!("/api/lag?group={topic}");
@@ -47,7 +47,7 @@ fn the_page_shows_partitions_settings_lag_and_owners() {
     if let Some(browser) = Browser::start() {
         browser.open(&format!("{}#topic?name={topic}", server.url));
         browser.await_text("h2", "2 partitions on a");
-        browser.await_text("td", "7200000");
+        browser.await_text("td", "2h");
         browser.open(&format!("{}#group?name={topic}", server.url));
         browser.await_text("th", "Owner");
         browser.await_text("h2", "the group is suspended");

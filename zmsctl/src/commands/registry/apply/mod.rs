@@ -48,7 +48,7 @@ A request for a new topic and its group:
   cluster = \"a\"
   partitions = 12
   replication = 3
-  config.\"retention.ms\" = 604800000
+  config.\"retention.ms\" = \"7d\"
 
   [groups.billing]
   topics = [\"orders\"]

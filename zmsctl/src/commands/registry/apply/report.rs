@@ -8,7 +8,7 @@ use super::step::{Difference, Edit, Step};
 use crate::{
     commands::registry::file::{Fault, Place, write},
     error::CommandError,
-    ops::{alteration::Alteration, problem::PROBLEM},
+    ops::{alteration::Alteration, configs, problem::PROBLEM},
     output::view::View,
     text::{plural, sanitize},
 };
@@ -46,8 +46,11 @@ pub(super) fn outcome(file: &str, steps: &[Step<'_>], is_plan: bool) -> View {
         for Difference { key, from, to } in &differences {
             for (sign, value) in [('-', from), ('+', to)] {
                 if let Some(value) = value {
-                    let _ =
-                        writeln!(text, "  {sign} {key} = {}", write::value(value).replace('\n', "\n    "));
+                    let _ = writeln!(
+                        text,
+                        "  {sign} {key} = {}",
+                        write::value(&with_unit(key, value)).replace('\n', "\n    ")
+                    );
                 }
             }
         }
@@ -95,6 +98,14 @@ pub(super) fn fail_on_drift(view: &mut View, file: &str, steps: &[Step<'_>]) {
         value["ok"] = false.into();
         let message = format!("{file} differs from the registry in {changes} of its {} entries", steps.len());
         *failure = Some(CommandError::WithCode { message, code: DRIFT });
+    }
+}
+
+/// Gives the value of a config its unit.
+fn with_unit(key: &str, value: &Value) -> Value {
+    match key.strip_prefix("config.").zip(value.as_str()) {
+        Some((name, text)) => configs::shown(name.trim_matches('"'), text).into(),
+        None => value.clone(),
     }
 }
 

@@ -4,8 +4,7 @@ use std::{collections::BTreeMap, fmt::Display, str::FromStr};
 
 use toml::de::{DeTable, DeValue};
 use zms_core::{
-    metadata::property::is_plain_secret,
-    metadata::{MAX_SIZE, PoolSettings, path, unknown_fields},
+    metadata::{MAX_SIZE, PoolSettings, path, property::is_plain_secret, unknown_fields},
     migration::CutoverOffsets,
 };
 use zms_sdk::{
@@ -20,7 +19,7 @@ use super::{
     table::{Fault, Lines, Place, Table, integer},
 };
 use crate::{
-    ops::{links::Role, migration::nodes::MigrationNodes},
+    ops::{configs, links::Role, migration::nodes::MigrationNodes},
     time,
 };
 
@@ -173,7 +172,11 @@ fn topic(name: &TopicName, table: &mut Table<'_>) -> Option<TopicTable> {
         _ => Err("expected message or disk"),
     });
     let partitions = table.count("partitions", 100_000);
-    let (replication, settings) = (table.count("replication", 100), table.settings("config"));
+    let replication = table.count("replication", 100);
+    let mut settings = table.settings("config");
+    for (name, value) in &mut settings {
+        *value = configs::parse(name, value);
+    }
     if (replication.is_some() || !settings.is_empty()) && !table.has("partitions") {
         table.fault("partitions", "this key is required beside `replication` or `config`");
     }

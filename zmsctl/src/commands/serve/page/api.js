@@ -60,7 +60,7 @@
  * @typedef {Record<string, string>} Params
  *
  * @typedef {{ partition: number, leader: string | null, replicas: number, inSync: number }} Partition
- * @typedef {{ name: string, value: string, isOwn: boolean }} Setting
+ * @typedef {{ name: string, value: string, shown: string, isOwn: boolean }} Setting
  * @typedef {Record<'partition' | 'end' | 'lag', number> & { topic: string, committed: number | null }} Offsets
  * @typedef {Offsets & Record<'member' | 'clientId' | 'host', string | null>} PartitionLag
  *

@@ -27,7 +27,7 @@ const PARTITIONS = [
 /** @type {Column<Setting>[]} */
 const SETTINGS = [
   { title: 'Setting', cell: (row) => row.name },
-  { title: 'Value', cell: (row) => row.value },
+  { title: 'Value', cell: (row) => row.shown },
   { title: 'Set on', cell: (row) => (row.isOwn ? 'the topic' : 'the brokers') },
 ];
 

@@ -1,0 +1,82 @@
+//! Reads and shows the values of Kafka's topic configs with units.
+
+use std::fmt::Write as _;
+
+use zms_core::metadata::input;
+
+/// Stands for -1 in a retention.
+const UNLIMITED: &str = "unlimited";
+const TIME_UNITS: [(u64, &str); 5] =
+    [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s"), (1, "ms")];
+const SIZE_UNITS: [(u64, &str); 4] = [(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
+/// Kafka uses the largest numbers for "never".
+const LONGEST_MS: u64 = 100 * 365 * 86_400_000;
+
+/// Returns the value that the brokers expect. One without a valid unit stays as it is, for them to judge.
+pub(crate) fn parse(name: &str, value: &str) -> String {
+    let number = match name.rsplit_once('.') {
+        _ if is_retention(name) && value.trim() == UNLIMITED => return "-1".to_owned(),
+        Some((_, "ms")) => input::duration(value).map(|duration| duration.as_millis().to_string()),
+        Some((_, "bytes")) => input::size(value).map(|bytes| bytes.to_string()),
+        _ => None,
+    };
+    number.unwrap_or_else(|| value.to_owned())
+}
+
+/// Returns a value for people, which [`parse`] turns into the same number.
+pub(crate) fn shown(name: &str, value: &str) -> String {
+    match (name.rsplit_once('.'), value.parse::<u64>()) {
+        _ if is_retention(name) && value == "-1" => UNLIMITED.to_owned(),
+        (Some((_, "ms")), Ok(mut rest @ 1..LONGEST_MS)) => {
+            let mut text = String::new();
+            for (length, unit) in TIME_UNITS {
+                if rest >= length {
+                    let _ = write!(text, "{}{unit}", rest / length);
+                    rest %= length;
+                }
+            }
+            text
+        }
+        (Some((_, "bytes")), Ok(bytes @ 1..)) => {
+            let unit = SIZE_UNITS.into_iter().find(|(size, _)| bytes.is_multiple_of(*size));
+            unit.map_or_else(|| value.to_owned(), |(size, unit)| format!("{}{unit}", bytes / size))
+        }
+        _ => value.to_owned(),
+    }
+}
+
+fn is_retention(name: &str) -> bool {
+    matches!(name, "retention.ms" | "retention.bytes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shown_value_is_read_back_exactly() {
+        for (name, value, text) in [
+            ("retention.ms", "604800000", "7d"),
+            ("retention.ms", "604800", "10m4s800ms"),
+            ("retention.ms", "-1", "unlimited"),
+            ("retention.bytes", "10737418240", "10GiB"),
+            ("max.message.bytes", "1048588", "1048588"),
+            ("max.compaction.lag.ms", "9223372036854775807", "9223372036854775807"),
+            ("local.retention.ms", "-2", "-2"),
+            ("min.compaction.lag.ms", "0", "0"),
+            ("cleanup.policy", "compact", "compact"),
+        ] {
+            assert_eq!(shown(name, value), text);
+            assert_eq!(parse(name, text), value);
+        }
+    }
+
+    #[test]
+    fn a_unit_of_the_wrong_kind_is_left_to_the_brokers() {
+        for (name, text) in
+            [("retention.ms", "10GiB"), ("retention.bytes", "7d"), ("min.insync.replicas", "2m")]
+        {
+            assert_eq!(parse(name, text), text);
+        }
+    }
+}
