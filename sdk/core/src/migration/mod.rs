@@ -29,6 +29,7 @@
 //! | `<record>/offsets` | [`CutoverOffsets`] | the coordinator |
 //! | `<record>/g-<group>` | [`GroupRecord`] | the coordinator, and consumers when the group switches |
 //! | `<record>/g-upgrade-zmsctl-to-migrate-this-topic` | the guard against coordinators of version 0.1.0 | the driver, through [`Write::guarded`] |
+//! | `<record>/g-wait-until-zmsctl-has-deleted-a-copy-*` | the ephemeral lock of a deletion | `zmsctl` |
 //! | `<record>/history` | [`History`] | the coordinator |
 //! | a client's registration | [`RegistrationData`](registration::RegistrationData) with an [`Ack`], and a paused producer's [`AckedRanges`] | the client |
 //!
@@ -46,6 +47,7 @@ mod consumers;
 mod coordinator;
 mod copy;
 mod cutover_offsets;
+mod deletion_lock;
 pub mod failover;
 mod group_record;
 mod growth;
@@ -82,6 +84,8 @@ pub use coordinator::{
 };
 #[doc(hidden)]
 pub use coordinator::{ClosingWaits, TimerReason};
+#[doc(hidden)]
+pub use deletion_lock::DeletionLock;
 pub use growth::{GROW_PROTO, GrowRequest, Growth};
 
 pub use copy::{COPY_PROTO, CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy};

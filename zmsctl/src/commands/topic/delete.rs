@@ -72,8 +72,7 @@ impl DeleteArgs {
                 "nothing was deleted, because {topic} has received records or changed meanwhile"
             )));
         }
-        let admin = context.admin().await?;
-        deletion.basis.locked(admin.registry(), topic, deletion.carry_out(context, &admin, topic)).await?;
+        deletion.carry_out(context, topic).await?;
         let copies = deletion.rows();
         let text = format!("Deleted {topic}, with these copies:\n{}", table(COLUMNS, &copies));
         Ok(View::Report {

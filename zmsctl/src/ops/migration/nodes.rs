@@ -5,17 +5,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use zms_core::{
     metadata::{MetaError, path},
-    migration::{FenceKind, History, Record},
+    migration::{DeletionLock, FenceKind, History, Record},
 };
 use zms_sdk::{
     ClusterName, TopicName,
     spi::{Node, Op, Registry, RegistryError},
 };
 
-use crate::{
-    error::CommandError,
-    ops::{problem::Problem, removal::lock::LOCK_PREFIX},
-};
+use crate::{error::CommandError, ops::problem::Problem};
 
 #[derive(Debug, Clone)]
 pub(crate) struct MigrationNodes {
@@ -49,7 +46,7 @@ impl MigrationNodes {
         let mut children = BTreeMap::new();
         if Record::parse(path, data.as_bytes()).is_ok_and(|record| record.as_ref().is_some_and(has_content)) {
             let names = registry.children(path).await?.unwrap_or_default();
-            for name in names.into_iter().filter(|name| !name.starts_with(LOCK_PREFIX)) {
+            for name in names.into_iter().filter(|name| !DeletionLock::is_node(name)) {
                 let data = registry.read(&format!("{path}/{name}")).await?.map(text);
                 children.extend(data.filter(|data| !data.is_empty()).map(|data| (name, data)));
             }

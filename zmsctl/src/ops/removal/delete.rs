@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use zms_core::{metadata::path, migration::failover::standby_of};
+use zms_core::{
+    metadata::path,
+    migration::{DeletionLock, failover::standby_of},
+};
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, AdminError, Safety},
@@ -12,17 +15,12 @@ use zms_sdk::{
     spi::{Op, SharedRegistry},
 };
 
-use super::{
-    copy::TopicCopy,
-    lock::{BLANK_RECORD, Basis, LOCK_PREFIX},
-    readers::Readers,
-    unknown,
-};
+use super::{copy::TopicCopy, readers::Readers, unknown};
 use crate::{
     context::Context,
     error::CommandError,
     ops::{
-        brokers::Connections, links::Role, migration::nodes::MigrationNodes, problem::Problem,
+        brokers::Connections, links::Role, migration::nodes::MigrationNodes, problem::Problem, removal::lock,
         unread::clusters_of,
     },
     text::first_few,
@@ -34,7 +32,7 @@ const CONSUMERS: &str = "consumers";
 
 /// The facts about the topic.
 pub(crate) struct Deletion {
-    pub(crate) basis: Basis,
+    basis: DeletionLock,
     is_registered: bool,
     /// The topic's own cluster is last, so that a failure leaves the topic usable.
     pub(crate) copies: Vec<TopicCopy>,
@@ -46,7 +44,7 @@ pub(crate) struct Deletion {
 impl Deletion {
     pub(crate) async fn examine(context: &Context, topic: &TopicName) -> Result<Self, CommandError> {
         let admin = context.admin().await?;
-        let basis = Basis::read(admin.registry(), topic).await?;
+        let basis = lock::read(admin.registry(), topic).await?;
         let nodes = MigrationNodes::read(&**admin.registry(), &path::migration(topic))
             .await
             .map_err(AdminError::from)?;
@@ -104,13 +102,13 @@ impl Deletion {
         }
     }
 
+    pub(crate) async fn carry_out(&self, context: &Context, topic: &TopicName) -> Result<(), Problem> {
+        let admin = context.admin().await?;
+        lock::hold(&self.basis, admin.registry(), topic, self.delete(context, &admin, topic)).await
+    }
+
     /// The registry comes last, because a repetition needs it to find the copies.
-    pub(crate) async fn carry_out(
-        &self,
-        context: &Context,
-        admin: &Admin,
-        topic: &TopicName,
-    ) -> Result<(), Problem> {
+    async fn delete(&self, context: &Context, admin: &Admin, topic: &TopicName) -> Result<(), Problem> {
         for copy in &self.copies {
             copy.delete().await?;
         }
@@ -174,7 +172,7 @@ async fn check_consumers(copy: &TopicCopy) -> Result<Check, Problem> {
 async fn forget_migrations(registry: &SharedRegistry, topic: &TopicName) -> Result<(), Problem> {
     let record = path::migration(topic);
     let children = registry.children(&record).await?.unwrap_or_default();
-    for child in children.iter().filter(|child| !child.starts_with(LOCK_PREFIX)) {
+    for child in children.iter().filter(|child| !DeletionLock::is_node(child)) {
         let path = format!("{record}/{child}");
         if let Some(node) = registry.read(&path).await? {
             registry.delete(&path, node.version).await?;
@@ -182,6 +180,10 @@ async fn forget_migrations(registry: &SharedRegistry, topic: &TopicName) -> Resu
     }
     let Some(node) = registry.read(&record).await? else { return Ok(()) };
     Ok(registry
-        .commit(vec![Op::Set { path: record, data: Bytes::from_static(BLANK_RECORD), version: node.version }])
+        .commit(vec![Op::Set {
+            path: record,
+            data: Bytes::from_static(DeletionLock::BLANK_RECORD),
+            version: node.version,
+        }])
         .await?)
 }

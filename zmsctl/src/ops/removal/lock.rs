@@ -1,11 +1,10 @@
-//! Keeps migrations of a topic from starting while one of its copies is deleted.
-//!
-//! Brokers have no compare-and-set, and a migration back to a cluster takes only seconds. The lock is an
-//! ephemeral node among the group records that cannot be parsed, and no coordinator of any version starts a
-//! migration beside such a node. A coordinator that has read its state earlier fails on the record's version.
+//! Reads the basis of a deletion, and holds its [`DeletionLock`].
 
 use bytes::Bytes;
-use zms_core::{metadata::path, migration::Record};
+use zms_core::{
+    metadata::path,
+    migration::{DeletionLock, Record, WriteOp},
+};
 use zms_sdk::{
     TopicName,
     admin::AdminError,
@@ -14,62 +13,44 @@ use zms_sdk::{
 
 use crate::{error::CommandError, ops::problem::Problem, time::now_ms};
 
-/// A refused migration prints the node's path.
-pub(crate) const LOCK_PREFIX: &str = "g-wait-until-zmsctl-has-deleted-a-copy-";
-const DATA: &[u8] = br#"{"schema":2,"lock":1}"#;
-/// The record of a topic that has never migrated.
-pub(crate) const BLANK_RECORD: &[u8] = br#"{"schema":1,"phase":"idle"}"#;
-
-/// The nodes that a decision to delete was based on.
-pub(crate) struct Basis {
-    /// The migration record, which is idle.
-    pub(crate) record: Record,
-    record_version: Option<i32>,
-    entry_version: Option<i32>,
+/// Must precede every other read about the topic. Fails while a migration runs.
+pub(super) async fn read(registry: &SharedRegistry, topic: &TopicName) -> Result<DeletionLock, AdminError> {
+    let path = path::migration(topic);
+    let node = registry.read(&path).await?;
+    let record = node.as_ref().map_or(Ok(None), |node| Record::parse(&path, &node.data))?.unwrap_or_default();
+    if record.is_running() {
+        let state = format!("migration {}, phase {}", record.id, record.phase);
+        return Err(AdminError::Moving { topic: topic.to_string(), state });
+    }
+    let entry_version = registry.read(&path::topic(topic)).await?.map(|node| node.version);
+    Ok(DeletionLock { record, record_version: node.map(|node| node.version), entry_version })
 }
 
-impl Basis {
-    /// Must precede every other read about the topic. Fails while a migration runs.
-    pub(crate) async fn read(registry: &SharedRegistry, topic: &TopicName) -> Result<Self, AdminError> {
-        let path = path::migration(topic);
-        let node = registry.read(&path).await?;
-        let record =
-            node.as_ref().map_or(Ok(None), |node| Record::parse(&path, &node.data))?.unwrap_or_default();
-        if record.is_running() {
-            let state = format!("migration {}, phase {}", record.id, record.phase);
-            return Err(AdminError::Moving { topic: topic.to_string(), state });
-        }
-        let entry_version = registry.read(&path::topic(topic)).await?.map(|node| node.version);
-        Ok(Self { record, record_version: node.map(|node| node.version), entry_version })
+/// Stores the record of `basis`, and runs `work` under the lock. Fails if the record or the entry has changed.
+pub(super) async fn hold(
+    basis: &DeletionLock,
+    registry: &SharedRegistry,
+    topic: &TopicName,
+    work: impl Future<Output = Result<(), Problem>>,
+) -> Result<(), Problem> {
+    if basis.record_version.is_none() {
+        let blank = Bytes::from_static(DeletionLock::BLANK_RECORD);
+        registry.create(&path::migration(topic), blank).await.map_err(concurrent)?;
     }
-
-    /// Stores `self.record`, and runs `work` under the lock. Fails if the record or the entry has changed.
-    pub(crate) async fn locked(
-        &self,
-        registry: &SharedRegistry,
-        topic: &TopicName,
-        work: impl Future<Output = Result<(), Problem>>,
-    ) -> Result<(), Problem> {
-        let record = path::migration(topic);
-        if self.record_version.is_none() {
-            registry.create(&record, Bytes::from_static(BLANK_RECORD)).await.map_err(concurrent)?;
-        }
-        let lock = format!("{record}/{LOCK_PREFIX}{}-{}", std::process::id(), now_ms());
-        registry.register(&lock, Bytes::from_static(DATA)).await?;
-        let mut ops = vec![Op::Set {
-            path: record,
-            data: self.record.encode(),
-            version: self.record_version.unwrap_or(0),
-        }];
-        ops.extend(self.entry_version.map(|version| Op::Check { path: path::topic(topic), version }));
-        let result = match registry.commit(ops).await {
-            Ok(()) => work.await,
-            Err(error) => Err(concurrent(error)),
-        };
-        // Should this fail, the node ends with the session.
-        let _ = registry.unregister(&lock).await;
-        result
-    }
+    let lock = DeletionLock::path(topic, &format!("{}-{}", std::process::id(), now_ms()));
+    registry.register(&lock, Bytes::from_static(DeletionLock::DATA)).await?;
+    let ops = basis.confirmation(topic).ops.into_iter().map(|op| match op {
+        WriteOp::Check { path, version } => Op::Check { path, version },
+        WriteOp::Create { path, data } => Op::Create { path, data },
+        WriteOp::Set { path, data, version } => Op::Set { path, data, version },
+    });
+    let result = match registry.commit(ops.collect()).await {
+        Ok(()) => work.await,
+        Err(error) => Err(concurrent(error)),
+    };
+    // Should this fail, the node ends with the session.
+    let _ = registry.unregister(&lock).await;
+    result
 }
 
 fn concurrent(error: RegistryError) -> Problem {

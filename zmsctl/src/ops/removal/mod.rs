@@ -5,7 +5,7 @@
 
 pub(crate) mod copy;
 pub(crate) mod delete;
-pub(crate) mod lock;
+mod lock;
 mod readers;
 pub(crate) mod retire;
 

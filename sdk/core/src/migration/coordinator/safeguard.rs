@@ -17,6 +17,10 @@ pub(crate) enum Safeguard {
     StartAfterCopy,
     /// The record is never deleted.
     KeptRecord,
+    /// No migration starts while a copy is deleted.
+    LockedDeletion,
+    /// A copy is deleted only if the record is unchanged since it was read, and is written once more.
+    ConfirmedDeletion,
     /// An acknowledgement names the round.
     AckOfRound,
     /// The coordinator stores the groups' start offsets on the target.

@@ -15,9 +15,9 @@ use crate::{
     consumer::commit_metadata::StartTag,
     migration::{
         AckedRanges, Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit, Coordinator,
-        CoordinatorConfig, GroupMembers, MigrationRequest, NodeState, Now, ObservedState, PartitionEnds,
-        PartitionRequest, Phase, Refusal, Safeguard, SafetyOverrides, Step, Task, TopicAccess, TopicFacts,
-        Versioned, Write, WriteState, Written,
+        CoordinatorConfig, DeletionLock, GroupMembers, MigrationRequest, NodeState, Now, ObservedState,
+        PartitionEnds, PartitionRequest, Phase, Refusal, Safeguard, SafetyOverrides, Step, Task, TopicAccess,
+        TopicFacts, Versioned, Write, WriteState, Written,
         coordinator::{Overrides, Remedy},
         without,
     },
@@ -464,7 +464,9 @@ impl State {
         let members = self.members.iter().enumerate().filter(|(_, member)| member.has_session());
         let members = members
             .filter_map(|(who, member)| Some((format!("m{who}"), data(&member.registered, member.java)?)));
+        let lock = self.deleter.iter().filter(|deleter| deleter.holds_lock());
         ObservedState {
+            unreadable: lock.map(|_| (DeletionLock::path(&topic_name(), "1"), String::new())).collect(),
             record: found(self.nodes[RECORD].as_ref(), self.record()),
             marks: found(self.nodes[MARKS].as_ref(), self.marks()),
             history: found(self.nodes[HISTORY].as_ref(), self.history()),

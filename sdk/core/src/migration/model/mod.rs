@@ -4,6 +4,7 @@
 mod broadcast;
 mod coordinators;
 mod copy;
+mod deletion;
 mod evidence;
 mod failover;
 mod fences;

@@ -5,6 +5,7 @@ use stateright::{Model, Property};
 use super::{
     coordinators,
     copy::{CopyScenario, Transactions},
+    deletion,
     java::SwitchBack,
     liveness::Recorder,
     members::{self, Member},
@@ -165,6 +166,7 @@ pub(super) enum Action {
     Producer(usize, producers::Event),
     Member(usize, members::Event),
     Coordinator(usize, coordinators::Event),
+    Deletion(deletion::Event),
     /// A timed-out send arrives after all, or is lost.
     LateSendArrives(usize),
     LateSendIsLost(usize),
@@ -210,6 +212,7 @@ impl Action {
                 use coordinators::Event::{Begins, BeginsToAbort, BeginsToGrow, Dies, GrantsRights};
                 matches!(event, Begins | BeginsToAbort | BeginsToGrow | Dies | GrantsRights)
             }
+            Self::Deletion(event) => matches!(event, deletion::Event::Checks | deletion::Event::Dies),
             Self::LateSendArrives(_)
             | Self::StraySend
             | Self::DelayedSend
@@ -291,6 +294,7 @@ impl Scenario {
                 .map(|who| Shared::new(Member::new(is_in(self.java_members, who))))
                 .collect(),
             coordinators: vec![Shared::new(coordinators::CoordinatorActor::default()); self.coordinators],
+            deleter: None,
             acked: 0,
             handled: 0,
             unknown: 0,
@@ -389,6 +393,7 @@ impl Model for Scenario {
         actions.extend(of_producers.into_iter().map(|(who, event)| Action::Producer(who, event)));
         actions.extend(of_members.into_iter().map(|(who, event)| Action::Member(who, event)));
         actions.extend(of_coordinators.into_iter().map(|(who, event)| Action::Coordinator(who, event)));
+        actions.extend(state.deletion_events().into_iter().map(Action::Deletion));
         actions.extend(state.unregistered_sends());
         for (send, (_, at)) in state.late_sends.iter().enumerate() {
             actions.push(Action::LateSendIsLost(send));
@@ -433,6 +438,7 @@ impl Model for Scenario {
             }
             Action::Member(who, event) => self.member_step(&mut next, *who, event),
             Action::Coordinator(who, event) => self.coordinator_step(&mut next, *who, event),
+            Action::Deletion(event) => next.deletion_step(*event),
             Action::LateSendIsLost(send) => {
                 next.late_sends.remove(*send);
             }

@@ -50,6 +50,8 @@ pub(super) struct Budgets {
     pub(super) migrations: u8,
     /// Increases by one partition. They follow the migrations if `Scenario::migrates_first` is set.
     pub(super) grows: u8,
+    /// Attempts to delete the copy that a migration has left.
+    pub(super) deletions: u8,
     pub(super) aborts: u8,
     pub(super) limits: u8,
     pub(super) losses: u8,
@@ -81,6 +83,7 @@ pub(super) struct State {
     pub(super) producers: Vec<Shared<Producer>>,
     pub(super) members: Vec<Shared<Member>>,
     pub(super) coordinators: Vec<Shared<CoordinatorActor>>,
+    pub(super) deleter: Option<Box<super::deletion::Deleter>>,
     /// Bit sets of the messages that were acknowledged, were consumed, or have an unknown outcome.
     pub(super) acked: u8,
     pub(super) handled: u8,

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use futures_util::{StreamExt, stream};
 use zms_core::{
     metadata::{name::shell_quoted, path},
-    migration::failover::standby_of,
+    migration::{DeletionLock, failover::standby_of},
 };
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
@@ -22,7 +22,7 @@ use crate::{
         group_links::{self, LinkedGroup},
         migration::nodes::MigrationNodes,
         problem::Problem,
-        removal::{copy::TopicCopy, lock::Basis, readers::Readers, unknown},
+        removal::{copy::TopicCopy, lock, readers::Readers, unknown},
         unhandled::{CopyLetters, letters_in_copy},
         unread::{self, Query, clusters_of},
     },
@@ -39,7 +39,7 @@ const AUTO_CREATION: &str = "auto-creation";
 pub(crate) struct Retirement {
     pub(crate) topic: TopicName,
     /// `None` if it could not be read.
-    pub(crate) basis: Option<Basis>,
+    pub(crate) basis: Option<DeletionLock>,
     /// `None` if the topic does not exist on the cluster, or a check says why it was not read.
     pub(crate) copy: Option<TopicCopy>,
     pub(crate) checks: Vec<Check>,
@@ -69,7 +69,7 @@ pub(crate) async fn examine(
 ) -> Result<Vec<Retirement>, CommandError> {
     let registry = &context.registry().await?;
     let bases: Vec<_> =
-        stream::iter(topics).map(|topic| Basis::read(registry, topic)).buffered(CONCURRENCY).collect().await;
+        stream::iter(topics).map(|topic| lock::read(registry, topic)).buffered(CONCURRENCY).collect().await;
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     let admin = context.admin().await?;
     let entries = admin.group_entries().await?;
@@ -137,7 +137,7 @@ pub(super) async fn check_auto_creation(brokers: &Brokers, is_accepted: bool) ->
 }
 
 impl Source<'_> {
-    async fn examine(&self, topic: &TopicName, basis: Result<Basis, AdminError>) -> Retirement {
+    async fn examine(&self, topic: &TopicName, basis: Result<DeletionLock, AdminError>) -> Retirement {
         let mut retirement = Retirement { topic: topic.clone(), basis: None, copy: None, checks: Vec::new() };
         match basis {
             Ok(basis) => {
@@ -152,7 +152,7 @@ impl Source<'_> {
     }
 
     /// Fails with a check after which the others would be meaningless.
-    async fn run_checks(&self, retirement: &mut Retirement, basis: &Basis) -> Result<(), Check> {
+    async fn run_checks(&self, retirement: &mut Retirement, basis: &DeletionLock) -> Result<(), Check> {
         let topic = &retirement.topic;
         let entry = async { Ok::<_, CommandError>(self.context.admin().await?.topic(topic).await) }.await;
         let entry = entry.map_err(|error| unknown(ROUTES, &error.into()))?;
@@ -175,7 +175,7 @@ impl Source<'_> {
     }
 
     /// Tells a repeated command from one that names the wrong cluster.
-    async fn check_was_there(&self, topic: &TopicName, basis: &Basis) -> Result<(), Check> {
+    async fn check_was_there(&self, topic: &TopicName, basis: &DeletionLock) -> Result<(), Check> {
         let cluster = self.brokers.cluster();
         let read = async {
             let registry = self.context.registry().await?;
@@ -196,7 +196,12 @@ impl Source<'_> {
         self.groups.get(topic).map_or(&[], Vec::as_slice)
     }
 
-    fn check_routes(&self, topic: &TopicName, entry: &TopicMeta, basis: &Basis) -> Result<Check, Check> {
+    fn check_routes(
+        &self,
+        topic: &TopicName,
+        entry: &TopicMeta,
+        basis: &DeletionLock,
+    ) -> Result<Check, Check> {
         let cluster = self.brokers.cluster();
         let block = |detail: String, remedy: String| Err(Check::block(ROUTES, detail, remedy));
         let reads_it = |(_, meta): &&(GroupName, GroupMeta)| {
@@ -225,7 +230,7 @@ impl Source<'_> {
         }
     }
 
-    async fn check_fence(&self, topic: &TopicName, basis: &Basis) -> Check {
+    async fn check_fence(&self, topic: &TopicName, basis: &DeletionLock) -> Check {
         let cluster = self.brokers.cluster();
         // RocketMQ's brokers accept writes to a topic that is only read-only.
         let is_complete = basis.record.has_fenced(cluster)

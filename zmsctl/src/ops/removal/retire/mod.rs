@@ -11,14 +11,15 @@ use zms_sdk::{
 };
 
 use self::checks::check_auto_creation;
-pub(crate) use self::checks::{Retirement, examine};
 use super::obstacle;
 use crate::{
     context::Context,
     error::CommandError,
-    ops::{brokers::Connections, problem::Problem},
+    ops::{brokers::Connections, problem::Problem, removal::lock},
     signal::Interrupt,
 };
+
+pub(crate) use self::checks::{Retirement, examine};
 
 /// The number of topics that are locked and deleted at a time. A lock also delays a failover.
 const CONCURRENT_DELETIONS: usize = 4;
@@ -100,5 +101,5 @@ async fn delete(
         migrator.reopen(topic, cluster).await.map_err(CommandError::from)?;
         Ok(())
     };
-    basis.locked(&context.registry().await?, topic, work).await
+    lock::hold(basis, &context.registry().await?, topic, work).await
 }
