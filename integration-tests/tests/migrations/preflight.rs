@@ -140,6 +140,8 @@ fn a_consumer_protocol_group_blocks_until_it_stops_and_target_contents_warn() {
     Plan::of(&operator, &topic, &[]).expect("consumers", "block", &group);
 
     drop(consumer);
+    Plan::of(&operator, &topic, &[]).expect("target-owner", "block", "nothing shows that it is ours");
+    operator.done(&["topic", "set", &topic, "--adopt", "b"]);
     let plan = Plan::of(&operator, &topic, &[]);
     plan.expect_no_block();
     plan.expect("consumers", "warn", &group);

@@ -24,6 +24,11 @@ pub trait Inspector {
     /// A group that does not exist has no members and no offsets.
     fn group(&self, group: &str, timeout: Duration) -> Result<BrokerGroup, EngineError>;
 
+    /// Returns the id of an existing topic, if the brokers give topics one.
+    fn topic_id(&self, _topic: &TopicName, _timeout: Duration) -> Result<Option<String>, EngineError> {
+        Ok(None)
+    }
+
     fn replicas(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<Replicas>, EngineError>;
 
     /// Returns the id or name of the broker that leads each partition. A partition without a leader is absent.
@@ -159,6 +164,13 @@ impl BrokerGroup {
             member.assignment.contains_key(topic) || (is_rejoining && member.assignment.is_empty())
         };
         self.members.iter().filter(|member| member.may_consume(topic)).filter(consumes).collect()
+    }
+
+    /// Returns whether the group has read a record of `topic`, other than with a client that is known not to be
+    /// this SDK.
+    pub fn has_own_progress(&self, topic: &str) -> bool {
+        let is_own = |it: &GroupOffset| it.offset > 0 && it.committer != Committer::Other;
+        self.offsets.get(topic).is_some_and(|offsets| offsets.values().any(is_own))
     }
 
     pub fn has_commit_by(&self, topic: &str, committer: Committer) -> bool {

@@ -77,6 +77,7 @@ mod json;
 mod migrator;
 mod node_cache;
 mod options;
+mod ownership;
 mod pause_timer;
 mod preflight;
 mod progress;

@@ -20,6 +20,7 @@ pub(crate) mod links;
 pub(crate) mod metrics;
 pub(crate) mod migration;
 pub(crate) mod offsets;
+pub(crate) mod ownership;
 pub(crate) mod placement;
 pub(crate) mod problem;
 pub(crate) mod removal;

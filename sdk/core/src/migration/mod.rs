@@ -57,6 +57,7 @@ mod member;
 #[cfg(not(loom))]
 mod model;
 mod origins;
+mod ownership;
 mod phase;
 mod producer;
 mod record;
@@ -90,6 +91,8 @@ pub use growth::{GROW_PROTO, GrowRequest, Growth};
 
 pub use copy::{COPY_PROTO, CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy};
 pub use member::{ConsumerParticipant, MemberEffect, Membership, Watch};
+#[doc(hidden)]
+pub use ownership::{CopyFacts, CopyNote, Owner};
 pub use phase::{Mode, Phase};
 pub use producer::{ProducerEffect, ProducerParticipant};
 pub use record::{ClosedCluster, FinishedMigration, PastOutcome, Record};

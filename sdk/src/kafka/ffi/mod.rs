@@ -84,6 +84,6 @@ pub(super) use self::{
     survey::{ClusterDescription, ClusterRequests, placements},
     throttle::{ThrottleHandler, take_throttle_time},
     timeout::{deadline, remaining},
-    topic_id::{TopicIdRequest, may_write},
+    topic_id::{TopicIdRequest, id_of_topic, may_write},
     transaction::TransactionalProducer,
 };

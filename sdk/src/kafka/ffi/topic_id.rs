@@ -41,6 +41,17 @@ impl TopicIdRequest {
     }
 }
 
+/// Returns a topic's id, or `None` if the brokers have none, as before Kafka 2.8.
+pub(crate) fn id_of_topic(
+    client: &Client<impl ClientContext>,
+    topic: &str,
+    timeout: Duration,
+) -> Result<Option<TopicId>, ErrorCode> {
+    let broker = topic_overview(client, topic, timeout)?.brokers.first().copied();
+    let request = TopicIdRequest::send(client, topic, broker, Waker::noop().clone(), timeout)?;
+    request.response(timeout).unwrap_or(Err(ErrorCode::OPERATION_TIMED_OUT))
+}
+
 /// Returns whether the client has Write on a topic, or `None` if the brokers do not report it, as before Kafka 2.3.
 pub(crate) fn may_write(
     client: &Client<impl ClientContext>,

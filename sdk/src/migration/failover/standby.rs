@@ -17,7 +17,7 @@ use crate::migration::{
     MigrationError, MigrationOptions, Migrator,
     grow::request_partitions,
     options::PreflightScope,
-    preflight::{CLIENT_ACCESS, DrainCache, ENGINES, OTHER_CHECKS},
+    preflight::{CLIENT_ACCESS, DrainCache, ENGINES, OTHER_CHECKS, TARGET_OWNER},
     target::{self, TargetTopic},
     verify::accepts_writes,
 };
@@ -79,6 +79,9 @@ impl Migrator {
             }
             if checks.iter().all(|check| check.status != CheckStatus::Block) {
                 let failure = self.create_on_standby(topic, standby, &checks).await?;
+                if failure.is_none() {
+                    self.adopt(topic, standby).await?;
+                }
                 checks.extend(failure);
             }
             Ok(checks)
@@ -291,7 +294,7 @@ pub(super) fn describe_failure_topic(name: &TopicName, problem: &str) -> String 
 /// Returns whether a block means that clients could not follow to the standby, or could not use it. The plan
 /// of a forced migration does not show that while the standby lacks the topic.
 fn affects_clients(check: &Check) -> bool {
-    [target::TOPIC, CLIENT_ACCESS, ENGINES, java::FORMAT, java::ACCESS].contains(&check.name)
+    [target::TOPIC, TARGET_OWNER, CLIENT_ACCESS, ENGINES, java::FORMAT, java::ACCESS].contains(&check.name)
         || matches!(check.risk, Some(Risk::SmallerMessageLimit | Risk::UnderMinIsr))
 }
 

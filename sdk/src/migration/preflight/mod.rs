@@ -19,6 +19,7 @@ mod replicas;
 mod rights;
 mod target;
 mod target_contents;
+mod target_owner;
 mod transactions;
 
 use std::{
@@ -38,7 +39,7 @@ use zms_core::{
 use self::context::Context;
 pub(super) use self::{
     client_access::NAME as CLIENT_ACCESS, engines::NAME as ENGINES, java_entries::recheck_java_entries,
-    linked::preflight_linked, plan::OTHERS as OTHER_CHECKS,
+    linked::preflight_linked, plan::OTHERS as OTHER_CHECKS, target_owner::NAME as TARGET_OWNER,
 };
 use super::{
     error::MigrationError,
@@ -73,6 +74,7 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
         Box::pin(context.if_inspectable(producers::checks(context))),
         Box::pin(context.if_inspectable(transactions::checks(context))),
         Box::pin(context.if_inspectable(replicas::checks(context))),
+        Box::pin(context.if_inspectable(target_owner::checks(context))),
         Box::pin(context.if_inspectable(target_contents::checks(context))),
         Box::pin(target::checks(context)),
         Box::pin(history::checks(context)),

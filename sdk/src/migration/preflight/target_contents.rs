@@ -27,11 +27,7 @@ async fn check(context: &Context<'_>) -> Result<Vec<Check>, String> {
             "the topic already has records on {target} (up to {records}): migrating groups without offsets there skip \
              them, and new groups can read them"
         );
-        checks.push(Check::warn(
-            NAME,
-            detail,
-            "confirm that they belong to this topic, as after an earlier migration",
-        ));
+        checks.push(Check::warn(NAME, detail, "nothing, if they are from an earlier stay of the topic"));
     }
     let open = open_partitions(context, target, &ends).await?;
     if !open.is_empty() {

@@ -23,6 +23,7 @@ use crate::{
     java_entries,
     ops::placement::PoolLoad,
     output::{
+        print::note,
         view::{View, fields},
         warnings,
     },
@@ -90,6 +91,11 @@ impl CreateArgs {
         } else {
             self.create(&admin, &cluster, context.timeout()).await?
         };
+        if registered.as_ref().is_some_and(|home| *home != cluster)
+            && let Err(error) = context.migrator().await?.adopt(&self.name, &cluster).await
+        {
+            note(&format!("warning: the registry does not record that this copy is ours: {error}"));
+        }
         let registered = registered.or_else(|| self.register.then(|| cluster.clone()));
         let mut value = json!({
             "created": self.name.as_str(),

@@ -36,6 +36,7 @@ use crate::{
     ops::{
         failover::show_effective_standby,
         links::loss::Losses,
+        ownership,
         problem::PROBLEM,
         unread::{TopicChange, clusters_of},
     },
@@ -135,7 +136,7 @@ pub(crate) struct AddArgs {
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("change").required(true).multiple(true).args([
-    "cluster", "standby", "no_standby", "gate_addresses", "gate_cluster", "no_gate", "statistics", "producer", "unset_producer",
+    "cluster", "adopt", "standby", "no_standby", "gate_addresses", "gate_cluster", "no_gate", "statistics", "producer", "unset_producer",
 ])))]
 pub(crate) struct SetArgs {
     /// The topic names. A failure of one does not affect the others.
@@ -145,6 +146,10 @@ pub(crate) struct SetArgs {
     /// connected producers.
     #[arg(long)]
     cluster: Option<ClusterName>,
+    /// Declare that the existing topic of this name on that cluster is ours. Commands may then migrate to it,
+    /// change it and delete it. On the topic's own cluster, this lets `pool rebalance` move an imported topic.
+    #[arg(long, value_name = "CLUSTER")]
+    adopt: Option<ClusterName>,
     #[command(flatten)]
     standby: StandbyArgs,
     #[command(flatten)]
@@ -224,6 +229,9 @@ impl AddArgs {
 impl SetArgs {
     async fn run(mut self, context: &Context) -> Result<View, CommandError> {
         let admin = context.admin().await?;
+        if let Some(cluster) = &self.adopt {
+            ownership::adopt(context, &self.names, cluster).await?;
+        }
         self.standby.choose(context, &self.names).await?;
         let mut before = BTreeMap::new();
         let change = |name: &TopicName, topic: &mut TopicMeta| {

@@ -289,7 +289,7 @@ impl StartContext<'_> {
             past: last.past,
             others: last.others,
         };
-        let record = self.with_fence_plan(record, fence);
+        let record = self.with_fence_plan(record.without_retirements(), fence);
         let record = record.with_history_copy(self.copy.initial()).with_origins(self.state.migration());
         let mut ops = vec![self.state.record.put(path::migration(self.topic), record.encode())];
         // The topic or one of its groups may have changed cluster since it was read.

@@ -94,6 +94,13 @@ impl Inspector for KafkaAdmin {
         self.group_request(timeout, |client, left| ffi::inspect_group(client, group, left))
     }
 
+    fn topic_id(&self, topic: &TopicName, timeout: Duration) -> Result<Option<String>, EngineError> {
+        let id = self.request(timeout, |client, left| {
+            ffi::id_of_topic(client, topic.as_str(), left).map_err(from_code)
+        })?;
+        Ok(id.map(|id| id.to_string()))
+    }
+
     fn replicas(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<Replicas>, EngineError> {
         let replicas = self.partitions(topic, timeout)?.into_iter().map(|it| Replicas {
             partition: it.id,
