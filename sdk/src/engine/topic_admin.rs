@@ -32,6 +32,11 @@ pub trait TopicAdmin {
         timeout: Duration,
     ) -> Result<(), EngineError>;
 
+    /// Returns why deleting a topic would affect another cluster, if it would.
+    fn shared_with(&self, _topic: &TopicName, _timeout: Duration) -> Result<Option<String>, EngineError> {
+        Ok(None)
+    }
+
     /// Deletes a topic with its records and committed offsets. Brokers may still report it for a moment.
     fn delete_topic(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError>;
 }

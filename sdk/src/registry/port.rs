@@ -210,6 +210,13 @@ pub trait Registry: Send + Sync + fmt::Debug + 'static {
         Box::pin(async { Ok(None) })
     }
 
+    /// Returns whether a node has ever had a child; by default `false`, for a store that cannot tell.
+    #[doc(hidden)]
+    fn has_had_children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<bool, RegistryError>> {
+        let _ = path;
+        Box::pin(async { Ok(false) })
+    }
+
     /// Replaces a node's data if it has the given `version`, and returns the new version.
     fn set<'a>(
         &'a self,

@@ -66,6 +66,22 @@ impl Migrator {
         }))
     }
 
+    /// Checks the history copy of the topic's last migration. Returns `None` unless that has copied from `source`.
+    #[doc(hidden)]
+    pub async fn check_history(
+        &self,
+        topic: &TopicName,
+        source: &ClusterName,
+    ) -> Result<Option<Check>, MigrationError> {
+        let state = self.reader().read(topic).await?;
+        Ok(match Migration::new(&self.shared, topic, &state) {
+            Some(migration) if migration.has_moved() && migration.source == source => {
+                history::check(&migration).await
+            }
+            _ => None,
+        })
+    }
+
     /// Verifies the result of a run.
     pub(super) async fn verified(
         &self,

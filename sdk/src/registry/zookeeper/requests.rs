@@ -95,6 +95,12 @@ impl RequestSender {
         Ok(stat.map(|stat| ChangeId(stat.czxid)))
     }
 
+    pub(super) async fn has_had_children(&self, path: &str) -> Result<bool, RegistryError> {
+        check_path(path)?;
+        let stat = self.client.check_stat(path).await.map_err(|error| translate(path, error))?;
+        Ok(stat.is_some_and(|stat| stat.cversion != 0))
+    }
+
     pub(super) async fn set(&self, path: &str, data: &[u8], version: i32) -> Result<i32, RegistryError> {
         check_path(path)?;
         check_data(path, data)?;

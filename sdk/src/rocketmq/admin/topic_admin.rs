@@ -1,6 +1,9 @@
 //! Measures and deletes topics.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures_util::{
     StreamExt,
@@ -23,6 +26,7 @@ use crate::{
         layout::Layout,
         names,
         protocol::{code::request, frame::Request, json},
+        route::Route,
     },
 };
 
@@ -130,9 +134,25 @@ impl RocketMqAdmin {
         Ok(footprint)
     }
 
+    /// Name servers have one route for a name, with the brokers of every cluster that they serve. Only an entry
+    /// that has the name of one of those clusters excludes the others.
+    async fn other_clusters(&self, route: &Route) -> Result<Option<String>, EngineError> {
+        let own = self.cluster.name.as_str();
+        let is_listed = self.cluster.listed_brokers().await?.values().any(|broker| broker.cluster == own);
+        let clusters: BTreeSet<_> =
+            route.listed.values().map(|broker| broker.replicas.cluster.as_str()).collect();
+        let others = clusters.into_iter().filter(|cluster| *cluster != own).collect::<Vec<_>>().join(", ");
+        let is_shared = !others.is_empty() && self.cluster.layouts.is_named(is_listed).await?;
+        Ok(is_shared
+            .then(|| format!("the name servers of {own} also route the topic to the brokers of {others}")))
+    }
+
     /// Follows `mqadmin deleteTopic`, which asks the brokers first and then the name servers.
     async fn delete(&self, topic: &str) -> Result<(), EngineError> {
         let route = self.cluster.existing_route(topic).await?;
+        if let Some(reason) = self.other_clusters(&route).await? {
+            return Err(failure(FailureKind::Rejected, reason));
+        }
         for master in self.cluster.brokers_of(&route).await? {
             master.delete_topic(topic).await?;
             master.forget_offsets(topic).await?;
@@ -193,6 +213,12 @@ impl TopicAdmin for RocketMqAdmin {
         _: Duration,
     ) -> Result<(), EngineError> {
         Err(failure(FailureKind::Rejected, "RocketMQ has no settings for one topic; configure its brokers"))
+    }
+
+    fn shared_with(&self, topic: &TopicName, timeout: Duration) -> Result<Option<String>, EngineError> {
+        self.with_topic(topic, timeout, async |topic| {
+            self.other_clusters(&self.cluster.existing_route(topic).await?).await
+        })
     }
 
     fn delete_topic(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
