@@ -12,6 +12,10 @@ PRELUDE = """
 import asyncio, os, signal, sys, threading, time
 import zms, zms.testing
 
+# A shell starts a background job with SIGINT ignored, and children inherit that.
+if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+
 def deploy():
     sandbox = zms.testing.Sandbox("a")
     sandbox.add_topic("orders", 1, "a")
