@@ -8,8 +8,8 @@ use zms_sdk::{
     admin::Admin,
     producer::FailureKind,
     spi::{
-        BrokerGroup, ClusterAdmin, EngineError, Inspector, Listing, MigrationClient, NewTopic, TopicAdmin,
-        TopicInfo,
+        BrokerGroup, Capabilities, ClusterAdmin, EngineError, Inspector, Listing, MigrationClient, NewTopic,
+        TopicAdmin, TopicInfo,
     },
 };
 
@@ -24,6 +24,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) struct Brokers {
     cluster: ClusterName,
+    /// Two entries with the same id name the same brokers.
+    pub(crate) id: String,
     client: Arc<dyn MigrationClient>,
     timeout: Duration,
     breaker: CircuitBreaker,
@@ -81,18 +83,28 @@ impl Brokers {
         timeout: Duration,
     ) -> Result<Self, Problem> {
         let client = context.cluster_inspector(admin, cluster).await?;
-        let brokers = Self { cluster: cluster.clone(), client, timeout, breaker: CircuitBreaker::default() };
+        let brokers = Self {
+            cluster: cluster.clone(),
+            id: String::new(),
+            client,
+            timeout,
+            breaker: CircuitBreaker::default(),
+        };
         let id = brokers.request("cannot connect", |it| it.admin.cluster_id(it.timeout)).await?;
         match &admin.cluster(cluster).await?.kafka_id {
             Some(expected) if *expected != id => Err(Problem::refused(format!(
                 "cluster {cluster} should have the id {expected}, but its brokers report {id}; check its bootstrap servers"
             ))),
-            _ => Ok(brokers),
+            _ => Ok(Self { id, ..brokers }),
         }
     }
 
     pub(crate) fn cluster(&self) -> &ClusterName {
         &self.cluster
+    }
+
+    pub(crate) fn capabilities(&self) -> Capabilities {
+        self.client.admin().map(ClusterAdmin::capabilities).unwrap_or_default()
     }
 
     pub(crate) async fn topics(&self) -> Result<Listing, Problem> {
@@ -102,6 +114,11 @@ impl Brokers {
     pub(crate) async fn topic(&self, topic: &TopicName) -> Result<Option<TopicInfo>, Problem> {
         let topic = topic.clone();
         self.request("cannot describe the topic", move |it| it.admin.topic(&topic, it.timeout)).await
+    }
+
+    pub(crate) async fn topic_id(&self, topic: &TopicName) -> Result<Option<String>, Problem> {
+        let topic = topic.clone();
+        self.request("cannot describe the topic", move |it| it.inspector.topic_id(&topic, it.timeout)).await
     }
 
     /// Returns whether an existing topic has a write fence.

@@ -34,7 +34,7 @@ impl TopicLag {
     ) -> Result<Self, CommandError> {
         let client = connect_cluster(admin, &cluster).await?;
         run_blocking(move || {
-            let offsets = GroupOffsets::fetch(&client, &name, &topic, timeout).map_err(|error| {
+            let offsets = GroupOffsets::fetch(&*client, &name, &topic, timeout).map_err(|error| {
                 let what = format!("cannot read the lag of group {name} on topic {topic}");
                 CommandError::Cluster { cluster, what, error }
             })?;

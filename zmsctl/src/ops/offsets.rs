@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -23,7 +22,7 @@ pub(crate) struct GroupOffsets {
 impl GroupOffsets {
     /// Reads the committed offsets before the log ranges, so that no offset is beyond its log end. Blocks.
     pub(crate) fn fetch(
-        client: &Arc<dyn ClusterAdmin>,
+        client: &dyn ClusterAdmin,
         group: &GroupName,
         topic: &TopicName,
         timeout: Duration,

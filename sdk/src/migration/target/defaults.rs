@@ -34,16 +34,28 @@ impl TopicDefaults {
     pub(super) fn new(brokers: &Result<Vec<BrokerSettings>, EngineError>) -> Self {
         let unknown =
             |error| Self { settings: TopicSettings::new(), rule: MinInSyncRule::Unknown, error: Some(error) };
-        let (first, others) = match brokers.as_deref() {
-            Ok([first, others @ ..]) => (first, others),
-            Ok([]) => return unknown("no broker reports its settings".to_owned()),
-            Err(error) => return unknown(error.to_string()),
-        };
-        let mut settings = inherited(&first.settings);
-        for other in others.iter().map(|broker| inherited(&broker.settings)) {
+        match brokers.as_deref() {
+            Ok(all @ [first, ..]) => Self {
+                settings: BrokerSettings::topic_defaults(all),
+                rule: MinInSyncRule::of(&first.settings),
+                error: None,
+            },
+            Ok([]) => unknown("no broker reports its settings".to_owned()),
+            Err(error) => unknown(error.to_string()),
+        }
+    }
+}
+
+impl BrokerSettings {
+    /// Returns the defaults on which `brokers` agree, under their topic-level names.
+    #[doc(hidden)]
+    pub fn topic_defaults(brokers: &[Self]) -> std::collections::BTreeMap<String, String> {
+        let mut each = brokers.iter().map(|broker| inherited(&broker.settings));
+        let mut settings = each.next().unwrap_or_default();
+        for other in each {
             settings.retain(|name, value| other.get(name) == Some(value));
         }
-        Self { settings, rule: MinInSyncRule::of(&first.settings), error: None }
+        settings
     }
 }
 

@@ -93,7 +93,7 @@ impl Brokers {
     ) -> Result<GroupProgress, CommandError> {
         let client = self.client(&cluster).await?;
         let timeout = self.timeout;
-        run_blocking(move || match GroupOffsets::fetch(&client, &name, &topic, timeout) {
+        run_blocking(move || match GroupOffsets::fetch(&*client, &name, &topic, timeout) {
             Ok(offsets) => Ok(GroupProgress { lag: offsets.lag(), committed_sum: offsets.committed_sum() }),
             Err(error) => {
                 let what = format!("cannot read the lag of group {name} on topic {topic}");
@@ -240,7 +240,7 @@ impl ClusterReader {
         let started = Instant::now();
         let offsets = match self.outage.get() {
             Some(error) => Err(error.clone()),
-            None => GroupOffsets::fetch(&self.client, group, topic, self.timeout),
+            None => GroupOffsets::fetch(&*self.client, group, topic, self.timeout),
         };
         let offsets = offsets.map_err(|error| {
             // A topic without leaders fails at once, and says nothing about other topics.

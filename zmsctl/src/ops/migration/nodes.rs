@@ -56,16 +56,12 @@ impl MigrationNodes {
 
     /// Whether a migration has set a write fence on `cluster` that has not been removed since.
     pub(crate) fn is_fenced(&self, cluster: &ClusterName) -> bool {
-        self.record.closed.previous.contains_key(cluster)
-            || self.record.write_fence(cluster).is_some_and(|fence| fence.kind() != FenceKind::Unfenced)
+        is_fenced(&self.record, cluster)
     }
 
     /// Whether a migration has taken the topic from `cluster`, with or without a fence, and none has brought it back.
     pub(crate) fn has_left(&self, cluster: &ClusterName) -> bool {
-        let mut moves =
-            self.history.moves.iter().filter(|it| it.from != it.to && !self.record.was_aborted(&it.id));
-        let last = moves.rfind(|it| it.from == *cluster || it.to == *cluster);
-        self.is_fenced(cluster) || last.is_some_and(|last| last.from == *cluster)
+        has_left(&self.record, &self.history, cluster)
     }
 
     /// Writes the nodes of a topic that the registry knows no migration of.
@@ -103,6 +99,18 @@ impl MigrationNodes {
 }
 
 /// Edits create an idle record without an id, only to have a version to check. A partition increase adds only its barrier.
-fn has_content(record: &Record) -> bool {
+pub(crate) fn has_content(record: &Record) -> bool {
     record.is_running() || !record.id.is_empty() || !record.barriers().is_empty()
+}
+
+fn is_fenced(record: &Record, cluster: &ClusterName) -> bool {
+    record.closed.previous.contains_key(cluster)
+        || record.write_fence(cluster).is_some_and(|fence| fence.kind() != FenceKind::Unfenced)
+}
+
+/// See [`MigrationNodes::has_left`].
+pub(crate) fn has_left(record: &Record, history: &History, cluster: &ClusterName) -> bool {
+    let mut moves = history.moves.iter().filter(|it| it.from != it.to && !record.was_aborted(&it.id));
+    let last = moves.rfind(|it| it.from == *cluster || it.to == *cluster);
+    is_fenced(record, cluster) || last.is_some_and(|last| last.from == *cluster)
 }

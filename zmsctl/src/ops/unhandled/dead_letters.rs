@@ -18,7 +18,7 @@ use super::{
     progress::Progress,
     survey::Survey,
 };
-use crate::{context::Context, error::CommandError, ops::metrics::Brokers};
+use crate::{context::Context, error::CommandError};
 
 /// A count reads this many of the newest records on each cluster. The partitions have equal shares.
 const RECORDS_PER_CLUSTER: i64 = 200_000;
@@ -48,7 +48,7 @@ impl DeadLetterTopic {
         let mut warnings = Vec::new();
         let read = self.read(context, survey, topic, &groups[0], &mut warnings).await;
         let read = read.unwrap_or_else(Figure::unknown);
-        let letters = by_group(self.indexes.values());
+        let letters = by_group(self.indexes.values().flat_map(Index::values));
         let mut earlier = std::mem::take(&mut self.progress);
         let mut figures = Vec::new();
         for group in groups {
@@ -106,62 +106,47 @@ impl DeadLetterTopic {
     }
 }
 
-/// The unreplayed letters of one group in one cluster's copy of a topic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The contents of a part of a dead-letter topic.
 pub(crate) struct CopyLetters {
-    pub(crate) unreplayed: u64,
-    /// Those of them that were found on no other cluster, and so would be lost with this copy.
-    pub(crate) only_here: u64,
+    /// The letters of each group that have not been replayed, and are in none of the other logs.
+    pub(crate) only_here: BTreeMap<GroupName, HashSet<LetterId>>,
+    /// The records that no command can replay.
+    pub(crate) other_records: u64,
 }
 
-/// Returns the unreplayed letters in the copy of `topic` on `cluster`, for each group that has some. It reads
-/// the whole copy, and fails if it cannot. The letters of another cluster that cannot be read count as
-/// absent.
+/// Reads the whole of `log`, and of the logs `elsewhere` if it has unreplayed letters. Fails if it cannot.
 ///
 /// The client identifies itself as `group`, which may be any group that uses the topic.
 pub(crate) async fn letters_in_copy(
     context: &Context,
-    topic: &TopicName,
-    cluster: &ClusterName,
+    log: ClusterLog,
+    elsewhere: Vec<ClusterLog>,
     group: &GroupName,
-) -> Result<BTreeMap<GroupName, CopyLetters>, CommandError> {
-    let timeout = context.timeout();
-    let admin = context.admin().await?;
-    // The survey leaves out a cluster that is not registered.
-    admin.cluster(cluster).await?;
-    let brokers = Brokers::new(admin, timeout);
-    let survey = Survey::take(context, &brokers, std::slice::from_ref(topic), |_| Some(timeout)).await?;
-    let (mut own, others): (Vec<_>, Vec<_>) =
-        survey.copies(topic).into_iter().partition(|(name, _)| name == cluster);
-    let Some(own) = own.pop().map(|(_, copy)| copy).transpose()? else { return Ok(BTreeMap::new()) };
-    let here = read_whole(context, own.log(timeout).await?, group).await?;
-
-    let mut unreplayed_ids = BTreeMap::new();
-    for (name, ids) in by_group([&here]) {
-        // No command can replay a letter that names an invalid group.
-        let Ok(name) = GroupName::new(name) else { continue };
-        let progress = progress(context, topic, &name, None).await?;
-        unreplayed_ids.insert(name, unreplayed(&ids, &progress).collect::<Vec<_>>());
+) -> Result<CopyLetters, CommandError> {
+    let topic = log.topic.clone();
+    let here = read_whole(context, log, group).await?;
+    let mut other_records = here.values().filter(|entry| entry.is_none()).count() as u64;
+    let mut only_here = BTreeMap::<_, HashSet<_>>::new();
+    for (name, ids) in by_group(here.values().flatten()) {
+        let Ok(name) = GroupName::new(name) else {
+            other_records += ids.len() as u64;
+            continue;
+        };
+        let progress = progress(context, &topic, &name, None).await?;
+        only_here.insert(name, unreplayed(&ids, &progress).collect());
     }
-    unreplayed_ids.retain(|_, ids| !ids.is_empty());
-
-    let hosts = Hosts::read(context, topic).await?;
-    let mut elsewhere = HashSet::new();
-    for (name, copy) in others.into_iter().filter(|_| !unreplayed_ids.is_empty()) {
-        if let Ok(copy) = copy
-            && !copy.is_alias_of(&own)
-            && hosts.copy_target() != Some(&name)
-            && let Ok(log) = copy.log(timeout).await
-            && let Ok(index) = read_whole(context, log, group).await
-        {
-            elsewhere.extend(index.values().map(|entry| entry.id));
+    only_here.retain(|_, ids| !ids.is_empty());
+    for log in elsewhere {
+        if !only_here.is_empty() {
+            let index = read_whole(context, log, group).await?;
+            let copied: HashSet<_> = index.values().flatten().map(|entry| entry.id).collect();
+            only_here.retain(|_, ids| {
+                ids.retain(|id| !copied.contains(id));
+                !ids.is_empty()
+            });
         }
     }
-    let counts = unreplayed_ids.into_iter().map(|(name, ids)| {
-        let only_here = ids.iter().filter(|id| !elsewhere.contains(id)).count() as u64;
-        (name, CopyLetters { unreplayed: ids.len() as u64, only_here })
-    });
-    Ok(counts.collect())
+    Ok(CopyLetters { only_here, other_records })
 }
 
 /// Explains a failure of a cluster that is not known to have hosted the topic.
@@ -169,14 +154,15 @@ pub(crate) fn unsearched(failure: &CommandError) -> String {
     format!("{failure}; it has letters only if the topic was switched from there manually")
 }
 
+/// Returns an index with `None` for each record that is not a letter.
 async fn read_whole(
     context: &Context,
     log: ClusterLog,
     group: &GroupName,
-) -> Result<Index<Entry>, CommandError> {
+) -> Result<Index<Option<Entry>>, CommandError> {
     let mut index = Index::default();
-    let entries = entries(&log.cluster.name);
-    let read = index.update(context, log, group, Duration::MAX, entries).await;
+    let mut entry_of = entries(&log.cluster.name);
+    let read = index.update(context, log, group, Duration::MAX, move |record| Some(entry_of(record))).await;
     read.failure().map_or(Ok(index), |failure| Err(failure.clone().into()))
 }
 
@@ -204,9 +190,9 @@ fn entries(cluster: &ClusterName) -> impl FnMut(&Record<'_>) -> Option<Entry> + 
 }
 
 /// A letter that was copied to another cluster has the same id there.
-fn by_group<'a>(indexes: impl IntoIterator<Item = &'a Index<Entry>>) -> HashMap<&'a str, HashSet<LetterId>> {
+fn by_group<'a>(entries: impl Iterator<Item = &'a Entry>) -> HashMap<&'a str, HashSet<LetterId>> {
     let mut letters = HashMap::<_, HashSet<_>>::new();
-    for entry in indexes.into_iter().flat_map(Index::values) {
+    for entry in entries {
         letters.entry(&*entry.group).or_default().insert(entry.id);
     }
     letters

@@ -98,7 +98,7 @@ impl Letter {
             attempts: header(record, "attempts"),
             times: header(record, "times"),
             error: header(record, "error").unwrap_or_default(),
-            message: original(record),
+            message: message_of(record, |name| !name.starts_with(PREFIX)),
         })
     }
 }
@@ -108,12 +108,13 @@ fn header<T: FromStr>(record: &Record<'_>, name: &str) -> Option<T> {
     String::from_utf8_lossy(found.value?).parse().ok()
 }
 
-fn original(record: &Record<'_>) -> Message {
+/// Returns a record's key and payload, and the headers whose names pass `keeps`.
+pub(crate) fn message_of(record: &Record<'_>, keeps: impl Fn(&str) -> bool) -> Message {
     let mut message = record.payload.map_or_else(Message::default, |payload| Message::new(payload.to_vec()));
     if let Some(key) = record.key {
         message = message.key(key.to_vec());
     }
-    let headers = record.headers.iter().filter(|header| !header.name.starts_with(PREFIX));
+    let headers = record.headers.iter().filter(|header| keeps(header.name));
     headers.fold(message, |message, header| match header.value {
         Some(value) => message.header(header.name, value.to_vec()),
         None => message.null_header(header.name),

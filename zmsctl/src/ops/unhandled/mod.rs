@@ -26,7 +26,7 @@ use zms_sdk::{
     admin::{Entry, GroupMeta},
 };
 
-pub(crate) use self::dead_letters::{CopyLetters, letters_in_copy};
+pub(crate) use self::dead_letters::letters_in_copy;
 pub(crate) use self::{counter::Counter, figure::Figure, retries::Retries};
 use crate::{context::Context, error::CommandError};
 

@@ -26,7 +26,7 @@ use crate::{
         offsets::GroupOffsets,
         unread::{
             clusters_of,
-            migrated::{MigratedEnds, migrated_ends},
+            migrated::{MigratedEnds, read_migrated_ends},
         },
     },
     time::now_ms,
@@ -205,7 +205,7 @@ async fn waiting_offsets(
     let topic = copy.topic.clone();
     let timeout = context.timeout();
     let offsets = run_blocking(move || {
-        GroupOffsets::fetch(&client, &group, &topic, timeout).map_err(|error| {
+        GroupOffsets::fetch(&*client, &group, &topic, timeout).map_err(|error| {
             let what = format!("cannot read the lag of group {group} on topic {topic}");
             CommandError::Cluster { cluster, what, error }
         })
@@ -252,7 +252,7 @@ async fn migrated_records(
     if hosts.active.contains(cluster) {
         return Ok(MigratedEnds::None);
     }
-    let ends = migrated_ends(context, &copy.topic).await?.and_then(|mut ends| ends.remove(cluster));
+    let ends = read_migrated_ends(context, &copy.topic).await?.and_then(|mut ends| ends.remove(cluster));
     match (ends, &reader.entry) {
         (Some(ends), Some(entry)) => ends.for_group(context, &reader.name, entry).await,
         (ends, _) => Ok(ends.unwrap_or(MigratedEnds::None)),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use zms_core::{
     metadata::path,
-    migration::{GroupRecord, GroupState},
+    migration::{GroupRecord, GroupState, History, Record},
 };
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
@@ -23,7 +23,8 @@ pub(crate) enum MigratedEnds {
         migration: String,
         ends: Vec<i64>,
     },
-    /// The migration's end offsets are not recorded, or the records are those of an aborted copy.
+    /// The migration's end offsets are not recorded, or the records are those of an aborted copy or of a later
+    /// topic of this name.
     WholeLog,
     /// The migration has skipped the group, which had these offsets when it started.
     Skipped(Vec<Option<i64>>),
@@ -37,10 +38,7 @@ impl MigratedEnds {
         meta: &GroupMeta,
     ) -> Result<Self, CommandError> {
         let Self::Offsets { migration, .. } = &self else { return Ok(self) };
-        let path = path::migration_group(&meta.topic, group);
-        let node = context.registry().await?.read(&path).await.map_err(AdminError::from)?;
-        let record = node.map_or(Ok(None), |node| GroupRecord::parse(&path, &node.data));
-        let skipped = record.map_err(AdminError::Unreadable)?.filter(|record| {
+        let skipped = group_record(context, &meta.topic, group).await?.filter(|record| {
             let wants_backlog =
                 meta.consume_from != ConsumeFrom::Latest || record.from_at.iter().any(Option::is_some);
             record.belongs_to(migration) && record.state == GroupState::Skipped && wants_backlog
@@ -60,27 +58,43 @@ impl MigratedEnds {
     }
 }
 
+/// Reads what the topic's last migration has recorded about a group.
+pub(crate) async fn group_record(
+    context: &Context,
+    topic: &TopicName,
+    group: &GroupName,
+) -> Result<Option<GroupRecord>, CommandError> {
+    let path = path::migration_group(topic, group);
+    let node = context.registry().await?.read(&path).await.map_err(AdminError::from)?;
+    let record = node.map_or(Ok(None), |node| GroupRecord::parse(&path, &node.data));
+    Ok(record.map_err(AdminError::Unreadable)?)
+}
+
 /// Returns `None` while a migration is running.
-pub(crate) async fn migrated_ends(
+pub(crate) async fn read_migrated_ends(
     context: &Context,
     topic: &TopicName,
 ) -> Result<Option<BTreeMap<ClusterName, MigratedEnds>>, CommandError> {
-    let Some(record) = context.admin().await?.migration(topic).await? else {
-        return Ok(Some(BTreeMap::new()));
-    };
-    if record.is_running() {
-        return Ok(None);
+    match context.admin().await?.migration(topic).await? {
+        None => Ok(Some(BTreeMap::new())),
+        Some(record) if record.is_running() => Ok(None),
+        Some(record) => Ok(Some(migrated_ends(&record, &context.migration_history(topic).await?))),
     }
-    let history = context.migration_history(topic).await?;
+}
+
+pub(crate) fn migrated_ends(record: &Record, history: &History) -> BTreeMap<ClusterName, MigratedEnds> {
+    let closed = record.closed.previous.keys().map(|cluster| (cluster.clone(), MigratedEnds::WholeLog));
+    let mut ends: BTreeMap<_, _> = closed.collect();
+    for past in history.moves.iter().cloned() {
+        let left = match [past.final_to, past.drain_to].into_iter().find(|offsets| !offsets.is_empty()) {
+            _ if record.has_retired(&past.from) => Some(MigratedEnds::WholeLog),
+            offsets => offsets.map(|ends| MigratedEnds::Offsets { migration: past.id, ends }),
+        };
+        ends.extend(left.map(|left| (past.from, left)));
+    }
     // The records of an aborted history copy are duplicates.
     let aborted_copy =
         record.history_copy().and(record.to.clone()).filter(|_| record.was_aborted(&record.id));
-    let closed = record.closed.previous.into_keys().map(|cluster| (cluster, MigratedEnds::WholeLog));
-    let mut ends: BTreeMap<_, _> = closed.collect();
-    for past in history.moves {
-        let offsets = [past.final_to, past.drain_to].into_iter().find(|offsets| !offsets.is_empty());
-        ends.extend(offsets.map(|ends| (past.from, MigratedEnds::Offsets { migration: past.id, ends })));
-    }
     ends.extend(aborted_copy.map(|target| (target, MigratedEnds::WholeLog)));
-    Ok(Some(ends))
+    ends
 }

@@ -15,10 +15,10 @@ use zms_sdk::{
     ClusterName, GroupName,
     admin::{ClusterMeta, GrayRelease, GroupMeta, TopicMeta},
     producer::FailureKind,
-    spi::{ClusterAdmin, EngineError},
+    spi::{ClusterAdmin, EngineError, LogRange},
 };
 
-use self::migrated::{MigratedEnds, migrated_ends};
+use self::migrated::{MigratedEnds, read_migrated_ends};
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
@@ -61,7 +61,7 @@ pub(crate) struct TopicChange {
 pub(crate) async fn search(context: &Context, queries: Vec<Query>, timeout: Duration) -> Report {
     let topics: BTreeSet<_> = queries.iter().map(|query| query.meta.topic.clone()).collect();
     let histories: BTreeMap<_, _> = stream::iter(topics)
-        .map(|topic| async move { (topic.clone(), migrated_ends(context, &topic).await) })
+        .map(|topic| async move { (topic.clone(), read_migrated_ends(context, &topic).await) })
         .buffer_unordered(CONCURRENT_REGISTRY_READS)
         .collect()
         .await;
@@ -138,7 +138,7 @@ impl Unknown {
 #[derive(Clone)]
 pub(crate) struct Unread {
     pub(crate) query: Query,
-    records: u64,
+    pub(crate) records: u64,
     has_members: bool,
     has_offsets: bool,
     /// A write fence on this cluster rejects reads too.
@@ -148,6 +148,56 @@ pub(crate) struct Unread {
 }
 
 impl Unread {
+    /// Reads the group's backlog in an existing topic, up to the offsets `below` if there are any. Blocks.
+    pub(crate) fn read(
+        client: &dyn ClusterAdmin,
+        query: Query,
+        migrated: &MigratedEnds,
+        below: &[i64],
+        timeout: impl Fn() -> Result<Duration, EngineError>,
+    ) -> Result<Option<Self>, EngineError> {
+        let Query { group, meta, .. } = &query;
+        let offsets = GroupOffsets::fetch(client, group, &meta.topic, timeout()?)?;
+        let mut start_offsets: BTreeMap<i64, Vec<i32>> = BTreeMap::new();
+        let mut records = 0;
+        let mut has_records = false;
+        for (index, (partition, log)) in (0..).zip(&offsets.logs).enumerate() {
+            let committed = offsets.committed.get(&partition).copied();
+            let start = committed.or(migrated.start(index, log.high, !offsets.committed.is_empty()));
+            // Like a consumer, fall back to the log start if the offset is out of range.
+            let start = start.filter(|start| (log.low..=log.high).contains(start)).unwrap_or(log.low);
+            if committed.is_none() {
+                start_offsets.entry(start).or_default().push(partition);
+            }
+            let end = below.get(index).map_or(log.high, |end| log.high.min(*end)).max(start);
+            records += end.abs_diff(start);
+            if !has_records && start < end {
+                // The range may hold only transaction markers. If it cannot be fetched, its offsets count.
+                has_records =
+                    client.has_messages(&meta.topic, (partition, start..end), timeout()?).unwrap_or(true);
+            }
+        }
+        if !has_records {
+            return Ok(None);
+        }
+        Ok(Some(Self {
+            records,
+            has_members: !client.members(group, &meta.topic, timeout()?)?.is_empty(),
+            has_offsets: !offsets.committed.is_empty(),
+            needs_reopening: !client.capabilities().readable_when_fenced,
+            start_offsets,
+            query,
+        }))
+    }
+
+    /// Returns the partitions that the group has to read from the start of their `logs`, and has no offset in.
+    pub(crate) fn untouched_partitions(&self, logs: &[LogRange]) -> Vec<i32> {
+        let is_untouched = |(partition, log): &(i32, &LogRange)| {
+            self.start_offsets.get(&log.low).is_some_and(|partitions| partitions.contains(partition))
+        };
+        (0..).zip(logs).filter(is_untouched).map(|(partition, _)| partition).collect()
+    }
+
     /// Whether the records are known to stay unread unless the operator acts.
     pub(crate) fn is_stranded(&self) -> bool {
         !self.has_members && !self.query.meta.broadcast
@@ -253,40 +303,10 @@ struct Probe {
 
 impl Probe {
     fn unread(&self, query: Query, migrated: &MigratedEnds) -> Result<Option<Unread>, EngineError> {
-        let (group, topic) = (&query.group, &query.meta.topic);
-        if self.client.topic(topic, self.timeout()?)?.is_none() {
+        if self.client.topic(&query.meta.topic, self.timeout()?)?.is_none() {
             return Ok(None);
         }
-        let offsets = GroupOffsets::fetch(&self.client, group, topic, self.timeout()?)?;
-        let mut start_offsets: BTreeMap<i64, Vec<i32>> = BTreeMap::new();
-        let (mut records, mut has_records) = (0, false);
-        for (index, (partition, log)) in (0..).zip(&offsets.logs).enumerate() {
-            let committed = offsets.committed.get(&partition).copied();
-            let start = committed.or(migrated.start(index, log.high, !offsets.committed.is_empty()));
-            // Like a consumer, fall back to the log start if the offset is out of range.
-            let start = start.filter(|start| (log.low..=log.high).contains(start)).unwrap_or(log.low);
-            if committed.is_none() {
-                start_offsets.entry(start).or_default().push(partition);
-            }
-            records += log.high.abs_diff(start);
-            if !has_records && start < log.high {
-                // The range may hold only transaction markers. If it cannot be fetched, its offsets count.
-                let fetched = self.client.has_messages(topic, (partition, start..log.high), self.timeout()?);
-                has_records = fetched.unwrap_or(true);
-            }
-        }
-        if !has_records {
-            return Ok(None);
-        }
-        let has_members = !self.client.members(group, topic, self.timeout()?)?.is_empty();
-        Ok(Some(Unread {
-            query,
-            records,
-            has_members,
-            has_offsets: !offsets.committed.is_empty(),
-            needs_reopening: !self.client.capabilities().readable_when_fenced,
-            start_offsets,
-        }))
+        Unread::read(&*self.client, query, migrated, &[], || self.timeout())
     }
 
     fn timeout(&self) -> Result<Duration, EngineError> {
