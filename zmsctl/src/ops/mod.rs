@@ -13,6 +13,7 @@ pub(crate) mod dry_run;
 pub(crate) mod failover;
 pub(crate) mod group_creation;
 pub(crate) mod group_links;
+pub(crate) mod inventory;
 pub(crate) mod java;
 pub(crate) mod lag;
 pub(crate) mod letters;

@@ -1,0 +1,105 @@
+//! The facts that the topics of one cluster share.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::sync::OnceCell;
+use zms_core::migration::HistoryCopy;
+use zms_sdk::{
+    ClusterName,
+    spi::{BrokerGroup, BrokerSettings},
+};
+
+use crate::ops::{CONCURRENCY, brokers::Brokers, problem::Problem};
+
+/// The types of the groups that consume, and that the client library cannot describe. It reports no type for
+/// a group that the brokers do not describe either.
+const UNLISTED_TYPES: [&str; 3] = ["share", "streams", ""];
+
+type Fact<T> = OnceCell<Result<T, Problem>>;
+
+pub(crate) struct Cluster {
+    pub(crate) brokers: Arc<Brokers>,
+    groups: Fact<BTreeMap<String, BrokerGroup>>,
+    unlisted_groups: Fact<Vec<String>>,
+    creates_topics: Fact<bool>,
+    settings: Fact<Vec<BrokerSettings>>,
+}
+
+impl Cluster {
+    pub(super) fn new(brokers: Arc<Brokers>) -> Self {
+        Self {
+            brokers,
+            groups: Fact::new(),
+            unlisted_groups: Fact::new(),
+            creates_topics: Fact::new(),
+            settings: Fact::new(),
+        }
+    }
+
+    pub(crate) fn name(&self) -> &ClusterName {
+        self.brokers.cluster()
+    }
+
+    /// Returns every consumer group, whether it is registered or not.
+    pub(super) async fn groups(&self) -> Result<&BTreeMap<String, BrokerGroup>, Problem> {
+        once(&self.groups, Box::pin(self.read_groups())).await
+    }
+
+    async fn read_groups(&self) -> Result<BTreeMap<String, BrokerGroup>, Problem> {
+        let listing = self.brokers.groups().await?;
+        if !listing.is_complete {
+            return Err(Problem::refused(format!(
+                "cluster {} lists only the groups that this principal may describe; grant Describe on all groups",
+                self.name()
+            )));
+        }
+        let names = listing.names.into_iter().filter(|name| !name.starts_with(HistoryCopy::GROUP_PREFIX));
+        let groups = stream::iter(names).map(|name| async move {
+            let group = self.brokers.group(&name).await?;
+            Ok((name, group))
+        });
+        groups.buffer_unordered(CONCURRENCY).try_collect().await
+    }
+
+    /// Returns the share groups and streams groups, each of which may read any topic.
+    pub(super) async fn unlisted_groups(&self) -> Result<&Vec<String>, Problem> {
+        let read = async {
+            let mut groups = self.brokers.other_groups().await?;
+            groups.retain(|_, kind| UNLISTED_TYPES.contains(&kind.as_str()));
+            Ok(groups.into_keys().collect())
+        };
+        once(&self.unlisted_groups, read).await
+    }
+
+    /// Returns whether a broker would create a missing topic for a producer.
+    pub(crate) async fn creates_topics(&self) -> Result<bool, Problem> {
+        let read = self.brokers.request("cannot read the brokers' settings", |it| {
+            it.topic_admin()?.creates_topics_on_demand(it.timeout)
+        });
+        once(&self.creates_topics, read).await.copied()
+    }
+
+    /// Returns `true` if a broker reports that it deletes no topics.
+    pub(crate) async fn forbids_deletion(&self) -> bool {
+        let forbids =
+            |it: &BrokerSettings| it.settings.get("delete.topic.enable").is_some_and(|it| it == "false");
+        self.settings().await.is_ok_and(|brokers| brokers.iter().any(forbids))
+    }
+
+    /// Returns the configs of a topic that sets none, as far as the brokers agree on them.
+    pub(crate) async fn topic_defaults(&self) -> Result<BTreeMap<String, String>, Problem> {
+        Ok(BrokerSettings::topic_defaults(self.settings().await?))
+    }
+
+    async fn settings(&self) -> Result<&Vec<BrokerSettings>, Problem> {
+        let read = self
+            .brokers
+            .request("cannot read the brokers' settings", |it| it.admin.broker_settings(it.timeout));
+        once(&self.settings, read).await
+    }
+}
+
+async fn once<T>(fact: &Fact<T>, read: impl Future<Output = Result<T, Problem>>) -> Result<&T, Problem> {
+    fact.get_or_init(|| read).await.as_ref().map_err(Clone::clone)
+}
