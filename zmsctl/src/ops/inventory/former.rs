@@ -1,0 +1,102 @@
+//! Finds the messages of our groups that wait on a cluster which their topics have left.
+
+use std::sync::Arc;
+
+use futures_util::{StreamExt, stream};
+use zms_core::migration::Phase;
+use zms_sdk::{ClusterName, TopicName};
+
+use super::{
+    Inventory, Removal, Topic,
+    loss::{self, Kind, Loss},
+};
+use crate::ops::{CONCURRENCY, problem::Problem};
+
+/// The unhandled messages in one former copy.
+pub(crate) struct LeftBehind {
+    pub(crate) topic: TopicName,
+    pub(crate) losses: Result<Vec<Loss>, Problem>,
+}
+
+impl LeftBehind {
+    pub(crate) fn describe(&self, cluster: &ClusterName) -> String {
+        let topic = &self.topic;
+        match &self.losses {
+            Ok(losses) => format!("topic {topic} has {} on {cluster}", loss::listed(losses)),
+            Err(problem) => format!("topic {topic} may have unhandled messages on {cluster}: {problem}"),
+        }
+    }
+
+    pub(crate) fn remedy(&self, cluster: &ClusterName) -> String {
+        match self.losses.as_deref() {
+            Ok([loss, ..]) if loss.kind != Kind::DeadLetters => loss.remedy.clone(),
+            Ok(_) => format!("`zmsctl topic retire {} --cluster {cluster}` moves them", self.topic),
+            Err(_) => "fix the cause".to_owned(),
+        }
+    }
+}
+
+impl Inventory<'_> {
+    /// Examines the former copies of all registered topics that `includes` selects.
+    pub(crate) async fn left_behind(
+        &self,
+        cluster: &ClusterName,
+        includes: impl Fn(&TopicName) -> bool,
+    ) -> Result<Vec<LeftBehind>, Problem> {
+        let users = self.users().await?;
+        let has_users =
+            |topic: &TopicName| !users.groups_of(topic).is_empty() || users.dead_letters_in(topic).is_some();
+        let topics = self.admin.topics().await?.into_iter().filter_map(|entry| entry.name.parse().ok());
+        let examined = stream::iter(topics.filter(has_users).filter(includes)).map(|topic| async move {
+            LeftBehind { losses: self.waiting_in_former(&topic, cluster).await, topic }
+        });
+        let mut found: Vec<_> = examined.buffered(CONCURRENCY).collect().await;
+        found.retain(|it| !it.losses.as_ref().is_ok_and(Vec::is_empty));
+        Ok(found)
+    }
+
+    /// Returns the unread records of the stopped groups that a running migration waits for on its `source`.
+    pub(crate) async fn awaited_backlog(
+        &self,
+        name: &TopicName,
+        source: &ClusterName,
+    ) -> Result<Vec<Loss>, Problem> {
+        let topic = self.topic(name).await?;
+        if topic.record.phase != Phase::Drain {
+            return Ok(Vec::new());
+        }
+        let mut stopped = Vec::new();
+        for (group, meta) in self.users().await?.groups_of(name) {
+            if meta.cluster == *source && (meta.suspend || self.admin.members(group).await?.is_empty()) {
+                stopped.push(group.as_str());
+            }
+        }
+        let mut backlog =
+            if stopped.is_empty() { Vec::new() } else { self.waiting_in(&topic, source).await? };
+        backlog.retain(|loss| {
+            loss.kind == Kind::Retries || loss.group.as_deref().is_some_and(|it| stopped.contains(&it))
+        });
+        Ok(backlog)
+    }
+
+    async fn waiting_in_former(&self, name: &TopicName, cluster: &ClusterName) -> Result<Vec<Loss>, Problem> {
+        let topic = self.topic(name).await?;
+        if topic.record.is_running() || topic.is_routed_to(cluster) || !topic.is_expected_on(cluster) {
+            return Ok(Vec::new());
+        }
+        self.waiting_in(&topic, cluster).await
+    }
+
+    async fn waiting_in(&self, topic: &Arc<Topic>, cluster: &ClusterName) -> Result<Vec<Loss>, Problem> {
+        let Some(copy) = self.copy(topic, cluster).await? else { return Ok(Vec::new()) };
+        let survivors = Vec::from_iter(topic.home().cloned());
+        let mut losses = self.losses(&copy, Removal::Whole { survivors: &survivors }).await?;
+        let users = self.users().await?;
+        // Other readers do not depend on the registry.
+        losses.retain(|loss| match loss.kind {
+            Kind::Unread => loss.group.as_ref().is_some_and(|group| users.is_group_of(&topic.name, group)),
+            kind => matches!(kind, Kind::Retries | Kind::DeadLetters),
+        });
+        Ok(losses)
+    }
+}
