@@ -42,3 +42,10 @@ pub(crate) struct AutoCreationArgs {
     #[arg(long)]
     pub(crate) accept_auto_creation: bool,
 }
+
+#[derive(Debug, Clone, Copy, Args)]
+pub(crate) struct LossArgs {
+    /// Go on although unhandled records are lost. Without this flag, the command states how many, and refuses.
+    #[arg(long)]
+    pub(crate) accept_loss: bool,
+}

@@ -5,28 +5,30 @@ use serde_json::{Value, json};
 use zms_sdk::{ClusterName, TopicName};
 
 use crate::{
-    args::removal::{AutoCreationArgs, Confirmation},
+    args::removal::{AutoCreationArgs, Confirmation, LossArgs},
     context::{Context, Output},
     error::CommandError,
     ops::{
+        inventory::Inventory,
         migration::checklist::Checklist,
         removal::{
             obstacle,
-            retire::{Retirement, examine, retire_all},
+            retire::{Examiner, Overrides, Retirement, retire_all},
         },
     },
     output::{
         print::note,
-        removal::{COLUMNS, Report, copy_row, retirement_row},
+        removal::{COLUMNS, Report, retirement_row},
         view::{View, table},
     },
     text::plural,
 };
 
 pub(crate) const HELP: &str = "\
-The topic must be fenced on that cluster, every group must have consumed it there, and the cluster must not be its
-standby. Dead letters must have been replayed or copied. The command refuses if one of these facts cannot be read. The
-retained records are deleted, and unless the migration has copied them, they exist nowhere else.
+The topic must be ours and fenced on that cluster, no group may consume it there, and the cluster must not be its
+standby. The command refuses if a group has unread records, if nobody has read the records, or if a fact cannot be
+read. Unreplayed dead letters move to the topic's current cluster. The other records are deleted, and unless the
+migration has copied them, they exist nowhere else.
 
 Examples:
   zmsctl topic retire orders --cluster a --plan
@@ -49,25 +51,23 @@ pub(crate) struct RetireArgs {
     confirmation: Confirmation,
     #[command(flatten)]
     auto_creation: AutoCreationArgs,
+    #[command(flatten)]
+    loss: LossArgs,
 }
 
 impl RetireArgs {
     pub(crate) async fn run(mut self, context: &Context) -> Result<View, CommandError> {
         self.names.sort();
         self.names.dedup();
-        let (admin, cluster) = (context.admin().await?, &self.cluster);
-        admin.cluster(cluster).await?;
+        let inventory = &Inventory::new(context).await?;
+        let cluster = &self.cluster;
+        inventory.admin.cluster(cluster).await?;
         for topic in &self.names {
-            admin.topic(topic).await?;
+            inventory.admin.topic(topic).await?;
         }
-        let found = examine(
-            context,
-            &context.migrator().await?,
-            cluster,
-            &self.names,
-            self.auto_creation.accept_auto_creation,
-        )
-        .await?;
+        let overrides =
+            Overrides { auto_creation: self.auto_creation.accept_auto_creation, loss: self.loss.accept_loss };
+        let found = Examiner { inventory, cluster, overrides }.former(&self.names).await?;
         let (text, value) = preview(&found, cluster);
         let refused = found.iter().filter(|it| obstacle(&it.checks).is_some()).count();
         if self.plan || refused > 0 {
@@ -91,10 +91,8 @@ impl RetireArgs {
                 .obtain(&format!("delete {} on {cluster}", plural(found.len() as u64, "topic")))
                 .await?;
         }
-        let total = self.names.len();
-        let copies = [(cluster.clone(), self.names)].into();
-        let retired = retire_all(context, &copies, self.auto_creation.accept_auto_creation).await?;
-        let Report { text, value, failure } = Report::of(&retired, total);
+        let retired = retire_all(context, &found, overrides).await?;
+        let Report { text, value, failure } = Report::of(&retired, found.len());
         Ok(View::Report { value, text, failure })
     }
 }
@@ -110,14 +108,14 @@ fn preview(found: &[Retirement], cluster: &ClusterName) -> (String, Value) {
         });
         lines.extend(Checklist(checks.clone()).lines());
     }
-    let copies: Vec<_> = found.iter().filter_map(|it| it.copy.as_ref()).map(copy_row).collect();
+    let copies: Vec<_> = found.iter().filter(|it| it.copy.is_some()).map(retirement_row).collect();
     let deleted = if copies.is_empty() {
         String::new()
     } else {
         format!("To be deleted:\n{}", table(COLUMNS, &copies))
     };
     let value = |it: &Retirement| {
-        let mut row = retirement_row(it, cluster);
+        let mut row = retirement_row(it);
         row["canRetire"] = obstacle(&it.checks).is_none().into();
         row["checks"] = Checklist(it.checks.clone()).value();
         row

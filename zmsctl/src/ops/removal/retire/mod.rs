@@ -1,66 +1,65 @@
 //! Deletes the copies that migrations have left on a cluster.
 
 mod checks;
+mod letters;
 
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, stream};
-use zms_sdk::{
-    ClusterName, TopicName,
-    migration::{Check, Migrator},
-};
+use zms_core::migration::CopyNote;
+use zms_sdk::{ClusterName, TopicName};
 
-use self::checks::check_auto_creation;
-use super::obstacle;
+pub(crate) use self::checks::{Examiner, Overrides, Prospect, Retirement, check_auto_creation};
+use super::{delete_copy, lock, obstacle, reason, unknown};
 use crate::{
     context::Context,
     error::CommandError,
-    ops::{brokers::Connections, problem::Problem, removal::lock},
+    ops::{
+        inventory::{Inventory, loss::Loss},
+        problem::Problem,
+    },
     signal::Interrupt,
 };
-
-pub(crate) use self::checks::{Retirement, examine};
 
 /// The number of topics that are locked and deleted at a time. A lock also delays a failover.
 const CONCURRENT_DELETIONS: usize = 4;
 
-/// Returns the check that keeps every topic of `cluster` from being retired, if there is one.
-pub(crate) async fn cluster_obstacle(
-    context: &Context,
-    cluster: &ClusterName,
-    accepts_auto_creation: bool,
-) -> Result<Option<Check>, CommandError> {
-    let brokers = Connections::default().to(context, cluster).await?;
-    Ok(obstacle(&[check_auto_creation(&brokers, accepts_auto_creation).await]).cloned())
-}
-
 /// The result for one copy.
 pub(crate) struct Retired {
-    pub(crate) cluster: ClusterName,
     pub(crate) retirement: Retirement,
     pub(crate) result: Result<(), Problem>,
 }
 
-/// Checks each copy, and deletes those that pass. The operator has agreed. Ctrl-C starts no further deletion, so
-/// the later copies have no result.
+/// Checks again each copy that the operator has agreed to, and deletes it unless more would be lost than was
+/// `shown`. Ctrl-C starts no further deletion, so the later copies have no result.
 pub(crate) async fn retire_all(
     context: &Context,
-    copies: &BTreeMap<ClusterName, Vec<TopicName>>,
-    accepts_auto_creation: bool,
+    shown: &[Retirement],
+    overrides: Overrides,
 ) -> Result<Vec<Retired>, CommandError> {
-    let migrator = &context.migrator().await?;
+    let mut by_cluster = BTreeMap::<&ClusterName, Vec<_>>::new();
+    for retirement in shown {
+        by_cluster.entry(&retirement.cluster).or_default().push(retirement);
+    }
     let mut interrupt = Interrupt::install()?;
     let mut all = Vec::new();
-    for (cluster, topics) in copies {
-        let found =
-            interrupt.cancellable(examine(context, migrator, cluster, topics, accepts_auto_creation)).await;
-        let Some(found) = found else { break };
-        let found = found.unwrap_or_else(|error| unexamined(topics, &error.into()));
-        let deletions =
-            stream::iter(found).take_until(interrupt.received()).map(|mut retirement| async move {
-                let result = delete(context, migrator, cluster, &mut retirement).await;
-                Retired { cluster: cluster.clone(), retirement, result }
-            });
+    for (cluster, shown) in by_cluster {
+        let inventory = &Inventory::new(context).await?;
+        let examiner = Examiner { inventory, cluster, overrides };
+        let topics: Vec<_> = shown.iter().map(|it| it.topic.clone()).collect();
+        let Some(found) = interrupt.cancellable(examiner.former(&topics)).await else { break };
+        let found = found.unwrap_or_else(|problem| {
+            let checks = vec![unknown("registry", &problem)];
+            topics
+                .iter()
+                .map(|topic| Retirement { checks: checks.clone(), ..examiner.unexamined(topic) })
+                .collect()
+        });
+        let deletions = stream::iter(found.into_iter().zip(shown)).take_until(interrupt.received());
+        let deletions = deletions.map(|(mut retirement, shown)| async move {
+            let result = Box::pin(retire(inventory, &mut retirement, &shown.losses)).await;
+            Retired { retirement, result }
+        });
         let results: Vec<_> = deletions.buffered(CONCURRENT_DELETIONS).collect().await;
         let was_interrupted = results.len() < topics.len();
         all.extend(results);
@@ -71,35 +70,43 @@ pub(crate) async fn retire_all(
     Ok(all)
 }
 
-fn unexamined(topics: &[TopicName], problem: &Problem) -> Vec<Retirement> {
-    let checks = vec![super::unknown("registry", problem)];
-    topics
-        .iter()
-        .map(|topic| Retirement { topic: topic.clone(), basis: None, copy: None, checks: checks.clone() })
-        .collect()
-}
-
-async fn delete(
-    context: &Context,
-    migrator: &Migrator,
-    cluster: &ClusterName,
+async fn retire(
+    inventory: &Inventory<'_>,
     retirement: &mut Retirement,
+    accepted: &[Loss],
 ) -> Result<(), Problem> {
-    let Retirement { topic, basis, copy, checks } = retirement;
+    let Retirement { topic, cluster, basis, copy, checks, losses, letters } = retirement;
     let Some(basis) = basis.as_mut().filter(|_| obstacle(checks).is_none()) else {
-        let reason =
-            |check: &Check| format!("{}; do: {}", check.detail, check.remedy.as_deref().unwrap_or_default());
-        return Err(Problem::refused(obstacle(checks).map(reason).unwrap_or_default()));
+        let refusal = Problem::refused(obstacle(checks).map(reason).unwrap_or_default());
+        return if is_gone(inventory, topic, cluster).await { Ok(()) } else { Err(refusal) };
     };
+    if let Some(loss) = losses.iter().find(|loss| !loss.is_within(accepted)) {
+        return Err(Problem::refused(format!("{loss} would be lost, which is more than was shown")));
+    }
     // A later topic of this name starts at offset 0 again.
     basis.record.forget_barriers(cluster);
+    let mut has_started = false;
     let work = async {
+        has_started = true;
         if let Some(copy) = &copy {
-            copy.delete().await?;
+            Box::pin(letters::carry(inventory, copy, letters)).await?;
+            delete_copy(copy).await?;
         }
+        inventory.migrator.note_copy(topic, cluster, &CopyNote::Retired).await.map_err(CommandError::from)?;
         // This removes the ACLs of the fence, which outlive the topic, and the record's memory of it.
-        migrator.reopen(topic, cluster).await.map_err(CommandError::from)?;
+        inventory.migrator.reopen(topic, cluster).await.map_err(CommandError::from)?;
         Ok(())
     };
-    lock::hold(basis, &context.registry().await?, topic, work).await
+    let result = lock::hold(basis, inventory.admin.registry(), topic, work).await;
+    if result.is_err() && !has_started {
+        // Another command may have taken the lock for the same copy.
+        let brokers = &inventory.cluster(cluster).await?.brokers;
+        let is_deleted = async || Ok(is_gone(inventory, topic, cluster).await);
+        return brokers.await_reported("deleted the topic", is_deleted).await.or(result);
+    }
+    result
+}
+
+async fn is_gone(inventory: &Inventory<'_>, topic: &TopicName, cluster: &ClusterName) -> bool {
+    matches!(async { inventory.cluster(cluster).await?.brokers.topic(topic).await }.await, Ok(None))
 }
