@@ -21,8 +21,8 @@ use crate::{
 
 pub(crate) const HELP: &str = "\
 The topic is deleted on its cluster, on its standby and on the clusters that it has left, and then in the registry.
-Stop its producers and remove its groups first. The command refuses if one of those clusters cannot be read. After a
-failure, run it again.
+Another team's topic of the same name is left alone. Stop the producers and remove the groups first. The command states
+which unhandled records are lost, and refuses if one of those clusters cannot be read. After a failure, run it again.
 
 Examples:
   zmsctl topic delete orders --plan
@@ -59,20 +59,12 @@ impl DeleteArgs {
         if obstacle(&deletion.checks).is_some() {
             return Ok(deletion.preview(topic));
         }
-        let ends = |it: &Deletion| -> Vec<_> {
-            it.copies
-                .iter()
-                .map(|copy| {
-                    (copy.cluster().clone(), copy.logs.iter().map(|log| log.high).collect::<Vec<_>>())
-                })
-                .collect()
-        };
-        if ends(&deletion) != ends(&shown) {
+        if !deletion.has_same_records(&shown) {
             return Err(CommandError::Refused(format!(
                 "nothing was deleted, because {topic} has received records or changed meanwhile"
             )));
         }
-        deletion.carry_out(context, topic).await?;
+        deletion.carry_out(context).await?;
         let copies = deletion.rows();
         let text = format!("Deleted {topic}, with these copies:\n{}", table(COLUMNS, &copies));
         Ok(View::Report {
@@ -85,7 +77,7 @@ impl DeleteArgs {
 
 impl Deletion {
     fn rows(&self) -> Vec<Value> {
-        self.copies.iter().map(copy_row).collect()
+        self.copies.iter().map(|(copy, losses)| copy_row(copy, losses)).collect()
     }
 
     fn preview(&self, topic: &TopicName) -> View {

@@ -1,12 +1,12 @@
 //! Deletes a topic on every cluster, and in the registry.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use zms_core::{
     metadata::path,
-    migration::{DeletionLock, failover::standby_of},
+    migration::{DeletionLock, Owner},
 };
 use zms_sdk::{
     ClusterName, TopicName,
@@ -15,13 +15,17 @@ use zms_sdk::{
     spi::{Op, SharedRegistry},
 };
 
-use super::{copy::TopicCopy, readers::Readers, unknown};
+use super::{
+    AUTO_CREATION, DISABLE_AUTO_CREATION, check_consumers, check_deletable, delete_copy, lock, unknown,
+};
 use crate::{
     context::Context,
     error::CommandError,
     ops::{
-        brokers::Connections, links::Role, migration::nodes::MigrationNodes, problem::Problem, removal::lock,
-        unread::clusters_of,
+        inventory::{Inventory, Removal, Topic, TopicCopy, loss::Loss},
+        links::Role,
+        migration::nodes::has_content,
+        problem::Problem,
     },
     text::first_few,
 };
@@ -29,95 +33,131 @@ use crate::{
 const USERS: &str = "registry";
 const CLUSTERS: &str = "clusters";
 const CONSUMERS: &str = "consumers";
+const PRODUCERS: &str = "producers";
+/// A record of this age suggests a producer that is not registered.
+const RECENT: Duration = Duration::from_secs(600);
 
 /// The facts about the topic.
 pub(crate) struct Deletion {
     basis: DeletionLock,
-    is_registered: bool,
-    /// The topic's own cluster is last, so that a failure leaves the topic usable.
-    pub(crate) copies: Vec<TopicCopy>,
+    topic: Arc<Topic>,
+    /// Each with its unhandled records. The topic's own cluster is last, so that a failure leaves the topic
+    /// usable.
+    pub(crate) copies: Vec<(TopicCopy, Vec<Loss>)>,
     /// The registered clusters on which a migration has fenced the topic.
     fenced: Vec<ClusterName>,
     pub(crate) checks: Vec<Check>,
 }
 
 impl Deletion {
-    pub(crate) async fn examine(context: &Context, topic: &TopicName) -> Result<Self, CommandError> {
-        let admin = context.admin().await?;
-        let basis = lock::read(admin.registry(), topic).await?;
-        let nodes = MigrationNodes::read(&**admin.registry(), &path::migration(topic))
-            .await
-            .map_err(AdminError::from)?;
-        let nodes = nodes.map_err(AdminError::Unreadable)?;
-        let entry = match admin.topic(topic).await {
-            // `topic remove` leaves the record, which still names the clusters.
-            Err(AdminError::Missing { .. }) if nodes.is_some() => None,
-            entry => Some(entry?),
-        };
-        let mut own: BTreeSet<_> =
-            entry.iter().flat_map(|it| clusters_of(&it.cluster, it.gate.as_ref())).collect();
-        own.extend(
-            entry.iter().flat_map(|it| it.standby.iter().chain(standby_of(it, Some(&basis.record)))).cloned(),
-        );
-        own.extend(basis.record.from.iter().chain(&basis.record.to).cloned());
+    pub(crate) async fn examine(context: &Context, name: &TopicName) -> Result<Self, CommandError> {
+        let inventory = &Inventory::new(context).await?;
+        let admin = &inventory.admin;
+        let basis = lock::read(admin.registry(), name).await?;
+        // `topic remove` leaves the record, which still names the clusters.
+        if !has_content(&basis.record) {
+            admin.topic(name).await?;
+        }
+        let topic = inventory.topic(name).await?;
         let mut clusters: Vec<ClusterName> =
             admin.clusters().await?.iter().filter_map(|it| it.name.parse().ok()).collect();
-        clusters.sort_by_key(|cluster| entry.as_ref().is_some_and(|entry| entry.cluster == *cluster));
-        let is_own = |cluster: &ClusterName| {
-            own.contains(cluster) || nodes.as_ref().is_some_and(|it| it.has_left(cluster))
-        };
+        clusters.sort_by_key(|cluster| (topic.is_expected_on(cluster), topic.home() == Some(cluster)));
         let mut deletion = Self {
-            is_registered: entry.is_some(),
             copies: Vec::new(),
             fenced: clusters.iter().filter(|cluster| basis.record.has_fenced(cluster)).cloned().collect(),
-            checks: vec![check_users(&admin, topic, entry.is_some()).await?],
+            checks: vec![check_users(admin, name, topic.entry.is_some()).await?],
+            topic: Arc::clone(&topic),
             basis,
         };
-        let connections = &Connections::default();
-        let read = async |cluster| TopicCopy::read(connections.to(context, cluster).await?, topic).await;
-        for (cluster, copy) in clusters.iter().zip(join_all(clusters.iter().map(&read)).await) {
-            deletion.add(cluster, copy, is_own(cluster)).await;
+        let copies = join_all(clusters.iter().map(|cluster| inventory.copy(&topic, cluster))).await;
+        // Of several entries for the same brokers, the one that the topic uses comes first.
+        let mut ids = BTreeSet::new();
+        for (cluster, copy) in clusters.iter().zip(copies).rev() {
+            match copy {
+                Ok(Some(copy)) if ids.insert(copy.cluster.brokers.id.clone()) => {
+                    Box::pin(deletion.add(inventory, copy)).await;
+                }
+                Ok(_) => {}
+                Err(problem) => deletion.add_unread(cluster, &problem),
+            }
         }
+        deletion.copies.reverse();
         Ok(deletion)
     }
 
-    /// A topic of this name on an unrelated cluster may be someone else's. If it never had a record, it is
-    /// taken for a former standby.
-    async fn add(&mut self, cluster: &ClusterName, copy: Result<Option<TopicCopy>, Problem>, is_own: bool) {
-        let left_alone =
-            |detail| Check::warn(CLUSTERS, detail, "delete it with that cluster's own tools if it is unused");
-        match copy {
-            Ok(None) => {}
-            Ok(Some(copy)) if is_own || copy.logs.iter().all(|log| log.high == 0) => {
-                self.checks.push(check_consumers(&copy).await.unwrap_or_else(|problem| unknown(CONSUMERS, &problem)));
-                self.copies.push(copy);
+    async fn add(&mut self, inventory: &Inventory<'_>, copy: TopicCopy) {
+        let cluster = copy.cluster.name();
+        match inventory.owner(&copy).await {
+            Ok(Owner::Ours) => {}
+            Ok(Owner::Nobody) if self.topic.is_expected_on(cluster) => {}
+            Ok(_) => {
+                let detail = format!(
+                    "a topic of this name on {cluster} is left alone, because nothing shows that it is ours"
+                );
+                let remedy = format!("if it is: zmsctl topic set {} --adopt {cluster}", self.topic.name);
+                return self.checks.push(Check::warn(CLUSTERS, detail, remedy));
             }
-            Ok(Some(_)) => self.checks.push(left_alone(format!(
-                "a topic of this name on {cluster} is left alone, because the registry never routed this one there"
-            ))),
-            Err(problem) if is_own => self.checks.push(unknown(CLUSTERS, &problem)),
-            Err(problem) => self.checks.push(left_alone(format!(
-                "{cluster}, where the registry does not expect the topic, was not searched: {problem}"
-            ))),
+            Err(problem) => return self.add_unread(cluster, &problem),
         }
+        self.checks.extend(check_deletable(&copy).await);
+        self.checks.extend(check_consumers(CONSUMERS, &copy).await);
+        if self.topic.is_routed_to(cluster) {
+            self.checks.extend(check_producers(&copy).await);
+        }
+        // The copies that were added earlier state their records themselves.
+        let survivors: Vec<_> = self.copies.iter().map(|(copy, _)| copy.cluster.name().clone()).collect();
+        let losses = match inventory.losses(&copy, Removal::Whole { survivors: &survivors }).await {
+            Ok(losses) if losses.is_empty() => {
+                self.checks.push(Check::pass(CONSUMERS, format!("no record on {cluster} is unhandled")));
+                losses
+            }
+            Ok(losses) => losses,
+            Err(problem) => {
+                self.checks.push(unknown(CONSUMERS, &problem));
+                Vec::new()
+            }
+        };
+        for loss in &losses {
+            let detail = format!("{loss} on {cluster} will be lost");
+            self.checks.push(Check::warn(CONSUMERS, detail, "make sure that nobody needs them"));
+        }
+        self.copies.push((copy, losses));
     }
 
-    pub(crate) async fn carry_out(&self, context: &Context, topic: &TopicName) -> Result<(), Problem> {
+    fn add_unread(&mut self, cluster: &ClusterName, problem: &Problem) {
+        self.checks.push(if self.topic.is_expected_on(cluster) {
+            unknown(CLUSTERS, problem)
+        } else {
+            let detail = format!(
+                "{cluster}, where the registry does not expect the topic, was not searched: {problem}"
+            );
+            Check::warn(CLUSTERS, detail, "delete it with that cluster's own tools if it is unused")
+        });
+    }
+
+    /// Returns whether both examinations have found the same copies with the same records.
+    pub(crate) fn has_same_records(&self, other: &Self) -> bool {
+        let ends = |(copy, _): &(TopicCopy, _)| (copy.cluster.name().clone(), copy.ends());
+        self.copies.iter().map(ends).eq(other.copies.iter().map(ends))
+    }
+
+    pub(crate) async fn carry_out(&self, context: &Context) -> Result<(), Problem> {
         let admin = context.admin().await?;
-        lock::hold(&self.basis, admin.registry(), topic, self.delete(context, &admin, topic)).await
+        lock::hold(&self.basis, admin.registry(), &self.topic.name, self.delete(context, &admin)).await
     }
 
     /// The registry comes last, because a repetition needs it to find the copies.
-    async fn delete(&self, context: &Context, admin: &Admin, topic: &TopicName) -> Result<(), Problem> {
-        for copy in &self.copies {
-            copy.delete().await?;
+    async fn delete(&self, context: &Context, admin: &Admin) -> Result<(), Problem> {
+        let topic = &self.topic.name;
+        for (copy, _) in &self.copies {
+            delete_copy(copy).await?;
         }
         let migrator = context.migrator().await?;
         for cluster in &self.fenced {
             // This removes the ACLs of the fence, which outlive the topic.
             migrator.reopen(topic, cluster).await.map_err(CommandError::from)?;
         }
-        if self.is_registered {
+        if self.topic.entry.is_some() {
             admin.remove_topic(topic, Safety::Checked).await?;
         }
         forget_migrations(admin.registry(), topic).await
@@ -150,21 +190,29 @@ async fn check_users(admin: &Admin, topic: &TopicName, is_registered: bool) -> R
     })
 }
 
-async fn check_consumers(copy: &TopicCopy) -> Result<Check, Problem> {
-    let (readers, cluster) = (Readers::read(&copy.brokers).await?, copy.cluster());
-    let connected = readers.connected(copy);
-    if !connected.is_empty() {
-        let detail = format!("groups still consume the topic on {cluster}: {}", first_few(&connected));
-        return Ok(Check::block(CONSUMERS, detail, "stop their consumers"));
-    }
-    Ok(match &readers.behind(copy).await?[..] {
-        [] => Check::pass(CONSUMERS, format!("no group consumes the topic on {cluster}")),
-        behind => Check::warn(
-            CONSUMERS,
-            format!("stopped groups have unread records on {cluster}: {}", first_few(behind)),
-            "make sure that nobody needs them",
-        ),
-    })
+/// Warns of the producers that the registry cannot show.
+async fn check_producers(copy: &TopicCopy) -> Vec<Check> {
+    let cluster = copy.cluster.name();
+    let stop = "make sure that every producer has stopped";
+    let recent = match copy.offsets_since(RECENT).await {
+        Ok(offsets) if offsets == copy.ends() => None,
+        Ok(_) => {
+            Some(format!("the newest record on {cluster} is less than {} minutes old", RECENT.as_secs() / 60))
+        }
+        Err(problem) => Some(format!("the age of the newest record is unknown: {problem}")),
+    };
+    let creation = match copy.cluster.creates_topics().await {
+        Ok(false) => None,
+        Ok(true) => Some(format!(
+            "the brokers of {cluster} create missing topics, so a producer that is not registered would create this \
+             one again, and its records would be acknowledged and never consumed"
+        )),
+        Err(problem) => Some(problem.to_string()),
+    };
+    let recent = recent.map(|detail| Check::warn(PRODUCERS, detail, stop));
+    let creation = creation
+        .map(|detail| Check::warn(AUTO_CREATION, detail, format!("{stop}, or {DISABLE_AUTO_CREATION}")));
+    recent.into_iter().chain(creation).collect()
 }
 
 /// Keeps a later topic of this name from inheriting offsets, fences and barriers. The record's node stays,
