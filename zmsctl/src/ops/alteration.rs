@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use zms_core::{
     metadata::path,
-    migration::{ConfigFence, Record, failover::standby_of, is_fence_config},
+    migration::{ConfigFence, Owner, Record, failover::standby_of, is_fence_config},
 };
 use zms_sdk::{
     ClusterName, TopicName,
@@ -12,7 +12,13 @@ use zms_sdk::{
     spi::{Op, TopicConfig},
 };
 
-use super::unread::clusters_of;
+use super::{
+    inventory::{
+        Cluster, Inventory, Removal, Topic, TopicCopy, expiry,
+        loss::{self, Loss},
+    },
+    unread::clusters_of,
+};
 use crate::ops::{brokers::Brokers, problem::Problem};
 
 /// A size limit up to this rejects every record, and would be taken for a write fence.
@@ -27,6 +33,10 @@ pub(crate) struct Alteration {
     /// The topic's own cluster is last. If another one fails, the topic still differs from the request.
     clusters: Vec<ClusterChanges>,
     pub(crate) warnings: Vec<String>,
+    /// The unhandled records that the brokers may delete afterwards.
+    pub(crate) losses: Vec<Loss>,
+    /// Describes those, and the copies that could not be checked for them.
+    risks: Vec<String>,
 }
 
 struct ClusterChanges {
@@ -39,6 +49,8 @@ pub(crate) struct Change {
     pub(crate) name: String,
     pub(crate) from: Option<String>,
     pub(crate) to: Option<String>,
+    /// The value that applies if `to` is `None`, if the brokers report it.
+    pub(crate) default: Option<String>,
     /// The write fence of a standby uses this config, so the change goes to the value that reopening
     /// restores.
     is_deferred: bool,
@@ -46,7 +58,7 @@ pub(crate) struct Change {
 
 impl Alteration {
     pub(crate) async fn plan(
-        admin: &Admin,
+        inventory: &Inventory<'_>,
         topic: &TopicName,
         settings: &Settings,
         connect: impl AsyncFn(&ClusterName) -> Result<Arc<Brokers>, Problem>,
@@ -59,17 +71,22 @@ impl Alteration {
                 ConfigFence::LIMIT
             )));
         }
-        let (record, _) = idle_record(admin, topic).await?;
-        let entry = admin.topic(topic).await?;
+        let (record, _) = idle_record(&inventory.admin, topic).await?;
+        let entry = inventory.admin.topic(topic).await?;
+        let facts = inventory.topic(topic).await?;
         let mut others = clusters_of(&entry.cluster, entry.gate.as_ref());
         others.extend(standby_of(&entry, Some(&record)).cloned());
         others.remove(&entry.cluster);
-        let mut alteration = Self { topic: topic.clone(), clusters: Vec::new(), warnings: Vec::new() };
+        let mut alteration = Self {
+            topic: topic.clone(),
+            clusters: Vec::new(),
+            warnings: Vec::new(),
+            losses: Vec::new(),
+            risks: Vec::new(),
+        };
         for cluster in others.iter().chain([&entry.cluster]) {
             let brokers = connect(cluster).await?;
-            let has_settings =
-                brokers.request("cannot connect", |it| Ok(it.admin.capabilities().topic_settings)).await?;
-            if *cluster != entry.cluster && !has_settings {
+            if *cluster != entry.cluster && !brokers.capabilities().topic_settings {
                 alteration
                     .warnings
                     .push(format!("cluster {cluster} has no settings for one topic, and is left alone"));
@@ -86,10 +103,61 @@ impl Alteration {
                     "the brokers of {cluster} have no topic config {name}"
                 )));
             }
-            let changes = changes(cluster, &config, settings, &record)?;
+            let mut changes = changes(cluster, &config, settings, &record)?;
+            if !changes.is_empty() {
+                let cluster = inventory.cluster_at(Arc::clone(&brokers));
+                Box::pin(alteration.examine(inventory, (&facts, &cluster), &config, &mut changes)).await?;
+            }
             alteration.clusters.push(ClusterChanges { brokers, changes });
         }
         Ok(alteration)
+    }
+
+    /// Fails for another team's copy, and notes what the changes would let expire.
+    async fn examine(
+        &mut self,
+        inventory: &Inventory<'_>,
+        (topic, cluster): (&Arc<Topic>, &Arc<Cluster>),
+        config: &TopicConfig,
+        changes: &mut [Change],
+    ) -> Result<(), Problem> {
+        let name = cluster.name();
+        if !topic.is_routed_to(name)
+            && let Some(copy) = TopicCopy::read(topic, cluster).await?
+            && inventory.owner(&copy).await? == Owner::Other
+        {
+            return Err(Problem::refused(format!(
+                "nothing shows that the topic of this name on the standby {name} is ours; if it is, run `zmsctl topic \
+                 set {0} --adopt {name}`, and otherwise `zmsctl topic set {0} --no-standby`",
+                topic.name
+            )));
+        }
+        for change in changes.iter_mut().filter(|change| change.to.is_none()) {
+            change.default = cluster.topic_defaults().await.ok().and_then(|mut all| all.remove(&change.name));
+        }
+        match expiring(inventory, (topic, cluster), config, changes).await {
+            Ok(losses) if losses.is_empty() => {}
+            Ok(losses) => {
+                self.risks.push(format!("the brokers of {name} may then delete {}", loss::listed(&losses)));
+                self.losses.extend(losses);
+            }
+            Err(problem) => {
+                self.risks.push(format!("unhandled records on {name} may then expire: {problem}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if unhandled records may expire, unless the operator accepts that. It is then a warning.
+    pub(crate) fn accept_losses(&mut self, is_accepted: bool) -> Result<(), Problem> {
+        if !is_accepted && !self.risks.is_empty() {
+            return Err(Problem::refused(format!(
+                "{}; nothing was changed. --accept-loss accepts that",
+                self.risks.join("; ")
+            )));
+        }
+        self.warnings.append(&mut self.risks);
+        Ok(())
     }
 
     pub(crate) fn changes(&self) -> impl Iterator<Item = &Change> {
@@ -134,6 +202,28 @@ impl Alteration {
     }
 }
 
+/// Returns the unhandled records of one copy that `changes` let the brokers delete.
+async fn expiring(
+    inventory: &Inventory<'_>,
+    (topic, cluster): (&Arc<Topic>, &Arc<Cluster>),
+    config: &TopicConfig,
+    changes: &[Change],
+) -> Result<Vec<Loss>, Problem> {
+    let changes: Vec<_> = changes.iter().filter(|it| expiry::CONFIGS.contains(&it.name.as_str())).collect();
+    if changes.is_empty() {
+        return Ok(Vec::new());
+    }
+    let Some(copy) = TopicCopy::read(topic, cluster).await?.filter(|copy| copy.records() > 0) else {
+        return Ok(Vec::new());
+    };
+    let mut after = config.settings.clone();
+    for Change { name, to, default, .. } in changes {
+        let unknown = || Problem::refused(format!("the brokers' default for {name} cannot be read"));
+        after.insert(name.clone(), to.clone().or_else(|| default.clone()).ok_or_else(unknown)?);
+    }
+    inventory.losses(&copy, Removal::Below(&copy.expiring(&config.settings, &after).await?)).await
+}
+
 /// Returns the topic's record and its version. A migration reads and changes the configs, so none may run.
 async fn idle_record(admin: &Admin, topic: &TopicName) -> Result<(Record, Option<i32>), AdminError> {
     let path = path::migration(topic);
@@ -169,6 +259,7 @@ fn changes(
                 name: name.clone(),
                 from,
                 to: to.clone(),
+                default: None,
                 is_deferred,
             });
         }

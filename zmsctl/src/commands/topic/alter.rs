@@ -7,13 +7,13 @@ use serde_json::json;
 use zms_sdk::TopicName;
 
 use crate::{
-    args::parse_config,
+    args::{parse_config, removal::LossArgs},
     context::Context,
     error::CommandError,
     ops::{
         alteration::{Alteration, Change},
-        brokers::Brokers,
         configs,
+        inventory::Inventory,
     },
     output::{
         print::note,
@@ -22,7 +22,8 @@ use crate::{
 };
 
 pub(super) const EXAMPLES: &str = "\
-The brokers of both clusters validate the change before either applies it. Other settings stay as they are.
+The brokers of both clusters validate the change before either applies it. Other settings stay as they are. The command
+refuses a shorter retention or a new compaction if unhandled records would expire, and states how many.
 
 Examples:
   zmsctl topic alter orders --config retention.ms=1d --plan
@@ -43,6 +44,8 @@ pub(crate) struct AlterArgs {
     /// Only validate and show the change.
     #[arg(long)]
     plan: bool,
+    #[command(flatten)]
+    loss: LossArgs,
 }
 
 impl AlterArgs {
@@ -54,22 +57,23 @@ impl AlterArgs {
                 return Err(CommandError::Usage(format!("{name} is given more than once")));
             }
         }
-        let admin = context.admin().await?;
-        let connect = async |cluster: &_| {
-            Ok(Arc::new(Brokers::connect(context, &admin, cluster, context.timeout()).await?))
-        };
-        let alteration = Alteration::plan(&admin, &self.name, &settings, connect).await?;
+        let inventory = Inventory::new(context).await?;
+        let connect = async |cluster: &_| Ok(Arc::clone(&inventory.cluster(cluster).await?.brokers));
+        let mut alteration = Alteration::plan(&inventory, &self.name, &settings, connect).await?;
+        let failure = alteration.accept_losses(self.loss.accept_loss).err().map(CommandError::from);
         for warning in &alteration.warnings {
             note(&format!("warning: {warning}"));
         }
-        if !self.plan {
-            alteration.carry_out(&admin).await?;
+        if !self.plan && failure.is_none() {
+            alteration.carry_out(&inventory.admin).await?;
         }
         let row = |it: &Change| json!({ "cluster": it.cluster.as_str(), "config": it.name, "from": it.from, "to": it.to });
         let rows: Vec<_> = alteration.changes().map(row).collect();
         let shown = |it: &Change| {
-            let [from, to] = [&it.from, &it.to].map(|value| Some(configs::shown(&it.name, value.as_ref()?)));
-            let to = to.unwrap_or_else(|| "default".to_owned());
+            let [from, to, default] =
+                [&it.from, &it.to, &it.default].map(|value| Some(configs::shown(&it.name, value.as_ref()?)));
+            let default = default.map(|value| format!(" ({value})")).unwrap_or_default();
+            let to = to.unwrap_or_else(|| format!("default{default}"));
             json!({ "cluster": it.cluster.as_str(), "config": it.name, "from": from, "to": to })
         };
         let changes =
@@ -80,9 +84,9 @@ impl AlterArgs {
             (false, false) => changes,
         };
         Ok(View::Report {
-            value: json!({ "topic": self.name.as_str(), "plan": self.plan, "changes": rows }),
+            value: json!({ "topic": self.name.as_str(), "plan": self.plan, "changes": rows, "losses": alteration.losses }),
             text,
-            failure: None,
+            failure,
         })
     }
 }

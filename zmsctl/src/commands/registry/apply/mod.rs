@@ -26,9 +26,10 @@ use clap::Args;
 use self::plan::Plan;
 use super::file::RegistryFile;
 use crate::{
-    args::NewEntryArgs,
+    args::{NewEntryArgs, removal::LossArgs},
     context::{Context, run_blocking},
     error::CommandError,
+    ops::inventory::Inventory,
     output::view::View,
 };
 
@@ -77,6 +78,8 @@ pub(crate) struct ApplyArgs {
     no_broker_checks: bool,
     #[command(flatten)]
     entry: NewEntryArgs,
+    #[command(flatten)]
+    loss: LossArgs,
 }
 
 impl ApplyArgs {
@@ -95,7 +98,8 @@ impl ApplyArgs {
                 plan.skip_links(self.plan);
                 plan.skip_standbys();
             } else {
-                plan.check_routes(context).await;
+                plan.check_routes(&Inventory::new(context).await?).await;
+                plan.check_losses(self.loss.accept_loss);
             }
         }
         if !plan.faults.is_empty() {

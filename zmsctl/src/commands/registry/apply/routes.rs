@@ -26,6 +26,7 @@ use crate::{
         alteration::{Alteration, Settings, is_same_config},
         brokers::Brokers,
         dry_run::DryRun,
+        inventory::Inventory,
         problem::Problem,
         snapshot::Snapshot,
     },
@@ -72,7 +73,7 @@ impl Plan<'_> {
     }
 
     /// Checks the new routes against migration records and brokers, and decides which Kafka topics to create.
-    pub(super) async fn check_routes(&mut self, context: &Context) {
+    pub(super) async fn check_routes(&mut self, inventory: &Inventory<'_>) {
         for step in &mut self.steps {
             for (topic, cluster) in new_routes(step) {
                 step.check(ensure_not_left(self.file, &self.snapshot, &topic, &cluster));
@@ -84,10 +85,10 @@ impl Plan<'_> {
             }
         }
         self.refuse_dependents();
-        let (clusters, file) = (&self.connect(context).await, self.file);
+        let (clusters, file) = (&self.connect(inventory.context).await, self.file);
         let steps = self.steps.iter_mut().filter(|step| step.problem.is_none());
         let checks = stream::iter(steps).map(|step| async move {
-            let result = clusters.check(context, file, step).await;
+            let result = clusters.check(inventory, file, step).await;
             result.unwrap_or_else(|problem| {
                 step.check(Err(problem));
                 None
@@ -95,6 +96,16 @@ impl Plan<'_> {
         });
         let faults: Vec<_> = checks.buffer_unordered(CONCURRENCY).collect().await;
         self.faults.extend(faults.into_iter().flatten());
+    }
+
+    /// Refuses the changes of configs that would let unhandled records expire, unless the operator accepts that.
+    pub(super) fn check_losses(&mut self, is_accepted: bool) {
+        for step in &mut self.steps {
+            let Some(alteration) = &mut step.alteration else { continue };
+            let accepted = alteration.accept_losses(is_accepted);
+            step.warnings.append(&mut alteration.warnings);
+            step.check(accepted);
+        }
     }
 
     async fn connect(&self, context: &Context) -> Clusters {
@@ -150,7 +161,7 @@ impl Clusters {
     /// Returns a fault if the brokers reject a requested topic.
     async fn check(
         &self,
-        context: &Context,
+        inventory: &Inventory<'_>,
         file: &RegistryFile,
         step: &mut Step<'_>,
     ) -> Result<Option<Fault>, Problem> {
@@ -180,7 +191,7 @@ impl Clusters {
             step.request = None;
             let changed = compare(request, &found, brokers).await?;
             if !changed.is_empty() {
-                self.plan_alteration(context, step, (&request.topic, &changed)).await?;
+                self.plan_alteration(inventory, step, (&request.topic, &changed)).await?;
             }
             return Ok(None);
         }
@@ -199,7 +210,7 @@ impl Clusters {
     /// A topic that the registry does not have may belong to someone else, so its configs are not changed.
     async fn plan_alteration(
         &self,
-        context: &Context,
+        inventory: &Inventory<'_>,
         step: &mut Step<'_>,
         (topic, changed): (&TopicName, &Settings),
     ) -> Result<(), Problem> {
@@ -214,9 +225,7 @@ impl Clusters {
             let unknown = || Problem::refused(format!("cluster {cluster} cannot be used from here"));
             self.brokers(cluster)?.cloned().ok_or_else(unknown)
         };
-        let mut alteration = Alteration::plan(&context.admin().await?, topic, changed, connect).await?;
-        step.warnings.append(&mut alteration.warnings);
-        step.alteration = Some(alteration);
+        step.alteration = Some(Box::pin(Alteration::plan(inventory, topic, changed, connect)).await?);
         Ok(())
     }
 
