@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use zms_core::placement::{Assignment, Obstacle};
 use zms_sdk::{
     ClusterName, TopicName,
-    migration::{Check, Migrator},
+    migration::{Check, CheckStatus, Migrator},
 };
 
 use crate::{
@@ -47,6 +47,7 @@ impl Spread {
             &mut load,
             migrator,
             |to| flags.to_options(to),
+            |check| check.status == CheckStatus::Block,
             |assignment| assignment.drain(source),
         )
         .await?;

@@ -1,26 +1,32 @@
 //! The plan of a rebalance, as text and as JSON.
 
-use std::{collections::BTreeMap, fmt::Write as _};
+use std::fmt::Write as _;
 
 use serde_json::{Value, json};
-use zms_sdk::{ClusterName, TopicName};
+use zms_sdk::{ClusterName, TopicName, migration::CheckStatus};
 
 use crate::{
     ops::{
         migration::checklist::{Checklist, remedy},
-        placement::{LoadRow, PoolLoad, moves::CheckedMoves},
+        placement::{
+            LoadRow,
+            rebalance::{FormerCopies, Rebalance},
+        },
+        removal::{obstacle, reason, retire::Retirement},
     },
-    output::{placement::loads, view::table},
+    output::{
+        placement::loads,
+        removal::{COLUMNS, retirement_row},
+        view::table,
+    },
     text::{first_few, plural, sanitize},
 };
 
 const MOVES: &[&str] = &["topics", "from", "to", "replicas", "peakRate", "resumed"];
+/// The preflight check that says which records stay on the source.
+const HISTORY: &str = "history";
 
 pub(super) struct Proposal {
-    /// The source and the target of each migration, including those that are resumed.
-    pub(super) routes: BTreeMap<TopicName, (ClusterName, ClusterName)>,
-    /// The copies to delete afterwards.
-    pub(super) retirements: BTreeMap<ClusterName, Vec<TopicName>>,
     /// Why the outcome needs the operator's attention, if it does.
     pub(super) shortfall: Option<String>,
     pub(super) text: String,
@@ -28,50 +34,49 @@ pub(super) struct Proposal {
 }
 
 impl Proposal {
-    /// `resting` are the topics that stay because they have migrated recently.
-    pub(crate) fn new(
-        load: &PoolLoad,
-        checked: &CheckedMoves,
-        resting: &[TopicName],
-        includes: impl Fn(&TopicName) -> bool,
-    ) -> Self {
-        let mut routes = load.running.clone();
-        routes.retain(|topic, (_, to)| load.index_of(to).is_some() && includes(topic));
-        let resumed = |(topic, (from, to)): (&TopicName, &(ClusterName, ClusterName))| json!({ "topics": [topic.as_str()], "from": from.as_str(), "to": to.as_str(), "resumed": true });
-        let mut moves: Vec<_> = routes.iter().map(resumed).collect();
-        for planned in &checked.moves {
-            let (unit, topics) = (&load.model.units[planned.unit], &load.units[planned.unit].topics);
-            let (from, to) = (&load.members[unit.cluster].name, &load.members[planned.to].name);
-            routes.extend(topics.iter().map(|topic| (topic.clone(), (from.clone(), to.clone()))));
-            moves.push(json!({
-                "topics": names(topics),
-                "from": from.as_str(),
-                "to": to.as_str(),
-                "replicas": unit.usage.replicas,
-                "peakRate": unit.usage.peak_rate().round(),
-                "resumed": false,
-            }));
-        }
+    pub(super) fn new(plan: &Rebalance) -> Self {
+        let Rebalance { load, checked, resting, unused, copies, .. } = plan;
+        let moves = moves(plan);
         let after = checked.assignment(load);
+        let freed = |cluster: &ClusterName| {
+            let Some(copies) = copies else { return u64::MAX };
+            let here = copies.to_retire.iter().filter(|it| it.cluster == *cluster);
+            here.filter_map(|it| Some(it.copy.as_ref()?.replicas())).sum()
+        };
         let [before, migrated, retired] =
-            [load.rows(), load.rows_after(&after, |_| 0), load.rows_after(&after, |_| u64::MAX)];
+            [load.rows(), load.rows_after(&after, |_| 0), load.rows_after(&after, freed)];
         let mut text = format!("Before:\n{}", loads(&before));
         if !moves.is_empty() {
             let _ = write!(text, "Moves:\n{}After the moves:\n{}", table(MOVES, &moves), loads(&migrated));
         }
         if retired != migrated {
-            let _ = write!(text, "After the former copies are retired (--retire):\n{}", loads(&retired));
+            let heading = match copies {
+                Some(_) => "After the former copies are retired",
+                None => "If --retire finds that nobody needs the former copies",
+            };
+            let _ = write!(text, "{heading}:\n{}", loads(&retired));
         }
-        text += &Checklist::shared_warnings(&checked.preflights);
+        text += &warnings(plan);
         for (topic, check) in &checked.blocked {
             let remedy = remedy(check).unwrap_or_default();
             let _ = writeln!(text, "{}", sanitize(&format!("{topic} stays: {}; do: {remedy}", check.detail)));
         }
-        let verdict = match (after.is_uneven(), resting) {
-            (false, _) if retired != migrated => "is level once the former copies are retired".to_owned(),
-            (false, _) => "is level".to_owned(),
-            (true, []) => "stays uneven".to_owned(),
-            (true, _) => format!(
+        if !unused.is_empty() {
+            let _ = writeln!(
+                text,
+                "Left alone, because no client has registered for them: {}; do: once all clients of one follow the \
+                 registry, zmsctl topic set NAME --adopt CLUSTER",
+                first_few(&names(unused))
+            );
+        }
+        let keeps_copies = copies.as_ref().is_some_and(|copies| !copies.kept.is_empty());
+        let verdict = match after.is_uneven() {
+            false if retired != migrated || keeps_copies => {
+                "is level once the former copies are retired".to_owned()
+            }
+            false => "is level".to_owned(),
+            true if resting.is_empty() => "stays uneven".to_owned(),
+            true => format!(
                 "stays uneven; migrated in the last day, and left alone: {}",
                 first_few(&names(resting))
             ),
@@ -89,35 +94,83 @@ impl Proposal {
             "afterRetiring": retired,
             "level": !after.is_uneven(),
             "blocked": blocked.collect::<Value>(),
+            "unused": names(unused),
             "toRetire": {},
+            "kept": [],
         });
         let shortfall = if after.is_uneven() && !checked.blocked.is_empty() {
             Some(format!("pool {} stays uneven, because checks block some moves", load.name))
+        } else if let Some(topic) = checked.blocked.keys().find(|topic| load.running.contains_key(*topic)) {
+            Some(format!("the migration of {topic} cannot end"))
         } else {
             above_limit(&retired)
         };
-        Self { routes, retirements: BTreeMap::new(), shortfall, text, value }
+        let mut proposal = Self { shortfall, text, value };
+        if let Some(copies) = copies {
+            proposal.add_copies(copies);
+        }
+        proposal
     }
 
-    /// Adds the copies that the moves leave behind, and those that earlier migrations have left.
-    pub(super) fn add_retirements(&mut self, load: &PoolLoad, includes: impl Fn(&TopicName) -> bool) {
-        let mut copies = load.former_copies.clone();
-        // A former copy can be the target of a move.
-        copies.retain(|(cluster, topic)| self.routes.get(topic).is_none_or(|(_, to)| to != cluster));
-        copies.extend(self.routes.iter().map(|(topic, (from, _))| (from.clone(), topic.clone())));
-        for (cluster, topic) in copies.into_iter().filter(|(_, topic)| includes(topic)) {
-            self.retirements.entry(cluster).or_default().push(topic);
+    fn add_copies(&mut self, FormerCopies { to_retire, kept, .. }: &FormerCopies) {
+        if !to_retire.is_empty() {
+            let rows: Vec<_> = to_retire.iter().map(retirement_row).collect();
+            let _ = write!(
+                self.text,
+                "To be deleted, with their records, which have been handled or copied:\n{}",
+                table(COLUMNS, &rows)
+            );
         }
-        for (cluster, topics) in &self.retirements {
-            let names = names(topics);
+        for here in to_retire.chunk_by(|one, other| one.cluster == other.cluster) {
+            self.value["toRetire"][here[0].cluster.as_str()] = names(here.iter().map(|it| &it.topic)).into();
+        }
+        for Retirement { topic, cluster, checks, .. } in kept {
+            let Some(check) = obstacle(checks) else { continue };
             let _ = writeln!(
                 self.text,
-                "To be deleted on {cluster}, with their retained records: {}",
-                names.join(", ")
+                "{}",
+                sanitize(&format!("{topic} is kept on {cluster}: {}", reason(check)))
             );
-            self.value["toRetire"][cluster.as_str()] = names.into();
+            if check.status == CheckStatus::Unknown {
+                self.shortfall.get_or_insert_with(|| format!("{topic} could not be checked on {cluster}"));
+            }
+        }
+        let row = |it: &Retirement| {
+            let mut row = retirement_row(it);
+            row["checks"] = Checklist(obstacle(&it.checks).cloned().into_iter().collect()).value();
+            row
+        };
+        self.value["kept"] = kept.iter().map(row).collect();
+    }
+}
+
+fn moves(Rebalance { load, checked, resumed, .. }: &Rebalance) -> Vec<Value> {
+    let resumed = resumed.iter().map(|(topic, (from, to))| {
+        json!({ "topics": [topic.as_str()], "from": from.as_str(), "to": to.as_str(), "resumed": true })
+    });
+    let planned = checked.moves.iter().map(|planned| {
+        let unit = &load.model.units[planned.unit];
+        json!({
+            "topics": names(&load.units[planned.unit].topics),
+            "from": load.members[unit.cluster].name.as_str(),
+            "to": load.members[planned.to].name.as_str(),
+            "replicas": unit.usage.replicas,
+            "peakRate": unit.usage.peak_rate().round(),
+            "resumed": false,
+        })
+    });
+    resumed.chain(planned).collect()
+}
+
+/// Leaves out the warning that records stay on a source which is then deleted.
+fn warnings(plan: &Rebalance) -> String {
+    let mut preflights = plan.checked.preflights.clone();
+    for retirement in plan.copies.iter().flat_map(|copies| &copies.to_retire) {
+        if let Some(preflight) = preflights.get_mut(&retirement.topic) {
+            preflight.checks.retain(|check| check.name != HISTORY);
         }
     }
+    Checklist::shared_warnings(&preflights)
 }
 
 fn above_limit(rows: &[LoadRow]) -> Option<String> {
@@ -125,6 +178,6 @@ fn above_limit(rows: &[LoadRow]) -> Option<String> {
     Some(format!("cluster {} stays above its limit", row.cluster))
 }
 
-fn names(topics: &[TopicName]) -> Vec<&str> {
-    topics.iter().map(TopicName::as_str).collect()
+fn names<'a>(topics: impl IntoIterator<Item = &'a TopicName>) -> Vec<&'a str> {
+    topics.into_iter().map(TopicName::as_str).collect()
 }

@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, fmt::Write as _, num::NonZeroU16};
 
 use clap::Args;
 use serde_json::json;
-use zms_core::{metadata::PoolSettings, placement::Assignment, stats::statistics::is_internal};
+use zms_core::metadata::PoolSettings;
 use zms_sdk::{
     ClusterName, TopicName,
-    migration::{Check, DrainOptions, DrainProgress, MigrationOutcome, Migrator, TopicState},
+    migration::{DrainOptions, DrainProgress, MigrationOutcome, Migrator, TopicState},
 };
 
 use super::{proposal::Proposal, unknown_loads};
@@ -20,12 +20,18 @@ use crate::{
         options::{MigrationFlags, TimingArgs},
     },
     ops::{
-        placement::{PoolLoad, moves::CheckedMoves},
-        removal::retire,
+        inventory::Inventory,
+        placement::{
+            PoolLoad,
+            rebalance::{FormerCopies, Rebalance},
+        },
+        removal::{
+            reason,
+            retire::{Overrides, retire_all},
+        },
     },
     output::{placement::loads, print::note, removal::Report, view::View},
     text::plural,
-    time::now_ms,
 };
 
 pub(super) const HELP: &str = "\
@@ -33,17 +39,17 @@ A rebalance starts if a cluster's replicas or traffic, in percent of its limit, 
 mean. If a cluster has a load of 80%, 2 points suffice. It ends when all are within 2 points, or no move helps.
 
 Topics that share a group move together, and with their groups' retry and dead-letter topics. They stay if one has
-migrated in the last day or its preflight checks block, and they never move to a standby. Unfinished migrations within
-the pool are resumed, so after Ctrl-C run the same command.
+migrated in the last day, if no client has ever registered for one, if a stopped group has unread records, or if a
+preflight check blocks. They never move to a standby. Unfinished migrations within the pool are resumed, so after Ctrl-C
+run the same command.
+
+With --retire, a former copy that has unhandled records is kept, and a later run deletes it once nobody needs it.
 
 Examples:
   zmsctl pool rebalance main --plan
   zmsctl pool rebalance main --max-moves 5 --exclude 'payments-*'
   zmsctl pool rebalance main --retire --yes
 ";
-
-/// A topic that has migrated stays this long, because the traffic of the last day is not on its new cluster.
-const REST_MS: u64 = 24 * 3_600_000;
 
 #[derive(Debug, Args)]
 pub(crate) struct RebalanceArgs {
@@ -80,16 +86,12 @@ impl RebalanceArgs {
     pub(super) async fn run(self, context: &Context) -> Result<View, CommandError> {
         self.flags.refuse_forced("a rebalance")?;
         let migrator = self.timing.migrator(context).await?.copy_rate(self.flags.copy_rate);
-        let proposal = self.propose(context, &migrator).await?;
-        let mut refusal = None;
-        for cluster in proposal.retirements.keys() {
-            let obstacle =
-                retire::cluster_obstacle(context, cluster, self.auto_creation.accept_auto_creation).await?;
-            let reason = |check: Check| format!("{}; do: {}", check.detail, check.remedy.unwrap_or_default());
-            refusal = refusal.or(obstacle.map(reason).map(CommandError::Refused));
-        }
+        let plan = Box::pin(self.plan(context, &migrator)).await?;
+        let proposal = Proposal::new(&plan);
+        let routes = plan.routes();
+        let FormerCopies { mut to_retire, refusal, .. } = plan.copies.unwrap_or_default();
         if self.plan || refusal.is_some() {
-            let failure = refusal.or(proposal.shortfall.map(CommandError::Refused));
+            let failure = refusal.as_ref().map(reason).or(proposal.shortfall).map(CommandError::Refused);
             return Ok(View::Report {
                 text: proposal.text + "Nothing was changed.\n",
                 value: proposal.value,
@@ -99,21 +101,20 @@ impl RebalanceArgs {
         if context.output() == Output::Table {
             note(proposal.text.trim_end());
         }
-        let copies: usize = proposal.retirements.values().map(Vec::len).sum();
+        let copies = to_retire.len();
         if copies > 0 {
             self.confirmation
                 .obtain(&format!("delete the former copies of {}", plural(copies as u64, "topic")))
                 .await?;
         }
-        let ended = self.migrate(context, &migrator, &proposal).await?;
+        let ended = self.migrate(context, &migrator, routes).await?;
         let (mut text, mut failure) = drain_monitor::outcome(&ended, "on their new clusters");
         let mut value = proposal.value;
         value["topics"] = json!(ended.topics);
         if copies > 0 && !drain_monitor::was_interrupted(&ended) {
-            let copies = without_unverified(proposal.retirements, &ended);
+            to_retire.retain(|it| !has_failed(&it.topic, &ended));
             let retired =
-                retire::retire_all(context, &copies, self.auto_creation.accept_auto_creation).await?;
-            let retired = Report::of(&retired, copies.values().map(Vec::len).sum());
+                Report::of(&retire_all(context, &to_retire, self.overrides()).await?, to_retire.len());
             text += &retired.text;
             value["retired"] = retired.value;
             failure = failure.or(retired.failure);
@@ -125,6 +126,11 @@ impl RebalanceArgs {
         let failure = failure.or(shortfall).or(unknown_loads(&rows));
         value["now"] = json!(rows);
         Ok(View::Report { value, text, failure })
+    }
+
+    /// A rebalance chooses the topics itself, so it accepts no loss.
+    fn overrides(&self) -> Overrides {
+        Overrides { auto_creation: self.auto_creation.accept_auto_creation, loss: false }
     }
 
     fn excludes(&self, topic: &TopicName) -> bool {
@@ -147,58 +153,43 @@ impl RebalanceArgs {
         Ok(())
     }
 
-    async fn propose(&self, context: &Context, migrator: &Migrator) -> Result<Proposal, CommandError> {
-        let mut load = PoolLoad::read(context, &context.admin().await?, &self.name, None).await?;
+    async fn plan(&self, context: &Context, migrator: &Migrator) -> Result<Rebalance, CommandError> {
+        let inventory = &Inventory::new(context).await?;
+        let load = PoolLoad::read(context, &inventory.admin, &self.name, None).await?;
         if let Some((cluster, problem)) = load.members.iter().find_map(|it| Some((&it.name, it.problem()?))) {
             return Err(CommandError::Unavailable(format!(
                 "{problem}; fix that, or take the cluster out of the pool: zmsctl cluster set {cluster} --no-pool"
             )));
         }
         self.check_patterns(&load)?;
-        let mut resting = Vec::new();
-        for (names, unit) in load.units.iter().zip(&mut load.model.units) {
-            let is_resting = names.migrated_at_ms.is_some_and(|at| now_ms().saturating_sub(at) < REST_MS);
-            unit.is_pinned |=
-                is_resting || names.topics.iter().any(|it| self.excludes(it) || is_internal(it.as_str()));
-            resting.extend(names.topics.iter().filter(|_| is_resting).cloned());
-        }
-        let level = |assignment: &mut Assignment<'_>| assignment.level(self.max_moves.unwrap_or(usize::MAX));
-        let checked = CheckedMoves::plan(&mut load, migrator, |to| self.flags.to_options(to), level).await?;
         let includes = |topic: &TopicName| !self.excludes(topic);
-        let mut proposal = Proposal::new(&load, &checked, &resting, includes);
+        let max_moves = self.max_moves.unwrap_or(usize::MAX);
+        let mut plan =
+            Rebalance::plan(inventory, migrator, load, max_moves, includes, |to| self.flags.to_options(to))
+                .await?;
         if self.retire {
-            proposal.add_retirements(&load, includes);
+            plan.plan_retirements(inventory, self.overrides(), self.flags.copy_history, includes).await?;
         }
-        Ok(proposal)
+        Ok(plan)
     }
 
     async fn migrate(
         &self,
         context: &Context,
         migrator: &Migrator,
-        proposal: &Proposal,
+        routes: BTreeMap<TopicName, (ClusterName, ClusterName)>,
     ) -> Result<DrainProgress, CommandError> {
-        let Some((_, any)) = proposal.routes.values().next() else { return Ok(DrainProgress::default()) };
+        let Some((_, any)) = routes.values().next() else { return Ok(DrainProgress::default()) };
         let options =
             DrainOptions::new(self.flags.to_options(any)).concurrency(self.concurrency.get().into());
-        let targets = proposal.routes.iter().map(|(topic, (_, to))| (topic.clone(), to.clone())).collect();
+        let targets = routes.into_iter().map(|(topic, (_, to))| (topic, to)).collect();
         drain_monitor::watch_quietly(async { Ok(migrator.start_each(targets, options)) }, context.output())
             .await
     }
 }
 
-/// Keeps the copies of the topics whose migration has failed or was not verified.
-fn without_unverified(
-    mut copies: BTreeMap<ClusterName, Vec<TopicName>>,
-    ended: &DrainProgress,
-) -> BTreeMap<ClusterName, Vec<TopicName>> {
-    for topic in &ended.topics {
-        if !matches!(&topic.state, TopicState::Ended(report) if matches!(report.ending, MigrationOutcome::Moved(_)))
-        {
-            for topics in copies.values_mut() {
-                topics.retain(|name| *name != topic.topic);
-            }
-        }
-    }
-    copies
+/// Returns whether the topic's migration has failed or was not verified.
+fn has_failed(topic: &TopicName, ended: &DrainProgress) -> bool {
+    let has_moved = |state: &TopicState| matches!(state, TopicState::Ended(report) if matches!(report.ending, MigrationOutcome::Moved(_)));
+    ended.topics.iter().any(|it| it.topic == *topic && !has_moved(&it.state))
 }

@@ -103,13 +103,17 @@ impl Checklist {
         let mut by_check = BTreeMap::<_, BTreeMap<_, _>>::new();
         for (topic, preflight) in preflights {
             for check in preflight.checks.iter().filter(|check| check.status != CheckStatus::Pass) {
-                by_check.entry((check.status, check.name)).or_default().entry(topic).or_insert(&check.detail);
+                by_check.entry((check.status, check.name)).or_default().entry(topic).or_insert(check);
             }
         }
-        let line = |((status, name), topics): (&(CheckStatus, &str), &BTreeMap<&TopicName, &String>)| {
-            let (topic, detail) = topics.first_key_value()?;
+        let line = |((status, name), topics): (&(CheckStatus, &str), &BTreeMap<&TopicName, &Check>)| {
+            let (topic, check) = topics.first_key_value()?;
             let count = plural(topics.len() as u64, "topic");
-            Some(sanitize(&format!("{status} {name}, for {count} such as {topic}: {detail}")) + "\n")
+            let remedy = remedy(check).map(|remedy| format!("; do: {remedy}")).unwrap_or_default();
+            Some(
+                sanitize(&format!("{status} {name}, for {count}. For {topic}: {}{remedy}", check.detail))
+                    + "\n",
+            )
         };
         by_check.iter().filter_map(line).collect()
     }

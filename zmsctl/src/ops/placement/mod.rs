@@ -7,6 +7,7 @@ mod families;
 mod measurement;
 mod model;
 pub(crate) mod moves;
+pub(crate) mod rebalance;
 mod rows;
 
 use std::collections::{BTreeMap, BTreeSet};

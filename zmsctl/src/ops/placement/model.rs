@@ -190,6 +190,7 @@ impl Topic<'_> {
             Some(record) if record.from.iter().chain(&record.to).any(|it| it == cluster) => true,
             _ => {
                 !clusters_of(&self.entry.cluster, self.entry.gate.as_ref()).contains(cluster)
+                    && !self.record.is_some_and(|record| record.has_retired(cluster))
                     && snapshot
                         .migrations
                         .get(&self.name)

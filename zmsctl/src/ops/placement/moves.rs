@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use zms_core::placement::{Assignment, Move};
 use zms_sdk::{
     ClusterName, TopicName,
-    migration::{Check, CheckStatus, MigrationOptions, Migrator, Preflight},
+    migration::{Check, MigrationOptions, Migrator, Preflight},
 };
 
 use crate::{error::CommandError, ops::placement::PoolLoad};
@@ -27,11 +27,13 @@ pub(crate) struct CheckedMoves {
 }
 
 impl CheckedMoves {
-    /// Calls `decide` until every move that it makes can start. Each blocked move is excluded from `load`.
+    /// Calls `decide` until every move that it makes can start. Each move with a check that
+    /// `forbids` it is excluded from `load`.
     pub(crate) async fn plan(
         load: &mut PoolLoad,
         migrator: &Migrator,
         options_for: impl Fn(&ClusterName) -> MigrationOptions,
+        forbids: impl Fn(&Check) -> bool,
         decide: impl Fn(&mut Assignment<'_>),
     ) -> Result<Self, CommandError> {
         let (mut checked, mut blocked) = (BTreeMap::new(), BTreeMap::new());
@@ -52,10 +54,7 @@ impl CheckedMoves {
             for Move { unit, to } in &moves {
                 for topic in &load.units[*unit].topics {
                     let checks = checked.get(&(topic.clone(), load.members[*to].name.clone()));
-                    for check in checks
-                        .iter()
-                        .flat_map(|it: &&Preflight| &it.checks)
-                        .filter(|it| it.status == CheckStatus::Block)
+                    for check in checks.iter().flat_map(|it: &&Preflight| &it.checks).filter(|it| forbids(it))
                     {
                         let unit = &mut load.model.units[*unit];
                         unit.excluded.push(*to);

@@ -9,6 +9,7 @@ use glob::Pattern;
 use zms_sdk::{
     ClusterName,
     admin::{Admin, AdminError, EntryName, Format},
+    migration::Migrator,
 };
 
 use self::report::{Outcome, Report};
@@ -56,6 +57,8 @@ struct Import<'a> {
     patterns: &'a [Pattern],
     format: Format,
     admin: Admin,
+    /// `None` in a plan.
+    migrator: Option<Migrator>,
     snapshot: Snapshot,
     brokers: Brokers,
     breaker: CircuitBreaker,
@@ -78,7 +81,9 @@ impl ImportArgs {
         }
         let snapshot = Snapshot::read(&registry).await?;
         let breaker = CircuitBreaker::default();
-        let import = Import { cluster, patterns: &self.patterns, format, admin, snapshot, brokers, breaker };
+        let migrator = if self.plan { None } else { Some(context.migrator().await?) };
+        let import =
+            Import { cluster, patterns: &self.patterns, format, admin, migrator, snapshot, brokers, breaker };
 
         let mut report = Report::default();
         import.topics(&listing, &mut report).await;

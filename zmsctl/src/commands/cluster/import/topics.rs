@@ -1,17 +1,22 @@
 //! Decides which of a cluster's topics to register, and registers them.
 
 use futures_util::{StreamExt, stream};
-use zms_core::stats::statistics;
+use zms_core::{migration::CopyNote, stats::statistics};
 use zms_sdk::{TopicName, admin::TopicMeta, spi::Listing};
 
 use super::{
     Import, left_out,
     report::{Outcome, Report},
 };
-use crate::ops::{CONCURRENCY, problem::Problem};
+use crate::{
+    error::CommandError,
+    ops::{CONCURRENCY, problem::Problem},
+};
 
 /// The prefixes of the topics that Kafka and the services around it keep their own state in.
 const INTERNAL_PREFIXES: [&str; 3] = ["__", "_schemas", "_confluent"];
+/// The default names of the topics in which Kafka Connect keeps its state.
+const INTERNAL_NAMES: [&str; 3] = ["connect-configs", "connect-offsets", "connect-status"];
 const INTERNAL: &str = "an internal topic";
 
 impl Import<'_> {
@@ -46,7 +51,7 @@ impl Import<'_> {
             None if has_left => return Ok(left_out("the source of a migration")),
             None => {}
         }
-        if is_internal || INTERNAL_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
+        if is_internal || has_internal_name(name) {
             return Ok(left_out(INTERNAL));
         }
         if statistics::is_internal(name) {
@@ -59,6 +64,9 @@ impl Import<'_> {
             return Ok(left_out("closed by a write fence, like the source of a migration"));
         }
         if self.add(self.admin.add_topic(&topic, self.format, cluster, |_| ())).await? {
+            if let Some(migrator) = &self.migrator {
+                migrator.note_copy(&topic, cluster, &CopyNote::Imported).await.map_err(CommandError::from)?;
+            }
             return Ok(Outcome::Added(Vec::new()));
         }
         Ok(self.registered_topic(&self.admin.topic(&topic).await?))
@@ -71,4 +79,12 @@ impl Import<'_> {
             left_out(format!("registered on cluster {}", entry.cluster))
         }
     }
+}
+
+fn has_internal_name(name: &str) -> bool {
+    let is_mirror_makers =
+        (name.starts_with("mm2-") && name.ends_with(".internal")) || name.ends_with(".checkpoints.internal");
+    is_mirror_makers
+        || INTERNAL_NAMES.contains(&name)
+        || INTERNAL_PREFIXES.iter().any(|it| name.starts_with(it))
 }

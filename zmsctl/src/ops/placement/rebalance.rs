@@ -1,0 +1,151 @@
+//! Plans a rebalance that is safe without an operator: it moves only topics that our clients use and whose
+//! migrations can end, and it deletes only copies that nobody needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::{StreamExt, stream};
+use zms_core::{placement::Assignment, stats::statistics::is_internal};
+use zms_sdk::{
+    ClusterName, TopicName,
+    migration::{Check, CheckStatus, MigrationOptions, Migrator},
+};
+
+use super::{PoolLoad, moves::CheckedMoves};
+use crate::{
+    error::CommandError,
+    ops::{
+        CONCURRENCY,
+        inventory::{Inventory, loss},
+        removal::{
+            obstacle,
+            retire::{Examiner, Overrides, Prospect, Retirement, check_auto_creation},
+        },
+    },
+    time::now_ms,
+};
+
+/// A topic that has migrated stays this long, because the traffic of the last day is not on its new cluster.
+const REST_MS: u64 = 24 * 3_600_000;
+/// The preflight check that finds stopped consumers with unread records.
+const BACKLOG: &str = "backlog";
+
+pub(crate) struct Rebalance {
+    pub(crate) load: PoolLoad,
+    pub(crate) checked: CheckedMoves,
+    /// The running migrations to resume, with their sources and targets.
+    pub(crate) resumed: BTreeMap<TopicName, (ClusterName, ClusterName)>,
+    /// The topics that stay because they have migrated recently.
+    pub(crate) resting: Vec<TopicName>,
+    /// The topics that stay because none of our clients is known to use them.
+    pub(crate) unused: BTreeSet<TopicName>,
+    /// `None` unless former copies are to be retired.
+    pub(crate) copies: Option<FormerCopies>,
+}
+
+/// The copies that this and earlier migrations leave behind.
+#[derive(Default)]
+pub(crate) struct FormerCopies {
+    pub(crate) to_retire: Vec<Retirement>,
+    /// Each has a check that forbids its deletion.
+    pub(crate) kept: Vec<Retirement>,
+    /// The check that forbids every deletion on one of the clusters, and that the operator can override.
+    pub(crate) refusal: Option<Check>,
+}
+
+impl Rebalance {
+    pub(crate) async fn plan(
+        inventory: &Inventory<'_>,
+        migrator: &Migrator,
+        mut load: PoolLoad,
+        max_moves: usize,
+        includes: impl Fn(&TopicName) -> bool,
+        options_for: impl Fn(&ClusterName) -> MigrationOptions,
+    ) -> Result<Self, CommandError> {
+        let may_move = |topic: &TopicName| includes(topic) && !is_internal(topic.as_str());
+        let topics = load.units.iter().flat_map(|unit| &unit.topics).filter(|topic| may_move(topic));
+        let unused = inventory.used_by_others(topics.filter(|it| !load.running.contains_key(*it))).await?;
+        let mut resting = Vec::new();
+        for (names, unit) in load.units.iter().zip(&mut load.model.units) {
+            let is_resting = names.migrated_at_ms.is_some_and(|at| now_ms().saturating_sub(at) < REST_MS);
+            unit.is_pinned |=
+                is_resting || names.topics.iter().any(|it| !may_move(it) || unused.contains(it));
+            resting.extend(names.topics.iter().filter(|_| is_resting).cloned());
+        }
+        let forbids = |check: &Check| {
+            check.status == CheckStatus::Block || (check.name == BACKLOG && check.status != CheckStatus::Pass)
+        };
+        let level = |assignment: &mut Assignment<'_>| assignment.level(max_moves);
+        let mut checked = CheckedMoves::plan(&mut load, migrator, options_for, forbids, level).await?;
+        let mut resumed = load.running.clone();
+        resumed.retain(|topic, (_, to)| load.index_of(to).is_some() && includes(topic));
+        for (topic, (from, _)) in resumed.clone() {
+            // If the backlog cannot be read, the migration says why it waits.
+            let backlog = inventory.awaited_backlog(&topic, &from).await.unwrap_or_default();
+            if !backlog.is_empty() {
+                let detail =
+                    format!("its migration waits for {}, which is not running", loss::listed(&backlog));
+                let remedy = format!("start the group, or see `zmsctl migrate status {topic}`");
+                resumed.remove(&topic);
+                checked.blocked.insert(topic, Check::block(BACKLOG, detail, remedy));
+            }
+        }
+        Ok(Self { load, checked, resumed, resting, unused, copies: None })
+    }
+
+    /// Returns the source and the target of each migration, including those that are resumed.
+    pub(crate) fn routes(&self) -> BTreeMap<TopicName, (ClusterName, ClusterName)> {
+        let Self { load, checked, .. } = self;
+        let mut routes = self.resumed.clone();
+        for planned in &checked.moves {
+            let from = &load.members[load.model.units[planned.unit].cluster].name;
+            let route = (from.clone(), load.members[planned.to].name.clone());
+            routes.extend(load.units[planned.unit].topics.iter().map(|topic| (topic.clone(), route.clone())));
+        }
+        routes
+    }
+
+    /// Examines the former copies with the checks of `topic retire`.
+    pub(crate) async fn plan_retirements(
+        &mut self,
+        inventory: &Inventory<'_>,
+        overrides: Overrides,
+        copies_history: bool,
+        includes: impl Fn(&TopicName) -> bool,
+    ) -> Result<(), CommandError> {
+        let routes = &self.routes();
+        let mut copies = FormerCopies::default();
+        for cluster in self.load.members.iter().map(|member| &member.name) {
+            // A former copy can be the target of a move.
+            let is_left =
+                |topic: &TopicName| includes(topic) && routes.get(topic).is_none_or(|(_, to)| to != cluster);
+            let former = self.load.former_copies.iter().filter(|(at, topic)| at == cluster && is_left(topic));
+            let former: Vec<_> = former.map(|(_, topic)| topic.clone()).collect();
+            let leaving: Vec<_> = routes.iter().filter(|(_, (from, _))| from == cluster).collect();
+            if former.is_empty() && leaving.is_empty() {
+                continue;
+            }
+            let check =
+                check_auto_creation(&*inventory.cluster(cluster).await?, overrides.auto_creation).await;
+            copies.refusal = copies.refusal.or(obstacle(&[check]).cloned());
+            let examiner = &Examiner { inventory, cluster, overrides };
+            let predicted = stream::iter(leaving).map(|(topic, _)| {
+                let fence = self.checked.preflights.get(topic).and_then(|preflight| preflight.fence);
+                examiner.prospective(topic, Prospect { fence, copies_history })
+            });
+            let predicted: Vec<_> = predicted.buffered(CONCURRENCY).collect().await;
+            for retirement in examiner.former(&former).await?.into_iter().chain(predicted) {
+                let list = if obstacle(&retirement.checks).is_some() {
+                    &mut copies.kept
+                } else {
+                    &mut copies.to_retire
+                };
+                list.push(retirement);
+            }
+        }
+        copies
+            .to_retire
+            .sort_by(|one, other| (&one.cluster, &one.topic).cmp(&(&other.cluster, &other.topic)));
+        self.copies = Some(copies);
+        Ok(())
+    }
+}
