@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use zms_core::migration::failover::ClientReport;
 use zms_sdk::{
-    GroupName, TopicName,
+    ClusterName, GroupName, TopicName,
     admin::{Admin, GroupMeta, Safety},
 };
 
@@ -110,6 +110,21 @@ pub(crate) async fn create_group_on_brokers(
                 ));
             }
         }
+    }
+}
+
+/// Names the unhandled messages on a cluster that its topics have left.
+pub(crate) async fn warn_of_messages_left(context: &Context, cluster: &ClusterName) {
+    let losses = Losses::of_cluster_removal(context, cluster).await;
+    for loss in losses.map_or_else(|error| vec![error.to_string()], |losses| losses.0) {
+        note(&format!("warning: {loss}"));
+    }
+}
+
+/// States the backlog of a group that is being removed.
+pub(crate) async fn warn_of_backlog(context: &Context, name: &GroupName, group: &GroupMeta) {
+    for line in Losses::of_backlog(context, name, group).await.0 {
+        note(&format!("warning: {line}"));
     }
 }
 

@@ -27,6 +27,7 @@ use crate::{
     output::{
         print::note,
         view::{View, table},
+        warnings,
     },
     signal::Interrupt,
     text::{first_few, plural, sanitize},
@@ -98,6 +99,9 @@ impl DrainArgs {
         } else {
             self.inventory(&self.migrator(context).await?).await?
         };
+        if inventory.is_some() {
+            Box::pin(warnings::warn_of_messages_left(context, &self.name)).await;
+        }
         Ok(crate::migration::fence::add_to_drain_report(
             context,
             &ended,

@@ -23,8 +23,8 @@ use crate::{
     context::{Context, connect_cluster, open_cluster, run_blocking},
     error::CommandError,
     java_entries,
-    ops::placement::ensure_one_engine,
-    output::{print::note, view::View},
+    ops::{links::loss::Losses, placement::ensure_one_engine},
+    output::{print::note, view::View, warnings},
 };
 
 const COLUMNS: &[&str] = &["name", "broker", "bootstrap", "clusterId", "format", "pool"];
@@ -77,7 +77,7 @@ pub(crate) enum Command {
         /// The broker's brokerName.
         broker: String,
     },
-    /// Remove a cluster that no topic or group uses.
+    /// Remove a cluster that no topic or group uses, and that has no unhandled message of a group.
     Remove {
         /// The cluster name.
         name: ClusterName,
@@ -173,6 +173,8 @@ impl Command {
             Self::List => Ok(View::entries(COLUMNS, &admin.await?.clusters().await?, json)),
             Self::ForgetBroker { name, broker } => forget_broker(context, name, broker).await,
             Self::Remove { name, force } => {
+                let losses = Box::pin(Losses::of_cluster_removal(context, &name)).await?;
+                warnings::accept_losses(losses, force.safety())?;
                 admin.await?.remove_cluster(&name, force.safety()).await?;
                 Ok(View::removed("cluster", name.as_str()))
             }

@@ -203,6 +203,7 @@ impl Command {
                 admin.remove_group(&name, force.safety()).await?;
                 if let Some(before) = &before {
                     link_args::note_unlinked(before, None);
+                    Box::pin(warnings::warn_of_backlog(context, &name, before)).await;
                 }
                 Ok(View::removed("group", name.as_str()))
             }

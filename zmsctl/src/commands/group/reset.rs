@@ -195,7 +195,11 @@ impl ResetArgs {
                     Vec::from_iter(clusters).join(" and ")
                 )
             };
-            let text = format!("{}{result}\n", table(columns, &rows));
+            let skipped = match rows.iter().filter_map(|row| row["skipped"].as_u64()).sum() {
+                0 => String::new(),
+                count => format!("The reset skips {}.\n", plural(count, "unread record")),
+            };
+            let text = format!("{}{skipped}{result}\n", table(columns, &rows));
             Ok(View::Report { value: Value::Array(rows), text, failure: None })
         })
         .await
@@ -282,6 +286,7 @@ impl OffsetReset {
                 "reset": reset,
                 "end": log.high,
                 "lag": log.high - reset,
+                "skipped": (reset - committed.get(partition).map_or(log.low, |at| log.low.max(*at))).max(0),
                 "dryRun": dry_run,
             })
         };

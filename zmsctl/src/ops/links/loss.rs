@@ -1,13 +1,17 @@
-//! States which waiting retries and dead letters an edit of the registry would leave unattended.
+//! States which unhandled messages an edit of the registry would leave unattended.
 
 use zms_core::consumer::retry_topic;
-use zms_sdk::{GroupName, TopicName, admin::GroupMeta};
+use zms_sdk::{ClusterName, GroupName, TopicName, admin::GroupMeta};
 
 use super::{LinkChoice, Role};
 use crate::{
     context::Context,
     error::CommandError,
-    ops::unhandled::{self, Counter, Figure},
+    ops::{
+        inventory::Inventory,
+        unhandled::{self, Counter, Figure},
+    },
+    text::plural,
 };
 
 /// The reasons to refuse an edit unless it is forced. A figure that cannot be read is one too.
@@ -49,6 +53,38 @@ impl Losses {
             ));
         }
         Ok(losses)
+    }
+
+    /// Describes what a group has not read on its clusters. Its offsets outlive its entry, so this forbids nothing.
+    pub(crate) async fn of_backlog(context: &Context, name: &GroupName, group: &GroupMeta) -> Self {
+        let mut lines = Vec::new();
+        for meta in group.per_topic().into_iter().filter(|meta| !meta.broadcast) {
+            let read = async { Inventory::new(context).await?.backlog(name, &meta).await };
+            match read.await {
+                Ok(0) => {}
+                Ok(count) => lines.push(format!(
+                    "group {name} leaves {} of topic {}",
+                    plural(count, "unread record"),
+                    meta.topic
+                )),
+                Err(problem) => lines.push(format!("the backlog of group {name} is unknown: {problem}")),
+            }
+        }
+        Self(lines)
+    }
+
+    /// Examines the removal of a cluster's entry, after which no command reaches the former copies there.
+    pub(crate) async fn of_cluster_removal(
+        context: &Context,
+        cluster: &ClusterName,
+    ) -> Result<Self, CommandError> {
+        let reasons = match Inventory::new(context).await?.left_behind(cluster, |_| true).await {
+            Ok(found) => {
+                found.iter().map(|it| format!("{}; {}", it.describe(cluster), it.remedy(cluster))).collect()
+            }
+            Err(problem) => vec![format!("{cluster} may have unhandled messages: {problem}")],
+        };
+        Ok(Self(reasons))
     }
 
     /// Examines the removal of a topic's entry, or of the group that reads it if it is a retry topic.
