@@ -136,11 +136,15 @@ impl CreateArgs {
                 "topic {name} already exists on cluster {cluster}; `zmsctl topic add {name} --cluster {cluster}` registers it"
             )));
         }
-        let mut demand = load.demand_of(&self.request());
-        let cluster = load.choose(&demand).announce("the cluster", context.output())?;
+        let request = self.request();
+        let mut demand = load.demand_of(&request);
+        let cluster = load.choose_for(&request, &demand).await.announce("the cluster", context.output())?;
         demand.excluded.extend(load.index_of(&cluster));
         (self.cluster, self.register) = (Some(cluster), true);
-        self.standby.then(|| load.choose(&demand).announce("the standby", context.output())).transpose()
+        if !self.standby {
+            return Ok(None);
+        }
+        load.choose_for(&request, &demand).await.announce("the standby", context.output()).map(Some)
     }
 
     async fn set_standby(
@@ -236,14 +240,20 @@ fn create_new(
         FailureKind::Unsuited => failed(EngineError { kind: FailureKind::Other, ..error }),
         _ => failed(error),
     })?;
+    let exists = |details: &str| {
+        CommandError::Exists(format!(
+            "topic {name} already exists on cluster {cluster}{details}; if it is not in the registry, `zmsctl topic \
+             add {name} --cluster {cluster}` registers it"
+        ))
+    };
     if let Some(found) = found {
-        let partitions = found.partitions;
-        return Err(CommandError::Exists(format!(
-            "topic {name} already exists on cluster {cluster}, with {partitions} partitions; if it is not in the \
-             registry, `zmsctl topic add {name} --cluster {cluster}` registers it"
-        )));
+        return Err(exists(&format!(", with {} partitions", found.partitions)));
     }
-    client.create_topic(topic, timeout).map_err(failed)
+    // Another command may have created it since.
+    let is_duplicate = |error: &EngineError| error.reason.contains("already exists");
+    client
+        .create_topic(topic, timeout)
+        .map_err(|error| if is_duplicate(&error) { exists("") } else { failed(error) })
 }
 
 /// Waits until the brokers report a topic that was just created. Blocking.

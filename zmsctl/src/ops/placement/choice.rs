@@ -1,11 +1,27 @@
 //! Chooses the cluster for a new topic or for a standby.
 
+use std::{collections::BTreeMap, sync::Arc};
+
 use serde_json::{Value, json};
-use zms_core::placement::{Assignment, Obstacle, Unit, Usage};
+use zms_core::{
+    migration::Owner,
+    placement::{Assignment, Obstacle, Unit, Usage},
+};
 use zms_sdk::{ClusterName, TopicName, admin::Admin, spi::NewTopic};
 
-use super::{PoolLoad, percent, settings_of};
-use crate::{context::Context, error::CommandError, text::sanitize};
+use super::{PoolLoad, measurement::Measurement, percent, settings_of};
+use crate::{
+    context::Context,
+    error::CommandError,
+    ops::{
+        inventory::{Inventory, TopicCopy},
+        problem::Problem,
+    },
+    text::sanitize,
+};
+
+/// Why some members of a pool cannot take a topic, by their index.
+type Unsuited = BTreeMap<usize, String>;
 
 /// The verdict on each cluster of a pool.
 #[derive(Debug, Clone)]
@@ -55,13 +71,55 @@ impl PoolLoad {
         demand
     }
 
+    /// Chooses the cluster that would have the lowest load with a new topic, of those whose brokers accept it.
+    pub(crate) async fn choose_for(&mut self, topic: &NewTopic, demand: &Unit) -> Choice {
+        let mut unsuited = Unsuited::new();
+        while let Some(best) = Assignment::new(&self.model).best_cluster(&without(demand, &unsuited)) {
+            let Ok(measurement) = &self.members[best].measurement else { break };
+            let Ok(Some(rejection)) = measurement.brokers.validate(topic).await else {
+                return self.choose(demand, &unsuited);
+            };
+            unsuited.insert(best, format!("its brokers reject the topic: {rejection}"));
+        }
+        // If all reject it, the request is at fault, and its creation reports that.
+        self.choose(demand, &Unsuited::new())
+    }
+
+    /// Chooses one standby for registered topics, of the clusters on which no other team has one of their names.
+    pub(crate) async fn choose_for_standbys(
+        &mut self,
+        context: &Context,
+        topics: &[TopicName],
+        demand: &Unit,
+    ) -> Result<Choice, Problem> {
+        let inventory = Inventory::new(context).await?;
+        let mut unsuited = Unsuited::new();
+        for (index, member) in
+            self.members.iter().enumerate().filter(|(index, _)| !demand.excluded.contains(index))
+        {
+            let Ok(Measurement { brokers, footprint, .. }) = &member.measurement else { continue };
+            for name in topics.iter().filter(|name| footprint.topics.contains_key(name.as_str())) {
+                let cluster = inventory.cluster_at(Arc::clone(brokers));
+                if let Some(copy) = TopicCopy::read(&inventory.topic(name).await?, &cluster).await?
+                    && inventory.owner(&copy).await? == Owner::Other
+                {
+                    unsuited.insert(index, format!("nothing shows that its topic {name} is ours"));
+                }
+            }
+        }
+        Ok(self.choose(demand, &unsuited))
+    }
+
     /// Chooses the cluster that would have the lowest load with `demand`. Later choices count it there.
-    pub(crate) fn choose(&mut self, demand: &Unit) -> Choice {
+    fn choose(&mut self, demand: &Unit, unsuited: &Unsuited) -> Choice {
+        let demand = &without(demand, unsuited);
         let assignment = Assignment::new(&self.model);
         let candidates = self.members.iter().enumerate().map(|(index, member)| {
             let load = assignment.load_with(demand, index).map_err(|obstacle| match obstacle {
                 Obstacle::Closed => member.closure().unwrap_or_default(),
-                Obstacle::Excluded => "the topic is on it".to_owned(),
+                Obstacle::Excluded => {
+                    unsuited.get(&index).map_or("the topic is on it", String::as_str).to_owned()
+                }
                 obstacle => obstacle.to_string(),
             });
             Candidate { cluster: member.name.clone(), load }
@@ -106,7 +164,13 @@ pub(crate) async fn choose_standby(
     if let Some(problem) = demand.excluded.iter().find_map(|home| load.members[*home].problem()) {
         return Err(problem.clone().into());
     }
-    Ok(load.choose(&demand))
+    Ok(load.choose_for_standbys(context, topics, &demand).await?)
+}
+
+fn without(demand: &Unit, unsuited: &Unsuited) -> Unit {
+    let mut demand = demand.clone();
+    demand.excluded.extend(unsuited.keys());
+    demand
 }
 
 impl Choice {

@@ -1,6 +1,6 @@
 //! Reads the replicas and the traffic of every topic from a cluster's brokers.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 use zms_core::placement::{Usage, WINDOWS, window_starts};
@@ -23,6 +23,7 @@ const ELECTION_TIME: Duration = Duration::from_secs(5);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 pub(super) struct Measurement {
+    pub(super) brokers: Arc<Brokers>,
     pub(super) footprint: Footprint,
     /// The messages of each topic since each of [`window_starts`]. It lacks the brokers' own topics.
     messages: BTreeMap<String, [u64; WINDOWS]>,
@@ -35,7 +36,7 @@ impl Measurement {
         admin: &Admin,
         cluster: &ClusterName,
     ) -> Result<Self, Problem> {
-        let brokers = Brokers::connect(context, admin, cluster, context.timeout()).await?;
+        let brokers = Arc::new(Brokers::connect(context, admin, cluster, context.timeout()).await?);
         let listing = brokers.topics().await?;
         if !listing.is_complete {
             return Err(Problem::refused(format!(
@@ -45,7 +46,8 @@ impl Measurement {
         let mut topics: Vec<TopicName> = listing.names.iter().filter_map(|name| name.parse().ok()).collect();
         let footprint =
             brokers.request("cannot count the replicas", |it| it.topic_admin()?.footprint(it.timeout));
-        let mut measurement = Self { footprint: footprint.await?, messages: BTreeMap::new() };
+        let mut measurement =
+            Self { brokers: Arc::clone(&brokers), footprint: footprint.await?, messages: BTreeMap::new() };
         let deadline = Instant::now() + ELECTION_TIME;
         while let Some((failed, error)) = measurement.count_messages(&brokers, topics).await? {
             if Instant::now() >= deadline {

@@ -134,7 +134,7 @@ impl Chooser<'_> {
             table.placement.reasons.push(format!("{holder}: chosen, because the topic exists there"));
             return Ok(holder.clone());
         }
-        let choice = load.choose(&load.demand_of(request));
+        let choice = load.choose_for(request, &load.demand_of(request)).await;
         table.placement.reasons.extend(choice.lines());
         Ok(choice.cluster()?.clone())
     }
@@ -155,6 +155,7 @@ impl Chooser<'_> {
                 .push("no standby is chosen, because the brokers were not asked".to_owned());
             return Ok(None);
         }
+        let context = self.context;
         let load = self.load(&pool).await?;
         let demand = match &table.request {
             _ if is_registered => load.demand_of_standbys(std::slice::from_ref(name)),
@@ -163,7 +164,8 @@ impl Chooser<'_> {
                 return Err(Problem::refused("is new, so `standby = true` needs `partitions`".to_owned()));
             }
         };
-        let choice = load.choose(&Unit { excluded: load.index_of(&cluster).into_iter().collect(), ..demand });
+        let demand = Unit { excluded: load.index_of(&cluster).into_iter().collect(), ..demand };
+        let choice = load.choose_for_standbys(context, std::slice::from_ref(name), &demand).await?;
         table.placement.reasons.extend(choice.lines().iter().map(|line| format!("standby {line}")));
         Ok(Some(choice.cluster()?.clone()))
     }
