@@ -55,7 +55,7 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: 
                 if let Some(kind) = kind {
                     findings.extend(recorded_fence(context, &topic, cluster, kind).await);
                 }
-            } else if let Some(past) = history.left(cluster)
+            } else if let Some(past) = history.left(cluster).filter(|_| !record.has_retired(cluster))
                 && let Some(ends) = [&past.final_to, &past.drain_to].into_iter().find(|ends| !ends.is_empty())
             {
                 let may_have_zero_limit = fence.is_none() && record.closed.previous.contains_key(cluster);

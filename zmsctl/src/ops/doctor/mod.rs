@@ -1,6 +1,8 @@
 //! Checks the registry and the clusters, and describes each problem with its impact and remedy.
 
 mod assignor;
+mod copies;
+mod defaults;
 mod fence;
 pub(crate) mod finding;
 mod java_entries;
@@ -46,17 +48,20 @@ impl Request {
         findings.extend(spelling::check(&snapshot));
         findings.extend(secrets::check(&*context.registry().await?, &snapshot).await);
         findings.extend(settings::check(&admin, &snapshot).await?);
-        let ((clusters, responding), unread, members, fences, loads, links) = tokio::join!(
+        let ((clusters, responding), unread, members, fences, loads, links, copies, defaults) = tokio::join!(
             kafka::check(&admin, &snapshot, context.timeout()),
             unread::check(context, &snapshot, self),
             members::check(&admin, &snapshot, context.timeout()),
             fence::check(context, &snapshot, self),
             Box::pin(load::check(context, &snapshot)),
             Box::pin(links::check(context, &admin, &snapshot)),
+            Box::pin(copies::check(context, &snapshot, self)),
+            Box::pin(defaults::check(context, &snapshot)),
         );
         findings.extend(
             clusters.into_iter().chain(unread).chain(members).chain(fences).chain(loads).chain(links),
         );
+        findings.extend(copies.into_iter().chain(defaults));
         findings.extend(java_settings::check(&admin, &snapshot).await);
         findings.extend(migration::check(context, &snapshot, self, &responding).await?);
         findings.extend(Box::pin(standby::check(context, &snapshot, &responding)).await?);
