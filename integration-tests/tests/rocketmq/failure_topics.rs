@@ -10,7 +10,7 @@ use zms_sdk::{Delivery, Outcome, RetryPolicy, consumer::Exhausted};
 use crate::site::{Site, on_each_version, shared};
 
 #[test]
-fn they_migrate_to_kafka_and_unreplayed_letters_are_not_retired() {
+fn they_migrate_to_kafka_and_unreplayed_letters_outlive_their_source() {
     on_each_version(|version| {
         let site = Site::on(shared(version));
         let name = &site.name;
@@ -35,9 +35,7 @@ fn they_migrate_to_kafka_and_unreplayed_letters_are_not_retired() {
                 "{report:#}"
             );
         }
-        let retire = format!("topic retire dlq.{name} --cluster r --accept-auto-creation --plan --wait 60s");
-        assert_contains(&run(retire.clone()).expect(5).stdout, "1 dead letter on r");
-        run(format!("dlq replay {name} --wait 60s")).expect(0);
-        assert_contains(&run(retire).stdout, "no group has an unread record on r");
+        run(format!("topic retire dlq.{name} --cluster r --accept-auto-creation --yes --wait 60s")).expect(0);
+        assert_contains(&run(format!("dlq replay {name} --wait 60s")).expect(0).stderr, "replayed 1 letter");
     });
 }

@@ -9,6 +9,7 @@ use zms_integration_tests::{
 
 use crate::site::{Site, on_each_version};
 
+const CREATE_TOPIC: i32 = 17;
 const GET_VALUE: i32 = 101;
 const ROUTE: i32 = 105;
 
@@ -71,6 +72,14 @@ fn another_cluster_of_the_same_name_servers_gets_no_queues_and_delays_no_command
         let site = Site::on(&cluster);
         let route = |topic| cluster.name_server().request(ROUTE, &json!({ "topic": topic }), &[]).unwrap().1;
         assert!(!route(site.name.as_str()).contains("broker-b"));
+
+        site.operator.run_line("topic create both --cluster r --partitions 1 --register").expect(0);
+        let queues = json!({ "topic": "both", "defaultTopic": "TBW102", "readQueueNums": "1", "writeQueueNums": "1", "perm": "6", "topicFilterType": "SINGLE_TAG", "topicSysFlag": "0", "order": "false" });
+        foreign.request(CREATE_TOPIC, &queues, &[]).unwrap();
+        await_that("both clusters have the topic", || route("both").contains("broker-b"));
+        let refused = site.operator.run_line("topic delete both --yes -o json").expect(5).json();
+        check(&refused, "block", "also route the topic to the brokers of other");
+        assert!(route("both").contains("broker-a") && route("both").contains("broker-b"));
 
         foreign.pause().unwrap();
         site.operator.done(&["group", "reset-offsets", &site.name, "--to", "earliest"]);

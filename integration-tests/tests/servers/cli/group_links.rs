@@ -214,7 +214,7 @@ fn no_edit_strands_waiting_retries_or_breaks_a_link_unnoticed() {
     assert_links(&fixture, [Some("retry.$T"), Some("failed.$T")]);
 
     reports(&fixture, "group remove retry.$T --force", 0, "4 waiting retries");
-    fixture.done("topic alter failed.$T --config cleanup.policy=compact");
+    fixture.done("topic alter failed.$T --config cleanup.policy=compact --accept-loss");
     let report = doctor(&fixture);
     assert_diagnosed(&fixture, &report, "error", "group retry.$T, which reads its retries, is missing");
     assert_diagnosed(&fixture, &report, "error", "failed.$T is compacted");

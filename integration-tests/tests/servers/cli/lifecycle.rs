@@ -9,21 +9,21 @@ use rdkafka::{
 use serde_json::json;
 use zms_integration_tests::{
     cli::{Deployment, assert_contains, check},
-    kafka::{PlainRecord, consumer, write_records},
+    kafka::consumer,
     services::Shared,
     wait::block_on,
 };
 use zms_sdk::migration::{CoordinatorConfig, MigrationOptions, Migrator};
 
 /// The shared brokers create missing topics.
-const RETIRE: &str = "topic retire $T --cluster a --accept-auto-creation";
+pub(super) const RETIRE: &str = "topic retire $T --cluster a --accept-auto-creation";
 
-fn deployment(options: &str) -> Deployment<'static> {
+pub(super) fn deployment(options: &str) -> Deployment<'static> {
     Deployment::new(Shared::get().a(), Shared::get().b(), options)
 }
 
 /// Migrates without the cooldown that `zmsctl` keeps between two migrations.
-fn migrate_to(fixture: &Deployment<'_>, cluster: &str) {
+pub(super) fn migrate_to(fixture: &Deployment<'_>, cluster: &str) {
     let zero = Duration::ZERO;
     let settings = CoordinatorConfig { lag: zero, linger: zero, rest: zero, ..CoordinatorConfig::default() };
     let migrator = Migrator::with(Arc::new(fixture.operator.connect()), settings);
@@ -31,7 +31,7 @@ fn migrate_to(fixture: &Deployment<'_>, cluster: &str) {
     block_on(async { migrator.start(&topic, options).end().await }).unwrap();
 }
 
-fn commit_on_a(fixture: &Deployment<'_>, group: &str, offset: i64) {
+pub(super) fn commit_on_a(fixture: &Deployment<'_>, group: &str, offset: i64) {
     let mut offsets = TopicPartitionList::new();
     offsets.add_partition_offset(&fixture.topic, 0, Offset::Offset(offset)).unwrap();
     consumer(fixture.source(), &fixture.expand(group)).commit(&offsets, CommitMode::Sync).unwrap();
@@ -125,10 +125,10 @@ fn only_a_fenced_and_consumed_source_is_retired_and_the_topic_can_return() {
     migrate_to(&fixture, "b");
 
     refusal("topic retire $T --cluster a", "block", "create missing topics");
-    refusal(RETIRE, "block", &fixture.expand("unread records on a: $T-plain"));
+    refusal(RETIRE, "block", &fixture.expand("3 unread records of group $T-plain on a"));
     commit_on_a(&fixture, "$T-plain", 5);
     commit_on_a(&fixture, "$T", 4);
-    refusal(RETIRE, "block", "has 1 unread record");
+    refusal(RETIRE, "block", "1 unread record of group");
     commit_on_a(&fixture, "$T", 5);
     let dead = fixture.disconnect("b");
     refusal(&format!("{RETIRE} --wait 3s"), "unknown", "cluster b");
@@ -204,14 +204,4 @@ fn an_unused_topic_is_deleted_everywhere_and_its_name_starts_afresh() {
     fixture.done("group add $T --topic $T");
     fixture.done("produce $T new");
     assert_contains(&fixture.done("consume $T --max 1"), "new");
-}
-
-#[test]
-fn a_namesake_on_an_unrelated_cluster_is_not_deleted() {
-    let fixture = deployment("");
-    fixture.done("topic create $T --cluster b --partitions 1");
-    let record = PlainRecord::text("key", "of another team");
-    write_records(fixture.target(), &fixture.topic, 0, &[record]);
-    assert_contains(&fixture.run("topic delete $T --yes").expect(0).stderr, "on b is left alone");
-    assert_eq!((fixture.replicas(fixture.source()), fixture.replicas(fixture.target())), (vec![], vec![1]));
 }

@@ -14,7 +14,7 @@ fn standbys(fixture: &Deployment<'_>) -> Value {
 }
 
 #[test]
-fn they_share_a_standby_and_a_move_and_unreplayed_letters_are_not_retired() {
+fn they_share_a_standby_and_a_move_and_unreplayed_letters_outlive_their_source() {
     let fixture = pool_with_a_full_cluster();
     fixture.done("group add $T --topic $T --retries --dead-letters failed.$T --wait 60s");
     fixture.done("topic set $T --standby --wait 60s");
@@ -36,9 +36,6 @@ fn they_share_a_standby_and_a_move_and_unreplayed_letters_are_not_retired() {
     assert!(moved["replicas"].as_u64().unwrap() > 20, "{moved:#}");
 
     fixture.done(&format!("topic migrate $T --to b {QUICK}"));
-    let retire = "topic retire failed.$T --cluster a --accept-auto-creation --yes --wait 60s";
-    let refused = fixture.run(retire).expect(5).stdout;
-    let (_, remedy) = refused.split_once("1 dead letter on a, neither replayed nor copied").unwrap();
-    fixture.paste(remedy).expect(0);
-    fixture.done(retire);
+    fixture.done("topic retire failed.$T --cluster a --accept-auto-creation --yes --wait 60s");
+    assert_eq!(fixture.run("dlq list $T -o json").expect(0).json_lines().len(), 1);
 }
