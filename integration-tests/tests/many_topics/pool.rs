@@ -9,7 +9,7 @@ use zms_integration_tests::{
     services::KafkaCluster,
     wait::{TIMEOUT, await_that, block_on},
 };
-use zms_sdk::Zms;
+use zms_sdk::{Message, Zms};
 
 const TOPICS: usize = 300;
 const BUSY: usize = 20;
@@ -84,4 +84,42 @@ fn one_rebalance_levels_the_pool_under_load_and_frees_the_first_cluster() {
     let mean = loads.iter().sum::<f64>() / 3.0;
     assert!(loads.iter().all(|load| (load - mean).abs() <= 10.0), "{loads:?}");
     assert!(partitions.abs_diff(TOPICS * PARTITIONS / 3) <= TOPICS * PARTITIONS / 20, "{partitions}");
+}
+
+/// Every topic has a record, and only every tenth has a group that has passed it.
+#[test]
+fn a_plan_examines_a_thousand_topics() {
+    let pool = Pool::start([(); 3].map(|()| KafkaCluster::builder()), "--max-replicas 2000");
+    let fixture = &pool.fixture;
+    let topics: Vec<_> = (0..1000).map(|number| format!("orders-{number}")).collect();
+    pool.create_on_a(&topics, "partitions = 1");
+    let groups: String =
+        topics.iter().step_by(10).map(|it| ["[groups.", it, "]\ntopics = ['", it, "']\n"].concat()).collect();
+    fixture.operator.feed(&["apply", "-"], &groups).expect(0);
+    let builder =
+        Zms::builder().zookeeper(&fixture.operator.registry).without_snapshot().without_statistics();
+    let zms = block_on(builder.connect()).unwrap();
+    for topic in &topics {
+        block_on(zms.send(topic, Message::new("paid"))).unwrap();
+    }
+    block_on(zms.close(TIMEOUT)).unwrap();
+    for group in topics.iter().step_by(10) {
+        fixture.done(&format!("group reset-offsets {group} --to latest"));
+    }
+
+    let plan = |label: &str| {
+        let started = Instant::now();
+        let command = fixture.background("pool rebalance main --retire --plan -o json");
+        let plan = command.wait_within(Duration::from_secs(600)).expect(0).json();
+        let [deleted, kept] = [&plan["toRetire"]["a"], &plan["kept"]].map(|it| it.as_array().unwrap().len());
+        println!(
+            "{label}: {deleted} copies to delete and {kept} to keep, planned in {:.1?}",
+            started.elapsed()
+        );
+        (deleted, kept)
+    };
+    let predicted = plan("before the moves");
+    assert!(predicted.0 + predicted.1 > 600, "{predicted:?}");
+    fixture.background("pool rebalance main").wait_within(Duration::from_secs(1200)).expect(0);
+    assert_eq!(plan("after the moves"), predicted);
 }

@@ -19,6 +19,7 @@ mod preflight_access;
 mod recovery;
 mod replicas;
 mod target;
+mod unattended;
 mod under_load;
 mod verification;
 mod versions;

@@ -7,11 +7,11 @@ use zms_integration_tests::{
     wait::await_that,
 };
 
-fn names(prefix: &str, count: usize) -> Vec<String> {
+pub(crate) fn names(prefix: &str, count: usize) -> Vec<String> {
     (0..count).map(|number| format!("{prefix}-{number}")).collect()
 }
 
-fn moved_topics(plan: &Value) -> Vec<&str> {
+pub(crate) fn moved_topics(plan: &Value) -> Vec<&str> {
     let topics = plan["moves"].as_array().unwrap().iter().flat_map(|it| it["topics"].as_array().unwrap());
     topics.map(|topic| topic.as_str().unwrap()).collect()
 }
@@ -112,6 +112,6 @@ fn a_drain_spreads_replicated_topics_within_the_limits_of_healthy_clusters() {
     assert_contains(&created.stderr, "c: excluded: brokers are down");
     pool.clusters[2].broker(1).restart().unwrap();
     await_that("the drain ends", || fixture.run(drain).code == 0);
-    fixture.done(&format!("topic retire {} --cluster a --yes", names("orders", 6).join(" ")));
+    fixture.done(&format!("topic retire {} --cluster a --yes --accept-loss", names("orders", 6).join(" ")));
     assert!(pool.column("topics")[0] == 0.0 && pool.clusters[0].partitions("orders-0").is_err());
 }
