@@ -25,7 +25,7 @@ struct State {
 impl Bystander {
     pub(crate) fn create(site: &Site, topic: &str, cluster: usize, partitions: u32, has_group: bool) -> Self {
         let name = CLUSTERS[cluster];
-        println!("  another team creates {topic} on {name}, with a group: {has_group}");
+        site.log(&format!("  another team creates {topic} on {name}, with a group: {has_group}"));
         let run = |line: String| site.other_team.run_line(&format!("{line} --wait 60s")).expect(0);
         run(format!("topic create {topic} --cluster {name} --partitions {partitions} --register"));
         run(format!("produce {topic} theirs --count 5"));
@@ -40,7 +40,7 @@ impl Bystander {
 
     pub(crate) fn delete(self, site: &Site) {
         let topic = self.topic;
-        println!("  another team deletes {topic}");
+        site.log(&format!("  another team deletes {topic}"));
         if self.has_group {
             site.other_team.run_line(&format!("group remove their-{topic}")).expect(0);
         }

@@ -1,6 +1,6 @@
 //! Draws the steps.
 
-use std::{fs, time::Instant};
+use std::{fs, thread, time::Instant};
 
 use fastrand::Rng;
 use zms_integration_tests::{cli::QUICK, wait::await_that};
@@ -45,18 +45,18 @@ impl<'a> Campaign<'a> {
         (2, Self::delete),
     ];
 
-    pub(crate) fn run(site: &'a Site, seed: u64, steps: u64) {
-        println!("seed {seed}");
+    pub(crate) fn run(site: &'a Site, steps: u64) {
+        let seed = site.seed;
         let started = Instant::now();
         let mut campaign =
             Self { site, random: Rng::with_seed(seed), step: 0, streams: Vec::new(), bystanders: Vec::new() };
         for (index, reader) in READERS.into_iter().enumerate() {
-            let stream = campaign.new_stream(format!("first{index}"), reader);
+            let stream = campaign.new_stream(format!("s{seed}-first{index}"), reader);
             campaign.streams.push(stream);
         }
         let choices: Vec<_> = Self::STEPS.iter().flat_map(|(weight, step)| vec![*step; *weight]).collect();
         for step in 1..=steps {
-            println!("step {step} of seed {seed}, after {:.0?}", started.elapsed());
+            site.log(&format!("step {step}, after {:.0?}", started.elapsed()));
             campaign.step = step;
             let index = campaign.random.usize(..campaign.streams.len());
             let draw = choices[campaign.random.usize(..choices.len())];
@@ -69,12 +69,17 @@ impl<'a> Campaign<'a> {
             }
             stream.close();
         }
-        println!("seed {seed} has passed {steps} steps in {:.0?}", started.elapsed());
+        site.log(&format!("passed {steps} steps in {:.0?}", started.elapsed()));
     }
 
     fn check(&self) {
-        self.streams.iter().for_each(|stream| stream.assert_nothing_is_lost(self.site));
-        self.bystanders.iter().for_each(|bystander| bystander.assert_unchanged(self.site));
+        let site = self.site;
+        thread::scope(|scope| {
+            for stream in &self.streams {
+                scope.spawn(move || stream.assert_nothing_is_lost(site));
+            }
+            self.bystanders.iter().for_each(|bystander| bystander.assert_unchanged(site));
+        });
     }
 
     /// Every topic starts with messages, and every group with a dead letter.
@@ -163,7 +168,7 @@ impl<'a> Campaign<'a> {
                 || (shown.code == 0 && phases.iter().any(|phase| shown.json()["phase"] == *phase))
         });
         let is_running = command.exit_status().is_none();
-        println!("    killed: {is_running}");
+        self.site.log(&format!("    killed: {is_running}"));
         command.kill();
         is_running
     }
@@ -192,8 +197,20 @@ impl<'a> Campaign<'a> {
             let former = 1 - *cluster;
             let is_served = *reader != Reader::Nobody;
             let topic = if is_served && self.random.bool() { format!("dlq.{name}") } else { name.clone() };
-            let plan = self.maybe("--plan");
-            self.site.attempt(&format!("topic retire {topic} --cluster {} --yes {plan}", CLUSTERS[former]));
+            let accept = self.maybe("--accept-loss");
+            let line = format!("topic retire {topic} --cluster {} --yes {accept}", CLUSTERS[former]);
+            let plan = self.site.attempt(&format!("{line} --plan"));
+            self.check();
+            let run = self.site.attempt(&line);
+            let losses = run.json()[0]["losses"].take();
+            assert_eq!(
+                (plan.code, &plan.json()[0]["losses"]),
+                (run.code, &losses),
+                "the plan differs from its run"
+            );
+            if run.code == 0 && !accept.is_empty() {
+                self.streams[index].accept_losses(self.site, &losses);
+            }
         }
     }
 
@@ -206,11 +223,17 @@ impl<'a> Campaign<'a> {
             let table = format!("cluster = '{cluster}'\npartitions = 2\nconfig.retention.ms = 3600000");
             fs::write(&file, format!("[topics.{name}]\n{table}\n")).unwrap();
             format!("apply {}", file.path().display())
+        } else if self.streams[index].reader == Reader::Nobody {
+            format!("topic alter {name} --config retention.ms=1h")
         } else {
-            format!("topic alter {name} --config retention.ms=3600000")
+            format!("topic alter {name} --config retention.ms=1h {}", self.maybe("--accept-loss"))
         };
         let plan = self.maybe("--plan");
-        if site.attempt(&format!("{line} {plan}")).code == 0 {
+        let ended = site.attempt(&format!("{line} {plan}"));
+        if ended.code == 0 {
+            if line.contains("--accept-loss") && plan.is_empty() {
+                self.streams[index].accept_losses(site, &ended.json()["losses"]);
+            }
             self.check();
             site.attempt(&format!("topic alter {name} --unset-config retention.ms"));
         }
@@ -251,7 +274,7 @@ impl<'a> Campaign<'a> {
             self.site.done(&format!("topic remove {}", bystander.topic));
             return bystander.delete(self.site);
         }
-        let topic = format!("state{}", self.step);
+        let topic = format!("state{}-{}", self.site.seed, self.step);
         self.bystanders.push(Bystander::create(self.site, &topic, 0, 25, false));
         self.site.done(&format!("cluster import a --match {topic}"));
     }
@@ -316,7 +339,7 @@ impl<'a> Campaign<'a> {
             }
             self.site.attempt(&format!("topic delete {prefix}{name} --yes"));
         }
-        self.streams[index] = self.new_stream(format!("orders{}", self.step), reader);
+        self.streams[index] = self.new_stream(format!("s{}-orders{}", self.site.seed, self.step), reader);
         if let Some(at) = self.bystanders.iter().position(|it| it.topic == name) {
             self.check();
             self.bystanders.remove(at).delete(self.site);

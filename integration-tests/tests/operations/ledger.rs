@@ -33,8 +33,6 @@ pub(crate) struct Entry {
     pub(crate) cluster: usize,
     pub(crate) partition: usize,
     pub(crate) offset: i64,
-    /// Its timestamp is three hours before it was sent.
-    pub(crate) is_old: bool,
 }
 
 impl Entry {

@@ -13,33 +13,41 @@ mod ledger;
 mod site;
 mod stream;
 
-use std::env;
+use std::{env, thread};
 
 use zms_integration_tests::services::{RocketMqVersion, confine_to_loopback};
 
-use self::{campaign::Campaign, site::Site};
+use self::{
+    campaign::Campaign,
+    site::{Servers, Site},
+};
 
-fn long_run(default_steps: u64, start: impl Fn() -> Site) {
+/// The seeds run at once, each with a registry of its own, so each is one more team on the others' clusters.
+fn long_run(default_steps: u64, servers: &Servers) {
     let number = |name| env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
-    for seed in number("ZMS_CAMPAIGN_SEED").map_or(1..=5, |seed| seed..=seed) {
-        Campaign::run(&start(), seed, number("ZMS_CAMPAIGN_STEPS").unwrap_or(default_steps));
-    }
+    let steps = number("ZMS_CAMPAIGN_STEPS").unwrap_or(default_steps);
+    thread::scope(|scope| {
+        for seed in number("ZMS_CAMPAIGN_SEED").map_or(1..=5, |seed| seed..=seed) {
+            let thread = thread::Builder::new().name(format!("seed {seed}"));
+            thread.spawn_scoped(scope, move || Campaign::run(&Site::on(servers, seed), steps)).unwrap();
+        }
+    });
 }
 
 #[test]
 fn a_short_run_on_kafka() {
-    Campaign::run(&Site::on_kafka(1), 1, 30);
+    Campaign::run(&Site::on(&Servers::kafka(1), 1), 30);
 }
 
 #[test]
 #[ignore = "slow: ./dev chaos operations kafka"]
 fn long_runs_on_kafka() {
-    long_run(500, || Site::on_kafka(3));
+    long_run(500, &Servers::kafka(3));
 }
 
 #[test]
 #[ignore = "slow: ./dev chaos operations rocketmq"]
 fn long_runs_on_rocketmq() {
     confine_to_loopback(&[RocketMqVersion::V5_3]);
-    long_run(200, || Site::on_rocketmq(RocketMqVersion::V5_3));
+    long_run(200, &Servers::rocketmq(RocketMqVersion::V5_3));
 }

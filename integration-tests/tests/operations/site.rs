@@ -17,19 +17,16 @@ use crate::commands::{DRAWN, READ_ONLY};
 /// Everything else refers to a cluster by its index here.
 pub(crate) const CLUSTERS: [&str; 2] = ["a", "b"];
 
-pub(crate) struct Site {
-    pub(crate) operator: Operator,
-    pub(crate) other_team: Operator,
-    pub(crate) admins: [Arc<dyn ClusterAdmin>; 2],
-    pub(crate) is_kafka: bool,
-    pub(crate) replication: usize,
-    /// The `cluster add` of each cluster.
-    pub(crate) registrations: [String; 2],
-    _servers: (ZooKeeperServer, Box<dyn Any>),
+pub(crate) struct Servers {
+    broker: &'static str,
+    replication: usize,
+    bootstraps: [String; 2],
+    zookeeper: ZooKeeperServer,
+    _clusters: Box<dyn Any + Sync>,
 }
 
-impl Site {
-    pub(crate) fn on_kafka(brokers: usize) -> Self {
+impl Servers {
+    pub(crate) fn kafka(brokers: usize) -> Self {
         let clusters = start_both(|| {
             let builder = KafkaCluster::builder()
                 .brokers(brokers)
@@ -38,18 +35,47 @@ impl Site {
                 .property("auto.create.topics.enable", "false");
             builder.start().unwrap()
         });
-        Self::new("kafka", brokers, &clusters.each_ref().map(KafkaCluster::bootstrap), Box::new(clusters))
+        Self::new("kafka", brokers, clusters.each_ref().map(KafkaCluster::bootstrap), Box::new(clusters))
     }
 
-    pub(crate) fn on_rocketmq(version: RocketMqVersion) -> Self {
+    pub(crate) fn rocketmq(version: RocketMqVersion) -> Self {
         let clusters = start_both(|| RocketMqCluster::builder(version).start().unwrap());
-        Self::new("rocketmq", 1, &clusters.each_ref().map(RocketMqCluster::bootstrap), Box::new(clusters))
+        Self::new("rocketmq", 1, clusters.each_ref().map(RocketMqCluster::bootstrap), Box::new(clusters))
     }
 
-    fn new(broker: &str, replication: usize, bootstraps: &[String; 2], clusters: Box<dyn Any>) -> Self {
-        let zookeeper = ZooKeeperServer::start().unwrap();
+    fn new(
+        broker: &'static str,
+        replication: usize,
+        bootstraps: [String; 2],
+        clusters: Box<dyn Any + Sync>,
+    ) -> Self {
+        Self {
+            broker,
+            replication,
+            bootstraps,
+            zookeeper: ZooKeeperServer::start().unwrap(),
+            _clusters: clusters,
+        }
+    }
+}
+
+/// The registries of one seed.
+pub(crate) struct Site {
+    pub(crate) seed: u64,
+    pub(crate) operator: Operator,
+    pub(crate) other_team: Operator,
+    pub(crate) admins: [Arc<dyn ClusterAdmin>; 2],
+    pub(crate) is_kafka: bool,
+    pub(crate) replication: usize,
+    /// The `cluster add` of each cluster.
+    pub(crate) registrations: [String; 2],
+}
+
+impl Site {
+    pub(crate) fn on(servers: &Servers, seed: u64) -> Self {
+        let Servers { broker, replication, bootstraps, zookeeper, .. } = servers;
         let [operator, other_team] = ["ours", "theirs"]
-            .map(|chroot| Operator { registry: format!("{}/{chroot}", zookeeper.connect_string()) });
+            .map(|chroot| Operator { registry: format!("{}/{chroot}{seed}", zookeeper.connect_string()) });
         let registrations = [0, 1].map(|at| {
             format!(
                 "cluster add {} --broker {broker} --bootstrap {} --pool main",
@@ -67,16 +93,13 @@ impl Site {
             let spec = engines.resolve(&name, &block_on(registry.cluster(&name)).unwrap()).unwrap();
             engines.open_admin(&spec).unwrap()
         });
-        let is_kafka = broker == "kafka";
-        Self {
-            operator,
-            other_team,
-            admins,
-            is_kafka,
-            replication,
-            registrations,
-            _servers: (zookeeper, clusters),
-        }
+        let is_kafka = *broker == "kafka";
+        Self { seed, operator, other_team, admins, is_kafka, replication: *replication, registrations }
+    }
+
+    /// Prints a line of the seed's history.
+    pub(crate) fn log(&self, line: &str) {
+        println!("seed {}: {line}", self.seed);
     }
 
     /// Starts a command of ours, with JSON output.
@@ -87,7 +110,7 @@ impl Site {
             "{line} is not listed"
         );
         if is_drawn {
-            println!("  zmsctl {line}");
+            self.log(&format!("  zmsctl {line}"));
         }
         let arguments: Vec<_> = line.split_whitespace().chain(["--wait", "60s", "-o", "json"]).collect();
         self.operator.background(&arguments)
@@ -99,7 +122,7 @@ impl Site {
         let ended = self.start(line).wait();
         assert!([0, 5].contains(&ended.code), "{line}: {ended:?}");
         if ended.code != 0 {
-            println!("    refused");
+            self.log("    refused");
         }
         ended
     }

@@ -39,6 +39,7 @@ pub(crate) struct Stream {
     /// The step of its last migration.
     pub(crate) migrated_in: Option<u64>,
     pub(crate) ledger: Arc<Mutex<Ledger>>,
+    seed: u64,
     zms: Zms,
     member: Option<Subscription>,
     last_number: u64,
@@ -59,6 +60,7 @@ impl Stream {
             cluster,
             migrated_in: None,
             ledger: Arc::default(),
+            seed: site.seed,
             zms,
             member: None,
             last_number: 0,
@@ -66,11 +68,10 @@ impl Stream {
     }
 
     pub(crate) fn send(&mut self, count: u64, is_old: bool) {
-        println!("  {} gets {count} messages, with old timestamps: {is_old}", self.name);
+        println!("seed {}:   {} gets {count} messages, with old timestamps: {is_old}", self.seed, self.name);
         let numbers = self.last_number + 1..=self.last_number + count;
         self.last_number += count;
-        let old =
-            (SystemTime::now() - OLD).duration_since(UNIX_EPOCH).unwrap().as_millis().try_into().unwrap();
+        let old = unix_ms_before(OLD);
         let messages = numbers.clone().map(|number| {
             let message = Message::new(number.to_string()).key(number.to_string());
             if is_old { message.timestamp_ms(old) } else { message }
@@ -82,7 +83,6 @@ impl Stream {
                 cluster: CLUSTERS.iter().position(|name| *name == receipt.cluster.as_str()).unwrap(),
                 partition: receipt.partition.try_into().unwrap(),
                 offset: receipt.offset.unwrap(),
-                is_old,
             };
             self.ledger.lock().acknowledge(number, entry);
         }
@@ -96,7 +96,7 @@ impl Stream {
         if self.reader == Reader::Nobody || self.is_running() {
             return;
         }
-        println!("  {} starts", self.name);
+        println!("seed {}:   {} starts", self.seed, self.name);
         let policy = RetryPolicy::new().attempts(ATTEMPTS).then(Exhausted::DeadLetter);
         let policy =
             if self.reader == Reader::GroupWithRetryTopic { policy.via_retry_topic() } else { policy };
@@ -110,7 +110,7 @@ impl Stream {
 
     pub(crate) fn stop(&mut self) {
         if let Some(member) = self.member.take() {
-            println!("  {} stops", self.name);
+            println!("seed {}:   {} stops", self.seed, self.name);
             block_on(member.shutdown(TIMEOUT)).unwrap();
         }
     }
@@ -123,13 +123,8 @@ impl Stream {
     /// Asserts that each unread message and each known dead letter is still where its reader would find it.
     pub(crate) fn assert_nothing_is_lost(&self, site: &Site) {
         for (cluster, name) in CLUSTERS.into_iter().enumerate() {
-            let logs = site.logs(&self.name, cluster);
-            let expires = !logs.is_empty() && self.expires_old_records(site, cluster);
-            let lost = self.ledger.lock().numbers(|it| {
-                let is_kept =
-                    logs.get(it.partition).is_some_and(|log| (log.low..log.high).contains(&it.offset));
-                it.cluster == cluster && it.needs_its_record() && (!is_kept || (it.is_old && expires))
-            });
+            let is_lost = self.loss_on(site, cluster);
+            let lost = self.ledger.lock().numbers(is_lost);
             assert!(lost.is_empty(), "unread messages of {} on {name} are lost: {lost:?}", self.name);
         }
         let letters = self.ledger.lock().numbers(|it| it.fate == Fate::Letter);
@@ -139,11 +134,37 @@ impl Stream {
         }
     }
 
-    /// Brokers delete expired records minutes later, so the setting decides.
-    fn expires_old_records(&self, site: &Site, cluster: usize) -> bool {
-        site.is_kafka && {
-            let settings = site.admins[cluster].topic_settings(&self.name.parse().unwrap(), TIMEOUT).unwrap();
-            settings["retention.ms"].parse::<u128>().is_ok_and(|ms| ms < OLD.as_millis())
+    /// Asserts that a command has stated at least the losses that it has caused, and forgives them.
+    pub(crate) fn accept_losses(&self, site: &Site, stated: &Value) {
+        let stated: u64 =
+            stated.as_array().into_iter().flatten().map(|it| it["count"].as_u64().unwrap()).sum();
+        let mut lost = 0;
+        for cluster in 0..CLUSTERS.len() {
+            let is_lost = self.loss_on(site, cluster);
+            lost += self.ledger.lock().change(Fate::Forgiven, is_lost);
+        }
+        assert!(lost <= stated, "{lost} unread messages of {} are lost, and {stated} were stated", self.name);
+    }
+
+    /// Returns the test for an unread message whose record on `cluster` is gone.
+    fn loss_on(&self, site: &Site, cluster: usize) -> impl Fn(&Entry) -> bool + use<> {
+        let mut logs = site.logs(&self.name, cluster);
+        if site.is_kafka && !logs.is_empty() {
+            // Brokers delete expired records minutes later, so the setting decides.
+            let admin = &site.admins[cluster];
+            let topic = self.name.parse().unwrap();
+            let retention = admin.topic_settings(&topic, TIMEOUT).unwrap()["retention.ms"].parse().unwrap();
+            let since = unix_ms_before(Duration::from_millis(retention));
+            for (partition, offset) in
+                retry(TIMEOUT, POLL, || admin.offsets_for_times(&topic, since, TIMEOUT)).unwrap()
+            {
+                let log = &mut logs[usize::try_from(partition).unwrap()];
+                log.low = offset.unwrap_or(log.high);
+            }
+        }
+        move |it| {
+            let is_kept = logs.get(it.partition).is_some_and(|log| (log.low..log.high).contains(&it.offset));
+            it.cluster == cluster && it.needs_its_record() && !is_kept
         }
     }
 
@@ -191,4 +212,8 @@ impl Stream {
         let lag: u64 = rows.as_array().unwrap().iter().map(|row| row["lag"].as_u64().unwrap()).sum();
         json!([lag, rows[0]["waitingRetries"], rows[0]["deadLetters"]])
     }
+}
+
+fn unix_ms_before(age: Duration) -> i64 {
+    (SystemTime::now() - age).duration_since(UNIX_EPOCH).unwrap().as_millis().try_into().unwrap()
 }
