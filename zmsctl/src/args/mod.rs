@@ -141,13 +141,6 @@ pub(crate) fn parse_setting(text: &str) -> Result<(String, String), String> {
     Ok((name, value))
 }
 
-pub(crate) fn gray_release_json(gate: Option<&GrayRelease>) -> serde_json::Value {
-    gate.map_or(
-        serde_json::Value::Null,
-        |gate| serde_json::json!({ "addresses": gate.addresses, "cluster": gate.cluster.as_str() }),
-    )
-}
-
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub(crate) struct WindowArgs {
     /// The period over which rates from broker offsets are averaged. The first rate takes this long. Choose at least

@@ -16,8 +16,8 @@ use zms_sdk::{
 use super::progress::{acks, blockers, copied, group, headline, lines, value};
 use crate::{
     context::Output,
-    output::print::{escape, note},
-    text::sanitize,
+    output::print::note,
+    text::{escape, sanitize},
 };
 
 /// The minimum interval between progress lines within one phase.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 use zms_sdk::{
     ClusterName, TopicName,
-    admin::Admin,
+    admin::{Admin, GrayRelease},
     spi::{EngineError, MigrationClient},
 };
 
@@ -101,4 +101,11 @@ impl Description {
         }
         Ok(())
     }
+}
+
+pub(crate) fn gray_release_json(gate: Option<&GrayRelease>) -> serde_json::Value {
+    gate.map_or(
+        serde_json::Value::Null,
+        |gate| serde_json::json!({ "addresses": gate.addresses, "cluster": gate.cluster.as_str() }),
+    )
 }

@@ -4,6 +4,7 @@
 //! print, so any command can use any of them.
 
 pub(crate) mod alteration;
+pub(crate) mod apply;
 pub(crate) mod brokers;
 pub(crate) mod clients;
 pub(crate) mod configs;
@@ -11,6 +12,7 @@ pub(crate) mod description;
 pub(crate) mod doctor;
 pub(crate) mod dry_run;
 pub(crate) mod failover;
+pub(crate) mod file;
 pub(crate) mod group_creation;
 pub(crate) mod group_links;
 pub(crate) mod inventory;

@@ -1,15 +1,16 @@
 //! Writes to stdout and stderr. Results, notes, errors and logs are all escaped here, so that text from the registry, a
 //! broker or a file cannot control the terminal.
 
-use std::{
-    fmt::Write as _,
-    io::{self, IsTerminal, Write},
-};
+use std::io::{self, IsTerminal, Write};
 
 use serde_json::Value;
 use tracing_subscriber::{EnvFilter, field::MakeExt, fmt::format::debug_fn};
 
-use crate::{context::Output, error::CommandError, text::details};
+use crate::{
+    context::Output,
+    error::CommandError,
+    text::{details, escape},
+};
 
 /// A write to stdout failed, for example because the pipe is closed or the disk is full.
 #[derive(Debug)]
@@ -64,22 +65,6 @@ pub(crate) fn init_logging(output: Output) {
     });
     let logs = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(colour);
     logs.fmt_fields(fields.delimited(" ")).with_writer(io::stderr).init();
-}
-
-/// Replaces control characters other than newline and tab, and bidirectional overrides, with `\uXXXX`. That is JSON's
-/// notation, so JSON output keeps its values.
-pub(crate) fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for char in text.chars() {
-        let is_bidi = matches!(char, '\u{202A}'..='\u{202E}' | '\u{2066}'..='\u{2069}');
-        if is_bidi || (char.is_control() && !matches!(char, '\n' | '\t')) {
-            // Writing to a string cannot fail.
-            let _ = write!(escaped, "\\u{:04x}", u32::from(char));
-        } else {
-            escaped.push(char);
-        }
-    }
-    escaped
 }
 
 #[cfg(test)]

@@ -52,6 +52,22 @@ pub(crate) fn first_few(names: &[&str]) -> String {
     }
 }
 
+/// Replaces control characters other than newline and tab, and bidirectional overrides, with `\uXXXX`. That is JSON's
+/// notation, so JSON output keeps its values.
+pub(crate) fn escape(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for char in text.chars() {
+        let is_bidi = matches!(char, '\u{202A}'..='\u{202E}' | '\u{2066}'..='\u{2069}');
+        if is_bidi || (char.is_control() && !matches!(char, '\n' | '\t')) {
+            // Writing to a string cannot fail.
+            let _ = write!(escaped, "\\u{:04x}", u32::from(char));
+        } else {
+            escaped.push(char);
+        }
+    }
+    escaped
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

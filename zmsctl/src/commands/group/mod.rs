@@ -19,14 +19,12 @@ use zms_sdk::{
 
 use self::link_args::LinkArgs;
 use crate::{
-    args::{
-        ForceArgs, GrayReleaseArgs, GrayReleaseChangeArgs, NewEntryArgs, gray_release_json, parse_setting,
-        update_settings,
-    },
+    args::{ForceArgs, GrayReleaseArgs, GrayReleaseChangeArgs, NewEntryArgs, parse_setting, update_settings},
     context::Context,
     error::CommandError,
     java_entries,
     ops::{
+        description::gray_release_json,
         dry_run::DryRun,
         links::{
             Role,

@@ -9,18 +9,16 @@ use zms_sdk::{
     spi::{Registry, RegistryError},
 };
 
-use super::{
-    apply::plan::Plan,
-    file::{
-        Fault, RegistryFile, SCHEMA,
-        fields::{self, Fields},
-        write,
-    },
-};
 use crate::{
     context::Context,
     error::CommandError,
     ops::{
+        apply::plan::Plan,
+        file::{
+            Fault, RegistryFile, SCHEMA,
+            fields::{self, Fields},
+            write,
+        },
         snapshot::{Entries, Snapshot},
         unhandled::progress,
     },

@@ -25,15 +25,13 @@ use zms_sdk::{
 
 use self::{create::CreateArgs, grow::GrowArgs, migrate::MigrateArgs, standby::StandbyArgs};
 use crate::{
-    args::{
-        ForceArgs, GrayReleaseArgs, GrayReleaseChangeArgs, NewEntryArgs, gray_release_json, parse_setting,
-        update_settings,
-    },
+    args::{ForceArgs, GrayReleaseArgs, GrayReleaseChangeArgs, NewEntryArgs, parse_setting, update_settings},
     context::Context,
     error::CommandError,
     java_entries,
     listing::ListArgs,
     ops::{
+        description::gray_release_json,
         failover::show_effective_standby,
         links::loss::Losses,
         ownership,

@@ -1,17 +1,8 @@
 //! `zmsctl apply`.
-//!
-//! [`plan`] compares the file with the registry, and [`routes`] checks new routes against migration records and brokers.
-//! Nothing is written before both have found the whole file valid.
 
 mod counter;
-mod entries;
-mod links;
-pub(crate) mod plan;
-mod pools;
+mod follow_up;
 mod report;
-mod routes;
-mod standbys;
-mod step;
 #[cfg(test)]
 mod tests;
 
@@ -23,13 +14,15 @@ use std::{
 
 use clap::Args;
 
-use self::plan::Plan;
-use super::file::RegistryFile;
 use crate::{
     args::{NewEntryArgs, removal::LossArgs},
     context::{Context, run_blocking},
     error::CommandError,
-    ops::inventory::Inventory,
+    ops::{
+        apply::{plan::Plan, pools},
+        file::RegistryFile,
+        inventory::Inventory,
+    },
     output::view::View,
 };
 
@@ -114,9 +107,10 @@ impl ApplyArgs {
         }
         plan.refuse_dependents();
         if !self.plan {
-            plan.carry_out(context).await;
+            plan.carry_out(context, |done, total| counter::show(context.output(), done, total)).await;
+            Box::pin(follow_up::warn(&plan, context)).await;
             if !self.no_broker_checks {
-                Box::pin(plan.create_groups(context)).await?;
+                Box::pin(follow_up::create_groups(&plan, context)).await?;
                 Box::pin(plan.prepare_standbys(context)).await?;
                 Box::pin(plan.check_dead_letters(context)).await;
             }

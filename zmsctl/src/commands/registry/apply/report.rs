@@ -4,11 +4,15 @@ use std::{collections::BTreeMap, fmt::Write as _};
 
 use serde_json::{Value, json};
 
-use super::step::{Difference, Edit, Step};
 use crate::{
-    commands::registry::file::{Fault, Place, write},
     error::CommandError,
-    ops::{alteration::Alteration, configs, problem::PROBLEM},
+    ops::{
+        alteration::Alteration,
+        apply::step::{Difference, Edit, Step},
+        configs,
+        file::{Fault, Place, write},
+        problem::PROBLEM,
+    },
     output::view::View,
     text::{plural, sanitize},
 };
@@ -18,7 +22,7 @@ pub(super) const INVALID: u8 = 21;
 /// The exit code of `--exit-code` for a plan that has changes.
 const DRIFT: u8 = 23;
 
-pub(super) fn invalid(file: &str, mut faults: Vec<Fault>) -> View {
+pub(crate) fn invalid(file: &str, mut faults: Vec<Fault>) -> View {
     faults.sort();
     let faults: Vec<_> =
         faults.iter().map(|Fault { line, message }| format!("{file}:{line}: {message}")).collect();

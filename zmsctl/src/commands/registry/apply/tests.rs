@@ -138,7 +138,7 @@ async fn a_restore_gives_equivalent_entries_and_a_second_one_writes_nothing() {
         original.put(path, data).await;
     }
     let file = original.export().await;
-    assert_eq!(crate::output::print::escape(&file), file);
+    assert_eq!(crate::text::escape(&file), file);
     original.refuses(&file, 0, "0 added, 0 changed, 10 unchanged").await;
 
     let restored = Operator::default();
@@ -294,7 +294,7 @@ async fn edits_and_migrations_between_the_plan_and_the_writes_are_detected() {
     operator.run("topic add added --cluster b").await.expect(0);
     operator.run("topic set orders --producer linger=9").await.expect(0);
     operator.put("/zms/migration/moving", RUNNING).await;
-    plan.carry_out(&Context::memory(&operator.0, Output::Table)).await;
+    plan.carry_out(&Context::memory(&operator.0, Output::Table), |_, _| ()).await;
     let codes: Vec<_> = plan.steps.iter().map(|step| step.problem.as_ref().map(|it| it.code)).collect();
     assert_eq!(codes, [Some(4), Some(5), Some(4), None]);
     let topics = operator.run("topic list --no-broker-checks").await.json;

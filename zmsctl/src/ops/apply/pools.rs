@@ -7,11 +7,11 @@ use zms_sdk::{ClusterName, TopicName, admin::Admin, spi::SharedRegistry};
 
 use super::{plan::Plan, step::Edit};
 use crate::{
-    commands::registry::file::{RegistryFile, TopicTable},
     context::Context,
     error::CommandError,
     ops::{
         dry_run::DryRun,
+        file::{RegistryFile, TopicTable},
         placement::{self, PoolLoad, settings_of},
         problem::Problem,
         snapshot::Snapshot,
@@ -30,7 +30,7 @@ struct Chooser<'a> {
 }
 
 /// Fills in the `cluster` and the `standby` of each table that leaves them to a pool, or its `problem`.
-pub(super) async fn place(
+pub(crate) async fn place(
     context: &Context,
     file: &mut RegistryFile,
     may_connect: bool,

@@ -12,20 +12,22 @@ use zms_sdk::{
 };
 
 use super::step::{Change, Edit, Step};
-use crate::{
-    commands::registry::file::{
+use crate::ops::{
+    file::{
         ClusterTable, Encoding, Fault, GroupTable, Place, RegistryFile, TopicTable,
         fields::{EXTRA, OMITTED_SECRETS},
     },
-    ops::{migration::nodes::MigrationNodes, problem::Problem, snapshot::Snapshot},
+    migration::nodes::MigrationNodes,
+    problem::Problem,
+    snapshot::Snapshot,
 };
 
 /// Compares a file with the registry.
 pub(super) struct Comparison<'a, 's> {
-    pub(super) file: &'a RegistryFile,
+    pub(crate) file: &'a RegistryFile,
     pub(super) snapshot: &'s Snapshot,
     /// The format for new entries that state none, from `--format`.
-    pub(super) format: Option<Format>,
+    pub(crate) format: Option<Format>,
 }
 
 /// Why a table yields no entry.
@@ -48,7 +50,7 @@ impl From<Problem> for Obstacle {
 
 impl<'a> Comparison<'a, '_> {
     /// Returns clusters, then topics, then groups, then records without a topic.
-    pub(super) fn steps(&self, faults: &mut Vec<Fault>) -> Vec<Step<'a>> {
+    pub(crate) fn steps(&self, faults: &mut Vec<Fault>) -> Vec<Step<'a>> {
         let mut steps = Vec::new();
         let mut add = |place: &'a Place, fill: &dyn Fn(&mut Step<'a>) -> Result<(), Obstacle>| {
             let mut step = Step::new(place);

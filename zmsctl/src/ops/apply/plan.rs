@@ -1,48 +1,46 @@
 //! The steps that bring the registry in line with a file, validated by a dry run.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicUsize, Ordering},
+};
 
 use futures_util::{StreamExt, stream};
 use zms_sdk::{
-    admin::{Admin, AdminError, EntryName, Format},
+    admin::{Admin, AdminError, Format},
     spi::SharedRegistry,
 };
 
 use super::{
-    counter::Counter,
     entries::Comparison,
-    step::{Change, Edit, Step, explained},
+    step::{Step, explained},
 };
 use crate::{
-    commands::registry::file::{Fault, Place, RegistryFile},
     context::Context,
     error::CommandError,
-    java_entries,
     ops::{
         CONCURRENCY,
         dry_run::DryRun,
-        links::setup::GroupChange,
+        file::{Fault, Place, RegistryFile},
         problem::{CircuitBreaker, Problem},
         snapshot::Snapshot,
-        unread::{TopicChange, clusters_of},
     },
-    output::warnings,
 };
 
 pub(crate) struct Plan<'a> {
-    pub(super) file: &'a RegistryFile,
-    pub(super) registry: SharedRegistry,
+    pub(crate) file: &'a RegistryFile,
+    pub(crate) registry: SharedRegistry,
     pub(super) snapshot: Snapshot,
     /// The registry as the dry run has left it.
     pub(super) planned: Admin,
     /// Ordered by kind. A step depends only on those of earlier kinds.
-    pub(super) steps: Vec<Step<'a>>,
+    pub(crate) steps: Vec<Step<'a>>,
     /// With any fault, nothing may be written.
     pub(crate) faults: Vec<Fault>,
 }
 
 impl<'a> Plan<'a> {
-    pub(in crate::commands::registry) async fn new(
+    pub(crate) async fn new(
         file: &'a RegistryFile,
         registry: SharedRegistry,
         format: Option<Format>,
@@ -99,7 +97,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Refuses the steps that need an entry that is not going to be added.
-    pub(super) fn refuse_dependents(&mut self) {
+    pub(crate) fn refuse_dependents(&mut self) {
         let mut refused = BTreeSet::new();
         for step in &mut self.steps {
             if let Some((kind, name)) = step.needs.iter().find(|need| refused.contains(*need)) {
@@ -111,68 +109,26 @@ impl<'a> Plan<'a> {
         }
     }
 
-    pub(super) async fn carry_out(&mut self, context: &Context) {
+    /// Calls `on_progress` with the number of entries that are done, and the number of all.
+    pub(crate) async fn carry_out(&mut self, context: &Context, on_progress: impl Fn(usize, usize)) {
         let (registry, breaker) = (&self.registry.clone(), &CircuitBreaker::default());
         let mut kinds: Vec<_> = self.steps.iter().map(|step| step.place.kind).collect();
         kinds.dedup();
         let is_due = |step: &Step<'_>| step.problem.is_none() && step.has_writes() && step.set_up.is_none();
         let total = self.steps.iter().filter(|it| is_due(it)).count();
-        let counter = &Counter::new(context.output(), total);
+        let done = AtomicUsize::new(0);
+        let advance = &|| on_progress(done.fetch_add(1, Ordering::Relaxed) + 1, total);
         for kind in kinds {
             let steps = self.steps.iter_mut().filter(|it| it.place.kind == kind && is_due(it));
             let writes = stream::iter(steps).for_each_concurrent(CONCURRENCY, |step| async move {
                 let result = breaker.call(step.carry_out(registry)).await;
                 step.check(result);
-                counter.advance();
+                advance();
             });
             writes.await;
             self.refuse_dependents();
         }
         Box::pin(self.carry_out_links(context)).await;
-        self.warn(context).await;
-    }
-
-    /// Prints the warnings that `add` and `set` print.
-    async fn warn(&self, context: &Context) {
-        let (mut written, mut topics) = (Vec::new(), BTreeMap::new());
-        for edit in
-            self.steps.iter().filter(|step| step.problem.is_none()).filter_map(|step| step.edit.as_ref())
-        {
-            match edit {
-                Edit::Cluster(name, _) => written.push(EntryName::Cluster(name.clone())),
-                Edit::Topic(name, Change { before, after }) => {
-                    written.push(EntryName::Topic(name.clone()));
-                    if let Some(before) = before {
-                        let [old, new] = [before, after].map(|it| clusters_of(&it.cluster, it.gate.as_ref()));
-                        topics.insert(name.clone(), TopicChange { meta: after.clone(), left: &old - &new });
-                    }
-                }
-                Edit::Group(name, Change { before, after }) => {
-                    written.push(EntryName::Group(name.clone()));
-                    if let Some(before) = before {
-                        warnings::warn_after_group_change(context, name, before, after).await;
-                        let change = GroupChange { name, before: Some(before), after };
-                        warnings::advise_restart(&Admin::new(self.registry.clone()), change).await;
-                    }
-                }
-            }
-        }
-        java_entries::warn(&Admin::new(self.registry.clone()), written).await;
-        warnings::warn_after_topic_change(context, &topics).await;
-    }
-
-    /// Creates the groups that were written on the brokers that need that.
-    pub(super) async fn create_groups(&self, context: &Context) -> Result<(), CommandError> {
-        let admin = context.admin().await?;
-        let edits =
-            self.steps.iter().filter(|step| step.problem.is_none()).filter_map(|step| step.edit.as_ref());
-        let create = async |edit: &Edit| {
-            if let Edit::Group(name, Change { after, .. }) = edit {
-                warnings::create_group_on_brokers(&admin, name, after, context.timeout()).await;
-            }
-        };
-        stream::iter(edits).for_each_concurrent(java_entries::CONCURRENCY, &create).await;
-        Ok(())
     }
 }
 

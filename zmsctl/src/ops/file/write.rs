@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use serde_json::Value;
 
 use super::fields::Fields;
-use crate::output::print::escape;
+use crate::text::escape;
 
 pub(crate) fn table(section: &str, name: &str, fields: &Fields) -> String {
     let mut text = format!("\n[{section}.{}]\n", key(name));

@@ -40,20 +40,20 @@ impl Place {
 }
 
 /// Converts byte offsets to line numbers.
-pub(super) struct Lines(Vec<usize>);
+pub(crate) struct Lines(Vec<usize>);
 
 impl Lines {
-    pub(super) fn of(text: &[u8]) -> Self {
+    pub(crate) fn of(text: &[u8]) -> Self {
         Self(text.iter().enumerate().filter(|(_, byte)| **byte == b'\n').map(|(at, _)| at).collect())
     }
 
-    pub(super) fn at(&self, offset: usize) -> usize {
+    pub(crate) fn at(&self, offset: usize) -> usize {
         self.0.partition_point(|newline| *newline < offset) + 1
     }
 }
 
 /// The keys that have not been read yet. Nested tables are flattened, so `retention.ms` needs no quotes.
-pub(super) struct Table<'a> {
+pub(crate) struct Table<'a> {
     place: Place,
     values: BTreeMap<String, &'a DeValue<'a>>,
     known: Vec<&'static str>,
@@ -61,7 +61,7 @@ pub(super) struct Table<'a> {
 }
 
 impl<'a> Table<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         kind: &'static str,
         name: &str,
         line: usize,
@@ -90,21 +90,21 @@ impl<'a> Table<'a> {
         }
     }
 
-    pub(super) fn fault(&mut self, key: &str, reason: impl Display) {
+    pub(crate) fn fault(&mut self, key: &str, reason: impl Display) {
         self.faults.push(self.place.fault(key, format!("{key}: {reason}")));
     }
 
     /// Whether the table has a key, read or not.
-    pub(super) fn has(&self, key: &str) -> bool {
+    pub(crate) fn has(&self, key: &str) -> bool {
         self.place.keys.contains_key(key)
     }
 
     /// Whether the keys that were read so far have no fault.
-    pub(super) fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         self.faults.is_empty()
     }
 
-    pub(super) fn require(&mut self, key: &str) {
+    pub(crate) fn require(&mut self, key: &str) {
         if !self.has(key) {
             self.fault(key, "this key is required");
         }
@@ -119,11 +119,11 @@ impl<'a> Table<'a> {
         read(self.values.remove(key)?).map_err(|reason| self.fault(key, reason)).ok()
     }
 
-    pub(super) fn text(&mut self, key: &'static str) -> Option<String> {
+    pub(crate) fn text(&mut self, key: &'static str) -> Option<String> {
         self.parsed(key, |text| Ok::<_, String>(text.to_owned()))
     }
 
-    pub(super) fn parsed<T, E: Display>(
+    pub(crate) fn parsed<T, E: Display>(
         &mut self,
         key: &'static str,
         parse: impl FnOnce(&str) -> Result<T, E>,
@@ -133,7 +133,7 @@ impl<'a> Table<'a> {
         })
     }
 
-    pub(super) fn list<T, E: Display>(
+    pub(crate) fn list<T, E: Display>(
         &mut self,
         key: &'static str,
         parse: impl Fn(&str) -> Result<T, E>,
@@ -146,17 +146,17 @@ impl<'a> Table<'a> {
         })
     }
 
-    pub(super) fn flag(&mut self, key: &'static str) -> bool {
+    pub(crate) fn flag(&mut self, key: &'static str) -> bool {
         self.take(key, |value| Ok(value.as_bool().ok_or("expected true or false")?)).unwrap_or_default()
     }
 
     /// Takes a key if its value is `true`, and otherwise leaves it for another reader.
-    pub(super) fn take_if_true(&mut self, key: &'static str) -> bool {
+    pub(crate) fn take_if_true(&mut self, key: &'static str) -> bool {
         self.values.get(key).is_some_and(|value| value.as_bool() == Some(true)) && self.flag(key)
     }
 
     /// Reads a boolean, or the name of a topic.
-    pub(super) fn link(&mut self, key: &'static str) -> Option<LinkChoice> {
+    pub(crate) fn link(&mut self, key: &'static str) -> Option<LinkChoice> {
         self.take(key, |value| match (value.as_bool(), value.as_str()) {
             (Some(true), _) => Ok(LinkChoice::Default),
             (Some(false), _) => Ok(LinkChoice::None),
@@ -165,7 +165,7 @@ impl<'a> Table<'a> {
         })
     }
 
-    pub(super) fn count(&mut self, key: &'static str, max: i32) -> Option<i32> {
+    pub(crate) fn count(&mut self, key: &'static str, max: i32) -> Option<i32> {
         self.take(key, |value| {
             let count =
                 integer(value).and_then(|it| i32::try_from(it).ok()).filter(|it| (1..=max).contains(it));
@@ -173,7 +173,7 @@ impl<'a> Table<'a> {
         })
     }
 
-    pub(super) fn settings(&mut self, key: &'static str) -> Settings {
+    pub(crate) fn settings(&mut self, key: &'static str) -> Settings {
         self.take(key, |value| Ok(value.as_table().map(drop).ok_or("expected a table")?));
         let (prefix, mut settings) = (format!("{key}."), Settings::new());
         for (key, value) in std::mem::take(&mut self.values) {
@@ -196,7 +196,7 @@ impl<'a> Table<'a> {
     }
 
     /// Reports the keys that were not read.
-    pub(super) fn finish(mut self, faults: &mut Vec<Fault>) -> Place {
+    pub(crate) fn finish(mut self, faults: &mut Vec<Fault>) -> Place {
         for key in std::mem::take(&mut self.values).into_keys() {
             let known = || self.known.iter().copied();
             let first = key.split('.').next().unwrap_or_default();
@@ -212,6 +212,6 @@ impl<'a> Table<'a> {
     }
 }
 
-pub(super) fn integer(value: &DeValue<'_>) -> Option<i64> {
+pub(crate) fn integer(value: &DeValue<'_>) -> Option<i64> {
     value.as_integer().and_then(|number| i64::from_str_radix(number.as_str(), number.radix()).ok())
 }

@@ -12,7 +12,7 @@ use zms_sdk::{
     consumer::ConsumeFrom,
 };
 
-use crate::{args::gray_release_json, ops::migration::nodes::MigrationNodes};
+use crate::ops::{description::gray_release_json, migration::nodes::MigrationNodes};
 
 /// Values are strings, numbers, booleans, arrays of strings, or objects of those.
 pub(crate) type Fields = Map<String, Value>;

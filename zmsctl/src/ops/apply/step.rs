@@ -11,59 +11,64 @@ use zms_sdk::{
 };
 
 use crate::{
-    commands::registry::file::{
-        Place,
-        fields::{self, Fields},
-        write::flatten,
-    },
     error::CommandError,
-    ops::{alteration::Alteration, brokers::Brokers, migration::nodes::MigrationNodes, problem::Problem},
+    ops::{
+        alteration::Alteration,
+        brokers::Brokers,
+        file::{
+            Place,
+            fields::{self, Fields},
+            write::flatten,
+        },
+        migration::nodes::MigrationNodes,
+        problem::Problem,
+    },
 };
 
 pub(crate) struct Step<'a> {
-    pub(super) place: &'a Place,
+    pub(crate) place: &'a Place,
     /// `None` if the entry is unchanged.
-    pub(super) edit: Option<Edit>,
+    pub(crate) edit: Option<Edit>,
     /// The migration record to restore.
-    pub(super) migration: Option<(&'a TopicName, &'a MigrationNodes)>,
+    pub(crate) migration: Option<(&'a TopicName, &'a MigrationNodes)>,
     /// The Kafka topic that the file requests. Reset once it is known to exist.
-    pub(super) request: Option<(&'a ClusterName, &'a NewTopic)>,
+    pub(crate) request: Option<(&'a ClusterName, &'a NewTopic)>,
     /// The brokers that have validated the request.
-    pub(super) brokers: Option<Arc<Brokers>>,
+    pub(crate) brokers: Option<Arc<Brokers>>,
     /// The change of an existing topic's configs, which the brokers have validated.
-    pub(super) alteration: Option<Alteration>,
+    pub(crate) alteration: Option<Alteration>,
     /// The set-up of a group's links. If this is set, the group is written after all other entries.
-    pub(super) set_up: Option<Vec<String>>,
+    pub(crate) set_up: Option<Vec<String>>,
     /// The verdict on each cluster of the pool that the topic was placed in.
-    pub(super) placement: &'a [String],
+    pub(crate) placement: &'a [String],
     /// The kinds and names of the entries that must be added first.
-    pub(super) needs: Vec<(&'static str, String)>,
-    pub(super) warnings: Vec<String>,
+    pub(crate) needs: Vec<(&'static str, String)>,
+    pub(crate) warnings: Vec<String>,
     /// Why the step is not carried out, or has failed.
-    pub(super) problem: Option<Problem>,
+    pub(crate) problem: Option<Problem>,
 }
 
-pub(super) enum Edit {
+pub(crate) enum Edit {
     Cluster(ClusterName, Change<ClusterMeta>),
     Topic(TopicName, Change<TopicMeta>),
     Group(GroupName, Change<GroupMeta>),
 }
 
-pub(super) struct Change<M> {
+pub(crate) struct Change<M> {
     /// `None` for a new entry.
-    pub(super) before: Option<M>,
-    pub(super) after: M,
+    pub(crate) before: Option<M>,
+    pub(crate) after: M,
 }
 
 /// A key whose value changes.
-pub(super) struct Difference {
-    pub(super) key: String,
-    pub(super) from: Option<Value>,
-    pub(super) to: Option<Value>,
+pub(crate) struct Difference {
+    pub(crate) key: String,
+    pub(crate) from: Option<Value>,
+    pub(crate) to: Option<Value>,
 }
 
 impl<'a> Step<'a> {
-    pub(super) fn new(place: &'a Place) -> Self {
+    pub(crate) fn new(place: &'a Place) -> Self {
         let (needs, warnings) = Default::default();
         Self {
             place,
@@ -81,15 +86,15 @@ impl<'a> Step<'a> {
     }
 
     /// Keeps the first problem.
-    pub(super) fn refuse(&mut self, reason: String) {
+    pub(crate) fn refuse(&mut self, reason: String) {
         self.check(Err(Problem::refused(reason)));
     }
 
-    pub(super) fn check(&mut self, result: Result<(), Problem>) {
+    pub(crate) fn check(&mut self, result: Result<(), Problem>) {
         self.problem = self.problem.take().or(result.err());
     }
 
-    pub(super) fn has_writes(&self) -> bool {
+    pub(crate) fn has_writes(&self) -> bool {
         self.edit.is_some()
             || self.migration.is_some()
             || self.brokers.is_some()
@@ -98,7 +103,7 @@ impl<'a> Step<'a> {
     }
 
     /// The entry comes last, so that clients find the topic and its record as soon as they find the entry.
-    pub(super) async fn carry_out(&self, registry: &SharedRegistry) -> Result<(), Problem> {
+    pub(crate) async fn carry_out(&self, registry: &SharedRegistry) -> Result<(), Problem> {
         let admin = Admin::new(registry.clone());
         // `Admin` permits some changes of settings during a migration, and one may have started since the plan.
         for topic in self.topics() {
@@ -133,7 +138,7 @@ impl<'a> Step<'a> {
     }
 
     /// The topics whose migrations the step must not interfere with.
-    pub(super) fn topics(&self) -> Vec<TopicName> {
+    pub(crate) fn topics(&self) -> Vec<TopicName> {
         match &self.edit {
             Some(Edit::Topic(name, _)) => vec![name.clone()],
             Some(Edit::Group(_, Change { before, after })) => {
@@ -145,7 +150,7 @@ impl<'a> Step<'a> {
 }
 
 impl Edit {
-    pub(super) fn is_new(&self) -> bool {
+    pub(crate) fn is_new(&self) -> bool {
         match self {
             Self::Cluster(_, change) => change.before.is_none(),
             Self::Topic(_, change) => change.before.is_none(),
@@ -153,7 +158,7 @@ impl Edit {
         }
     }
 
-    pub(super) fn differences(&self) -> Vec<Difference> {
+    pub(crate) fn differences(&self) -> Vec<Difference> {
         match self {
             Self::Cluster(name, change) => {
                 change.differences(|it| fields::of_cluster(&path::cluster(name), it))
@@ -166,7 +171,7 @@ impl Edit {
     /// Returns `false` if the entry is no longer the one that the plan has read.
     ///
     /// `Admin` writes at the version that it passed to the closure, and calls it again after a conflict.
-    pub(super) async fn write(&self, admin: &Admin) -> Result<bool, AdminError> {
+    pub(crate) async fn write(&self, admin: &Admin) -> Result<bool, AdminError> {
         let (mut is_current, safety) = (true, Safety::Checked);
         match self {
             Self::Cluster(name, Change { before: None, after }) => {
@@ -215,7 +220,7 @@ impl<M: Clone + PartialEq> Change<M> {
 }
 
 /// Replaces the advice to use `--force`, which this command does not have.
-pub(super) fn explained(error: AdminError) -> Problem {
+pub(crate) fn explained(error: AdminError) -> Problem {
     match error {
         AdminError::InUse { users, .. } => {
             Problem::refused(format!("in use by {}; stop them first", users.join(", ")))

@@ -19,13 +19,13 @@ use super::{
     step::{Change, Edit, Step},
 };
 use crate::{
-    commands::registry::file::{Fault, RegistryFile},
     context::{Context, has_engine},
     ops::{
         CONCURRENCY,
         alteration::{Alteration, Settings, is_same_config},
         brokers::Brokers,
         dry_run::DryRun,
+        file::{Fault, RegistryFile},
         inventory::Inventory,
         problem::Problem,
         snapshot::Snapshot,
@@ -64,7 +64,7 @@ impl Plan<'_> {
     }
 
     /// Reports the requests that cannot be handled without the brokers. A plan only warns, so that it can validate a file.
-    pub(super) fn skip_requests(&mut self, is_plan: bool) {
+    pub(crate) fn skip_requests(&mut self, is_plan: bool) {
         for step in self.steps.iter_mut().filter(|step| step.request.is_some()) {
             let reason =
                 "partitions, replication and config need the brokers; omit --no-broker-checks".to_owned();
@@ -73,7 +73,7 @@ impl Plan<'_> {
     }
 
     /// Checks the new routes against migration records and brokers, and decides which Kafka topics to create.
-    pub(super) async fn check_routes(&mut self, inventory: &Inventory<'_>) {
+    pub(crate) async fn check_routes(&mut self, inventory: &Inventory<'_>) {
         for step in &mut self.steps {
             for (topic, cluster) in new_routes(step) {
                 step.check(ensure_not_left(self.file, &self.snapshot, &topic, &cluster));
@@ -99,7 +99,7 @@ impl Plan<'_> {
     }
 
     /// Refuses the changes of configs that would let unhandled records expire, unless the operator accepts that.
-    pub(super) fn check_losses(&mut self, is_accepted: bool) {
+    pub(crate) fn check_losses(&mut self, is_accepted: bool) {
         for step in &mut self.steps {
             let Some(alteration) = &mut step.alteration else { continue };
             let accepted = alteration.accept_losses(is_accepted);

@@ -36,7 +36,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Warns of each new standby, for a run that does not ask the brokers.
-    pub(super) fn skip_standbys(&mut self) {
+    pub(crate) fn skip_standbys(&mut self) {
         let (steps, pairs) = self.steps_with_standby();
         for (step, (topic, standby)) in steps.into_iter().zip(pairs) {
             step.warnings.push(format!(
@@ -46,7 +46,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Refuses the standbys that would not work. Only a registered topic can be checked.
-    pub(super) async fn check_standbys(&mut self, context: &Context) -> Result<(), CommandError> {
+    pub(crate) async fn check_standbys(&mut self, context: &Context) -> Result<(), CommandError> {
         let (steps, pairs) = self.steps_with_standby();
         let (registered, new): (Vec<_>, Vec<_>) = steps
             .into_iter()
@@ -73,7 +73,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Prepares the standbys that have been written, and takes back those that would not work.
-    pub(super) async fn prepare_standbys(&mut self, context: &Context) -> Result<(), CommandError> {
+    pub(crate) async fn prepare_standbys(&mut self, context: &Context) -> Result<(), CommandError> {
         let admin = Admin::new(self.registry.clone());
         let (mut steps, pairs) = self.steps_with_standby();
         if pairs.is_empty() {
@@ -101,7 +101,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Warns of each dead-letter topic that has been written, and would stay behind in a failover.
-    pub(super) async fn check_dead_letters(&mut self, context: &Context) {
+    pub(crate) async fn check_dead_letters(&mut self, context: &Context) {
         for step in self.steps.iter_mut().filter(|step| step.problem.is_none()) {
             if let Some(Edit::Topic(name, _)) = &step.edit {
                 step.warnings.extend(failover::dead_letter_warnings(context, name).await);

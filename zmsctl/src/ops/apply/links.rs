@@ -11,10 +11,10 @@ use super::{
     step::{Change, Edit, Step},
 };
 use crate::{
-    commands::registry::file::RegistryFile,
     context::Context,
     ops::{
         CONCURRENCY,
+        file::RegistryFile,
         links::{
             Role,
             inspection::Inspection,
@@ -28,7 +28,7 @@ use crate::{
 
 impl Plan<'_> {
     /// Reports the changes of links that need the brokers. A plan only warns, so that it can validate a file.
-    pub(super) fn skip_links(&mut self, is_plan: bool) {
+    pub(crate) fn skip_links(&mut self, is_plan: bool) {
         for step in &mut self.steps {
             let Some(group) = step.group(&self.snapshot) else { continue };
             let GroupChange { name, before, after } = group.change();
@@ -52,7 +52,7 @@ impl Plan<'_> {
 
     /// Finds what the groups' links lack once the file's entries are written, and refuses the changes that
     /// would leave failed messages unattended.
-    pub(super) async fn check_links(&mut self, context: &Context) {
+    pub(crate) async fn check_links(&mut self, context: &Context) {
         let inspection = &Inspection::new(context, &self.planned);
         let file = self.file;
         let snapshot = &self.snapshot;
