@@ -15,6 +15,7 @@ pub(crate) mod failover;
 pub(crate) mod file;
 pub(crate) mod group_creation;
 pub(crate) mod group_links;
+pub(crate) mod import;
 pub(crate) mod inventory;
 pub(crate) mod java;
 pub(crate) mod lag;
