@@ -28,6 +28,7 @@ pub(crate) mod ownership;
 pub(crate) mod placement;
 pub(crate) mod problem;
 pub(crate) mod removal;
+pub(crate) mod reset;
 pub(crate) mod snapshot;
 pub(crate) mod unhandled;
 pub(crate) mod unread;
