@@ -1,27 +1,21 @@
 //! `zmsctl topic create`: creates a topic on its brokers, and optionally registers it.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
-
 use clap::Args;
 use serde_json::json;
 use zms_core::metadata::PoolSettings;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, AdminError, EntryName, Format, Safety},
-    producer::FailureKind,
-    spi::{ClusterAdmin, EngineError, NewTopic},
+    spi::NewTopic,
 };
 
 use super::standby::StandbyArgs;
 use crate::{
     args::{NewEntryArgs, parse_config},
-    context::{Context, connect_cluster, run_blocking},
+    context::Context,
     error::CommandError,
     java_entries,
-    ops::placement::PoolLoad,
+    ops::{placement::PoolLoad, topic_creation::create},
     output::{
         print::note,
         view::{View, fields},
@@ -83,13 +77,13 @@ impl CreateArgs {
         let replicas = if self.register && registered.is_none() {
             let format = self.entry.format(&admin, Some(&cluster)).await?;
             admin.check_format(format, &cluster).await?;
-            let replicas = self.create(&admin, &cluster, context.timeout()).await?;
+            let replicas = create(context, self.request(), &cluster).await?;
             self.register(&admin, &cluster, format).await?;
             java_entries::warn(&admin, [EntryName::Topic(self.name.clone())]).await;
             warnings::warn_of_dead_letters(context, &self.name).await;
             replicas
         } else {
-            self.create(&admin, &cluster, context.timeout()).await?
+            create(context, self.request(), &cluster).await?
         };
         if registered.as_ref().is_some_and(|home| *home != cluster)
             && let Err(error) = context.migrator().await?.adopt(&self.name, &cluster).await
@@ -189,22 +183,6 @@ impl CreateArgs {
         }
     }
 
-    /// Returns the new topic's replication factor, if it is known.
-    async fn create(
-        &self,
-        admin: &Admin,
-        cluster: &ClusterName,
-        timeout: Duration,
-    ) -> Result<Option<i32>, CommandError> {
-        let client = connect_cluster(admin, cluster).await?;
-        let (topic, cluster) = (self.request(), cluster.clone());
-        run_blocking(move || {
-            create_new(&client, &topic, &cluster, timeout)?;
-            Ok(replication_factor(&*client, &topic.topic, timeout).or(topic.replication))
-        })
-        .await
-    }
-
     async fn register(
         &self,
         admin: &Admin,
@@ -219,70 +197,5 @@ impl CreateArgs {
                  `zmsctl topic add {name} --cluster {cluster}`"
             ))),
         }
-    }
-}
-
-/// Creates a topic that must not exist yet. Blocking.
-fn create_new(
-    client: &Arc<dyn ClusterAdmin>,
-    topic: &NewTopic,
-    cluster: &ClusterName,
-    timeout: Duration,
-) -> Result<(), CommandError> {
-    let name = &topic.topic;
-    let failed = |error: EngineError| CommandError::Cluster {
-        cluster: cluster.clone(),
-        what: format!("topic {name} was not created{}", hint(topic, &error)),
-        error,
-    };
-    // Only the request that creates the topic can lack a replication factor.
-    let found = client.topic(name, timeout).map_err(|error| match error.kind {
-        FailureKind::Unsuited => failed(EngineError { kind: FailureKind::Other, ..error }),
-        _ => failed(error),
-    })?;
-    let exists = |details: &str| {
-        CommandError::Exists(format!(
-            "topic {name} already exists on cluster {cluster}{details}; if it is not in the registry, `zmsctl topic \
-             add {name} --cluster {cluster}` registers it"
-        ))
-    };
-    if let Some(found) = found {
-        return Err(exists(&format!(", with {} partitions", found.partitions)));
-    }
-    // Another command may have created it since.
-    let is_duplicate = |error: &EngineError| error.reason.contains("already exists");
-    client
-        .create_topic(topic, timeout)
-        .map_err(|error| if is_duplicate(&error) { exists("") } else { failed(error) })
-}
-
-/// Waits until the brokers report a topic that was just created. Blocking.
-fn replication_factor(client: &dyn ClusterAdmin, topic: &TopicName, timeout: Duration) -> Option<i32> {
-    const RETRY_BACKOFF: Duration = Duration::from_millis(50);
-    let deadline = Instant::now() + timeout;
-    loop {
-        match client.topic(topic, timeout).ok()? {
-            Some(found) if found.replication > 0 => return Some(found.replication),
-            _ if Instant::now() >= deadline => return None,
-            _ => std::thread::sleep(RETRY_BACKOFF),
-        }
-    }
-}
-
-fn hint(topic: &NewTopic, error: &EngineError) -> &'static str {
-    match error.kind {
-        FailureKind::Unreachable => {
-            " (check that the cluster is up and its bootstrap servers are correct; a retry reports if the topic exists)"
-        }
-        // A failed authentication or TLS handshake explains itself.
-        FailureKind::Denied if !error.reason.contains("AuthorizationFailed") => "",
-        FailureKind::Denied => {
-            " (the principal in the cluster's properties needs permission to create topics)"
-        }
-        FailureKind::Unsuited if topic.replication.is_none() => {
-            " (--replication is required on this cluster)"
-        }
-        _ if topic.replication.is_none() && topic.settings.is_empty() => "",
-        _ => " (check --config, and that --replication does not exceed the number of brokers)",
     }
 }
