@@ -32,6 +32,11 @@ impl RegistryFile {
         })?;
         let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
         let mut parser = Parser { lines: Lines::of(text.as_bytes()), faults: Vec::new() };
+        // The parser needs memory for every token and every error, also of a large file that is not TOML at all.
+        if let Some(Err(error)) = first_statement(&text).map(DeTable::parse) {
+            parser.fault(error.span().map_or(0, |span| span.start), error.message());
+            return Err(parser.faults);
+        }
         match DeTable::parse(&text) {
             Ok(root) => {
                 let file = parser.file(root.get_ref());
@@ -43,6 +48,19 @@ impl RegistryFile {
         }
         Err(parser.faults)
     }
+}
+
+/// Returns the text up to the end of its first line with content, unless a value may continue on the next.
+fn first_statement(text: &str) -> Option<&str> {
+    let mut end = 0;
+    let line = text.split_inclusive('\n').find(|line| {
+        end += line.len();
+        !line.trim().is_empty() && !line.trim_start().starts_with('#')
+    })?;
+    let may_continue = |(at, _): (usize, &str)| {
+        ["[", "{", r#"""""#, "'''"].iter().any(|opening| line[at + 1..].trim_start().starts_with(opening))
+    };
+    (!line.match_indices('=').any(may_continue)).then(|| &text[..end])
 }
 
 struct Parser {
@@ -308,4 +326,16 @@ fn unreadable(path: &str, table: &mut Table<'_>) -> Option<()> {
         table.fault("problem", "expected a table that is named after the path of an entry");
     }
     table.is_valid().then_some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_complete_first_statement_is_parsed_by_itself() {
+        assert_eq!(first_statement("# a\n\n[12:00] INFO up\nmore\n"), Some("# a\n\n[12:00] INFO up\n"));
+        assert_eq!(first_statement("schema = 1\n[topics.a]\n"), Some("schema = 1\n"));
+        assert_eq!(first_statement("groups.g.topics = [\n'a']\n"), None);
+    }
 }

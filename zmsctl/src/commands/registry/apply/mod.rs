@@ -128,7 +128,8 @@ impl ApplyArgs {
             let read = if path.as_os_str() == "-" {
                 read_limited(io::stdin())
             } else {
-                File::open(&path).and_then(read_limited)
+                File::open(&path)
+                    .and_then(|file| check_size(file.metadata()?.len()).and_then(|()| read_limited(file)))
             };
             let message = |error| format!("cannot read {}: {error}", path.display());
             read.map_err(|error| CommandError::WithCode { message: message(error), code: report::INVALID })
@@ -139,8 +140,13 @@ impl ApplyArgs {
 
 fn read_limited(input: impl Read) -> io::Result<Vec<u8>> {
     let mut data = Vec::new();
-    if input.take(MAX_FILE_BYTES + 1).read_to_end(&mut data)? as u64 > MAX_FILE_BYTES {
+    check_size(input.take(MAX_FILE_BYTES + 1).read_to_end(&mut data)? as u64)?;
+    Ok(data)
+}
+
+fn check_size(bytes: u64) -> io::Result<()> {
+    if bytes > MAX_FILE_BYTES {
         return Err(io::Error::other(format!("it is larger than the limit of {} MiB", MAX_FILE_BYTES >> 20)));
     }
-    Ok(data)
+    Ok(())
 }
