@@ -166,8 +166,8 @@ impl BrokerGroup {
         self.members.iter().filter(|member| member.may_consume(topic)).filter(consumes).collect()
     }
 
-    /// Returns whether the group has read a record of `topic`, other than with a client that is known not to be
-    /// this SDK.
+    /// Returns whether the group has read a record of `topic`, other than with a client that is known not to
+    /// be this SDK.
     pub fn has_own_progress(&self, topic: &str) -> bool {
         let is_own = |it: &GroupOffset| it.offset > 0 && it.committer != Committer::Other;
         self.offsets.get(topic).is_some_and(|offsets| offsets.values().any(is_own))

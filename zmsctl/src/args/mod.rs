@@ -143,8 +143,8 @@ pub(crate) fn parse_setting(text: &str) -> Result<(String, String), String> {
 
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub(crate) struct WindowArgs {
-    /// The period over which rates from broker offsets are averaged. The first rate takes this long. Choose at least
-    /// twice the consumers' commit interval. [default: 10s at first, growing to 1m]
+    /// The period over which rates from broker offsets are averaged. The first rate takes this long. Choose
+    /// at least twice the consumers' commit interval. [default: 10s at first, growing to 1m]
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     pub(crate) window: Option<Duration>,
 }

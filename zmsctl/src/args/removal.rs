@@ -45,7 +45,8 @@ pub(crate) struct AutoCreationArgs {
 
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct LossArgs {
-    /// Go on although unhandled records are lost. Without this flag, the command states how many, and refuses.
+    /// Go on although unhandled records are lost. Without this flag, the command states how many, and
+    /// refuses.
     #[arg(long)]
     pub(crate) accept_loss: bool,
 }

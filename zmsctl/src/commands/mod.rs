@@ -1,5 +1,5 @@
-//! One module per command. Each has a clap type for its arguments and a `run` method that returns a `View`. No
-//! command imports another.
+//! One module per command. Each has a clap type for its arguments and a `run` method that returns a `View`.
+//! No command imports another.
 
 pub(crate) mod clients;
 pub(crate) mod cluster;

@@ -1,8 +1,8 @@
-//! Runs migrations in the foreground, for `topic migrate`, `topic grow`, `cluster drain`, `pool rebalance` and
-//! `migrate`.
+//! Runs migrations in the foreground, for `topic migrate`, `topic grow`, `cluster drain`, `pool rebalance`
+//! and `migrate`.
 //!
-//! The protocol and its coordinator are in [`zms_sdk::migration`]. This module parses the [`options`], runs the
-//! coordinator under a [`mod@monitor`] that shows its [`progress`] on a [`display`], and prints the final
+//! The protocol and its coordinator are in [`zms_sdk::migration`]. This module parses the [`options`], runs
+//! the coordinator under a [`mod@monitor`] that shows its [`progress`] on a [`display`], and prints the final
 //! [`report`].
 
 mod display;

@@ -39,8 +39,8 @@ impl FromStr for ResetTarget {
 }
 
 impl ResetTarget {
-    /// Resolves the target within a partition's log. `base` is the result of the timestamp lookup, or for a shift the
-    /// committed offset. A target that needs it and has none resolves to `None`.
+    /// Resolves the target within a partition's log. `base` is the result of the timestamp lookup, or for a
+    /// shift the committed offset. A target that needs it and has none resolves to `None`.
     fn offset(self, log: LogRange, base: Option<i64>) -> Option<i64> {
         let offset = match self {
             Self::From(ConsumeFrom::Earliest) => log.low,
@@ -52,8 +52,9 @@ impl ResetTarget {
         Some(offset.clamp(log.low, log.high))
     }
 
-    /// Refuses a target beyond the end of a partition, which would skip its whole backlog. `resolved` is the result of
-    /// [`Self::offset`], and `is_one_of_all` means that the topic has several partitions and none was selected.
+    /// Refuses a target beyond the end of a partition, which would skip its whole backlog. `resolved` is the
+    /// result of [`Self::offset`], and `is_one_of_all` means that the topic has several partitions and none
+    /// was selected.
     fn check(
         self,
         partition: i32,

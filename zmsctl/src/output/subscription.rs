@@ -118,7 +118,8 @@ impl Printing {
                     if self.is_harmless(&failure.reason) {
                         continue;
                     }
-                    // The SDK replaces a failed client, and a topic may yet be created. The rest needs an operator.
+                    // The SDK replaces a failed client, and a topic may yet be created. The rest needs an
+                    // operator.
                     if failure.kind != PersistentFailureKind::Fatal && failure.kind != PersistentFailureKind::UnknownTopic {
                         let (subject, cluster, reason) = (&self.subject, failure.cluster, failure.reason);
                         return Err(CommandError::Refused(format!("{subject} on cluster {cluster}: {reason}")));
@@ -133,12 +134,14 @@ impl Printing {
         }
     }
 
-    /// librdkafka looks up the coordinator of any `group.id`, but a reader that neither joins nor commits does not need it.
+    /// librdkafka looks up the coordinator of any `group.id`, but a reader that neither joins nor commits
+    /// does not need it.
     fn is_harmless(&self, failure: &str) -> bool {
         !self.is_member && failure.contains("GroupAuthorizationFailed")
     }
 
-    /// Fails if the consumer never joined or a partition never started, so that an unreachable cluster does not look like an idle topic.
+    /// Fails if the consumer never joined or a partition never started, so that an unreachable cluster does
+    /// not look like an idle topic.
     fn check_joined(&self, inspection: &Inspection) -> Result<(), CommandError> {
         let is_stalled =
             inspection.failure.is_some() && inspection.partitions.iter().any(|it| it.position.is_none());

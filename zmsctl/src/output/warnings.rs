@@ -92,8 +92,8 @@ pub(crate) async fn warn_of_dead_letters(context: &Context, name: &TopicName) {
     }
 }
 
-/// Creates a group on the brokers that need that. The entry is written by now, and an SDK consumer creates its
-/// own group, so a failure is a warning.
+/// Creates a group on the brokers that need that. The entry is written by now, and an SDK consumer creates
+/// its own group, so a failure is a warning.
 pub(crate) async fn create_group_on_brokers(
     admin: &Admin,
     name: &GroupName,

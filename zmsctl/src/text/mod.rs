@@ -52,8 +52,8 @@ pub(crate) fn first_few(names: &[&str]) -> String {
     }
 }
 
-/// Replaces control characters other than newline and tab, and bidirectional overrides, with `\uXXXX`. That is JSON's
-/// notation, so JSON output keeps its values.
+/// Replaces control characters other than newline and tab, and bidirectional overrides, with `\uXXXX`. That
+/// is JSON's notation, so JSON output keeps its values.
 pub(crate) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for char in text.chars() {

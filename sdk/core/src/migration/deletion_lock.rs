@@ -2,8 +2,8 @@
 //!
 //! Brokers have no compare-and-set, and a migration back to a cluster takes only seconds. The lock is an
 //! ephemeral node among the group records that cannot be parsed, and no coordinator of any version starts a
-//! migration beside such a node. Its holder then commits the [confirmation](DeletionLock::confirmation), which
-//! fails a coordinator that has read its state earlier.
+//! migration beside such a node. Its holder then commits the [confirmation](DeletionLock::confirmation),
+//! which fails a coordinator that has read its state earlier.
 
 use super::{Record, Write, WriteOp};
 use crate::metadata::{name::TopicName, path};
@@ -16,7 +16,8 @@ const PREFIX: &str = "g-wait-until-zmsctl-has-deleted-a-copy-";
 pub struct DeletionLock {
     /// The migration record, which is idle.
     pub record: Record,
-    /// `None` if the record has no node yet. The holder then creates it as [`BLANK_RECORD`](Self::BLANK_RECORD).
+    /// `None` if the record has no node yet. The holder then creates it as
+    /// [`BLANK_RECORD`](Self::BLANK_RECORD).
     pub record_version: Option<i32>,
     /// `None` if the topic is not registered.
     pub entry_version: Option<i32>,

@@ -14,7 +14,8 @@ const FIELD: &str = "copies";
 /// What a command has recorded about the topic on one cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CopyNote {
-    /// We have created it, or an operator has named it as ours. It has Kafka's topic id if the brokers have one.
+    /// We have created it, or an operator has named it as ours. It has Kafka's topic id if the brokers have
+    /// one.
     Adopted(Option<String>),
     /// An import has registered it, which does not mean that our clients use it.
     Imported,
@@ -87,8 +88,8 @@ impl Record {
         }
     }
 
-    /// Returns whether the copy on `cluster` was deleted. A migration by an earlier version may have left a new
-    /// one since, which its fence then shows.
+    /// Returns whether the copy on `cluster` was deleted. A migration by an earlier version may have left a
+    /// new one since, which its fence then shows.
     #[doc(hidden)]
     pub fn has_retired(&self, cluster: &ClusterName) -> bool {
         self.copy_note(cluster) == Some(CopyNote::Retired) && !self.has_fenced(cluster)

@@ -66,7 +66,8 @@ impl Migrator {
         }))
     }
 
-    /// Checks the history copy of the topic's last migration. Returns `None` unless that has copied from `source`.
+    /// Checks the history copy of the topic's last migration. Returns `None` unless that has copied from
+    /// `source`.
     #[doc(hidden)]
     pub async fn check_history(
         &self,

@@ -134,8 +134,8 @@ impl RocketMqAdmin {
         Ok(footprint)
     }
 
-    /// Name servers have one route for a name, with the brokers of every cluster that they serve. Only an entry
-    /// that has the name of one of those clusters excludes the others.
+    /// Name servers have one route for a name, with the brokers of every cluster that they serve. Only an
+    /// entry that has the name of one of those clusters excludes the others.
     async fn other_clusters(&self, route: &Route) -> Result<Option<String>, EngineError> {
         let own = self.cluster.name.as_str();
         let is_listed = self.cluster.listed_brokers().await?.values().any(|broker| broker.cluster == own);

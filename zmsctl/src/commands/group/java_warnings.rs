@@ -31,7 +31,8 @@ pub(super) async fn warn(
     }
 }
 
-/// Java consumers cannot register before their group exists, so a new group in their format gets a note instead.
+/// Java consumers cannot register before their group exists, so a new group in their format gets a note
+/// instead.
 pub(super) async fn note_for_new_group(admin: &Admin, group: &GroupMeta) {
     if group.format() == Format::Properties {
         for Difference { found, effect, .. } in

@@ -145,7 +145,8 @@ pub(crate) struct SetArgs {
     #[arg(long)]
     cluster: Option<ClusterName>,
     /// Declare that the existing topic of this name on that cluster is ours. Commands may then migrate to it,
-    /// change it and delete it. On the topic's own cluster, this lets `pool rebalance` move an imported topic.
+    /// change it and delete it. On the topic's own cluster, this lets `pool rebalance` move an imported
+    /// topic.
     #[arg(long, value_name = "CLUSTER")]
     adopt: Option<ClusterName>,
     #[command(flatten)]

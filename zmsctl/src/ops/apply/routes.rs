@@ -98,7 +98,8 @@ impl Plan<'_> {
         self.faults.extend(faults.into_iter().flatten());
     }
 
-    /// Refuses the changes of configs that would let unhandled records expire, unless the operator accepts that.
+    /// Refuses the changes of configs that would let unhandled records expire, unless the operator accepts
+    /// that.
     pub(crate) fn check_losses(&mut self, is_accepted: bool) {
         for step in &mut self.steps {
             let Some(alteration) = &mut step.alteration else { continue };

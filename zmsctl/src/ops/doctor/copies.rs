@@ -1,4 +1,5 @@
-//! Reports what lies on the clusters that a topic does not use: its dead letters, and other teams' topics of its name.
+//! Reports what lies on the clusters that a topic does not use: its dead letters, and other teams' topics of
+//! its name.
 
 use futures_util::{StreamExt, future::join_all, stream};
 use zms_core::migration::Owner;

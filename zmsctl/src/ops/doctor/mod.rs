@@ -70,7 +70,8 @@ impl Request {
     }
 }
 
-/// Runs all checks. A finding that applies to several entries is returned once, with their names in `subjects`.
+/// Runs all checks. A finding that applies to several entries is returned once, with their names in
+/// `subjects`.
 pub(crate) async fn merged_findings(context: &Context) -> Result<Vec<finding::Merged>, CommandError> {
     Ok(finding::merged(&Request::default().examine(context).await?.1))
 }

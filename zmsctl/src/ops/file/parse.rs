@@ -32,7 +32,8 @@ impl RegistryFile {
         })?;
         let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
         let mut parser = Parser { lines: Lines::of(text.as_bytes()), faults: Vec::new() };
-        // The parser needs memory for every token and every error, also of a large file that is not TOML at all.
+        // The parser needs memory for every token and every error, also of a large file that is not TOML at
+        // all.
         if let Some(Err(error)) = first_statement(&text).map(DeTable::parse) {
             parser.fault(error.span().map_or(0, |span| span.start), error.message());
             return Err(parser.faults);

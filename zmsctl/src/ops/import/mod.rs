@@ -36,8 +36,8 @@ struct Import<'a> {
     breaker: CircuitBreaker,
 }
 
-/// Registers the topics that match one of `patterns`, or all if there is none, and their groups. A plan writes
-/// nothing.
+/// Registers the topics that match one of `patterns`, or all if there is none, and their groups. A plan
+/// writes nothing.
 pub(crate) async fn import(
     context: &Context,
     cluster: &ClusterName,

@@ -69,8 +69,8 @@ impl TopicCopy {
         Ok((0..).zip(&self.logs).map(offset).collect())
     }
 
-    /// Counts the offsets of `ranges`, or returns 0 if they hold only transaction markers. A range that cannot be
-    /// fetched counts.
+    /// Counts the offsets of `ranges`, or returns 0 if they hold only transaction markers. A range that
+    /// cannot be fetched counts.
     pub(super) async fn count(&self, mut ranges: Vec<(i32, Range<i64>)>) -> u64 {
         ranges.retain(|(_, range)| !range.is_empty());
         let count = ranges.iter().map(|(_, range)| range.end.abs_diff(range.start)).sum();

@@ -10,7 +10,8 @@ pub(crate) const CONFIGS: [&str; 3] = [POLICY, TIME, SIZE];
 const POLICY: &str = "cleanup.policy";
 const TIME: &str = "retention.ms";
 const SIZE: &str = "retention.bytes";
-/// A write fence lowers the size limit below that of the stored batches, so the limit is taken to be at least this.
+/// A write fence lowers the size limit below that of the stored batches, so the limit is taken to be at least
+/// this.
 const LEAST_BATCH_LIMIT: u64 = 1 << 20;
 
 /// The limits are `None` if they do not apply.
@@ -41,8 +42,8 @@ impl Retention {
 }
 
 impl TopicCopy {
-    /// Returns the offset in each partition below which the brokers may delete records at once, if the effective
-    /// configs change from `before` to `after`.
+    /// Returns the offset in each partition below which the brokers may delete records at once, if the
+    /// effective configs change from `before` to `after`.
     pub(crate) async fn expiring(
         &self,
         before: &BTreeMap<String, String>,

@@ -50,7 +50,8 @@ struct Search<'a> {
 }
 
 impl Inventory<'_> {
-    /// Returns the unhandled records that `removal` would destroy. A record counts once for each of its readers.
+    /// Returns the unhandled records that `removal` would destroy. A record counts once for each of its
+    /// readers.
     pub(crate) async fn losses(&self, copy: &TopicCopy, removal: Removal<'_>) -> Result<Vec<Loss>, Problem> {
         let mut ranges = copy.logs.clone();
         if let Removal::Below(ends) = removal {

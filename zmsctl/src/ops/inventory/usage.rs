@@ -10,8 +10,9 @@ use super::{Inventory, Topic};
 use crate::ops::{CONCURRENCY, problem::Problem};
 
 impl Inventory<'_> {
-    /// Returns those of `topics` that may have clients, and of which none is known to follow the registry. The
-    /// brokers cannot report a reader without a group, so only a client's registration or an operator can tell.
+    /// Returns those of `topics` that may have clients, and of which none is known to follow the registry.
+    /// The brokers cannot report a reader without a group, so only a client's registration or an operator can
+    /// tell.
     pub(crate) async fn used_by_others<'t>(
         &self,
         topics: impl Iterator<Item = &'t TopicName>,

@@ -1,7 +1,7 @@
 //! Reads a group's dead letters.
 //!
-//! [`source`] finds the logs of the dead-letter topic on all clusters, [`reader`] merges them into one sequence,
-//! and [`recent`] serves the web page. The letters and the record of replayed ones are in
+//! [`source`] finds the logs of the dead-letter topic on all clusters, [`reader`] merges them into one
+//! sequence, and [`recent`] serves the web page. The letters and the record of replayed ones are in
 //! [`super::unhandled`], which also counts them.
 
 pub(crate) mod reader;

@@ -55,7 +55,8 @@ impl Losses {
         Ok(losses)
     }
 
-    /// Describes what a group has not read on its clusters. Its offsets outlive its entry, so this forbids nothing.
+    /// Describes what a group has not read on its clusters. Its offsets outlive its entry, so this forbids
+    /// nothing.
     pub(crate) async fn of_backlog(context: &Context, name: &GroupName, group: &GroupMeta) -> Self {
         let mut lines = Vec::new();
         for meta in group.per_topic().into_iter().filter(|meta| !meta.broadcast) {

@@ -71,7 +71,8 @@ impl PoolLoad {
         demand
     }
 
-    /// Chooses the cluster that would have the lowest load with a new topic, of those whose brokers accept it.
+    /// Chooses the cluster that would have the lowest load with a new topic, of those whose brokers accept
+    /// it.
     pub(crate) async fn choose_for(&mut self, topic: &NewTopic, demand: &Unit) -> Choice {
         let mut unsuited = Unsuited::new();
         while let Some(best) = Assignment::new(&self.model).best_cluster(&without(demand, &unsuited)) {
@@ -85,7 +86,8 @@ impl PoolLoad {
         self.choose(demand, &Unsuited::new())
     }
 
-    /// Chooses one standby for registered topics, of the clusters on which no other team has one of their names.
+    /// Chooses one standby for registered topics, of the clusters on which no other team has one of their
+    /// names.
     pub(crate) async fn choose_for_standbys(
         &mut self,
         context: &Context,

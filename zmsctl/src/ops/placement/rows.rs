@@ -74,8 +74,8 @@ impl PoolLoad {
         self.rows_after(&Assignment::new(&self.model), |_| 0)
     }
 
-    /// Describes each cluster after the moves of `assignment`, and after up to `retired` replicas of its former
-    /// copies have been deleted.
+    /// Describes each cluster after the moves of `assignment`, and after up to `retired` replicas of its
+    /// former copies have been deleted.
     pub(crate) fn rows_after(
         &self,
         assignment: &Assignment<'_>,

@@ -26,7 +26,8 @@ pub(super) async fn read(registry: &SharedRegistry, topic: &TopicName) -> Result
     Ok(DeletionLock { record, record_version: node.map(|node| node.version), entry_version })
 }
 
-/// Stores the record of `basis`, and runs `work` under the lock. Fails if the record or the entry has changed.
+/// Stores the record of `basis`, and runs `work` under the lock. Fails if the record or the entry has
+/// changed.
 pub(super) async fn hold(
     basis: &DeletionLock,
     registry: &SharedRegistry,

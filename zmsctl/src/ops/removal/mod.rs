@@ -1,7 +1,7 @@
 //! Deletes copies of a topic on their brokers.
 //!
-//! A command takes the facts from the [inventory](super::inventory), shows what it would destroy, and asks for
-//! a confirmation. It then reads the facts again, and acts only while a lock keeps migrations away.
+//! A command takes the facts from the [inventory](super::inventory), shows what it would destroy, and asks
+//! for a confirmation. It then reads the facts again, and acts only while a lock keeps migrations away.
 
 pub(crate) mod delete;
 mod lock;

@@ -23,8 +23,8 @@ pub(crate) enum MigratedEnds {
         migration: String,
         ends: Vec<i64>,
     },
-    /// The migration's end offsets are not recorded, or the records are those of an aborted copy or of a later
-    /// topic of this name.
+    /// The migration's end offsets are not recorded, or the records are those of an aborted copy or of a
+    /// later topic of this name.
     WholeLog,
     /// The migration has skipped the group, which had these offsets when it started.
     Skipped(Vec<Option<i64>>),

@@ -190,7 +190,8 @@ impl Unread {
         }))
     }
 
-    /// Returns the partitions that the group has to read from the start of their `logs`, and has no offset in.
+    /// Returns the partitions that the group has to read from the start of their `logs`, and has no offset
+    /// in.
     pub(crate) fn untouched_partitions(&self, logs: &[LogRange]) -> Vec<i32> {
         let is_untouched = |(partition, log): &(i32, &LogRange)| {
             self.start_offsets.get(&log.low).is_some_and(|partitions| partitions.contains(partition))

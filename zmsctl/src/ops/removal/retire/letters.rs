@@ -1,7 +1,7 @@
 //! Moves the unreplayed letters of a former copy to the current cluster of their dead-letter topic.
 //!
-//! A letter keeps its timestamp and its headers, and therefore its id. If the deletion then fails, `zmsctl dlq`
-//! counts the letter once, and a repeated retirement does not send it again.
+//! A letter keeps its timestamp and its headers, and therefore its id. If the deletion then fails, `zmsctl
+//! dlq` counts the letter once, and a repeated retirement does not send it again.
 
 use std::collections::HashSet;
 
