@@ -1,6 +1,11 @@
 //! Draws the steps.
 
-use std::{fs, thread, time::Instant};
+use std::{
+    fs,
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+    time::Instant,
+};
 
 use fastrand::Rng;
 use zms_integration_tests::{cli::QUICK, wait::await_that};
@@ -45,7 +50,8 @@ impl<'a> Campaign<'a> {
         (2, Self::delete),
     ];
 
-    pub(crate) fn run(site: &'a Site, steps: u64) {
+    /// Ends early once another seed has failed.
+    pub(crate) fn run(site: &'a Site, steps: u64, other_has_failed: &AtomicBool) {
         let seed = site.seed;
         let started = Instant::now();
         let mut campaign =
@@ -55,7 +61,7 @@ impl<'a> Campaign<'a> {
             campaign.streams.push(stream);
         }
         let choices: Vec<_> = Self::STEPS.iter().flat_map(|(weight, step)| vec![*step; *weight]).collect();
-        for step in 1..=steps {
+        for step in (1..=steps).take_while(|_| !other_has_failed.load(Ordering::Relaxed)) {
             site.log(&format!("step {step}, after {:.0?}", started.elapsed()));
             campaign.step = step;
             let index = campaign.random.usize(..campaign.streams.len());
@@ -69,7 +75,7 @@ impl<'a> Campaign<'a> {
             }
             stream.close();
         }
-        site.log(&format!("passed {steps} steps in {:.0?}", started.elapsed()));
+        site.log(&format!("passed {} steps in {:.0?}", campaign.step, started.elapsed()));
     }
 
     fn check(&self) {

@@ -13,7 +13,12 @@ mod ledger;
 mod site;
 mod stream;
 
-use std::{env, thread};
+use std::{
+    env,
+    panic::{self, AssertUnwindSafe},
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+};
 
 use zms_integration_tests::services::{RocketMqVersion, confine_to_loopback};
 
@@ -26,17 +31,23 @@ use self::{
 fn long_run(default_steps: u64, servers: &Servers) {
     let number = |name| env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
     let steps = number("ZMS_CAMPAIGN_STEPS").unwrap_or(default_steps);
+    let has_failed = &AtomicBool::new(false);
     thread::scope(|scope| {
         for seed in number("ZMS_CAMPAIGN_SEED").map_or(1..=5, |seed| seed..=seed) {
-            let thread = thread::Builder::new().name(format!("seed {seed}"));
-            thread.spawn_scoped(scope, move || Campaign::run(&Site::on(servers, seed), steps)).unwrap();
+            let run = move || {
+                let run = || Campaign::run(&Site::on(servers, seed), steps, has_failed);
+                let ended = panic::catch_unwind(AssertUnwindSafe(run));
+                has_failed.fetch_or(ended.is_err(), Ordering::Relaxed);
+            };
+            thread::Builder::new().name(format!("seed {seed}")).spawn_scoped(scope, run).unwrap();
         }
     });
+    assert!(!has_failed.load(Ordering::Relaxed), "a seed has failed");
 }
 
 #[test]
 fn a_short_run_on_kafka() {
-    Campaign::run(&Site::on(&Servers::kafka(1), 1), 30);
+    Campaign::run(&Site::on(&Servers::kafka(1), 1), 30, &AtomicBool::new(false));
 }
 
 #[test]
