@@ -5,21 +5,29 @@ use zms_core::{
         name::{ClusterName, TopicName},
         path,
     },
-    migration::{Blocker, CopyNote, Record},
+    migration::{Blocker, Check, CopyNote, Record},
 };
 
-use super::{error::MigrationError, migrator::Migrator};
-use crate::registry::port::RegistryError;
+use super::{error::MigrationError, migrator::Migrator, preflight::TARGET_OWNER};
+use crate::{engine::FailureKind, registry::port::RegistryError};
 
 impl Migrator {
-    /// Records that the topic on `cluster` is ours.
+    /// Records that the topic on `cluster` is ours. On brokers without topic ids, the note also covers a
+    /// later topic of that name, until a retirement replaces it.
     #[doc(hidden)]
     pub async fn adopt(&self, topic: &TopicName, cluster: &ClusterName) -> Result<(), MigrationError> {
         let name = topic.clone();
         let id =
             self.shared.clusters.inspect(cluster, move |brokers, timeout| brokers.topic_id(&name, timeout));
-        // The note then holds until the copy is retired, as it does on brokers without ids.
-        let id = id.await.unwrap_or_default();
+        let id = match id.await {
+            Ok(id) => id,
+            Err(error) if error.kind == FailureKind::Unsuited => None,
+            Err(error) => {
+                let detail = format!("cannot read the id of the topic on {cluster}: {error}");
+                let check = Check::block(TARGET_OWNER, detail, "fix the cause, and run the command again");
+                return Err(MigrationError::Refused(vec![Blocker::Check(Box::new(check))]));
+            }
+        };
         self.note_copy(topic, cluster, &CopyNote::Adopted(id)).await
     }
 

@@ -52,7 +52,7 @@ fn an_operator_can_adopt_it() {
 }
 
 #[test]
-fn a_standby_that_was_replaced_by_it_is_not_altered() {
+fn a_standby_that_was_replaced_by_it_is_neither_altered_nor_failed_over_to() {
     let fixture = deployment("");
     fixture.done("topic set $T --standby b");
     fixture.target().delete_topic(&fixture.topic).unwrap();
@@ -64,6 +64,8 @@ fn a_standby_that_was_replaced_by_it_is_not_altered() {
     assert!(fixture.overrides(fixture.source()).is_empty() && fixture.overrides(fixture.target()).is_empty());
     let report = fixture.run("doctor --topic $T -o json").json();
     assert_found(&report, "warning", &fixture.expand("topic $T"), "on b is in use");
+    let shown = fixture.run("topic show $T -o json --wait 60s").expect(0).json();
+    assert_contains(shown["failoverReason"].as_str().unwrap(), "nothing shows that it is ours");
 }
 
 #[test]
@@ -84,4 +86,13 @@ fn a_retired_name_is_free_for_others() {
     fixture.done("group remove $T");
     fixture.done("topic delete $T --yes");
     assert_eq!(read_records(fixture.source(), &fixture.topic, 0), theirs);
+}
+
+#[test]
+fn a_former_standby_that_was_never_used_can_be_retired() {
+    let fixture = deployment("");
+    fixture.done("topic set $T --standby b");
+    fixture.done("topic set $T --no-standby");
+    fixture.done("topic retire $T --cluster b --accept-auto-creation --yes");
+    assert!(fixture.replicas(fixture.target()).is_empty());
 }

@@ -90,6 +90,7 @@ async fn run_readiness_checks(context: &Context<'_>) -> Vec<Check> {
         Box::pin(context.if_inspectable(rights::checks(context))),
         Box::pin(context.if_inspectable(client_access::checks(context))),
         Box::pin(context.if_inspectable(replicas::checks(context))),
+        Box::pin(context.if_inspectable(target_owner::checks(context))),
         Box::pin(target::checks(context)),
     ];
     join_all(checks).await.concat()

@@ -5,7 +5,7 @@ use std::time::Duration;
 use zms_core::migration::{BrokerQuery, BrokerResponse, Check, CopyFacts, Owner, WriteState};
 
 use super::context::Context;
-use crate::migration::text::first_few;
+use crate::migration::{options::PreflightScope, text::first_few};
 
 pub(in crate::migration) const NAME: &str = "target-owner";
 
@@ -26,7 +26,10 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         }
         Err(reason) => {
             let detail = format!("cannot tell whose topic of this name is on {target}: {reason}");
-            vec![Check::block(NAME, detail, "fix the cause, and run the command again")]
+            let remedy = "fix the cause, and run the command again";
+            // The standby was checked when it was set, so a failed request must not prevent a failover.
+            let verdict = if is_for_standby(context) { Check::warn } else { Check::block };
+            vec![verdict(NAME, detail, remedy)]
         }
     }
 }
@@ -49,8 +52,11 @@ async fn signs_of_other_use(context: &Context<'_>) -> Result<Option<String>, Str
         return Ok(None);
     }
     facts.ends = context.ends(target).await?.iter().map(|ends| ends.high).collect();
-    if record.owner(history, target, &facts) == Owner::Ours {
-        return Ok(None);
+    match record.owner(history, target, &facts) {
+        Owner::Ours => return Ok(None),
+        // A controller repeats this for every topic, and reading all groups would be too slow.
+        Owner::Nobody if is_for_standby(context) => return Ok(None),
+        Owner::Nobody | Owner::Other => {}
     }
     let scan = context.batch.groups.get(context.clusters, target, Duration::from_secs(60)).await;
     let (own, others): (Vec<_>, Vec<_>) =
@@ -62,4 +68,8 @@ async fn signs_of_other_use(context: &Context<'_>) -> Result<Option<String>, Str
     let signs =
         if facts.has_other_readers { format!("readers ({readers})") } else { "had records".to_owned() };
     Ok((record.owner(history, target, &facts) == Owner::Other).then_some(signs))
+}
+
+fn is_for_standby(context: &Context<'_>) -> bool {
+    matches!(context.options.checks, PreflightScope::Readiness)
 }
