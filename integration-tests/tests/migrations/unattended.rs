@@ -40,7 +40,7 @@ fn it_moves_what_our_clients_use_and_retires_what_nobody_needs() {
     let pool = pool_of(KafkaCluster::builder(), KafkaCluster::builder());
     let fixture = &pool.fixture;
     let a = &pool.clusters[0];
-    for topic in ["connect-offsets", "theirs"] {
+    for topic in ["connect-offsets", "dlq.theirs", "theirs"] {
         a.create_topic(topic, 25).unwrap();
         write_records(a, topic, 0, &[PlainRecord::text("k", "state")]);
     }
@@ -59,7 +59,7 @@ fn it_moves_what_our_clients_use_and_retires_what_nobody_needs() {
     let report = fixture.run(&rebalance).expect(32).json();
     for report in [&plan, &report] {
         assert_eq!(moved_topics(report), ["handled", "unread"], "{report:#}");
-        assert_eq!(report["unused"], json!(["theirs"]));
+        assert_eq!(report["unused"], json!(["dlq.theirs", "theirs"]));
         assert_eq!(report["blocked"]["stopped"][0]["name"], "backlog");
         assert_eq!(report["toRetire"], json!({ "a": ["handled"] }));
         assert_eq!(report["kept"][0]["losses"], json!([{ "kind": "neverRead", "group": null, "count": 4 }]));
@@ -148,4 +148,23 @@ fn a_share_group_keeps_the_records_that_it_may_not_have_read() {
         retire().json()[0]["losses"],
         json!([{ "kind": "unlistedGroups", "group": "queue", "count": 1 }])
     );
+}
+
+#[test]
+fn a_skipped_group_keeps_its_backlog_through_a_second_migration() {
+    let pool = Pool::start([(); 3].map(|()| KafkaCluster::builder()), "");
+    let fixture = &pool.fixture;
+    create(&pool, &["orders"]);
+    fixture.done("produce orders x --count 2");
+    for group in ["audit", "billing"] {
+        fixture.done(&format!("group add {group} --topic orders"));
+    }
+    fixture.done("group reset-offsets audit --to latest");
+    let migration = fixture.background(&format!("topic migrate orders --to b {QUICK}"));
+    await_that("it drains", || fixture.run("migrate status orders -o json").stdout.contains(r#""drain""#));
+    drop(migration);
+    fixture.done(&format!("migrate skip-group orders billing {QUICK}"));
+    fixture.done(&format!("topic migrate orders --to c {QUICK}"));
+    let refused = fixture.run("topic retire orders --cluster a --yes -o json").expect(5).json();
+    assert_eq!(refused[0]["losses"], json!([{ "kind": "unread", "group": "billing", "count": 2 }]));
 }

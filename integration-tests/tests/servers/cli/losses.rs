@@ -172,3 +172,28 @@ fn the_commands_that_discard_state_their_figures() {
     check(&plan, "warn", "is less than 10 minutes old");
     check(&plan, "warn", "create missing topics");
 }
+
+#[test]
+fn a_broadcast_group_that_never_ran_has_read_nothing() {
+    let fixture = deployment("");
+    fixture.done("group add $T --topic $T --broadcast");
+    fixture.done("produce $T old --count 2");
+    migrate_to(&fixture, "b");
+    let refused = fixture.run(&format!("{RETIRE} --yes -o json")).expect(5).json();
+    assert_eq!(refused[0]["losses"], losses("neverRead", None, 2));
+}
+
+#[test]
+fn a_cluster_stays_registered_for_the_records_that_a_manual_switch_has_left() {
+    let fixture = deployment("");
+    fixture.done("group add $T --topic $T");
+    fixture.done("produce $T old --partition 0 --count 3");
+    fixture.done("consume $T --max 1");
+    fixture.create(fixture.target(), "--cluster b");
+    fixture.done("topic set $T --cluster b --force");
+    fixture.done("group set $T --cluster b --force");
+    assert_contains(
+        &fixture.run("cluster remove a --wait 60s").expect(5).stderr,
+        "2 unread records of group",
+    );
+}

@@ -27,7 +27,7 @@ use crate::{
         },
         removal::{
             reason,
-            retire::{Overrides, retire_all},
+            retire::{Overrides, Retirement, retire_all},
         },
     },
     output::{placement::loads, print::note, removal::Report, view::View},
@@ -89,7 +89,7 @@ impl RebalanceArgs {
         let plan = Box::pin(self.plan(context, &migrator)).await?;
         let proposal = Proposal::new(&plan);
         let routes = plan.routes();
-        let FormerCopies { mut to_retire, refusal, .. } = plan.copies.unwrap_or_default();
+        let FormerCopies { to_retire, refusal, .. } = plan.copies.unwrap_or_default();
         if self.plan || refusal.is_some() {
             let failure = refusal.as_ref().map(reason).or(proposal.shortfall).map(CommandError::Refused);
             return Ok(View::Report {
@@ -107,17 +107,30 @@ impl RebalanceArgs {
                 .obtain(&format!("delete the former copies of {}", plural(copies as u64, "topic")))
                 .await?;
         }
+        // Another migration replaces the record that proves a history copy, so such a topic's copies go
+        // first.
+        let moves_again =
+            |it: &Retirement| routes.get(&it.topic).is_some_and(|(from, _)| *from != it.cluster);
+        let (early, mut late): (Vec<_>, Vec<_>) = to_retire.into_iter().partition(moves_again);
+        let mut retired = Vec::new();
+        if !early.is_empty() {
+            retired = retire_all(context, &early, self.overrides()).await?;
+            if retired.len() < early.len() {
+                let Report { text, value, failure } = Report::of(&retired, copies);
+                return Ok(View::Report { value: json!({ "retired": value }), text, failure });
+            }
+        }
         let ended = self.migrate(context, &migrator, routes).await?;
         let (mut text, mut failure) = drain_monitor::outcome(&ended, "on their new clusters");
         let mut value = proposal.value;
         value["topics"] = json!(ended.topics);
-        if copies > 0 && !drain_monitor::was_interrupted(&ended) {
-            to_retire.retain(|it| !has_failed(&it.topic, &ended));
-            let retired =
-                Report::of(&retire_all(context, &to_retire, self.overrides()).await?, to_retire.len());
-            text += &retired.text;
-            value["retired"] = retired.value;
-            failure = failure.or(retired.failure);
+        late.retain(|it| !has_failed(&it.topic, &ended) && !drain_monitor::was_interrupted(&ended));
+        if copies > 0 {
+            retired.extend(retire_all(context, &late, self.overrides()).await?);
+            let report = Report::of(&retired, early.len() + late.len());
+            text += &report.text;
+            value["retired"] = report.value;
+            failure = failure.or(report.failure);
         }
         let rows = PoolLoad::read(context, &context.admin().await?, &self.name, None).await?.rows();
         let _ = write!(text, "Now:\n{}", loads(&rows));

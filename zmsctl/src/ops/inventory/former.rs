@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
-use zms_core::migration::Phase;
+use zms_core::migration::{Owner, Phase};
 use zms_sdk::{ClusterName, TopicName};
 
 use super::{
@@ -81,10 +81,26 @@ impl Inventory<'_> {
 
     async fn waiting_in_former(&self, name: &TopicName, cluster: &ClusterName) -> Result<Vec<Loss>, Problem> {
         let topic = self.topic(name).await?;
-        if topic.record.is_running() || topic.is_routed_to(cluster) || !topic.is_expected_on(cluster) {
+        if topic.is_routed_to(cluster) {
             return Ok(Vec::new());
         }
-        self.waiting_in(&topic, cluster).await
+        if topic.is_expected_on(cluster) {
+            return self.waiting_in(&topic, cluster).await;
+        }
+        // The registry does not record a manual switch, so a cluster that cannot be read may never have had
+        // it.
+        let has_own_copy = async {
+            let Some((copy, home)) = self.copy(&topic, cluster).await?.zip(topic.home()) else {
+                return Ok(false);
+            };
+            let is_alias = self.cluster(home).await?.brokers.id == copy.cluster.brokers.id;
+            Ok::<_, Problem>(!is_alias && self.owner(&copy).await? == Owner::Ours)
+        };
+        if has_own_copy.await.unwrap_or(false) {
+            self.waiting_in(&topic, cluster).await
+        } else {
+            Ok(Vec::new())
+        }
     }
 
     async fn waiting_in(&self, topic: &Arc<Topic>, cluster: &ClusterName) -> Result<Vec<Loss>, Problem> {

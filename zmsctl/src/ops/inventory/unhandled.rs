@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use zms_core::{metadata::name::shell_quoted, migration::GroupState};
+use zms_core::{
+    metadata::{name::shell_quoted, path},
+    migration::GroupState,
+};
 use zms_sdk::{
     ClusterName, GroupName, admin::GroupMeta, consumer::ConsumeFrom, migration::CheckStatus, spi::LogRange,
 };
@@ -104,27 +107,38 @@ impl Search<'_> {
         let TopicCopy { topic, cluster, .. } = self.copy;
         let context = self.inventory.context;
         // Such a group reads a partition from its start, if it reads it at all.
-        let reads_backlog = meta.broadcast || meta.consume_from != ConsumeFrom::Latest;
+        let reads_backlog = if meta.broadcast {
+            // A migration does not wait for a broadcast group without instances.
+            self.inventory.admin.registry().has_had_children(&path::group(group)).await?
+        } else {
+            meta.consume_from != ConsumeFrom::Latest
+        };
         if matches!(self.removal, Removal::AfterMigration { .. }) {
             if reads_backlog {
                 self.cover_all();
             }
             return Ok(());
         }
-        let migrated = if clusters_of(&meta.cluster, meta.gate.as_ref()).contains(cluster.name()) {
+        let mut migrated = if clusters_of(&meta.cluster, meta.gate.as_ref()).contains(cluster.name()) {
             start_on_own_cluster(meta)
         } else {
             let ends = migrated_ends(&topic.record, &topic.history).remove(cluster.name());
             ends.unwrap_or(MigratedEnds::None).for_group(context, group, meta).await?
         };
-        // The brokers forget the offsets of a group that has left, but the migration has waited for it.
         if let MigratedEnds::Offsets { migration, .. } = &migrated
-            && let Some(record) = group_record(context, &topic.name, group).await?
-            && record.belongs_to(migration)
-            && record.state == GroupState::Moved
             && reads_backlog
+            && let Some(record) = group_record(context, &topic.name, group).await?
         {
-            self.cover_all();
+            if record.belongs_to(migration) {
+                // The brokers forget the offsets of a group that has left, but the migration has waited for
+                // it.
+                if record.state == GroupState::Moved {
+                    self.cover_all();
+                }
+            } else if !meta.broadcast {
+                // A later migration has replaced the record, which may have said that the group was skipped.
+                migrated = MigratedEnds::None;
+            }
         }
         let below = self.ranges.iter().map(|range| range.high).collect();
         let Some(unread) = unread(self.copy, (group, meta), migrated, below).await? else { return Ok(()) };
@@ -178,9 +192,8 @@ impl Search<'_> {
         let topic = &self.copy.topic;
         let mut elsewhere = Vec::new();
         match self.removal {
-            // The retirement moves the letters.
-            Removal::AfterMigration { .. } => return Ok(()),
-            Removal::Below(_) => {}
+            Removal::AfterMigration { copies_history: true } => return Ok(()),
+            Removal::AfterMigration { .. } | Removal::Below(_) => {}
             Removal::Whole { survivors } => {
                 for cluster in survivors {
                     if let Some(other) = self.inventory.copy(topic, cluster).await? {

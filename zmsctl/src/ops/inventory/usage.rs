@@ -48,12 +48,12 @@ impl Inventory<'_> {
         let users = self.users().await?;
         if topic.home().is_some_and(|home| topic.is_adopted_on(home))
             || topic.history.moves.iter().any(|it| it.from != it.to && !topic.record.was_aborted(&it.id))
-            || users.dead_letters_in(&topic.name).is_some()
         {
             return Ok(true);
         }
         // Producers register below the topic's entry, and members below their group's.
-        let groups = users.groups_of(&topic.name).iter().map(|(group, _)| path::group(group));
+        let consumers = users.groups_of(&topic.name).iter().map(|(group, _)| path::group(group));
+        let groups = consumers.chain(users.dead_letters_in(&topic.name).as_ref().map(path::group));
         for entry in groups.chain([path::topic(&topic.name)]) {
             if self.admin.registry().has_had_children(&entry).await? {
                 return Ok(true);

@@ -94,7 +94,8 @@ impl Deletion {
                 let detail = format!(
                     "a topic of this name on {cluster} is left alone, because nothing shows that it is ours"
                 );
-                let remedy = format!("if it is: zmsctl topic set {} --adopt {cluster}", self.topic.name);
+                let remedy =
+                    format!("if it is, first run: zmsctl topic set {} --adopt {cluster}", self.topic.name);
                 return self.checks.push(Check::warn(CLUSTERS, detail, remedy));
             }
             Err(problem) => return self.add_unread(cluster, &problem),

@@ -100,6 +100,14 @@ impl Examiner<'_> {
         let read = async { self.inventory.copy(&self.inventory.topic(topic).await?, self.cluster).await };
         match read.await {
             Ok(Some(copy)) => {
+                let record = &copy.topic.record;
+                // A migration that is resumed keeps its options.
+                let prospect = if record.is_running() {
+                    let fence = record.write_fence(self.cluster).map(|fence| fence.kind());
+                    Prospect { fence, copies_history: record.history_copy().is_some() }
+                } else {
+                    prospect
+                };
                 if prospect.fence == Some(FenceKind::Unfenced) {
                     let detail = format!(
                         "{topic} will stay unfenced on {}, so a producer may still use it there",
@@ -141,8 +149,7 @@ impl Examiner<'_> {
                 "{} does not exist on {cluster}, and no recorded migration has left it there",
                 topic.name
             );
-            return topic
-                .was_on(cluster)
+            return (topic.was_on(cluster) || topic.is_adopted_on(cluster))
                 .then_some(())
                 .ok_or_else(|| Check::block(ROUTES, detail, "check the cluster's name"));
         };
@@ -199,9 +206,14 @@ impl Examiner<'_> {
         let is_open_for_reading = owner == Owner::Ours
             && !copy.cluster.brokers.capabilities().readable_when_fenced
             && self.inventory.users().await.is_ok_and(|users| users.dead_letters_in(name).is_some());
+        let is_former_standby =
+            owner == Owner::Ours && !copy.topic.was_on(cluster) && copy.ends().iter().all(|end| *end == 0);
         match self.inventory.migrator.is_fully_fenced(name, cluster).await {
             Ok(true) if is_complete => {
                 Check::pass(FENCE, format!("every leader on {cluster} rejects writes"))
+            }
+            Ok(_) if is_former_standby => {
+                Check::pass(FENCE, format!("the topic has never been used on {cluster}"))
             }
             Ok(_) if is_open_for_reading => {
                 Check::pass(FENCE, format!("the topic is open on {cluster} so that its letters can be read"))
