@@ -1,6 +1,6 @@
 //! What the registry says about a topic and its users.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use zms_core::{
     consumer::retry_topic,
@@ -8,7 +8,7 @@ use zms_core::{
 };
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{Admin, AdminError, GroupMeta, TopicMeta},
+    admin::{Admin, AdminError, GroupMeta, LinkSource, TopicMeta},
 };
 
 use crate::{
@@ -88,6 +88,8 @@ pub(crate) struct Users {
     /// Each dead-letter topic, with one of its groups.
     dead_letter_topics: BTreeMap<TopicName, GroupName>,
     retry_topics: BTreeMap<TopicName, GroupName>,
+    /// The retry and dead-letter topics that a group's entry names.
+    pub(super) linked: BTreeSet<TopicName>,
 }
 
 impl Users {
@@ -97,6 +99,8 @@ impl Users {
         let readable =
             entries.iter().filter_map(|it| Some((it.name.as_str(), it.meta.as_ref().ok()?.as_ref()?)));
         for LinkedGroup { name, links, .. } in group_links::read(admin, readable).await? {
+            let all = links.retries.iter().chain(&links.dead_letters);
+            users.linked.extend(all.filter(|it| it.source == LinkSource::Entry).map(|it| it.topic.clone()));
             users
                 .dead_letter_topics
                 .extend(links.dead_letters.into_iter().map(|it| (it.topic, name.clone())));

@@ -47,6 +47,7 @@ impl Inventory<'_> {
     async fn has_our_clients(&self, topic: &Topic) -> Result<bool, Problem> {
         let users = self.users().await?;
         if topic.home().is_some_and(|home| topic.is_adopted_on(home))
+            || users.linked.contains(&topic.name)
             || topic.history.moves.iter().any(|it| it.from != it.to && !topic.record.was_aborted(&it.id))
         {
             return Ok(true);
