@@ -288,8 +288,14 @@ mod tests {
         let ours = ["migrate", "drain", "chaos"];
         lines.retain(|line| line.words.get(1).is_some_and(|task| ours.contains(&task.as_str())));
         // The script handles these itself.
-        lines
-            .retain(|line| ["planted", "rocketmq"].iter().all(|kind| line.words != ["./dev", "chaos", kind]));
+        let scripted: [&[&str]; 5] = [
+            &["chaos", "planted"],
+            &["chaos", "rocketmq"],
+            &["chaos", "operations"],
+            &["chaos", "operations", "kafka"],
+            &["chaos", "operations", "rocketmq"],
+        ];
+        lines.retain(|line| scripted.iter().all(|words| line.words[1..] != **words));
         assert!(lines.len() >= ours.len(), "{lines:?}");
         for line in lines {
             Arguments::try_parse_from(&line.words).unwrap_or_else(|error| panic!("{}: {error}", line.place));
