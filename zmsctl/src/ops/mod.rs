@@ -30,6 +30,7 @@ pub(crate) mod problem;
 pub(crate) mod removal;
 pub(crate) mod reset;
 pub(crate) mod snapshot;
+pub(crate) mod standby;
 pub(crate) mod topic_creation;
 pub(crate) mod unhandled;
 pub(crate) mod unread;

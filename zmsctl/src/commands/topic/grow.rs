@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
-use zms_core::migration::{CheckStatus, failover::standby_of};
 use zms_sdk::{
     TopicName,
     admin::AdminError,
@@ -18,9 +17,12 @@ use crate::{
         monitor::{Expected, monitor, refused},
         options::migrator,
     },
-    ops::migration::{
-        checklist::Checklist,
-        messages::{describe_phase, phases},
+    ops::{
+        migration::{
+            checklist::Checklist,
+            messages::{describe_phase, phases},
+        },
+        standby,
     },
     output::{print::note, view::View},
     signal::Interrupt,
@@ -68,7 +70,7 @@ impl GrowArgs {
         let view =
             monitor(&self.name, run, Interrupt::install()?, Expected::Migrated, context.output()).await?;
         if !matches!(view, View::Report { failure: Some(_), .. })
-            && let Err(error) = grow_standby(context, &self.name).await
+            && let Err(error) = standby::grow(context, &self.name).await
         {
             note(&sanitize(&format!(
                 "warning: {error}; check the standby: zmsctl doctor --topic {}",
@@ -146,19 +148,5 @@ impl GrowArgs {
         let reason = format!("{topic} cannot grow to {partitions} partitions; see the blocking checks");
         let failure = (!preflight.can_begin()).then_some(CommandError::Refused(reason));
         Ok(View::Report { value, text: lines.join("\n") + "\n", failure })
-    }
-}
-
-/// Gives the topic's standby, if it has one, the new partition count.
-async fn grow_standby(context: &Context, topic: &TopicName) -> Result<(), CommandError> {
-    let admin = context.admin().await?;
-    let (entry, record) = (admin.topic(topic).await?, admin.migration(topic).await?);
-    let Some(standby) = standby_of(&entry, record.as_ref()) else { return Ok(()) };
-    let checks = context.migrator().await?.prepare_standbys(&[(topic.clone(), standby.clone())]).await?;
-    match checks.iter().flatten().find(|check| check.status == CheckStatus::Block) {
-        None => Ok(()),
-        Some(block) => {
-            Err(CommandError::Refused(format!("the standby {standby} would not work: {}", block.detail)))
-        }
     }
 }

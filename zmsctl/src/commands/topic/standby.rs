@@ -1,19 +1,16 @@
 //! The `--standby` option of `zmsctl topic set`.
 
-use std::collections::BTreeSet;
-
 use clap::Args;
 use zms_core::consumer::retry_topic;
-use zms_sdk::{
-    ClusterName, TopicName,
-    admin::{GroupMeta, Link, LinkSource, Safety, TopicMeta},
-    migration::CheckStatus,
-};
+use zms_sdk::{ClusterName, TopicName, admin::TopicMeta};
 
 use crate::{
     context::Context,
     error::CommandError,
-    ops::{failover, placement},
+    ops::{
+        failover, placement,
+        standby::{self, Preparation},
+    },
     output::print::note,
     text::sanitize,
 };
@@ -63,123 +60,53 @@ impl StandbyArgs {
         topics: &[TopicName],
     ) -> Result<Vec<Option<CommandError>>, CommandError> {
         let Some(Some(standby)) = &self.standby else { return Ok(topics.iter().map(|_| None).collect()) };
-        let admin = context.admin().await?;
-        admin.cluster(standby).await?;
-        let pairs: Vec<_> = topics.iter().map(|topic| (topic.clone(), standby.clone())).collect();
-        let results = context.migrator().await?.prepare_standbys(&pairs).await?;
-        let mut refusals = Vec::new();
-        for (topic, checks) in topics.iter().zip(results) {
-            let Some(refusal) = failover::refusal(topic, standby, &checks) else {
-                for check in checks.iter().filter(|check| check.status != CheckStatus::Pass) {
-                    note(&sanitize(&format!("warning: topic {topic}: {}: {}", check.name, check.detail)));
-                }
-                refusals.push(None);
-                continue;
-            };
-            // A missing topic has the exit code that it has in any other change.
-            let missing = admin.topic(topic).await.err().map(CommandError::from);
-            refusals.push(Some(missing.unwrap_or(CommandError::Refused(refusal))));
-        }
-        Ok(refusals)
+        let preparations = standby::prepare(context, topics, standby).await?;
+        Ok(topics.iter().zip(preparations).map(|(topic, it)| warn_of_checks(topic, it).err()).collect())
     }
 
     /// Applies the change to the retry and dead-letter topics of `topics` too, and reports the state of each
     /// topic that has got a standby.
     pub(super) async fn follow_up(&self, context: &Context, topics: &[TopicName]) {
-        if self.standby.is_some()
-            && let Err(error) = self.try_follow_up(context, topics).await
+        if let Some(Some(standby)) = &self.standby
+            && let Err(error) = protect(context, topics, standby).await
         {
             note(&format!("warning: cannot check whether the topics are protected: {error}"));
         }
         if self.no_standby
-            && let Err(error) = remove_from_failure_topics(context, topics).await
+            && let Err(error) = standby::remove_from_failure_topics(context, topics, note_removal).await
         {
             note(&sanitize(&format!(
                 "warning: a retry or dead-letter topic may have kept its standby: {error}"
             )));
         }
     }
-
-    async fn try_follow_up(&self, context: &Context, topics: &[TopicName]) -> Result<(), CommandError> {
-        let admin = context.admin().await?;
-        let standby = self.standby.clone().flatten();
-        // The operator has chosen the standby of a topic that no entry names.
-        let is_left_behind = |link: &Link, entry: &TopicMeta| {
-            entry.standby.is_none() || (link.source == LinkSource::Entry && entry.standby != standby)
-        };
-        let dead_letters = failure_topics_beside(context, topics, is_left_behind).await?;
-        for (topic, refusal) in dead_letters.iter().zip(self.prepare(context, &dead_letters).await?) {
-            let result = match refusal {
-                Some(refusal) => Err(refusal),
-                None => {
-                    admin.set_topic(topic, Safety::Checked, |it| self.apply(it)).await.map_err(Into::into)
-                }
-            };
-            note(&sanitize(&match result {
-                Ok(_) => format!("{} has the same standby now", retry_topic::describe(topic)),
-                Err(error) => {
-                    format!("warning: {} did not get the standby: {error}", retry_topic::describe(topic))
-                }
-            }));
-        }
-        for status in failover::statuses(context, topics).await? {
-            note(&sanitize(&match failover::lack_of_protection(&status) {
-                Some(lack) => format!("warning: topic {} {lack}", status.name),
-                None => format!("topic {} is protected", status.name),
-            }));
-        }
-        Ok(())
-    }
 }
 
-/// Removes the standby from the topics that the groups' entries name, unless it serves another topic's group.
-async fn remove_from_failure_topics(context: &Context, topics: &[TopicName]) -> Result<(), CommandError> {
-    let admin = context.admin().await?;
-    let has_standby =
-        |link: &Link, entry: &TopicMeta| link.source == LinkSource::Entry && entry.standby.is_some();
-    let found = failure_topics_beside(context, topics, has_standby).await?;
-    let groups = if found.is_empty() { Vec::new() } else { admin.group_entries().await? };
-    for name in &found {
-        let groups = groups.iter().filter_map(|entry| entry.meta.as_ref().ok()?.as_ref());
-        let users =
-            groups.filter(|it| [&it.retry_topic, &it.dead_letter_topic].contains(&&Some(name.clone())));
-        let mut is_needed = false;
-        for parent in users.flat_map(GroupMeta::topic_names) {
-            is_needed |= admin.topic(&parent).await?.standby.is_some();
-        }
-        let outcome = if is_needed {
-            "keeps its standby for another topic"
-        } else {
-            admin.set_topic(name, Safety::Checked, |topic| topic.standby = None).await?;
-            "has no standby now either"
-        };
-        note(&sanitize(&format!("{} {outcome}", retry_topic::describe(name))));
+fn warn_of_checks(topic: &TopicName, preparation: Preparation) -> Result<(), CommandError> {
+    for check in preparation? {
+        note(&sanitize(&format!("warning: topic {topic}: {}: {}", check.name, check.detail)));
     }
     Ok(())
 }
 
-/// Returns the retry and dead-letter topics that share their cluster with one of `topics`, and are `wanted`.
-async fn failure_topics_beside(
-    context: &Context,
-    topics: &[TopicName],
-    wanted: impl Fn(&Link, &TopicMeta) -> bool,
-) -> Result<Vec<TopicName>, CommandError> {
-    let admin = context.admin().await?;
-    let migrator = context.migrator().await?;
-    let mut found = BTreeSet::new();
-    for topic in topics {
-        let cluster = admin.topic(topic).await?.cluster;
-        for links in migrator.failure_topics(topic).await?.groups.into_values() {
-            // A topic that only has the name of a retry topic may belong to an application.
-            let retries = links.retries.filter(|link| link.source != LinkSource::Name);
-            for link in retries.into_iter().chain(links.dead_letters) {
-                // The topic's state names one that is not registered.
-                if admin.topic(&link.topic).await.is_ok_and(|it| it.cluster == cluster && wanted(&link, &it))
-                {
-                    found.insert(link.topic);
-                }
-            }
-        }
+async fn protect(context: &Context, topics: &[TopicName], standby: &ClusterName) -> Result<(), CommandError> {
+    for (topic, preparation) in standby::set_on_failure_topics(context, topics, standby).await? {
+        let described = retry_topic::describe(&topic);
+        note(&sanitize(&match warn_of_checks(&topic, preparation) {
+            Ok(()) => format!("{described} has the same standby now"),
+            Err(error) => format!("warning: {described} did not get the standby: {error}"),
+        }));
     }
-    Ok(found.into_iter().collect())
+    for status in failover::statuses(context, topics).await? {
+        note(&sanitize(&match failover::lack_of_protection(&status) {
+            Some(lack) => format!("warning: topic {} {lack}", status.name),
+            None => format!("topic {} is protected", status.name),
+        }));
+    }
+    Ok(())
+}
+
+fn note_removal(topic: &TopicName, is_kept: bool) {
+    let outcome = if is_kept { "keeps its standby for another topic" } else { "has no standby now either" };
+    note(&sanitize(&format!("{} {outcome}", retry_topic::describe(topic))));
 }
