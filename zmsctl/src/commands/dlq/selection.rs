@@ -1,9 +1,6 @@
-//! Selects the letters that a command applies to.
+//! The options that select the letters of a command.
 
-use std::{
-    collections::{BTreeMap, HashSet},
-    time::Duration,
-};
+use std::{mem, ops::ControlFlow, time::Duration};
 
 use clap::Args;
 use zms_sdk::{TopicName, consumer::ConsumeFrom};
@@ -13,7 +10,10 @@ use crate::{
     context::Output,
     error::CommandError,
     ops::{
-        letters::{reader::LetterReader, source::Source},
+        letters::{
+            selection::{Scan, Selection},
+            source::Source,
+        },
         unhandled::{
             letter::{Letter, LetterId, PREFIX},
             progress::Progress,
@@ -56,20 +56,6 @@ pub(super) struct SelectionArgs {
     include_replayed: bool,
 }
 
-/// The result of reading a source to its end.
-#[derive(Default)]
-pub(super) struct Scan {
-    /// All letters of the group.
-    pub(super) present: HashSet<LetterId>,
-    pub(super) selected: HashSet<LetterId>,
-    /// The number of selected letters from each topic.
-    pub(super) origins: BTreeMap<TopicName, u64>,
-    /// For each topic, the hash of each selected key as Kafka's Java client computes it, with its partition.
-    keys: BTreeMap<TopicName, HashSet<(u32, i32)>>,
-    replayed: usize,
-    has_other_groups: bool,
-}
-
 impl SelectionArgs {
     /// Reads the source, and prints the selected letters if `output` is given. Returns `None` if stdout was closed.
     pub(super) async fn scan(
@@ -79,40 +65,20 @@ impl SelectionArgs {
         output: Option<Output>,
         timeout: Duration,
     ) -> Result<Option<Scan>, CommandError> {
-        let (mut reader, mut scan) = (LetterReader::start(source, timeout), Scan::default());
-        while let Some(letter) = reader.next().await {
-            if letter.group != source.group.as_str() {
-                scan.has_other_groups = true;
-                continue;
-            }
-            if !scan.present.insert(letter.id) {
-                continue;
-            }
-            let is_replayed = progress.contains(letter.id);
-            scan.replayed += usize::from(is_replayed);
-            let is_full = self.max == Some(scan.selected.len() as u64);
-            if is_full || (is_replayed && !self.include_replayed) || !self.matches(&letter) {
-                continue;
-            }
-            let print = |output| print_letter(output, source, &letter, is_replayed, scan.selected.is_empty());
-            if let Some(Err(error)) = output.map(print) {
-                return error.outcome().map(|()| None);
-            }
-            scan.selected.insert(letter.id);
-            if let Some(key) = letter.message.key_bytes() {
-                let hash = murmur2::murmur2(key, murmur2::KAFKA_SEED) & (u32::MAX >> 1);
-                scan.keys
-                    .entry(letter.origin.topic.clone())
-                    .or_default()
-                    .insert((hash, letter.origin.partition));
-            }
-            *scan.origins.entry(letter.origin.topic).or_default() += 1;
-        }
-        let (foreign, Source { group, topic, .. }) = (reader.finish().await?, source);
-        if foreign > 0 {
+        let mut is_first = true;
+        let visit = |letter: &Letter, is_replayed| {
+            let print = |output| print_letter(output, source, letter, is_replayed, mem::take(&mut is_first));
+            output.map(print).and_then(Result::err).map_or(ControlFlow::Continue(()), ControlFlow::Break)
+        };
+        let scan = match self.selection().scan(source, progress, timeout, visit).await? {
+            ControlFlow::Continue(scan) => scan,
+            ControlFlow::Break(error) => return error.outcome().map(|()| None),
+        };
+        let Source { group, topic, .. } = source;
+        if scan.foreign > 0 {
             note(&format!(
                 "warning: ignored {} in {topic} without valid {PREFIX}* headers",
-                plural(foreign, "record")
+                plural(scan.foreign, "record")
             ));
         }
         if let Some(id) = self.id.iter().find(|id| !scan.present.contains(id)) {
@@ -120,43 +86,37 @@ impl SelectionArgs {
                 "group {group} has no dead letter {id} in topic {topic}"
             )));
         }
-        note(&scan.summary(source));
+        note(&summary(&scan, source));
         Ok(Some(scan))
     }
 
-    fn matches(&self, letter: &Letter) -> bool {
-        let key = letter.message.key_bytes().map(|key| &key[..]);
-        (self.id.is_empty() || self.id.contains(&letter.id))
-            && !self.except.contains(&letter.id)
-            && self.key.as_ref().is_none_or(|wanted| key == Some(wanted.as_bytes()))
-            && self.error.as_ref().is_none_or(|text| letter.error.contains(text))
-            && self.origin.as_ref().is_none_or(|topic| *topic == letter.origin.topic)
-            && self.since.is_none_or(|since| letter.failed_at_ms.is_some_and(|at| at >= since))
-            && self.until.is_none_or(|until| letter.failed_at_ms.is_some_and(|at| at < until))
+    fn selection(&self) -> Selection {
+        Selection {
+            id: self.id.clone(),
+            except: self.except.clone(),
+            key: self.key.clone(),
+            error: self.error.clone(),
+            origin: self.origin.clone(),
+            since: self.since,
+            until: self.until,
+            max: self.max,
+            include_replayed: self.include_replayed,
+        }
     }
 }
 
-impl Scan {
-    /// Counts the selected keys that the default partitioner for Kafka sends to another partition than
-    /// before.
-    pub(super) fn moving_keys(&self, topic: &TopicName, partitions: i32) -> u64 {
-        let keys = self.keys.get(topic).into_iter().flatten();
-        keys.filter(|(hash, before)| hash.cast_signed() % partitions.max(1) != *before).count() as u64
-    }
-
-    fn summary(&self, source: &Source) -> String {
-        let clusters: Vec<_> = source.logs.iter().map(|log| log.cluster.name.as_str()).collect();
-        let others = if self.has_other_groups { "; the topic also has letters of other groups" } else { "" };
-        format!(
-            "group {} has {} in {} on {}: {} already replayed, {} selected{others}",
-            source.group,
-            plural(self.present.len() as u64, "dead letter"),
-            source.topic,
-            clusters.join(" and "),
-            self.replayed,
-            self.selected.len()
-        )
-    }
+fn summary(scan: &Scan, source: &Source) -> String {
+    let clusters: Vec<_> = source.logs.iter().map(|log| log.cluster.name.as_str()).collect();
+    let others = if scan.has_other_groups { "; the topic also has letters of other groups" } else { "" };
+    format!(
+        "group {} has {} in {} on {}: {} already replayed, {} selected{others}",
+        source.group,
+        plural(scan.present.len() as u64, "dead letter"),
+        source.topic,
+        clusters.join(" and "),
+        scan.replayed,
+        scan.selected.len()
+    )
 }
 
 fn print_letter(

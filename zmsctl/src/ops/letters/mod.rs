@@ -6,4 +6,5 @@
 
 pub(crate) mod reader;
 pub(crate) mod recent;
+pub(crate) mod selection;
 pub(crate) mod source;
