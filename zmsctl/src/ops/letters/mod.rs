@@ -4,6 +4,7 @@
 //! sequence, and [`recent`] serves the web page. The letters and the record of replayed ones are in
 //! [`super::unhandled`], which also counts them.
 
+pub(crate) mod audience;
 pub(crate) mod reader;
 pub(crate) mod recent;
 pub(crate) mod selection;
