@@ -1,6 +1,4 @@
 //! `zmsctl dlq`: lists and replays a group's dead letters, without a consumer group.
-//!
-//! [`crate::ops::letters`] reads them from all clusters, and [`selection`] filters them.
 
 mod audience;
 mod display;
