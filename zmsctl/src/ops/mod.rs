@@ -11,6 +11,7 @@ pub(crate) mod configs;
 pub(crate) mod description;
 pub(crate) mod doctor;
 pub(crate) mod dry_run;
+pub(crate) mod export;
 pub(crate) mod failover;
 pub(crate) mod file;
 pub(crate) mod group_creation;
