@@ -7,6 +7,7 @@ pub(crate) mod alteration;
 pub(crate) mod apply;
 pub(crate) mod brokers;
 pub(crate) mod clients;
+pub(crate) mod clusters;
 pub(crate) mod configs;
 pub(crate) mod description;
 pub(crate) mod doctor;

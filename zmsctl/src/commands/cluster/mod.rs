@@ -8,22 +8,19 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
-use zms_core::{
-    metadata::{PoolSettings, path},
-    migration::Record,
-};
+use zms_core::metadata::PoolSettings;
 use zms_sdk::{
     ClusterName,
-    admin::{Admin, AdminError, BrokerKind, ClusterMeta, EntryName, Format, shown_properties},
+    admin::{Admin, BrokerKind, ClusterMeta, EntryName, Format, shown_properties},
 };
 
 use self::{drain::DrainArgs, import::ImportArgs};
 use crate::{
     args::{ForceArgs, NewEntryArgs, parse_setting, update_settings},
-    context::{Context, connect_cluster, open_cluster, run_blocking},
+    context::Context,
     error::CommandError,
     java_entries,
-    ops::{links::loss::Losses, placement::ensure_one_engine},
+    ops::{clusters, links::loss::Losses},
     output::{print::note, view::View, warnings},
 };
 
@@ -171,7 +168,12 @@ impl Command {
                 Ok(View::One(json(name.as_str(), &cluster)))
             }
             Self::List => Ok(View::entries(COLUMNS, &admin.await?.clusters().await?, json)),
-            Self::ForgetBroker { name, broker } => forget_broker(context, name, broker).await,
+            Self::ForgetBroker { name, broker } => {
+                let topics = clusters::forget_broker(context, name.clone(), broker.clone()).await?;
+                let text = format!("removed the queues of {broker} from: {}\n", topics.join(", "));
+                let value = json!({ "cluster": name.as_str(), "broker": broker, "topics": topics });
+                Ok(View::Report { text, value, failure: None })
+            }
             Self::Remove { name, force } => {
                 let losses = Box::pin(Losses::of_cluster_removal(context, &name)).await?;
                 warnings::accept_losses(losses, force.safety())?;
@@ -180,45 +182,6 @@ impl Command {
             }
         }
     }
-}
-
-async fn forget_broker(
-    context: &Context,
-    cluster: ClusterName,
-    broker: String,
-) -> Result<View, CommandError> {
-    let admin = context.admin().await?;
-    // A migration stores offsets by partition number.
-    let migrated = admin.registry().children(path::MIGRATIONS).await.map_err(AdminError::from)?;
-    for topic in migrated.unwrap_or_default().iter().filter_map(|name| name.parse().ok()) {
-        let record = admin.migration(&topic).await?.filter(Record::is_running);
-        if record.is_some_and(|record| record.from.iter().chain(&record.to).any(|it| *it == cluster)) {
-            return Err(CommandError::Refused(format!(
-                "topic {topic} is migrating from or to cluster {cluster}; end that first, as `zmsctl migrate status {topic}` describes"
-            )));
-        }
-    }
-    let client = connect_cluster(&admin, &cluster).await?;
-    let timeout = context.timeout();
-    run_blocking(move || {
-        let what = format!("cannot forget {broker} in all topics (the command is safe to repeat)");
-        let topics = match client.forget_broker(&broker, timeout) {
-            Err(error) => return Err(CommandError::Cluster { cluster, what, error }),
-            Ok(None) => {
-                return Err(CommandError::Refused(format!("cluster {cluster} is not a RocketMQ cluster")));
-            }
-            Ok(Some(topics)) if topics.is_empty() => {
-                return Err(CommandError::Missing(format!(
-                    "no topic of cluster {cluster} has queues on {broker}"
-                )));
-            }
-            Ok(Some(topics)) => topics,
-        };
-        let text = format!("removed the queues of {broker} from: {}\n", topics.join(", "));
-        let value = serde_json::json!({ "cluster": cluster.as_str(), "broker": broker, "topics": topics });
-        Ok(View::Report { text, value, failure: None })
-    })
-    .await
 }
 
 impl AddArgs {
@@ -233,11 +196,13 @@ impl AddArgs {
         };
         let mut planned = ClusterMeta::new("", Format::Json, "");
         fill(&mut planned);
-        self.settings.check_pool(admin, &self.name, &planned).await?;
+        if let Some(pool) = &self.settings.pool {
+            clusters::check_pool(admin, pool, &self.name, &planned).await?;
+        }
         let mut cluster = admin.add_cluster(&self.name, self.entry.format(admin, None).await?, fill).await?;
         java_entries::warn(admin, [EntryName::Cluster(self.name.clone())]).await;
         if self.settings.kafka_id.is_none() && !self.no_kafka_id {
-            match self.kafka_id(admin, &cluster, timeout.min(ID_TIMEOUT)).await {
+            match clusters::stable_id(admin, &self.name, &cluster, timeout.min(ID_TIMEOUT)).await {
                 Ok(None) => {}
                 Ok(Some(id)) => {
                     cluster =
@@ -254,21 +219,6 @@ impl AddArgs {
         }
         Ok(View::One(json(self.name.as_str(), &cluster)))
     }
-
-    /// Returns `None` for brokers without a stable id.
-    async fn kafka_id(
-        &self,
-        admin: &Admin,
-        cluster: &ClusterMeta,
-        timeout: Duration,
-    ) -> Result<Option<String>, CommandError> {
-        let client = open_cluster(admin, &self.name, cluster)?;
-        run_blocking(move || {
-            let id = client.cluster_id(timeout).map_err(|error| CommandError::Other(error.to_string()))?;
-            Ok(client.capabilities().stable_cluster_id.then_some(id))
-        })
-        .await
-    }
 }
 
 impl SetArgs {
@@ -282,8 +232,8 @@ impl SetArgs {
                 cluster.set_pool_settings(&PoolSettings::default());
             }
         };
-        if self.settings.pool.is_some() {
-            self.settings.check_pool(admin, &self.name, &admin.cluster(&self.name).await?).await?;
+        if let Some(pool) = &self.settings.pool {
+            clusters::check_pool(admin, pool, &self.name, &admin.cluster(&self.name).await?).await?;
         }
         let cluster = admin.set_cluster(&self.name, change).await?;
         Ok(View::One(json(self.name.as_str(), &cluster)))
@@ -308,21 +258,6 @@ impl SettingArgs {
                 max_rate: self.max_rate.or(max_rate).filter(|limit| *limit > 0),
             });
         }
-    }
-
-    /// Fails if the cluster would join a pool with another kind of broker.
-    async fn check_pool(
-        &self,
-        admin: &Admin,
-        name: &ClusterName,
-        cluster: &ClusterMeta,
-    ) -> Result<(), CommandError> {
-        let Some(pool) = &self.pool else { return Ok(()) };
-        let entries = admin.clusters().await?;
-        let others =
-            entries.iter().filter_map(|it| Some((it.name.as_str(), it.meta.as_ref().ok()?.as_ref()?)));
-        let members = others.filter(|(_, other)| other.pool_settings().is_ok_and(|it| it.pool == self.pool));
-        ensure_one_engine(pool, members.chain([(name.as_str(), cluster)]))
     }
 }
 
