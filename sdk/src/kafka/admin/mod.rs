@@ -1,5 +1,6 @@
 //! The admin client, which also serves the migration coordinator.
 
+mod brokers;
 mod end_offsets;
 mod group_requests;
 pub(super) mod identity;
@@ -28,6 +29,7 @@ use zms_core::{
 };
 
 use self::{
+    brokers::{BrokerConfigs, SharedRead},
     group_requests::GroupClient,
     latency::Latency,
     throttle::{CreationClient, Throttle, Waiting},
@@ -61,6 +63,7 @@ pub(super) struct KafkaAdmin {
     monitor: Arc<ConnectionMonitor>,
     /// The brokers that the last survey has found listed.
     brokers: Mutex<BTreeSet<i32>>,
+    broker_configs: SharedRead<BrokerConfigs>,
     /// Opened for the first group request.
     group_client: Mutex<Option<GroupClient>>,
     creations: Mutex<CreationClient>,
@@ -84,6 +87,7 @@ impl KafkaAdmin {
             native: Some(native),
             monitor,
             brokers: Mutex::default(),
+            broker_configs: SharedRead::default(),
             group_client: Mutex::default(),
             creations: Mutex::default(),
             latency,
@@ -227,17 +231,11 @@ impl KafkaAdmin {
     }
 
     fn describe_brokers(&self, timeout: Duration) -> Result<Vec<BrokerSettings>, EngineError> {
-        let deadline = deadline(timeout);
-        let brokers =
-            self.request(timeout, |client, left| ffi::broker_ids(client, left).map_err(from_code))?;
-        // Each broker describes only itself, so all requests are sent before the first response is awaited.
-        let left = remaining(deadline);
-        let ask = |id| (id, describe_configs(self.client(), Resource::Broker(id), None, left));
-        let responses: Vec<_> = brokers.into_iter().map(ask).collect();
-        let (mut reported, mut last_error) = (Vec::new(), None);
-        for (broker, pending) in responses {
-            match described(pending.map_err(from_code)?.response()) {
-                Ok(settings) => reported.push(BrokerSettings { broker, settings }),
+        let mut reported = Vec::new();
+        let mut last_error = None;
+        for (broker, response) in self.broker_configs(timeout)?.iter() {
+            match described(response.clone()) {
+                Ok(settings) => reported.push(BrokerSettings { broker: *broker, settings }),
                 Err(error) => last_error = Some(error),
             }
         }

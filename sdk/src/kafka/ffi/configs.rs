@@ -21,6 +21,7 @@ pub(crate) enum Resource<'a> {
 }
 
 /// One setting of a topic or broker.
+#[derive(Clone)]
 pub(crate) struct ConfigEntry {
     pub(crate) name: String,
     /// `None` when it is unset or sensitive.

@@ -32,7 +32,7 @@ use self::{
     version::oldest_broker_version,
     write_fence::{close_topic, remove_fence, reopen_topic, set_fence, validate_fence_removal, write_state},
 };
-use super::{KafkaAdmin, PROBE_TOPIC};
+use super::KafkaAdmin;
 use crate::{
     engine::{
         ClusterAdmin, EngineError, FailureKind, NewTopic,
@@ -42,10 +42,7 @@ use crate::{
         survey::{Survey, WatchedTopics},
         topic_admin::TopicAdmin,
     },
-    kafka::{
-        error::{failure, from_code},
-        ffi,
-    },
+    kafka::error::failure,
 };
 
 impl MigrationClient for KafkaAdmin {
@@ -109,13 +106,12 @@ impl MigrationClient for KafkaAdmin {
     }
 
     fn ping(&self, timeout: Duration) -> Result<Option<()>, EngineError> {
-        self.request(timeout, |client, left| ffi::ping(client, PROBE_TOPIC, left).map_err(from_code))?;
+        self.broker_ids(timeout)?;
         Ok(Some(()))
     }
 
     fn broker_count(&self, timeout: Duration) -> Result<Option<usize>, EngineError> {
-        let brokers =
-            self.request(timeout, |client, left| ffi::broker_ids(client, left).map_err(from_code))?;
+        let brokers = self.broker_ids(timeout)?;
         Ok(Some(brokers.len()))
     }
 

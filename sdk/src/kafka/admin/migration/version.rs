@@ -7,7 +7,7 @@ use zms_core::metadata::name::TopicName;
 use crate::{
     engine::{ClusterAdmin, EngineError, FailureKind, migration::BrokerVersion},
     kafka::{
-        admin::KafkaAdmin,
+        admin::{KafkaAdmin, brokers::BrokerConfigs},
         error::from_code,
         ffi::{self, ConfigEntry, ErrorCode, Resource},
     },
@@ -22,27 +22,34 @@ pub(super) fn oldest_broker_version(
     topic: &TopicName,
     timeout: Duration,
 ) -> Result<BrokerVersion, EngineError> {
-    let exists = admin.topic(topic, timeout)?.is_some();
-    let client = admin.client();
-    let brokers = if exists {
-        ffi::topic_overview(client, topic.as_str(), timeout).map(|overview| overview.brokers)
+    let responses = if admin.topic(topic, timeout)?.is_some() {
+        topic_configs(admin, topic, timeout).map_err(from_code)?
     } else {
-        ffi::broker_ids(client, timeout)
+        admin.broker_configs(timeout)?
     };
-    let describe = |broker| {
-        let resource = if exists { Resource::Topic(topic.as_str()) } else { Resource::Broker(broker) };
-        (broker, ffi::describe_configs(client, resource, Some(broker), timeout))
-    };
-    let requests: Vec<_> = brokers.map_err(from_code)?.into_iter().map(describe).collect();
     let mut versions = Vec::new();
-    for (broker, request) in requests {
-        let entries = match request.map_err(from_code)?.response().map_err(from_code) {
-            Err(error) if error.kind == FailureKind::Denied => Vec::new(),
+    for (broker, response) in responses.iter() {
+        let entries = match response.as_deref().map_err(|code| from_code(*code)) {
+            Err(error) if error.kind == FailureKind::Denied => &[],
             entries => entries?,
         };
-        versions.push(version_of(admin, broker, &entries, topic, timeout)?);
+        versions.push(version_of(admin, *broker, entries, topic, timeout)?);
     }
     Ok(versions.into_iter().min().unwrap_or(BrokerVersion::Unknown))
+}
+
+/// Asks each live broker for the topic's settings.
+fn topic_configs(
+    admin: &KafkaAdmin,
+    topic: &TopicName,
+    timeout: Duration,
+) -> Result<BrokerConfigs, ErrorCode> {
+    let client = admin.client();
+    let ask =
+        |id| Ok((id, ffi::describe_configs(client, Resource::Topic(topic.as_str()), Some(id), timeout)?));
+    let brokers = ffi::topic_overview(client, topic.as_str(), timeout)?.brokers;
+    let pending: Vec<_> = brokers.into_iter().map(ask).collect::<Result<_, ErrorCode>>()?;
+    Ok(pending.into_iter().map(|(id, request)| (id, request.response())).collect())
 }
 
 /// `entries` are the settings of the topic or of the broker.
