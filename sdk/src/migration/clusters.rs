@@ -1,6 +1,13 @@
 //! Broker clients for the clusters of all migrations in a process.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -49,12 +56,21 @@ pub(super) struct Clusters {
     pub(super) registry: SharedRegistry,
     pub(super) engines: Engines,
     known: Mutex<HashMap<ClusterName, Known>>,
+    spec_reads: Mutex<HashMap<ClusterName, Arc<SpecReads>>>,
     /// Held while a client opens, so that concurrent queries share it.
     opening: tokio::sync::Mutex<()>,
     secrets: Secrets,
     security: SecurityGuard,
     query_permits: Mutex<HashMap<ClusterName, Arc<Semaphore>>>,
     actions: Semaphore,
+}
+
+/// The reads of one cluster's entry, which every request to its brokers needs.
+#[derive(Debug, Default)]
+struct SpecReads {
+    begun: AtomicU64,
+    /// The result of the last read that has ended, with the number of reads before it.
+    last: tokio::sync::Mutex<Option<(u64, Result<ClusterSpec, String>)>>,
 }
 
 #[derive(Debug, Clone)]
@@ -73,6 +89,7 @@ impl Clusters {
             secrets: Secrets::new(engines.secrets.clone()),
             engines,
             known: Mutex::default(),
+            spec_reads: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
             security: SecurityGuard::default(),
             query_permits: Mutex::default(),
@@ -205,7 +222,21 @@ impl Clusters {
         copier.ok_or_else(|| CopyError::Refused("this engine cannot copy history".to_owned()))
     }
 
+    /// Concurrent callers share a read of the registry, but only one that began after their call.
     pub(super) async fn spec(&self, cluster: &ClusterName) -> Result<ClusterSpec, String> {
+        let reads = Arc::clone(self.spec_reads.lock().entry(cluster.clone()).or_default());
+        let begun_before = reads.begun.load(SeqCst);
+        let mut last = reads.last.lock().await;
+        if let Some((_, spec)) = last.as_ref().filter(|(number, _)| *number >= begun_before) {
+            return spec.clone();
+        }
+        let number = reads.begun.fetch_add(1, SeqCst);
+        let spec = self.read_spec(cluster).await;
+        *last = Some((number, spec.clone()));
+        spec
+    }
+
+    async fn read_spec(&self, cluster: &ClusterName) -> Result<ClusterSpec, String> {
         let path = path::cluster(cluster);
         let node = self.registry.read(&path).await.map_err(|error| error.to_string())?;
         let missing = || format!("cluster {cluster} is not in the registry");

@@ -6,10 +6,7 @@ use futures_util::future::{join, join_all};
 use tokio::time::{Instant, sleep};
 use zms_core::migration::{Check, Risk};
 
-use super::{
-    context::{Context, RECENT},
-    members,
-};
+use super::{context::Context, members};
 use crate::{
     engine::inspect::{BrokerGroup, Committer, GroupOffset},
     migration::{
@@ -122,8 +119,7 @@ pub(super) async fn is_active(
     name: &str,
     offsets: &BTreeMap<i32, GroupOffset>,
 ) -> bool {
-    let (Ok(ends), Ok(recent)) = join(context.ends(context.source), context.written_within(RECENT)).await
-    else {
+    let (Ok(ends), Ok(recent)) = join(context.ends(context.source), context.written_recently()).await else {
         return true;
     };
     let is_current = (0..).zip(&ends).any(|(partition, ends)| {

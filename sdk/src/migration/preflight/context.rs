@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use tokio::sync::OnceCell;
 use zms_core::{
     metadata::name::{ClusterName, GroupName, TopicName},
     migration::{
@@ -35,8 +36,16 @@ pub(super) struct Context<'a> {
     pub(super) clusters: &'a Clusters,
     /// Set by the check `write-fence`.
     pub(super) fence: std::sync::OnceLock<FenceKind>,
+    pub(super) source_log: SourceLog,
     pub(super) shared: &'a Shared,
     pub(super) batch: &'a DrainCache,
+}
+
+/// The first reading of the topic on the source, which several checks need.
+#[derive(Default)]
+pub(super) struct SourceLog {
+    ends: OnceCell<Result<Vec<PartitionEnds>, String>>,
+    recent: OnceCell<Result<BTreeMap<i32, i64>, String>>,
 }
 
 impl Context<'_> {
@@ -111,7 +120,20 @@ impl Context<'_> {
             .await
     }
 
+    /// Reads the source only once. A check that watches the log calls [`read_ends`](Self::read_ends).
     pub(super) async fn ends(&self, cluster: &ClusterName) -> Result<Vec<PartitionEnds>, String> {
+        if cluster != self.source {
+            return self.read_ends(cluster).await;
+        }
+        self.source_log.ends.get_or_init(|| self.read_ends(cluster)).await.clone()
+    }
+
+    /// Returns [`written_within`](Self::written_within) for [`RECENT`], and reads it only once.
+    pub(super) async fn written_recently(&self) -> Result<BTreeMap<i32, i64>, String> {
+        self.source_log.recent.get_or_init(|| self.written_within(RECENT)).await.clone()
+    }
+
+    pub(super) async fn read_ends(&self, cluster: &ClusterName) -> Result<Vec<PartitionEnds>, String> {
         match self.clusters.answer(self.topic, BrokerQuery::ends(cluster)).await {
             BrokerResponse::Ends(ends) => Ok(ends),
             BrokerResponse::Unreadable(reason) => Err(reason),

@@ -13,7 +13,7 @@ use zms_core::{
 use super::{
     DrainCache, Preflight,
     consumers::{NAME as CONSUMERS, is_active},
-    context::Context,
+    context::{Context, SourceLog},
     engines, members, plan,
     producers::{self, Activity, NAME as PRODUCERS},
 };
@@ -75,6 +75,7 @@ pub(in crate::migration) async fn run(
         state: &state,
         clusters: &shared.clusters,
         fence: std::sync::OnceLock::new(),
+        source_log: SourceLog::default(),
         shared,
         batch: &DrainCache::default(),
     };

@@ -36,7 +36,7 @@ use zms_core::{
     },
 };
 
-use self::context::Context;
+use self::context::{Context, SourceLog};
 pub(super) use self::{
     client_access::NAME as CLIENT_ACCESS, engines::NAME as ENGINES, java_entries::recheck_java_entries,
     linked::preflight_linked, plan::OTHERS as OTHER_CHECKS, target_owner::NAME as TARGET_OWNER,
@@ -189,6 +189,7 @@ pub(super) async fn run(
         state,
         clusters: &shared.clusters,
         fence: std::sync::OnceLock::new(),
+        source_log: SourceLog::default(),
         shared,
         batch,
     };

@@ -86,7 +86,7 @@ fn has_zms_format(context: &Context<'_>) -> bool {
 
 /// Watches the log end offsets until they advance or the last record is older than [`SILENCE`].
 pub(super) async fn observe(context: &Context<'_>) -> Result<Activity, String> {
-    let has_recent = !context.written_within(RECENT).await?.is_empty();
+    let has_recent = !context.written_recently().await?.is_empty();
     if !context.state.producers.is_empty() {
         return Ok(if has_recent { Activity::Registered } else { Activity::None });
     }
@@ -95,7 +95,7 @@ pub(super) async fn observe(context: &Context<'_>) -> Result<Activity, String> {
     loop {
         sleep(POLL_INTERVAL).await;
         let is_over = Instant::now() >= deadline || context.written_within(SILENCE).await?.is_empty();
-        let now = context.ends(context.source).await?;
+        let now = context.read_ends(context.source).await?;
         if context.registrations(&path::topic(context.topic)).await.is_some_and(|it| !it.is_empty()) {
             return Ok(Activity::Registered);
         }

@@ -7,7 +7,7 @@ use zms_core::{
     migration::{Check, PartitionEnds, Risk},
 };
 
-use super::context::{Context, RECENT};
+use super::context::Context;
 use crate::{
     engine::FailureKind,
     migration::text::{first_few, unreadable},
@@ -46,7 +46,7 @@ async fn check(context: &Context<'_>) -> Result<Check, String> {
         );
         return Ok(Check::block(NAME, detail, remedy).unless_accepted(Risk::StrandedProducers));
     }
-    let recent = context.written_within(RECENT).await?;
+    let recent = context.written_recently().await?;
     let tails = (0..).zip(&ends).filter_map(|(partition, ends)| {
         Some((partition, (ends.high - SAMPLED_OFFSETS).max(*recent.get(&partition)?)..ends.high))
     });
@@ -89,7 +89,7 @@ pub(super) async fn open_partitions(
     if ends.iter().all(|ends| ends.stable >= ends.high) {
         return Ok(Vec::new());
     }
-    let later = context.ends(cluster).await?;
+    let later = context.read_ends(cluster).await?;
     let partitions = ends.iter().zip(later).enumerate();
     Ok(partitions.filter(|(_, (first, later))| later.stable < first.high).map(|(at, _)| at).collect())
 }
