@@ -75,6 +75,9 @@ pub(super) struct KafkaAdmin {
 impl KafkaAdmin {
     pub(super) fn open(cluster: &ClusterSpec, tokens: &TokenCache) -> Result<Self, OpenError> {
         let mut settings = ClientSettings::admin(cluster)?;
+        // librdkafka remembers each missing topic that a request has named. While it waits for them to appear,
+        // it asks for all of them again whenever a request names another topic.
+        settings.put("topic.metadata.propagation.max.ms", "0");
         let monitor = Arc::new(settings.monitor());
         if let Some(check) = identity::IdentityCheck::of_later_connections(cluster, tokens) {
             check.install(&mut settings, &monitor);
