@@ -1,6 +1,9 @@
 //! Three clusters, of which one starts with every topic.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 use zms_integration_tests::{
     cli::{Pool, REQUEST_TIMEOUT, admin},
@@ -111,15 +114,19 @@ fn a_plan_examines_a_thousand_topics() {
         let started = Instant::now();
         let command = fixture.background("pool rebalance main --retire --plan -o json");
         let plan = command.wait_within(Duration::from_secs(600)).expect(0).json();
-        let [deleted, kept] = [&plan["toRetire"]["a"], &plan["kept"]].map(|it| it.as_array().unwrap().len());
-        println!(
-            "{label}: {deleted} copies to delete and {kept} to keep, planned in {:.1?}",
-            started.elapsed()
-        );
-        (deleted, kept)
+        let deleted = plan["toRetire"]["a"].as_array().unwrap().iter().map(|topic| (topic.to_string(), true));
+        let kept = plan["kept"].as_array().unwrap().iter().map(|row| (row["topic"].to_string(), false));
+        let is_deleted: BTreeMap<_, _> = deleted.chain(kept).collect();
+        println!("{label}: {} copies examined in {:.1?}", is_deleted.len(), started.elapsed());
+        is_deleted
     };
     let predicted = plan("before the moves");
-    assert!(predicted.0 + predicted.1 > 600, "{predicted:?}");
     fixture.background("pool rebalance main").wait_within(Duration::from_secs(1200)).expect(0);
-    assert_eq!(plan("after the moves"), predicted);
+    let mut found = plan("after the moves");
+    // The run makes a plan of its own, which differs by a few moves once the brokers have internal topics.
+    found.retain(|topic, _| predicted.contains_key(topic));
+    assert!(found.len() > 600 && found.values().any(|is_deleted| *is_deleted), "{found:?}");
+    for (topic, is_deleted) in found {
+        assert_eq!(is_deleted, predicted[&topic], "{topic}");
+    }
 }
