@@ -318,7 +318,8 @@ impl<'a> Campaign<'a> {
     fn remove_cluster(&mut self, _: usize) {
         let cluster = self.random.usize(..CLUSTERS.len());
         if self.site.attempt(&format!("cluster remove {}", CLUSTERS[cluster])).code == 0 {
-            for stream in &self.streams {
+            // Records without a group do not prevent a removal, which leaves them on the brokers.
+            for stream in self.streams.iter().filter(|stream| stream.reader != Reader::Nobody) {
                 let hidden =
                     stream.ledger.lock().numbers(|it| it.cluster == cluster && it.needs_its_record());
                 assert!(hidden.is_empty(), "unread messages of {} are out of reach: {hidden:?}", stream.name);

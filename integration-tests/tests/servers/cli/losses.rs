@@ -197,3 +197,12 @@ fn a_cluster_stays_registered_for_the_records_that_a_manual_switch_has_left() {
         "2 unread records of group",
     );
 }
+
+#[test]
+fn the_removal_of_a_cluster_states_the_records_of_a_topic_without_a_group() {
+    let fixture = deployment("");
+    fixture.done("produce $T old --count 2");
+    migrate_to(&fixture, "b");
+    let removed = fixture.run("cluster remove a --wait 60s").expect(0);
+    assert_contains(&removed.stderr, &fixture.expand("topic $T has 2 records that nobody has read on a"));
+}

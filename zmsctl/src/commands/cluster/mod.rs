@@ -177,7 +177,11 @@ impl Command {
             Self::Remove { name, force } => {
                 let losses = Box::pin(Losses::of_cluster_removal(context, &name)).await?;
                 warnings::accept_losses(losses, force.safety())?;
+                let Losses(unread) = Box::pin(Losses::without_group(context, &name)).await;
                 admin.await?.remove_cluster(&name, force.safety()).await?;
+                for line in unread {
+                    note(&format!("warning: {line}"));
+                }
                 Ok(View::removed("cluster", name.as_str()))
             }
         }

@@ -1,9 +1,12 @@
-//! Finds the messages of our groups that wait on a cluster which their topics have left.
+//! Finds the messages that wait on a cluster which their topics have left.
 
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
-use zms_core::migration::{Owner, Phase};
+use zms_core::{
+    migration::{Owner, Phase},
+    stats::statistics::is_internal,
+};
 use zms_sdk::{ClusterName, TopicName};
 
 use super::{
@@ -37,17 +40,29 @@ impl LeftBehind {
 }
 
 impl Inventory<'_> {
-    /// Examines the former copies of all registered topics that `includes` selects.
+    /// Examines the former copies of those topics that `includes` selects, and that a registered group needs.
     pub(crate) async fn left_behind(
         &self,
         cluster: &ClusterName,
         includes: impl Fn(&TopicName) -> bool,
     ) -> Result<Vec<LeftBehind>, Problem> {
         let users = self.users().await?;
-        let has_users =
-            |topic: &TopicName| !users.groups_of(topic).is_empty() || users.dead_letters_in(topic).is_some();
+        self.examine_former(cluster, |topic| users.need(topic) && includes(topic)).await
+    }
+
+    /// Finds the records that nobody has read in the former copies of the other topics.
+    pub(crate) async fn left_without_group(&self, cluster: &ClusterName) -> Result<Vec<LeftBehind>, Problem> {
+        let users = self.users().await?;
+        self.examine_former(cluster, |topic| !users.need(topic) && !is_internal(topic.as_str())).await
+    }
+
+    async fn examine_former(
+        &self,
+        cluster: &ClusterName,
+        includes: impl Fn(&TopicName) -> bool,
+    ) -> Result<Vec<LeftBehind>, Problem> {
         let topics = self.admin.topics().await?.into_iter().filter_map(|entry| entry.name.parse().ok());
-        let examined = stream::iter(topics.filter(has_users).filter(includes)).map(|topic| async move {
+        let examined = stream::iter(topics.filter(includes)).map(|topic| async move {
             LeftBehind { losses: self.waiting_in_former(&topic, cluster).await, topic }
         });
         let mut found: Vec<_> = examined.buffered(CONCURRENCY).collect().await;
@@ -111,7 +126,9 @@ impl Inventory<'_> {
         // Other readers do not depend on the registry.
         losses.retain(|loss| match loss.kind {
             Kind::Unread => loss.group.as_ref().is_some_and(|group| users.is_group_of(&topic.name, group)),
-            kind => matches!(kind, Kind::Retries | Kind::DeadLetters),
+            Kind::Retries | Kind::DeadLetters => true,
+            Kind::NeverRead | Kind::Uncopied => !users.need(&topic.name),
+            Kind::UnlistedGroups => false,
         });
         Ok(losses)
     }

@@ -123,6 +123,11 @@ impl Users {
         self.groups.get(topic).map_or(&[], Vec::as_slice)
     }
 
+    /// Returns whether a group consumes `topic`, or has its dead letters there.
+    pub(super) fn need(&self, topic: &TopicName) -> bool {
+        !self.groups_of(topic).is_empty() || self.dead_letters_in(topic).is_some()
+    }
+
     pub(super) fn is_group_of(&self, topic: &TopicName, group: &str) -> bool {
         self.groups_of(topic).iter().any(|(name, _)| name.as_str() == group)
     }

@@ -88,6 +88,27 @@ impl Losses {
         Ok(Self(reasons))
     }
 
+    /// Names the former copies on a cluster whose records nobody has read, and no registered group will.
+    pub(crate) async fn without_group(context: &Context, cluster: &ClusterName) -> Self {
+        let found = async {
+            Ok::<_, CommandError>(Inventory::new(context).await?.left_without_group(cluster).await?)
+        };
+        let found = match found.await {
+            Ok(found) => found,
+            Err(error) => {
+                return Self(vec![format!("{cluster} may have records that nobody has read: {error}")]);
+            }
+        };
+        let (read, unknown): (Vec<_>, Vec<_>) = found.iter().partition(|it| it.losses.is_ok());
+        let mut lines: Vec<_> = read.iter().map(|it| it.describe(cluster)).collect();
+        // A cluster that is down fails for all of its topics alike.
+        lines.extend(unknown.first().map(|first| match unknown.len() - 1 {
+            0 => first.describe(cluster),
+            others => format!("{}; {others} more could not be checked either", first.describe(cluster)),
+        }));
+        Self(lines)
+    }
+
     /// Examines the removal of a topic's entry, or of the group that reads it if it is a retry topic.
     pub(crate) async fn of_topic_removal(context: &Context, topic: &TopicName) -> Result<Self, CommandError> {
         let admin = context.admin().await?;
