@@ -102,7 +102,8 @@ impl Export {
         }
     }
 
-    /// Saves the data of unreadable entries, except that of clusters, which may hold secrets. Returns their errors.
+    /// Saves the data of unreadable entries, except that of clusters, which may hold secrets. Returns their
+    /// errors.
     async fn unreadable_section(&mut self, registry: &dyn Registry) -> Result<Vec<String>, RegistryError> {
         self.value["unreadable"] = json!({});
         let mut errors = Vec::new();

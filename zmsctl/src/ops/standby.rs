@@ -130,4 +130,3 @@ async fn failure_topics_beside(
     }
     Ok(found.into_iter().collect())
 }
-
