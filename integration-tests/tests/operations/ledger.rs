@@ -1,4 +1,4 @@
-//! What has become of each message of one topic, by the test's own account.
+//! Tracks the outcome of each message of one topic, independently of the product.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -30,7 +30,7 @@ const HEADER: &str = "# A ZMS registry, written by `zmsctl export`. `zmsctl appl
 pub(crate) struct Exported {
     pub(crate) text: String,
     pub(crate) value: Value,
-    /// What a restore would lack, or could not do without an edit.
+    /// The data that a restore would lack, and the lines that it could not apply without an edit.
     pub(crate) warnings: Vec<String>,
     /// The errors of the entries that cannot be parsed.
     pub(crate) unreadable: Vec<String>,

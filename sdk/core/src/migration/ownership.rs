@@ -11,7 +11,7 @@ use crate::metadata::{
 
 const FIELD: &str = "copies";
 
-/// What a command has recorded about the topic on one cluster.
+/// A command's note about the topic on one cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CopyNote {
     /// We have created it, or an operator has named it as ours. It has Kafka's topic id if the brokers have
@@ -34,7 +34,7 @@ pub enum Owner {
     Other,
 }
 
-/// What the registry and the brokers say about a copy. A proof that was not read is `false` or `None`.
+/// The facts about a copy, from the registry and brokers. A proof that was not read is `false` or `None`.
 #[derive(Debug, Clone, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct CopyFacts {

@@ -1,4 +1,4 @@
-//! What the registry says about a topic and its users.
+//! Reads a topic and its users from the registry.
 
 use std::collections::{BTreeMap, BTreeSet};
 

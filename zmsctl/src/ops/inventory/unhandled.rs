@@ -28,7 +28,7 @@ use crate::{
     text::first_few,
 };
 
-/// What is to happen to the records of a copy.
+/// The way in which the records of a copy are removed.
 #[derive(Clone, Copy)]
 pub(crate) enum Removal<'a> {
     /// All are deleted. Those that one of the `survivors` has too are not lost.

@@ -1,4 +1,4 @@
-//! What the operations know and say about migrations, which [`zms_sdk::migration`] runs.
+//! Reads and describes migrations, which [`zms_sdk::migration`] runs.
 
 pub(crate) mod checklist;
 pub(crate) mod messages;
