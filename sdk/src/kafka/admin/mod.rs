@@ -6,6 +6,7 @@ mod group_requests;
 pub(super) mod identity;
 pub(super) mod latency;
 pub(super) mod migration;
+mod propagation;
 mod survey;
 mod throttle;
 mod topic_admin;
@@ -294,7 +295,9 @@ impl ClusterAdmin for KafkaAdmin {
                 create(&NewTopic { replication, ..topic.clone() })
             }
             result => result,
-        }
+        }?;
+        self.await_existence(&topic.topic, true, remaining(deadline));
+        Ok(())
     }
 
     fn has_messages(

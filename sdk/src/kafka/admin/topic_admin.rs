@@ -103,13 +103,19 @@ impl TopicAdmin for KafkaAdmin {
                     _ => from_client_error(&error),
                 }
             })
-        })
+        })?;
+        if !validate_only {
+            self.await_settings(topic, &settings, timeout);
+        }
+        Ok(())
     }
 
     /// A deletion counts against the same quota as a creation.
     fn delete_topic(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
         self.request_creation(timeout, Waiting::Before, |client, left| {
             ffi::delete_topic(client, topic.as_str(), left).map_err(|error| from_client_error(&error))
-        })
+        })?;
+        self.await_existence(topic, false, timeout);
+        Ok(())
     }
 }
