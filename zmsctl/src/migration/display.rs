@@ -13,9 +13,9 @@ use zms_sdk::{
     migration::{Blocker, MigrationProgress, Phase, Warning},
 };
 
-use super::progress::{acks, blockers, copied, group, headline, lines, value};
 use crate::{
     context::Output,
+    ops::migration::progress::{acks, blockers, copied, group, headline, lines, value},
     output::print::note,
     text::{escape, sanitize},
 };

@@ -15,9 +15,9 @@ use zms_sdk::{
 
 use super::{
     display::{TICK, style},
-    progress, report,
+    report,
 };
-use crate::{context::Output, error::CommandError, output::print::note};
+use crate::{context::Output, error::CommandError, ops::migration::progress, output::print::note};
 
 /// The number of topics in each state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

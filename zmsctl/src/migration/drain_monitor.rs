@@ -98,7 +98,7 @@ async fn follow(
 
 /// Displays the progress of a drain, and each check and warning once.
 pub(super) struct Watcher {
-    pub(super) display: DrainDisplay,
+    pub(crate) display: DrainDisplay,
     output: Output,
     shows_checks: bool,
     warned: HashSet<String>,

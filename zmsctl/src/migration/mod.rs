@@ -13,7 +13,6 @@ pub(crate) mod fence;
 pub(crate) mod monitor;
 pub(crate) mod options;
 pub(crate) mod plan;
-pub(crate) mod progress;
 pub(crate) mod report;
 #[cfg(test)]
 mod tests;

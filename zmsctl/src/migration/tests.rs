@@ -7,10 +7,13 @@ use zms_sdk::{
     },
 };
 
-use super::{display::Lines, progress::lines};
+use super::display::Lines;
 use crate::{
     context::Output,
-    ops::migration::messages::{describe_phase, phases, rollback_command, stopped},
+    ops::migration::{
+        messages::{describe_phase, phases, rollback_command, stopped},
+        progress::lines,
+    },
 };
 
 fn cluster(name: &str) -> ClusterName {

@@ -25,6 +25,7 @@ pub(crate) mod letters;
 pub(crate) mod links;
 pub(crate) mod metrics;
 pub(crate) mod migration;
+pub(crate) mod monitoring;
 pub(crate) mod offsets;
 pub(crate) mod ownership;
 pub(crate) mod placement;

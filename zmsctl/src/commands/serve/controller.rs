@@ -31,7 +31,7 @@ pub(super) struct ControllerArgs {
 
 impl ControllerArgs {
     /// Runs the controller and publishes its status. Returns only if the controller has panicked.
-    pub(super) async fn run(
+    pub(crate) async fn run(
         &self,
         registry: SharedRegistry,
         published: watch::Sender<Value>,

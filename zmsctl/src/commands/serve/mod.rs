@@ -1,14 +1,11 @@
 //! `zmsctl serve`.
 //!
-//! [`collect`] reads the registry and the clusters into the [`store`], and [`http`] answers requests from the store
-//! alone. [`web`] runs both on threads of their own, apart from the failover [`controller`].
+//! The collectors of [`crate::ops::monitoring`] read the registry and the clusters into a store, and [`http`]
+//! answers requests from the store alone. [`web`] runs both on threads of their own, apart from the failover
+//! [`controller`].
 
-mod collect;
 mod controller;
-mod details;
-mod history;
 mod http;
-mod store;
 mod web;
 
 use clap::Args;

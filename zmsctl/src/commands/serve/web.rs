@@ -21,15 +21,15 @@ use tokio::{
     time::timeout,
 };
 
-use super::{
-    collect::{Collectors, Job},
-    http::{self, Password},
-    store::Store,
-};
+use super::http::{self, Password};
 use crate::{
     args::WindowArgs,
     context::{Context, run_blocking},
     error::CommandError,
+    ops::monitoring::{
+        collect::{Collectors, Job},
+        store::Store,
+    },
     output::print::{self, note},
     time::parse_duration,
 };
@@ -89,7 +89,8 @@ impl WebServer {
         let address = listener.local_addr().map_err(cannot_listen)?;
 
         let store = Arc::new(Store::new(context.registry_name()));
-        let collectors = Collectors::new(context.with_own_session(), store, controller, every, window);
+        let collectors =
+            Collectors::new(context.with_own_session(), store, controller, every, window.window, note);
         let server = Self::spawn(listener, collectors.with_payloads(show_payloads), password)
             .map_err(|error| CommandError::Other(format!("cannot start the web server: {error}")))?;
 

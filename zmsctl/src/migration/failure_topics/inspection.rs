@@ -12,7 +12,8 @@ use zms_sdk::{
 use super::{Covered, KEY, Selection, Stage};
 use crate::{
     error::CommandError,
-    migration::{options::MigrationArgs, plan::Plan, progress},
+    migration::{options::MigrationArgs, plan::Plan},
+    ops::migration::progress,
     output::view::View,
     text::sanitize,
 };

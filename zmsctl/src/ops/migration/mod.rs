@@ -3,3 +3,4 @@
 pub(crate) mod checklist;
 pub(crate) mod messages;
 pub(crate) mod nodes;
+pub(crate) mod progress;

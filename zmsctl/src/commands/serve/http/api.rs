@@ -11,12 +11,14 @@ use zms_sdk::{GroupName, TopicName};
 
 use super::table::{Query, Row};
 use crate::{
-    commands::serve::{
-        details::Detail,
-        history::Subject,
-        store::{Freshness, Rows, Store},
+    ops::{
+        doctor::finding::Severity,
+        monitoring::{
+            details::Detail,
+            history::Subject,
+            store::{Freshness, Rows, Store},
+        },
     },
-    ops::doctor::finding::Severity,
     time::now_ms,
 };
 

@@ -22,8 +22,8 @@ use serde_json::json;
 use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use self::api::Table;
-pub(super) use self::{guard::is_loopback, listener::serve, password::Password};
-use super::store::Store;
+pub(crate) use self::{guard::is_loopback, listener::serve, password::Password};
+use crate::ops::monitoring::store::Store;
 
 /// The number of responses that are computed at a time.
 const CONCURRENT: usize = 2;

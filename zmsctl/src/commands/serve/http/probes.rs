@@ -12,7 +12,7 @@ use axum::{
 use serde_json::json;
 
 use super::error;
-use crate::commands::serve::store::Store;
+use crate::ops::monitoring::store::Store;
 
 /// The controller publishes its status every few seconds, also while ZooKeeper or a cluster is down.
 const MAX_SILENCE: Duration = Duration::from_secs(120);

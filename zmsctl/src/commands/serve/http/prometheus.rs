@@ -6,9 +6,11 @@ use std::{collections::BTreeMap, fmt::Write as _};
 
 use serde_json::Value;
 
-use crate::{
-    commands::serve::store::{ClusterState, Controller, GroupFailures, Store},
-    ops::{doctor::finding::Severity, metrics::rows::Figures, unhandled::Unhandled},
+use crate::ops::{
+    doctor::finding::Severity,
+    metrics::rows::Figures,
+    monitoring::store::{ClusterState, Controller, GroupFailures, Store},
+    unhandled::Unhandled,
 };
 
 pub(super) const TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -202,12 +204,10 @@ mod tests {
     use zms_sdk::{spi::Registry, testing::MemoryRegistry};
 
     use super::*;
-    use crate::{
-        commands::serve::store::{Cluster, MigrationRow, Traffic},
-        ops::{
-            metrics::rows::{GroupRow, TopicRow},
-            placement::LoadRow,
-        },
+    use crate::ops::{
+        metrics::rows::{GroupRow, TopicRow},
+        monitoring::store::{Cluster, MigrationRow, Traffic},
+        placement::LoadRow,
     };
 
     #[test]

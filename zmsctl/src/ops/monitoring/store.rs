@@ -33,38 +33,38 @@ const GRACE: Duration = Duration::from_secs(5);
 
 /// Everything that requests read. No lock is held while the registry or a cluster is queried.
 #[derive(Default)]
-pub(super) struct Store {
-    pub(super) registry_address: String,
-    pub(super) session: OnceLock<watch::Receiver<Session>>,
-    pub(super) clusters: Source<Vec<Cluster>>,
-    pub(super) traffic: Source<Traffic>,
+pub(crate) struct Store {
+    pub(crate) registry_address: String,
+    pub(crate) session: OnceLock<watch::Receiver<Session>>,
+    pub(crate) clusters: Source<Vec<Cluster>>,
+    pub(crate) traffic: Source<Traffic>,
     /// By group.
-    pub(super) unhandled: Source<BTreeMap<String, GroupFailures>>,
-    pub(super) clients: Source<Rows<ClientRow>>,
-    pub(super) migrations: Source<Rows<MigrationRow>>,
-    pub(super) findings: Source<Rows<Merged>>,
+    pub(crate) unhandled: Source<BTreeMap<String, GroupFailures>>,
+    pub(crate) clients: Source<Rows<ClientRow>>,
+    pub(crate) migrations: Source<Rows<MigrationRow>>,
+    pub(crate) findings: Source<Rows<Merged>>,
     /// The rows of `zmsctl pool show`.
-    pub(super) pools: Source<Vec<LoadRow>>,
+    pub(crate) pools: Source<Vec<LoadRow>>,
     /// What each running migration waits for, by [`migration_key`].
-    pub(super) blockers: Mutex<HashMap<String, Arc<Value>>>,
-    pub(super) controller: Mutex<Arc<Controller>>,
+    pub(crate) blockers: Mutex<HashMap<String, Arc<Value>>>,
+    pub(crate) controller: Mutex<Arc<Controller>>,
     /// When the controller last published its status.
-    pub(super) controller_seen: Mutex<Option<Instant>>,
-    pub(super) history: Mutex<History>,
-    pub(super) details: Details,
+    pub(crate) controller_seen: Mutex<Option<Instant>>,
+    pub(crate) history: Mutex<History>,
+    pub(crate) details: Details,
 }
 
 impl Store {
-    pub(super) fn new(registry_address: String) -> Self {
+    pub(crate) fn new(registry_address: String) -> Self {
         Self { registry_address, ..Self::default() }
     }
 
-    pub(super) fn is_connected(&self) -> bool {
+    pub(crate) fn is_connected(&self) -> bool {
         self.session.get().is_some_and(|session| session.borrow().state == SessionState::Connected)
     }
 
     /// The freshness of each source, by its name in JSON and metrics.
-    pub(super) fn freshness(&self) -> BTreeMap<&'static str, Freshness> {
+    pub(crate) fn freshness(&self) -> BTreeMap<&'static str, Freshness> {
         let (now, is_connected) = (Instant::now(), self.is_connected());
         BTreeMap::from([
             // Probes continue without the registry.
@@ -81,13 +81,13 @@ impl Store {
 
 /// The rows of a table, with the JSON that requests search and sort.
 #[derive(Debug)]
-pub(super) struct Rows<T> {
+pub(crate) struct Rows<T> {
     typed: Vec<T>,
     json: Vec<Value>,
 }
 
 impl<T> Rows<T> {
-    pub(super) fn with_json(&self) -> impl Iterator<Item = (&T, &Value)> {
+    pub(crate) fn with_json(&self) -> impl Iterator<Item = (&T, &Value)> {
         self.typed.iter().zip(&self.json)
     }
 }
@@ -115,44 +115,44 @@ impl<T> Deref for Rows<T> {
 /// A running migration. One whose record is unreadable has only a topic, a phase and a description.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct MigrationRow {
-    pub(super) topic: String,
-    pub(super) id: Option<String>,
-    pub(super) from: Option<String>,
-    pub(super) to: Option<String>,
-    pub(super) mode: Option<String>,
-    pub(super) phase: String,
-    pub(super) phases: Option<Vec<String>>,
-    pub(super) description: String,
-    pub(super) started_at_ms: Option<u64>,
-    pub(super) begun_by: Option<String>,
+pub(crate) struct MigrationRow {
+    pub(crate) topic: String,
+    pub(crate) id: Option<String>,
+    pub(crate) from: Option<String>,
+    pub(crate) to: Option<String>,
+    pub(crate) mode: Option<String>,
+    pub(crate) phase: String,
+    pub(crate) phases: Option<Vec<String>>,
+    pub(crate) description: String,
+    pub(crate) started_at_ms: Option<u64>,
+    pub(crate) begun_by: Option<String>,
 }
 
 impl MigrationRow {
-    pub(super) fn key(&self) -> String {
+    pub(crate) fn key(&self) -> String {
         migration_key(&self.topic, self.id.as_deref().unwrap_or_default(), &self.phase)
     }
 }
 
 /// Identifies one phase of one migration, because blockers say nothing about another.
-pub(super) fn migration_key(topic: &str, id: &str, phase: &str) -> String {
+pub(crate) fn migration_key(topic: &str, id: &str, phase: &str) -> String {
     format!("{topic} {id} {phase}")
 }
 
 /// A cluster and the result of its probes. It has none of the entry's properties, which can hold secrets.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Cluster {
-    pub(super) name: String,
-    pub(super) bootstrap: Option<String>,
-    pub(super) state: ClusterState,
-    pub(super) since_ms: u64,
-    pub(super) error: Option<String>,
+pub(crate) struct Cluster {
+    pub(crate) name: String,
+    pub(crate) bootstrap: Option<String>,
+    pub(crate) state: ClusterState,
+    pub(crate) since_ms: u64,
+    pub(crate) error: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) enum ClusterState {
+pub(crate) enum ClusterState {
     Up,
     /// The last probe has failed.
     Failing,
@@ -164,35 +164,35 @@ pub(super) enum ClusterState {
 
 /// The rows of `zmsctl top`.
 #[derive(Debug, Default)]
-pub(super) struct Traffic {
-    pub(super) topics: Rows<TopicRow>,
-    pub(super) groups: Rows<GroupRow>,
+pub(crate) struct Traffic {
+    pub(crate) topics: Rows<TopicRow>,
+    pub(crate) groups: Rows<GroupRow>,
     /// By cluster.
-    pub(super) totals: BTreeMap<String, Totals>,
+    pub(crate) totals: BTreeMap<String, Totals>,
     /// The reasons why some values are unknown.
-    pub(super) problems: Vec<String>,
+    pub(crate) problems: Vec<String>,
 }
 
 /// The sums of a cluster's known values. A sum is `None` if all of its values are unknown.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
-pub(super) struct Totals {
-    pub(super) topics: usize,
-    pub(super) groups: usize,
-    pub(super) rate: Option<f64>,
-    pub(super) lag: Option<f64>,
+pub(crate) struct Totals {
+    pub(crate) topics: usize,
+    pub(crate) groups: usize,
+    pub(crate) rate: Option<f64>,
+    pub(crate) lag: Option<f64>,
 }
 
 /// A group's waiting retries and dead letters.
-pub(super) struct GroupFailures {
+pub(crate) struct GroupFailures {
     /// The cluster in the group's entry.
-    pub(super) cluster: String,
-    pub(super) figures: Unhandled,
+    pub(crate) cluster: String,
+    pub(crate) figures: Unhandled,
     /// The fields that the group's row gains.
-    pub(super) fields: Value,
+    pub(crate) fields: Value,
 }
 
 impl GroupFailures {
-    pub(super) fn new(cluster: &ClusterName, figures: Unhandled) -> Self {
+    pub(crate) fn new(cluster: &ClusterName, figures: Unhandled) -> Self {
         let mut fields = json!({});
         figures.add_to(&mut fields);
         Self { cluster: cluster.to_string(), figures, fields }
@@ -201,16 +201,16 @@ impl GroupFailures {
 
 /// The failover controller's status.
 #[derive(Debug, Default)]
-pub(super) struct Controller {
+pub(crate) struct Controller {
     /// The status without its topics, or null.
-    pub(super) summary: Value,
+    pub(crate) summary: Value,
     /// For each topic with a standby, the fields that its row gains.
-    pub(super) topics: BTreeMap<String, Value>,
+    pub(crate) topics: BTreeMap<String, Value>,
 }
 
 /// The last successful result of one collector.
 #[derive(Default)]
-pub(super) struct Source<T> {
+pub(crate) struct Source<T> {
     state: Mutex<SourceState<T>>,
     has_run: watch::Sender<bool>,
 }
@@ -232,26 +232,26 @@ struct Update {
 /// How far a source can be trusted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Freshness {
+pub(crate) struct Freshness {
     /// `None` until the first round has succeeded.
-    pub(super) updated_at_ms: Option<u64>,
-    pub(super) age_ms: Option<u64>,
-    pub(super) stale: bool,
-    pub(super) error: Option<String>,
+    pub(crate) updated_at_ms: Option<u64>,
+    pub(crate) age_ms: Option<u64>,
+    pub(crate) stale: bool,
+    pub(crate) error: Option<String>,
 }
 
 impl<T> Source<T> {
-    pub(super) fn get(&self) -> Arc<T> {
+    pub(crate) fn get(&self) -> Arc<T> {
         Arc::clone(&self.state.lock().data)
     }
 
     /// The error of the last round, if it has failed.
-    pub(super) fn error(&self) -> Option<String> {
+    pub(crate) fn error(&self) -> Option<String> {
         self.state.lock().error.clone()
     }
 
     /// `next_in` is the expected time until the next result.
-    pub(super) fn publish(&self, data: T, next_in: Duration) {
+    pub(crate) fn publish(&self, data: T, next_in: Duration) {
         let update = Update { at: Instant::now(), unix_ms: now_ms(), stale_after: next_in * 2 + GRACE };
         let state = SourceState { data: Arc::new(data), update: Some(update), error: None };
         // The old data is freed after the lock is released.
@@ -260,17 +260,17 @@ impl<T> Source<T> {
     }
 
     /// Keeps the data, and marks it as stale.
-    pub(super) fn fail(&self, error: String) {
+    pub(crate) fn fail(&self, error: String) {
         self.state.lock().error = Some(error);
         self.has_run.send_replace(true);
     }
 
     /// Waits until a round has ended, with or without success.
-    pub(super) async fn first_round(&self) {
+    pub(crate) async fn first_round(&self) {
         let _ = self.has_run.subscribe().wait_for(|has_run| *has_run).await;
     }
 
-    pub(super) fn freshness(&self, now: Instant, is_reachable: bool) -> Freshness {
+    pub(crate) fn freshness(&self, now: Instant, is_reachable: bool) -> Freshness {
         let state = self.state.lock();
         let age = |update: Update| now.saturating_duration_since(update.at);
         let is_current = state.update.is_some_and(|update| age(update) <= update.stale_after);

@@ -14,7 +14,7 @@ use crate::{
 const MAX_BLOCKERS: usize = 6;
 
 /// Returns the first line: the topic, its clusters, the mode and the current phase.
-pub(super) fn headline(progress: &MigrationProgress) -> String {
+pub(crate) fn headline(progress: &MigrationProgress) -> String {
     let MigrationProgress { topic, from, to, mode, .. } = progress;
     match (from, to) {
         (Some(on), _) if mode.is_grow() => format!("{topic}  on {on}  {mode}  {}", current_phase(progress)),
@@ -63,7 +63,7 @@ pub(crate) fn blockers(progress: &MigrationProgress) -> Vec<String> {
 }
 
 /// If `blocker` is a group without members, returns its name and the end of a sentence with the remedy.
-pub(super) fn stopped_group(progress: &MigrationProgress, blocker: &Blocker) -> Option<(String, String)> {
+pub(crate) fn stopped_group(progress: &MigrationProgress, blocker: &Blocker) -> Option<(String, String)> {
     let Blocker::GroupBehind { group, suspended: false, .. } = blocker else { return None };
     progress.groups.iter().find(|entry| entry.name == *group && entry.members == 0)?;
     let skip = format!("zmsctl migrate skip-group {} {}", progress.topic, shell_quoted(group));

@@ -19,7 +19,7 @@ const MAX_WATCHED: usize = 32;
 const KEPT_FOR: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) enum Detail {
+pub(crate) enum Detail {
     Partitions(TopicName),
     Lag(GroupName),
     /// The topic is `None` for the group's default dead-letter topic.
@@ -27,7 +27,7 @@ pub(super) enum Detail {
 }
 
 #[derive(Default)]
-pub(super) struct Details {
+pub(crate) struct Details {
     watched: Mutex<HashMap<Detail, Watched>>,
     added: Notify,
 }
@@ -40,7 +40,7 @@ struct Watched {
 
 impl Details {
     /// Returns the detail's source, which a collector fills from now on, or `None` if too many are watched.
-    pub(super) fn watch(&self, detail: Detail) -> Option<Arc<Source<Value>>> {
+    pub(crate) fn watch(&self, detail: Detail) -> Option<Arc<Source<Value>>> {
         let mut all = self.watched.lock();
         if !all.contains_key(&detail) {
             if all.len() >= MAX_WATCHED {
@@ -56,7 +56,7 @@ impl Details {
     }
 
     /// Waits for details that have no collector yet, and hands them to the caller. Cancel safe.
-    pub(super) async fn next(&self) -> Vec<(Detail, Arc<Source<Value>>)> {
+    pub(crate) async fn next(&self) -> Vec<(Detail, Arc<Source<Value>>)> {
         self.added.notified().await;
         let mut all = self.watched.lock();
         let new = all.iter_mut().filter_map(|(detail, watched)| {
@@ -67,7 +67,7 @@ impl Details {
     }
 
     /// Waits until nobody requests the detail any more, and drops it.
-    pub(super) async fn expire(&self, detail: &Detail) {
+    pub(crate) async fn expire(&self, detail: &Detail) {
         while let Some(at) = self.expiry(detail, Instant::now()) {
             sleep_until(at.into()).await;
         }

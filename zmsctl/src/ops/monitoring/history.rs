@@ -8,18 +8,18 @@ use serde_json::{Value, json};
 const SAMPLES: usize = 360;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Subject {
+pub(crate) enum Subject {
     Cluster,
     Topic,
     Group,
 }
 
 /// One subject's rate and lag.
-pub(super) type Sample<'a> = (Subject, &'a str, Option<f64>, Option<f64>);
+pub(crate) type Sample<'a> = (Subject, &'a str, Option<f64>, Option<f64>);
 
 /// Every series ends at the last time. That of a new subject starts later than the first.
 #[derive(Debug, Default)]
-pub(super) struct History {
+pub(crate) struct History {
     times_ms: VecDeque<u64>,
     series: BTreeMap<(Subject, String), Series>,
 }
@@ -36,7 +36,7 @@ struct Values(VecDeque<f32>);
 
 impl History {
     /// Appends a sample of each subject, and forgets all other subjects.
-    pub(super) fn record<'a>(&mut self, time_ms: u64, samples: impl Iterator<Item = Sample<'a>>) {
+    pub(crate) fn record<'a>(&mut self, time_ms: u64, samples: impl Iterator<Item = Sample<'a>>) {
         push(&mut self.times_ms, time_ms);
         let mut known = std::mem::take(&mut self.series);
         for (subject, name, rate, lag) in samples {
@@ -49,7 +49,7 @@ impl History {
     }
 
     /// Appends an unknown value to every series.
-    pub(super) fn record_gap(&mut self, time_ms: u64) {
+    pub(crate) fn record_gap(&mut self, time_ms: u64) {
         push(&mut self.times_ms, time_ms);
         for series in self.series.values_mut() {
             series.rate.push(None);
@@ -58,7 +58,7 @@ impl History {
     }
 
     /// Returns the series with this name, or all of the subject's. Each has one value for each time.
-    pub(super) fn json(&self, subject: Subject, name: Option<&str>) -> Value {
+    pub(crate) fn json(&self, subject: Subject, name: Option<&str>) -> Value {
         let count = self.times_ms.len();
         let from = self.series.range((subject, name.unwrap_or_default().to_owned())..);
         let series = from.take_while(|(key, _)| key.0 == subject && name.is_none_or(|name| name == key.1));
@@ -69,7 +69,7 @@ impl History {
     }
 
     /// Returns up to `count` of the latest rates of a topic, or lags of a group.
-    pub(super) fn trend(&self, subject: Subject, name: &str, count: usize) -> Vec<Option<f64>> {
+    pub(crate) fn trend(&self, subject: Subject, name: &str, count: usize) -> Vec<Option<f64>> {
         let Some(series) = self.series.get(&(subject, name.to_owned())) else { return Vec::new() };
         let values = if subject == Subject::Group { &series.lag } else { &series.rate };
         values.last(count.min(self.times_ms.len()))

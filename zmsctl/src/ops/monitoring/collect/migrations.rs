@@ -16,10 +16,11 @@ use zms_sdk::{
 
 use super::{Collectors, Schedule, catch_panic};
 use crate::{
-    commands::serve::store::{MigrationRow, Rows, migration_key},
     error::CommandError,
-    migration::progress,
-    ops::migration::messages,
+    ops::{
+        migration::{messages, progress},
+        monitoring::store::{MigrationRow, Rows, migration_key},
+    },
     time::now_ms,
 };
 

@@ -8,13 +8,16 @@ use zms_sdk::{GroupName, TopicName};
 
 use super::{Collectors, Schedule};
 use crate::{
-    commands::serve::{
-        details::Detail,
-        store::{ClusterState, Source},
-    },
     error::CommandError,
     ops::{
-        description::Description, lag::TopicLag, letters::recent::RecentLetters, offsets::broadcast_notice,
+        description::Description,
+        lag::TopicLag,
+        letters::recent::RecentLetters,
+        monitoring::{
+            details::Detail,
+            store::{ClusterState, Source},
+        },
+        offsets::broadcast_notice,
     },
 };
 

@@ -29,7 +29,6 @@ use zms_sdk::{admin::Admin, spi::SharedRegistry};
 
 use super::store::{Source, Store};
 use crate::{
-    args::WindowArgs,
     context::Context,
     error::CommandError,
     ops::{doctor, metrics::StatsReader, placement},
@@ -62,7 +61,7 @@ impl Schedule {
 
 /// The loops that share a thread.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Job {
+pub(crate) enum Job {
     Health,
     Traffic,
     Registrations,
@@ -72,16 +71,17 @@ pub(super) enum Job {
 }
 
 impl Job {
-    pub(super) const ALL: [Self; 6] =
+    pub(crate) const ALL: [Self; 6] =
         [Self::Health, Self::Traffic, Self::Registrations, Self::Findings, Self::Details, Self::Unhandled];
 }
 
-pub(super) struct Collectors {
+pub(crate) struct Collectors {
     context: Context,
     store: Arc<Store>,
     controller: watch::Receiver<Value>,
     every: Duration,
-    window: WindowArgs,
+    window: Option<Duration>,
+    note: fn(&str),
     with_payloads: bool,
     /// `None` while the registry has no statistics topic.
     statistics: Mutex<Option<StatsReader>>,
@@ -90,28 +90,29 @@ pub(super) struct Collectors {
 }
 
 impl Collectors {
-    pub(super) fn new(
+    pub(crate) fn new(
         context: Context,
         store: Arc<Store>,
         controller: watch::Receiver<Value>,
         every: Duration,
-        window: WindowArgs,
+        window: Option<Duration>,
+        note: fn(&str),
     ) -> Self {
         let (statistics, entries) = Default::default();
-        Self { context, store, controller, every, window, with_payloads: false, statistics, entries }
+        Self { context, store, controller, every, window, note, with_payloads: false, statistics, entries }
     }
 
     /// Sets whether the keys and payloads of dead letters reach the store.
-    pub(super) fn with_payloads(self, with_payloads: bool) -> Self {
+    pub(crate) fn with_payloads(self, with_payloads: bool) -> Self {
         Self { with_payloads, ..self }
     }
 
-    pub(super) fn store(&self) -> Arc<Store> {
+    pub(crate) fn store(&self) -> Arc<Store> {
         Arc::clone(&self.store)
     }
 
     /// Runs until it is dropped.
-    pub(super) async fn run(&self, job: Job) {
+    pub(crate) async fn run(&self, job: Job) {
         match job {
             Job::Health => {
                 join!(self.follow_clusters(), self.follow_controller());
@@ -138,7 +139,7 @@ impl Collectors {
         }
     }
 
-    pub(super) async fn close(&self, limit: Duration) {
+    pub(crate) async fn close(&self, limit: Duration) {
         let _ = timeout(limit, async { join!(self.replace_statistics(None), self.context.close()) }).await;
     }
 
@@ -213,7 +214,7 @@ mod tests {
     async fn collection_continues_after_a_panic() {
         let context = Context::memory(&MemoryRegistry::new(), Output::Json);
         let (every, controller) = (Duration::from_millis(1), watch::channel(Value::Null).1);
-        let collectors = Collectors::new(context, Arc::default(), controller, every, WindowArgs::default());
+        let collectors = Collectors::new(context, Arc::default(), controller, every, None, |_| ());
         let (source, mut round) = (Source::default(), 0);
         let repeat = collectors.repeat(&source, Schedule::TRAFFIC, async || {
             round += 1;

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use super::{Collectors, Schedule};
 use crate::{
-    commands::serve::store::{
-        ClusterState::{Down, Failing},
-        GroupFailures,
-    },
     error::CommandError,
-    ops::unhandled::{self, Counter},
+    ops::{
+        monitoring::store::{
+            ClusterState::{Down, Failing},
+            GroupFailures,
+        },
+        unhandled::{self, Counter},
+    },
 };
 
 impl Collectors {

@@ -5,8 +5,8 @@ use serde_json::Value;
 
 use super::{Collectors, Schedule};
 use crate::{
-    commands::serve::store::{Cluster, ClusterState},
     error::CommandError,
+    ops::monitoring::store::{Cluster, ClusterState},
     time::now_ms,
 };
 

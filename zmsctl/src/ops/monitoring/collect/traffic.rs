@@ -10,20 +10,21 @@ use zms_sdk::ClusterName;
 
 use super::{Collectors, Schedule, catch_panic};
 use crate::{
-    commands::serve::{
-        history::{Sample, Subject},
-        store::{
-            ClusterState::{self, Down, Failing},
-            Totals, Traffic,
+    error::CommandError,
+    ops::{
+        metrics::{
+            Brokers, Kind, Sampler, StatsReader, Unknown,
+            collector::Snapshot,
+            rows::{GroupRow, Rows, TopicRow},
+        },
+        monitoring::{
+            history::{Sample, Subject},
+            store::{
+                ClusterState::{self, Down, Failing},
+                Totals, Traffic,
+            },
         },
     },
-    error::CommandError,
-    ops::metrics::{
-        Brokers, Kind, Sampler, StatsReader, Unknown,
-        collector::Snapshot,
-        rows::{GroupRow, Rows, TopicRow},
-    },
-    output::print::note,
     time::now_ms,
 };
 
@@ -50,7 +51,7 @@ impl Collectors {
         let skipped: &[_] = if sampler.is_none() { &[Down, Failing] } else { &[Down] };
         let (sampler, brokers) = sampler.get_or_insert_with(|| {
             let brokers = Arc::new(Brokers::new(admin, self.context.timeout()));
-            (Sampler::new(registry, Arc::clone(&brokers), self.window.window), brokers)
+            (Sampler::new(registry, Arc::clone(&brokers), self.window), brokers)
         });
         brokers.skip(self.clusters_in(skipped));
         let snapshot = Snapshot::collect(sampler, "").await?;
@@ -92,7 +93,7 @@ impl Collectors {
                     let reader = if registered.is_empty() {
                         None
                     } else {
-                        Some(StatsReader::open(&self.context, &admin, note).await?)
+                        Some(StatsReader::open(&self.context, &admin, self.note).await?)
                     };
                     self.replace_statistics(reader).await;
                     opened = registered;
@@ -103,7 +104,7 @@ impl Collectors {
             let error =
                 update.await.err().filter(|_| self.store.is_connected()).map(|error| error.to_string());
             if let Some(error) = error.as_ref().filter(|_| error != last_error) {
-                note(&format!("warning: cannot read the clients' statistics: {error}"));
+                (self.note)(&format!("warning: cannot read the clients' statistics: {error}"));
             }
             last_error = error;
             sleep(self.period(Schedule::CLIENTS)).await;

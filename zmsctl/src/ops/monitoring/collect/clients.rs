@@ -4,9 +4,11 @@ use zms_sdk::{GroupName, TopicName};
 
 use super::{Collectors, Schedule};
 use crate::{
-    commands::serve::store::Rows,
     error::CommandError,
-    ops::clients::{self, ClientRow},
+    ops::{
+        clients::{self, ClientRow},
+        monitoring::store::Rows,
+    },
 };
 
 impl Collectors {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::Collectors;
-use crate::commands::serve::store::Controller;
+use crate::ops::monitoring::store::Controller;
 
 /// The shortest time between two copies.
 const PAUSE: Duration = Duration::from_secs(1);
