@@ -1,11 +1,11 @@
 //! Parses the input as a rule of `zmsctl watch`, and evaluates it.
 #![no_main]
 
-#[path = "../../../zmsctl/src/commands/watch/alert.rs"]
+#[path = "../../../zmsctl/src/ops/watch/alert.rs"]
 mod alert;
 #[path = "../../../zmsctl/src/pattern.rs"]
 mod pattern;
-#[path = "../../../zmsctl/src/commands/watch/rule.rs"]
+#[path = "../../../zmsctl/src/ops/watch/rule.rs"]
 mod rule;
 #[expect(dead_code, reason = "rules need only `sanitize`")]
 #[path = "../../../zmsctl/src/text/mod.rs"]

@@ -37,6 +37,7 @@ pub(crate) mod standby;
 pub(crate) mod topic_creation;
 pub(crate) mod unhandled;
 pub(crate) mod unread;
+pub(crate) mod watch;
 
 /// The number of entries that are read, checked or written at a time.
 pub(crate) const CONCURRENCY: usize = 32;

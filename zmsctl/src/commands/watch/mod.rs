@@ -1,11 +1,5 @@
 //! `zmsctl watch`.
 
-mod alert;
-mod loads;
-mod metric;
-mod rule;
-mod wildcard;
-
 use std::{io::stderr, process::Stdio, sync::Arc, time::Duration};
 
 use clap::Args;
@@ -16,25 +10,21 @@ use tokio::{
     task::JoinSet,
     time::{Instant, timeout},
 };
-use zms_sdk::{
-    GroupName,
-    admin::{Admin, AdminError},
-};
+use zms_sdk::admin::AdminError;
 
-use self::{
-    alert::{AlertState, Transition},
-    loads::Loads,
-    metric::{Measurement, MetricReader, Sources},
-    rule::{Metric, Rule},
-    wildcard::WildcardRule,
-};
 use crate::{
     args::WindowArgs,
     context::{Context, Output},
     error::CommandError,
     ops::{
-        metrics::{Brokers, Sampler, StatsReader, Target},
-        offsets::broadcast_notice,
+        metrics::Sampler,
+        watch::{
+            alert::{AlertState, Transition},
+            metric::{Measurement, MetricReader},
+            rule::Rule,
+            sources::Sources,
+            wildcard::WildcardRule,
+        },
     },
     output::{
         print::{self, note},
@@ -98,7 +88,7 @@ pub(crate) struct WatchArgs {
 impl WatchArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let mut interrupt = Interrupt::install()?;
-        let sources = Arc::new(self.sources(context).await?);
+        let sources = Arc::new(Sources::open(context, &self.rules, note).await?);
         let mut tasks = JoinSet::new();
         let ended = tokio::select! {
             () = interrupt.received() => self.interrupted(),
@@ -106,10 +96,7 @@ impl WatchArgs {
         };
         // Aborting the tasks kills the commands that are still running.
         tasks.shutdown().await;
-        sources.loads.context.close().await;
-        if let Some(reader) = Arc::into_inner(sources).and_then(|sources| sources.reader) {
-            reader.close(context.timeout()).await;
-        }
+        sources.close(context.timeout()).await;
         ended.map(|()| View::Printed)
     }
 
@@ -140,7 +127,7 @@ impl WatchArgs {
                 tasks.spawn(watch(rule, Arc::new(Semaphore::new(1))));
                 continue;
             }
-            let mut wildcard = WildcardRule::new(rule);
+            let mut wildcard = WildcardRule::new(rule, note);
             wildcard.update(&admin, |rule, permits| tasks.spawn(watch(rule, permits))).await?;
             if !wildcard.has_matches() {
                 let missing = format!("{}: nothing in the registry matches", wildcard.rule);
@@ -181,52 +168,6 @@ impl WatchArgs {
         } else {
             Ok(())
         }
-    }
-
-    async fn sources(&self, context: &Context) -> Result<Sources, CommandError> {
-        let admin = context.admin().await?;
-        self.check_groups(&admin).await?;
-        let needed = self.rules.iter().filter_map(|rule| match rule.metric {
-            Metric::Lag | Metric::Age | Metric::Load => None,
-            Metric::Rate(kind) | Metric::Failures(kind) => Some((rule, kind)),
-        });
-        let needed: Vec<_> = needed.collect();
-        let reader =
-            if needed.is_empty() { None } else { Some(StatsReader::open(context, &admin, note).await?) };
-        if let Some(reader) = &reader {
-            for (rule, kind) in needed {
-                let target = Target::read(&admin, kind, &rule.name).await;
-                let is_missing = matches!(target, Err(CommandError::Admin(AdminError::Missing { .. })));
-                if is_missing && !has_wildcard(&rule.name) {
-                    let missing = format!("{rule}: {} is not in the registry", rule.name);
-                    if !reader.has(kind) {
-                        return Err(CommandError::Missing(missing));
-                    }
-                    note(&format!("warning: {missing}; without reports its value is 0"));
-                } else if matches!(rule.metric, Metric::Failures(_)) && !reader.has(kind) {
-                    let reason = "needs the clients' statistics, for which the registry has no topic";
-                    return Err(CommandError::Missing(format!("{rule}: {reason}")));
-                }
-            }
-            reader.caught_up(context.timeout(), note).await;
-        }
-        Ok(Sources {
-            brokers: Arc::new(Brokers::new(admin, context.timeout())),
-            reader,
-            loads: Loads::new(context),
-        })
-    }
-
-    /// Refuses lag and age rules for broadcast groups. A group that cannot be read now is accepted.
-    async fn check_groups(&self, admin: &Admin) -> Result<(), CommandError> {
-        for rule in self.rules.iter().filter(|rule| matches!(rule.metric, Metric::Lag | Metric::Age)) {
-            let Ok(name) = GroupName::new(&rule.name) else { continue };
-            if admin.group_entry(&name).await.is_ok_and(|group| group.broadcast) {
-                let instead = format!("watch failures({name}) or rate({name}) instead");
-                return Err(CommandError::Refused(format!("{rule}: {}; {instead}", broadcast_notice(&name))));
-            }
-        }
-        Ok(())
     }
 }
 

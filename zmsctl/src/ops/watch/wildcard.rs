@@ -9,29 +9,30 @@ use tokio::{sync::Semaphore, task::AbortHandle};
 use zms_sdk::admin::{Admin, AdminError};
 
 use super::rule::{Metric, Rule};
-use crate::{ops::metrics::Kind, output::print::note, pattern};
+use crate::{ops::metrics::Kind, pattern};
 
 /// How many names of one wildcard are measured at a time.
 const CONCURRENT_NAMES: usize = 16;
 
 /// A rule with a wildcard, and the tasks that evaluate it.
-pub(super) struct WildcardRule {
-    pub(super) rule: Rule,
+pub(crate) struct WildcardRule {
+    pub(crate) rule: Rule,
     tasks: BTreeMap<String, AbortHandle>,
     permits: Arc<Semaphore>,
+    note: fn(&str),
 }
 
 impl WildcardRule {
-    pub(super) fn new(rule: Rule) -> Self {
-        Self { rule, tasks: BTreeMap::new(), permits: Arc::new(Semaphore::new(CONCURRENT_NAMES)) }
+    pub(crate) fn new(rule: Rule, note: fn(&str)) -> Self {
+        Self { rule, note, tasks: BTreeMap::new(), permits: Arc::new(Semaphore::new(CONCURRENT_NAMES)) }
     }
 
-    pub(super) fn has_matches(&self) -> bool {
+    pub(crate) fn has_matches(&self) -> bool {
         !self.tasks.is_empty()
     }
 
     /// Starts a task for each new match, and stops those whose names no longer match.
-    pub(super) async fn update(
+    pub(crate) async fn update(
         &mut self,
         admin: &Admin,
         mut start: impl FnMut(Rule, Arc<Semaphore>) -> AbortHandle,
@@ -39,7 +40,7 @@ impl WildcardRule {
         let names = self.names(admin).await?;
         self.tasks.retain(|name, task| {
             if !names.contains(name) {
-                note(&format!("{}: {name} no longer matches, and is not watched any more", self.rule));
+                (self.note)(&format!("{}: {name} no longer matches, and is not watched any more", self.rule));
                 task.abort();
             }
             names.contains(name)

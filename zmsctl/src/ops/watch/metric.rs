@@ -6,28 +6,16 @@ use tokio::time::Instant;
 use zms_sdk::{GroupName, admin::AdminError};
 
 use super::{
-    loads::Loads,
     rule::{Metric, Rule, Value},
+    sources::Sources,
 };
 use crate::{
     error::CommandError,
-    ops::metrics::{
-        Brokers, ClientStats, GroupProgress, Kind, Observation, Rate, Sampler, StatsReader, Summary, Target,
-        Unknown,
-    },
-    output::print::note,
+    ops::metrics::{ClientStats, GroupProgress, Kind, Observation, Rate, Sampler, Summary, Target, Unknown},
 };
 
-/// The connections that all rules share.
-pub(super) struct Sources {
-    pub(super) brokers: Arc<Brokers>,
-    /// Opened only if a rule needs client statistics.
-    pub(super) reader: Option<StatsReader>,
-    pub(super) loads: Loads,
-}
-
 /// Measures the metric of one rule.
-pub(super) struct MetricReader {
+pub(crate) struct MetricReader {
     sources: Arc<Sources>,
     last_commit: Option<LastCommit>,
     sampler: Sampler,
@@ -35,7 +23,7 @@ pub(super) struct MetricReader {
     has_warned: bool,
 }
 
-pub(super) enum Measurement {
+pub(crate) enum Measurement {
     /// A value, with its source if it is a rate.
     Ready(Value, Option<&'static str>),
     /// The rule needs another sample of offsets, at this time.
@@ -53,11 +41,11 @@ struct LastCommit {
 }
 
 impl MetricReader {
-    pub(super) fn new(sources: Arc<Sources>, sampler: Sampler, is_once: bool) -> Self {
+    pub(crate) fn new(sources: Arc<Sources>, sampler: Sampler, is_once: bool) -> Self {
         Self { sources, last_commit: None, sampler, is_once, has_warned: false }
     }
 
-    pub(super) async fn measure(&mut self, rule: &Rule) -> Result<Measurement, CommandError> {
+    pub(crate) async fn measure(&mut self, rule: &Rule) -> Result<Measurement, CommandError> {
         let value = match rule.metric {
             #[expect(clippy::cast_precision_loss, reason = "a lag is far below 2^53")]
             Metric::Lag => Value::Known(self.progress(rule).await?.lag as f64),
@@ -102,7 +90,9 @@ impl MetricReader {
             // An alert that the reporting clients have raised must also resolve.
             (Ok(rate), None) => {
                 if !std::mem::replace(&mut self.has_warned, true) {
-                    note(&format!("warning: {rule}: {PARTIAL}; the rule does not cover the others"));
+                    (self.sources.note)(&format!(
+                        "warning: {rule}: {PARTIAL}; the rule does not cover the others"
+                    ));
                 }
                 rate
             }

@@ -13,19 +13,19 @@ use crate::{
 /// A measurement asks about every partition, so all rules share one for this long.
 const MAX_AGE: Duration = Duration::from_secs(60);
 
-pub(super) struct Loads {
+pub(crate) struct Loads {
     /// It has its own session, which starts with the first measurement.
-    pub(super) context: Context,
+    pub(crate) context: Context,
     last: Mutex<Option<(Instant, Vec<LoadRow>)>>,
 }
 
 impl Loads {
-    pub(super) fn new(context: &Context) -> Self {
+    pub(crate) fn new(context: &Context) -> Self {
         Self { context: context.with_own_session(), last: Mutex::default() }
     }
 
     /// Returns a cluster's load in percent.
-    pub(super) async fn of(&self, cluster: &str) -> Result<f64, CommandError> {
+    pub(crate) async fn of(&self, cluster: &str) -> Result<f64, CommandError> {
         let mut last = self.last.lock().await;
         let rows = match last.take().filter(|(at, _)| at.elapsed() < MAX_AGE) {
             Some(recent) => recent,

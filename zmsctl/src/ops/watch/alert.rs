@@ -5,21 +5,21 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 #[derive(Debug, Default)]
-pub(super) struct AlertState {
+pub(crate) struct AlertState {
     /// When the condition became true.
     since: Option<Instant>,
     is_firing: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Transition {
+pub(crate) enum Transition {
     Firing,
     Resolved,
 }
 
 impl AlertState {
     /// Records whether the condition holds now. The caller skips this while the value is unknown.
-    pub(super) fn update(
+    pub(crate) fn update(
         &mut self,
         now: Instant,
         holds: bool,
@@ -38,7 +38,7 @@ impl AlertState {
     }
 
     /// Whether the condition holds, but not yet for the pending period.
-    pub(super) fn is_pending(&self) -> bool {
+    pub(crate) fn is_pending(&self) -> bool {
         self.since.is_some() && !self.is_firing
     }
 }

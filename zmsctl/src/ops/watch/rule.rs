@@ -8,21 +8,21 @@ use crate::{ops::metrics::Kind, pattern::has_wildcard, text::sanitize, time::par
 
 /// An alert rule.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Rule {
+pub(crate) struct Rule {
     /// The source text.
     text: String,
-    pub(super) metric: Metric,
+    pub(crate) metric: Metric,
     /// The name of the topic, group or cluster, which may have wildcards.
-    pub(super) name: String,
+    pub(crate) name: String,
     comparison: Comparison,
     /// In messages, messages per second, seconds, or percent.
-    pub(super) threshold: f64,
+    pub(crate) threshold: f64,
     /// How long the condition must hold before the rule fires.
-    pub(super) pending_period: Duration,
+    pub(crate) pending_period: Duration,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Metric {
+pub(crate) enum Metric {
     Lag,
     Age,
     Rate(Kind),
@@ -32,7 +32,7 @@ pub(super) enum Metric {
 
 impl Metric {
     /// Whether the metric is one of a topic or of a group. That of a cluster is neither.
-    pub(super) fn kind(self) -> Option<Kind> {
+    pub(crate) fn kind(self) -> Option<Kind> {
         match self {
             Self::Lag | Self::Age => Some(Kind::Group),
             Self::Rate(kind) | Self::Failures(kind) => Some(kind),
@@ -69,14 +69,14 @@ const COMPARISONS: [(&str, Comparison); 4] = [
 
 /// A measured value.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum Value {
+pub(crate) enum Value {
     Known(f64),
     /// A lower bound.
     AtLeast(f64),
 }
 
 impl Value {
-    pub(super) fn number(self) -> f64 {
+    pub(crate) fn number(self) -> f64 {
         match self {
             Self::Known(number) | Self::AtLeast(number) => number,
         }
@@ -85,7 +85,7 @@ impl Value {
 
 /// A syntax error at byte `at` of a rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ParseError {
+pub(crate) struct ParseError {
     rule: String,
     at: usize,
     expected: String,
@@ -104,14 +104,14 @@ impl std::error::Error for ParseError {}
 
 impl Rule {
     /// Returns this rule with `name` in place of its own.
-    pub(super) fn for_name(&self, name: &str) -> Self {
+    pub(crate) fn for_name(&self, name: &str) -> Self {
         let (metric, rest) = self.text.split_once('(').unwrap_or_default();
         let text = format!("{metric}({}", rest.replacen(&self.name, name, 1));
         Self { text, name: name.to_owned(), ..self.clone() }
     }
 
     /// Returns whether the condition holds, or `None` if a lower bound does not decide it.
-    pub(super) fn evaluate(&self, value: Value) -> Option<bool> {
+    pub(crate) fn evaluate(&self, value: Value) -> Option<bool> {
         let holds = self.holds(value.number());
         let is_certain = matches!(value, Value::Known(_)) || self.holds(f64::INFINITY) == holds;
         is_certain.then_some(holds)
