@@ -29,6 +29,7 @@ pub(crate) mod monitoring;
 pub(crate) mod offsets;
 pub(crate) mod ownership;
 pub(crate) mod placement;
+pub(crate) mod probes;
 pub(crate) mod problem;
 pub(crate) mod removal;
 pub(crate) mod reset;

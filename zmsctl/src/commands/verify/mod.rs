@@ -1,10 +1,7 @@
 //! `zmsctl verify`: an end-to-end check with numbered messages.
 
-mod guard;
-mod loss_check;
 mod progress;
 mod report;
-mod tracker;
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,10 +19,11 @@ use zms_sdk::{
     producer::SendOutcome,
 };
 
-use self::{guard::CommitGuard, loss_check::LossCheck, progress::ProgressLine, tracker::ProbeTracker};
+use self::progress::ProgressLine;
 use crate::{
     context::Context,
     error::CommandError,
+    ops::probes::{guard::CommitGuard, loss_check::LossCheck, tracker::ProbeTracker},
     output::{print::note, subscription::LEAVE_UNREAD, view::View},
     signal::Interrupt,
     time::parse_duration,

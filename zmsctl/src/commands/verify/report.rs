@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::{VerifyArgs, tracker::Summary};
+use super::VerifyArgs;
 use crate::{
     error::CommandError,
+    ops::probes::tracker::Summary,
     output::view::{View, fields},
     text::{plural, sanitize},
 };

@@ -4,8 +4,8 @@ use tokio::sync::watch;
 use zms_core::verify::read_stamp;
 use zms_sdk::{Delivery, admin::Admin};
 
-use super::VerifyArgs;
 use crate::{
+    commands::verify::VerifyArgs,
     error::CommandError,
     output::print::note,
     text::{first_few, plural},
@@ -16,19 +16,19 @@ use crate::{
 const RUN_PREFIX: &str = "verify-";
 
 /// Decides which messages a run may commit.
-pub(super) struct CommitGuard {
+pub(crate) struct CommitGuard {
     allows_foreign: bool,
     /// The location of the first rejected message, as `cluster/partition@offset`.
     rejected: watch::Sender<Option<String>>,
 }
 
 impl CommitGuard {
-    pub(super) fn new(allows_foreign: bool) -> Self {
+    pub(crate) fn new(allows_foreign: bool) -> Self {
         Self { allows_foreign, rejected: watch::Sender::new(None) }
     }
 
     /// Returns whether the message may be committed. Probes that an earlier run left unread may be.
-    pub(super) fn admit(&self, delivery: &Delivery) -> bool {
+    pub(crate) fn admit(&self, delivery: &Delivery) -> bool {
         if self.allows_foreign || delivery.payload().is_some_and(is_probe) {
             return true;
         }
@@ -40,13 +40,13 @@ impl CommitGuard {
     }
 
     /// Completes once a message has been rejected. Cancel safe.
-    pub(super) async fn rejected(&self) {
+    pub(crate) async fn rejected(&self) {
         // Fails only without a sender, and `self` is one.
         let _ = self.rejected.subscribe().wait_for(Option::is_some).await;
     }
 
     /// Fails if a message has been rejected. `sent` is the number of probes sent so far.
-    pub(super) fn check(&self, args: &VerifyArgs, sent: u64) -> Result<(), CommandError> {
+    pub(crate) fn check(&self, args: &VerifyArgs, sent: u64) -> Result<(), CommandError> {
         let Some(location) = self.rejected.borrow().clone() else { return Ok(()) };
         let probes = match sent {
             0 => "nothing was sent".to_owned(),
@@ -64,7 +64,7 @@ impl CommitGuard {
 }
 
 /// Warns about the other registered groups of the topic.
-pub(super) async fn warn_of_other_groups(admin: &Admin, args: &VerifyArgs) {
+pub(crate) async fn warn_of_other_groups(admin: &Admin, args: &VerifyArgs) {
     let topic = &args.topic;
     let groups = match admin.group_entries().await {
         Ok(groups) => groups,
@@ -87,7 +87,7 @@ pub(super) async fn warn_of_other_groups(admin: &Admin, args: &VerifyArgs) {
 }
 
 /// Returns a name that distinguishes this run's probes from those of other runs.
-pub(super) fn run_name() -> String {
+pub(crate) fn run_name() -> String {
     format!("{RUN_PREFIX}{}-{}", std::process::id(), now_ms())
 }
 

@@ -5,13 +5,14 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 use zms_sdk::{ClusterName, Subscription, admin::Admin, spi::ClusterAdmin};
 
-use super::{POLL_INTERVAL, RunState, VerifyArgs, tracker::ConsumedOffsets};
+use super::tracker::ConsumedOffsets;
 use crate::{
+    commands::verify::{POLL_INTERVAL, RunState, VerifyArgs},
     context::{connect_cluster, run_blocking},
     error::CommandError,
 };
 
-pub(super) struct LossCheck<'a> {
+pub(crate) struct LossCheck<'a> {
     admin: &'a Admin,
     args: &'a VerifyArgs,
     timeout: Duration,
@@ -19,12 +20,12 @@ pub(super) struct LossCheck<'a> {
 }
 
 impl<'a> LossCheck<'a> {
-    pub(super) fn new(admin: &'a Admin, args: &'a VerifyArgs, timeout: Duration) -> Self {
+    pub(crate) fn new(admin: &'a Admin, args: &'a VerifyArgs, timeout: Duration) -> Self {
         Self { admin, args, timeout, clients: BTreeMap::new() }
     }
 
     /// Marks the messages that the group has skipped as lost. Those on an unresponsive cluster stay outstanding.
-    pub(super) async fn run(&mut self, state: &RunState) {
+    pub(crate) async fn run(&mut self, state: &RunState) {
         let waiting = state.tracker.lock().waiting_on();
         for cluster in waiting {
             if let Ok(consumed) = self.consumed_offsets(&cluster).await {
@@ -35,7 +36,7 @@ impl<'a> LossCheck<'a> {
 
     /// Waits until the subscription has read up to the current end offsets. Gives up if the cluster does not respond or
     /// the consumer stops advancing, as it may before a transaction marker.
-    pub(super) async fn backlog_read(&mut self, subscription: &Subscription) {
+    pub(crate) async fn backlog_read(&mut self, subscription: &Subscription) {
         let cluster = subscription.inspect().cluster;
         let Ok(client) = self.client(cluster.as_str()).await else { return };
         let (topic, timeout) = (self.args.topic.clone(), self.timeout);

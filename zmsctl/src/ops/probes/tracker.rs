@@ -13,7 +13,7 @@ const EXAMPLES: usize = 5;
 /// The probes of one run. A probe is added when it is sent and removed when it is handled, so those that remain are
 /// lost or late.
 #[derive(Debug, Default)]
-pub(super) struct ProbeTracker {
+pub(crate) struct ProbeTracker {
     /// The producer name in each payload, which distinguishes this run's probes.
     run: String,
     checker: Checker,
@@ -34,47 +34,47 @@ pub(super) type ConsumedOffsets = BTreeMap<i32, i64>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Progress {
-    pub(super) sent: u64,
+    pub(crate) sent: u64,
     /// Sends without a result.
-    pub(super) in_flight: u64,
-    pub(super) acknowledged: u64,
-    pub(super) handled: u64,
+    pub(crate) in_flight: u64,
+    pub(crate) acknowledged: u64,
+    pub(crate) handled: u64,
     /// Acknowledged, neither handled nor known to be lost.
-    pub(super) outstanding: u64,
+    pub(crate) outstanding: u64,
 }
 
 /// The outcome of a run.
 #[derive(Debug, Default)]
-pub(super) struct Summary {
-    pub(super) sent: u64,
-    pub(super) not_sent: u64,
-    pub(super) unknown: u64,
-    pub(super) foreign: u64,
-    pub(super) lost: u64,
+pub(crate) struct Summary {
+    pub(crate) sent: u64,
+    pub(crate) not_sent: u64,
+    pub(crate) unknown: u64,
+    pub(crate) foreign: u64,
+    pub(crate) lost: u64,
     /// Neither handled nor known to be lost; sends without a result are among them.
-    pub(super) unfinished: u64,
-    pub(super) report: Report,
-    pub(super) first_failure: Option<String>,
-    pub(super) clusters: BTreeSet<String>,
+    pub(crate) unfinished: u64,
+    pub(crate) report: Report,
+    pub(crate) first_failure: Option<String>,
+    pub(crate) clusters: BTreeSet<String>,
     /// Descriptions of a few anomalies of each kind.
-    pub(super) examples: Vec<String>,
+    pub(crate) examples: Vec<String>,
 }
 
 impl ProbeTracker {
-    pub(super) fn new(run: String) -> Self {
+    pub(crate) fn new(run: String) -> Self {
         Self { run, ..Self::default() }
     }
 
-    pub(super) fn run(&self) -> &str {
+    pub(crate) fn run(&self) -> &str {
         &self.run
     }
 
-    pub(super) fn sent(&mut self, key: &str, number: u64) {
+    pub(crate) fn sent(&mut self, key: &str, number: u64) {
         self.sent += 1;
         self.pending.insert((key.to_owned(), number), None);
     }
 
-    pub(super) fn acknowledged(&mut self, key: &str, number: u64, position: Position) {
+    pub(crate) fn acknowledged(&mut self, key: &str, number: u64, position: Position) {
         self.checker.acknowledged(&self.stream(key), number);
         self.clusters.insert(position.cluster.clone());
         // The entry is gone if the probe was handled before its receipt arrived.
@@ -84,14 +84,14 @@ impl ProbeTracker {
     }
 
     /// Records a failed send, whose probe is no longer expected.
-    pub(super) fn failed(&mut self, key: &str, number: u64, may_have_arrived: bool, reason: String) {
+    pub(crate) fn failed(&mut self, key: &str, number: u64, may_have_arrived: bool, reason: String) {
         *(if may_have_arrived { &mut self.unknown } else { &mut self.not_sent }) += 1;
         self.pending.remove(&(key.to_owned(), number));
         self.first_failure.get_or_insert(reason);
     }
 
     /// Records a delivery to the handler.
-    pub(super) fn handled(&mut self, key: &[u8], payload: &[u8], position: Position) {
+    pub(crate) fn handled(&mut self, key: &[u8], payload: &[u8], position: Position) {
         let own = read_stamp(payload).filter(|(run, _)| *run == self.run);
         let (Some((_, number)), Ok(key)) = (own, std::str::from_utf8(key)) else {
             self.foreign += 1;
@@ -102,7 +102,7 @@ impl ProbeTracker {
         self.pending.remove(&(key.to_owned(), number));
     }
 
-    pub(super) fn progress(&self) -> Progress {
+    pub(crate) fn progress(&self) -> Progress {
         let Report { acknowledged, handled, .. } = self.checker.report();
         let outstanding = self.pending.values().flatten().count() as u64;
         let in_flight = self.pending.len() as u64 - outstanding;
@@ -134,7 +134,7 @@ impl ProbeTracker {
         });
     }
 
-    pub(super) fn summary(&self) -> Summary {
+    pub(crate) fn summary(&self) -> Summary {
         let report = self.checker.report();
         let progress = self.progress();
         let mut examples = self.lost_examples.clone();
