@@ -40,5 +40,13 @@ pub(crate) mod unhandled;
 pub(crate) mod unread;
 pub(crate) mod watch;
 
+use std::time::Duration;
+
+use zms_sdk::Outcome;
+
 /// The number of entries that are read, checked or written at a time.
 pub(crate) const CONCURRENCY: usize = 32;
+
+/// Leaves a message uncommitted, for the partition's next consumer. Needs a retry policy that never gives
+/// up.
+pub(crate) const LEAVE_UNREAD: Outcome = Outcome::RetryAfter(Duration::from_secs(3600));

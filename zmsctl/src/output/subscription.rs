@@ -16,6 +16,7 @@ use zms_sdk::{
 use crate::{
     context::{Context, Output},
     error::CommandError,
+    ops::LEAVE_UNREAD,
     output::{
         message::{content_json, content_text},
         print::{self, StdoutError, note},
@@ -29,8 +30,6 @@ use crate::{
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the subscription is checked for new problems.
 const STATUS_INTERVAL: Duration = Duration::from_secs(2);
-/// Leaves a message uncommitted, for the partition's next consumer. Needs a retry policy that never gives up.
-pub(crate) const LEAVE_UNREAD: Outcome = Outcome::RetryAfter(Duration::from_secs(3600));
 
 /// Prints the messages of a subscription, for `consume` and `topic tail`.
 pub(crate) struct Printing {

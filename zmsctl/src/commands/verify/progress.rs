@@ -7,7 +7,7 @@ use std::{
 
 use tokio::{task::JoinHandle, time::interval};
 
-use super::{POLL_INTERVAL, RunState};
+use crate::ops::probes::{POLL_INTERVAL, RunState};
 
 /// Updates a line on stderr until it is dropped. Does nothing unless stderr is a terminal.
 pub(super) struct ProgressLine {
@@ -24,7 +24,7 @@ impl ProgressLine {
             let mut tick = interval(POLL_INTERVAL);
             loop {
                 tick.tick().await;
-                let now = state.tracker.lock().progress();
+                let now = state.progress();
                 let (sent, acknowledged, handled) = (now.sent, now.acknowledged, now.handled);
                 let line = format!("sent {sent} of {count}, acknowledged {acknowledged}, handled {handled}");
                 let _ = write!(io::stderr(), "\r\x1b[K{line}");

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::VerifyArgs;
 use crate::{
     error::CommandError,
-    ops::probes::tracker::Summary,
+    ops::probes::{Probes, tracker::Summary},
     output::view::{View, fields},
     text::{plural, sanitize},
 };
@@ -91,12 +90,12 @@ fn duplicates(summary: &Summary) -> u64 {
     summary.report.redelivered.count + summary.report.copied.count
 }
 
-pub(super) fn view(args: &VerifyArgs, summary: &Summary, elapsed: Duration) -> View {
-    let verdict = Verdict::of(summary, args.count);
+pub(super) fn view(probes: &Probes, summary: &Summary, elapsed: Duration) -> View {
+    let verdict = Verdict::of(summary, probes.count);
     let value = json!({
         "verdict": verdict.name(),
-        "topic": args.topic.as_str(),
-        "group": args.group.as_str(),
+        "topic": probes.topic.as_str(),
+        "group": probes.group.as_str(),
         "clusters": summary.clusters,
         "sent": summary.sent,
         "acknowledged": summary.report.acknowledged,
@@ -112,7 +111,7 @@ pub(super) fn view(args: &VerifyArgs, summary: &Summary, elapsed: Duration) -> V
         "milliseconds": u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX),
         "examples": summary.examples,
     });
-    View::Report { text: text(&value, summary), failure: verdict.failure(summary, args.count), value }
+    View::Report { text: text(&value, summary), failure: verdict.failure(summary, probes.count), value }
 }
 
 fn text(value: &Value, summary: &Summary) -> String {

@@ -4,10 +4,9 @@ use tokio::sync::watch;
 use zms_core::verify::read_stamp;
 use zms_sdk::{Delivery, admin::Admin};
 
+use super::Probes;
 use crate::{
-    commands::verify::VerifyArgs,
     error::CommandError,
-    output::print::note,
     text::{first_few, plural},
     time::now_ms,
 };
@@ -46,9 +45,9 @@ impl CommitGuard {
     }
 
     /// Fails if a message has been rejected. `sent` is the number of probes sent so far.
-    pub(crate) fn check(&self, args: &VerifyArgs, sent: u64) -> Result<(), CommandError> {
+    pub(crate) fn check(&self, probes: &Probes, sent: u64) -> Result<(), CommandError> {
         let Some(location) = self.rejected.borrow().clone() else { return Ok(()) };
-        let probes = match sent {
+        let outcome = match sent {
             0 => "nothing was sent".to_owned(),
             _ => format!(
                 "stopped after sending {}, some of which the group may still receive",
@@ -56,16 +55,16 @@ impl CommitGuard {
             ),
         };
         Err(CommandError::Refused(format!(
-            "group {} has an unread message at {location} that verify did not send, and it stays unread; {probes}. Use a \
+            "group {} has an unread message at {location} that verify did not send, and it stays unread; {outcome}. Use a \
              dedicated topic and group, or add --force to skip such messages for this group",
-            args.group
+            probes.group
         )))
     }
 }
 
 /// Warns about the other registered groups of the topic.
-pub(crate) async fn warn_of_other_groups(admin: &Admin, args: &VerifyArgs) {
-    let topic = &args.topic;
+pub(crate) async fn warn_of_other_groups(admin: &Admin, probes: &Probes, note: fn(&str)) {
+    let topic = &probes.topic;
     let groups = match admin.group_entries().await {
         Ok(groups) => groups,
         Err(error) => {
@@ -76,7 +75,7 @@ pub(crate) async fn warn_of_other_groups(admin: &Admin, args: &VerifyArgs) {
         .iter()
         .filter(|entry| matches!(&entry.meta, Ok(Some(meta)) if meta.topic_names().contains(topic)))
         .map(|entry| entry.name.as_str())
-        .filter(|name| *name != args.group.as_str())
+        .filter(|name| *name != probes.group.as_str())
         .collect();
     if !others.is_empty() {
         note(&format!(

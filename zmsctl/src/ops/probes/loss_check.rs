@@ -5,23 +5,22 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 use zms_sdk::{ClusterName, Subscription, admin::Admin, spi::ClusterAdmin};
 
-use super::tracker::ConsumedOffsets;
+use super::{POLL_INTERVAL, Probes, RunState, tracker::ConsumedOffsets};
 use crate::{
-    commands::verify::{POLL_INTERVAL, RunState, VerifyArgs},
     context::{connect_cluster, run_blocking},
     error::CommandError,
 };
 
 pub(crate) struct LossCheck<'a> {
     admin: &'a Admin,
-    args: &'a VerifyArgs,
+    probes: &'a Probes,
     timeout: Duration,
     clients: BTreeMap<String, Arc<dyn ClusterAdmin>>,
 }
 
 impl<'a> LossCheck<'a> {
-    pub(crate) fn new(admin: &'a Admin, args: &'a VerifyArgs, timeout: Duration) -> Self {
-        Self { admin, args, timeout, clients: BTreeMap::new() }
+    pub(crate) fn new(admin: &'a Admin, probes: &'a Probes, timeout: Duration) -> Self {
+        Self { admin, probes, timeout, clients: BTreeMap::new() }
     }
 
     /// Marks the messages that the group has skipped as lost. Those on an unresponsive cluster stay outstanding.
@@ -39,7 +38,7 @@ impl<'a> LossCheck<'a> {
     pub(crate) async fn backlog_read(&mut self, subscription: &Subscription) {
         let cluster = subscription.inspect().cluster;
         let Ok(client) = self.client(cluster.as_str()).await else { return };
-        let (topic, timeout) = (self.args.topic.clone(), self.timeout);
+        let (topic, timeout) = (self.probes.topic.clone(), self.timeout);
         let Ok(Ok(logs)) = run_blocking(move || Ok(client.log_ranges(&topic, timeout))).await else { return };
         let (mut least, mut advanced) = (i64::MAX, Instant::now());
         while advanced.elapsed() < timeout {
@@ -61,7 +60,7 @@ impl<'a> LossCheck<'a> {
 
     async fn consumed_offsets(&mut self, cluster: &str) -> Result<ConsumedOffsets, CommandError> {
         let client = self.client(cluster).await?;
-        let (group, topic, timeout) = (self.args.group.clone(), self.args.topic.clone(), self.timeout);
+        let (group, topic, timeout) = (self.probes.group.clone(), self.probes.topic.clone(), self.timeout);
         run_blocking(move || {
             let unavailable = |error: zms_sdk::spi::EngineError| CommandError::Unavailable(error.to_string());
             let committed = client.committed(&group, &topic, timeout).map_err(unavailable)?;

@@ -30,10 +30,10 @@ pub(crate) struct ProbeTracker {
 }
 
 /// For each partition, the offset below which the group will receive no more messages.
-pub(super) type ConsumedOffsets = BTreeMap<i32, i64>;
+pub(crate) type ConsumedOffsets = BTreeMap<i32, i64>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     pub(crate) sent: u64,
     /// Sends without a result.
     pub(crate) in_flight: u64,
@@ -110,12 +110,12 @@ impl ProbeTracker {
     }
 
     /// Returns the clusters that hold outstanding probes.
-    pub(super) fn waiting_on(&self) -> BTreeSet<String> {
+    pub(crate) fn waiting_on(&self) -> BTreeSet<String> {
         self.pending.values().flatten().map(|position| position.cluster.clone()).collect()
     }
 
     /// Counts the outstanding probes on `cluster` that are below `consumed` as lost.
-    pub(super) fn mark_lost(&mut self, cluster: &str, consumed: &ConsumedOffsets) {
+    pub(crate) fn mark_lost(&mut self, cluster: &str, consumed: &ConsumedOffsets) {
         let is_lost = |position: &Position| {
             position.cluster == cluster
                 && consumed.get(&position.partition).is_some_and(|&consumed| position.offset < consumed)
