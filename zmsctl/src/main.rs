@@ -32,7 +32,7 @@ mod tests;
 mod text;
 mod time;
 
-use std::{process::ExitCode, time::Duration};
+use std::{mem, process::ExitCode, thread};
 
 use clap::{CommandFactory, Parser};
 use serde_json::json;
@@ -90,7 +90,8 @@ fn execute(cli: Cli) -> Result<View, CommandError> {
         context.close().await;
         result
     });
-    // Requests to unreachable clusters may still be waiting for their timeout.
-    runtime.shutdown_timeout(Duration::ZERO);
+    // Requests to unreachable clusters may still be waiting for their timeout, so another thread joins the
+    // runtime's threads. Detaching a thread while it exits can crash the process (glibc bug 19951).
+    mem::forget(thread::Builder::new().spawn(move || drop(runtime)));
     result
 }

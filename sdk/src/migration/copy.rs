@@ -1,6 +1,6 @@
 //! Executes a coordinator's copy orders, within the memory and rate limits that all migrations of a program share.
 
-use std::{num::NonZeroU64, sync::Arc, thread, time::Duration};
+use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::{
@@ -16,7 +16,7 @@ use zms_core::{
 };
 
 use super::shared::Shared;
-use crate::engine::migration::HistoryCopier;
+use crate::{engine::migration::HistoryCopier, util::thread::spawn_detached};
 
 /// The number of topics in their bulk copy at a time. Each has its own clients and buffers.
 const CONCURRENT_COPIES: usize = 4;
@@ -251,7 +251,7 @@ impl CopyDriver {
         let slot = self.slot.take();
         if let Some(copier) = self.copier.take() {
             // Without a thread the clients close here, which only takes longer.
-            let _ = thread::Builder::new().name("zms-copy".to_owned()).spawn(move || drop((copier, slot)));
+            let _ = spawn_detached("zms-copy", move || drop((copier, slot)));
         }
     }
 }
@@ -274,7 +274,7 @@ pub(super) async fn on_thread<T: Send + 'static>(
     call: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, CopyError> {
     let (sender, receiver) = oneshot::channel();
-    let spawned = thread::Builder::new().name("zms-copy".to_owned()).spawn(move || drop(sender.send(call())));
+    let spawned = spawn_detached("zms-copy", move || drop(sender.send(call())));
     spawned.map_err(|error| CopyError::Interrupted(format!("cannot start a thread: {error}")))?;
     receiver.await.map_err(|_| CopyError::Refused("the copier panicked".to_owned()))
 }

@@ -17,7 +17,10 @@ use tokio::{
 };
 
 use super::error::failure;
-use crate::engine::{EngineError, FailureKind};
+use crate::{
+    engine::{EngineError, FailureKind},
+    util::thread::spawn_detached,
+};
 
 /// The thread ends, and cancels its tasks, when this is dropped.
 #[derive(Debug)]
@@ -32,7 +35,7 @@ impl IoThread {
         let (stop, stopped) = oneshot::channel();
         let (started, handle) = crossbeam_channel::bounded(1);
         // The runtime is built on the thread, because dropping it in an async context would panic.
-        let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
+        let thread = spawn_detached(name, move || {
             match Builder::new_current_thread().enable_all().build() {
                 Ok(runtime) => {
                     let _ = started.send(Ok(runtime.handle().clone()));
@@ -44,7 +47,7 @@ impl IoThread {
             }
         })?;
         let runtime = handle.recv().map_err(io::Error::other)??;
-        Ok(Arc::new(Self { runtime, thread: thread.thread().clone(), _stop: stop }))
+        Ok(Arc::new(Self { runtime, thread, _stop: stop }))
     }
 
     /// Returns the thread of all consumers and admin clients. Producers have their own, because they run callbacks on it.

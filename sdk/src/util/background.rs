@@ -1,8 +1,10 @@
 //! Runs blocking queries on a background thread, so that the caller can keep polling.
 
-use std::{io, task::Waker, thread, time::Instant};
+use std::{io, task::Waker, time::Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounded};
+
+use super::thread::spawn_detached;
 
 /// A query that runs on its own thread. Dropping it cancels the query without waiting for the thread.
 ///
@@ -50,7 +52,7 @@ impl<T: Send + 'static> BackgroundQuery<T> {
         let (sender, results) = bounded(capacity);
         let (cancel, cancelled) = bounded(0);
         let sender = ResultSender { results: sender, cancelled, waker: WakeOnDrop(waker) };
-        thread::Builder::new().name(name.to_owned()).spawn(move || query(&sender))?;
+        spawn_detached(name, move || query(&sender))?;
         Ok(Self { results, _cancel_on_drop: cancel })
     }
 

@@ -8,4 +8,5 @@ pub(crate) mod heap;
 pub(crate) mod log_throttle;
 pub(crate) mod panic;
 pub(crate) mod serialize;
+pub(crate) mod thread;
 pub(crate) mod timeout;

@@ -1,14 +1,11 @@
 //! Closes clients in the background.
 
-use std::{
-    thread,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, TryRecvError, bounded};
 use tracing::warn;
 
-use crate::engine::ConsumerClient;
+use crate::{engine::ConsumerClient, util::thread::spawn_detached};
 
 /// Clients that are closing. Each has its own thread, because closing takes many seconds if the cluster is down.
 #[derive(Default)]
@@ -21,7 +18,7 @@ impl ClosingClients {
     /// Closes a client and waits for it until `deadline`. Closing then continues in the background.
     pub(crate) fn close(&mut self, client: Box<dyn ConsumerClient>, deadline: Instant) {
         let (closed, ended) = bounded::<()>(1);
-        let spawned = thread::Builder::new().name("zms-closing".to_owned()).spawn(move || {
+        let spawned = spawn_detached("zms-closing", move || {
             client.close();
             drop(closed);
         });

@@ -14,7 +14,7 @@ use super::{
     state::State,
     task::{Runnable, Sleeper, Task, Wakeup},
 };
-use crate::util::log_throttle::LogThrottle;
+use crate::util::{log_throttle::LogThrottle, thread::spawn_detached};
 
 /// How long a poll thread waits for a task before it ends. Longer than a tick, so that idle tasks keep theirs.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
@@ -94,7 +94,7 @@ impl Scheduler {
 
     fn start_thread(self: &Arc<Self>, name: &str, run: fn(&Arc<Self>)) -> io::Result<()> {
         let scheduler = Arc::clone(self);
-        thread::Builder::new().name(name.to_owned()).spawn(move || run(&scheduler)).map(drop)
+        spawn_detached(name, move || run(&scheduler)).map(drop)
     }
 
     fn run_timer(self: &Arc<Self>) {

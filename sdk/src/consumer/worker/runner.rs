@@ -1,6 +1,6 @@
 //! The worker loop, on a thread or on a Tokio task.
 
-use std::{io, sync::Arc, thread, time::Instant};
+use std::{io, sync::Arc, time::Instant};
 
 use crossbeam_utils::sync::{Parker, Unparker};
 use futures_util::task::AtomicWaker;
@@ -16,6 +16,7 @@ use super::{
     shared::PoolState,
     worker_status::ActiveCall,
 };
+use crate::util::thread::spawn_detached;
 
 /// A task yields to the runtime after this many handler calls, in case none of them awaited.
 const YIELD_AFTER: usize = 64;
@@ -118,7 +119,7 @@ impl<H: BlockingHandler> Runner for Threads<H> {
         // A failed spawn drops its closure, so the worker is handed over only afterwards.
         let (sender, receiver) = crossbeam_channel::bounded::<Box<Worker>>(1);
         let name = format!("{}-{}", self.name, worker.handle.index());
-        let started = thread::Builder::new().name(name).spawn(move || {
+        let started = spawn_detached(name, move || {
             if let Ok(worker) = receiver.recv() {
                 run_thread(worker, &parker, &*handler);
             }

@@ -15,7 +15,6 @@ use std::{
     ops::Deref,
     sync::{Arc, atomic::Ordering},
     task::Waker,
-    thread,
     time::{Duration, Instant},
 };
 
@@ -41,9 +40,12 @@ use super::{
     tiered,
     tokens::TokenCache,
 };
-use crate::engine::{
-    AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, EngineError, FailureKind, Membership,
-    OpenError, Records, Start, TopicId, controlled::Controlled,
+use crate::{
+    engine::{
+        AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, EngineError, FailureKind,
+        Membership, OpenError, Records, Start, TopicId, controlled::Controlled,
+    },
+    util::thread::spawn_detached,
 };
 
 /// How long a member without partitions waits for metadata, during which it is not polled.
@@ -326,8 +328,7 @@ impl Drop for Native {
     fn drop(&mut self) {
         let Some(native) = self.0.take() else { return };
         let context = Arc::clone(native.context());
-        let started =
-            thread::Builder::new().name("zms-consumer-drop".to_owned()).spawn(move || prepare_close(&native));
+        let started = spawn_detached("zms-consumer-drop", move || prepare_close(&native));
         if let Err(error) = started {
             let text = format!("cannot start a thread, so the consumer was closed in place: {error}");
             context.log.warn("drop", &text);

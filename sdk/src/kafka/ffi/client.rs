@@ -22,6 +22,7 @@ use super::{
     timeout::milliseconds,
     token,
 };
+use crate::util::thread::spawn_detached;
 
 /// A kind of client with the context `C`.
 pub(crate) trait Open<C>: Sized {
@@ -148,5 +149,5 @@ pub(crate) fn lacks_default_authorities() -> bool {
 /// Drops clients on a new thread, because destroying one joins its threads.
 pub(crate) fn drop_in_background(clients: impl Send + 'static) {
     // If no thread can be started they are dropped here, which is only slower.
-    let _ = std::thread::Builder::new().name("zms-admin-drop".to_owned()).spawn(move || drop(clients));
+    let _ = spawn_detached("zms-admin-drop", move || drop(clients));
 }

@@ -51,6 +51,7 @@ use crate::{
         ticket_block::TicketBlock,
     },
     message::Message,
+    util::thread::spawn_detached,
 };
 
 /// The flush timeout of a producer that is dropped without `close`.
@@ -124,9 +125,7 @@ impl KafkaProducer {
             stall,
             recalled: RecalledTopics::default(),
         };
-        let thread = thread::Builder::new()
-            .name("zms-producer".to_owned())
-            .spawn(move || poll_thread.run())
+        let thread = spawn_detached("zms-producer", move || poll_thread.run())
             .map_err(|error| settings.unusable(&format!("cannot start the poll thread: {error}")))?;
         Ok(Self {
             cluster: spec.cluster.name.to_string(),
@@ -138,7 +137,7 @@ impl KafkaProducer {
             staging,
             size_limit,
             first_seen: DashMap::new(),
-            poll_thread: thread.thread().id(),
+            poll_thread: thread.id(),
         })
     }
 

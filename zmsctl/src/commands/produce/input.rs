@@ -68,7 +68,7 @@ impl Input {
 /// Reads stdin on a detached thread, because a read from a terminal cannot be interrupted.
 fn stdin_lines() -> mpsc::Receiver<io::Result<Vec<u8>>> {
     let (lines, received) = mpsc::channel(READ_AHEAD);
-    std::thread::spawn(move || {
+    let reader = std::thread::spawn(move || {
         let mut reader = BufReader::new(io::stdin());
         loop {
             let line = read_line(&mut reader);
@@ -78,6 +78,8 @@ fn stdin_lines() -> mpsc::Receiver<io::Result<Vec<u8>>> {
             }
         }
     });
+    // Detaching a thread while it exits can crash the process (glibc bug 19951).
+    std::mem::forget(reader);
     received
 }
 

@@ -132,7 +132,6 @@ impl WebServer {
         thread::Builder::new().name("zmsctl-collect".to_owned()).spawn(move || {
             collect(&runtime, &collectors, &stop);
             runtime.block_on(collectors.close(STOP_TIMEOUT));
-            runtime.shutdown_background();
             let _ = has_stopped.send(());
         })?;
         Ok(Self { running, stopped })
