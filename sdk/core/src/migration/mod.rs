@@ -52,6 +52,7 @@ pub mod failover;
 mod group_record;
 mod growth;
 mod guard;
+mod late_java;
 mod member;
 #[cfg(test)]
 #[cfg(not(loom))]

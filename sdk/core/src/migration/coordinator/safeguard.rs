@@ -71,6 +71,8 @@ pub(crate) enum Safeguard {
     PendingDeliveries,
     /// Outside strict mode, Java producers leave the source before it is closed.
     JavaProducersLeave,
+    /// A Java client that registers after the cutover is notified.
+    LateJavaClients,
     /// End offsets count before the replica lag has passed only if no record awaits replication.
     ReplicatedEnds,
     /// It stays on an unfenced source while Java producers may be flushing.

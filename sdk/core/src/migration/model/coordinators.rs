@@ -453,7 +453,7 @@ impl State {
 
     /// Reads the whole registry atomically. Every resulting write checks the record's version, so reading it
     /// piecewise would add no behaviours.
-    fn observed(&self) -> ObservedState {
+    pub(super) fn observed(&self) -> ObservedState {
         let data = |registered: &Option<_>, java: bool| -> Option<Client> {
             if java { Some(None) } else { registered.clone().map(Some) }
         };

@@ -32,9 +32,10 @@ impl Scenario {
             state.producers.iter().enumerate().filter(|(_, it)| it.java && it.has_session())
         {
             let has_followed = producer.route == Some(state.topic_on());
+            let registered = ChangeId(producer.watches_since.unwrap_or(-1).into());
             response
                 .java_producers
-                .insert(format!("p{who}"), if has_followed { response.topic_changed } else { ChangeId(-1) });
+                .insert(format!("p{who}"), if has_followed { response.topic_changed } else { registered });
         }
         response
     }
@@ -60,7 +61,9 @@ impl Scenario {
         if record.value.write_fence(&super::state::cluster(at)).is_none() {
             state.record_violation("a cluster was closed without a recorded fence");
         }
-        let has_java = state.producers.iter().any(|it| it.java && it.has_session() && it.route == Some(at));
+        // The sends of a producer that registers late fail until it is notified.
+        let mut awaited = state.producers.iter().filter(|it| it.java && !it.registers_late);
+        let has_java = awaited.any(|it| it.has_session() && it.route == Some(at));
         if has_java && record.value.mode != Mode::Strict && record.value.from.as_ref().map(index) == Some(at)
         {
             state.record_violation(CLOSED_UNDER_JAVA);

@@ -11,6 +11,7 @@ mod fences;
 mod growth;
 mod invariants;
 mod java;
+mod late_java;
 mod liveness;
 mod manual_switch;
 mod members;

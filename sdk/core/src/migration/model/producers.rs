@@ -39,6 +39,10 @@ pub(super) struct Send {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Producer {
     pub(super) java: bool,
+    /// A Java client that reads its route before it sets its watch and registers.
+    pub(super) registers_late: bool,
+    /// The version of the topic's entry when such a client registered.
+    pub(super) watches_since: Option<i32>,
     pub(super) status: Status,
     pub(super) part: ProducerParticipant,
     session: u64,
@@ -73,6 +77,8 @@ impl Producer {
     pub(super) fn new(java: bool) -> Self {
         Self {
             java,
+            registers_late: false,
+            watches_since: None,
             status: Status::Off,
             part: ProducerParticipant::new(topic_name(), Duration::ZERO),
             session: 0,
@@ -99,6 +105,14 @@ impl Producer {
         matches!(self.status, Status::Registered | Status::Running)
     }
 
+    pub(super) fn has_watch_event(&self, state: &State) -> bool {
+        if self.registers_late {
+            self.seen.1 != state.version(TOPIC)
+        } else {
+            self.seen != state.topic_seen()
+        }
+    }
+
     fn runs(&self) -> bool {
         matches!(self.status, Status::Running | Status::Lost)
     }
@@ -121,6 +135,8 @@ impl Producer {
 pub(super) enum Event {
     /// Creates its session and registration.
     Registers,
+    /// Reads its route without a watch.
+    ReadsEarly,
     /// Reads and applies a whole view.
     Reads,
     /// Reads one half of a view.
@@ -149,10 +165,11 @@ impl Scenario {
         for (who, producer) in state.producers.iter().enumerate() {
             let mut may = |event: Event| out.push((who, event));
             match producer.status {
+                Status::Off if producer.registers_late && producer.route.is_none() => may(Event::ReadsEarly),
                 Status::Off | Status::Lost => may(Event::Registers),
                 Status::Registered => self.may_read(producer, &mut may),
                 Status::Running => {
-                    if producer.seen != state.topic_seen() || producer.half_read.is_some() {
+                    if producer.has_watch_event(state) || producer.half_read.is_some() {
                         self.may_read(producer, &mut may);
                     }
                     self.running_may(state, producer, &mut may);
@@ -248,11 +265,18 @@ impl Scenario {
     pub(super) fn producer_step(&self, state: &mut State, who: usize, event: &Event) -> bool {
         match event {
             Event::Registers => {
+                let version = state.version(TOPIC);
                 let producer = &mut state.producers[who];
                 producer.session += 1;
                 producer.publish();
                 producer.status = Status::Registered;
+                if producer.registers_late {
+                    producer.status = Status::Running;
+                    producer.seen = (None, version);
+                    producer.watches_since = version;
+                }
             }
+            Event::ReadsEarly => state.producers[who].route = Some(state.topic_on()),
             Event::Acknowledges => state.producers[who].publish(),
             Event::Reads => self.read_topic(state, who),
             Event::ReadsHalf => self.read_half(state, who),

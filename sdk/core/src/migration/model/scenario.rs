@@ -32,6 +32,8 @@ pub(super) struct Scenario {
     pub(super) late_producers: Set,
     pub(super) java_producers: Set,
     pub(super) offline_producers: Set,
+    /// A Java producer that starts late reads its route before it registers.
+    pub(super) java_registers_late: bool,
     /// The producers that report no acknowledged ranges: those of version 0.1.0, or with `acks=0`.
     pub(super) producers_without_ranges: Set,
     pub(super) quiet: QuietPeriod,
@@ -110,6 +112,7 @@ impl Default for Scenario {
             late_producers: 0,
             java_producers: 0,
             offline_producers: 0,
+            java_registers_late: false,
             producers_without_ranges: 0,
             quiet: QuietPeriod::Zero,
             messages: 1,
@@ -174,6 +177,8 @@ pub(super) enum Action {
     Replicates(usize, usize),
     /// A cluster applies a request for partitions.
     AddsPartitions(usize),
+    /// The driver notifies the Java clients that have registered since the last change of their entry.
+    NotifyJava,
     StraySend,
     DelayedSend,
     DelayExpires,
@@ -226,6 +231,7 @@ impl Action {
             Self::LateSendIsLost(_)
             | Self::Replicates(..)
             | Self::AddsPartitions(_)
+            | Self::NotifyJava
             | Self::DelayExpires
             | Self::RetryIsHandled
             | Self::QuietPeriodPasses
@@ -321,6 +327,9 @@ impl Scenario {
             state.brokers[A].high[0] += 1;
         }
         state.brokers[B].commits[0] = self.old_commit.map(|offset| (offset, None));
+        for who in (0..self.producers).filter(|who| is_in(self.java_producers & self.late_producers, *who)) {
+            state.producers[who].registers_late = self.java_registers_late;
+        }
         self.start_clients(&mut state);
         let mut state = self.advance_to_first_phase(state);
         if self.down {
@@ -395,6 +404,7 @@ impl Model for Scenario {
         actions.extend(of_coordinators.into_iter().map(|(who, event)| Action::Coordinator(who, event)));
         actions.extend(state.deletion_events().into_iter().map(Action::Deletion));
         actions.extend(state.unregistered_sends());
+        actions.extend(state.notice_for_java().map(|_| Action::NotifyJava));
         for (send, (_, at)) in state.late_sends.iter().enumerate() {
             actions.push(Action::LateSendIsLost(send));
             let is_dead = state.down && *at == A;
@@ -448,6 +458,7 @@ impl Model for Scenario {
             }
             Action::Replicates(at, partition) => next.brokers[*at].high[*partition] += 1,
             Action::AddsPartitions(at) => next.brokers[*at].add_partitions(),
+            Action::NotifyJava => drop(next.commit(&state.notice_for_java()?)),
             Action::StraySend => self.send_stray(&mut next),
             Action::DelayedSend => next.send_delayed(),
             Action::DelayExpires => self.deliver_delayed(&mut next),
@@ -478,6 +489,7 @@ impl Model for Scenario {
         }
         self.forget_commit_tags(&mut next);
         next.check_state();
+        next.check_late_java();
         self.after_outage_step(&mut next);
         if let Some(expected) = self.expects {
             next.wrong.retain(|wrong| wrong.starts_with(expected));
