@@ -22,6 +22,7 @@ use super::{
     error::MigrationError,
     group_timer::GroupTimer,
     grow::request_partitions,
+    late_java,
     migrator::Migrator,
     options::{MigrationOptions, PreflightScope},
     pause_timer::PauseTimer,
@@ -64,6 +65,9 @@ pub(super) struct Driver {
     standbys: Standbys,
     /// When a Java group last finished or began waiting for its backlog, and whether it has one.
     java_wait: Option<(Instant, bool)>,
+    is_open_to_java: bool,
+    /// Whether the cutover has happened, and the topic can have Java clients.
+    notifies_java: watch::Sender<bool>,
     warnings: Vec<Warning>,
     /// The number of consecutive write conflicts.
     conflicts: u32,
@@ -96,6 +100,8 @@ impl Driver {
             warnings: Vec::new(),
             standbys: Standbys::default(),
             java_wait: None,
+            is_open_to_java: false,
+            notifies_java: watch::Sender::new(false),
             conflicts: 0,
             grow_rounds: 0,
             is_outdated: false,
@@ -113,13 +119,28 @@ impl Driver {
         migrator: Migrator,
     ) -> Result<MigrationReport, MigrationError> {
         let progress = self.progress.clone();
-        let report = self.run().await;
+        let shared = Arc::clone(&self.shared);
+        let topic = self.topic.clone();
+        let notices = Box::pin(late_java::keep_notifying(&shared, &topic, self.notifies_java.subscribe()));
+        let report = tokio::select! {
+            biased;
+            report = self.run() => report,
+            never = notices => match never {},
+        };
         let has_nothing_to_verify = self.is_abort() || self.coordinator.is_growing() || self.is_outdated;
+        let may_have_java = self.is_open_to_java;
         std::mem::take(&mut self.standbys).leave().await;
         drop(self);
         let report = report?;
         migrator.unseal_dead_letters(&report.topic).await?;
-        if has_nothing_to_verify { Ok(report) } else { migrator.verified(report, &progress).await }
+        if has_nothing_to_verify {
+            return Ok(report);
+        }
+        // The verification names the clients that this does not reach.
+        if may_have_java && let Err(error) = Box::pin(late_java::notify(&shared, &topic)).await {
+            tracing::debug!(%topic, %error, "cannot notify late Java clients");
+        }
+        migrator.verified(report, &progress).await
     }
 
     fn is_abort(&self) -> bool {
@@ -214,6 +235,9 @@ impl Driver {
                     self.coordinator.found_acked_ranges(ranges);
                     self.observe_pause(state.migration());
                     self.group_timer.observe(&state);
+                    self.is_open_to_java = state.is_open_to_java();
+                    let is_after_cutover = state.migration().is_some_and(Record::is_after_cutover);
+                    self.notifies_java.send_replace(self.is_open_to_java && is_after_cutover);
                     self.standbys.expire(&state);
                     if is_draining(&state) && self.join_java_groups(&state).await {
                         continue;

@@ -74,6 +74,7 @@ mod handle;
 mod history;
 mod inventory;
 mod json;
+mod late_java;
 mod migrator;
 mod node_cache;
 mod options;

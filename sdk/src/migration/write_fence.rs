@@ -14,7 +14,10 @@ use zms_core::{
     },
 };
 
-use super::clusters::Clusters;
+use super::{
+    clusters::Clusters,
+    late_java::{cutover_change, last_change},
+};
 use crate::engine::{EngineError, FailureKind, migration::MigrationClient};
 
 /// The record's state of the fence on one cluster.
@@ -118,23 +121,15 @@ impl Clusters {
             self.query(&cluster, move |client, timeout| client.fence_support(&name, &query, timeout));
         let Some(support) = support.await? else { return Ok(None) };
         let mut response = FenceResponse::new(support);
-        let changed = |path: String| async move {
-            let node = self.registry.read(&path).await.map_err(registry_error)?;
-            Ok::<_, EngineError>(node.map(|node| node.changed))
-        };
         // A Java client never writes to its registration, so the node's last change is its creation.
         for name in java_producers(state) {
-            let created = changed(format!("{}/{name}", path::topic(topic))).await?;
+            let path = format!("{}/{name}", path::topic(topic));
+            let created = last_change(&self.registry, &path).await.map_err(registry_error)?;
             response.java_producers.extend(created.map(|created| (name.to_owned(), created)));
         }
         if !response.java_producers.is_empty() {
-            response.topic_changed = changed(path::topic(topic)).await?.unwrap_or_default();
-            // ZMS's console may have rewritten the entry since the cutover.
-            if state.marks.content().is_some_and(|offsets| !offsets.value.drain_to.is_empty())
-                && let Some(offsets_changed) = changed(path::migration_offsets(topic)).await?
-            {
-                response.topic_changed = response.topic_changed.min(offsets_changed);
-            }
+            response.topic_changed =
+                cutover_change(&self.registry, topic, state).await.map_err(registry_error)?;
         }
         Ok(Some(response))
     }

@@ -210,6 +210,14 @@ pub trait Registry: Send + Sync + fmt::Debug + 'static {
         Box::pin(async { Ok(None) })
     }
 
+    /// Returns when a node was created, in Unix milliseconds by the store's clock; by default `None`, for a
+    /// store that cannot tell.
+    #[doc(hidden)]
+    fn created_at_ms<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<u64>, RegistryError>> {
+        let _ = path;
+        Box::pin(async { Ok(None) })
+    }
+
     /// Returns whether a node has ever had a child; by default `false`, for a store that cannot tell.
     #[doc(hidden)]
     fn has_had_children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<bool, RegistryError>> {

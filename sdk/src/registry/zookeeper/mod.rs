@@ -206,6 +206,10 @@ impl Registry for ZooKeeper {
         Box::pin(async move { self.with_timeout(self.sender()?.created(path)).await })
     }
 
+    fn created_at_ms<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<u64>, RegistryError>> {
+        Box::pin(async move { self.with_timeout(self.sender()?.created_at_ms(path)).await })
+    }
+
     fn has_had_children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<bool, RegistryError>> {
         Box::pin(async move { self.with_timeout(self.sender()?.has_had_children(path)).await })
     }

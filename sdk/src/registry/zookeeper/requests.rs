@@ -95,6 +95,12 @@ impl RequestSender {
         Ok(stat.map(|stat| ChangeId(stat.czxid)))
     }
 
+    pub(super) async fn created_at_ms(&self, path: &str) -> Result<Option<u64>, RegistryError> {
+        check_path(path)?;
+        let stat = self.client.check_stat(path).await.map_err(|error| translate(path, error))?;
+        Ok(stat.and_then(|stat| stat.ctime.try_into().ok()))
+    }
+
     pub(super) async fn has_had_children(&self, path: &str) -> Result<bool, RegistryError> {
         check_path(path)?;
         let stat = self.client.check_stat(path).await.map_err(|error| translate(path, error))?;

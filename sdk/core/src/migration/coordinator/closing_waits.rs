@@ -12,7 +12,8 @@ use crate::{
 };
 
 /// How long the end offsets behind a fence must be stable. A broker checks a request and appends it in two
-/// steps, so a request that has just passed the check is appended after the fence is confirmed.
+/// steps, so a request that has just passed the check is appended after the fence is confirmed. A broker in
+/// `ZooKeeper` mode also reports a config before it enforces it.
 const APPEND_TIME: Duration = Duration::from_secs(3);
 
 /// The reason why no response of the brokers can end a wait.
@@ -21,7 +22,7 @@ const APPEND_TIME: Duration = Duration::from_secs(3);
 pub enum TimerReason {
     /// The source has no fence that rejects every record.
     AcceptsWrites,
-    /// A Java client is unregistered while it restarts, and can miss a change of its entry then.
+    /// A Java client is unregistered while it starts or restarts, and can miss a change of its entry then.
     JavaClients,
     /// A broadcast instance reads the source only if it runs during the migration.
     BroadcastGroup,
@@ -31,7 +32,7 @@ impl fmt::Display for TimerReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::AcceptsWrites => "no fence keeps every producer from writing to the source",
-            Self::JavaClients => "Java clients do not confirm their switch",
+            Self::JavaClients => "Java clients can use the topic, and do not confirm their switch",
             Self::BroadcastGroup => "a broadcast instance that is restarting must still read the source",
         })
     }
@@ -72,7 +73,7 @@ impl ClosingWaits {
             _ => None,
         };
         let linger = lag
-            .or(has_java.then_some(TimerReason::JavaClients))
+            .or((has_java || state.is_open_to_java()).then_some(TimerReason::JavaClients))
             .or(has_broadcast.then_some(TimerReason::BroadcastGroup));
         Self { lag, linger }
     }
