@@ -2,6 +2,7 @@
 
 mod consumers;
 mod history;
+mod late_java;
 mod late_records;
 mod observer;
 mod source_fence;
@@ -351,6 +352,7 @@ impl<'a> Migration<'a> {
         }
         checks.extend(late);
         checks.extend(unregistered);
+        checks.extend(late_java::checks(self).await);
         checks.extend(history::check(self).await);
         for check in &mut checks {
             // No flag overrides a result after the fact, so the risk is not passed on.

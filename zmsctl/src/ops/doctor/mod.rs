@@ -8,6 +8,7 @@ pub(crate) mod finding;
 mod java_entries;
 mod java_settings;
 mod kafka;
+mod late_java;
 mod limits;
 mod links;
 mod load;
@@ -63,6 +64,7 @@ impl Request {
         );
         findings.extend(copies.into_iter().chain(defaults));
         findings.extend(java_settings::check(&admin, &snapshot).await);
+        findings.extend(Box::pin(late_java::check(context, &snapshot)).await?);
         findings.extend(migration::check(context, &snapshot, self, &responding).await?);
         findings.extend(Box::pin(standby::check(context, &snapshot, &responding)).await?);
         findings.sort_by(|one, other| (one.severity, &one.subject).cmp(&(other.severity, &other.subject)));

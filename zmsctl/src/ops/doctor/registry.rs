@@ -226,7 +226,7 @@ fn group(name: &str, meta: &GroupMeta, snapshot: &RegistrySnapshot) -> Vec<Findi
     if meta.suspend {
         findings.push(
             Finding::note(&subject, "is suspended")
-                .means("its consumers are paused")
+                .means("its consumers are paused, except ZMS's Java consumers")
                 .action(format!("`zmsctl group set {} --suspend false` resumes it", shell_quoted(name))),
         );
     }

@@ -24,6 +24,8 @@ pub(super) struct RegistrySnapshot {
     pub(super) groups: Entries<GroupMeta>,
     /// The running migrations, by topic.
     pub(super) migrations: BTreeMap<String, MigrationRecord>,
+    /// The other migration records, by topic.
+    pub(super) idle_records: BTreeMap<String, MigrationRecord>,
     pub(super) scope: Scope,
 }
 
@@ -146,10 +148,9 @@ impl RegistrySnapshot {
         for name in self.scope.topics.clone() {
             let Ok(topic) = TopicName::new(&name) else { continue };
             let record = admin.migration(&topic).await;
-            if let Some(record) = or_finding(&path::migration(&topic), record, findings)?.flatten()
-                && record.is_running()
-            {
-                self.migrations.insert(name, record);
+            if let Some(record) = or_finding(&path::migration(&topic), record, findings)?.flatten() {
+                let records = if record.is_running() { &mut self.migrations } else { &mut self.idle_records };
+                records.insert(name, record);
             }
         }
         Ok(())

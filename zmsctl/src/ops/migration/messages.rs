@@ -138,6 +138,11 @@ pub(crate) fn remedy_in_phase(progress: &MigrationProgress, blocker: &Blocker) -
             "stop that producer, or zmsctl migrate abort {topic} and use --accept-unordered-clients"
         ));
     }
+    if progress.phase != Phase::Idle && matches!(blocker, Blocker::Legacy { .. }) {
+        return Some(format!(
+            "a running migration keeps its flags, so first run zmsctl migrate abort {topic}"
+        ));
+    }
     let check = remedy(topic, blocker)?;
     let cluster = match blocker {
         Blocker::NoAnswer { fact, .. } => fact.cluster(),

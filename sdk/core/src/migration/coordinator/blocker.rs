@@ -697,7 +697,7 @@ impl fmt::Display for Warning {
             ),
             Self::WillBeOpened { cluster } => write!(f, "the topic is closed on {cluster} and will be opened"),
             Self::UnknownIdentity { cluster } => write!(f, "the id of cluster {cluster} is not known"),
-            Self::Suspended { group } => write!(f, "group {group} is suspended: the migration will wait for it"),
+            Self::Suspended { group } => write!(f, "group {group} is suspended: the migration will wait for any backlog"),
             Self::WillRest { left } => {
                 write!(f, "the last migration has just ended: this one will wait {} before it starts", short(*left))
             }

@@ -1,0 +1,30 @@
+//! Finds the Java clients that a migration may have left on its source.
+
+use futures_util::{StreamExt, stream};
+use zms_sdk::{TopicName, admin::Format, migration::Check};
+
+use super::{finding::Finding, snapshot::RegistrySnapshot};
+use crate::{context::Context, error::CommandError, ops::CONCURRENCY};
+
+pub(super) async fn check(
+    context: &Context,
+    snapshot: &RegistrySnapshot,
+) -> Result<Vec<Finding>, CommandError> {
+    let migrator = &context.migrator().await?;
+    let has_moved = |name: &&String| {
+        snapshot.topic(name).is_some_and(|entry| entry.format() == Format::Properties)
+            && snapshot.idle_records[*name].to.is_some()
+    };
+    let topics: Vec<_> =
+        snapshot.idle_records.keys().filter(has_moved).filter_map(|name| TopicName::new(name).ok()).collect();
+    let checks = stream::iter(topics).map(|topic| async move {
+        let finding = |check: Check| {
+            Finding::warning(format!("topic {topic}"), check.detail)
+                .means("the sends of such a producer fail or reach no group, and such a consumer receives nothing")
+                .action(check.remedy.unwrap_or_default())
+        };
+        Ok(migrator.check_java_clients(&topic).await?.into_iter().map(finding).collect())
+    });
+    let results: Vec<Result<Vec<_>, CommandError>> = checks.buffered(CONCURRENCY).collect().await;
+    Ok(results.into_iter().collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect())
+}
