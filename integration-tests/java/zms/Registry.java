@@ -68,6 +68,7 @@ final class Registry implements AutoCloseable {
         };
         String node = "%s/%s||%s||1.0.0||%s||%d"
                 .formatted(route.path(), ADDRESS, instance, LocalDateTime.now(), randomId());
+        Service.stallBeforeRegistration();
         client.subscribeDataChanges(route.path(), listener);
         client.createEphemeral(node);
         return () -> {

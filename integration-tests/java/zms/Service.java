@@ -1,5 +1,6 @@
 package zms;
 
+import java.io.File;
 import java.io.IOException;
 import java.io.OutputStream;
 import java.util.concurrent.Executors;
@@ -7,6 +8,7 @@ import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.locks.LockSupport;
 
 /**
  * A stand-in for a service that uses ZMS's Java client.
@@ -45,10 +47,27 @@ public final class Service {
         }
     }
 
+    /**
+     * Waits until the file in the property {@code stallWhile} is deleted. ZMS's client has the same gap between reading
+     * its route and watching it, for as long as it takes to open its broker client.
+     */
+    static void stallBeforeRegistration() {
+        File file = new File(System.getProperty("stallWhile", ""));
+        if (file.isFile()) {
+            System.out.println("ready");
+            while (file.isFile()) {
+                LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(10));
+            }
+        }
+    }
+
     private static void produce(Producer producer) throws IOException, InterruptedException {
         String name = System.getProperty("name");
         long interval = TimeUnit.SECONDS.toNanos(1) / Integer.getInteger("rate");
         AtomicLong sent = new AtomicLong();
+        if (!System.getProperty("stallWhile", "").isEmpty()) {
+            producer.send(name, sent.getAndIncrement());
+        }
         ScheduledExecutorService clock = Executors.newSingleThreadScheduledExecutor();
         clock.scheduleAtFixedRate(() -> producer.send(name, sent.getAndIncrement()), 0, interval, TimeUnit.NANOSECONDS);
         awaitEndOfInput();

@@ -1,6 +1,6 @@
 //! The stand-in for a service that uses ZMS's Java client.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ pub struct ZmsService {
     rate: u32,
     is_ordered: bool,
     dies_at_restart: bool,
+    stalls_while: PathBuf,
 }
 
 impl ZmsService {
@@ -36,7 +37,14 @@ impl ZmsService {
 
     fn new(arguments: [&str; 3]) -> Self {
         let (arguments, name) = (arguments.map(str::to_owned), Shared::unique("java"));
-        Self { arguments, name, rate: 100, is_ordered: false, dies_at_restart: false }
+        Self {
+            arguments,
+            name,
+            rate: 100,
+            is_ordered: false,
+            dies_at_restart: false,
+            stalls_while: PathBuf::new(),
+        }
     }
 
     /// Sets the name that the producer writes into its messages. Registrations always use ZMS's fixed names.
@@ -60,6 +68,12 @@ impl ZmsService {
         Self { dies_at_restart: true, ..self }
     }
 
+    /// Makes the client read its route, and then wait with its watch and its registration until `file` is
+    /// deleted. [`start`](Self::start) returns once the route has been read.
+    pub fn stalls_while(self, file: &Path) -> Self {
+        Self { stalls_while: file.to_owned(), ..self }
+    }
+
     /// Returns the command for [`ProcessWorkload::launch`](crate::multiprocess::ProcessWorkload::launch).
     pub fn command(&self, journal: &Path) -> Command {
         let properties = [
@@ -67,6 +81,7 @@ impl ZmsService {
             format!("rate={}", self.rate),
             format!("ordered={}", self.is_ordered),
             format!("diesAtRestart={}", self.dies_at_restart),
+            format!("stallWhile={}", self.stalls_while.display()),
         ];
         let mut java = super::command_with_properties(KafkaVersion::V2_2, "zms.Service", &properties);
         java.args(&self.arguments).arg(journal);

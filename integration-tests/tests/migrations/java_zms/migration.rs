@@ -13,7 +13,7 @@ use zms_integration_tests::{
 use zms_sdk::{kafka::KafkaEngine, spi::MigrationEngine};
 
 /// Creates a topic and a group of the same name that Java clients can use.
-fn deployment(source: &KafkaCluster, options: &str) -> Deployment<'static> {
+pub(super) fn deployment(source: &KafkaCluster, options: &str) -> Deployment<'static> {
     let fixture = Deployment::empty();
     for (name, cluster) in [("a", source), ("b", Shared::get().b())] {
         fixture.done(&format!(
@@ -26,7 +26,7 @@ fn deployment(source: &KafkaCluster, options: &str) -> Deployment<'static> {
     fixture
 }
 
-fn producer(fixture: &Deployment<'_>) -> RunningService {
+pub(super) fn producer(fixture: &Deployment<'_>) -> RunningService {
     let producer = ZmsService::producer(&fixture.operator.registry, &fixture.topic).start();
     await_that("the producer sends", || !producer.acknowledged().is_empty());
     producer
@@ -41,13 +41,13 @@ fn start_with_long_lag(fixture: &Deployment<'_>, options: &str) -> Background {
     fixture.background(&format!("topic migrate $T --to b --legacy --replica-lag 30m {options}"))
 }
 
-fn await_target(consumer: &RunningService) {
+pub(super) fn await_target(consumer: &RunningService) {
     await_that("the consumer reads the target", || {
         consumer.handled().iter().any(|event| event.cluster == "b")
     });
 }
 
-fn await_all_handled(producer: &RunningService, consumer: &RunningService) {
+pub(super) fn await_all_handled(producer: &RunningService, consumer: &RunningService) {
     let records = |events: Vec<Event>| -> BTreeSet<_> {
         events.into_iter().map(|event| (event.cluster, event.partition, event.offset)).collect()
     };

@@ -3,6 +3,7 @@
 mod all_defaults;
 mod console;
 mod entries;
+mod late_clients;
 mod migration;
 mod mixed_groups;
 mod monitoring;
