@@ -1,6 +1,9 @@
 //! The filters of `topic list` and `group list`, and the numbers that they read from the brokers.
 
-use std::collections::{BTreeMap, HashMap};
+use std::{
+    collections::{BTreeMap, HashMap},
+    ops::Add,
+};
 
 use clap::Args;
 use zms_sdk::{ClusterName, admin::Entry};
@@ -8,7 +11,7 @@ use zms_sdk::{ClusterName, admin::Entry};
 use crate::{
     context::Context,
     error::CommandError,
-    ops::metrics::{Brokers, Target},
+    ops::metrics::{Brokers, Target, Unknown},
     output::print::note,
     pattern,
     text::first_few,
@@ -23,7 +26,7 @@ pub(crate) struct ListArgs {
     cluster: Option<ClusterName>,
     /// Read only the registry, and leave the brokers' numbers unknown.
     #[arg(long)]
-    no_broker_checks: bool,
+    pub(crate) no_broker_checks: bool,
 }
 
 impl ListArgs {
@@ -43,23 +46,27 @@ impl ListArgs {
         entries
     }
 
-    /// Returns each topic's partition count or each group's lag. Leaves out those that cannot be read, and
-    /// warns once for each cluster.
-    pub(crate) async fn count(
+    /// Returns the sum of `read`'s results for each name. Leaves out those that cannot be read, and warns
+    /// once for each cluster.
+    pub(crate) async fn count<T: Copy + Default + Add<Output = T>>(
         &self,
         context: &Context,
         what: &str,
         targets: &[Target],
-    ) -> Result<HashMap<String, i64>, CommandError> {
+        read: impl AsyncFnOnce(&Brokers) -> Vec<Result<T, Unknown>>,
+    ) -> Result<HashMap<String, T>, CommandError> {
         let mut counts = HashMap::new();
         if self.no_broker_checks {
             return Ok(counts);
         }
         let brokers = Brokers::new(context.admin().await?, context.timeout());
         let mut unknown = BTreeMap::<_, (String, Vec<&str>)>::new();
-        for (target, count) in targets.iter().zip(brokers.count(targets).await) {
+        for (target, count) in targets.iter().zip(read(&brokers).await) {
             match count {
-                Ok(count) => *counts.entry(target.name().to_owned()).or_default() += count,
+                Ok(count) => {
+                    let sum: &mut T = counts.entry(target.name().to_owned()).or_default();
+                    *sum = *sum + count;
+                }
                 Err(error) => {
                     let (_, names) = unknown.entry(target.cluster()).or_insert((error.reason, Vec::new()));
                     names.push(target.name());

@@ -1,4 +1,4 @@
-//! Reads a consumer group's committed offsets and computes its lag.
+//! Reads a consumer group's committed offsets.
 
 use std::{
     collections::BTreeMap,
@@ -14,6 +14,7 @@ use zms_sdk::{
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// A group's committed offsets on a topic, with the log range of each partition.
+#[derive(Debug, Clone)]
 pub(crate) struct GroupOffsets {
     pub(crate) committed: BTreeMap<i32, i64>,
     pub(crate) logs: Vec<LogRange>,
@@ -30,17 +31,6 @@ impl GroupOffsets {
         let committed = retry_coordinator_lookup(timeout, || client.committed(group, topic, timeout))?;
         let committed = committed.into_iter().map(|it| (it.partition, it.offset)).collect();
         Ok(Self { committed, logs: client.log_ranges(topic, timeout)? })
-    }
-
-    /// Returns the total lag of all partitions.
-    pub(crate) fn lag(&self) -> i64 {
-        (0..).zip(&self.logs).map(|(partition, log)| self.partition_lag(partition, *log)).sum()
-    }
-
-    /// Deleted records do not count. Without a committed offset, the whole log does.
-    pub(crate) fn partition_lag(&self, partition: i32, log: LogRange) -> i64 {
-        let from = self.committed.get(&partition).copied().unwrap_or(log.low).max(log.low);
-        (log.high - from).max(0)
     }
 
     pub(crate) fn committed_sum(&self) -> i64 {

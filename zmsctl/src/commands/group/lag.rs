@@ -8,16 +8,18 @@ use crate::{
     context::Context,
     error::CommandError,
     ops::{
-        lag::TopicLag,
+        lag::{Lag, TopicLag},
+        metrics::Brokers,
         offsets::broadcast_notice,
         unhandled::{Counter, Unhandled},
     },
-    output::{print::note, view::View},
+    output::{
+        print::note,
+        view::{View, list},
+    },
 };
 
 const COLUMNS: &[&str] = &["partition", "committed", "end", "lag", "member", "clientId", "host"];
-const TOPIC_COLUMNS: &[&str] =
-    &["topic", "partition", "committed", "end", "lag", "member", "clientId", "host"];
 
 pub(crate) async fn run(
     context: &Context,
@@ -30,15 +32,23 @@ pub(crate) async fn run(
     if group.broadcast {
         note(&broadcast_notice(&name));
     }
-    let mut rows = Vec::new();
-    for view in group.per_topic() {
-        let cluster = cluster.clone().unwrap_or(view.cluster);
-        let lag = TopicLag::read(admin, name.clone(), view.topic.clone(), cluster.clone(), timeout).await?;
-        lag.warning.iter().for_each(|warning| note(warning));
-        note(&format!("topic {} on cluster {cluster}: total lag {}", view.topic, lag.total));
-        rows.extend(lag.rows);
+    let lags = Brokers::new(admin.clone(), timeout).group_lags((&name, &group), cluster.as_ref()).await?;
+    for (view, lag) in group.per_topic().iter().zip(&lags) {
+        lag.warnings().for_each(|warning| note(&warning));
+        let clusters: Vec<_> = lag.parts.iter().map(|part| part.cluster.as_str()).collect();
+        let noun = if clusters.len() == 1 { "cluster" } else { "clusters" };
+        note(&format!(
+            "topic {} on {noun} {}: total lag {}",
+            view.topic,
+            clusters.join(" and "),
+            lag.total()
+        ));
     }
-    let columns = if group.has_several_topics() { TOPIC_COLUMNS } else { COLUMNS };
+    let mut rows: Vec<_> = lags.iter().flat_map(TopicLag::rows).collect();
+    let places =
+        [("topic", group.has_several_topics()), ("cluster", lags.iter().any(|it| it.parts.len() > 1))];
+    let places = places.into_iter().filter_map(|(column, differs)| differs.then_some(column));
+    let columns: Vec<_> = places.chain(COLUMNS.iter().copied()).collect();
     for unhandled in Counter::new(context).await?.hurried().count(context, &[(name, group)]).await {
         for line in describe(&unhandled) {
             note(&line);
@@ -48,7 +58,9 @@ pub(crate) async fn run(
             unhandled.add_to(row);
         }
     }
-    Ok(View::Many { columns, rows })
+    let mut lines = rows.clone();
+    lines.iter_mut().for_each(Lag::mark);
+    Ok(View::Report { text: list(&columns, &lines), value: rows.into(), failure: None })
 }
 
 /// Returns a line for the retries and one for the dead letters, if the group has such topics, and warnings.

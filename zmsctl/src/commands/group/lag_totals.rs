@@ -18,6 +18,7 @@ use crate::{
     context::Context,
     error::CommandError,
     ops::{
+        lag::Lag,
         metrics::Brokers,
         problem::PROBLEM,
         unhandled::{self, Counter, Figure, Unhandled},
@@ -68,6 +69,7 @@ pub(crate) async fn run(
         note(&format!("warning: {problem}"));
     }
     let mut lines = rows.clone();
+    lines.iter_mut().for_each(Lag::mark);
     for (row, line) in rows.iter_mut().zip(&mut lines) {
         if let Some(unhandled) = row["group"].as_str().and_then(|name| figures.get(name)) {
             unhandled.add_to(row);
@@ -109,8 +111,7 @@ async fn row(
     entry: Entry<GroupMeta>,
     cluster: Option<&ClusterName>,
 ) -> (Value, Option<CommandError>) {
-    let mut row =
-        json!({ "group": entry.name, "topic": null, "cluster": null, "broadcast": null, "lag": null });
+    let mut row = json!({ "group": entry.name, "topic": null, "cluster": null, "broadcast": null, "lag": null, "lagBound": null });
     if let Ok(Some(group)) = &entry.meta {
         row["topic"] = super::topics_of(group).into();
         row["cluster"] = cluster.map_or_else(|| super::clusters_of(group), ClusterName::to_string).into();
@@ -121,7 +122,7 @@ async fn row(
     }
     match async { brokers.progress(&GroupName::new(&entry.name)?, cluster).await }.await {
         Ok(progress) => {
-            row["lag"] = progress.lag.into();
+            Lag::add_to(Some(progress.lag), &mut row);
             (row, None)
         }
         Err(failure) => {

@@ -1,10 +1,19 @@
 //! `zmsctl group list`.
 
 use clap::Args;
+use futures_util::{StreamExt, stream};
 use zms_sdk::{GroupName, TopicName};
 
 use crate::{
-    context::Context, error::CommandError, listing::ListArgs, ops::metrics::Target, output::view::View,
+    context::{Context, Output},
+    error::CommandError,
+    listing::ListArgs,
+    ops::{
+        CONCURRENCY,
+        lag::{Bound, Lag},
+        metrics::{Brokers, Target},
+    },
+    output::view::View,
 };
 
 const COLUMNS: &[&str] =
@@ -43,21 +52,25 @@ impl GroupListArgs {
             let has_topic = self.topic.as_ref().is_none_or(|topic| group.topic_names().contains(topic));
             has_topic && (self.min_lag.is_none() || !group.broadcast)
         });
-        let mut targets = Vec::new();
-        for entry in &entries {
-            if let (Ok(name), Ok(Some(group))) = (GroupName::new(&entry.name), &entry.meta)
-                && !group.broadcast
-            {
-                targets
-                    .extend(group.per_topic().into_iter().map(|it| Target::listed_group(name.clone(), it)));
-            }
-        }
-        let lags = self.list.count(context, "lags", &targets).await?;
+        let groups = entries.iter().filter(|_| !self.list.no_broker_checks).filter_map(|entry| {
+            let group = entry.meta.as_ref().ok()?.clone().filter(|group| !group.broadcast)?;
+            Some(Target::group(&admin, GroupName::new(&entry.name).ok()?, group))
+        });
+        let targets: Vec<_> = stream::iter(groups.collect::<Vec<_>>()).buffered(CONCURRENCY).concat().await;
+        let read = async |brokers: &Brokers| {
+            brokers.lags(&targets).await.into_iter().map(|lag| Ok(lag?.total())).collect()
+        };
+        let lags = self.list.count(context, "lags", &targets, read).await?;
         let least = i64::from(self.min_lag.unwrap_or(0));
-        entries.retain(|entry| lags.get(&entry.name).is_none_or(|lag| *lag >= least));
+        let may_reach =
+            |lag: &Lag| lag.count >= least || matches!(lag.bound, Some(Bound::AtLeast | Bound::About));
+        entries.retain(|entry| lags.get(&entry.name).is_none_or(may_reach));
         Ok(View::entries(COLUMNS, &entries, |name, group| {
             let mut row = super::json(name, group);
-            row["lag"] = lags.get(name).copied().into();
+            Lag::add_to(lags.get(name).copied(), &mut row);
+            if context.output() == Output::Table {
+                Lag::mark(&mut row);
+            }
             row
         }))
     }

@@ -82,14 +82,14 @@ pub(crate) enum Command {
     /// List the groups, with their lag.
     #[command(after_help = list::EXAMPLES)]
     List(list::GroupListArgs),
-    /// Show a group's committed offset, lag and consumer for each partition. Without a committed offset, the whole log
-    /// counts as lag. Also shows the group's waiting retries and its unreplayed dead letters, from all
-    /// clusters.
+    /// Show a group's committed offset, lag and consumer for each partition, on both clusters during a
+    /// migration. Without a committed offset, the whole log counts as lag. Also shows the group's waiting
+    /// retries and its unreplayed dead letters, from all clusters.
     #[command(after_help = LAG_EXAMPLES)]
     Lag {
         /// The group name. With the wildcards *, ? or [a-z], the total lag of each matching group is shown.
         name: GroupName,
-        /// Query this cluster instead of the group's, for example the source of a migration.
+        /// Query only this cluster, for example the source of a migration.
         #[arg(long)]
         cluster: Option<ClusterName>,
     },

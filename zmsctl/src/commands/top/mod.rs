@@ -109,9 +109,11 @@ impl TopArgs {
             tables = self.tables(&Snapshot::collect(sampler, &self.filter).await?, reader);
         }
         tables.offset_problems.values().for_each(|problem| note(problem));
+        let value = tables.json();
+        let tables = tables.marked();
         let text =
             format!("{}\n{}", list(TOPIC_COLUMNS, &tables.topics), list(GROUP_COLUMNS, &tables.groups));
-        Ok(View::Report { value: tables.json(), text, failure: None })
+        Ok(View::Report { value, text, failure: None })
     }
 
     /// Prints one JSON line per refresh, until stdout is closed or a signal arrives.
@@ -160,7 +162,7 @@ impl TopArgs {
         let ended = loop {
             let stats = reader.snapshot();
             let rows = Rows::new(&snapshots.borrow(), &stats, &reader.problems(), &screen.filter);
-            let tables = Tables::from(rows).sorted(screen.sort, screen.is_reversed);
+            let tables = Tables::from(rows).sorted(screen.sort, screen.is_reversed).marked();
             if let Err(error) = terminal.draw(|frame| screen.draw(frame, &tables, &sanitize(address))) {
                 break Err(terminal_error(&error));
             }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::ops::metrics::rows::Rows;
+use crate::ops::{lag::Lag, metrics::rows::Rows};
 
 pub(super) const TOPIC_COLUMNS: &[&str] =
     &["topic", "cluster", "instances", "rate", "source", "failures", "p50Ms", "p99Ms", "maxMs"];
@@ -85,7 +85,13 @@ impl Tables {
         self
     }
 
-    pub(crate) fn json(self) -> Value {
+    /// Marks the lags that are inexact. They can no longer be sorted afterwards.
+    pub(super) fn marked(mut self) -> Self {
+        self.groups.iter_mut().for_each(Lag::mark);
+        self
+    }
+
+    pub(crate) fn json(&self) -> Value {
         json!({ "topics": self.topics, "groups": self.groups })
     }
 }
@@ -104,7 +110,13 @@ mod tests {
             let (cluster, rate) = ("a".parse().ok(), Ok(OffsetRate::PerSecond(10.0)));
             (
                 (kind, name.to_owned()),
-                Observation { cluster, instances: Some(instances), broadcasters: 0, lag, rate },
+                Observation {
+                    cluster,
+                    instances: Some(instances),
+                    broadcasters: 0,
+                    lag: Option::map(lag, Lag::exact),
+                    rate,
+                },
             )
         };
         let observations = [
@@ -146,7 +158,7 @@ mod tests {
     #[test]
     fn unknown_values_of_a_mixed_group_are_null() {
         let expected = json!({ "group": "billing", "cluster": "a", "instances": 3, "rate": 10.0, "source": "offsets",
-            "failures": null, "p50Ms": null, "p99Ms": null, "maxMs": null, "lag": 7 });
+            "failures": null, "p50Ms": null, "p99Ms": null, "maxMs": null, "lag": 7, "lagBound": null });
         assert_eq!(tables("billing").groups, [expected]);
     }
 }

@@ -30,7 +30,11 @@ pub(crate) async fn run(context: &Context, args: &ListArgs) -> Result<View, Comm
             targets.push(Target::topic(name, topic.clone()));
         }
     }
-    let partitions = args.count(context, "partition counts", &targets).await?;
+    let partitions = args
+        .count(context, "partition counts", &targets, async |brokers| {
+            brokers.partition_counts(&targets).await
+        })
+        .await?;
     Ok(View::entries(COLUMNS, &entries, |name, topic| {
         let mut row = super::json(name, topic);
         row["partitions"] = partitions.get(name).copied().into();

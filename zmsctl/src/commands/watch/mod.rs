@@ -37,7 +37,7 @@ use crate::{
 
 pub(crate) const HELP: &str = "\
 Rules: METRIC(NAME) > NUMBER [for DURATION], also with >=, < and <=. Metrics:
-  lag(GROUP)            messages between the committed offsets and the log end offsets
+  lag(GROUP)            messages that the group has yet to handle, on all clusters
   age(GROUP)            time since the committed offsets last changed, while there is lag: age(billing) > 5m. Counted from
                         the first sample, so --once takes those 5 minutes for a stalled group
   rate(GROUP)           messages handled per second, over the last minute

@@ -1,8 +1,8 @@
 //! Reads offsets from the clusters, with a bounded number of requests in flight.
 
 use std::{
-    collections::{BTreeMap, HashMap},
-    sync::{Arc, OnceLock},
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::{Arc, OnceLock, atomic::AtomicUsize},
     time::Duration,
 };
 
@@ -13,7 +13,7 @@ use futures_util::{
 use tokio::{sync::Mutex, time::Instant};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{Admin, ClusterMeta},
+    admin::{Admin, ClusterMeta, GroupMeta},
     producer::FailureKind,
     spi::{ClusterAdmin, EngineError},
 };
@@ -25,21 +25,33 @@ use super::{
 use crate::{
     context::{open_cluster, run_blocking},
     error::CommandError,
-    ops::offsets::{GroupOffsets, broadcast_notice},
+    ops::{
+        lag::{Gaps, Lag, Part, Start, TopicLag},
+        offsets::{GroupOffsets, broadcast_notice},
+    },
 };
 
 /// Groups queried at a time on each cluster.
 const CONCURRENT_GROUPS: usize = 8;
 
-/// Offsets, with the time at which they were read.
-type Reading = Result<(Instant, Offsets), Unknown>;
+/// Offsets, with the time at which they were read, and a group's lag there.
+type Reading = Result<(Instant, Offsets, Option<Part>), Unknown>;
 
-/// A group's progress on its cluster.
+/// A group's progress on all of its topics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct GroupProgress {
-    pub(crate) lag: i64,
+    pub(crate) lag: Lag,
     /// The sum of its committed offsets, which changes whenever the group commits.
     pub(crate) committed_sum: i64,
+}
+
+/// The readings of one target.
+pub(super) struct Readings {
+    pub(super) sample: Sample,
+    /// The reason why the sample lacks one of the target's clusters.
+    pub(super) failure: Option<Unknown>,
+    /// It fails if the cluster in the entry cannot be read.
+    pub(super) lag: Result<TopicLag, Unknown>,
 }
 
 /// Queries topics and groups, with one client for each cluster.
@@ -49,6 +61,7 @@ pub(crate) struct Brokers {
     clients: Mutex<HashMap<ClusterName, CachedClient>>,
     /// Clusters that samples leave out, with the reason.
     skipped: parking_lot::Mutex<HashMap<ClusterName, Unknown>>,
+    gaps: Arc<Gaps>,
 }
 
 /// A client, with the entry that it was opened for.
@@ -57,7 +70,13 @@ type CachedClient = (ClusterMeta, Arc<dyn ClusterAdmin>);
 impl Brokers {
     /// `timeout` applies to each request.
     pub(crate) fn new(admin: Admin, timeout: Duration) -> Self {
-        Self { admin, timeout, clients: Mutex::default(), skipped: parking_lot::Mutex::default() }
+        Self {
+            admin,
+            timeout,
+            clients: Mutex::default(),
+            skipped: parking_lot::Mutex::default(),
+            gaps: Arc::default(),
+        }
     }
 
     /// Leaves these clusters out of samples, so that one that is known to be down does not delay the others.
@@ -65,7 +84,20 @@ impl Brokers {
         *self.skipped.lock() = clusters;
     }
 
-    /// Reads a group's progress over all of its topics, on `cluster` or else on those that its entry names.
+    /// Reads a group's lag on each of its topics, on `cluster` or else on all clusters.
+    pub(crate) async fn group_lags(
+        &self,
+        (name, group): (&GroupName, &GroupMeta),
+        cluster: Option<&ClusterName>,
+    ) -> Result<Vec<TopicLag>, CommandError> {
+        let mut targets = Target::group(&self.admin, name.clone(), group.clone()).await;
+        if let Some(cluster) = cluster {
+            targets = targets.into_iter().map(|target| target.only_on(cluster)).collect();
+        }
+        Ok(self.lags(&targets).await.into_iter().collect::<Result<_, _>>()?)
+    }
+
+    /// Adds up the result of [`group_lags`](Self::group_lags).
     pub(crate) async fn progress(
         &self,
         name: &GroupName,
@@ -75,75 +107,58 @@ impl Brokers {
         if group.broadcast {
             return Err(CommandError::Refused(broadcast_notice(name)));
         }
-        let mut total = GroupProgress { lag: 0, committed_sum: 0 };
-        for view in group.per_topic() {
-            let cluster = cluster.cloned().unwrap_or(view.cluster);
-            let progress = self.topic_progress(name.clone(), view.topic, cluster).await?;
-            total.lag += progress.lag;
-            total.committed_sum += progress.committed_sum;
-        }
-        Ok(total)
-    }
-
-    async fn topic_progress(
-        &self,
-        name: GroupName,
-        topic: TopicName,
-        cluster: ClusterName,
-    ) -> Result<GroupProgress, CommandError> {
-        let client = self.client(&cluster).await?;
-        let timeout = self.timeout;
-        run_blocking(move || match GroupOffsets::fetch(&*client, &name, &topic, timeout) {
-            Ok(offsets) => Ok(GroupProgress { lag: offsets.lag(), committed_sum: offsets.committed_sum() }),
-            Err(error) => {
-                let what = format!("cannot read the lag of group {name} on topic {topic}");
-                Err(CommandError::Cluster { cluster, what, error })
-            }
+        let lags = self.group_lags((name, &group), cluster).await?;
+        Ok(GroupProgress {
+            lag: lags.iter().fold(Lag::default(), |sum, lag| sum + lag.total()),
+            committed_sum: lags.iter().map(TopicLag::committed_sum).sum(),
         })
-        .await
     }
 
-    /// Returns a topic's partition count or a group's lag for each target, on the cluster in its entry.
-    pub(crate) async fn count(&self, targets: &[Target]) -> Vec<Result<i64, Unknown>> {
-        let samples = self.sample(targets).await;
-        let counts = targets.iter().zip(samples).map(|(target, (sample, failure))| {
-            match sample.clusters.get(&target.cluster) {
-                Some(Offsets::LogEnds(ends)) => Ok(ends.len().try_into().unwrap_or(i64::MAX)),
-                Some(Offsets::Group { offsets, .. }) => Ok(offsets.lag()),
-                None => Err(failure.unwrap_or_else(|| CommandError::Other("no response".to_owned()).into())),
-            }
-        });
+    /// Returns the lag of each target, which must be a group's.
+    pub(crate) async fn lags(&self, targets: &[Target]) -> Vec<Result<TopicLag, Unknown>> {
+        self.sample(targets).await.into_iter().map(|readings| readings.lag).collect()
+    }
+
+    /// Returns the partition count of each target, which must be a topic's, on the cluster in its entry.
+    pub(crate) async fn partition_counts(&self, targets: &[Target]) -> Vec<Result<usize, Unknown>> {
+        let counts =
+            targets.iter().zip(self.sample(targets).await).map(|(target, readings)| {
+                match readings.sample.clusters.get(&target.cluster) {
+                    Some(Offsets::LogEnds(ends)) => Ok(ends.len()),
+                    _ => Err(readings
+                        .failure
+                        .unwrap_or_else(|| CommandError::Other("no response".to_owned()).into())),
+                }
+            });
         counts.collect()
     }
 
-    /// Returns a sample for each target, in order, with the reason if it lacks one of the target's clusters.
-    pub(super) async fn sample(&self, targets: &[Target]) -> Vec<(Sample, Option<Unknown>)> {
+    /// Reads each target, and returns the results in their order.
+    pub(super) async fn sample(&self, targets: &[Target]) -> Vec<Readings> {
+        self.gaps.expire();
         let mut by_cluster = BTreeMap::<_, Vec<_>>::new();
-        let mut samples = Vec::new();
+        let mut all = Vec::new();
         for (index, target) in targets.iter().enumerate() {
-            for cluster in &target.clusters {
+            for cluster in target.clusters.iter().chain(target.scope.starts.keys()).collect::<BTreeSet<_>>() {
                 by_cluster.entry(cluster).or_default().push(index);
             }
-            samples.push((
-                Sample { at: Instant::now(), topic: target.topic.clone(), clusters: BTreeMap::new() },
-                None,
-            ));
+            all.push(Readings {
+                sample: Sample { at: Instant::now(), topic: target.topic.clone(), clusters: BTreeMap::new() },
+                failure: None,
+                lag: Ok(TopicLag {
+                    parts: Vec::new(),
+                    failures: Vec::from_iter(target.scope.failure.clone()),
+                }),
+            });
         }
         let readings =
             join_all(by_cluster.iter().map(|(cluster, indexes)| self.read(cluster, targets, indexes))).await;
         for (cluster, readings) in by_cluster.into_keys().zip(readings) {
             for (index, reading) in readings {
-                let (sample, failure) = &mut samples[index];
-                match reading {
-                    Ok((at, offsets)) => {
-                        sample.at = sample.at.max(at);
-                        sample.clusters.insert(cluster.clone(), offsets);
-                    }
-                    Err(unknown) => *failure = Some(unknown),
-                }
+                all[index].add(&targets[index], cluster, reading);
             }
         }
-        samples
+        all
     }
 
     /// Reads the targets at `indexes` from one cluster.
@@ -162,14 +177,22 @@ impl Brokers {
             client,
             timeout: self.timeout,
             outage: OnceLock::new(),
+            gaps: Arc::clone(&self.gaps),
+            reads: AtomicUsize::new(0),
         });
         let (mut topics, mut groups) = (BTreeMap::new(), Vec::new());
         for &index in indexes {
             let topic = targets[index].topic.clone();
             if let Some(group) = targets[index].group.clone() {
                 let reader = Arc::clone(reader);
+                let start = targets[index].scope.starts.get(cluster).cloned();
                 groups.push(async move {
-                    (index, run_blocking(move || reader.group(&group, &topic)).await.map_err(Unknown::from))
+                    (
+                        index,
+                        run_blocking(move || reader.group(&group, &topic, start))
+                            .await
+                            .map_err(Unknown::from),
+                    )
                 });
             } else {
                 topics.insert(index, topic);
@@ -205,6 +228,33 @@ impl Brokers {
     }
 }
 
+impl Readings {
+    fn add(&mut self, target: &Target, cluster: &ClusterName, reading: Reading) {
+        let is_sampled = target.clusters.contains(cluster);
+        match reading {
+            Ok((at, offsets, part)) => {
+                if is_sampled {
+                    self.sample.at = self.sample.at.max(at);
+                    self.sample.clusters.insert(cluster.clone(), offsets);
+                }
+                if let Ok(lag) = &mut self.lag {
+                    lag.parts.extend(part);
+                }
+            }
+            Err(unknown) => {
+                if is_sampled {
+                    self.failure = Some(unknown.clone());
+                }
+                match &mut self.lag {
+                    lag if *cluster == target.cluster => *lag = Err(unknown),
+                    Ok(lag) if target.scope.starts.contains_key(cluster) => lag.failures.push(unknown),
+                    _ => {}
+                }
+            }
+        }
+    }
+}
+
 /// One round of requests to a cluster.
 struct ClusterReader {
     cluster: ClusterName,
@@ -212,6 +262,9 @@ struct ClusterReader {
     timeout: Duration,
     /// Set by the first group that times out, so that the remaining ones do not each wait as long.
     outage: OnceLock<EngineError>,
+    gaps: Arc<Gaps>,
+    /// The number of reads for gaps.
+    reads: AtomicUsize,
 }
 
 impl ClusterReader {
@@ -230,13 +283,18 @@ impl ClusterReader {
         let now = Instant::now();
         let readings = topics.iter().zip(results).map(|(topic, ends)| {
             let ends = ends.map_err(|error| self.failure(&format!("topic {topic}"), error))?;
-            Ok((now, Offsets::LogEnds(ends)))
+            Ok((now, Offsets::LogEnds(ends), None))
         });
         readings.collect()
     }
 
-    /// Reads a group's offsets and member count. Blocks.
-    fn group(&self, group: &GroupName, topic: &TopicName) -> Result<(Instant, Offsets), CommandError> {
+    /// Reads a group's offsets and members, and its lag if it has a `start` here. Blocks.
+    fn group(
+        &self,
+        group: &GroupName,
+        topic: &TopicName,
+        start: Option<Start>,
+    ) -> Result<(Instant, Offsets, Option<Part>), CommandError> {
         let started = Instant::now();
         let offsets = match self.outage.get() {
             Some(error) => Err(error.clone()),
@@ -247,11 +305,17 @@ impl ClusterReader {
             if error.kind == FailureKind::Unreachable && started.elapsed() >= self.timeout / 2 {
                 self.outage.get_or_init(|| error.clone());
             }
-            self.failure(&format!("group {group}"), error)
+            self.failure(&format!("group {group} on topic {topic}"), error)
         })?;
         let at = Instant::now();
-        let members = self.client.members(group, topic, self.timeout).ok().map(|members| members.len());
-        Ok((at, Offsets::Group { offsets, members }))
+        let members = self.client.members(group, topic, self.timeout).map_err(|error| error.to_string());
+        let count = members.as_ref().ok().map(Vec::len);
+        let part = start.map(|start| {
+            let mut part = Part::new((self.cluster.clone(), topic.clone()), start, offsets.clone(), members);
+            self.gaps.examine(&*self.client, &mut part, &self.reads, self.timeout);
+            part
+        });
+        Ok((at, Offsets::Group { offsets, members: count }, part))
     }
 
     fn failure(&self, subject: &str, error: EngineError) -> CommandError {

@@ -6,7 +6,10 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::collector::Snapshot;
-use crate::ops::metrics::{ClientStats, Kind, Summary, Unknown};
+use crate::ops::{
+    lag::Bound,
+    metrics::{ClientStats, Kind, Summary, Unknown},
+};
 
 /// The topics and groups that are registered or reported.
 #[derive(Debug, Default)]
@@ -34,6 +37,8 @@ pub(crate) struct GroupRow {
     #[serde(flatten)]
     pub(crate) figures: Figures,
     pub(crate) lag: Option<i64>,
+    #[serde(rename = "lagBound")]
+    pub(crate) lag_bound: Option<Bound>,
     /// Only `serve` lists them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) topics: Option<Vec<String>>,
@@ -83,7 +88,13 @@ impl Rows {
                 Kind::Topic => tables.topics.push(TopicRow { topic: name.clone(), figures }),
                 Kind::Group => {
                     let lag = observed.and_then(|it| it.lag);
-                    tables.groups.push(GroupRow { group: name.clone(), figures, lag, topics: None });
+                    tables.groups.push(GroupRow {
+                        group: name.clone(),
+                        figures,
+                        lag: lag.map(|it| it.count),
+                        lag_bound: lag.and_then(|it| it.bound),
+                        topics: None,
+                    });
                 }
             }
         }

@@ -12,9 +12,10 @@ use zms_sdk::{
 
 use super::{
     Brokers, Kind, OffsetRate, Target, Unknown,
+    brokers::Readings,
     rate::{Offsets, RateMeter, Sample},
 };
-use crate::error::CommandError;
+use crate::{error::CommandError, ops::lag::Lag};
 
 /// Registry requests in flight at a time.
 const PIPELINED: usize = 64;
@@ -26,7 +27,7 @@ pub(crate) struct Observation {
     pub(crate) instances: Option<usize>,
     /// The instances that consume without committing to the group.
     pub(crate) broadcasters: usize,
-    pub(crate) lag: Option<i64>,
+    pub(crate) lag: Option<Lag>,
     pub(crate) rate: Result<OffsetRate, Unknown>,
 }
 
@@ -77,13 +78,12 @@ impl Sampler {
         let mut observations = BTreeMap::new();
         for targets in targets.chunks(PIPELINED) {
             let samples: Vec<_> = samples.by_ref().take(targets.len()).collect();
-            let counts = targets.iter().zip(&samples).map(|(target, (sample, _))| self.count(target, sample));
+            let counts = targets.iter().zip(&samples).map(|(target, it)| self.count(target, &it.sample));
             let counts = join_all(counts).await;
-            for ((target, (sample, failure)), count) in targets.iter().zip(samples).zip(counts) {
-                let lag = match sample.clusters.get(&target.cluster) {
-                    Some(Offsets::Group { offsets, .. }) if !target.is_broadcast => Some(offsets.lag()),
-                    _ => None,
-                };
+            for ((target, readings), count) in targets.iter().zip(samples).zip(counts) {
+                let Readings { sample, failure, lag } = readings;
+                let lag =
+                    lag.ok().filter(|_| target.group.is_some() && !target.is_broadcast).map(|it| it.total());
                 let key = (target.key(), target.topic.clone());
                 let mut meter = meters.remove(&key).unwrap_or_default();
                 let rate = if let Some(failure) = failure.or(count.as_ref().err().cloned()) {
@@ -151,7 +151,7 @@ fn rate(
     window: Option<Duration>,
 ) -> Result<OffsetRate, Unknown> {
     let lacks_commits = sample.clusters.values().all(|offsets| {
-        matches!(offsets, Offsets::Group { offsets, members: Some(1..) } if offsets.committed.is_empty() && offsets.lag() > 0)
+        matches!(offsets, Offsets::Group { offsets, members: Some(1..) } if offsets.committed.is_empty() && offsets.logs.iter().any(|log| log.low < log.high))
     });
     match (meter.record(sample, window), &target.group) {
         (OffsetRate::PerSecond(_), Some(group)) if lacks_commits => Err(CommandError::Unavailable(format!(

@@ -10,7 +10,10 @@ use zms_sdk::{
 };
 
 use super::Kind;
-use crate::{error::CommandError, ops::unread::clusters_of};
+use crate::{
+    error::CommandError,
+    ops::{lag::Scope, unread::clusters_of},
+};
 
 /// A topic or group to measure.
 #[derive(Debug)]
@@ -19,7 +22,10 @@ pub(crate) struct Target {
     pub(super) group: Option<GroupName>,
     /// The cluster in its entry.
     pub(super) cluster: ClusterName,
+    /// The clusters whose offsets make up its rate.
     pub(super) clusters: BTreeSet<ClusterName>,
+    /// Those that make up a group's lag.
+    pub(super) scope: Scope,
     pub(super) is_broadcast: bool,
     /// SDK consumers are members on both clusters of a migration.
     pub(super) is_draining: bool,
@@ -45,7 +51,15 @@ impl Target {
     /// The entry names a migration's target only after the cutover, so copied history is never counted.
     pub(crate) fn topic(topic: TopicName, meta: TopicMeta) -> Self {
         let clusters = clusters_of(&meta.cluster, meta.gate.as_ref());
-        Self { topic, group: None, cluster: meta.cluster, clusters, is_broadcast: false, is_draining: false }
+        Self {
+            topic,
+            group: None,
+            cluster: meta.cluster,
+            clusters,
+            scope: Scope::default(),
+            is_broadcast: false,
+            is_draining: false,
+        }
     }
 
     /// Returns one target for each of the group's topics.
@@ -56,20 +70,23 @@ impl Target {
     /// While a migration drains, the group may commit on both clusters, whichever one its entry names.
     async fn group_topic(admin: &Admin, name: GroupName, meta: GroupMeta) -> Self {
         let mut clusters = clusters_of(&meta.cluster, meta.gate.as_ref());
-        let record = admin.migration(&meta.topic).await.ok().flatten();
-        let draining =
-            record.filter(|it| matches!(it.phase, Phase::Settle | Phase::Drain) && it.mode != Mode::Forced);
+        let record = admin.migration(&meta.topic).await;
+        let scope = Scope::read(admin, (&name, &meta), &record).await;
+        let draining = record
+            .ok()
+            .flatten()
+            .filter(|it| matches!(it.phase, Phase::Settle | Phase::Drain) && it.mode != Mode::Forced);
         let is_draining = draining.is_some();
         clusters.extend(draining.into_iter().flat_map(|record| [record.from, record.to]).flatten());
         let GroupMeta { topic, cluster, broadcast, .. } = meta;
-        Self { topic, group: Some(name), cluster, clusters, is_broadcast: broadcast, is_draining }
+        Self { topic, group: Some(name), cluster, clusters, scope, is_broadcast: broadcast, is_draining }
     }
 
-    /// Returns the target for one topic of a group, on the cluster in its entry alone.
-    pub(crate) fn listed_group(name: GroupName, meta: GroupMeta) -> Self {
-        let GroupMeta { topic, cluster, broadcast, .. } = meta;
-        let clusters = BTreeSet::from([cluster.clone()]);
-        Self { topic, group: Some(name), cluster, clusters, is_broadcast: broadcast, is_draining: false }
+    /// Restricts a group's target to one cluster, which may be any.
+    pub(crate) fn only_on(self, cluster: &ClusterName) -> Self {
+        let start = self.scope.starts.get(cluster).cloned().unwrap_or_default();
+        let scope = Scope { starts: [(cluster.clone(), start)].into(), failure: None };
+        Self { cluster: cluster.clone(), clusters: [cluster.clone()].into(), scope, ..self }
     }
 
     /// The name of the group, or else of the topic.

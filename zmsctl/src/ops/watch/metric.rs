@@ -11,7 +11,10 @@ use super::{
 };
 use crate::{
     error::CommandError,
-    ops::metrics::{ClientStats, GroupProgress, Kind, Observation, Rate, Sampler, Summary, Target, Unknown},
+    ops::{
+        lag::{Bound, Lag},
+        metrics::{ClientStats, GroupProgress, Kind, Observation, Rate, Sampler, Summary, Target, Unknown},
+    },
 };
 
 /// Measures the metric of one rule.
@@ -47,8 +50,7 @@ impl MetricReader {
 
     pub(crate) async fn measure(&mut self, rule: &Rule) -> Result<Measurement, CommandError> {
         let value = match rule.metric {
-            #[expect(clippy::cast_precision_loss, reason = "a lag is far below 2^53")]
-            Metric::Lag => Value::Known(self.progress(rule).await?.lag as f64),
+            Metric::Lag => lag(rule, self.progress(rule).await?.lag)?,
             Metric::Load => Value::Known(self.sources.loads.of(&rule.name).await?),
             Metric::Age => {
                 let progress = self.progress(rule).await?;
@@ -120,6 +122,22 @@ impl MetricReader {
     }
 }
 
+/// A lag that lacks a cluster decides a rule only if any larger one would decide it the same way.
+fn lag(rule: &Rule, lag: Lag) -> Result<Value, CommandError> {
+    #[expect(clippy::cast_precision_loss, reason = "a lag is far below 2^53")]
+    let count = lag.count as f64;
+    if !matches!(lag.bound, Some(Bound::AtLeast | Bound::About)) {
+        Ok(Value::Known(count))
+    } else if rule.evaluate(Value::AtLeast(count)).is_some() {
+        Ok(Value::AtLeast(count))
+    } else {
+        let name = &rule.name;
+        Err(CommandError::Unavailable(format!(
+            "the lag is {lag}; `zmsctl group lag {name}` says what is missing"
+        )))
+    }
+}
+
 /// Returns the seconds since the group's committed offsets changed, or 0 while it has no lag.
 fn age(
     last_commit: &mut Option<LastCommit>,
@@ -127,8 +145,9 @@ fn age(
     GroupProgress { lag, committed_sum }: GroupProgress,
 ) -> Value {
     let is_first = last_commit.is_none();
-    let known = last_commit.filter(|known| known.committed_sum == committed_sum && lag > 0);
-    let current = known.unwrap_or(LastCommit { committed_sum, since: now, is_older: is_first && lag > 0 });
+    let known = last_commit.filter(|known| known.committed_sum == committed_sum && lag.count > 0);
+    let current =
+        known.unwrap_or(LastCommit { committed_sum, since: now, is_older: is_first && lag.count > 0 });
     *last_commit = Some(current);
     let seconds = now.saturating_duration_since(current.since).as_secs_f64();
     if current.is_older { Value::AtLeast(seconds) } else { Value::Known(seconds) }
@@ -149,7 +168,7 @@ mod tests {
                 age(
                     &mut last_commit,
                     start + Duration::from_secs(second),
-                    GroupProgress { lag, committed_sum },
+                    GroupProgress { lag: Lag::exact(lag), committed_sum },
                 )
             };
             samples.iter().map(sample).collect::<Vec<_>>()

@@ -58,7 +58,7 @@ impl Table {
             ],
             Self::Groups => &[
                 "group", "topics", "cluster", "instances", "rate", "source", "failures", "p50Ms", "p99Ms", "maxMs", "lag",
-                "waitingRetries", "overdueMs", "deadLetters", "lowerBounds", "retryTopic", "retriesSuspended",
+                "lagBound", "waitingRetries", "overdueMs", "deadLetters", "lowerBounds", "retryTopic", "retriesSuspended",
                 "deadLetterTopics", "countProblems",
             ],
             Self::Clients => &["role", "of", "ip", "instance", "version", "started", "moves"],

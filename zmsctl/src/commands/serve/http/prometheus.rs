@@ -65,7 +65,10 @@ pub(super) fn render(store: &Store) -> String {
                 }
             }
         }
-        let mut gauge = out.gauge("group_lag", "Messages after the committed offsets.");
+        let mut gauge = out.gauge(
+            "group_lag",
+            "Messages that the group has yet to handle, on the clusters that can be read.",
+        );
         for row in traffic.groups.iter() {
             gauge.of_entry(("group", &row.group), &row.figures, row.lag_as_f64());
         }

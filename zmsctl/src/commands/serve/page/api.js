@@ -36,7 +36,8 @@
  * @typedef {Record<'lowerBounds' | 'deadLetterTopics' | 'countProblems', string[] | null>} FigureNotes
  * @typedef {{ retryTopic: string | null, retriesSuspended: boolean | null }} RetryTopic
  * @typedef {Record<Figure, number | null> & FigureNotes & RetryTopic} Unhandled
- * @typedef {Traffic & Unhandled & { group: string, topics: string[], lag: number | null }} Group
+ * @typedef {{ lag: number | null, lagBound: 'atMost' | 'atLeast' | 'about' | null }} Lag
+ * @typedef {Traffic & Unhandled & { group: string, topics: string[] } & Lag} Group
  * @typedef {Record<'role' | 'of' | 'moves', string> & Record<'ip' | 'instance' | 'version' | 'started', string | null>} Client
  * @typedef {Record<'severity' | 'subject' | 'found' | 'meaning' | 'action', string> & { subjects: string[] }} Finding
  *
@@ -61,8 +62,8 @@
  *
  * @typedef {{ partition: number, leader: string | null, replicas: number, inSync: number }} Partition
  * @typedef {{ name: string, value: string, shown: string, isOwn: boolean }} Setting
- * @typedef {Record<'partition' | 'end' | 'lag', number> & { topic: string, committed: number | null }} Offsets
- * @typedef {Offsets & Record<'member' | 'clientId' | 'host', string | null>} PartitionLag
+ * @typedef {Record<'partition' | 'end', number> & { topic: string, cluster: string, committed: number | null }} Offsets
+ * @typedef {Offsets & Lag & Record<'member' | 'clientId' | 'host', string | null>} PartitionLag
  *
  * @typedef {object} Letter
  * @property {string} id

@@ -2,7 +2,7 @@
 
 import { html } from './dom.js';
 import { badge, empty, number, panel, plural, prose } from './format.js';
-import { table } from './table.js';
+import { LAG, table } from './table.js';
 
 /** @import { Detail, Letter, Partition, PartitionLag, Setting, Status } from './api.js' */
 /** @import { Column } from './table.js' */
@@ -34,12 +34,13 @@ const SETTINGS = [
 /** @type {(unowned: string) => Column<PartitionLag>[]} */
 const lagColumns = (unowned) => [
   { title: 'Topic', cell: (row) => row.topic },
+  { title: 'Cluster', cell: (row) => row.cluster },
   exact('Partition', 'partition'),
   exact('Committed', 'committed'),
   exact('Log end', 'end'),
-  { title: 'Lag', isNumber: true, cell: (row) => number(row.lag) },
+  LAG,
   { title: 'Owner', cell: (row) => (row.member ? row.clientId || row.member : badge(unowned, 'warn')) },
-  { title: 'Host', cell: (row) => row.host ?? '–' },
+  { title: 'Host', cell: (row) => row.host?.replace(/^\//, '') ?? '–' },
 ];
 
 /** @param {string | null | undefined} text */
@@ -77,7 +78,7 @@ export function partitions({ freshness, data }, status) {
 
 /** @type {(detail: Detail<'lag'>, status: Status) => Element} */
 export function lag({ freshness, data }, status) {
-  const rows = data?.partitions.toSorted((a, b) => b.lag - a.lag) ?? [];
+  const rows = data?.partitions.toSorted((a, b) => (b.lag ?? 0) - (a.lag ?? 0)) ?? [];
   const columns = lagColumns(data?.problems.length ? 'unknown' : 'none');
   const title = ['Lag by partition ', data?.suspend && badge('the group is suspended', 'warn')];
   return panel(title, freshness, rows.length > 0 && table(columns, rows, status), problems(data));

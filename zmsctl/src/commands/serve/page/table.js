@@ -4,7 +4,7 @@ import { sparkline } from './chart.js';
 import { entryLink, html } from './dom.js';
 import { badge, clusterLink, duration, number, prose } from './format.js';
 
-/** @import { Client, Figure, Finding, Group, Migration, Status, Topic, Traffic } from './api.js' */
+/** @import { Client, Figure, Finding, Group, Lag, Migration, Status, Topic, Traffic } from './api.js' */
 /** @import { Child } from './dom.js' */
 
 /**
@@ -74,6 +74,16 @@ const unhandled = (title, key, show) => ({
   },
 });
 
+const SIGNS = { atMost: '≤ ', atLeast: '≥ ', about: '≈ ' };
+
+/** @type {Column<Lag>} */
+export const LAG = {
+  title: 'Lag',
+  key: 'lag',
+  isNumber: true,
+  cell: ({ lag, lagBound }) => [lagBound && SIGNS[lagBound], number(lag)],
+};
+
 /** @type {Column<Group>[]} */
 export const GROUPS = [
   { title: 'Group', key: 'group', cell: (row) => entryLink('group', row.group) },
@@ -84,7 +94,7 @@ export const GROUPS = [
   CLUSTER,
   numeric('Consumers', 'instances'),
   numeric('Messages/s', 'rate'),
-  numeric('Lag', 'lag'),
+  LAG,
   trend('Recent lag'),
   unhandled('Retries', 'waitingRetries', (count) => number(count)),
   unhandled('Overdue', 'overdueMs', (ms, row) =>

@@ -13,6 +13,7 @@ use crate::{
         description::Description,
         lag::TopicLag,
         letters::recent::RecentLetters,
+        metrics::Brokers,
         monitoring::{
             details::Detail,
             store::{ClusterState, Source},
@@ -73,14 +74,13 @@ impl Collectors {
         if group.broadcast {
             return Ok(json!({ "partitions": [], "problems": [broadcast_notice(name)] }));
         }
-        let mut partitions = Vec::new();
-        let mut problems = Vec::new();
-        for view in group.per_topic() {
-            let lag = TopicLag::read(&admin, name.clone(), view.topic, view.cluster, self.context.timeout())
-                .await?;
-            partitions.extend(lag.rows);
-            problems.extend(lag.warning);
-        }
+        let brokers = Brokers::new(admin, self.context.timeout());
+        let mut down = self.clusters_in(&[ClusterState::Down]);
+        down.retain(|cluster, _| !group.topic_clusters().contains(&cluster));
+        brokers.skip(down);
+        let lags = brokers.group_lags((name, &group), None).await?;
+        let partitions: Vec<_> = lags.iter().flat_map(TopicLag::rows).collect();
+        let problems: Vec<_> = lags.iter().flat_map(TopicLag::warnings).collect();
         Ok(json!({ "partitions": partitions, "suspend": group.suspend, "problems": problems }))
     }
 }
