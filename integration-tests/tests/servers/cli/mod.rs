@@ -12,6 +12,7 @@ mod group_links;
 mod group_names;
 mod import;
 mod inspection;
+mod lag;
 mod lifecycle;
 mod lists;
 mod losses;
