@@ -1,4 +1,4 @@
-//! Changes the configs of a topic on every cluster that its clients use or may fail over to.
+//! Changes the configs of a topic on every copy that takes its traffic, or may take it later.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -32,6 +32,8 @@ pub(crate) struct Alteration {
     topic: TopicName,
     /// The topic's own cluster is last. If another one fails, the topic still differs from the request.
     clusters: Vec<ClusterChanges>,
+    /// A standby that lacks the topic. It gets the configs when the topic is created there.
+    pub(crate) missing_standby: Option<ClusterName>,
     pub(crate) warnings: Vec<String>,
     /// The unhandled records that the brokers may delete afterwards.
     pub(crate) losses: Vec<Loss>,
@@ -77,40 +79,96 @@ impl Alteration {
         let mut others = clusters_of(&entry.cluster, entry.gate.as_ref());
         others.extend(standby_of(&entry, Some(&record)).cloned());
         others.remove(&entry.cluster);
-        let mut alteration = Self {
-            topic: topic.clone(),
-            clusters: Vec::new(),
-            warnings: Vec::new(),
-            losses: Vec::new(),
-            risks: Vec::new(),
-        };
+        let mut alteration = Self::new(topic);
+        for cluster in facts.idle_copies() {
+            match Box::pin(Self::of_idle_copy(inventory, (&facts, &cluster), settings)).await {
+                Ok(part) => alteration.append(part),
+                Err(problem) => {
+                    alteration.warnings.push(format!("the copy on {cluster} keeps its configs: {problem}"))
+                }
+            }
+        }
         for cluster in others.iter().chain([&entry.cluster]) {
             let brokers = connect(cluster).await?;
-            if *cluster != entry.cluster && !brokers.capabilities().topic_settings {
+            let is_home = *cluster == entry.cluster;
+            if !is_home && !brokers.capabilities().topic_settings {
                 alteration
                     .warnings
                     .push(format!("cluster {cluster} has no settings for one topic, and is left alone"));
-                continue;
+            } else if !facts.is_routed_to(cluster) && brokers.topic(topic).await?.is_none() {
+                alteration.missing_standby = Some(cluster.clone());
+            } else {
+                Box::pin(alteration.add(inventory, (&facts, brokers), settings, is_home)).await?;
             }
-            alter(&brokers, topic, settings.clone(), true).await?;
-            let config = read_config(&brokers, topic).await?;
-            // The brokers validate only the names that get a value.
-            let is_unknown = |(name, value): &(&String, &Option<String>)| {
-                *cluster == entry.cluster && value.is_none() && !config.settings.contains_key(*name)
-            };
-            if let Some((name, _)) = settings.iter().find(is_unknown) {
-                return Err(Problem::refused(format!(
-                    "the brokers of {cluster} have no topic config {name}"
-                )));
-            }
-            let mut changes = changes(cluster, &config, settings, &record)?;
-            if !changes.is_empty() {
-                let cluster = inventory.cluster_at(Arc::clone(&brokers));
-                Box::pin(alteration.examine(inventory, (&facts, &cluster), &config, &mut changes)).await?;
-            }
-            alteration.clusters.push(ClusterChanges { brokers, changes });
         }
         Ok(alteration)
+    }
+
+    fn new(topic: &TopicName) -> Self {
+        Self {
+            topic: topic.clone(),
+            clusters: Vec::new(),
+            missing_standby: None,
+            warnings: Vec::new(),
+            losses: Vec::new(),
+            risks: Vec::new(),
+        }
+    }
+
+    fn append(&mut self, mut other: Self) {
+        self.clusters.append(&mut other.clusters);
+        self.warnings.append(&mut other.warnings);
+    }
+
+    /// Plans the change of a copy that a later migration may return to. No record of it is given up for that.
+    async fn of_idle_copy(
+        inventory: &Inventory<'_>,
+        (topic, cluster): (&Arc<Topic>, &ClusterName),
+        settings: &Settings,
+    ) -> Result<Self, Problem> {
+        let mut part = Self::new(&topic.name);
+        let Some(copy) = inventory.idle_copy(topic, cluster).await? else { return Ok(part) };
+        let brokers = &copy.cluster.brokers;
+        part.add(inventory, (topic, Arc::clone(brokers)), settings, false).await?;
+        if !part.risks.is_empty() {
+            part.warnings.push(format!(
+                "the copy on {cluster} keeps its retention and cleanup policy, because {}",
+                part.risks.join("; ")
+            ));
+            for ClusterChanges { changes, .. } in &mut part.clusters {
+                changes.retain(|change| !expiry::CONFIGS.contains(&change.name.as_str()));
+            }
+        }
+        Ok(part)
+    }
+
+    /// Adds the changes of one copy, once its brokers have validated them.
+    async fn add(
+        &mut self,
+        inventory: &Inventory<'_>,
+        (topic, brokers): (&Arc<Topic>, Arc<Brokers>),
+        settings: &Settings,
+        is_home: bool,
+    ) -> Result<(), Problem> {
+        let cluster = brokers.cluster();
+        let config = read_config(&brokers, &topic.name).await?;
+        // The brokers validate only the names that get a value.
+        let is_unknown = |(name, value): &(&String, &Option<String>)| {
+            is_home && value.is_none() && !config.settings.contains_key(*name)
+        };
+        let mut changes = changes(cluster, &config, settings, &topic.record)?;
+        if !changes.is_empty() || !brokers.capabilities().topic_settings {
+            alter(&brokers, &topic.name, settings.clone(), true).await?;
+        }
+        if let Some((name, _)) = settings.iter().find(is_unknown) {
+            return Err(Problem::refused(format!("the brokers of {cluster} have no topic config {name}")));
+        }
+        if !changes.is_empty() {
+            let cluster = inventory.cluster_at(Arc::clone(&brokers));
+            Box::pin(self.examine(inventory, (topic, &cluster), &config, &mut changes)).await?;
+        }
+        self.clusters.push(ClusterChanges { brokers, changes });
+        Ok(())
     }
 
     /// Fails for another team's copy, and notes what the changes would let expire.
@@ -236,7 +294,7 @@ async fn idle_record(admin: &Admin, topic: &TopicName) -> Result<(Record, Option
     Ok((record, Some(node.version)))
 }
 
-fn changes(
+pub(crate) fn changes(
     cluster: &ClusterName,
     config: &TopicConfig,
     settings: &Settings,
@@ -285,7 +343,7 @@ pub(crate) fn is_same_config(one: &str, other: &str) -> bool {
     }
 }
 
-async fn read_config(brokers: &Brokers, topic: &TopicName) -> Result<TopicConfig, Problem> {
+pub(crate) async fn read_config(brokers: &Brokers, topic: &TopicName) -> Result<TopicConfig, Problem> {
     let topic = topic.clone();
     let config = brokers
         .request("cannot read the topic's configs", move |it| it.migration.topic_config(&topic, it.timeout));

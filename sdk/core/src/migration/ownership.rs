@@ -95,6 +95,13 @@ impl Record {
         self.copy_note(cluster) == Some(CopyNote::Retired) && !self.has_fenced(cluster)
     }
 
+    /// Returns the clusters that have a note.
+    #[doc(hidden)]
+    pub fn noted_clusters(&self) -> Vec<ClusterName> {
+        let notes = self.others.get(FIELD).and_then(|all| all.as_object().cloned()).unwrap_or_default();
+        notes.keys().filter_map(|name| ClusterName::new(name).ok()).collect()
+    }
+
     #[doc(hidden)]
     pub fn copy_note(&self, cluster: &ClusterName) -> Option<CopyNote> {
         let notes = self.others.get(FIELD)?;

@@ -22,7 +22,7 @@ use crate::{
 };
 
 pub(super) const EXAMPLES: &str = "\
-The brokers of both clusters validate the change before either applies it. Other settings stay as they are. The command
+The brokers of every cluster validate the change before any applies it. Other settings stay as they are. The command
 refuses a shorter retention or a new compaction if unhandled records would expire, and states how many.
 
 Examples:
@@ -63,6 +63,13 @@ impl AlterArgs {
         let failure = alteration.accept_losses(self.loss.accept_loss).err().map(CommandError::from);
         for warning in &alteration.warnings {
             note(&format!("warning: {warning}"));
+        }
+        if let Some(standby) = &alteration.missing_standby {
+            let topic = &self.name;
+            note(&format!(
+                "warning: the topic does not exist on its standby; to create it there with its configs: zmsctl \
+                 topic set {topic} --standby {standby}"
+            ));
         }
         if !self.plan && failure.is_none() {
             alteration.carry_out(&inventory.admin).await?;

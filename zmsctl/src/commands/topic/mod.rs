@@ -84,7 +84,7 @@ pub(crate) enum Command {
     /// Add partitions to a topic while services keep running, and keep the order per key.
     #[command(after_help = grow::EXAMPLES)]
     Grow(GrowArgs),
-    /// Change a topic's Kafka configs, on its cluster and on its standby.
+    /// Change a topic's Kafka configs, on its cluster, its standby and its former copies.
     #[command(after_help = alter::EXAMPLES)]
     Alter(alter::AlterArgs),
     /// Delete the copy of a topic that a migration has left on a cluster.

@@ -20,15 +20,20 @@ use std::{
 
 use tokio::sync::OnceCell;
 use zms_core::migration::{CopyFacts, Owner};
-use zms_sdk::{ClusterName, TopicName, admin::Admin, migration::Migrator};
+use zms_sdk::{
+    ClusterName, TopicName,
+    admin::{Admin, AdminError, BrokerKind},
+    migration::Migrator,
+};
 
 use self::registry::Users;
-pub(crate) use self::{cluster::Cluster, copy::TopicCopy, registry::Topic, unhandled::Removal};
 use super::{
     brokers::{Brokers, Connections},
     problem::Problem,
 };
 use crate::{context::Context, error::CommandError};
+
+pub(crate) use self::{cluster::Cluster, copy::TopicCopy, registry::Topic, unhandled::Removal};
 
 pub(crate) struct Inventory<'a> {
     pub(crate) context: &'a Context,
@@ -73,6 +78,21 @@ impl<'a> Inventory<'a> {
         cluster: &ClusterName,
     ) -> Result<Option<TopicCopy>, Problem> {
         TopicCopy::read(topic, &self.cluster(cluster).await?).await
+    }
+
+    /// Returns one of [`Topic::idle_copies`] if it still exists, is ours and has configs of its own.
+    pub(crate) async fn idle_copy(
+        &self,
+        topic: &Arc<Topic>,
+        cluster: &ClusterName,
+    ) -> Result<Option<TopicCopy>, Problem> {
+        match self.admin.cluster(cluster).await {
+            Err(AdminError::Missing { .. }) => return Ok(None),
+            Ok(entry) if entry.broker != BrokerKind::Kafka => return Ok(None),
+            _ => {}
+        }
+        let Some(copy) = self.copy(topic, cluster).await? else { return Ok(None) };
+        Ok((self.owner(&copy).await? == Owner::Ours).then_some(copy))
     }
 
     pub(crate) async fn users(&self) -> Result<&Users, Problem> {

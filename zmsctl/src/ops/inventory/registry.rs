@@ -76,6 +76,19 @@ impl Topic {
             || (self.was_on(cluster) && !self.record.has_retired(cluster))
     }
 
+    /// Returns the clusters on which the registry knows of a copy that is neither in use nor the standby.
+    pub(crate) fn idle_copies(&self) -> BTreeSet<ClusterName> {
+        let record = &self.record;
+        let migrated = self.history.moves.iter().map(|past| &past.from).chain(&record.from).chain(&record.to);
+        let mut clusters: BTreeSet<_> = migrated.cloned().chain(record.noted_clusters()).collect();
+        clusters.retain(|cluster| {
+            (self.is_expected_on(cluster) || self.is_adopted_on(cluster))
+                && !self.is_routed_to(cluster)
+                && self.entry.as_ref().is_some_and(|entry| standby_of(entry, Some(record)) != Some(cluster))
+        });
+        clusters
+    }
+
     pub(crate) fn is_adopted_on(&self, cluster: &ClusterName) -> bool {
         matches!(self.record.copy_note(cluster), Some(CopyNote::Adopted(_)))
     }
