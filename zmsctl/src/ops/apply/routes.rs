@@ -86,8 +86,12 @@ impl Plan<'_> {
         }
         self.refuse_dependents();
         let (clusters, file) = (&self.connect(inventory.context).await, self.file);
-        let steps = self.steps.iter_mut().filter(|step| step.problem.is_none());
-        let checks = stream::iter(steps).map(|step| async move {
+        let standbys: Vec<_> = self.steps.iter().map(|step| self.kept_standby(step)).collect();
+        let steps = self.steps.iter_mut().zip(standbys).filter(|(step, _)| step.problem.is_none());
+        let checks = stream::iter(steps).map(|(step, standby)| async move {
+            if let Some(standby) = standby {
+                clusters.check_standby(step, standby).await;
+            }
             let result = clusters.check(inventory, file, step).await;
             result.unwrap_or_else(|problem| {
                 step.check(Err(problem));
@@ -109,13 +113,24 @@ impl Plan<'_> {
         }
     }
 
+    /// Returns the topic of a step and its standby, if the topic has had that before and does not migrate.
+    fn kept_standby(&self, step: &Step<'_>) -> Option<(TopicName, ClusterName)> {
+        let topic = TopicName::new(&step.place.name).ok().filter(|_| step.place.kind == "topic")?;
+        let entry = self.snapshot.topics.get(&topic).ok()??;
+        let is_changed =
+            matches!(&step.edit, Some(Edit::Topic(_, change)) if change.after.standby != entry.standby);
+        let standby = self.snapshot.standby_of(&topic, entry)?;
+        (!is_changed && self.snapshot.ensure_idle(&topic).is_ok()).then_some((topic, standby))
+    }
+
     async fn connect(&self, context: &Context) -> Clusters {
         let admin = &Admin::new(DryRun::over(self.registry.clone()));
         let (mut needed, mut all) = (BTreeSet::new(), BTreeSet::new());
         for step in self.steps.iter().filter(|step| step.problem.is_none()) {
             needed.extend(new_routes(step).into_iter().map(|(_, cluster)| cluster));
             needed.extend(step.request.map(|(cluster, _)| cluster.clone()));
-            // A changed config applies to the standby and to the cluster of a gray release too.
+            // The configs apply to the standby and to the cluster of a gray release too.
+            needed.extend(self.kept_standby(step).map(|(_, standby)| standby));
             if let Some(topic) =
                 step.request.map(|(_, it)| it).filter(|it| !it.settings.is_empty()).map(|it| &it.topic)
                 && let Ok(Some(entry)) = self.snapshot.topics.get(topic)
@@ -159,6 +174,19 @@ impl Clusters {
         Ok(connection.map(|it| &it.brokers))
     }
 
+    /// Notes a standby that has lost the topic.
+    async fn check_standby(&self, step: &mut Step<'_>, (topic, standby): (TopicName, ClusterName)) {
+        let is_missing = async {
+            let Some(connection) = self.0.get(&standby) else { return Ok(false) };
+            let Connection { brokers, topics } = connection.as_ref().map_err(Clone::clone)?;
+            Ok::<_, Problem>(!topics.contains(topic.as_str()) && brokers.topic(&topic).await?.is_none())
+        };
+        match is_missing.await {
+            Ok(is_missing) => step.missing_standby = is_missing.then_some((topic, standby)),
+            Err(problem) => step.warnings.push(format!("the standby was not checked: {problem}")),
+        }
+    }
+
     /// Returns a fault if the brokers reject a requested topic.
     async fn check(
         &self,
@@ -190,9 +218,9 @@ impl Clusters {
         let brokers = self.brokers(cluster)?.ok_or_else(not_kafka)?;
         if let Some(found) = brokers.topic(&request.topic).await? {
             step.request = None;
-            let changed = compare(request, &found, brokers).await?;
-            if !changed.is_empty() {
-                self.plan_alteration(inventory, step, (&request.topic, &changed)).await?;
+            compare_size(request, &found)?;
+            if !request.settings.is_empty() {
+                self.plan_alteration(inventory, step, (request, brokers)).await?;
             }
             return Ok(None);
         }
@@ -213,10 +241,13 @@ impl Clusters {
         &self,
         inventory: &Inventory<'_>,
         step: &mut Step<'_>,
-        (topic, changed): (&TopicName, &Settings),
+        (request, brokers): (&NewTopic, &Brokers),
     ) -> Result<(), Problem> {
         if new_topic(step).is_some() {
-            let names: Vec<_> = changed.keys().map(String::as_str).collect();
+            let names = differing_configs(request, brokers).await?;
+            if names.is_empty() {
+                return Ok(());
+            }
             return Err(Problem::refused(format!(
                 "exists in Kafka with another {}; register it with its current configs first",
                 names.join(", ")
@@ -226,7 +257,19 @@ impl Clusters {
             let unknown = || Problem::refused(format!("cluster {cluster} cannot be used from here"));
             self.brokers(cluster)?.cloned().ok_or_else(unknown)
         };
-        step.alteration = Some(Box::pin(Alteration::plan(inventory, topic, changed, connect)).await?);
+        let settings: Settings =
+            request.settings.iter().map(|(name, value)| (name.clone(), Some(value.clone()))).collect();
+        match Box::pin(Alteration::plan(inventory, &request.topic, &settings, connect)).await {
+            Ok(mut alteration) if alteration.changes().next().is_none() => {
+                step.warnings.append(&mut alteration.warnings);
+            }
+            Ok(alteration) => step.alteration = Some(alteration),
+            // The edit may be the one that removes a dead standby.
+            Err(problem) if step.edit.is_some() && differing_configs(request, brokers).await?.is_empty() => {
+                step.warnings.push(format!("the configs of its other copies were not compared: {problem}"));
+            }
+            Err(problem) => return Err(problem),
+        }
         Ok(())
     }
 
@@ -349,8 +392,17 @@ fn closed(topic: &TopicName, cluster: &ClusterName) -> Problem {
     ))
 }
 
-/// Returns the configs of an existing topic that differ from the request. Fails if its size differs.
-async fn compare(request: &NewTopic, found: &TopicInfo, brokers: &Brokers) -> Result<Settings, Problem> {
+/// Returns the names of the requested configs whose effective value is another.
+async fn differing_configs<'r>(request: &'r NewTopic, brokers: &Brokers) -> Result<Vec<&'r str>, Problem> {
+    let current = brokers.settings(&request.topic).await?;
+    let differs = |(name, wanted): &(&String, &String)| {
+        current.get(*name).is_none_or(|value| !is_same_config(value, wanted))
+    };
+    Ok(request.settings.iter().filter(differs).map(|(name, _)| name.as_str()).collect())
+}
+
+/// Fails if the size of an existing topic differs from the request.
+fn compare_size(request: &NewTopic, found: &TopicInfo) -> Result<(), Problem> {
     let mut differences = Vec::new();
     if found.partitions != request.partitions {
         differences.push(format!("{} partitions, not {}", found.partitions, request.partitions));
@@ -359,13 +411,7 @@ async fn compare(request: &NewTopic, found: &TopicInfo, brokers: &Brokers) -> Re
         differences.push(format!("replication {}, not {wanted}", found.replication));
     }
     if differences.is_empty() {
-        let mut changed = request.settings.clone();
-        if !changed.is_empty() {
-            let current = brokers.settings(&request.topic).await?;
-            changed
-                .retain(|name, wanted| current.get(name).is_none_or(|value| !is_same_config(value, wanted)));
-        }
-        return Ok(changed.into_iter().map(|(name, value)| (name, Some(value))).collect());
+        return Ok(());
     }
     let mut differences = differences.join("; ") + "; `apply` changes only the configs of existing topics";
     if found.partitions < request.partitions {

@@ -17,8 +17,11 @@ use crate::{
 };
 
 impl Step<'_> {
-    /// Returns the topic and the standby that this step gives it.
+    /// Returns the topic and the standby that this step gives it, or creates it on again.
     fn new_standby(&self) -> Option<(TopicName, ClusterName)> {
+        if self.missing_standby.is_some() && self.problem.is_none() {
+            return self.missing_standby.clone();
+        }
         let Some(Edit::Topic(name, Change { before, after })) = &self.edit else { return None };
         let is_new = before.as_ref().is_none_or(|before| before.standby != after.standby);
         let has_failed_over = self.migration.is_some_and(|(_, nodes)| {
@@ -82,6 +85,10 @@ impl<'a> Plan<'a> {
         let results = context.migrator().await?.prepare_standbys(&pairs).await?;
         for ((step, (topic, standby)), checks) in steps.iter_mut().zip(&pairs).zip(results) {
             let Some(refusal) = failover::refusal(topic, standby, &checks) else { continue };
+            if step.missing_standby.is_some() {
+                step.refuse(format!("was not created on its standby, because {refusal}"));
+                continue;
+            }
             let Some(Edit::Topic(_, Change { before, .. })) = &step.edit else { continue };
             let restore =
                 |meta: &mut TopicMeta| meta.standby = before.as_ref().and_then(|it| it.standby.clone());

@@ -37,6 +37,8 @@ pub(crate) struct Step<'a> {
     pub(crate) brokers: Option<Arc<Brokers>>,
     /// The change of an existing topic's configs, which the brokers have validated.
     pub(crate) alteration: Option<Alteration>,
+    /// The topic and its standby, if that has lost the topic.
+    pub(crate) missing_standby: Option<(TopicName, ClusterName)>,
     /// The set-up of a group's links. If this is set, the group is written after all other entries.
     pub(crate) set_up: Option<Vec<String>>,
     /// The verdict on each cluster of the pool that the topic was placed in.
@@ -77,6 +79,7 @@ impl<'a> Step<'a> {
             request: None,
             brokers: None,
             alteration: None,
+            missing_standby: None,
             set_up: None,
             placement: &[],
             needs,
@@ -99,6 +102,7 @@ impl<'a> Step<'a> {
             || self.migration.is_some()
             || self.brokers.is_some()
             || self.alteration.is_some()
+            || self.missing_standby.is_some()
             || self.set_up.as_ref().is_some_and(|actions| !actions.is_empty())
     }
 

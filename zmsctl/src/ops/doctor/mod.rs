@@ -1,6 +1,7 @@
 //! Checks the registry and the clusters, and describes each problem with its impact and remedy.
 
 mod assignor;
+mod configs;
 mod copies;
 mod defaults;
 mod fence;
@@ -49,7 +50,7 @@ impl Request {
         findings.extend(spelling::check(&snapshot));
         findings.extend(secrets::check(&*context.registry().await?, &snapshot).await);
         findings.extend(settings::check(&admin, &snapshot).await?);
-        let ((clusters, responding), unread, members, fences, loads, links, copies, defaults) = tokio::join!(
+        let ((clusters, responding), unread, members, fences, loads, links, copies, defaults, configs) = tokio::join!(
             kafka::check(&admin, &snapshot, context.timeout()),
             unread::check(context, &snapshot, self),
             members::check(&admin, &snapshot, context.timeout()),
@@ -58,11 +59,12 @@ impl Request {
             Box::pin(links::check(context, &admin, &snapshot)),
             Box::pin(copies::check(context, &snapshot, self)),
             Box::pin(defaults::check(context, &snapshot)),
+            Box::pin(configs::check(context, &snapshot)),
         );
         findings.extend(
             clusters.into_iter().chain(unread).chain(members).chain(fences).chain(loads).chain(links),
         );
-        findings.extend(copies.into_iter().chain(defaults));
+        findings.extend(copies.into_iter().chain(defaults).chain(configs));
         findings.extend(java_settings::check(&admin, &snapshot).await);
         findings.extend(Box::pin(late_java::check(context, &snapshot)).await?);
         findings.extend(migration::check(context, &snapshot, self, &responding).await?);

@@ -156,6 +156,9 @@ fn differences(step: &Step<'_>) -> Vec<Difference> {
     for action in step.set_up.iter().flatten() {
         add("set_up", json!(action));
     }
+    if let Some((_, standby)) = &step.missing_standby {
+        add("set_up", json!(format!("create the topic on its standby {standby}")));
+    }
     if step.migration.is_some() {
         add("migration_record", json!("restored"));
     }

@@ -1,0 +1,109 @@
+//! Compares a topic's configs with those of its other copies.
+
+use std::sync::Arc;
+
+use futures_util::{StreamExt, stream};
+use zms_core::{
+    metadata::name::shell_quoted,
+    migration::{ConfigFence, failover::standby_of, is_fence_config},
+};
+use zms_sdk::{ClusterName, TopicName, spi::TopicConfig};
+
+use super::{finding::Finding, snapshot::RegistrySnapshot};
+use crate::{
+    context::Context,
+    ops::{
+        CONCURRENCY,
+        alteration::{Settings, changes, is_same_config, read_config},
+        inventory::{Inventory, Topic},
+        problem::Problem,
+    },
+};
+
+/// The values of these name brokers or racks of their own cluster.
+const CLUSTER_BOUND: [&str; 3] = [
+    "confluent.placement.constraints",
+    "follower.replication.throttled.replicas",
+    "leader.replication.throttled.replicas",
+];
+
+/// Other checks report a cluster that cannot be read, and a standby that lacks the topic.
+pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot) -> Vec<Finding> {
+    let Ok(inventory) = &Inventory::new(context).await else { return Vec::new() };
+    let may_have_copies = |name: &&String| {
+        let has_second_cluster =
+            snapshot.topic(name).is_some_and(|it| it.standby.is_some() || it.gate.is_some());
+        !snapshot.migrations.contains_key(*name)
+            && (has_second_cluster || snapshot.idle_records.contains_key(*name))
+    };
+    let topics =
+        snapshot.scope.topics.iter().filter(may_have_copies).filter_map(|name| TopicName::new(name).ok());
+    let checks = stream::iter(topics.collect::<Vec<_>>()).map(|name| async move {
+        let Ok(topic) = inventory.topic(&name).await else { return Vec::new() };
+        let Some(entry) = &topic.entry else { return Vec::new() };
+        let gate = entry.gate.as_ref().map(|gate| &gate.cluster);
+        let used =
+            gate.into_iter().chain(standby_of(entry, Some(&topic.record))).map(|it| (it.clone(), false));
+        let copies: Vec<_> = used.chain(topic.idle_copies().into_iter().map(|it| (it, true))).collect();
+        let mut findings = Vec::new();
+        for (cluster, is_idle) in copies.into_iter().filter(|(cluster, _)| *cluster != entry.cluster) {
+            let settings = differences(inventory, &topic, (&entry.cluster, &cluster), is_idle).await;
+            findings.extend(finding(&name, &cluster, &settings.unwrap_or_default(), is_idle));
+        }
+        findings
+    });
+    checks.buffered(CONCURRENCY).concat().await
+}
+
+/// Returns the values that the copy on `other` lacks.
+async fn differences(
+    inventory: &Inventory<'_>,
+    topic: &Arc<Topic>,
+    (home, other): (&ClusterName, &ClusterName),
+    is_idle: bool,
+) -> Result<Settings, Problem> {
+    if is_idle && inventory.idle_copy(topic, other).await?.is_none() {
+        return Ok(Settings::new());
+    }
+    let [home_brokers, brokers] =
+        [inventory.cluster(home).await?, inventory.cluster(other).await?].map(|it| Arc::clone(&it.brokers));
+    if !home_brokers.capabilities().topic_settings || !brokers.capabilities().topic_settings {
+        return Ok(Settings::new());
+    }
+    let copy = read_config(&brokers, &topic.name).await?;
+    let wanted = wanted(&read_config(&home_brokers, &topic.name).await?, &copy);
+    Ok(changes(other, &copy, &wanted, &topic.record)?.into_iter().map(|it| (it.name, it.to)).collect())
+}
+
+/// Returns the topic's own configs, and its inherited values for those that only the copy sets.
+fn wanted(home: &TopicConfig, copy: &TopicConfig) -> Settings {
+    let is_fenced = is_fence_config(&copy.settings);
+    let is_wanted = |(name, value): &(&String, &String)| {
+        let Some(of_copy) = copy.settings.get(*name) else { return false };
+        let is_of_fence =
+            is_fenced && [ConfigFence::LIMIT, ConfigFence::COMPRESSION].contains(&name.as_str());
+        let differs = !is_same_config(value, of_copy);
+        // A copy with fewer replicas needs a minimum of its own.
+        let is_own = copy.overrides.contains(*name) && !is_of_fence && *name != "min.insync.replicas";
+        !CLUSTER_BOUND.contains(&name.as_str())
+            && if home.overrides.contains(*name) { differs || is_of_fence } else { differs && is_own }
+    };
+    home.settings.iter().filter(is_wanted).map(|(name, value)| (name.clone(), Some(value.clone()))).collect()
+}
+
+fn finding(topic: &TopicName, cluster: &ClusterName, settings: &Settings, is_idle: bool) -> Option<Finding> {
+    let pairs = settings.iter().filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?)));
+    let pairs = Some(pairs.collect::<Vec<_>>()).filter(|pairs| !pairs.is_empty())?;
+    let subject = format!("topic {topic}");
+    let found = format!("its copy on {cluster} does not have {}", pairs.join(", "));
+    let finding = if is_idle {
+        Finding::note(subject, found).means("a migration to that cluster would change the topic's configs")
+    } else {
+        Finding::warning(subject, found).means("records that go to that cluster are kept by other rules")
+    };
+    let flags: Vec<_> = pairs.iter().map(|pair| format!("--config {}", shell_quoted(pair))).collect();
+    Some(
+        finding
+            .action(format!("give every copy these values: zmsctl topic alter {topic} {}", flags.join(" "))),
+    )
+}
