@@ -4,6 +4,7 @@ mod access;
 mod backup;
 mod client_errors;
 mod compatibility;
+mod configs;
 mod dead_letters;
 mod doctor;
 mod escaping;
