@@ -8,7 +8,10 @@ use std::{
 };
 
 use fastrand::Rng;
-use zms_integration_tests::{cli::QUICK, wait::await_that};
+use zms_integration_tests::{
+    cli::{Background, QUICK},
+    wait::await_that,
+};
 
 use crate::{
     bystander::Bystander,
@@ -33,7 +36,7 @@ pub(crate) struct Campaign<'a> {
 
 impl<'a> Campaign<'a> {
     /// Each kind of step with its weight. A step gets the index of a random stream.
-    const STEPS: [(usize, Step<'a>); 14] = [
+    const STEPS: [(usize, Step<'a>); 15] = [
         (3, Self::send),
         (2, Self::stop_or_start),
         (2, Self::audit),
@@ -44,6 +47,7 @@ impl<'a> Campaign<'a> {
         (2, Self::add_or_delete_namesake),
         (1, Self::import),
         (1, Self::try_standby),
+        (2, Self::change_config),
         (1, Self::replay),
         (1, Self::reset),
         (1, Self::remove_cluster),
@@ -82,7 +86,10 @@ impl<'a> Campaign<'a> {
         let site = self.site;
         thread::scope(|scope| {
             for stream in &self.streams {
-                scope.spawn(move || stream.assert_nothing_is_lost(site));
+                scope.spawn(move || {
+                    stream.assert_nothing_is_lost(site);
+                    stream.assert_config(site);
+                });
             }
             self.bystanders.iter().for_each(|bystander| bystander.assert_unchanged(site));
         });
@@ -131,6 +138,7 @@ impl<'a> Campaign<'a> {
         let Stream { name, reader, cluster: source, migrated_in, .. } = &self.streams[index];
         let name = name.clone();
         let source = *source;
+        let is_served = *reader != Reader::Nobody;
         let may_skip_group = *reader == Reader::Group;
         let line = format!("topic migrate {name} --to {} {copy} {QUICK}", CLUSTERS[1 - source]);
         if migrated_in.is_some_and(|step| self.step < step + COOLDOWN_STEPS) || self.one_in(6) {
@@ -140,11 +148,16 @@ impl<'a> Campaign<'a> {
         if may_skip_group && self.one_in(3) {
             self.audit(index);
             if self.interrupt(index, &line, &["drain"]) {
+                self.send(index);
+                self.streams[index].assert_lag(site, "in drain");
                 site.done(&format!("migrate skip-group {name} {name} {QUICK}"));
                 let mut ledger = self.streams[index].ledger.lock();
                 ledger.change(Fate::Stranded, |it| it.fate == Fate::Unread && it.cluster == source);
             }
         } else {
+            if is_served && self.one_in(2) {
+                self.check_lag_in_migration(index, &line);
+            }
             self.streams[index].start();
             if self.random.bool() && self.interrupt(index, &line, &["prepare", "drain", "closing"]) {
                 site.attempt(&format!("topic retire {name} --cluster {} --yes", CLUSTERS[source]));
@@ -162,21 +175,40 @@ impl<'a> Campaign<'a> {
         self.follow_migration(index);
     }
 
+    /// Stops the group, and checks its lag while the migration stands in a random phase.
+    fn check_lag_in_migration(&mut self, index: usize, line: &str) {
+        let site = self.site;
+        let phases = &["init", "prepare", "drain", "closing"][self.random.usize(..4)..];
+        // A backlog keeps the migration in `drain`.
+        self.streams[index].audit(site, u64::from(phases.len() > 1), false);
+        let mut command = site.start(line);
+        self.await_phase(index, &mut command, phases);
+        command.kill();
+        self.send(index);
+        self.streams[index].assert_lag(site, &format!("from {} on", phases[0]));
+        self.check();
+    }
+
     /// Starts a migration under traffic, and kills its command in one of `phases`. Returns `false` if the
     /// command has ended before that.
     fn interrupt(&mut self, index: usize, line: &str, phases: &[&str]) -> bool {
         let mut command = self.site.start(line);
         self.send(index);
+        self.await_phase(index, &mut command, phases);
+        let is_running = command.exit_status().is_none();
+        self.site.log(&format!("    killed: {is_running}"));
+        command.kill();
+        is_running
+    }
+
+    /// Also returns once the command has ended.
+    fn await_phase(&self, index: usize, command: &mut Background, phases: &[&str]) {
         let status = format!("migrate status {}", self.streams[index].name);
         await_that("the migration is under way", || {
             let shown = self.site.start(&status).wait();
             command.exit_status().is_some()
                 || (shown.code == 0 && phases.iter().any(|phase| shown.json()["phase"] == *phase))
         });
-        let is_running = command.exit_status().is_none();
-        self.site.log(&format!("    killed: {is_running}"));
-        command.kill();
-        is_running
     }
 
     fn follow_migration(&mut self, index: usize) {
@@ -288,8 +320,17 @@ impl<'a> Campaign<'a> {
     fn try_standby(&mut self, index: usize) {
         let Stream { name, cluster, .. } = &self.streams[index];
         if self.site.attempt(&format!("topic set {name} --standby {}", CLUSTERS[1 - cluster])).code == 0 {
-            self.site.attempt(&format!("topic alter {name} --config segment.ms={}", 86_400_000 + self.step));
+            let name = name.clone();
+            self.change_config(index);
             self.site.done(&format!("topic set {name} --no-standby"));
+        }
+    }
+
+    fn change_config(&mut self, index: usize) {
+        let stream = &mut self.streams[index];
+        let value = 86_400_000 + self.step;
+        if self.site.attempt(&format!("topic alter {} --config segment.ms={value}", stream.name)).code == 0 {
+            stream.segment_ms = Some(value);
         }
     }
 

@@ -38,6 +38,8 @@ pub(crate) struct Stream {
     pub(crate) cluster: usize,
     /// The step of its last migration.
     pub(crate) migrated_in: Option<u64>,
+    /// The last `segment.ms` that an alteration has set.
+    pub(crate) segment_ms: Option<u64>,
     pub(crate) ledger: Arc<Mutex<Ledger>>,
     seed: u64,
     zms: Zms,
@@ -59,6 +61,7 @@ impl Stream {
             reader,
             cluster,
             migrated_in: None,
+            segment_ms: None,
             ledger: Arc::default(),
             seed: site.seed,
             zms,
@@ -204,6 +207,20 @@ impl Stream {
             let report = site.start(&format!("doctor --topic {}", self.name)).wait().json();
             assert_found(&report, "warning", &format!("group {}", self.name), "unread record");
         }
+    }
+
+    /// Asserts that the lag of a group without members is its number of unread messages.
+    pub(crate) fn assert_lag(&self, site: &Site, moment: &str) {
+        let unread = self.ledger.lock().numbers(|it| it.fate == Fate::Unread).len();
+        assert_eq!(self.figures(site)[0], unread, "the lag of {} {moment}", self.name);
+    }
+
+    /// Asserts that the topic's cluster has the last value of the config that the campaign changes.
+    pub(crate) fn assert_config(&self, site: &Site) {
+        let Some(wanted) = self.segment_ms else { return };
+        let settings =
+            site.admins[self.cluster].topic_settings(&self.name.parse().unwrap(), TIMEOUT).unwrap();
+        assert_eq!(settings["segment.ms"], wanted.to_string(), "{} on {}", self.name, CLUSTERS[self.cluster]);
     }
 
     /// Returns the unread messages, the waiting retries and the dead letters that `group lag` shows.
