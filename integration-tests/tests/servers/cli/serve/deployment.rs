@@ -1,6 +1,11 @@
-//! The probes and the password.
+//! The probes, the password and a reverse proxy.
 
-use std::fs;
+use std::{
+    fs,
+    io::{BufRead, BufReader, Write},
+    net::{TcpListener, TcpStream},
+    thread,
+};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use zms_integration_tests::{
@@ -8,7 +13,7 @@ use zms_integration_tests::{
     wait::await_that,
 };
 
-use super::{browser::Browser, server::Server};
+use super::{browser::Browser, http::send, server::Server};
 
 #[test]
 fn an_outage_of_the_registry_fails_only_the_readiness_probe() {
@@ -55,6 +60,9 @@ fn a_password_guards_everything_but_the_probes() {
             assert_eq!(get(path, &right).status, 200, "{path} with {right}");
         }
     }
+    let public = format!("zms.example.org\r\nAuthorization: Bearer {PASSWORD}");
+    assert_eq!(server.request("GET /api/status", &public).status, 200);
+    assert_eq!(server.request("GET /api/status", "zms.example.org").status, 401);
     server.get("/healthz");
     await_that("it is ready", || server.request("GET /readyz", "localhost").status == 200);
 
@@ -63,4 +71,40 @@ fn a_password_guards_everything_but_the_probes() {
         browser.await_text("#registry", "up");
     }
     assert!(!server.process.stop().expect(0).stderr.contains("horse"));
+}
+
+/// Starts a proxy that serves the page under `/zms`, and returns its port. It ends with the test process.
+fn strip_prefix(upstream: u16) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let forward = move |mut client: TcpStream| {
+        let head = BufReader::new(&client).lines().map_while(Result::ok).take_while(|line| !line.is_empty());
+        let head: Vec<_> = head.collect();
+        let path = head.first()?.split(' ').nth(1)?.strip_prefix("/zms")?.trim_start_matches('/');
+        let response = send(upstream, &format!("GET /{path}"), "localhost", "").ok()?;
+        let headers: Vec<_> =
+            response.headers.iter().map(|(name, value)| format!("{name}: {value}")).collect();
+        let headers = headers.join("\r\n");
+        write!(
+            client,
+            "HTTP/1.1 {} OK\r\nconnection: close\r\n{headers}\r\n\r\n{}",
+            response.status, response.body
+        )
+        .ok()
+    };
+    thread::spawn(move || {
+        for client in listener.incoming().map_while(Result::ok) {
+            thread::spawn(move || forward(client));
+        }
+    });
+    port
+}
+
+#[test]
+fn the_page_works_under_a_prefix_without_a_final_slash() {
+    let Some(browser) = Browser::start() else { return };
+    let server = Server::start(&Operator::new());
+    browser.open(&format!("http://127.0.0.1:{}/zms#topics", strip_prefix(server.port)));
+    browser.await_text("h2", "Topics");
+    assert_eq!(browser.evaluate("location.pathname"), "/zms/");
 }

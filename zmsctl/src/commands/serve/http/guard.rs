@@ -11,9 +11,12 @@ use axum::{
 
 use super::error;
 
-/// Allows only the page's own files. Trusted Types make the browser refuse any text that a script assigns as HTML.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
-    base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
+/// Allows only the page's own files, and the one script in `index.html`. Trusted Types make the browser
+/// refuse any text that a script assigns as HTML.
+const POLICY: &str = "default-src 'none'; script-src 'self'; \
+    script-src-elem 'self' 'sha256-FpevjYbgKOb4iISN2XHFyzmT4T6E3x6tfeWFiwRryZs='; style-src 'self'; img-src 'self'; \
+    connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+    require-trusted-types-for 'script'; trusted-types 'none'";
 
 const HEADERS: [(&str, &str); 5] = [
     ("content-security-policy", POLICY),
@@ -23,11 +26,13 @@ const HEADERS: [(&str, &str); 5] = [
     ("cache-control", "no-store"),
 ];
 
-pub(super) async fn guard(State(bound): State<IpAddr>, request: Request, next: Next) -> Response {
+pub(super) async fn guard(State(is_local_only): State<bool>, request: Request, next: Next) -> Response {
     let host = request.headers().get(header::HOST).and_then(|host| host.to_str().ok());
-    // A web site can point its own name at a loopback address, and would then be allowed to read the responses.
-    let mut response = if is_loopback(bound) && !host.is_some_and(is_local_host) {
-        error(StatusCode::FORBIDDEN, "the Host header must be localhost or a loopback address")
+    let mut response = if is_local_only && !host.is_some_and(is_local_host) {
+        error(
+            StatusCode::FORBIDDEN,
+            "the Host header must be localhost or a loopback address; with --password-file it may be any",
+        )
     } else if matches!(*request.method(), Method::GET | Method::HEAD) {
         next.run(request).await
     } else {

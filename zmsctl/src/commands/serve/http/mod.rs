@@ -49,6 +49,9 @@ const FILES: &[(&str, &str, &str)] = &[
 
 /// `bound` is the address that the server listens on. The password does not apply to the probes.
 pub(super) fn router(store: Arc<Store>, bound: IpAddr, password: Option<Password>) -> Router {
+    // A web site can point its own name at a loopback address and read the responses, unless they need a
+    // password.
+    let is_local_only = is_loopback(bound) && password.is_none();
     let probes = probes::router(Arc::clone(&store));
     let responder = Responder { store, permits: Arc::new(Semaphore::new(CONCURRENT)) };
     let mut router = Router::new()
@@ -77,7 +80,7 @@ pub(super) fn router(store: Arc<Store>, bound: IpAddr, password: Option<Password
         .fallback(async || error(StatusCode::NOT_FOUND, "no such path; see /, /metrics and /api/status"))
         .layer(from_fn_with_state(password, password::require))
         .merge(probes)
-        .layer(from_fn_with_state(bound, guard::guard))
+        .layer(from_fn_with_state(is_local_only, guard::guard))
 }
 
 #[derive(Clone)]
