@@ -53,9 +53,17 @@ pub(crate) fn group(progress: &MigrationProgress, group: &GroupProgress) -> Stri
 /// Returns the coordinator's current error, if any, and the blockers with their remedies.
 pub(crate) fn blockers(progress: &MigrationProgress) -> Vec<String> {
     let mut lines: Vec<String> = progress.trouble.iter().map(|error| sanitize(error)).collect();
-    let shown = progress.waits_for.iter().filter(|blocker| !matches!(blocker, Blocker::Copying { .. }));
-    lines.extend(shown.clone().take(MAX_BLOCKERS).map(|blocker| with_remedy(progress, blocker)));
-    let more = shown.count().saturating_sub(MAX_BLOCKERS);
+    let all = progress.waits_for.iter().filter(|blocker| !matches!(blocker, Blocker::Copying { .. }));
+    let mut causes = Vec::new();
+    for same in all.collect::<Vec<_>>().chunk_by(|one, other| has_same_cause(one, other)) {
+        match same {
+            [first, _, _, ..] => causes.push(with_remedy(progress, first, &of_partitions(first, same))),
+            few => causes.extend(few.iter().map(|it| with_remedy(progress, it, &it.to_string()))),
+        }
+    }
+    causes.dedup();
+    let more = causes.len().saturating_sub(MAX_BLOCKERS);
+    lines.extend(causes.into_iter().take(MAX_BLOCKERS));
     if more > 0 {
         lines.push(format!("and {more} more"));
     }
@@ -73,8 +81,36 @@ pub(crate) fn stopped_group(progress: &MigrationProgress, blocker: &Blocker) -> 
     ))
 }
 
-fn with_remedy(progress: &MigrationProgress, blocker: &Blocker) -> String {
-    let text = sanitize(&blocker.to_string());
+/// Returns whether two blockers differ only in their partition and its offsets.
+fn has_same_cause(one: &Blocker, other: &Blocker) -> bool {
+    match (one, other) {
+        (Blocker::GroupBehind { group, .. }, Blocker::GroupBehind { group: other, .. }) => group == other,
+        (Blocker::OpenTransaction { .. }, Blocker::OpenTransaction { .. }) => true,
+        _ => false,
+    }
+}
+
+/// Describes blockers that have the same cause in one sentence.
+fn of_partitions(first: &Blocker, all: &[&Blocker]) -> String {
+    let Blocker::GroupBehind { group, cluster, suspended, .. } = first else {
+        return format!("{first}, and likewise in {}", plural(all.len() as u64 - 1, "other partition"));
+    };
+    let mut unread = 0;
+    let mut bound = "";
+    for blocker in all {
+        if let Blocker::GroupBehind { position, mark, .. } = blocker {
+            unread += mark.abs_diff(position.unwrap_or(0));
+            // The log may start above offset 0.
+            bound = if position.is_none() { "up to " } else { bound };
+        }
+    }
+    let state = if *suspended { "; the group is suspended" } else { "" };
+    let unread = plural(unread, "unread message");
+    format!("group {group} has {bound}{unread} in {} partitions on {cluster}{state}", all.len())
+}
+
+fn with_remedy(progress: &MigrationProgress, blocker: &Blocker, text: &str) -> String {
+    let text = sanitize(text);
     if let Some((_, remedy)) = stopped_group(progress, blocker) {
         return text + &remedy;
     }
