@@ -84,7 +84,7 @@ impl Alteration {
             match Box::pin(Self::of_idle_copy(inventory, (&facts, &cluster), settings)).await {
                 Ok(part) => alteration.append(part),
                 Err(problem) => {
-                    alteration.warnings.push(format!("the copy on {cluster} keeps its configs: {problem}"))
+                    alteration.warnings.push(format!("the copy on {cluster} keeps its configs: {problem}"));
                 }
             }
         }
@@ -127,7 +127,10 @@ impl Alteration {
         settings: &Settings,
     ) -> Result<Self, Problem> {
         let mut part = Self::new(&topic.name);
-        let Some(copy) = inventory.idle_copy(topic, cluster).await? else { return Ok(part) };
+        let copy = inventory.idle_copy(topic, cluster).await?;
+        let Some(copy) = copy.filter(|copy| copy.cluster.brokers.capabilities().topic_settings) else {
+            return Ok(part);
+        };
         let brokers = &copy.cluster.brokers;
         part.add(inventory, (topic, Arc::clone(brokers)), settings, false).await?;
         if !part.risks.is_empty() {

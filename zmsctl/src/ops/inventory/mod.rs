@@ -22,7 +22,7 @@ use tokio::sync::OnceCell;
 use zms_core::migration::{CopyFacts, Owner};
 use zms_sdk::{
     ClusterName, TopicName,
-    admin::{Admin, AdminError, BrokerKind},
+    admin::{Admin, AdminError},
     migration::Migrator,
 };
 
@@ -80,16 +80,14 @@ impl<'a> Inventory<'a> {
         TopicCopy::read(topic, &self.cluster(cluster).await?).await
     }
 
-    /// Returns one of [`Topic::idle_copies`] if it still exists, is ours and has configs of its own.
+    /// Returns one of [`Topic::idle_copies`] if it still exists and is ours.
     pub(crate) async fn idle_copy(
         &self,
         topic: &Arc<Topic>,
         cluster: &ClusterName,
     ) -> Result<Option<TopicCopy>, Problem> {
-        match self.admin.cluster(cluster).await {
-            Err(AdminError::Missing { .. }) => return Ok(None),
-            Ok(entry) if entry.broker != BrokerKind::Kafka => return Ok(None),
-            _ => {}
+        if matches!(self.admin.cluster(cluster).await, Err(AdminError::Missing { .. })) {
+            return Ok(None);
         }
         let Some(copy) = self.copy(topic, cluster).await? else { return Ok(None) };
         Ok((self.owner(&copy).await? == Owner::Ours).then_some(copy))

@@ -11,8 +11,9 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::watch;
+use zms_core::migration::PastOutcome;
 use zms_sdk::{
-    ClusterName,
+    ClusterName, TopicName,
     spi::{Session, SessionState},
 };
 
@@ -42,6 +43,8 @@ pub(crate) struct Store {
     pub(crate) unhandled: Source<BTreeMap<String, GroupFailures>>,
     pub(crate) clients: Source<Rows<ClientRow>>,
     pub(crate) migrations: Source<Rows<MigrationRow>>,
+    /// The last migration of each topic that has none running.
+    pub(crate) finished: Mutex<Arc<Rows<FinishedRow>>>,
     pub(crate) findings: Source<Rows<Merged>>,
     /// The rows of `zmsctl pool show`.
     pub(crate) pools: Source<Vec<LoadRow>>,
@@ -131,6 +134,30 @@ pub(crate) struct MigrationRow {
 impl MigrationRow {
     pub(crate) fn key(&self) -> String {
         migration_key(&self.topic, self.id.as_deref().unwrap_or_default(), &self.phase)
+    }
+}
+
+/// A migration that has ended.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct FinishedRow {
+    topic: String,
+    from: Option<String>,
+    to: Option<String>,
+    outcome: &'static str,
+    ended_at_ms: u64,
+}
+
+impl FinishedRow {
+    pub(crate) fn new(
+        topic: &TopicName,
+        (from, to): (&Option<ClusterName>, &Option<ClusterName>),
+        outcome: PastOutcome,
+        ended_at_ms: u64,
+    ) -> Self {
+        let [from, to] = [from, to].map(|cluster| cluster.as_ref().map(ToString::to_string));
+        let outcome = if outcome == PastOutcome::Moved { "moved" } else { "aborted" };
+        Self { topic: topic.to_string(), from, to, outcome, ended_at_ms }
     }
 }
 

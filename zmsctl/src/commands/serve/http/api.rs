@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -18,6 +19,7 @@ use crate::{
             history::Subject,
             store::{Freshness, Rows, Store},
         },
+        unhandled::Figure,
     },
     time::now_ms,
 };
@@ -31,12 +33,13 @@ pub(super) enum Table {
     Groups,
     Clients,
     Migrations,
+    Finished,
     Findings,
 }
 
 impl Table {
-    pub(super) const ALL: [Self; 5] =
-        [Self::Topics, Self::Groups, Self::Clients, Self::Migrations, Self::Findings];
+    pub(super) const ALL: [Self; 6] =
+        [Self::Topics, Self::Groups, Self::Clients, Self::Migrations, Self::Finished, Self::Findings];
 
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -44,6 +47,7 @@ impl Table {
             Self::Groups => "groups",
             Self::Clients => "clients",
             Self::Migrations => "migrations",
+            Self::Finished => "finished-migrations",
             Self::Findings => "findings",
         }
     }
@@ -66,6 +70,7 @@ impl Table {
                 "topic", "id", "from", "to", "mode", "phase", "phases", "description", "startedAtMs", "begunBy",
                 "waitsFor", "progress", "checkedAtMs",
             ],
+            Self::Finished => &["topic", "from", "to", "outcome", "endedAtMs"],
             Self::Findings => &["severity", "subject", "subjects", "found", "meaning", "action"],
         }
     }
@@ -78,6 +83,10 @@ impl Table {
             Self::Groups => ("traffic", groups(store, &query)),
             Self::Clients => ("clients", plain(&store.clients.get(), &query)),
             Self::Migrations => ("migrations", migrations(store, &query)),
+            Self::Finished => {
+                let rows = Arc::clone(&store.finished.lock());
+                ("migrations", plain(&rows, &query))
+            }
             Self::Findings => ("findings", plain(&store.findings.get(), &query)),
         };
         match self {
@@ -152,6 +161,8 @@ pub(super) fn status(store: &Store) -> Value {
         *failover.entry(state).or_default() += 1;
     }
     let found = |severity| findings.iter().filter(|it| it.finding.severity == severity).count();
+    let unhandled = store.unhandled.get();
+    let letters = unhandled.values().map(|group| &group.figures.dead_letters);
     json!({
         "version": env!("CARGO_PKG_VERSION"),
         "nowMs": now_ms(),
@@ -166,6 +177,10 @@ pub(super) fn status(store: &Store) -> Value {
             "errors": found(Severity::Error),
             "warnings": found(Severity::Warning),
             "notes": found(Severity::Note),
+        },
+        "deadLetters": {
+            "count": letters.clone().filter_map(Figure::value).sum::<u64>(),
+            "isExact": letters.clone().all(Figure::is_exact),
         },
         "problems": traffic.problems,
         "failover": failover,

@@ -25,6 +25,7 @@
  * @property {Record<'clusters' | 'traffic' | 'unhandled' | 'clients' | 'migrations' | 'findings' | 'pools', Freshness>} freshness
  * @property {Cluster[]} clusters
  * @property {Record<keyof Rows | 'errors' | 'warnings' | 'notes', number | undefined>} counts
+ * @property {{ count: number, isExact: boolean }} deadLetters
  * @property {string[]} problems
  * @property {Record<string, number>} failover
  * @property {Controller | null} controller
@@ -55,12 +56,16 @@
  * @property {string[] | null} progress
  * @property {number | null} checkedAtMs
  *
- * @typedef {{ topics: Topic, groups: Group, clients: Client, migrations: Migration, findings: Finding }} Rows
+ * @typedef {{ topic: string, from: string | null, to: string | null, outcome: string, endedAtMs: number }} Finished
+ * @typedef {{ topics: Topic, groups: Group, clients: Client, migrations: Migration, findings: Finding }} Views
+ * @typedef {Views & { 'finished-migrations': Finished }} Rows
  * @typedef {{ name: string, rate: (number | null)[], lag: (number | null)[] }} Series
  * @typedef {{ timesMs: number[], series: Series[] }} History
  * @typedef {Record<string, string>} Params
  *
- * @typedef {{ partition: number, leader: string | null, replicas: number, inSync: number }} Partition
+ * @typedef {Partial<Record<'start' | 'end' | 'records', number>>} Log
+ * @typedef {Log & { partition: number, leader: string | null, replicas: number, inSync: number }} Partition
+ * @typedef {{ cluster: string, role: string, partitions: number | null, records: number | null }} Copy
  * @typedef {{ name: string, value: string, shown: string, isOwn: boolean }} Setting
  * @typedef {Record<'partition' | 'end', number> & { topic: string, cluster: string, committed: number | null }} Offsets
  * @typedef {Offsets & Lag & Record<'member' | 'clientId' | 'host', string | null>} PartitionLag
@@ -76,7 +81,13 @@
  * @property {string | null} [payload]
  *
  * @typedef {{
- *   partitions: { cluster: string, partitions: Partition[] | null, settings: Setting[] | null },
+ *   partitions: {
+ *     cluster: string,
+ *     partitions: Partition[] | null,
+ *     settings: Setting[] | null,
+ *     copies: Copy[],
+ *     migrations: Finished[],
+ *   },
  *   lag: { partitions: PartitionLag[], suspend?: boolean },
  *   'dead-letters': { topic: string | null, letters: Letter[], isPartial: boolean },
  * }} Details

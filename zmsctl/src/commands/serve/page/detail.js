@@ -103,7 +103,7 @@ export async function group({ name = '', deadLetterTopic }, status) {
       historyPanel('Lag', 'lag', history, status),
     ),
     lags && lag(lags, status),
-    letters && deadLetters(letters, status),
+    letters && deadLetters(letters),
     excerpt('Consumers', CLIENTS, clients, status, href('clients', ofClients)),
   ];
 }

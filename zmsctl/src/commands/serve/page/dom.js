@@ -74,6 +74,10 @@ export function patch(parent, ...children) {
 
 /** @type {(old: Element, wanted: Element) => void} */
 function patchElement(old, wanted) {
+  // What the viewer has opened stays open.
+  if (old.hasAttribute('open') && old.getAttribute('data-key') === wanted.getAttribute('data-key')) {
+    wanted.setAttribute('open', '');
+  }
   for (const name of old.getAttributeNames()) {
     if (!wanted.hasAttribute(name)) old.removeAttribute(name);
   }

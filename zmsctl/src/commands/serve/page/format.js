@@ -9,6 +9,7 @@ const EXACT = new Intl.NumberFormat('en', { maximumFractionDigits: 1 });
 const WHOLE = new Intl.NumberFormat('en', { maximumFractionDigits: 0 });
 const COMPACT = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
 const CLOCK = new Intl.DateTimeFormat('en', { timeStyle: 'medium', hourCycle: 'h23' });
+const DATE = new Intl.DateTimeFormat('en', { dateStyle: 'medium', timeStyle: 'medium', hourCycle: 'h23' });
 
 /** The number of cluster colours in the style sheet. */
 const COLOURS = 8;
@@ -21,6 +22,9 @@ export const compact = (value) => COMPACT.format(value);
 
 /** @param {number} unixMs */
 export const clock = (unixMs) => CLOCK.format(unixMs);
+
+/** Another tool may have written any number. @param {number | null} unixMs */
+export const date = (unixMs) => (unixMs && unixMs < 8e15 ? DATE.format(unixMs) : '–');
 
 /** @type {(count: number, noun: string) => string} */
 export const plural = (count, noun) => `${number(count)} ${noun}${count === 1 ? '' : 's'}`;

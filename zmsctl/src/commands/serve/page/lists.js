@@ -3,7 +3,7 @@
 import { getPage } from './api.js';
 import { href, html } from './dom.js';
 import { empty, number, panel } from './format.js';
-import { CLIENTS, finding, GROUPS, migration, TOPICS, table } from './table.js';
+import { CLIENTS, FINISHED, finding, GROUPS, migration, TOPICS, table } from './table.js';
 
 /** @import { Page, Params, Rows, Status } from './api.js' */
 /** @import { View } from './app.js' */
@@ -67,6 +67,20 @@ export const topics = list('topics', 'Topics', 'topic', (...all) => table(TOPICS
 export const groups = list('groups', 'Consumer groups', 'group', (...all) => table(GROUPS, ...all));
 export const clients = list('clients', 'Connected clients', 'of', (...all) => table(CLIENTS, ...all));
 export const findings = list('findings', 'Findings of zmsctl doctor', '', (rows) => rows.map(finding));
-export const migrations = list('migrations', 'Running migrations', '', (rows, status) =>
+const running = list('migrations', 'Running migrations', '', (rows, status) =>
   rows.map((row) => migration(row, status)),
 );
+
+/** @type {View} */
+export async function migrations(params, status) {
+  const [show, finished] = await Promise.all([
+    running(params, status),
+    getPage('finished-migrations', { q: params.q ?? '', sort: '-endedAtMs', limit: String(PAGE_SIZE) }),
+  ]);
+  return () =>
+    [
+      show(),
+      finished.rows.length > 0 &&
+        panel('The last migration of each topic', finished.freshness, table(FINISHED, finished.rows, status)),
+    ].flat();
+}

@@ -41,6 +41,14 @@ function card({ name, bootstrap, totals, placement }, status) {
   );
 }
 
+/** @param {Status} status */
+function letterCount({ deadLetters: { count, isExact }, freshness }) {
+  const text = `${isExact ? '' : 'At least '}${plural(count, 'unreplayed dead letter')}`;
+  const attributes = { class: freshness.unhandled.stale ? 'more stale' : 'more' };
+  const address = href('groups', { sort: '-deadLetters' });
+  return freshness.unhandled.ageMs !== null && html('a', { ...attributes, href: address }, `${text} →`);
+}
+
 /** Lists events, the latest first. @param {ControllerEvent[]} all */
 export function events(all) {
   if (all.length === 0) return empty('No events.');
@@ -125,6 +133,7 @@ export async function overview(_, status) {
             status.clusters.map((cluster) => card(cluster, status)),
           )
         : status.freshness.clusters.ageMs !== null && empty('The registry has no cluster.'),
+      letterCount(status),
     ),
     html(
       'div',

@@ -1,18 +1,20 @@
 // The panels that show one topic or group partition by partition, and a group's dead letters.
 
 import { html } from './dom.js';
-import { badge, empty, number, panel, plural, prose } from './format.js';
-import { LAG, table } from './table.js';
+import { badge, clusterLink, date, empty, number, panel, plural, prose } from './format.js';
+import { FINISHED, LAG, table } from './table.js';
 
-/** @import { Detail, Letter, Partition, PartitionLag, Setting, Status } from './api.js' */
+/** @import { Copy, Detail, Letter, Partition, PartitionLag, Setting, Status } from './api.js' */
 /** @import { Column } from './table.js' */
 
 /** The settings that are shown even if the topic inherits them. */
 const MAIN_SETTINGS = ['cleanup.policy', 'max.message.bytes', 'min.insync.replicas', 'retention.bytes', 'retention.ms'];
-const DATE = new Intl.DateTimeFormat('en', { dateStyle: 'medium', timeStyle: 'medium', hourCycle: 'h23' });
 
-/** @type {<Key extends string>(title: string, key: Key) => Column<Record<Key, number | null>>} */
+/** @type {<Key extends string>(title: string, key: Key) => Column<Partial<Record<Key, number | null>>>} */
 const exact = (title, key) => ({ title, isNumber: true, cell: (row) => String(row[key] ?? '–') });
+
+/** Compaction and transactions leave offsets without a record. @type {Column<{ records?: number | null }>} */
+const RECORDS = { title: 'Records, at most', isNumber: true, cell: (row) => number(row.records) };
 
 /** @type {Column<Partition>[]} */
 const PARTITIONS = [
@@ -22,6 +24,17 @@ const PARTITIONS = [
     title: 'Replicas in sync',
     cell: ({ inSync, replicas }) => badge(`${inSync} of ${replicas}`, inSync < replicas ? 'warn' : 'good'),
   },
+  exact('Log start', 'start'),
+  exact('Log end', 'end'),
+  RECORDS,
+];
+
+/** @type {Column<Copy>[]} */
+const COPIES = [
+  { title: 'Cluster', cell: (row, status) => clusterLink(status, row.cluster) },
+  { title: 'Role', cell: (row) => row.role },
+  exact('Partitions', 'partitions'),
+  RECORDS,
 ];
 
 /** @type {Column<Setting>[]} */
@@ -43,23 +56,33 @@ const lagColumns = (unowned) => [
   { title: 'Host', cell: (row) => row.host?.replace(/^\//, '') ?? '–' },
 ];
 
-/** @param {string | null | undefined} text */
-const wrapped = (text) => html('span', { class: 'wrapped' }, text ?? '–');
+/** Keeps the line breaks and the indentation of a stack trace. @param {string} text */
+const lines = (text) => text.split(/\r?\n/).map((line) => html('div', {}, line.replaceAll('\t', '    ') || ' '));
 
-/** @type {Column<Letter>[]} */
-const LETTERS = [
-  { title: 'Id', cell: (row) => [html('code', {}, row.id), ' ', row.replayed && badge('replayed')] },
-  { title: 'Failed', cell: (row) => (row.failedAtMs && row.failedAtMs < 8e15 ? DATE.format(row.failedAtMs) : '–') },
-  { title: 'Origin', cell: ({ origin }) => `${origin.topic} ${origin.cluster}/${origin.partition}@${origin.offset}` },
-  exact('Attempts', 'attempts'),
-  { title: 'Error', cell: (row) => wrapped(row.error) },
-];
-
-/** @type {Column<Letter>[]} */
-const CONTENT = [
-  { title: 'Key', cell: (row) => wrapped(row.key) },
-  { title: 'Payload', cell: (row) => wrapped(row.payload) },
-];
+/** One line, which opens on a click. @param {Letter} row */
+function letter({ id, replayed, failedAtMs, origin, attempts, error, key, payload }) {
+  const place = `${origin.topic} ${origin.cluster}/${origin.partition}@${origin.offset}`;
+  const fields = Object.entries({ Origin: place, Attempts: attempts, Error: error, Key: key, Payload: payload });
+  return html(
+    'details',
+    { class: 'letter', 'data-key': id },
+    html(
+      'summary',
+      {},
+      html('code', {}, id),
+      ` ${date(failedAtMs)} `,
+      replayed && badge('replayed'),
+      ` ${error.split(/\r?\n/)[0]}`,
+    ),
+    html(
+      'dl',
+      {},
+      fields
+        .filter(([, value]) => value !== undefined)
+        .flatMap(([name, value]) => [html('dt', {}, name), html('dd', {}, lines(String(value ?? '–')))]),
+    ),
+  );
+}
 
 /** @param {{ problems: string[] } | null} data */
 const problems = (data) => data?.problems.map((text) => html('small', { class: 'problem' }, text));
@@ -73,6 +96,8 @@ export function partitions({ freshness, data }, status) {
     { class: 'pair' },
     panel(title, freshness, data?.partitions && table(PARTITIONS, data.partitions, status)),
     panel('Settings', freshness, settings && table(SETTINGS, settings, status), problems(data)),
+    data && panel('Copies', freshness, table(COPIES, data.copies, status)),
+    data?.migrations.length ? panel('Past migrations', freshness, table(FINISHED, data.migrations, status)) : null,
   );
 }
 
@@ -84,16 +109,15 @@ export function lag({ freshness, data }, status) {
   return panel(title, freshness, rows.length > 0 && table(columns, rows, status), problems(data));
 }
 
-/** @type {(detail: Detail<'dead-letters'>, status: Status) => Element} */
-export function deadLetters({ freshness, data }, status) {
+/** @type {(detail: Detail<'dead-letters'>) => Element} */
+export function deadLetters({ freshness, data }) {
   if (!data) return panel('Dead letters', freshness);
   if (!data.topic) return panel('Dead letters', freshness, empty('The default dead-letter topic is not registered.'));
-  const columns = data.letters.some((it) => 'payload' in it) ? [...LETTERS, ...CONTENT] : LETTERS;
   const isComplete = !data.isPartial && data.problems.length === 0;
   return panel(
     `Dead letters in ${data.topic}`,
     freshness,
-    data.letters.length > 0 ? table(columns, data.letters, status) : isComplete && empty('None.'),
+    data.letters.length > 0 ? data.letters.map(letter) : isComplete && empty('None.'),
     data.isPartial && html('small', {}, prose('Only the newest records were read. `zmsctl dlq list` reads all.')),
     problems(data),
   );

@@ -2,9 +2,9 @@
 
 import { sparkline } from './chart.js';
 import { entryLink, html } from './dom.js';
-import { badge, clusterLink, duration, number, prose } from './format.js';
+import { badge, clusterLink, date, duration, number, prose } from './format.js';
 
-/** @import { Client, Figure, Finding, Group, Lag, Migration, Status, Topic, Traffic } from './api.js' */
+/** @import { Client, Figure, Finding, Finished, Group, Lag, Migration, Status, Topic, Traffic } from './api.js' */
 /** @import { Child } from './dom.js' */
 
 /**
@@ -118,6 +118,15 @@ export const CLIENTS = [
     key: 'moves',
     cell: (row) => (row.moves === 'takes part' ? row.moves : html('span', { class: 'badge warn' }, row.moves)),
   },
+];
+
+/** @type {Column<Finished>[]} */
+export const FINISHED = [
+  { title: 'Topic', cell: (row) => entryLink('topic', row.topic) },
+  { title: 'From', cell: (row, status) => clusterLink(status, row.from) },
+  { title: 'To', cell: (row, status) => clusterLink(status, row.to) },
+  { title: 'Outcome', cell: (row) => badge(row.outcome) },
+  { title: 'Ended', cell: (row) => date(row.endedAtMs) },
 ];
 
 /** @type {<Row>(column: Column<Row>, sorting?: Sorting) => Element} */

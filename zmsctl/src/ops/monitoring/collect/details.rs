@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use serde_json::{Value, json};
-use zms_sdk::{GroupName, TopicName};
+use zms_sdk::GroupName;
 
 use super::{Collectors, Schedule};
 use crate::{
     error::CommandError,
     ops::{
-        description::Description,
         lag::TopicLag,
         letters::recent::RecentLetters,
         metrics::Brokers,
@@ -38,7 +37,7 @@ impl Collectors {
     async fn follow(&self, detail: Detail, source: Arc<Source<Value>>) {
         let schedule = if matches!(detail, Detail::Lag(_)) { Schedule::LAG } else { Schedule::DETAILS };
         let read = async || match &detail {
-            Detail::Partitions(topic) => self.partitions(topic).await,
+            Detail::Partitions(topic) => Box::pin(self.partitions(topic)).await,
             Detail::Lag(group) => self.lag(group).await,
             Detail::DeadLetters(group, topic) => {
                 let down = self.clusters_in(&[ClusterState::Down]).into_keys().collect();
@@ -51,20 +50,6 @@ impl Collectors {
         tokio::select! {
             () = Box::pin(self.repeat(&source, schedule, read)) => {}
             () = self.store.details.expire(&detail) => {}
-        }
-    }
-
-    async fn partitions(&self, topic: &TopicName) -> Result<Value, CommandError> {
-        let admin = self.admin().await?;
-        let cluster = admin.topic(topic).await?.cluster;
-        match Description::read(&self.context, &admin, topic, &cluster).await {
-            Description { partitions: None, failure: Some(failure), .. } => Err(failure),
-            Description { partitions, settings, failure } => Ok(json!({
-                "cluster": cluster.as_str(),
-                "partitions": partitions,
-                "settings": settings,
-                "problems": Vec::from_iter(failure.map(|failure| failure.to_string())),
-            })),
         }
     }
 

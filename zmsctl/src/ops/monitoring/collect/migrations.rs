@@ -19,7 +19,7 @@ use crate::{
     error::CommandError,
     ops::{
         migration::{messages, progress},
-        monitoring::store::{MigrationRow, Rows, migration_key},
+        monitoring::store::{FinishedRow, MigrationRow, Rows, migration_key},
     },
     time::now_ms,
 };
@@ -40,14 +40,14 @@ impl Collectors {
         let names = registry.children(path::MIGRATIONS).await.map_err(AdminError::from)?.unwrap_or_default();
         let topics: Vec<_> = names.iter().filter_map(|name| TopicName::new(name).ok()).collect();
         let mut rows = Vec::new();
+        let mut finished = Vec::new();
         for topics in topics.chunks(PIPELINED) {
             for (topic, record) in
                 topics.iter().zip(join_all(topics.iter().map(|it| admin.migration(it))).await)
             {
                 match record {
-                    Ok(record) => {
-                        rows.extend(record.filter(MigrationRecord::is_running).map(|it| row(topic, &it)));
-                    }
+                    Ok(Some(record)) if record.is_running() => rows.push(row(topic, &record)),
+                    Ok(record) => finished.extend(record.and_then(|record| last_finished(topic, &record))),
                     Err(error @ AdminError::Unreadable(_)) => rows.push(MigrationRow {
                         topic: topic.to_string(),
                         phase: "unreadable".to_owned(),
@@ -58,6 +58,7 @@ impl Collectors {
                 }
             }
         }
+        *self.store.finished.lock() = Arc::new(finished.into());
         Ok(rows.into())
     }
 
@@ -108,6 +109,11 @@ fn row(topic: &TopicName, record: &MigrationRecord) -> MigrationRow {
         started_at_ms: Some(record.started_at_ms),
         begun_by: Some(record.coordinator.clone()),
     }
+}
+
+fn last_finished(topic: &TopicName, record: &MigrationRecord) -> Option<FinishedRow> {
+    let past = record.past.iter().find(|past| past.id == record.id && record.from != record.to)?;
+    Some(FinishedRow::new(topic, (&record.from, &record.to), past.outcome, past.ended_at_ms))
 }
 
 /// The lines of `zmsctl migrate status`.

@@ -5,6 +5,7 @@ mod clusters;
 mod controller;
 mod details;
 mod migrations;
+mod storage;
 mod traffic;
 mod unhandled;
 
