@@ -118,7 +118,7 @@ impl Browser {
     #[track_caller]
     pub(super) fn select(&self, text: &str) {
         let has_focus = format!(
-            "document.activeElement.matches('a, button') && document.activeElement.innerText.startsWith({})",
+            "document.activeElement.matches('a, button, summary') && document.activeElement.innerText.startsWith({})",
             json!(text)
         );
         for _ in 0..200 {

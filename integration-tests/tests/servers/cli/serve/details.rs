@@ -8,7 +8,10 @@ use zms_integration_tests::{
 };
 
 use super::{browser::Browser, server::Server};
-use crate::cli::dead_letters::{deployment, letter};
+use crate::cli::{
+    dead_letters::{deployment, letter},
+    lifecycle::migrate_to,
+};
 
 const MARKUP: &str = "<img src=x onerror=alert(1)>";
 
@@ -66,7 +69,7 @@ fn dead_letters_show_their_payloads_only_with_the_flag() {
     let topic = &fixture.topic;
     let mut letters: Vec<_> =
         (0..600).map(|number| letter(topic, topic, "ada", &number.to_string())).collect();
-    letters.push(letter(topic, topic, "ada", &format!("{MARKUP}{}", "x".repeat(5000))));
+    letters.push(letter(topic, topic, "ada", &format!("{MARKUP}\n\tat {}", "x".repeat(5000))));
     letters.push(letter(topic, "another-group", "ada", "foreign"));
     write_records(fixture.source(), &format!("dlq.{topic}"), 0, &letters);
     let path = format!("/api/dead-letters?group={topic}");
@@ -83,8 +86,14 @@ fn dead_letters_show_their_payloads_only_with_the_flag() {
     assert_eq!(shown["letters"][1]["payload"], "599");
     if let Some(browser) = Browser::start() {
         browser.open(&format!("{}#group?name={topic}", server.url));
-        browser.await_text("td", MARKUP);
+        let id = shown["letters"][0]["id"].as_str().unwrap();
+        browser.await_text("summary", id);
+        assert_eq!(browser.evaluate("document.querySelector('.letter').offsetHeight < 40"), true);
+        browser.select(id);
+        browser.await_text(".letter[open] dd", &format!("{MARKUP}\n    at x"));
         assert_eq!(browser.evaluate("document.querySelectorAll('main img').length"), 0);
+        browser.open(&server.url);
+        browser.await_text("a", "601 unreplayed dead letters");
         browser.assert_no_errors();
     }
 
@@ -93,4 +102,41 @@ fn dead_letters_show_their_payloads_only_with_the_flag() {
         await_data(&server, &path, |data| data["problems"][0].as_str().is_some_and(|it| it.contains("down")));
     assert_contains(partial["problems"][0].as_str().unwrap(), "cluster b");
     assert!(is_read(&partial), "{partial}");
+}
+
+#[test]
+fn the_page_shows_what_each_cluster_stores_and_what_a_migration_waits_for() {
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    let topic = &fixture.topic;
+    fixture.done("produce $T old --partition 0 --count 5");
+    migrate_to(&fixture, "b");
+    fixture.done("produce $T new --partition 1 --count 2");
+    let server = Server::start(&fixture.operator);
+
+    let stored = await_data(&server, &format!("/api/partitions?topic={topic}"), |_| true);
+    let second = &stored["partitions"][1];
+    assert_eq!(json!([second["start"], second["end"], second["records"]]), json!([0, 2, 2]));
+    let copy = |cluster, role, records| json!({ "cluster": cluster, "role": role, "partitions": 2, "records": records });
+    assert_eq!(stored["copies"], json!([copy("b", "current", 2), copy("a", "former", 5)]));
+    let finished = server.await_json("/api/finished-migrations", |page| page["total"] == 1);
+    assert_eq!(finished["rows"], stored["migrations"]);
+    if let Some(browser) = Browser::start() {
+        browser.open(&format!("{}#topic?name={topic}", server.url));
+        browser.await_text("td", "former");
+        browser.await_text("h2", "Past migrations");
+        browser.open(&format!("{}#migrations", server.url));
+        browser.await_text("td", "moved");
+        browser.assert_no_errors();
+    }
+
+    fixture.done("topic create $T-wide --cluster a --partitions 4 --register");
+    fixture.done("group add $T --topic $T-wide");
+    for partition in 0..4 {
+        fixture.done(&format!("produce $T-wide x --partition {partition} --count 2"));
+    }
+    let _migration = fixture.background("topic migrate $T-wide --to b");
+    server.await_json("/api/migrations", |page| {
+        let waits = &page["rows"][0]["waitsFor"];
+        waits[0].to_string().contains("8 unread messages in 4 partitions on a") && waits[1].is_null()
+    });
 }
