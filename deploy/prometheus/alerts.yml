@@ -112,15 +112,22 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A message blocks group {{ $labels.messaging_consumer_group_name }}."
+      # A counter's first sample can already be above 0, which `increase` does not see. The next two rules
+      # therefore match a new series too.
       - alert: ZmsMessagesGivenUp
-        expr: sum by (messaging_consumer_group_name) (increase(zms_consumer_given_up_total[10m])) > 0
+        expr: >-
+          sum by (messaging_consumer_group_name) (
+            (zms_consumer_given_up_total unless zms_consumer_given_up_total offset 10m)
+            or increase(zms_consumer_given_up_total[10m])) > 0
         labels: { severity: warning }
         annotations:
           summary: "Group {{ $labels.messaging_consumer_group_name }} skips or dead-letters messages."
       - alert: ZmsRecordsPassedOver
         expr: >-
           sum by (messaging_consumer_group_name) (
-            increase(zms_consumer_passed_over_total{zms_reason=~"retention|truncated|abandoned"}[10m])) > 0
+            (zms_consumer_passed_over_total{zms_reason=~"retention|truncated|abandoned"}
+              unless zms_consumer_passed_over_total offset 10m)
+            or increase(zms_consumer_passed_over_total{zms_reason=~"retention|truncated|abandoned"}[10m])) > 0
         labels: { severity: critical }
         annotations:
           summary: "Group {{ $labels.messaging_consumer_group_name }} has missed messages."

@@ -302,6 +302,17 @@ tests:
             exp_annotations: { summary: "Group billing has missed messages." }
   - interval: 1m
     input_series:
+      - series: 'zms_consumer_passed_over_total{messaging_consumer_group_name="billing",zms_reason="retention"}'
+        values: _x30 500x20
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsRecordsPassedOver
+        exp_alerts:
+          - exp_labels: { severity: critical, messaging_consumer_group_name: billing }
+            exp_annotations: { summary: "Group billing has missed messages." }
+      - { eval_time: 45m, alertname: ZmsRecordsPassedOver }
+  - interval: 1m
+    input_series:
       - series: 'zms_consumer_passed_over_total{messaging_consumer_group_name="billing",zms_reason="seek"}'
         values: 0x30 7x9
     alert_rule_test: [{ eval_time: 35m, alertname: ZmsRecordsPassedOver }]
