@@ -131,3 +131,18 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Group {{ $labels.messaging_consumer_group_name }} has missed messages."
+  # These need Prometheus's JMX exporter on the brokers, with kafka-jmx.yml.
+  - name: kafka-brokers
+    rules:
+      - alert: ZmsBrokerNetworkThreadsBusy
+        expr: avg by (instance, listener) (kafka_network_thread_idle_ratio) < 0.2
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The network threads for {{ $labels.listener }} on {{ $labels.instance }} are nearly never idle."
+      - alert: ZmsBrokerRequestThreadsBusy
+        expr: irate(kafka_request_threads_idle_seconds_total[5m]) < 0.2
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The request threads of broker {{ $labels.instance }} are nearly never idle."

@@ -329,3 +329,25 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, pool: main, cluster: a }
             exp_annotations: { summary: "Cluster a of pool main is nearly full." }
+
+  - interval: 1m
+    input_series:
+      - series: 'kafka_network_thread_idle_ratio{instance="busy",listener="CLIENT"}'
+        values: 0.1x40
+      - series: 'kafka_network_thread_idle_ratio{instance="busy",listener="REPLICATION"}'
+        values: 0.3x40
+      - series: 'kafka_request_threads_idle_seconds_total{instance="busy"}'
+        values: 0+6x40
+      - series: 'kafka_request_threads_idle_seconds_total{instance="idle"}'
+        values: 0+18x40
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsBrokerNetworkThreadsBusy
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: busy, listener: CLIENT }
+            exp_annotations: { summary: "The network threads for CLIENT on busy are nearly never idle." }
+      - eval_time: 35m
+        alertname: ZmsBrokerRequestThreadsBusy
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: busy }
+            exp_annotations: { summary: "The request threads of broker busy are nearly never idle." }
