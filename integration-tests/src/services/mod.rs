@@ -7,6 +7,7 @@ mod kafka;
 pub mod local;
 pub(crate) mod port;
 mod process;
+mod prometheus;
 mod rocketmq;
 mod shared;
 mod zookeeper;
@@ -17,6 +18,7 @@ pub use install::{Availability, availability, jar_directory, jars, java_class_pa
 pub use kafka::{Acls, Broker, KafkaBuilder, KafkaCluster, KafkaVersion, Quota};
 pub use process::process_exists;
 pub(crate) use process::{in_own_session, watch};
+pub use prometheus::{JmxExporter, Prometheus};
 pub use rocketmq::{
     Replication, RocketMqBuilder, RocketMqCluster, RocketMqServer, RocketMqVersion, confine_to_loopback,
 };

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
+mod alerts;
 mod broker_failures;
 mod cluster_outage;
 mod failover;

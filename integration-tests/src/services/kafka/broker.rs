@@ -48,6 +48,7 @@ impl Broker {
         directory: &Path,
         storage: &Storage<'_>,
         has_own_session: bool,
+        agent: Option<&str>,
     ) -> Result<Self, ServiceError> {
         let config = directory.join(CONFIG);
         fs::write(&config, storage.properties).context("write server.properties")?;
@@ -58,7 +59,7 @@ impl Broker {
         } else {
             storage.format(&config)?;
         }
-        let jvm = jvm(id, ports.client.port(), directory, storage.version, has_own_session);
+        let jvm = jvm(id, ports.client.port(), directory, storage.version, has_own_session, agent);
         Ok(Self { id, jvm, ports, log_directory: storage.log_directory.to_owned() })
     }
 
@@ -72,7 +73,7 @@ impl Broker {
             })
         };
         let (client, direct) = (port("CLIENT")?, port("DIRECT")?);
-        jvm(id, client, directory, KafkaVersion::default(), false).restart_detached(client, || {
+        jvm(id, client, directory, KafkaVersion::default(), false, None).restart_detached(client, || {
             accepts(client) && admin::lists_broker(&loopback(direct).to_string(), id)
         })
     }
@@ -164,11 +165,18 @@ impl Broker {
     }
 }
 
-fn jvm(id: i32, port: u16, directory: &Path, release: KafkaVersion, has_own_session: bool) -> Jvm {
+fn jvm(
+    id: i32,
+    port: u16,
+    directory: &Path,
+    release: KafkaVersion,
+    has_own_session: bool,
+    agent: Option<&str>,
+) -> Jvm {
     Jvm::new(Launch {
         name: format!("Kafka broker {id} on port {port}"),
         directory: directory.to_owned(),
-        jvm_options: vec!["-Xmx400m".into()],
+        jvm_options: ["-Xmx400m"].into_iter().chain(agent).map(str::to_owned).collect(),
         release: Release::Kafka(release),
         main_class: "kafka.Kafka",
         arguments: vec![directory.join(CONFIG).display().to_string()],

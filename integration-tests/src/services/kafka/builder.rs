@@ -1,21 +1,26 @@
 //! Settings of a test cluster.
 
-use std::fmt::Write as _;
+use std::{
+    fmt::Write as _,
+    path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
+    thread,
+    time::Duration,
+};
 
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
-use std::thread;
-use std::time::Duration;
-
-use super::super::certificates::{self, Authority};
-use super::super::error::{IoContext, ServiceError};
-use super::super::install;
-use super::super::port::PortLease;
-use super::super::process::PLUGINS;
-use super::super::zookeeper::ZooKeeperServer;
-use super::broker::{Broker, Ports, Storage};
-use super::{Inner, KafkaCluster, KafkaVersion, admin};
-use crate::proxy::Proxy;
+use super::{
+    super::{
+        certificates::{self, Authority},
+        error::{IoContext, ServiceError},
+        install,
+        port::PortLease,
+        process::PLUGINS,
+        zookeeper::ZooKeeperServer,
+    },
+    Inner, KafkaCluster, KafkaVersion, admin,
+    broker::{Broker, Ports, Storage},
+};
+use crate::{proxy::Proxy, services::JmxExporter};
 
 /// Builder for a [`KafkaCluster`].
 #[derive(Clone, Debug)]
@@ -29,6 +34,7 @@ pub struct KafkaBuilder {
     properties: Vec<(String, String)>,
     users: Vec<String>,
     plugin: Option<&'static str>,
+    agent: Option<String>,
     location: Option<FixedLocation>,
 }
 
@@ -50,6 +56,7 @@ impl Default for KafkaBuilder {
             properties: Vec::new(),
             users: Vec::new(),
             plugin: None,
+            agent: None,
             location: None,
         }
     }
@@ -135,6 +142,13 @@ impl KafkaBuilder {
     #[must_use]
     pub fn plugin(mut self, class: &'static str) -> Self {
         self.plugin = Some(class);
+        self
+    }
+
+    /// Runs the exporter in the cluster's only broker.
+    #[must_use]
+    pub fn jmx_exporter(mut self, exporter: &JmxExporter) -> Self {
+        self.agent = Some(exporter.jvm_option());
         self
     }
 
@@ -234,7 +248,7 @@ impl KafkaBuilder {
             log_directory: &log_directory,
             users: &self.users,
         };
-        Broker::prepare(id, ports, &directory, &storage, self.has_own_sessions)
+        Broker::prepare(id, ports, &directory, &storage, self.has_own_sessions, self.agent.as_deref())
     }
 
     fn server_properties(&self, id: i32, ports: &Ports, quorum: &str, log_directory: &Path) -> String {
