@@ -239,6 +239,8 @@ impl Readings {
                 }
                 if let Ok(lag) = &mut self.lag {
                     lag.parts.extend(part);
+                    // Scripts take the first rows for those of the group's own cluster.
+                    lag.parts.sort_by_key(|part| part.cluster != target.cluster);
                 }
             }
             Err(unknown) => {
