@@ -9,6 +9,7 @@ use zms_core::{
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, AdminError},
+    producer::FailureKind,
     spi::{Op, TopicConfig},
 };
 
@@ -364,4 +365,15 @@ async fn alter(
         it.topic_admin()?.alter_topic(&topic, &settings, validate_only, it.timeout)
     });
     request.await
+}
+
+/// Returns whether the brokers cannot change the configs of any topic, like RocketMQ and Kafka before 2.3.
+pub(crate) async fn is_unsupported(brokers: &Brokers, topic: &TopicName, settings: &Settings) -> bool {
+    let topic = topic.clone();
+    let settings = settings.clone();
+    let validation = brokers.request("cannot change the topic", move |it| {
+        let result = it.topic_admin()?.alter_topic(&topic, &settings, true, it.timeout);
+        Ok(result.is_err_and(|error| error.kind == FailureKind::Unsuited))
+    });
+    !brokers.capabilities().topic_settings || validation.await.unwrap_or(false)
 }

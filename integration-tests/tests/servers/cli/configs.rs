@@ -1,6 +1,9 @@
 //! Every copy of a topic has its configs.
 
-use zms_integration_tests::cli::{Deployment, Exited, assert_contains, assert_found};
+use zms_integration_tests::{
+    cli::{Deployment, Exited, assert_contains, assert_found},
+    services::Shared,
+};
 
 use super::lifecycle::{deployment, migrate_to};
 
@@ -69,4 +72,12 @@ fn a_former_copy_keeps_the_retention_that_its_unread_records_need() {
     let _dead = fixture.disconnect("a");
     let altered = fixture.run("topic alter $T --config segment.ms=2h --wait 2s").expect(0);
     assert_contains(&altered.stderr, "the copy on a keeps its configs");
+}
+
+#[test]
+fn a_default_value_is_no_error_on_brokers_that_cannot_set_it() {
+    let fixture = Deployment::new(Shared::oldest(), Shared::get().b(), "");
+    let applied = apply(&fixture, "cluster = 'a'\nconfig.retention.ms = '7d'", &["--plan", "--exit-code"]);
+    assert_contains(&applied.expect(0).stdout, "not set on every copy");
+    assert_ne!(apply(&fixture, "cluster = 'a'\nconfig.retention.ms = '8d'", &[]).code, 0);
 }

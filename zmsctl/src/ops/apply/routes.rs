@@ -22,7 +22,7 @@ use crate::{
     context::{Context, has_engine},
     ops::{
         CONCURRENCY,
-        alteration::{Alteration, Settings, is_same_config},
+        alteration::{Alteration, Settings, is_same_config, is_unsupported},
         brokers::Brokers,
         dry_run::DryRun,
         file::{Fault, RegistryFile},
@@ -264,9 +264,13 @@ impl Clusters {
                 step.warnings.append(&mut alteration.warnings);
             }
             Ok(alteration) => step.alteration = Some(alteration),
-            // The edit may be the one that removes a dead standby.
-            Err(problem) if step.edit.is_some() && differing_configs(request, brokers).await?.is_empty() => {
-                step.warnings.push(format!("the configs of its other copies were not compared: {problem}"));
+            Err(problem) if differing_configs(request, brokers).await?.is_empty() => {
+                // The edit may be the one that removes a dead standby.
+                if step.edit.is_none() && !is_unsupported(brokers, &request.topic, &settings).await {
+                    return Err(problem);
+                }
+                step.warnings
+                    .push(format!("has these configs, but they are not set on every copy: {problem}"));
             }
             Err(problem) => return Err(problem),
         }
