@@ -1,7 +1,7 @@
 //! Notifies the Java clients that may have missed the cutover.
 //!
 //! A Java client reads its entry, opens its broker client, and only then sets its watch and registers. It
-//! does not read the entry again until somebody writes it. A client that is up to date ignores equal data.
+//! does not read the entry again until the entry is written. A client that is up to date ignores equal data.
 
 use super::{
     GroupState, ObservedState, Phase, Record, Safeguard, Write, WriteOp, without, write_fence::FencePlan,

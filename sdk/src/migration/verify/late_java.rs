@@ -6,11 +6,14 @@ use zms_core::{
 };
 
 use super::Migration;
-use crate::migration::{
-    error::MigrationError,
-    late_java::{JavaClient, left_behind},
-    migrator::Migrator,
-    text::first_few,
+use crate::{
+    admin::membership,
+    migration::{
+        error::MigrationError,
+        late_java::{JavaClient, left_behind},
+        migrator::Migrator,
+        text::first_few,
+    },
 };
 
 const NAME: &str = "java-clients";
@@ -53,6 +56,6 @@ pub(super) async fn checks(migration: &Migration<'_>) -> Vec<Check> {
 }
 
 fn describe(client: &JavaClient) -> String {
-    let RegistrationName { ip, instance, started_at, .. } = RegistrationName::parse(&client.name);
-    format!("{instance} at {ip}, started {started_at}")
+    let name = RegistrationName::parse(&client.name);
+    format!("{}, started {}", membership::describe(&name), name.started_at)
 }
