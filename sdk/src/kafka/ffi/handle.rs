@@ -8,6 +8,7 @@ use std::{
     mem,
     ptr::{self, NonNull},
     sync::Arc,
+    time::Duration,
 };
 
 use rdkafka::{
@@ -17,18 +18,43 @@ use rdkafka::{
     types::RDKafkaType,
 };
 
-use super::{raw::text, sys};
+use super::{descriptions::Abandoned, raw::text, sys};
+use crate::util::thread::spawn_detached;
+
+/// How long a drop waits for [abandoned requests](super::descriptions) before it leaves that to a thread.
+const RESPONSE_WAIT: Duration = Duration::from_millis(100);
 
 /// A librdkafka client, and the context that its callbacks receive as their opaque value.
 pub(crate) struct Client<C: ClientContext = DefaultClientContext> {
-    native: NonNull<sys::rd_kafka_t>,
+    native: Native,
     context: Arc<C>,
+    abandoned: Abandoned,
+    /// Taken on drop.
+    owner: Option<Owner>,
 }
 
-// SAFETY: librdkafka's clients are thread-safe, and a `ClientContext` is `Send` and `Sync`.
-unsafe impl<C: ClientContext> Send for Client<C> {}
+#[derive(Clone, Copy)]
+struct Native(NonNull<sys::rd_kafka_t>);
+
+// SAFETY: librdkafka's clients are thread-safe.
+unsafe impl Send for Native {}
 // SAFETY: as above.
-unsafe impl<C: ClientContext> Sync for Client<C> {}
+unsafe impl Sync for Native {}
+
+/// Destroys a client on drop, once its abandoned requests have ended.
+struct Owner {
+    native: Native,
+    abandoned: Abandoned,
+    _context: Arc<dyn Send + Sync>,
+}
+
+impl Drop for Owner {
+    fn drop(&mut self) {
+        self.abandoned.await_responses(Duration::MAX);
+        // SAFETY: the client is ours. The call joins its threads, and the context is dropped after it.
+        unsafe { sys::rd_kafka_destroy(self.native.0.as_ptr()) }
+    }
+}
 
 impl<C: ClientContext> Client<C> {
     /// Creates a client that puts its log lines into its main queue.
@@ -37,7 +63,10 @@ impl<C: ClientContext> Client<C> {
         log_level: RDKafkaLogLevel,
         kind: RDKafkaType,
         context: C,
-    ) -> KafkaResult<Self> {
+    ) -> KafkaResult<Self>
+    where
+        C: 'static,
+    {
         let context = Arc::new(context);
         let mut error = [0; 512];
         // SAFETY: the configuration is ours, and the context outlives the client. The property is valid.
@@ -57,11 +86,18 @@ impl<C: ClientContext> Client<C> {
             sys::rd_kafka_set_log_queue(native.as_ptr(), ptr::null_mut());
             sys::rd_kafka_set_log_level(native.as_ptr(), log_level as c_int);
         }
-        Ok(Self { native, context })
+        let native = Native(native);
+        let abandoned = Abandoned::default();
+        let owner = Owner { native, abandoned: abandoned.clone(), _context: Arc::clone(&context) as _ };
+        Ok(Self { native, context, abandoned, owner: Some(owner) })
     }
 
     pub(super) fn native_ptr(&self) -> *mut sys::rd_kafka_t {
-        self.native.as_ptr()
+        self.native.0.as_ptr()
+    }
+
+    pub(super) fn abandoned(&self) -> &Abandoned {
+        &self.abandoned
     }
 
     pub(crate) fn context(&self) -> &Arc<C> {
@@ -71,7 +107,10 @@ impl<C: ClientContext> Client<C> {
 
 impl<C: ClientContext> Drop for Client<C> {
     fn drop(&mut self) {
-        // SAFETY: the client is ours. The call joins its threads, and the context is dropped after it.
-        unsafe { sys::rd_kafka_destroy(self.native.as_ptr()) }
+        if !self.abandoned.await_responses(RESPONSE_WAIT) {
+            let owner = self.owner.take();
+            // If no thread can be started it is dropped here, which is only slower.
+            let _ = spawn_detached("zms-client-drop", move || drop(owner));
+        }
     }
 }

@@ -15,6 +15,7 @@ mod configs;
 mod consumer;
 mod create;
 mod delete;
+mod descriptions;
 mod enqueue;
 mod event;
 mod fence_acls;

@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     ffi::CString,
     ptr,
+    task::Waker,
     time::Duration,
 };
 
@@ -11,6 +12,7 @@ use zms_core::migration::failover::Placement;
 
 use super::{
     code::ErrorCode,
+    descriptions::Descriptions,
     event::Event,
     handle::Client,
     raw::{array, error, text},
@@ -30,15 +32,14 @@ pub(crate) struct ClusterDescription {
 /// `DescribeCluster` requests in flight. Dropping this abandons the responses that have not arrived.
 pub(crate) struct ClusterRequests<'a> {
     client: &'a Client,
-    queue: Queue,
+    replies: Descriptions,
     /// The broker of each request, in the order of the requests.
     asked: Vec<i32>,
-    pending: usize,
 }
 
 impl<'a> ClusterRequests<'a> {
     pub(crate) fn new(client: &'a Client) -> Self {
-        Self { client, queue: Queue::new(client), asked: Vec::new(), pending: 0 }
+        Self { client, replies: Descriptions::new(client, Waker::noop().clone()), asked: Vec::new() }
     }
 
     /// Sends a request to each of `brokers` that has not been asked yet.
@@ -55,10 +56,13 @@ impl<'a> ClusterRequests<'a> {
                     options.0,
                     ptr::without_provenance_mut(self.asked.len()),
                 );
-                sys::rd_kafka_DescribeCluster(self.client.native_ptr(), options.0, self.queue.0);
+                sys::rd_kafka_DescribeCluster(
+                    self.client.native_ptr(),
+                    options.0,
+                    self.replies.queue_for_request(),
+                );
             }
             self.asked.push(broker);
-            self.pending += 1;
         }
         Ok(())
     }
@@ -66,8 +70,7 @@ impl<'a> ClusterRequests<'a> {
     /// Waits for the next result, and returns it with its broker. Returns `None` after the timeout, or if no
     /// request is left.
     pub(crate) fn next(&mut self, timeout: Duration) -> Option<(i32, Result<ClusterDescription, ErrorCode>)> {
-        let event = (self.pending > 0).then(|| self.queue.event(timeout))??;
-        self.pending -= 1;
+        let event = self.replies.next(timeout)?;
         // SAFETY: the event is alive.
         let broker = *self.asked.get(unsafe { sys::rd_kafka_event_opaque(event.0) }.addr())?;
         Some((broker, event.checked().and_then(|event| cluster_description(&event))))

@@ -19,7 +19,7 @@ thread_local! {
 }
 
 /// The context of a client that learns of its throttles.
-pub(crate) trait ThrottleHandler: ClientContext + Sized {
+pub(crate) trait ThrottleHandler: ClientContext + Sized + 'static {
     /// A broker reads no further request of a connection for this time, because the client exceeds a quota.
     fn throttled(&self, time: Duration);
 }

@@ -1,23 +1,23 @@
 //! Looks up a topic's id, and the client's rights on it.
 
-use std::{ffi::CString, sync::Arc, task::Waker, time::Duration};
+use std::{ffi::CString, task::Waker, time::Duration};
 
 use rdkafka::client::ClientContext;
 use zms_core::consumer::commit_metadata::TopicId;
 
 use super::{
     code::ErrorCode,
+    descriptions::Descriptions,
     event::Event,
     handle::Client,
     metadata::topic_overview,
-    queue::WatchedQueue,
     raw::{array, error, first},
     request::{Options, Queue},
     sys::{self, rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBETOPICS},
 };
 
 /// A `DescribeTopics` request in flight. Must be dropped before its client.
-pub(crate) struct TopicIdRequest(WatchedQueue<Waker>);
+pub(crate) struct TopicIdRequest(Descriptions);
 
 impl TopicIdRequest {
     /// Sends the request to `broker`, or to the controller if that is `None`. The response calls `waker`.
@@ -30,14 +30,14 @@ impl TopicIdRequest {
     ) -> Result<Self, ErrorCode> {
         let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBETOPICS, timeout);
         options.set_broker(broker)?;
-        let queue = WatchedQueue::for_responses(client, Arc::new(waker));
-        describe(client, topic, &options, queue.native_ptr())?;
-        Ok(Self(queue))
+        let replies = Descriptions::new(client, waker);
+        describe(client, topic, &options, || replies.queue_for_request())?;
+        Ok(Self(replies))
     }
 
     /// Waits up to `timeout` for the response. A broker without topic ids responds with `Ok(None)`.
     pub(crate) fn response(&self, timeout: Duration) -> Option<Result<Option<TopicId>, ErrorCode>> {
-        Some(self.0.event(timeout)?.checked().and_then(|event| topic_id(&event)))
+        Some(self.0.next(timeout)?.checked().and_then(|event| topic_id(&event)))
     }
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn may_write(
     options.set_broker(broker)?;
     options.include_authorized_operations();
     let queue = Queue::new(client);
-    describe(client, topic, &options, queue.0)?;
+    describe(client, topic, &options, || queue.0)?;
     let event = queue.response(timeout)?;
     let topic = description(&event)?;
     // SAFETY: the array lives as long as the event, and librdkafka fills it only with operations that it knows.
@@ -74,19 +74,19 @@ pub(crate) fn may_write(
     Ok((!allowed.is_empty()).then(|| allowed.contains(&WRITE)))
 }
 
-/// Sends the request. `queue` is the caller's live reply queue.
+/// Sends the request. `queue` returns the caller's live reply queue.
 fn describe(
     client: &Client<impl ClientContext>,
     topic: &str,
     options: &Options,
-    queue: *mut sys::rd_kafka_queue_t,
+    queue: impl FnOnce() -> *mut sys::rd_kafka_queue_t,
 ) -> Result<(), ErrorCode> {
     let topic = CString::new(topic).map_err(|_| ErrorCode::INVALID_TOPIC)?;
     let mut names = [topic.as_ptr()];
     // SAFETY: all arguments outlive the calls, which copy them. The collection is destroyed once.
     unsafe {
         let topics = sys::rd_kafka_TopicCollection_of_topic_names(names.as_mut_ptr(), 1);
-        sys::rd_kafka_DescribeTopics(client.native_ptr(), topics, options.0, queue);
+        sys::rd_kafka_DescribeTopics(client.native_ptr(), topics, options.0, queue());
         sys::rd_kafka_TopicCollection_destroy(topics);
     }
     Ok(())
