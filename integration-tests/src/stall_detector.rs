@@ -1,14 +1,19 @@
 //! Detects calls that block a current-thread runtime.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::{
+    fs,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    thread,
+    time::{Duration, Instant},
+};
 
 const TICK: Duration = Duration::from_millis(10);
 
-/// A task and a plain thread that each tick every 10 ms. The thread shows how long the machine's load alone
-/// delays a tick.
+/// A task and a plain thread that each tick every 10 ms. The thread shows how long a pause of the whole machine
+/// delays a tick. The time for which the runtime's thread waits for a core does not count.
 #[derive(Debug)]
 pub struct StallDetector {
     task: tokio::task::JoinHandle<Duration>,
@@ -24,9 +29,12 @@ impl StallDetector {
         let task = tokio::spawn(async move {
             let mut longest = Duration::ZERO;
             while !stop_task.load(Relaxed) {
+                let waited_before = time_without_a_core();
                 let before = Instant::now();
                 tokio::time::sleep(TICK).await;
-                longest = longest.max(before.elapsed());
+                let elapsed = before.elapsed();
+                let waited = time_without_a_core().saturating_sub(waited_before);
+                longest = longest.max(elapsed.saturating_sub(waited));
             }
             longest
         });
@@ -56,4 +64,12 @@ impl StallDetector {
             "the runtime was blocked for {longest:?}; other threads wait up to {usual:?}"
         );
     }
+}
+
+/// Returns how long this thread has been ready to run without running. Only Linux reports that.
+///
+/// A thread that mostly sleeps is scheduled at once, so it does not show the delay of one that has work to do.
+fn time_without_a_core() -> Duration {
+    let statistics = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+    Duration::from_nanos(statistics.split_whitespace().nth(1).and_then(|it| it.parse().ok()).unwrap_or(0))
 }
