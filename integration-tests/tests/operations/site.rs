@@ -32,6 +32,8 @@ impl Servers {
                 .brokers(brokers)
                 .property("default.replication.factor", brokers.to_string())
                 .property("group.initial.rebalance.delay.ms", "0")
+                // No broker fails here, so a busy machine must not get one fenced.
+                .property("broker.session.timeout.ms", "120000")
                 .property("auto.create.topics.enable", "false");
             builder.start().unwrap()
         });
