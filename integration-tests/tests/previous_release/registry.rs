@@ -71,12 +71,5 @@ fn exchange(writer: Release, reader: Release) {
     let file = writer.done(&original, "export").stdout;
     let restored = Deployment::empty();
     feed(&mut reader.command(&restored, "apply -"), &file).expect(0);
-    let mut exported = writer.done(&restored, "export").stdout;
-    if matches!(reader, Current) {
-        // The current release also notes that the topic on the standby is ours.
-        let start = exported.find(r#","copies":{"b":{"state":"adopted""#).unwrap();
-        let length = exported[start..].find("}}").unwrap() + 2;
-        exported.replace_range(start..start + length, "");
-    }
-    assert_eq!(exported, file);
+    assert_eq!(writer.done(&restored, "export").stdout, file);
 }

@@ -69,6 +69,19 @@ fn a_standby_that_was_replaced_by_it_is_neither_altered_nor_failed_over_to() {
 }
 
 #[test]
+fn an_empty_one_that_became_the_standby_is_left_alone_once_it_is_used() {
+    let fixture = deployment("");
+    fixture.target().create_topic(&fixture.topic, 2).unwrap();
+    fixture.done("topic set $T --standby b");
+    let theirs = vec![PlainRecord::text("key", "of another team")];
+    write_records(fixture.target(), &fixture.topic, 0, &theirs);
+
+    fixture.run("topic alter $T --config segment.ms=1h").expect(5);
+    assert_contains(&fixture.run("topic delete $T --yes").expect(0).stderr, "on b is left alone");
+    assert_eq!(read_records(fixture.target(), &fixture.topic, 0), theirs);
+}
+
+#[test]
 fn a_retired_name_is_free_for_others() {
     let fixture = deployment("");
     fixture.done("group add $T --topic $T");

@@ -77,8 +77,11 @@ impl Migrator {
                     }
                 }
             }
-            if checks.iter().all(|check| check.status != CheckStatus::Block) {
-                let failure = self.create_on_standby(topic, standby, &checks).await?;
+            // An empty topic that exists already may be another team's, so only a new one is adopted.
+            if checks.iter().all(|check| check.status != CheckStatus::Block)
+                && let Some(missing) = self.missing_topic(topic, standby).await
+            {
+                let failure = self.create_on_standby(topic, standby, &checks, missing).await?;
                 if failure.is_none() {
                     self.adopt(topic, standby).await?;
                 }
@@ -251,14 +254,15 @@ impl Migrator {
         }
     }
 
-    /// Returns a block if the topic is not on the standby afterwards.
+    /// Returns a block if the topic is not on the standby afterwards, which is `missing` if the source cannot
+    /// be read.
     async fn create_on_standby(
         &self,
         topic: &TopicName,
         standby: &ClusterName,
         checks: &[Check],
+        missing: Check,
     ) -> Result<Option<Check>, MigrationError> {
-        let Some(missing) = self.missing_topic(topic, standby).await else { return Ok(None) };
         let (clusters, state) = (&self.shared.clusters, &self.reader().read(topic).await?);
         let Some(source) = state.topic.as_ref().map(|entry| &entry.value.cluster) else {
             return Ok(Some(missing));
