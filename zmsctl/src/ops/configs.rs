@@ -8,7 +8,16 @@ use zms_core::metadata::input;
 const UNLIMITED: &str = "unlimited";
 const TIME_UNITS: [(u64, &str); 5] =
     [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s"), (1, "ms")];
-const SIZE_UNITS: [(u64, &str); 4] = [(1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
+/// In descending order.
+const SIZE_UNITS: [(u64, &str); 7] = [
+    (1 << 40, "TiB"),
+    (1_000_000_000_000, "TB"),
+    (1 << 30, "GiB"),
+    (1_000_000_000, "GB"),
+    (1 << 20, "MiB"),
+    (1_000_000, "MB"),
+    (1 << 10, "KiB"),
+];
 /// Kafka uses the largest numbers for "never".
 const LONGEST_MS: u64 = 100 * 365 * 86_400_000;
 
@@ -16,6 +25,8 @@ const LONGEST_MS: u64 = 100 * 365 * 86_400_000;
 pub(crate) fn parse(name: &str, value: &str) -> String {
     let number = match name.rsplit_once('.') {
         _ if is_retention(name) && value.trim() == UNLIMITED => return "-1".to_owned(),
+        // People write this for months, and it would be read as minutes.
+        Some((_, "ms")) if value.trim_end().ends_with('M') => None,
         Some((_, "ms")) => input::duration(value).map(|duration| duration.as_millis().to_string()),
         Some((_, "bytes")) => input::size(value).map(|bytes| bytes.to_string()),
         _ => None,
@@ -60,6 +71,7 @@ mod tests {
             ("retention.ms", "604800", "10m4s800ms"),
             ("retention.ms", "-1", "unlimited"),
             ("retention.bytes", "10737418240", "10GiB"),
+            ("retention.bytes", "10000000000", "10GB"),
             ("max.message.bytes", "1048588", "1048588"),
             ("max.compaction.lag.ms", "9223372036854775807", "9223372036854775807"),
             ("local.retention.ms", "-2", "-2"),
@@ -72,10 +84,13 @@ mod tests {
     }
 
     #[test]
-    fn a_unit_of_the_wrong_kind_is_left_to_the_brokers() {
-        for (name, text) in
-            [("retention.ms", "10GiB"), ("retention.bytes", "7d"), ("min.insync.replicas", "2m")]
-        {
+    fn a_wrong_or_ambiguous_unit_is_left_to_the_brokers() {
+        for (name, text) in [
+            ("retention.ms", "10GiB"),
+            ("retention.ms", "1M"),
+            ("retention.bytes", "7d"),
+            ("min.insync.replicas", "2m"),
+        ] {
             assert_eq!(parse(name, text), text);
         }
     }

@@ -262,7 +262,8 @@ impl Examiner<'_> {
             Err(problem) => checks.push(unknown(CONSUMED, &problem)),
         }
         for loss in &*losses {
-            let command = format!("zmsctl topic retire {topic} --cluster {cluster} --accept-loss");
+            let accepted = if self.overrides.auto_creation { " --accept-auto-creation" } else { "" };
+            let command = format!("zmsctl topic retire {topic} --cluster {cluster}{accepted} --accept-loss");
             checks.push(if self.overrides.loss {
                 Check::warn(CONSUMED, format!("{loss} on {cluster} will be lost"), &loss.remedy)
             } else {
