@@ -103,6 +103,8 @@ pub use zms_core::migration::{
 };
 // Released here, but no operator API mentions them.
 #[doc(hidden)]
+pub use self::target::CLUSTER_BOUND;
+#[doc(hidden)]
 pub use zms_core::migration::{Acl, GroupState, TopicAccess};
 
 // For `zmsctl`.

@@ -36,6 +36,8 @@ pub(crate) struct Alteration {
     /// A standby that lacks the topic. It gets the configs when the topic is created there.
     pub(crate) missing_standby: Option<ClusterName>,
     pub(crate) warnings: Vec<String>,
+    /// Why a former copy was not compared. The warnings state it too.
+    pub(crate) unread: Option<Problem>,
     /// The unhandled records that the brokers may delete afterwards.
     pub(crate) losses: Vec<Loss>,
     /// Describes those, and the copies that could not be checked for them.
@@ -86,6 +88,7 @@ impl Alteration {
                 Ok(part) => alteration.append(part),
                 Err(problem) => {
                     alteration.warnings.push(format!("the copy on {cluster} keeps its configs: {problem}"));
+                    alteration.unread.get_or_insert(problem);
                 }
             }
         }
@@ -111,6 +114,7 @@ impl Alteration {
             clusters: Vec::new(),
             missing_standby: None,
             warnings: Vec::new(),
+            unread: None,
             losses: Vec::new(),
             risks: Vec::new(),
         }

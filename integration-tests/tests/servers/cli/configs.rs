@@ -43,7 +43,9 @@ fn apply_and_doctor_find_a_standby_that_differs() {
     repair();
 
     let _dead = fixture.disconnect("b");
-    apply(&fixture, TABLE, &["--plan", "--exit-code", "--wait", "2s"]).expect(8);
+    for table in [TABLE, "cluster = 'a'\nstandby = 'b'"] {
+        apply(&fixture, table, &["--plan", "--exit-code", "--wait", "2s"]).expect(8);
+    }
 }
 
 #[test]
@@ -72,6 +74,10 @@ fn a_former_copy_keeps_the_retention_that_its_unread_records_need() {
     let _dead = fixture.disconnect("a");
     let altered = fixture.run("topic alter $T --config segment.ms=2h --wait 2s").expect(0);
     assert_contains(&altered.stderr, "the copy on a keeps its configs");
+    let table = "cluster = 'b'\nconfig.segment.ms = '2h'";
+    apply(&fixture, table, &["--plan", "--exit-code", "--wait", "2s"]).expect(8);
+    let report = fixture.run("doctor --topic $T --wait 2s -o json").json();
+    assert_found(&report, "note", &fixture.expand("topic $T"), "copy on a were not compared");
 }
 
 #[test]

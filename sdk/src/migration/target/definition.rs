@@ -18,7 +18,7 @@ pub(super) const PRESERVED: [&str; 6] = [
 pub(super) const COMPACTION: [&str; 3] =
     ["delete.retention.ms", "min.compaction.lag.ms", "max.compaction.lag.ms"];
 /// Settings whose values name brokers or racks of their own cluster.
-pub(super) const CLUSTER_BOUND: [&str; 3] = [
+pub const CLUSTER_BOUND: [&str; 3] = [
     "confluent.placement.constraints",
     "follower.replication.throttled.replicas",
     "leader.replication.throttled.replicas",

@@ -21,6 +21,7 @@ use zms_core::{
     },
 };
 
+pub use self::definition::CLUSTER_BOUND;
 use self::{compare::Comparison, defaults::TopicDefaults, definition::Definition};
 pub(super) use self::{
     compare::{MinInSyncRule, min_in_sync},

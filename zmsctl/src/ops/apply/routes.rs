@@ -183,7 +183,10 @@ impl Clusters {
         };
         match is_missing.await {
             Ok(is_missing) => step.missing_standby = is_missing.then_some((topic, standby)),
-            Err(problem) => step.warnings.push(format!("the standby was not checked: {problem}")),
+            Err(problem) => {
+                step.warnings.push(format!("the standby was not checked: {problem}"));
+                step.unread = Some(problem);
+            }
         }
     }
 
@@ -262,6 +265,7 @@ impl Clusters {
         match Box::pin(Alteration::plan(inventory, &request.topic, &settings, connect)).await {
             Ok(mut alteration) if alteration.changes().next().is_none() => {
                 step.warnings.append(&mut alteration.warnings);
+                step.unread = step.unread.take().or(alteration.unread);
             }
             Ok(alteration) => step.alteration = Some(alteration),
             Err(problem) if differing_configs(request, brokers).await?.is_empty() => {

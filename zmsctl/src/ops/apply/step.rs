@@ -46,6 +46,8 @@ pub(crate) struct Step<'a> {
     /// The kinds and names of the entries that must be added first.
     pub(crate) needs: Vec<(&'static str, String)>,
     pub(crate) warnings: Vec<String>,
+    /// Why a copy of the topic was not compared with the file. The warnings state it too.
+    pub(crate) unread: Option<Problem>,
     /// Why the step is not carried out, or has failed.
     pub(crate) problem: Option<Problem>,
 }
@@ -84,6 +86,7 @@ impl<'a> Step<'a> {
             placement: &[],
             needs,
             warnings,
+            unread: None,
             problem: None,
         }
     }

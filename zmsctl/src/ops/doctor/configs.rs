@@ -7,7 +7,7 @@ use zms_core::{
     metadata::name::shell_quoted,
     migration::{ConfigFence, failover::standby_of, is_fence_config},
 };
-use zms_sdk::{ClusterName, TopicName, spi::TopicConfig};
+use zms_sdk::{ClusterName, TopicName, migration::CLUSTER_BOUND, spi::TopicConfig};
 
 use super::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::{
@@ -20,14 +20,7 @@ use crate::{
     },
 };
 
-/// The values of these name brokers or racks of their own cluster.
-const CLUSTER_BOUND: [&str; 3] = [
-    "confluent.placement.constraints",
-    "follower.replication.throttled.replicas",
-    "leader.replication.throttled.replicas",
-];
-
-/// Other checks report a cluster that cannot be read, and a standby that lacks the topic.
+/// Other checks report an entry that cannot be read, and a standby that lacks the topic.
 pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot) -> Vec<Finding> {
     let Ok(inventory) = &Inventory::new(context).await else { return Vec::new() };
     let may_have_copies = |name: &&String| {
@@ -47,32 +40,40 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot) -> Vec
         let copies: Vec<_> = used.chain(topic.idle_copies().into_iter().map(|it| (it, true))).collect();
         let mut findings = Vec::new();
         for (cluster, is_idle) in copies.into_iter().filter(|(cluster, _)| *cluster != entry.cluster) {
-            let settings = differences(inventory, &topic, (&entry.cluster, &cluster), is_idle).await;
-            findings.extend(finding(&name, &cluster, &settings.unwrap_or_default(), is_idle));
+            findings.extend(
+                match differences(inventory, &topic, (&entry.cluster, &cluster), is_idle).await {
+                    Ok(settings) => finding(&name, &cluster, &settings, is_idle),
+                    Err((unread, problem)) => {
+                        Some(unknown(&name, &cluster, &problem, is_idle).without_reading(unread.as_str()))
+                    }
+                },
+            );
         }
         findings
     });
     checks.buffered(CONCURRENCY).concat().await
 }
 
-/// Returns the values that the copy on `other` lacks.
-async fn differences(
+/// Returns the values that the copy on `other` lacks. A failure names the cluster that has caused it.
+async fn differences<'a>(
     inventory: &Inventory<'_>,
     topic: &Arc<Topic>,
-    (home, other): (&ClusterName, &ClusterName),
+    (home, other): (&'a ClusterName, &'a ClusterName),
     is_idle: bool,
-) -> Result<Settings, Problem> {
-    if is_idle && inventory.idle_copy(topic, other).await?.is_none() {
+) -> Result<Settings, (&'a ClusterName, Problem)> {
+    let on = |cluster| move |problem| (cluster, problem);
+    if is_idle && inventory.idle_copy(topic, other).await.map_err(on(other))?.is_none() {
         return Ok(Settings::new());
     }
-    let [home_brokers, brokers] =
-        [inventory.cluster(home).await?, inventory.cluster(other).await?].map(|it| Arc::clone(&it.brokers));
+    let home_brokers = Arc::clone(&inventory.cluster(home).await.map_err(on(home))?.brokers);
+    let brokers = Arc::clone(&inventory.cluster(other).await.map_err(on(other))?.brokers);
     if !home_brokers.capabilities().topic_settings || !brokers.capabilities().topic_settings {
         return Ok(Settings::new());
     }
-    let copy = read_config(&brokers, &topic.name).await?;
-    let wanted = wanted(&read_config(&home_brokers, &topic.name).await?, &copy);
-    Ok(changes(other, &copy, &wanted, &topic.record)?.into_iter().map(|it| (it.name, it.to)).collect())
+    let copy = read_config(&brokers, &topic.name).await.map_err(on(other))?;
+    let wanted = wanted(&read_config(&home_brokers, &topic.name).await.map_err(on(home))?, &copy);
+    let changes = changes(other, &copy, &wanted, &topic.record).map_err(on(other))?;
+    Ok(changes.into_iter().map(|it| (it.name, it.to)).collect())
 }
 
 /// Returns the topic's own configs, and its inherited values for those that only the copy sets.
@@ -106,4 +107,11 @@ fn finding(topic: &TopicName, cluster: &ClusterName, settings: &Settings, is_idl
         finding
             .action(format!("give every copy these values: zmsctl topic alter {topic} {}", flags.join(" "))),
     )
+}
+
+fn unknown(topic: &TopicName, cluster: &ClusterName, problem: &Problem, is_idle: bool) -> Finding {
+    let subject = format!("topic {topic}");
+    let found = format!("the configs of its copy on {cluster} were not compared: {problem}");
+    let finding = if is_idle { Finding::note(subject, found) } else { Finding::warning(subject, found) };
+    finding.means("that copy may have other configs").action("fix the cause, and run the command again")
 }

@@ -93,16 +93,18 @@ pub(super) fn outcome(file: &str, steps: &[Step<'_>], is_plan: bool) -> View {
     View::Report { value, text, failure }
 }
 
-/// Makes a plan with changes fail, unless it has failed already.
+/// Makes a plan fail if it has changes or could not read a copy, unless it has failed already.
 pub(super) fn fail_on_drift(view: &mut View, file: &str, steps: &[Step<'_>]) {
+    let View::Report { value, failure: failure @ None, .. } = view else { return };
     let changes = steps.iter().filter(|step| action(step) != "none").count();
-    if let View::Report { value, failure: failure @ None, .. } = view
-        && changes > 0
-    {
-        value["ok"] = false.into();
+    if changes > 0 {
         let message = format!("{file} differs from the registry in {changes} of its {} entries", steps.len());
         *failure = Some(CommandError::WithCode { message, code: DRIFT });
+    } else if let Some(problem) = steps.iter().find_map(|step| step.unread.as_ref()) {
+        let message = format!("not every copy was compared with {file}: {problem}");
+        *failure = Some(CommandError::WithCode { message, code: problem.code });
     }
+    value["ok"] = failure.is_none().into();
 }
 
 /// Gives the value of a config its unit.
