@@ -49,6 +49,18 @@ fn a_stopped_group_lags_on_both_clusters_of_a_migration() {
 }
 
 #[test]
+fn a_stopped_group_lags_on_both_sides_of_a_growth() {
+    let fixture = deployment("");
+    fixture.done("group add $T --topic $T");
+    fixture.done("produce $T old --count 5");
+    fixture.done("topic grow $T --partitions 3");
+    fixture.done("produce $T new --partition 2 --count 7");
+    assert_eq!(lag(&fixture), json!([12, null]));
+    fixture.done("consume $T --max 12");
+    assert_eq!(lag(&fixture), json!([0, null]));
+}
+
+#[test]
 fn the_lag_without_a_dead_source_is_a_lower_bound() {
     let fixture = deployment("");
     fixture.done("group add $T --topic $T");
@@ -86,4 +98,6 @@ fn a_transaction_marker_is_no_lag_and_compaction_makes_the_lag_an_upper_bound() 
     fixture.done("produce $T state --key k --count 3");
     assert_eq!(lag(&fixture), json!([3, "atMost"]));
     assert_contains(&fixture.done("group list $T"), "<=3");
+    let fired = fixture.run("watch --once --rule lag($T)>2").expect(22);
+    assert_contains(&fired.stdout, "now at most 3");
 }

@@ -17,11 +17,12 @@ use crate::{
     context::{Context, Output},
     error::CommandError,
     ops::{
+        lag::Bound,
         metrics::Sampler,
         watch::{
             alert::{AlertState, Transition},
             metric::{Measurement, MetricReader},
-            rule::Rule,
+            rule::{Rule, Value},
             sources::Sources,
             wildcard::WildcardRule,
         },
@@ -217,7 +218,7 @@ impl RuleTask {
             let Some(holds) = self.rule.evaluate(value) else { continue };
             let transition = self.alert.update(Instant::now(), holds, self.rule.pending_period);
             if let Some(transition) = transition {
-                self.notify(transition, value.number(), source).await?;
+                self.notify(transition, value, source).await?;
             }
             if once_timeout.is_some() && !self.alert.is_pending() {
                 return Ok(transition == Some(Transition::Firing));
@@ -228,7 +229,7 @@ impl RuleTask {
     async fn notify(
         &self,
         transition: Transition,
-        value: f64,
+        value: Value,
         source: Option<&str>,
     ) -> Result<(), CommandError> {
         let state = match transition {
@@ -236,9 +237,27 @@ impl RuleTask {
             Transition::Resolved => "resolved",
         };
         let from = source.map(|source| format!(", source: {source}")).unwrap_or_default();
+        let (bound, words) = match value {
+            Value::Known(_) => (None, ""),
+            Value::AtLeast(_) => (Some(Bound::AtLeast), "at least "),
+            Value::AtMost(_) => (Some(Bound::AtMost), "at most "),
+        };
+        let value = value.number();
         let rounded = (value * 1000.0).round() / 1000.0;
-        let text = || format!("{state}: {} (now {rounded}{from})", self.rule);
-        let object = || json!({ "state": state, "rule": self.rule.to_string(), "name": self.rule.name, "value": value, "source": source });
+        let text = || format!("{state}: {} (now {words}{rounded}{from})", self.rule);
+        let object = || {
+            let mut object = json!({
+                "state": state,
+                "rule": self.rule.to_string(),
+                "name": self.rule.name,
+                "value": value,
+                "source": source,
+            });
+            if bound.is_some() {
+                object["bound"] = json!(bound);
+            }
+            object
+        };
         if let Err(error) = print::line(self.output, text, object) {
             error.outcome()?;
         }

@@ -126,8 +126,10 @@ impl MetricReader {
 fn lag(rule: &Rule, lag: Lag) -> Result<Value, CommandError> {
     #[expect(clippy::cast_precision_loss, reason = "a lag is far below 2^53")]
     let count = lag.count as f64;
-    if !matches!(lag.bound, Some(Bound::AtLeast | Bound::About)) {
+    if lag.bound.is_none() {
         Ok(Value::Known(count))
+    } else if lag.bound == Some(Bound::AtMost) {
+        Ok(Value::AtMost(count))
     } else if rule.evaluate(Value::AtLeast(count)).is_some() {
         Ok(Value::AtLeast(count))
     } else {

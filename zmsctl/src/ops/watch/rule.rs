@@ -73,12 +73,14 @@ pub(crate) enum Value {
     Known(f64),
     /// A lower bound.
     AtLeast(f64),
+    /// An upper bound. A rule takes it for the value, because a lag that may be too high deserves an alert.
+    AtMost(f64),
 }
 
 impl Value {
     pub(crate) fn number(self) -> f64 {
         match self {
-            Self::Known(number) | Self::AtLeast(number) => number,
+            Self::Known(number) | Self::AtLeast(number) | Self::AtMost(number) => number,
         }
     }
 }
@@ -113,7 +115,7 @@ impl Rule {
     /// Returns whether the condition holds, or `None` if a lower bound does not decide it.
     pub(crate) fn evaluate(&self, value: Value) -> Option<bool> {
         let holds = self.holds(value.number());
-        let is_certain = matches!(value, Value::Known(_)) || self.holds(f64::INFINITY) == holds;
+        let is_certain = !matches!(value, Value::AtLeast(_)) || self.holds(f64::INFINITY) == holds;
         is_certain.then_some(holds)
     }
 

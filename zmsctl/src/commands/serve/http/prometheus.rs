@@ -72,6 +72,14 @@ pub(super) fn render(store: &Store) -> String {
         for row in traffic.groups.iter() {
             gauge.of_entry(("group", &row.group), &row.figures, row.lag_as_f64());
         }
+        let mut gauge =
+            out.gauge("group_lag_bound", "1 for each lag that is not exact, with its `lagBound`.");
+        for row in traffic.groups.iter() {
+            if let Some((cluster, bound)) = row.figures.cluster.as_deref().zip(row.lag_bound) {
+                let bound = serde_json::json!(bound);
+                gauge.sample(&[("group", &row.group), ("cluster", cluster), ("bound", text(&bound))], 1);
+            }
+        }
     }
     if is_current("unhandled") {
         unhandled(&mut out, &store.unhandled.get());
@@ -208,6 +216,7 @@ mod tests {
 
     use super::*;
     use crate::ops::{
+        lag::Bound,
         metrics::rows::{GroupRow, TopicRow},
         monitoring::store::{Cluster, MigrationRow, Traffic},
         placement::LoadRow,
@@ -228,7 +237,9 @@ mod tests {
             ..Figures::default()
         };
         let topics = vec![TopicRow { figures: figures.clone(), ..TopicRow::default() }].into();
-        let groups = vec![GroupRow { figures, lag: Some(1), ..GroupRow::default() }].into();
+        let groups =
+            vec![GroupRow { figures, lag: Some(1), lag_bound: Some(Bound::AtMost), ..GroupRow::default() }]
+                .into();
         let cluster = Cluster {
             name: "a".to_owned(),
             bootstrap: None,
