@@ -103,13 +103,9 @@ pub use zms_core::migration::{
 };
 // Released here, but no operator API mentions them.
 #[doc(hidden)]
-pub use self::target::CLUSTER_BOUND;
-#[doc(hidden)]
 pub use zms_core::migration::{Acl, GroupState, TopicAccess};
 
 // For `zmsctl`.
-#[doc(hidden)]
-pub use self::failover::FailureTopics;
 pub use self::{
     drain::{ClusterDrain, DrainOptions, DrainProgress, TopicDrain, TopicPlan, TopicState},
     error::MigrationError,
@@ -128,6 +124,8 @@ pub use self::{
     reopen::ReopenOutcome,
     report::{GroupCutover, MigrationOutcome, MigrationReport},
 };
+#[doc(hidden)]
+pub use self::{failover::FailureTopics, target::CLUSTER_BOUND};
 
 // Names of version 0.1.0.
 #[doc(hidden)]
