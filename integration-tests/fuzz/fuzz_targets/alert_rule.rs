@@ -74,13 +74,14 @@ fn check_expansion(rule: &Rule) {
     }
 }
 
-/// A known value always decides, and a lower bound only if every larger value agrees.
+/// A known value and an upper bound always decide, and a lower bound only if every larger value agrees.
 fn check_evaluation(rule: &Rule) {
     let threshold = rule.threshold;
     assert!(threshold.is_finite() && threshold >= 0.0);
     let values = [0.0, threshold, threshold.next_up(), f64::INFINITY];
     let holds = values.map(|value| rule.evaluate(Value::Known(value)).expect("a decision"));
     for (index, bound) in values.into_iter().enumerate() {
+        assert_eq!(rule.evaluate(Value::AtMost(bound)), Some(holds[index]), "at most {bound}");
         let is_decided = holds[index..].iter().all(|larger| *larger == holds[index]);
         assert_eq!(
             rule.evaluate(Value::AtLeast(bound)),

@@ -105,7 +105,6 @@ pub use zms_core::migration::{
 #[doc(hidden)]
 pub use zms_core::migration::{Acl, GroupState, TopicAccess};
 
-// For `zmsctl`.
 pub use self::{
     drain::{ClusterDrain, DrainOptions, DrainProgress, TopicDrain, TopicPlan, TopicState},
     error::MigrationError,
@@ -124,6 +123,8 @@ pub use self::{
     reopen::ReopenOutcome,
     report::{GroupCutover, MigrationOutcome, MigrationReport},
 };
+
+// For `zmsctl`.
 #[doc(hidden)]
 pub use self::{failover::FailureTopics, target::CLUSTER_BOUND};
 
