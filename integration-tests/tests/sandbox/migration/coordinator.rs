@@ -3,11 +3,12 @@
 use zms_integration_tests::{
     recorder::Recorder,
     sandbox::orders_and_billing,
-    wait::{TIMEOUT, eventually},
+    wait::{TIMEOUT, eventually, eventually_async},
 };
 use zms_sdk::{
     ClusterName, Delivery, GroupName, Message, TopicName, Zms,
     admin::{GroupMeta, Safety},
+    consumer::ConsumeFrom,
     migration::{MigrationOptions, MigrationOutcome, Mode},
     testing::Sandbox,
 };
@@ -66,6 +67,33 @@ async fn empty_group_migrates_and_resumes_at_its_offsets() {
     let _subscription = handled.join(service.subscribe("billing")).await;
     assert_eq!(arrivals(&handled, 2).await[1], ("b".to_owned(), "meanwhile".to_owned()));
     service.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn group_that_first_starts_during_the_drain_skips_the_source() {
+    let sandbox = orders_and_billing(1).await;
+    sandbox.group("audit", "orders").await.unwrap();
+    let audit = GroupName::new("audit").unwrap();
+    let set = |meta: &mut GroupMeta| meta.consume_from = ConsumeFrom::Latest;
+    sandbox.admin().set_group(&audit, Safety::Checked, set).await.unwrap();
+    let zms = sandbox.connect().await.unwrap();
+    send(&zms, "old").await;
+
+    // The stopped group `billing` keeps the migration in `drain`.
+    let options = MigrationOptions::to(ClusterName::new("b").unwrap());
+    let run = sandbox.migrator().start(&TopicName::new("orders").unwrap(), options);
+    let has_switched = async || sandbox.admin().group_entry(&audit).await.unwrap().cluster.as_str() == "b";
+    eventually_async("the new group has switched", has_switched).await;
+    assert_eq!(send(&zms, "new").await, "b");
+    let handled = Recorder::new();
+    let _audit = handled.join(zms.subscribe("audit")).await;
+    let _billing = Recorder::new().join(zms.subscribe("billing")).await;
+    tokio::time::timeout(TIMEOUT, run.end()).await.expect("it ends").unwrap();
+
+    send(&zms, "last").await;
+    let expected = ["new", "last"].map(|payload| ("b".to_owned(), payload.to_owned()));
+    assert_eq!(arrivals(&handled, 2).await, expected);
+    zms.close(TIMEOUT).await.unwrap();
 }
 
 async fn migrate(sandbox: &Sandbox, to: &str) {

@@ -81,6 +81,12 @@ impl GroupRecord {
         }))
     }
 
+    /// Returns whether the group had run on the source before the migration. Java consumers commit nothing
+    /// until they have handled a record, so their group counts even without offsets.
+    pub(crate) fn had_started(&self) -> bool {
+        self.kind == GroupKind::Java || self.from_at.iter().any(Option::is_some)
+    }
+
     /// Encodes the znode's data.
     pub fn encode(&self) -> Bytes {
         let kind = match self.kind {

@@ -256,7 +256,8 @@ impl CutoverDriver {
                 CutoverEffect::Promote(target) => primary = self.promote(primary, target),
                 CutoverEffect::OpenSecondary(target) => {
                     let target = self.with_latest_settings(target);
-                    self.start_secondary(ClientState::Connecting(Connecting::new(target, true)));
+                    let switched = !target.starts_as_new_group();
+                    self.start_secondary(ClientState::Connecting(Connecting::new(target, switched)));
                 }
                 CutoverEffect::UpdateSecondary { target, rejoin } => {
                     // The update that precedes a promotion already resumes the secondary.

@@ -8,12 +8,9 @@ use super::{
     BrokerQuery, Coordinator, ObservedState,
     context::{Decision, StepContext},
 };
-use crate::{
-    metadata::{
-        ConsumeFrom,
-        name::{ClusterName, GroupName},
-    },
-    migration::GroupKind,
+use crate::metadata::{
+    ConsumeFrom,
+    name::{ClusterName, GroupName},
 };
 
 /// For each timestamp and partition of the source, an offset below which every record is older. Appends keep this true.
@@ -95,11 +92,7 @@ impl StepContext<'_> {
     }
 
     fn has_started(&self, group: &GroupName, cluster: &ClusterName) -> Decision<bool> {
-        // Java consumers commit nothing until they have handled a record.
-        let was_started = self.group_record(group).is_some_and(|group_record| {
-            group_record.value.kind == GroupKind::Java
-                || group_record.value.from_at.iter().any(Option::is_some)
-        });
+        let was_started = self.group_record(group).is_some_and(|record| record.value.had_started());
         let has_offsets = self.state.committed(cluster, group)?.iter().any(Option::is_some);
         Ok(was_started || has_offsets || self.is_running(group))
     }

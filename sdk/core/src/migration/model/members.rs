@@ -41,8 +41,8 @@ pub(super) struct Member {
     cutover: Option<ConsumerCutover>,
     /// The cluster of the primary client.
     primary: usize,
-    /// Whether a member that starts at the latest offset has come from another cluster.
-    has_switched: bool,
+    /// For each cluster, whether a member that starts at the latest offset has come to it from the other.
+    has_switched: [bool; 2],
     /// Offsets that a probe has read and the machine has not received yet.
     reading: Option<(OffsetsQuery, Vec<GroupOffsets>)>,
     session: u64,
@@ -61,7 +61,7 @@ impl Member {
             status: Status::Off,
             cutover: None,
             primary: A,
-            has_switched: false,
+            has_switched: [false; 2],
             reading: None,
             session: 0,
             registered: None,
@@ -466,15 +466,19 @@ impl Scenario {
                     self.open_primary(state, who, target);
                 }
                 CutoverEffect::SwitchPrimary { target, .. } => {
-                    member.has_switched = self.latest;
+                    member.has_switched[index(target.cluster())] = self.latest;
                     self.release(state, who, primary, true);
                     self.open_primary(state, who, target);
                 }
                 CutoverEffect::Promote(target) => {
-                    member.has_switched = self.latest;
+                    member.has_switched[index(target.cluster())] = self.latest;
                     self.open_primary(state, who, target);
                 }
-                CutoverEffect::OpenSecondary(target) => self.join(state, who, target.placement),
+                CutoverEffect::OpenSecondary(target) => {
+                    member.has_switched[index(target.cluster())] =
+                        self.latest && !target.starts_as_new_group();
+                    self.join(state, who, target.placement);
+                }
                 CutoverEffect::CloseSecondary => self.release(state, who, 1 - primary, true),
                 CutoverEffect::Acknowledge { session, data } => {
                     if member.has_session() && session == member.session {
@@ -538,7 +542,8 @@ impl Scenario {
     fn assign(&self, state: &mut State, who: usize, at: usize, partition: usize) {
         let member = &state.members[who];
         let rule = member.joined[at].as_ref().and_then(|joined| joined.start.clone());
-        let (java, has_switched) = (member.java, member.has_switched);
+        let java = member.java;
+        let has_switched = member.has_switched[at];
         let broker = &mut state.brokers[at];
         broker.owners[partition] = Some(who);
         if rule.as_ref().is_some_and(StartRule::is_pending) {

@@ -104,6 +104,7 @@ fn a_topic_migrates() {
 scenarios! {
     a_topic_migrates_there_and_back = Scenario { budgets: budgets(2), ..one() };
     the_second_cutover_attempt_succeeds = Scenario { budgets: Budgets { limits: 1, ..budgets(1) }, ..one() };
+    a_group_that_starts_at_the_latest_offset_follows = Scenario { latest: true, budgets: budgets(2), ..one() };
     a_coordinator_dies_anywhere = Scenario { budgets: Budgets { crashes: 1, ..budgets(1) }, ..one() };
     a_migration_is_aborted_and_restarted = Scenario { budgets: Budgets { aborts: 1, ..budgets(2) }, ..no_producer() };
     two_coordinators_at_once = Scenario { coordinators: 2, looks_apart: true, ..no_producer() };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::{
-    metadata::{ClusterSpec, name::ClusterName},
+    metadata::{ClusterSpec, ConsumeFrom, name::ClusterName},
     migration::{ClusterPlacement, GroupView, Mode, Phase, Placement, StartRule},
     routing::route::GroupRoute,
 };
@@ -40,6 +40,23 @@ impl ClientTarget {
         }
         let last = migration.history.as_ref().and_then(|history| history.moves.last());
         last.filter(|past| past.to == *self.cluster()).map(|past| past.base_start.clone()).unwrap_or_default()
+    }
+
+    /// Returns whether a secondary client applies `consumeFrom` to partitions without a committed offset.
+    ///
+    /// The coordinator switches a group that has never run without waiting for the records that `consumeFrom`
+    /// passes over. If the group then read them from the source, it would handle them after the target's. A
+    /// forced migration may not have read the group's offsets, so it does not show that the group is new.
+    #[doc(hidden)]
+    pub fn starts_as_new_group(&self) -> bool {
+        let Some(migration) = self.route.moving.as_ref().filter(|_| is_migrating(&self.route)) else {
+            return false;
+        };
+        let record = &migration.record.value;
+        self.route.consume_from != ConsumeFrom::Earliest
+            && record.from.as_ref() == Some(self.cluster())
+            && record.mode != Mode::Forced
+            && !migration.current_part().is_some_and(|part| part.value.had_started())
     }
 
     /// Returns the offsets after the history that the last migration copied to the cluster.
