@@ -8,8 +8,12 @@ use zms_sdk::{
     migration::{CoordinatorConfig, FenceKind, MigrationOptions, Migrator, Mode, Risk, SafetyOverrides},
 };
 
-use super::failure_topics::{Action, Covered, FailureTopic, Stage};
-use crate::{context::Context, error::CommandError, time::parse_duration};
+use crate::{
+    context::Context,
+    error::CommandError,
+    ops::migration::failure_topics::{Action, Covered, FailureTopic, Stage},
+    time::parse_duration,
+};
 
 #[derive(Debug, Clone, Copy, Default, ValueEnum)]
 enum ModeArg {

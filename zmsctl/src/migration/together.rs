@@ -15,7 +15,7 @@ use zms_sdk::{
 use super::{
     drain_display::TopicCounts,
     drain_monitor::{REFRESH_INTERVAL, RESULTS, Watcher, row},
-    failure_topics::{Runs, Selection},
+    failure_topics::Runs,
     monitor::{INTERRUPTED, PAUSED, STOP_TIMEOUT, not_started, pauses_producers},
     options::MigrationArgs,
     plan::Plan,
@@ -23,6 +23,7 @@ use super::{
 use crate::{
     context::{Context, Output},
     error::CommandError,
+    ops::migration::failure_topics::Selection,
     output::view::{View, table},
     signal::Interrupt,
     text::plural,

@@ -9,8 +9,7 @@ use zms_sdk::{
 use crate::{
     context::{Context, Output},
     error::CommandError,
-    migration::failure_topics::Selection,
-    ops::migration::{messages::rollback_command, progress},
+    ops::migration::{failure_topics::Selection, messages::rollback_command, progress},
     output::view::{View, table},
     text::{first_few, plural, sanitize},
     time::utc,

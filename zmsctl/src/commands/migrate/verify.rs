@@ -8,8 +8,8 @@ use zms_sdk::{TopicName, migration::CheckStatus};
 use crate::{
     context::Context,
     error::CommandError,
-    migration::{failure_topics::Selection, verify::failure},
-    ops::migration::checklist::Checklist,
+    migration::verify::failure,
+    ops::migration::{checklist::Checklist, failure_topics::Selection},
     output::view::View,
 };
 

@@ -14,12 +14,13 @@ use crate::{
     context::{Context, Output},
     error::CommandError,
     migration::{
-        failure_topics::{Runs, Selection},
+        failure_topics::Runs,
         monitor::{Expected, monitor_all, not_started, refused},
         options::{MigrationArgs, TimingArgs},
         plan::Plan,
         together::Together,
     },
+    ops::migration::failure_topics::Selection,
     output::{print::note, view::View},
     signal::Interrupt,
 };

@@ -9,13 +9,15 @@ use zms_sdk::{
     migration::{Check, CheckStatus, Migrator, Mode, Preflight},
 };
 
-use super::{Covered, KEY, Selection, Stage};
+use super::KEY;
 use crate::{
     error::CommandError,
     migration::{options::MigrationArgs, plan::Plan},
-    ops::migration::progress,
+    ops::migration::{
+        failure_topics::{Covered, Selection, Stage},
+        progress,
+    },
     output::view::View,
-    text::sanitize,
 };
 
 const CHECK: &str = "failure-topics";
@@ -146,20 +148,6 @@ impl Selection {
         rows.extend(staying.map(|(topic, reason)| topic.label(json!({ "stays": reason }))));
         if !rows.is_empty() {
             value[KEY] = rows.into();
-        }
-    }
-}
-
-impl Covered {
-    pub(crate) fn describe(&self) -> String {
-        let name = &self.topic.name;
-        match &self.stage {
-            Stage::NotStarted => {
-                format!("{name} is still on {}, and its migration has not started", self.cluster)
-            }
-            Stage::Running(record) => format!("the migration of {name} is in phase {}", record.phase),
-            Stage::OnTarget => format!("{name} is on {}", self.cluster),
-            Stage::Unreadable(error) => sanitize(&format!("the state of {name} is unknown: {error}")),
         }
     }
 }

@@ -9,7 +9,7 @@ use futures_util::future::{join_all, select_all};
 use serde_json::json;
 use tokio::time::timeout;
 use zms_sdk::{
-    ClusterName, GroupName, TopicName,
+    TopicName,
     admin::Admin,
     migration::{
         Blocker, DrainProgress, MigrationError, MigrationHandle, MigrationOptions, MigrationOutcome,
@@ -17,7 +17,6 @@ use zms_sdk::{
     },
 };
 
-use super::{Covered, Selection, Stage, selection::Position};
 use crate::{
     context::{Context, Output},
     error::CommandError,
@@ -28,20 +27,14 @@ use crate::{
         monitor::{INTERRUPTED, PAUSED, STOP_TIMEOUT, pauses_producers, refused},
         verify::UNVERIFIED,
     },
-    ops::migration::checklist::Checklist,
+    ops::migration::{
+        checklist::Checklist,
+        failure_topics::{Action, Covered, Position, Selection, Stage},
+    },
     output::{print::note, view::View},
     signal::Interrupt,
     text::sanitize,
 };
-
-/// A command's action on one topic.
-pub(crate) enum Action {
-    /// Starts a migration to this cluster once the parents have cut over.
-    Start(ClusterName, Box<MigrationOptions>),
-    /// Resumes the migration, or verifies one that has ended. The groups switch without start offsets.
-    Resume(SafetyOverrides, Vec<GroupName>),
-    Abort,
-}
 
 /// The migrations of one command. Dropping it stops them in their phases.
 #[derive(Default)]

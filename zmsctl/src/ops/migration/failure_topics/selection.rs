@@ -14,7 +14,6 @@ use super::{Covered, FailureTopic, Stage};
 use crate::{
     context::{Context, Output},
     error::CommandError,
-    output::print::note,
     text::sanitize,
 };
 
@@ -23,7 +22,7 @@ use crate::{
 pub(crate) struct Selection {
     pub(crate) covered: Vec<Covered>,
     /// The topics that stay on another cluster, each with a sentence that says why.
-    pub(super) staying: Vec<(FailureTopic, String)>,
+    pub(crate) staying: Vec<(FailureTopic, String)>,
     /// Some parent has yet to cut over.
     awaits_cutover: bool,
     has_running_parent: bool,
@@ -32,7 +31,7 @@ pub(crate) struct Selection {
 }
 
 /// Where a topic is, and where it is going.
-pub(super) struct Position {
+pub(crate) struct Position {
     cluster: ClusterName,
     record: Record,
 }
@@ -81,7 +80,7 @@ impl Selection {
     }
 
     /// Returns whether some parent has yet to start, and none is migrating.
-    pub(super) fn is_new(&self) -> bool {
+    pub(crate) fn is_new(&self) -> bool {
         self.awaits_cutover && !self.has_running_parent
     }
 
@@ -93,12 +92,6 @@ impl Selection {
     /// Returns the topics that are not known to be on the target.
     pub(crate) fn unfinished(&self) -> impl Iterator<Item = &Covered> {
         self.covered.iter().filter(|it| !matches!(it.stage, Stage::OnTarget))
-    }
-
-    pub(crate) fn announce_staying(&self, output: Output) {
-        for (_, reason) in self.staying.iter().filter(|_| output == Output::Table) {
-            note(reason);
-        }
     }
 }
 
@@ -279,7 +272,7 @@ impl<'a> Selector<'a> {
 }
 
 impl Position {
-    pub(super) async fn read(admin: &Admin, topic: &TopicName) -> Result<Self, AdminError> {
+    pub(crate) async fn read(admin: &Admin, topic: &TopicName) -> Result<Self, AdminError> {
         let record = admin.migration(topic).await?.unwrap_or_default();
         Ok(Self { cluster: admin.topic(topic).await?.cluster, record })
     }
@@ -289,7 +282,7 @@ impl Position {
     }
 
     /// Returns the cluster that the topic is on once its migration has ended.
-    pub(super) fn destination(&self) -> &ClusterName {
+    pub(crate) fn destination(&self) -> &ClusterName {
         let target = self.record.kept().or(self.record.to.as_ref());
         target.filter(|_| self.is_migrating()).unwrap_or(&self.cluster)
     }
