@@ -1,13 +1,13 @@
 //! `zmsctl migrate resume`, `finish`, `skip-group` and `abort`.
 
-use std::{collections::BTreeSet, num::NonZeroU64};
+use std::num::NonZeroU64;
 
 use clap::Args;
 use serde_json::json;
 use zms_core::metadata::name::shell_quoted;
 use zms_sdk::{
     GroupName, TopicName,
-    migration::{Migrator, Mode, Phase, SafetyOverrides},
+    migration::{Migrator, SafetyOverrides},
 };
 
 use crate::{
@@ -20,7 +20,10 @@ use crate::{
         options::{self, TimingArgs},
         report,
     },
-    ops::migration::failure_topics::{Action, Covered, Selection, Stage, has_same_route, recorded_options},
+    ops::migration::{
+        continuation::{self, Abort, Resumption},
+        failure_topics::{Covered, Selection},
+    },
     output::{print::note, view::View},
     signal::Interrupt,
     text::sanitize,
@@ -70,32 +73,12 @@ impl RunArgs {
         let run = async {
             let migrator = self.migrator(context).await?;
             let selection = Selection::of_last_migration(context, &migrator, &self.topic).await?;
-            let named = [&overrides.skip[..], &without_offsets].concat();
-            let own = self.check_groups(context, &migrator, &selection, &named).await?;
+            let resumption =
+                Resumption::plan(context, &migrator, &self.topic, &selection, &overrides, &without_offsets)
+                    .await?;
             selection.announce_staying(context.output());
             self.announce_retries(&selection, &overrides.skip, context.output());
-            // A group of the topic itself keeps its backlog in any other topic that it reads.
-            let of_others = |groups: &[GroupName]| {
-                groups.iter().filter(|it| !own.contains(it)).cloned().collect::<Vec<_>>()
-            };
-            let for_others = SafetyOverrides { skip: of_others(&overrides.skip), ..overrides.clone() };
-            let record = selection.record.clone();
-            let action = |covered: &Covered| match &covered.stage {
-                Stage::NotStarted => {
-                    let copies_history = record.history_copy().is_some() && !source_is_dead;
-                    let options = covered.topic.options(recorded_options(&record)?, copies_history);
-                    let options = if source_is_dead { options.mode(Mode::Forced) } else { options };
-                    Some(Action::Start(record.to.clone()?, Box::new(options.permits(for_others.clone()))))
-                }
-                // The operator's statements about the source do not apply to another cluster.
-                Stage::Running(other) if other.from != record.from => {
-                    let overrides =
-                        SafetyOverrides { skip: for_others.skip.clone(), ..SafetyOverrides::default() };
-                    Some(Action::Resume(overrides, of_others(&without_offsets)))
-                }
-                _ => Some(Action::Resume(for_others.clone(), of_others(&without_offsets))),
-            };
-            let others = Runs::begin(context, &migrator, selection, action).await?;
+            let others = Runs::begin(context, &migrator, selection, |it| resumption.action(it)).await?;
             Ok((migrator.resume_without_offsets(&self.topic, overrides, without_offsets), others))
         };
         let monitored =
@@ -113,34 +96,11 @@ impl RunArgs {
         let run = async {
             let migrator = self.migrator(context).await?;
             let selection = Selection::of_last_migration(context, &migrator, topic).await?;
-            let record = selection.record.clone();
-            let follows = |covered: &&Covered| match &covered.stage {
-                Stage::Running(other) => has_same_route(other, &record),
-                stage => matches!(stage, Stage::NotStarted),
-            };
-            if let Some(covered) =
-                selection.unfinished().find(follows).filter(|_| selection.are_parents_on_target())
-            {
-                return Err(CommandError::Refused(format!(
-                    "{topic} has already migrated, but {}; do: zmsctl migrate resume {topic}",
-                    covered.describe()
-                )));
-            }
-            // After the cutover the coordinator refuses, and the other migrations must continue too.
-            let is_too_late = matches!(record.phase, Phase::Settle | Phase::Drain)
-                || (record.phase == Phase::Closing && record.tail != record.to);
-            let is_ahead =
-                |it: &&Covered| matches!(it.stage, Stage::OnTarget) && !is_too_late && record.is_running();
-            for covered in
-                selection.covered.iter().filter(is_ahead).filter(|_| context.output() == Output::Table)
-            {
+            let abort = Abort::plan(topic, &selection)?;
+            for covered in abort.ahead(&selection).filter(|_| context.output() == Output::Table) {
                 note(&format!("{}, and stays there", covered.describe()));
             }
-            let action = |covered: &Covered| {
-                let may_run = matches!(covered.stage, Stage::Running(_) | Stage::Unreadable(_));
-                (may_run && !is_too_late).then_some(Action::Abort)
-            };
-            let others = Runs::begin(context, &migrator, selection, action).await?;
+            let others = Runs::begin(context, &migrator, selection, |it| abort.action(it)).await?;
             Ok((migrator.abort(topic), others))
         };
         let monitored = monitor_all(topic, run, Interrupt::install()?, Expected::Aborted, context.output());
@@ -148,45 +108,10 @@ impl RunArgs {
         Ok(others.add_to_report(context, topic, view).await)
     }
 
-    /// Fails unless the topic is registered or has a migration record. A misspelled topic would otherwise
-    /// succeed with nothing to do.
     async fn migrator(&self, context: &Context) -> Result<Migrator, CommandError> {
         let migrator = self.timing.migrator(context).await?.copy_rate(self.copy_rate);
-        let entry = context.admin().await?.topic(&self.topic).await;
-        match entry {
-            Err(missing) if migrator.status(&self.topic).await?.is_none() => Err(missing.into()),
-            _ => Ok(migrator),
-        }
-    }
-
-    /// Fails unless all `groups` belong to one of the migrations. A misspelled name would otherwise have no
-    /// effect. Returns those of the topic itself.
-    async fn check_groups(
-        &self,
-        context: &Context,
-        migrator: &Migrator,
-        selection: &Selection,
-        groups: &[GroupName],
-    ) -> Result<Vec<GroupName>, CommandError> {
-        if groups.is_empty() {
-            return Ok(Vec::new());
-        }
-        let own = migrator.status(&self.topic).await?.map(|progress| progress.groups);
-        let own: Vec<_> = own.unwrap_or_default().into_iter().map(|group| group.name).collect();
-        let mut known: BTreeSet<_> = own.iter().map(ToString::to_string).collect();
-        for covered in &selection.covered {
-            if groups.iter().any(|group| !known.contains(group.as_str())) {
-                known.extend(context.groups_of(&covered.topic.name).await?);
-            }
-        }
-        match groups.iter().find(|group| !known.contains(group.as_str())) {
-            None => Ok(own),
-            Some(group) => Err(CommandError::Missing(format!(
-                "group {group} does not consume {}; its groups are: {}",
-                self.topic,
-                Vec::from_iter(known).join(", ")
-            ))),
-        }
+        continuation::check_topic(context, &migrator, &self.topic).await?;
+        Ok(migrator)
     }
 
     /// Says that skipping a group does not give up its waiting retries.

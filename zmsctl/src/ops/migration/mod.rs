@@ -1,6 +1,7 @@
 //! Reads and describes migrations, which [`zms_sdk::migration`] runs.
 
 pub(crate) mod checklist;
+pub(crate) mod continuation;
 pub(crate) mod failure_topics;
 pub(crate) mod messages;
 pub(crate) mod nodes;

@@ -1,0 +1,142 @@
+//! Decides what `migrate resume` and `migrate abort` do with a topic and its failure topics.
+
+use std::collections::BTreeSet;
+
+use zms_core::migration::Record;
+use zms_sdk::{
+    GroupName, TopicName,
+    migration::{Migrator, Mode, Phase, SafetyOverrides},
+};
+
+use super::failure_topics::{Action, Covered, Selection, Stage, has_same_route, recorded_options};
+use crate::{context::Context, error::CommandError};
+
+/// The operator's statements, as far as they apply to the failure topics.
+pub(crate) struct Resumption {
+    record: Record,
+    overrides: SafetyOverrides,
+    without_offsets: Vec<GroupName>,
+}
+
+/// The abort of a topic's migration.
+pub(crate) struct Abort {
+    /// After the cutover the coordinator refuses, and the other migrations must continue too.
+    is_too_late: bool,
+}
+
+/// Fails unless the topic is registered or has a migration record. A misspelled topic would otherwise succeed
+/// with nothing to do.
+pub(crate) async fn check_topic(
+    context: &Context,
+    migrator: &Migrator,
+    topic: &TopicName,
+) -> Result<(), CommandError> {
+    match context.admin().await?.topic(topic).await {
+        Err(missing) if migrator.status(topic).await?.is_none() => Err(missing.into()),
+        _ => Ok(()),
+    }
+}
+
+impl Resumption {
+    /// Fails if the operator has named a group that belongs to none of the migrations.
+    pub(crate) async fn plan(
+        context: &Context,
+        migrator: &Migrator,
+        topic: &TopicName,
+        selection: &Selection,
+        overrides: &SafetyOverrides,
+        without_offsets: &[GroupName],
+    ) -> Result<Self, CommandError> {
+        let named = [&overrides.skip[..], without_offsets].concat();
+        let own = check_groups(context, migrator, topic, selection, &named).await?;
+        // A group of the topic itself keeps its backlog in any other topic that it reads.
+        let of_others =
+            |groups: &[GroupName]| groups.iter().filter(|it| !own.contains(it)).cloned().collect();
+        Ok(Self {
+            record: selection.record.clone(),
+            overrides: SafetyOverrides { skip: of_others(&overrides.skip), ..overrides.clone() },
+            without_offsets: of_others(without_offsets),
+        })
+    }
+
+    pub(crate) fn action(&self, covered: &Covered) -> Option<Action> {
+        let Self { record, overrides, without_offsets } = self;
+        match &covered.stage {
+            Stage::NotStarted => {
+                let copies_history = record.history_copy().is_some() && !overrides.source_is_dead;
+                let options = covered.topic.options(recorded_options(record)?, copies_history);
+                let options = if overrides.source_is_dead { options.mode(Mode::Forced) } else { options };
+                Some(Action::Start(record.to.clone()?, Box::new(options.permits(overrides.clone()))))
+            }
+            // The operator's statements about the source do not apply to another cluster.
+            Stage::Running(other) if other.from != record.from => {
+                let overrides =
+                    SafetyOverrides { skip: overrides.skip.clone(), ..SafetyOverrides::default() };
+                Some(Action::Resume(overrides, without_offsets.clone()))
+            }
+            _ => Some(Action::Resume(overrides.clone(), without_offsets.clone())),
+        }
+    }
+}
+
+impl Abort {
+    /// Fails if only the failure topics have yet to follow `topic`.
+    pub(crate) fn plan(topic: &TopicName, selection: &Selection) -> Result<Self, CommandError> {
+        let record = &selection.record;
+        let follows = |covered: &&Covered| match &covered.stage {
+            Stage::Running(other) => has_same_route(other, record),
+            stage => matches!(stage, Stage::NotStarted),
+        };
+        if let Some(covered) =
+            selection.unfinished().find(follows).filter(|_| selection.are_parents_on_target())
+        {
+            return Err(CommandError::Refused(format!(
+                "{topic} has already migrated, but {}; do: zmsctl migrate resume {topic}",
+                covered.describe()
+            )));
+        }
+        let is_too_late = matches!(record.phase, Phase::Settle | Phase::Drain)
+            || (record.phase == Phase::Closing && record.tail != record.to);
+        Ok(Self { is_too_late })
+    }
+
+    /// Returns the failure topics that the abort leaves on the target.
+    pub(crate) fn ahead<'a>(&self, selection: &'a Selection) -> impl Iterator<Item = &'a Covered> {
+        let is_aborted = !self.is_too_late && selection.record.is_running();
+        selection.covered.iter().filter(move |it| is_aborted && matches!(it.stage, Stage::OnTarget))
+    }
+
+    pub(crate) fn action(&self, covered: &Covered) -> Option<Action> {
+        let may_run = matches!(covered.stage, Stage::Running(_) | Stage::Unreadable(_));
+        (may_run && !self.is_too_late).then_some(Action::Abort)
+    }
+}
+
+/// Fails unless all `groups` belong to one of the migrations. A misspelled name would otherwise have no
+/// effect. Returns those of the topic itself.
+async fn check_groups(
+    context: &Context,
+    migrator: &Migrator,
+    topic: &TopicName,
+    selection: &Selection,
+    groups: &[GroupName],
+) -> Result<Vec<GroupName>, CommandError> {
+    if groups.is_empty() {
+        return Ok(Vec::new());
+    }
+    let own = migrator.status(topic).await?.map(|progress| progress.groups);
+    let own: Vec<_> = own.unwrap_or_default().into_iter().map(|group| group.name).collect();
+    let mut known: BTreeSet<_> = own.iter().map(ToString::to_string).collect();
+    for covered in &selection.covered {
+        if groups.iter().any(|group| !known.contains(group.as_str())) {
+            known.extend(context.groups_of(&covered.topic.name).await?);
+        }
+    }
+    match groups.iter().find(|group| !known.contains(group.as_str())) {
+        None => Ok(own),
+        Some(group) => Err(CommandError::Missing(format!(
+            "group {group} does not consume {topic}; its groups are: {}",
+            Vec::from_iter(known).join(", ")
+        ))),
+    }
+}
