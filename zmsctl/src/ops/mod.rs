@@ -36,6 +36,7 @@ pub(crate) mod reset;
 pub(crate) mod snapshot;
 pub(crate) mod standby;
 pub(crate) mod topic_creation;
+pub(crate) mod topic_edit;
 pub(crate) mod unhandled;
 pub(crate) mod unread;
 pub(crate) mod watch;

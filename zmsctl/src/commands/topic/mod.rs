@@ -13,14 +13,12 @@ mod show;
 mod standby;
 mod tail;
 
-use std::collections::BTreeMap;
-
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 use zms_core::metadata::name::shell_quoted;
 use zms_sdk::{
     ClusterName, TopicName,
-    admin::{Admin, AdminError, EntryName, Format, StatisticsLogger, TopicMeta},
+    admin::{Admin, AdminError, EntryName, StatisticsLogger, TopicMeta},
 };
 
 use self::{create::CreateArgs, grow::GrowArgs, migrate::MigrateArgs, standby::StandbyArgs};
@@ -32,11 +30,10 @@ use crate::{
     listing::ListArgs,
     ops::{
         description::gray_release_json,
-        failover::show_effective_standby,
         links::loss::Losses,
         ownership,
         problem::PROBLEM,
-        unread::{TopicChange, clusters_of},
+        topic_edit::{self, TopicEdit, UnswitchedGroup, unswitched_groups},
     },
     output::{
         print::note,
@@ -232,9 +229,7 @@ impl SetArgs {
             ownership::adopt(context, &self.names, cluster).await?;
         }
         self.standby.choose(context, &self.names).await?;
-        let mut before = BTreeMap::new();
-        let change = |name: &TopicName, topic: &mut TopicMeta| {
-            before.insert(name.clone(), clusters_of(&topic.cluster, topic.gate.as_ref()));
+        let edit = |topic: &mut TopicMeta| {
             if let Some(cluster) = &self.cluster {
                 topic.cluster = cluster.clone();
             }
@@ -245,23 +240,9 @@ impl SetArgs {
         let refusals = self.standby.prepare(context, &self.names).await?;
         let accepted = self.names.iter().zip(&refusals).filter(|(_, refusal)| refusal.is_none());
         let accepted: Vec<_> = accepted.map(|(name, _)| name.clone()).collect();
-        let mut results = admin.set_topics(&accepted, self.force.safety(), change).await;
-        for (name, topic) in accepted.iter().zip(&mut results) {
-            if let Ok(topic) = topic {
-                show_effective_standby(&admin, name, topic).await;
-            }
-        }
-        let changes = accepted.iter().zip(&results).filter_map(|(name, result)| {
-            let meta = result.as_ref().ok()?.clone();
-            let left = before.get(name)? - &clusters_of(&meta.cluster, meta.gate.as_ref());
-            Some((name.clone(), TopicChange { meta, left }))
-        });
-        let changes: BTreeMap<_, _> = changes.collect();
-        let rerouted = changes.iter().filter(|(name, TopicChange { meta, .. })| {
-            meta.format() == Format::Properties
-                && before.get(*name) != Some(&clusters_of(&meta.cluster, meta.gate.as_ref()))
-        });
-        java_entries::warn(&admin, rerouted.map(|(name, _)| EntryName::Topic(name.clone()))).await;
+        let TopicEdit { results, changes, rerouted } =
+            topic_edit::set(&admin, &accepted, self.force.safety(), edit).await;
+        java_entries::warn(&admin, rerouted.into_iter().map(EntryName::Topic)).await;
         let view = self.report(&admin, refusals, results).await;
         if let Some(cluster) = &self.cluster {
             presence::warn(context, cluster, changes.keys()).await;
@@ -372,29 +353,6 @@ fn print_next_steps(
             ));
         }
     }
-}
-
-/// A group that is not on its topic's cluster.
-struct UnswitchedGroup {
-    group: String,
-    topic: TopicName,
-    old: ClusterName,
-}
-
-/// Returns the groups of `topics` that are not on `cluster`.
-async fn unswitched_groups(
-    admin: &Admin,
-    topics: &[TopicName],
-    cluster: &ClusterName,
-) -> Result<Vec<UnswitchedGroup>, AdminError> {
-    let groups =
-        admin.group_entries().await?.into_iter().filter_map(|entry| Some((entry.name, entry.meta.ok()??)));
-    let groups =
-        groups.flat_map(|(name, group)| group.per_topic().into_iter().map(move |view| (name.clone(), view)));
-    let unswitched = groups.filter(|(_, group)| group.cluster != *cluster && topics.contains(&group.topic));
-    Ok(unswitched
-        .map(|(name, group)| UnswitchedGroup { group: name, topic: group.topic, old: group.cluster })
-        .collect())
 }
 
 impl SettingArgs {
