@@ -16,6 +16,7 @@ pub(crate) mod export;
 pub(crate) mod failover;
 pub(crate) mod file;
 pub(crate) mod group_creation;
+pub(crate) mod group_edit;
 pub(crate) mod group_links;
 pub(crate) mod import;
 pub(crate) mod inventory;

@@ -7,8 +7,6 @@ mod link_args;
 mod list;
 mod reset;
 
-use std::collections::BTreeSet;
-
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 use zms_sdk::{
@@ -25,14 +23,8 @@ use crate::{
     java_entries,
     ops::{
         description::gray_release_json,
-        dry_run::DryRun,
-        links::{
-            Role,
-            loss::{Losses, amount},
-            setup::{GroupChange, registered},
-            topics_of,
-        },
-        unhandled,
+        group_edit::{self, Addition, GroupEdit, common_cluster},
+        links::{loss::Losses, topics_of},
     },
     output::{print::note, view::View, warnings},
     time,
@@ -228,19 +220,12 @@ impl AddArgs {
             self.entry.requested().unwrap_or(Format::Json)
         };
         if self.links.adds() {
-            // A command that was interrupted after its last write can be repeated too.
-            if let Some(existing) = registered(admin.group_entry(name).await)? {
-                let mut wanted = existing.clone();
-                fill(&mut wanted);
-                if wanted == existing && existing.format() == format {
-                    let change = GroupChange { name, before: Some(&existing), after: &existing };
-                    link_args::set_up(context, admin, change).await?;
-                    warnings::create_group_on_brokers(admin, name, &existing, context.timeout()).await;
-                    return Ok(View::One(json(name.as_str(), &existing)));
-                }
+            let addition = Addition::preview(admin, name, format, first, fill).await?;
+            link_args::set_up(context, admin, addition.as_change(name)).await?;
+            if addition.exists {
+                warnings::create_group_on_brokers(admin, name, &addition.entry, context.timeout()).await;
+                return Ok(View::One(json(name.as_str(), &addition.entry)));
             }
-            let after = &dry_run(admin).add_group(name, format, first, fill).await?;
-            link_args::set_up(context, admin, GroupChange { name, before: None, after }).await?;
         }
         let group = admin.add_group(name, format, first, fill).await?;
         warnings::create_group_on_brokers(admin, name, &group, context.timeout()).await;
@@ -273,17 +258,10 @@ impl SetArgs {
             link(group);
         };
         self.prepare_links(context, &admin, |group| edit(group, &[])).await?;
-        let mut before = None;
-        let change = |group: &mut GroupMeta| {
-            before = Some(group.clone());
-            edit(group, &self.unset_consumer);
-        };
-        let group = admin.set_group(&self.name, self.force.safety(), change).await?;
-        let topics = |group: &GroupMeta| BTreeSet::from_iter(group.topic_names());
-        let needs_restart = before.as_ref().is_some_and(|before| {
-            (before.has_several_topics() || group.has_several_topics()) && topics(before) != topics(&group)
-        });
-        if needs_restart {
+        let change = |group: &mut GroupMeta| edit(group, &self.unset_consumer);
+        let edited = GroupEdit::perform(&admin, &self.name, self.force.safety(), change).await?;
+        let group = &edited.after;
+        if edited.needs_restart() {
             if !members.as_ref().is_ok_and(Vec::is_empty) {
                 note(&format!(
                     "restart the consumers of {}: running ones do not follow a change of several topics",
@@ -296,15 +274,14 @@ impl SetArgs {
                 self.name, group.cluster
             ));
         }
-        if cluster.is_some() || before.as_ref().is_some_and(|before| before.gate != group.gate) {
-            warnings::create_group_on_brokers(&admin, &self.name, &group, context.timeout()).await;
+        if cluster.is_some() || edited.changes_gray_release() {
+            warnings::create_group_on_brokers(&admin, &self.name, group, context.timeout()).await;
         }
-        let change = GroupChange { name: &self.name, before: before.as_ref(), after: &group };
-        warnings::advise_restart(&admin, change).await;
-        java_warnings::warn(&admin, &self.name, &group, members).await;
-        if let Some(before) = &before {
-            link_args::note_unlinked(before, Some(&group));
-            if (&before.cluster, &before.gate) != (&group.cluster, &group.gate) {
+        warnings::advise_restart(&admin, edited.as_change(&self.name)).await;
+        java_warnings::warn(&admin, &self.name, group, members).await;
+        if let Some(before) = &edited.before {
+            link_args::note_unlinked(before, Some(group));
+            if edited.changes_route() {
                 java_entries::warn(&admin, [EntryName::Group(self.name.clone())]).await;
             }
             for after in group.per_topic() {
@@ -313,7 +290,7 @@ impl SetArgs {
                 }
             }
         }
-        Ok(View::One(json(self.name.as_str(), &group)))
+        Ok(View::One(json(self.name.as_str(), group)))
     }
 
     /// Checks that `edit` leaves no failed message unattended, and sets up the topics that the entry will
@@ -325,28 +302,11 @@ impl SetArgs {
         edit: impl Fn(&mut GroupMeta),
     ) -> Result<(), CommandError> {
         let name = &self.name;
-        // The edit itself reports or repairs an entry that cannot be read.
-        let before = admin.group_entry(name).await.ok();
-        if let Some(before) = &before {
-            let mut after = before.clone();
-            edit(&mut after);
-            if after.broadcast
-                && !before.broadcast
-                && after.retry_topic.is_some()
-                && !self.links.adds_retries()
-            {
-                let waiting = Box::pin(unhandled::of_group(context, name, before)).await?.retries.waiting;
-                return Err(CommandError::Refused(format!(
-                    "a broadcast group cannot have a retry topic, and group {name} has one, with {}; add --retries false",
-                    amount(Role::Retries, &waiting)
-                )));
-            }
-            let losses = Box::pin(Losses::of_group_change(context, name, before, Some(&after))).await?;
-            warnings::accept_losses(losses, self.force.safety())?;
-        }
+        let losses = group_edit::losses(context, name, self.links.adds_retries(), &edit).await?;
+        warnings::accept_losses(losses, self.force.safety())?;
         if self.links.adds() {
-            let after = &dry_run(admin).set_group(name, self.force.safety(), edit).await?;
-            link_args::set_up(context, admin, GroupChange { name, before: before.as_ref(), after }).await?;
+            let preview = GroupEdit::preview(admin, name, self.force.safety(), edit).await?;
+            link_args::set_up(context, admin, preview.as_change(name)).await?;
         }
         Ok(())
     }
@@ -359,27 +319,6 @@ impl SettingArgs {
         group.suspend = self.suspend.unwrap_or(group.suspend);
         update_settings(&mut group.consumer, &self.consumer, unset);
     }
-}
-
-/// Returns a handle that validates an edit and writes nothing, so that no topic is created for a refused one.
-fn dry_run(admin: &Admin) -> Admin {
-    Admin::new(DryRun::over(admin.registry().clone()))
-}
-
-/// Returns the cluster that all of `topics` are on. There is at least one topic.
-async fn common_cluster(admin: &Admin, topics: &[TopicName]) -> Result<ClusterName, CommandError> {
-    let first = &topics[0];
-    let cluster = admin.topic(first).await?.cluster;
-    for topic in &topics[1..] {
-        let other = admin.topic(topic).await?.cluster;
-        if other != cluster {
-            return Err(CommandError::Refused(format!(
-                "the topics of a group must be on one cluster, but {first} is on {cluster} and {topic} is on {other}; \
-                 migrate one first, for example: zmsctl topic migrate {topic} --to {cluster}"
-            )));
-        }
-    }
-    Ok(cluster)
 }
 
 /// Names a group's cluster, or that of each topic while they differ.
