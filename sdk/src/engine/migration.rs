@@ -108,6 +108,10 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
         None
     }
 
+    /// Tells the client that it serves a single dry run, so that it may read each topic's metadata only once.
+    #[doc(hidden)]
+    fn serve_dry_run(&self) {}
+
     /// Joins an empty group and stays until another member joins; `None` if the engine does not offer this.
     #[doc(hidden)]
     fn join_standby(

@@ -20,7 +20,15 @@ pub(super) fn topic_info(
     topic: &str,
     timeout: Duration,
 ) -> Result<Option<TopicInfo>, EngineError> {
-    match ffi::topic_partitions(client, topic, timeout) {
+    describe(topic, ffi::topic_partitions(client, topic, timeout))
+}
+
+/// Converts the metadata response for a topic.
+pub(super) fn describe(
+    topic: &str,
+    partitions: Result<Vec<PartitionMetadata>, ErrorCode>,
+) -> Result<Option<TopicInfo>, EngineError> {
+    match partitions {
         Ok(partitions) => Ok(Some(info(&partitions))),
         Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC) => Ok(None),
         Err(code) => Err(in_context(code, &format!("topic {topic}"))),
@@ -53,6 +61,7 @@ impl TopicIdLookup {
         let deadline = deadline(timeout);
         let failed = |code| in_context(code, &format!("cannot look up the id of topic {topic}"));
         let TopicOverview { partitions, brokers } = topic_overview(client, topic, timeout).map_err(failed)?;
+        let partitions = info(&partitions).partitions;
         *self.brokers.lock() = brokers.iter().copied().map(Some).chain([None]).collect();
         let mut failure = ErrorCode::OPERATION_TIMED_OUT;
         for _ in brokers {

@@ -63,6 +63,8 @@ pub(super) struct Clusters {
     security: SecurityGuard,
     query_permits: Mutex<HashMap<ClusterName, Arc<Semaphore>>>,
     actions: Semaphore,
+    /// The clients serve a single dry run, which reads each cluster's entry only once.
+    pub(super) is_dry_run: bool,
 }
 
 /// The reads of one cluster's entry, which every request to its brokers needs.
@@ -94,6 +96,7 @@ impl Clusters {
             security: SecurityGuard::default(),
             query_permits: Mutex::default(),
             actions: Semaphore::new(MAX_ACTIONS),
+            is_dry_run: false,
         }
     }
 
@@ -227,7 +230,9 @@ impl Clusters {
         let reads = Arc::clone(self.spec_reads.lock().entry(cluster.clone()).or_default());
         let begun_before = reads.begun.load(SeqCst);
         let mut last = reads.last.lock().await;
-        if let Some((_, spec)) = last.as_ref().filter(|(number, _)| *number >= begun_before) {
+        if let Some((number, spec)) = &*last
+            && (*number >= begun_before || (self.is_dry_run && spec.is_ok()))
+        {
             return spec.clone();
         }
         let number = reads.begun.fetch_add(1, SeqCst);
@@ -266,6 +271,9 @@ impl Clusters {
         }
         let opened = spec.clone();
         let client = self.open(move |engines| engines.open_for_moves(&opened)).await?;
+        if self.is_dry_run {
+            client.serve_dry_run();
+        }
         let known = Known { spec, client: Arc::clone(&client), since: Instant::now(), has_failed: false };
         self.known.lock().insert(known.spec.name.clone(), known);
         Ok(client)

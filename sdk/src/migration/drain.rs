@@ -277,6 +277,7 @@ pub(super) async fn plan(
     from: &Selection,
     each: &MigrationOptions,
 ) -> Result<Vec<(TopicPlan, Preflight)>, MigrationError> {
+    let migrator = &migrator.for_dry_run();
     let topics = topics_of(migrator, from, each).await?;
     let batch = &batch_of(migrator, from, each, &topics).await?;
     let plan = |(topic, action)| async move {

@@ -108,6 +108,14 @@ impl Migrator {
         self.preflight_in(topic, options, &DrainCache::default()).await
     }
 
+    /// Returns a migrator with clients of its own, which serve only one dry run.
+    pub(super) fn for_dry_run(&self) -> Self {
+        let Shared { registry, clusters, settings, .. } = &*self.shared;
+        let mut shared = Shared::new(Arc::clone(registry), clusters.engines.clone(), settings.clone());
+        shared.clusters.is_dry_run = true;
+        Self { shared: Arc::new(shared), ..self.clone() }
+    }
+
     pub(super) async fn preflight_in(
         &self,
         topic: &TopicName,

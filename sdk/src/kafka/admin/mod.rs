@@ -1,6 +1,7 @@
 //! The admin client, which also serves the migration coordinator.
 
 mod brokers;
+mod dry_run;
 mod end_offsets;
 mod group_requests;
 pub(super) mod identity;
@@ -15,7 +16,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
     ops::Range,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -31,6 +32,7 @@ use zms_core::{
 
 use self::{
     brokers::{BrokerConfigs, SharedRead},
+    dry_run::DryRunCache,
     group_requests::GroupClient,
     latency::Latency,
     throttle::{CreationClient, Throttle, Waiting},
@@ -41,10 +43,10 @@ use super::{
     error::{NO_RESPONSE, failure, from_client_error, from_code, in_context, is_coordinator_change, other},
     ffi::{
         self, AdminClient, Client, ClusterRight, ConfigEntry, Consumer, ErrorCode, PartitionMetadata,
-        Resource, alter_group_offsets, deadline, describe_configs, drop_in_background, fetch_group_offsets,
-        remaining, topic_acls,
+        Resource, alter_group_offsets, deadline, drop_in_background, fetch_group_offsets, remaining,
+        topic_acls,
     },
-    metadata::topic_info,
+    metadata::describe,
     offsets::{commit_result, log_ranges, offset_list, offsets_for_times, parse_committed},
     tokens::{TokenCache, needs_token},
 };
@@ -65,6 +67,8 @@ pub(super) struct KafkaAdmin {
     /// The brokers that the last survey has found listed.
     brokers: Mutex<BTreeSet<i32>>,
     broker_configs: SharedRead<BrokerConfigs>,
+    /// Set if the client serves only a dry run.
+    dry_run: OnceLock<DryRunCache>,
     /// Opened for the first group request.
     group_client: Mutex<Option<GroupClient>>,
     creations: Mutex<CreationClient>,
@@ -92,6 +96,7 @@ impl KafkaAdmin {
             monitor,
             brokers: Mutex::default(),
             broker_configs: SharedRead::default(),
+            dry_run: OnceLock::new(),
             group_client: Mutex::default(),
             creations: Mutex::default(),
             latency,
@@ -218,9 +223,7 @@ impl KafkaAdmin {
         topic: &TopicName,
         timeout: Duration,
     ) -> Result<Vec<PartitionMetadata>, EngineError> {
-        self.request(timeout, |client, left| {
-            ffi::topic_partitions(client, topic.as_str(), left).map_err(from_code)
-        })
+        self.request(timeout, |_, left| Ok(self.overview(topic, left).map_err(from_code)?.partitions))
     }
 
     /// Lists every partition of an existing topic.
@@ -275,7 +278,9 @@ impl ClusterAdmin for KafkaAdmin {
     }
 
     fn topic(&self, topic: &TopicName, timeout: Duration) -> Result<Option<TopicInfo>, EngineError> {
-        self.request(timeout, |client, left| topic_info(client, topic.as_str(), left))
+        self.request(timeout, |_, left| {
+            describe(topic.as_str(), self.overview(topic, left).map(|it| it.partitions))
+        })
     }
 
     fn create_topic(&self, topic: &NewTopic, timeout: Duration) -> Result<(), EngineError> {
@@ -319,11 +324,7 @@ impl ClusterAdmin for KafkaAdmin {
         topic: &TopicName,
         timeout: Duration,
     ) -> Result<BTreeMap<String, String>, EngineError> {
-        self.request(timeout, |client, left| {
-            let pending =
-                describe_configs(client, Resource::Topic(topic.as_str()), None, left).map_err(from_code)?;
-            described(pending.response())
-        })
+        self.request(timeout, |_, left| described(self.configs(Resource::Topic(topic.as_str()), left)))
     }
 
     fn broker_settings(&self, timeout: Duration) -> Result<Vec<BrokerSettings>, EngineError> {
@@ -440,6 +441,6 @@ fn described(response: Result<Vec<ConfigEntry>, ErrorCode>) -> Result<BTreeMap<S
 
 impl Drop for KafkaAdmin {
     fn drop(&mut self) {
-        drop_in_background((self.native.take(), self.group_client.get_mut().take()));
+        drop_in_background((self.native.take(), self.group_client.get_mut().take(), self.dry_run.take()));
     }
 }

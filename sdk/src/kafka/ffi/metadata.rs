@@ -19,6 +19,7 @@ use super::{
 use crate::engine::topic_admin::{Footprint, TopicSize};
 
 /// A partition in a metadata response.
+#[derive(Clone)]
 pub(crate) struct PartitionMetadata {
     pub(crate) id: i32,
     /// Negative when there is none.
@@ -36,9 +37,10 @@ pub(crate) fn topic_partitions(
     partitions(&Metadata::fetch(client, Some(topic), timeout)?, topic)
 }
 
-/// A topic's size and the brokers that can describe it.
+/// A topic's partitions and the brokers that can describe it.
+#[derive(Clone)]
 pub(crate) struct TopicOverview {
-    pub(crate) partitions: i32,
+    pub(crate) partitions: Vec<PartitionMetadata>,
     /// The live brokers, starting with the one that responded.
     pub(crate) brokers: Vec<i32>,
 }
@@ -54,8 +56,7 @@ pub(crate) fn topic_overview(
     let responder = unsafe { (*metadata.0).orig_broker_id };
     let mut brokers = brokers(&metadata);
     brokers.sort_by_key(|broker| *broker != responder);
-    let partitions = i32::try_from(partitions(&metadata, topic)?.len()).unwrap_or(i32::MAX);
-    Ok(TopicOverview { partitions, brokers })
+    Ok(TopicOverview { partitions: partitions(&metadata, topic)?, brokers })
 }
 
 fn partitions(metadata: &Metadata, topic: &str) -> Result<Vec<PartitionMetadata>, ErrorCode> {

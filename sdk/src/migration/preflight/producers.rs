@@ -94,7 +94,8 @@ pub(super) async fn observe(context: &Context<'_>) -> Result<Activity, String> {
     let deadline = Instant::now() + SILENCE;
     loop {
         sleep(POLL_INTERVAL).await;
-        let is_over = Instant::now() >= deadline || context.written_within(SILENCE).await?.is_empty();
+        let is_over =
+            !has_recent || Instant::now() >= deadline || context.written_within(SILENCE).await?.is_empty();
         let now = context.read_ends(context.source).await?;
         if context.registrations(&path::topic(context.topic)).await.is_some_and(|it| !it.is_empty()) {
             return Ok(Activity::Registered);

@@ -85,7 +85,7 @@ fn acl_fence(admin: &KafkaAdmin, topic: &TopicName, timeout: Duration) -> Availa
         }
         Err(code) => return refusal(code, "the ACL fence", "Alter and Describe on the cluster"),
     }
-    let brokers = ffi::topic_overview(client, topic.as_str(), timeout).map_err(from_code)?.brokers;
+    let brokers = admin.overview(topic, timeout).map_err(from_code)?.brokers;
     let broker = brokers.first().copied().ok_or_else(|| from_code(ErrorCode::ALL_BROKERS_DOWN))?;
     let mut fence = AclFence::default();
     fence.adds_deny =

@@ -149,7 +149,13 @@ impl Inspector for KafkaAdmin {
         let timeout = timeout.saturating_add(self.latency.allowance());
         let deadline = deadline(timeout);
         let starts = ranges.iter().map(|(partition, range)| (*partition, range.start));
-        let reader = open_reader(self, topic, ClientSettings::read_committed, starts, timeout)?;
+        let reader = match self.idle_reader() {
+            Some(reader) => {
+                reader.assign(&position_list(topic.as_str(), starts)?).map_err(from_code)?;
+                reader
+            }
+            None => open_reader(self, topic, ClientSettings::read_committed, starts, timeout)?,
+        };
         let mut unread = ranges.clone();
         while unread.values().any(|range| !range.is_empty()) {
             let left = remaining(deadline);
@@ -178,6 +184,7 @@ impl Inspector for KafkaAdmin {
                 _ => {}
             }
         }
+        self.release_reader(reader);
         Ok(false)
     }
 

@@ -32,7 +32,7 @@ use self::{
     version::oldest_broker_version,
     write_fence::{close_topic, remove_fence, reopen_topic, set_fence, validate_fence_removal, write_state},
 };
-use super::KafkaAdmin;
+use super::{DryRunCache, KafkaAdmin};
 use crate::{
     engine::{
         ClusterAdmin, EngineError, FailureKind, NewTopic,
@@ -52,6 +52,10 @@ impl MigrationClient for KafkaAdmin {
 
     fn topic_admin(&self) -> Option<&dyn TopicAdmin> {
         Some(self)
+    }
+
+    fn serve_dry_run(&self) {
+        self.dry_run.get_or_init(DryRunCache::default);
     }
 
     fn join_standby(

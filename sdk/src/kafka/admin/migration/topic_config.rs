@@ -51,7 +51,5 @@ pub(super) fn config_entries(
     resource: Resource<'_>,
     timeout: Duration,
 ) -> Result<Vec<ConfigEntry>, EngineError> {
-    admin.request(timeout, |client, left| {
-        ffi::describe_configs(client, resource, None, left).map_err(from_code)?.response().map_err(from_code)
-    })
+    admin.request(timeout, |_, left| admin.configs(resource, left).map_err(from_code))
 }

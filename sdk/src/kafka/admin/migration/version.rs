@@ -22,6 +22,14 @@ pub(super) fn oldest_broker_version(
     topic: &TopicName,
     timeout: Duration,
 ) -> Result<BrokerVersion, EngineError> {
+    admin.version_or(|| ask_brokers(admin, topic, timeout))
+}
+
+fn ask_brokers(
+    admin: &KafkaAdmin,
+    topic: &TopicName,
+    timeout: Duration,
+) -> Result<BrokerVersion, EngineError> {
     let responses = if admin.topic(topic, timeout)?.is_some() {
         topic_configs(admin, topic, timeout).map_err(from_code)?
     } else {
@@ -47,7 +55,7 @@ fn topic_configs(
     let client = admin.client();
     let ask =
         |id| Ok((id, ffi::describe_configs(client, Resource::Topic(topic.as_str()), Some(id), timeout)?));
-    let brokers = ffi::topic_overview(client, topic.as_str(), timeout)?.brokers;
+    let brokers = admin.overview(topic, timeout)?.brokers;
     let pending: Vec<_> = brokers.into_iter().map(ask).collect::<Result<_, ErrorCode>>()?;
     Ok(pending.into_iter().map(|(id, request)| (id, request.response())).collect())
 }
