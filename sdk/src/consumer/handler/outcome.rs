@@ -14,7 +14,8 @@ pub enum Outcome {
     Done,
     /// Retry the message after the retry policy's backoff.
     Retry,
-    /// Retry the message after this delay. This counts as a failed attempt, so the policy's attempt limit applies.
+    /// Retry the message after this delay. This counts as a failed attempt, so the policy's attempt
+    /// limit applies. Beyond that limit, the backoff replaces a delay of zero.
     ///
     /// The delay occupies no worker and blocks only the messages ordered after this one. However, the partition's
     /// committed offset cannot advance, and later messages fill its share of the buffer until fetching pauses. A

@@ -216,6 +216,8 @@ impl RetryPolicy {
                 Exhausted::Block => {}
             }
         }
+        // Attempts without end must not run without a pause, as they would for a deadline in the past.
+        let requested = requested.filter(|delay| attempt < last || !delay.is_zero());
         let delay = requested.unwrap_or_else(|| self.delay(attempt, random)).min(MAX_DELAY);
         RetryDecision::Retry { delay, blocks: attempt >= last }
     }
@@ -268,6 +270,13 @@ mod tests {
         assert_eq!(dead_letter_topic_for(POLICY), Ok(("dlq.billing".to_owned(), false)));
         assert_eq!(dead_letter_topic_for(POLICY.dead_letter_topic("lost")), Ok(("lost".to_owned(), true)));
         assert!(dead_letter_topic_for(POLICY.dead_letter_topic("not a name")).is_err());
+    }
+
+    #[test]
+    fn a_requested_delay_of_zero_gives_way_to_the_backoff_after_the_last_attempt() {
+        let at_once = Outcome::RetryAfter(Duration::ZERO);
+        assert_eq!(POLICY.decide(1, &at_once, 0), retry(0, false));
+        assert_eq!(POLICY.decide(2, &at_once, 0), retry(10, true));
     }
 
     #[test]
