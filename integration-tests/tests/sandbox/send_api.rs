@@ -337,3 +337,15 @@ fn first_sends_to_a_dead_cluster_do_not_block_the_runtime() {
         let _result = zms.close(Duration::from_secs(1)).await;
     });
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_kafka_cannot_store_is_not_retryable() {
+    let (_sandbox, zms) = orders_on_a().await;
+    // Once the route is known, small messages share a block.
+    zms.send("orders", Message::new("first")).await.expect("is stored");
+    let delayed = Message::new("late").deliver_at(std::time::SystemTime::now());
+    for message in [delayed, Message::new("cut").header("a\0b", "1")] {
+        let error = zms.send("orders", message).await.expect_err("is refused");
+        assert!(matches!(error, SendError::NotSent { .. }) && !error.is_retryable(), "{error}");
+    }
+}

@@ -2,7 +2,7 @@
 
 use zms_sdk::{
     CloseError, ConnectError, NotReady, ResolveError, SendError, ShutdownError, SubscribeError,
-    config::ConfigError, consumer::Fault, producer::SendOutcome, testing::SandboxError,
+    config::ConfigError, consumer::Fault, producer::SendOutcome, spi::RegistryError, testing::SandboxError,
 };
 
 /// The class of a [`Failure`]. The bindings rely on the numbers.
@@ -70,9 +70,8 @@ impl From<SendError> for Failure {
 impl From<ConnectError> for Failure {
     fn from(error: ConnectError) -> Self {
         match error {
-            ConnectError::Registry(_) => {
-                Self::new(FailureKind::Registry, error.to_string()).retryable_if(true)
-            }
+            ConnectError::Registry(ref cause) => Self::new(FailureKind::Registry, error.to_string())
+                .retryable_if(matches!(cause, RegistryError::Unavailable { .. })),
             ConnectError::NoRegistry => Self::new(
                 FailureKind::Config,
                 "no registry is configured: pass ZooKeeper's address, set ZMS_ZK, or set `connect` in the file's \

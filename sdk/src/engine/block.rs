@@ -103,12 +103,14 @@ impl PackedRecords {
         Self { bytes: memory, entries: Vec::with_capacity(count) }
     }
 
-    /// Returns whether `message` can be stored. One with a delay, or with an invalid timestamp or partition, cannot.
+    /// Returns whether `message` can be stored. One with a delay, or with an invalid timestamp, partition or
+    /// header name, cannot.
     #[inline]
     pub(crate) fn accepts(message: &MessageRef<'_>) -> bool {
         !message.delay.is_set()
             && message.timestamp_ms.is_none_or(|it| it > 0)
             && message.partition.is_none_or(|it| it >= 0)
+            && !message.headers.into_iter().any(|(name, _)| name.contains(&0))
     }
 
     pub(crate) fn len(&self) -> usize {

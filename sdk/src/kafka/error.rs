@@ -42,6 +42,8 @@ pub(super) fn kind_of(code: ErrorCode) -> FailureKind {
         | Code::UnsupportedVersion
         | Code::UnsupportedFeature
         | Code::UnsupportedAssignor
+        | Code::UnsupportedCompressionType
+        | Code::InvalidRequiredAcks
         | Code::GroupMaxSizeReached
         | Code::SecurityDisabled => FailureKind::Unsuited,
         Code::PolicyViolation

@@ -325,6 +325,11 @@ fn validate(message: &Message, size_limit: SizeLimit) -> Option<EngineError> {
     if let Some(timestamp) = message.timestamp_ms.filter(|it| *it <= 0) {
         return Some(failure(FailureKind::Rejected, format!("timestamp {timestamp} cannot be sent")));
     }
+    // A reader with librdkafka gets the name as a C string.
+    if let Some(header) = message.headers.iter().find(|header| header.name.contains('\0')) {
+        let reason = format!("the header name {:?} contains a NUL character", header.name);
+        return Some(failure(FailureKind::Rejected, reason));
+    }
     let partition = message.partition.filter(|it| *it < 0)?;
     Some(failure(FailureKind::Rejected, format!("partition {partition} cannot exist")))
 }

@@ -223,14 +223,23 @@ impl SendError {
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::BufferFull { .. } | Self::Held { .. } => true,
-            Self::NotSent { kind, .. } => !matches!(
-                kind,
+            Self::NotSent { kind, .. } => match kind {
+                // The producer replaces a client that has failed or is closing.
+                FailureKind::Unreachable
+                | FailureKind::QueueFull
+                | FailureKind::Purged
+                | FailureKind::Superseded
+                | FailureKind::Fatal
+                | FailureKind::Other => true,
                 FailureKind::TooLarge
-                    | FailureKind::Denied
-                    | FailureKind::Unsuited
-                    | FailureKind::Rejected
-                    | FailureKind::UnknownTopic
-            ),
+                | FailureKind::UnknownTopic
+                | FailureKind::Denied
+                | FailureKind::Unsuited
+                | FailureKind::Rejected
+                | FailureKind::Fenced
+                | FailureKind::Undecodable
+                | FailureKind::Unsupported => false,
+            },
             Self::Unresolved { source, .. } => {
                 matches!(source, ResolveError::RegistryUnavailable { .. } | ResolveError::NotYet { .. })
             }
