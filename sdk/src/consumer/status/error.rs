@@ -114,6 +114,14 @@ pub enum Fault {
         /// The group.
         group: GroupName,
     },
+    /// A worker of the Go or Python binding has ended early, so its partitions would make no progress.
+    #[error("group {group}: a worker was lost: {reason}")]
+    WorkerLost {
+        /// The group.
+        group: GroupName,
+        /// What has ended the worker.
+        reason: String,
+    },
 }
 
 /// Error from an unclean shutdown. The subscription has still ended, or is closing in the background.

@@ -1,13 +1,18 @@
 //! Configures and starts a subscription for the bindings.
 
-use std::sync::Arc;
+use std::{future::pending, sync::Arc};
 
-use super::{Subscriber, batch_size_of, startup::start};
+use tokio::sync::mpsc;
+
+use super::{
+    Subscriber, batch_size_of,
+    startup::{runtime_of, start},
+};
 use crate::{
     config::ConfigError,
     consumer::{
         options::configured::apply_settings,
-        status::error::SubscribeError,
+        status::error::{Fault, SubscribeError},
         subscription::Subscription,
         worker::{
             external::{External, ExternalWorker},
@@ -40,6 +45,15 @@ impl Subscriber {
     ) -> Result<Subscription, SubscribeError> {
         let binding = self.pending.resolve(&mut self.options).await?;
         let batch_size = max.map_or(Ok(BatchSize::One), |max| batch_size_of(&binding, max))?;
-        start(binding, self.options.for_blocking(), batch_size, Arc::new(External(start_worker)))
+        let runtime = runtime_of(&binding)?;
+        let group = binding.group.clone();
+        let (losses, mut lost) = mpsc::channel(1);
+        let runner = Arc::new(External { start_worker, losses });
+        let subscription = start(binding, self.options.for_blocking(), batch_size, runner)?;
+        runtime.spawn(subscription.stop_after(async move {
+            let Some(reason) = lost.recv().await else { return pending().await };
+            Fault::WorkerLost { group, reason }
+        }));
+        Ok(subscription)
     }
 }

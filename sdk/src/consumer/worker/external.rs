@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, future::BoxFuture, task::AtomicWaker};
-use tokio::task::AbortHandle;
+use tokio::{sync::mpsc, task::AbortHandle};
 
 use super::{
     admission::Admission,
@@ -22,25 +22,30 @@ use crate::consumer::handler::{
 };
 
 /// Passes each new worker to a function that starts it.
-pub(crate) struct External<F>(pub(crate) F);
+pub(crate) struct External<F> {
+    pub(crate) start_worker: F,
+    /// Gets the reason for which the first worker was lost.
+    pub(crate) losses: mpsc::Sender<String>,
+}
 
 impl<F: Fn(ExternalWorker) + Send + Sync> Runner for External<F> {
     fn start(&self, worker: Box<Worker>) -> Result<Option<AbortHandle>, (Box<Worker>, io::Error)> {
         let waker = Arc::new(AtomicWaker::new());
         worker.shared.set_waker(worker.handle.index(), WorkerWaker::Stream(Arc::clone(&waker)));
-        self.0(ExternalWorker { worker, waker, state: State::Idle });
+        let losses = self.losses.clone();
+        (self.start_worker)(ExternalWorker { worker, waker, state: State::Idle, losses });
         Ok(None)
     }
 }
 
 /// One worker of a subscription. Its owner calls [`next`](Self::next) until that returns [`Work::End`].
 ///
-/// Dropping it earlier is like cancelling a handler: its messages stay uncommitted until their partitions
-/// are assigned again.
+/// Dropping it earlier leaves its messages uncommitted, and ends a running subscription with a fault.
 pub struct ExternalWorker {
     worker: Box<Worker>,
     waker: Arc<AtomicWaker>,
     state: State,
+    losses: mpsc::Sender<String>,
 }
 
 enum State {
@@ -116,9 +121,27 @@ impl ExternalWorker {
         }
     }
 
+    /// Drops the worker before its end, and names the reason in the subscription's fault.
+    pub fn abandon(self, reason: String) {
+        self.report_loss(reason);
+    }
+
+    fn report_loss(&self, reason: String) {
+        if !matches!(self.state, State::Ended) {
+            // This fails only if a loss was reported already, or the subscription is stopping.
+            drop(self.losses.try_send(reason));
+        }
+    }
+
     fn finish_run(&mut self) {
         self.worker.finish_run(Instant::now);
         self.state = State::Idle;
+    }
+}
+
+impl Drop for ExternalWorker {
+    fn drop(&mut self) {
+        self.report_loss("its task was cancelled, or its thread has ended".to_owned());
     }
 }
 
