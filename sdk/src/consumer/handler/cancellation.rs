@@ -18,6 +18,8 @@ pub(crate) struct Cancellation {
     /// Unique in the process.
     id: u64,
     token: CancellationToken,
+    /// Cancelled when the subscription is about to stop waiting for the handlers.
+    expiry: CancellationToken,
     /// The offsets of the deliveries through which a handler has seen the signal.
     seen: Mutex<BTreeSet<i64>>,
 }
@@ -26,13 +28,17 @@ impl Default for Cancellation {
     fn default() -> Self {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
-        Self { id, token: CancellationToken::new(), seen: Mutex::default() }
+        Self { id, token: CancellationToken::new(), expiry: CancellationToken::new(), seen: Mutex::default() }
     }
 }
 
 impl Cancellation {
     pub(crate) fn cancel(&self) {
         self.token.cancel();
+    }
+
+    pub(crate) fn expire(&self) {
+        self.expiry.cancel();
     }
 
     /// Returns `true` if the handler of this message has seen the signal, and may therefore have stopped halfway.
@@ -78,6 +84,13 @@ impl Delivery {
     #[doc(hidden)]
     pub fn assignment_ended(&self) -> impl Future<Output = ()> + Send + use<> {
         self.cancellation().token.clone().cancelled_owned()
+    }
+
+    /// Completes after [`assignment_ended`](Self::assignment_ended), shortly before the drain limit or the
+    /// shutdown's deadline. If the partition was lost or was the target of a seek, it completes at once.
+    #[doc(hidden)]
+    pub fn assignment_expired(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.cancellation().expiry.clone().cancelled_owned()
     }
 }
 

@@ -44,6 +44,7 @@ use super::{
     partition::{
         assigned::AssignedPartitions,
         commit::{CommitScheduler, commit_timed_out},
+        epoch::expiry_of,
         offset_reset::{detect_recreated_topic, report_gaps},
         timer::{ErrorStreak, Timer},
     },
@@ -284,7 +285,13 @@ impl Member {
         self.assigned.stop_all();
         self.regulate(PollDirective::LEAVE);
         self.pacing.stay_on_thread();
+        let began = Instant::now();
         while running(self) > 0 && Instant::now() < deadline() {
+            if Instant::now() >= expiry_of(began, deadline()) {
+                for epoch in self.assigned.epochs() {
+                    epoch.expire();
+                }
+            }
             if self.poll_once(PollDirective::LEAVE).is_err() {
                 break;
             }

@@ -23,7 +23,7 @@ use zms_core::consumer::{
 
 use super::{
     commit::OffsetCommitter,
-    epoch::PartitionEpoch,
+    epoch::{PartitionEpoch, drain},
     history::AssignmentHistory,
     notifier::{AssignmentNotifier, Notification},
     offset_reset::report_starts,
@@ -451,8 +451,7 @@ impl AssignmentListener for AssignedPartitions {
             self.notify_released(partitions, AssignmentKind::Lost, deadline);
             true
         } else {
-            let busy: Vec<i32> =
-                revoked.iter().filter(|a| !a.drained_by(deadline)).map(|a| a.partition).collect();
+            let busy = drain(&revoked, deadline);
             if !busy.is_empty() {
                 stats.drain_timeouts.increment();
                 warn!(group = %self.origin.group, cluster = %self.origin.cluster, topic = %self.origin.topic,

@@ -7,7 +7,7 @@ use std::{
         atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
     },
     task::Waker,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -171,6 +171,11 @@ impl PartitionEpoch {
         self.cancellation.cancel();
     }
 
+    /// Tells the running handlers of a stopped epoch that their time is nearly over.
+    pub(crate) fn expire(&self) {
+        self.cancellation.expire();
+    }
+
     /// Waits for running handlers after [`stop`](Self::stop). Returns `false` if `deadline` passes first.
     pub(crate) fn drained_by(&self, deadline: Instant) -> bool {
         let mut progress = self.progress();
@@ -190,7 +195,26 @@ impl PartitionEpoch {
     pub(crate) fn close(&self) {
         self.stop();
         self.progress().tracker.close();
+        self.expire();
     }
+}
+
+/// Returns when the epochs of a drain [expire](PartitionEpoch::expire). It precedes the deadline, so that a
+/// handler that gives up then still ends in time.
+pub(crate) fn expiry_of(began: Instant, deadline: Instant) -> Instant {
+    let timeout = deadline.saturating_duration_since(began);
+    began + timeout.saturating_sub((timeout / 4).min(Duration::from_secs(1)))
+}
+
+/// Waits for the handlers of stopped epochs. Returns the partitions that are still busy at `deadline`.
+pub(super) fn drain(epochs: &[Arc<PartitionEpoch>], deadline: Instant) -> Vec<i32> {
+    let expiry = expiry_of(Instant::now(), deadline);
+    if !epochs.iter().all(|epoch| epoch.drained_by(expiry)) {
+        for epoch in epochs {
+            epoch.expire();
+        }
+    }
+    epochs.iter().filter(|epoch| !epoch.drained_by(deadline)).map(|epoch| epoch.partition).collect()
 }
 
 /// Counts a worker's run as in progress until it is dropped, which includes the cancellation of its task.

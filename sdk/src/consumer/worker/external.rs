@@ -4,7 +4,7 @@ use std::{
     fmt, io,
     sync::Arc,
     task::{Context, Poll, Waker},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use futures_util::{FutureExt, future::BoxFuture, task::AtomicWaker};
@@ -33,7 +33,7 @@ impl<F: Fn(ExternalWorker) + Send + Sync> Runner for External<F> {
         let waker = Arc::new(AtomicWaker::new());
         worker.shared.set_waker(worker.handle.index(), WorkerWaker::Stream(Arc::clone(&waker)));
         let losses = self.losses.clone();
-        (self.start_worker)(ExternalWorker { worker, waker, state: State::Idle, losses });
+        (self.start_worker)(ExternalWorker { worker, waker, state: State::Idle, call_began: None, losses });
         Ok(None)
     }
 }
@@ -45,6 +45,8 @@ pub struct ExternalWorker {
     worker: Box<Worker>,
     waker: Arc<AtomicWaker>,
     state: State,
+    /// When the current call began, if calls have a time limit.
+    call_began: Option<Instant>,
     losses: mpsc::Sender<String>,
 }
 
@@ -73,11 +75,15 @@ pub enum Work {
 }
 
 impl ExternalWorker {
-    /// Ends the handler call that the previous step began, if any, with `outcome` and the `reason` of a
+    /// Ends the handler call that the previous step began, if any, with its outcome and the reason of a
     /// failure. Then returns the next step, without blocking.
-    pub fn next(&mut self, (outcome, reason): (Outcome, Option<String>), waker: &Waker) -> Work {
+    pub fn next(&mut self, mut result: (Outcome, Option<String>), waker: &Waker) -> Work {
         let takes_batches = matches!(self.worker.shared.batch_size, BatchSize::UpTo(_));
         if matches!(self.state, State::Running { is_in_call: true, .. }) {
+            if let Some(began) = self.call_began.take() {
+                result = self.worker.run.check_timeout(began.elapsed(), result);
+            }
+            let (outcome, reason) = result;
             if takes_batches {
                 self.worker.run.end_batch(Ok(Outcomes::Same(outcome, reason)));
                 self.finish_run();
@@ -112,6 +118,7 @@ impl ExternalWorker {
                         if takes_batches { run.batch().map(Work::Batch) } else { run.next().map(Work::One) };
                     if let Some(work) = work {
                         *is_in_call = true;
+                        self.call_began = self.timeout().map(|_| Instant::now());
                         return work;
                     }
                     self.finish_run();
@@ -119,6 +126,12 @@ impl ExternalWorker {
                 State::Ended => return Work::End,
             }
         }
+    }
+
+    /// Returns the time limit of a call. The caller interrupts the handler if it can, and the worker counts
+    /// the calls that have exceeded the limit.
+    pub fn timeout(&self) -> Option<Duration> {
+        self.worker.run.processor().timeout
     }
 
     /// Drops the worker before its end, and names the reason in the subscription's fault.

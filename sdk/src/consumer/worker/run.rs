@@ -247,6 +247,18 @@ impl WorkerRun {
         result
     }
 
+    /// Counts a call of a binding that has exceeded the timeout, and adds that to the reason of its failure.
+    pub(super) fn check_timeout(&self, elapsed: Duration, result: HandlerResult) -> HandlerResult {
+        let is_late = self.processor.timeout.is_some_and(|timeout| elapsed >= timeout);
+        let Some(slice) = self.slices.front().filter(|_| is_late) else { return result };
+        let (Outcome::Retry, Some(cause)) = &result else {
+            self.processor.overran(slice.first(), elapsed);
+            return result;
+        };
+        let (outcome, reason) = self.processor.timed_out();
+        (outcome, reason.map(|reason| format!("{reason}: {cause}")))
+    }
+
     /// Ends the run.
     pub(super) fn close(&mut self) -> Unfinished<'_> {
         self.status.clear();
