@@ -2,7 +2,11 @@
 
 use zms_sdk::{
     CloseError, ConnectError, NotReady, ResolveError, SendError, ShutdownError, SubscribeError,
-    config::ConfigError, consumer::Fault, producer::SendOutcome, spi::RegistryError, testing::SandboxError,
+    config::ConfigError,
+    consumer::{Fault, SeekError},
+    producer::{self, SendOutcome},
+    spi::RegistryError,
+    testing::SandboxError,
 };
 
 /// The class of a [`Failure`]. The bindings rely on the numbers.
@@ -36,6 +40,8 @@ pub enum FailureKind {
 pub struct Failure {
     /// Its class.
     pub kind: FailureKind,
+    /// Its cause, in more detail. Programs see it as the error's kind, so the words must stay.
+    pub cause: &'static str,
     /// Whether the same call may succeed later, without duplicating a message.
     pub is_retryable: bool,
     /// The text for people.
@@ -45,7 +51,21 @@ pub struct Failure {
 impl Failure {
     /// Creates a failure that is not retryable.
     pub fn new(kind: FailureKind, message: impl Into<String>) -> Self {
-        Self { kind, is_retryable: false, message: message.into() }
+        let cause = match kind {
+            FailureKind::Config => "config",
+            FailureKind::Registry => "registry",
+            FailureKind::BufferFull => "buffer_full",
+            FailureKind::Closed => "closed",
+            FailureKind::Subscription => "subscription",
+            FailureKind::Shutdown => "shutdown",
+            FailureKind::Forked => "forked",
+            FailureKind::Other | FailureKind::NotSent | FailureKind::OutcomeUnknown => "other",
+        };
+        Self { kind, cause, is_retryable: false, message: message.into() }
+    }
+
+    fn caused_by(self, cause: Option<&'static str>) -> Self {
+        Self { cause: cause.unwrap_or(self.cause), ..self }
     }
 
     pub(crate) fn retryable_if(self, is_retryable: bool) -> Self {
@@ -63,7 +83,55 @@ impl From<SendError> for Failure {
             }
             (_, SendOutcome::NotSent) => FailureKind::NotSent,
         };
-        Self::new(kind, error.to_string()).retryable_if(error.is_retryable())
+        Self::new(kind, error.to_string()).retryable_if(error.is_retryable()).caused_by(cause_of_send(&error))
+    }
+}
+
+fn cause_of_send(error: &SendError) -> Option<&'static str> {
+    use producer::FailureKind as Kind;
+    Some(match error {
+        SendError::Unresolved { source, .. } => return cause_of_lookup(source),
+        SendError::TooLarge { .. } => "too_large",
+        SendError::Unusable { .. } => "config",
+        SendError::Held { .. } => "held",
+        SendError::NotSent { kind, partition, .. } | SendError::Unknown { kind, partition, .. } => match kind
+        {
+            Kind::TooLarge => "too_large",
+            Kind::UnknownTopic if partition.is_some() => "unknown_partition",
+            Kind::UnknownTopic => "unknown_topic",
+            Kind::Unreachable => "unreachable",
+            Kind::Denied => "denied",
+            Kind::Rejected => "rejected",
+            Kind::Unsuited | Kind::Unsupported => "unsupported",
+            _ => return None,
+        },
+        _ => return None,
+    })
+}
+
+fn cause_of_lookup(error: &ResolveError) -> Option<&'static str> {
+    match error {
+        ResolveError::Name(_) => Some("config"),
+        ResolveError::UnknownTopic { .. } | ResolveError::UnknownGroup { .. } => Some("unregistered"),
+        ResolveError::Closed => None,
+        _ => Some("registry"),
+    }
+}
+
+impl From<SeekError> for Failure {
+    fn from(error: SeekError) -> Self {
+        let failure = |kind| Self::new(kind, error.to_string());
+        match error {
+            SeekError::SeveralTopics { ref group } => {
+                Self::new(FailureKind::Config, format!("group {group} has several topics; name one"))
+            }
+            SeekError::UnknownTopic { .. } => failure(FailureKind::Config),
+            SeekError::NotHeld { .. } => failure(FailureKind::Subscription).caused_by(Some("not_assigned")),
+            SeekError::NoAnswer { .. } => {
+                failure(FailureKind::Subscription).caused_by(Some("unreachable")).retryable_if(true)
+            }
+            _ => failure(FailureKind::Subscription),
+        }
     }
 }
 
@@ -91,7 +159,11 @@ impl From<SubscribeError> for Failure {
             _ => FailureKind::Subscription,
         };
         let is_away = matches!(error, SubscribeError::Unresolved(ResolveError::RegistryUnavailable { .. }));
-        Self::new(kind, error.to_string()).retryable_if(is_away)
+        let cause = match &error {
+            SubscribeError::Unresolved(source) => cause_of_lookup(source),
+            _ => None,
+        };
+        Self::new(kind, error.to_string()).retryable_if(is_away).caused_by(cause)
     }
 }
 

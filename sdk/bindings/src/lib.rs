@@ -4,6 +4,7 @@
 //! goes to an [`Events`] queue, whose socket the other language waits for. Handlers run on that language's
 //! own threads or tasks, each of which drives an [`ExternalWorker`](zms_sdk::consumer::ExternalWorker).
 
+mod assignment;
 mod client;
 mod events;
 mod failure;
@@ -13,11 +14,12 @@ mod process;
 mod subscription;
 
 pub use self::{
+    assignment::{AssignmentCall, StartCall},
     client::{Admission, Client, ConnectOptions, Settings},
     events::Events,
     failure::{Failure, FailureKind},
     logs::{LogRecord, forward_logs, set_log_level},
     metrics::render_metrics,
     process::{ProcessLocal, check_process, spawn},
-    subscription::subscribe,
+    subscription::{seek, set_paused, subscribe},
 };

@@ -1,18 +1,19 @@
-//! Starts a subscription from settings in text form.
+//! Starts and controls a subscription, with arguments in text form.
 
 use zms_core::metadata::input;
 use zms_sdk::{
     Subscription,
-    consumer::{ConsumeFrom, ExternalWorker},
+    consumer::{ConsumeFrom, ExternalWorker, SeekTo},
 };
 
 use crate::{
+    assignment::{self, StartCall},
     client::{Client, Settings},
     failure::{Failure, FailureKind},
 };
 
 /// Joins `group`. `settings` are those of the `[consumer]` section, and `batch`, `batch_wait`, `broadcast`,
-/// `consume_from`, `instance_id` and any number of `tag`.
+/// `consume_from`, `instance_id`, `timeout` and any number of `tag`.
 ///
 /// # Errors
 /// Fails if a setting is invalid or the group cannot be resolved.
@@ -21,6 +22,7 @@ pub async fn subscribe(
     group: String,
     settings: Settings,
     start_worker: impl Fn(ExternalWorker) + Send + Sync + 'static,
+    on_assignment: Option<StartCall>,
 ) -> Result<Subscription, Failure> {
     let mut subscriber = client.zms.subscribe(&group);
     let mut batch = None;
@@ -41,11 +43,12 @@ pub async fn subscribe(
                 }
             }
             "consume_from" => {
-                subscriber = subscriber.consume_from(match value.as_str() {
-                    "earliest" => ConsumeFrom::Earliest,
-                    "latest" => ConsumeFrom::Latest,
-                    _ => return Err(invalid("earliest or latest")),
-                });
+                let start = value.parse().map_err(|_| invalid("earliest, latest or a time"))?;
+                subscriber = subscriber.consume_from(start);
+            }
+            "timeout" => {
+                let timeout = input::duration(&value).filter(|timeout| !timeout.is_zero());
+                subscriber = subscriber.timeout(timeout.ok_or_else(|| invalid("a positive duration"))?);
             }
             "instance_id" => subscriber = subscriber.instance_id(value),
             "tag" => tags.push(value),
@@ -55,5 +58,45 @@ pub async fn subscribe(
     if !tags.is_empty() {
         subscriber = subscriber.tags(tags);
     }
+    if let Some(start) = on_assignment {
+        subscriber = subscriber.on_assignment(assignment::callback(start));
+    }
     Ok(subscriber.with_settings(&others)?.handle_external(batch, start_worker).await?)
+}
+
+/// Pauses or resumes `partitions`, or the whole subscription for `None`.
+pub fn set_paused(subscription: &Subscription, partitions: Option<&[i32]>, is_paused: bool) {
+    match (partitions, is_paused) {
+        (None, true) => subscription.pause(),
+        (None, false) => subscription.resume(),
+        (Some(partitions), true) => subscription.pause_partitions(partitions),
+        (Some(partitions), false) => subscription.resume_partitions(partitions),
+    }
+}
+
+/// Seeks to an offset, or to a value of `consume_from`, and returns the new offset. Only a group with several
+/// topics needs `topic`.
+///
+/// # Errors
+/// Fails if `to` is invalid, or the partition is not assigned to this member.
+pub async fn seek(
+    subscription: &Subscription,
+    topic: Option<&str>,
+    partition: i32,
+    to: &str,
+) -> Result<i64, Failure> {
+    let target = match (to.parse::<i64>(), to.parse::<ConsumeFrom>()) {
+        (Ok(offset @ 0..), _) => SeekTo::Offset(offset),
+        (Err(_), Ok(ConsumeFrom::Earliest)) => SeekTo::Earliest,
+        (Err(_), Ok(ConsumeFrom::Latest)) => SeekTo::Latest,
+        (Err(_), Ok(ConsumeFrom::Timestamp(time))) => SeekTo::Timestamp(time),
+        _ => {
+            let message = format!("a seek needs an offset, a time, earliest or latest, not {to}");
+            return Err(Failure::new(FailureKind::Config, message));
+        }
+    };
+    Ok(match topic {
+        Some(topic) => subscription.seek_topic(topic, partition, target).await?,
+        None => subscription.seek(partition, target).await?,
+    })
 }

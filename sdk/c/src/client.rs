@@ -125,7 +125,7 @@ pub unsafe extern "C" fn zms_subscribe(
         move |worker| Queue::Results.events().push((workers_token, Ok(Value::handle(Worker::new(worker)))));
     // SAFETY: by contract.
     let subscribing = unsafe {
-        subscribe(client.0.clone(), group.text(), encoding::settings(settings.copied()), start_worker)
+        subscribe(client.0.clone(), group.text(), encoding::settings(settings.copied()), start_worker, None)
     };
     start(token, async { Ok(Value::handle(Subscription(Arc::new(subscribing.await?)))) })
 }

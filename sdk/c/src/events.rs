@@ -186,7 +186,7 @@ fn view((token, result): &Completion) -> Event {
         },
         Ok(Value::Text(text)) => Event { text: Slice::of(text), ..empty },
         Ok(Value::Handle(address)) => Event { handle: ptr::with_exposed_provenance_mut(*address), ..empty },
-        Err(Failure { kind, is_retryable, message }) => Event {
+        Err(Failure { kind, is_retryable, message, .. }) => Event {
             failure: *kind as u8,
             is_retryable: *is_retryable,
             text: Slice::of(message.as_bytes()),

@@ -100,7 +100,7 @@ impl Client {
         let function = Arc::new(start_worker);
         let start = move |worker| queue.push((Arc::clone(&function), Ok(Value::Worker(Worker::new(worker)))));
         Ok(Pending::start(async {
-            let subscription = subscribe(client, group, settings, start).await?;
+            let subscription = subscribe(client, group, settings, start, None).await?;
             Ok(Value::Subscription(Subscription(ProcessLocal::new(Arc::new(subscription)))))
         }))
     }
