@@ -14,14 +14,26 @@ import (
 // Handler handles one message. An error or a panic is a failed attempt, which the consumer retries; see also
 // [Permanent], [DeadLetter] and [RetryAfter].
 //
-// The context has the values of the one passed to Consume. It ends when the consumer gives the message's
-// partition up. A handler that then returns nil has still succeeded. An error does not count as an attempt,
-// and the partition's next owner gets the message.
+// The context has the values of the one passed to Consume, and the handler can pass it on. At a shutdown or a
+// rebalance, it lasts until shortly before the [ShutdownTimeout] or the setting drain_limit runs out. It also
+// ends at the [HandlerTimeout], at a seek, and when another member may own the partition already.
 type Handler func(ctx context.Context, delivery *Delivery) error
 
 // BatchHandler is a [Handler] for several messages of one partition. Its result applies to all of them. After
 // a [Permanent] error it gets each message by itself, so that only the bad one fails.
 type BatchHandler func(ctx context.Context, deliveries []*Delivery) error
+
+type stoppingKey struct{}
+
+// Stopping returns a channel that is closed when the consumer starts to give up the partition of a handler's
+// message. A long handler can use it to end early. If it then returns nil, it has still succeeded. An error
+// does not count as an attempt, and the partition's next owner gets the message.
+//
+// For a context that is not a handler's, the channel is never closed.
+func Stopping(ctx context.Context) <-chan struct{} {
+	stopping, _ := ctx.Value(stoppingKey{}).(chan struct{})
+	return stopping
+}
 
 var errNoHandler = &failure{"the handler is nil", []error{ErrConfig}}
 

@@ -59,6 +59,12 @@ func Backoff(first, limit time.Duration) ConsumeOption {
 	return consumeOption("backoff", duration(first), "max_backoff", duration(limit))
 }
 
+// HandlerTimeout ends the context of a handler call after this time. If the handler then returns an error,
+// the attempt has failed. By default, there is no limit.
+func HandlerTimeout(timeout time.Duration) ConsumeOption {
+	return consumeOption("timeout", duration(timeout))
+}
+
 // ThenDeadLetter sends a message to the group's dead-letter topic after its last attempt.
 func ThenDeadLetter() ConsumeOption { return consumeOption("exhausted", "dead-letter") }
 

@@ -70,8 +70,7 @@ func (w *worker) run(last outcome) {
 		case bool(step.has_ended):
 			hasEnded = true
 		case step.deliveries.length > 0:
-			ctx := w.contextOf(step.assignment)
-			last = outcomeOf(ctx, w.handle(ctx, bytes.Clone(borrow(step.deliveries)), w.names))
+			last = outcomeOf(w.call(step))
 		case step.wait_us < 0:
 			<-w.woken
 		default:
@@ -85,35 +84,44 @@ func (w *worker) run(last outcome) {
 	C.zms_worker_free(w.native)
 }
 
-// contextOf returns the context that ends with the assignment of the current call.
+func (w *worker) call(step C.ZmsStep) error {
+	ctx := w.contextOf(step.assignment)
+	if step.timeout_ms > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Duration(step.timeout_ms)*time.Millisecond)
+		defer cancel()
+	}
+	return w.handle(ctx, bytes.Clone(borrow(step.deliveries)), w.names)
+}
+
+// contextOf returns the context that ends when the assignment of the current call expires.
 func (w *worker) contextOf(assignment C.uint64_t) context.Context {
 	if known, ok := w.contexts.Load(assignment); ok {
 		return known.(context.Context)
 	}
-	ctx, cancel := context.WithCancel(w.parent)
+	stopping := make(chan struct{})
+	ctx, cancel := context.WithCancel(context.WithValue(w.parent, stoppingKey{}, stopping))
 	if known, ok := w.contexts.LoadOrStore(assignment, ctx); ok {
 		cancel()
 		return known.(context.Context)
 	}
-	task := C.zms_worker_watch(register(receiver{receive: func(result) { cancel() }}), w.native)
+	stop := C.zms_worker_await_stop(register(receiver{receive: func(result) { close(stopping) }}), w.native)
+	expiry := C.zms_worker_await_expiry(register(receiver{receive: func(result) { cancel() }}), w.native)
 	context.AfterFunc(ctx, func() {
 		w.contexts.Delete(assignment)
-		C.zms_task_end(task)
+		C.zms_task_end(stop)
+		C.zms_task_end(expiry)
 	})
 	return ctx
 }
 
-func outcomeOf(ctx context.Context, err error) outcome {
+func outcomeOf(err error) outcome {
 	if err == nil {
 		return outcome{}
 	}
 	var chosen *verdict
-	switch {
-	case ctx.Err() != nil:
-		return outcome{ending: C.ZmsEnding_Cancelled, reason: err.Error()}
-	case errors.As(err, &chosen):
+	if errors.As(err, &chosen) {
 		return outcome{chosen.ending, err.Error(), chosen.delay}
-	default:
-		return outcome{ending: C.ZmsEnding_Retry, reason: err.Error()}
 	}
+	return outcome{ending: C.ZmsEnding_Retry, reason: err.Error()}
 }

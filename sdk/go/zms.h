@@ -19,7 +19,6 @@ typedef enum {
   ZmsEnding_RetryAfter,
   ZmsEnding_Permanent,
   ZmsEnding_DeadLetter,
-  ZmsEnding_Cancelled,
 } ZmsEnding;
 
 typedef struct ZmsAdmission ZmsAdmission;
@@ -59,6 +58,7 @@ typedef struct {
   ZmsSlice deliveries;
   uint64_t assignment;
   int64_t wait_us;
+  uint64_t timeout_ms;
   bool has_ended;
 } ZmsStep;
 
@@ -118,7 +118,9 @@ ZmsStep zms_worker_next(uint64_t token,
                         ZmsSlice reason,
                         uint64_t delay_ms);
 
-ZmsTask *zms_worker_watch(uint64_t token, const ZmsWorker *worker);
+ZmsTask *zms_worker_await_stop(uint64_t token, const ZmsWorker *worker);
+
+ZmsTask *zms_worker_await_expiry(uint64_t token, const ZmsWorker *worker);
 
 void zms_worker_free(ZmsWorker *worker);
 

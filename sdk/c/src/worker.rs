@@ -57,8 +57,6 @@ pub enum Ending {
     Permanent,
     /// It asks for a dead letter.
     DeadLetter,
-    /// It has failed after its context was cancelled.
-    Cancelled,
 }
 
 /// A worker's next step. It is valid until the next [`zms_worker_next`].
@@ -71,6 +69,8 @@ pub struct Step {
     pub assignment: u64,
     /// The longest wait for a wake-up, or -1 for no limit.
     pub wait_us: i64,
+    /// The time limit of the call, or 0.
+    pub timeout_ms: u64,
     /// Whether the worker has ended.
     pub has_ended: bool,
 }
@@ -93,17 +93,16 @@ pub unsafe extern "C" fn zms_worker_next(
         Ending::RetryAfter => (Outcome::RetryAfter(Duration::from_millis(delay_ms)), Some(reason())),
         Ending::Permanent => (Outcome::Permanent(reason()), None),
         Ending::DeadLetter => (Outcome::DeadLetter(reason()), None),
-        Ending::Cancelled => {
-            // The SDK ignores the result of a handler that has seen the signal.
-            worker.first.as_ref().map(Delivery::is_cancelled);
-            (Outcome::Retry, Some(reason()))
-        }
     };
+    if !matches!(ending, Ending::Done) {
+        // The stop may have caused the failure. The SDK ignores the result once the signal was seen.
+        worker.first.as_ref().map(Delivery::is_cancelled);
+    }
     worker.first = None;
     worker.encoded.clear();
     worker.encoded.shrink_to(MAX_KEPT_BYTES);
     let waker = worker.waker.get_or_insert_with(|| Arc::new(TokenWaker(token)).into());
-    let idle = Step { deliveries: Slice::EMPTY, assignment: 0, wait_us: -1, has_ended: false };
+    let idle = Step { deliveries: Slice::EMPTY, assignment: 0, wait_us: -1, timeout_ms: 0, has_ended: false };
     worker.first = match worker.inner.next(result, waker) {
         Work::One(delivery) => {
             put_delivery(&mut worker.encoded, &delivery);
@@ -120,16 +119,26 @@ pub unsafe extern "C" fn zms_worker_next(
         Work::End => return Step { has_ended: true, ..idle },
     };
     let assignment = worker.first.as_ref().map_or(0, Delivery::assignment_id);
-    Step { deliveries: Slice::of(&worker.encoded), assignment, ..idle }
+    let timeout_ms = worker.inner.timeout().and_then(|it| it.as_millis().try_into().ok()).unwrap_or(0);
+    Step { deliveries: Slice::of(&worker.encoded), assignment, timeout_ms, ..idle }
 }
 
 /// Waits until the assignment of the current call has ended.
 #[unsafe(no_mangle)]
-pub extern "C" fn zms_worker_watch(token: u64, worker: &Worker) -> *mut Task {
-    let ended = worker.first.as_ref().map(Delivery::assignment_ended);
+pub extern "C" fn zms_worker_await_stop(token: u64, worker: &Worker) -> *mut Task {
+    watch(token, worker.first.as_ref().map(Delivery::assignment_ended))
+}
+
+/// Waits until the time for the handlers of that assignment is nearly over.
+#[unsafe(no_mangle)]
+pub extern "C" fn zms_worker_await_expiry(token: u64, worker: &Worker) -> *mut Task {
+    watch(token, worker.first.as_ref().map(Delivery::assignment_expired))
+}
+
+fn watch(token: u64, signal: Option<impl Future<Output = ()> + Send + 'static>) -> *mut Task {
     start(token, async {
-        if let Some(ended) = ended {
-            ended.await;
+        if let Some(signal) = signal {
+            signal.await;
         }
         Ok(Value::None)
     })
