@@ -16,6 +16,7 @@ type Client struct {
 	// handle is freed once the Client is unreachable, so each use is followed by runtime.KeepAlive.
 	handle          *C.ZmsClient
 	shutdownTimeout time.Duration
+	running         subscriptions
 }
 
 // Connect connects to the registry at an address such as "zk1:2181,zk2:2181/prod". If the address is empty,
@@ -39,7 +40,7 @@ func connect(ctx context.Context, sandbox *C.ZmsSandbox, options []Option) (*Cli
 	if err != nil {
 		return nil, err
 	}
-	client := &Client{(*C.ZmsClient)(connected.handle), config.shutdownTimeout}
+	client := &Client{handle: (*C.ZmsClient)(connected.handle), shutdownTimeout: config.shutdownTimeout}
 	runtime.AddCleanup(client, func(handle *C.ZmsClient) { C.zms_client_free(handle) }, client.handle)
 	return client, nil
 }
@@ -54,7 +55,7 @@ func (c *Client) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), max(c.shutdownTimeout, time.Second))
 	defer cancel()
 	if c.Flush(ctx) != nil && err == nil {
-		return &failure{"a callback has not returned", []error{ErrShutdown}}
+		return &failure{"shutdown", "a callback has not returned", []error{ErrShutdown}}
 	}
 	return err
 }

@@ -88,6 +88,14 @@ func (d *decoder) delivery(names names) *Delivery {
 	return delivery
 }
 
+func (d *decoder) change() AssignmentChange {
+	change := AssignmentChange{Kind: AssignmentKind(d.field()), Cluster: string(d.field()), Topic: string(d.field())}
+	for len(*d) > 0 {
+		change.Partitions = append(change.Partitions, int32(d.number()))
+	}
+	return change
+}
+
 func timeOf(ms int64) time.Time {
 	if ms == unset {
 		return time.Time{}

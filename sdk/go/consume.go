@@ -35,7 +35,7 @@ func Stopping(ctx context.Context) <-chan struct{} {
 	return stopping
 }
 
-var errNoHandler = &failure{"the handler is nil", []error{ErrConfig}}
+var errNoHandler = &failure{"config", "the handler is nil", []error{ErrConfig}}
 
 // Consume joins a group and calls handler for its messages, on several goroutines.
 //
@@ -87,14 +87,26 @@ func (c *Client) consume(ctx context.Context, group string, options []ConsumeOpt
 	}
 	parent, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
+	// Handlers and callbacks may pause or seek, so they wait until the client knows the subscription.
+	isKnown, markKnown := context.WithCancel(parent)
+	defer markKnown()
 	shared := &consumer{handle: handle, parent: parent}
 	workers := register(receiver{lasting: true, receive: func(r result) {
-		startWorker(shared, (*C.ZmsWorker)(r.handle))
+		context.AfterFunc(isKnown, func() { startWorker(shared, (*C.ZmsWorker)(r.handle)) })
 	}})
 	defer unregister(workers)
+	callback, settings := takeCallback(settings)
+	var assignments *C.uint64_t
+	if callback != nil {
+		token := register(receiver{lasting: true, receive: func(r result) {
+			context.AfterFunc(isKnown, func() { callBack(parent, callback, r) })
+		}})
+		defer unregister(token)
+		assignments = &token
+	}
 
 	started, err := call(ctx, func(token C.uint64_t) *C.ZmsTask {
-		return C.zms_subscribe(token, c.handle, textSlice(group), slice(encoder{}.texts(settings)), workers)
+		return C.zms_subscribe(token, c.handle, textSlice(group), slice(encoder{}.texts(settings)), workers, assignments)
 	})
 	if err != nil && err == ctx.Err() {
 		return fmt.Errorf("zms: the registry had not resolved group %s: %w", group, err)
@@ -102,7 +114,8 @@ func (c *Client) consume(ctx context.Context, group string, options []ConsumeOpt
 		return err
 	}
 	subscription := (*C.ZmsSubscription)(started.handle)
-	defer C.zms_subscription_free(subscription)
+	defer c.running.add(group, subscription)()
+	markKnown()
 	_, err = call(ctx, func(token C.uint64_t) *C.ZmsTask { return C.zms_subscription_ended(token, subscription) })
 	if err != nil && err != ctx.Err() {
 		return err

@@ -42,6 +42,7 @@ var classes = map[uint8][]error{
 
 // failure has the SDK's message, and matches each of its classes.
 type failure struct {
+	kind    string
 	message string
 	classes []error
 }
@@ -49,12 +50,22 @@ type failure struct {
 func (f *failure) Error() string   { return "zms: " + f.message }
 func (f *failure) Unwrap() []error { return f.classes }
 
-func newFailure(kind uint8, retryable bool, message string) error {
-	matches := append([]error(nil), classes[kind]...)
+// KindOf names the cause of an error of this package, such as "too_large" or "unregistered". The manual
+// lists the kinds. It returns "" for any other error.
+func KindOf(err error) string {
+	var known *failure
+	if errors.As(err, &known) {
+		return known.kind
+	}
+	return ""
+}
+
+func newFailure(class uint8, retryable bool, kind, message string) error {
+	matches := append([]error(nil), classes[class]...)
 	if retryable {
 		matches = append(matches, ErrRetryable)
 	}
-	return &failure{message, matches}
+	return &failure{kind, message, matches}
 }
 
 // verdict is a handler's error that replaces the usual retry.

@@ -95,12 +95,15 @@ func dispatcher() func(C.ZmsEvent) {
 		}
 		r, ok := lookup(event.token)
 		switch {
+		// Only assignment calls, which have a text, and new workers arrive after their token's end.
+		case !ok && event.handle != nil && text != "":
+			C.zms_assignment_end((*C.ZmsAssignment)(event.handle), textSlice("the consumer has ended"))
 		case !ok && event.handle != nil:
-			// Only new workers arrive after their token's end.
 			C.zms_worker_free((*C.ZmsWorker)(event.handle))
 		case !ok:
 		case event.failure != 0:
-			r.receive(result{err: newFailure(uint8(event.failure), bool(event.is_retryable), text)})
+			kind := string(borrow(event.cause))
+			r.receive(result{err: newFailure(uint8(event.failure), bool(event.is_retryable), kind, text)})
 		default:
 			receipt := Receipt{text, int32(event.partition), int64(event.offset), timeOf(int64(event.timestamp_ms))}
 			r.receive(result{receipt: receipt, text: text, handle: event.handle})

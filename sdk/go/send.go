@@ -80,7 +80,7 @@ func (c *Client) Flush(ctx context.Context) error {
 func (c *Client) send(ctx context.Context, queue C.ZmsQueue, topic string, message *Message, done func(result)) {
 	defer runtime.KeepAlive(c)
 	if err := ctx.Err(); err != nil {
-		done(result{err: &failure{err.Error() + "; not sent", []error{ErrNotSent, err}}})
+		done(result{err: &failure{"context", err.Error() + "; not sent", []error{ErrNotSent, err}}})
 		return
 	}
 	buffer := encoders.Get().(*encoder)
@@ -105,7 +105,7 @@ func await(ctx context.Context, results <-chan result) result {
 		return withCause(ctx, r)
 	default:
 		message := ctx.Err().Error() + " while waiting for the topic's route or its broker; the message may still be stored"
-		return result{err: &failure{message, []error{ErrOutcomeUnknown, ctx.Err()}}}
+		return result{err: &failure{"context", message, []error{ErrOutcomeUnknown, ctx.Err()}}}
 	}
 }
 

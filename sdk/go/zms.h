@@ -23,6 +23,8 @@ typedef enum {
 
 typedef struct ZmsAdmission ZmsAdmission;
 
+typedef struct ZmsAssignment ZmsAssignment;
+
 typedef struct ZmsClient ZmsClient;
 
 typedef struct ZmsSandbox ZmsSandbox;
@@ -46,6 +48,7 @@ typedef struct {
   int64_t offset;
   int64_t timestamp_ms;
   ZmsSlice text;
+  ZmsSlice cause;
   void *handle;
 } ZmsEvent;
 
@@ -78,18 +81,6 @@ ZmsTask *zms_close(uint64_t token, const ZmsClient *client, uint64_t timeout_ms)
 
 void zms_client_free(ZmsClient *client);
 
-ZmsTask *zms_subscribe(uint64_t token,
-                       const ZmsClient *client,
-                       ZmsSlice group,
-                       ZmsSlice settings,
-                       uint64_t workers_token);
-
-ZmsTask *zms_subscription_ended(uint64_t token, const ZmsSubscription *subscription);
-
-ZmsTask *zms_subscription_shutdown(uint64_t token, const ZmsSubscription *subscription, uint64_t timeout_ms);
-
-void zms_subscription_free(ZmsSubscription *subscription);
-
 void zms_task_end(ZmsTask *task);
 
 int32_t zms_events_open(ZmsQueue queue);
@@ -111,6 +102,31 @@ ZmsTask *zms_sandbox_group(uint64_t token, const ZmsSandbox *sandbox, ZmsSlice g
 ZmsTask *zms_sandbox_migrate(uint64_t token, const ZmsSandbox *sandbox, ZmsSlice topic, ZmsSlice cluster);
 
 void zms_sandbox_free(ZmsSandbox *sandbox);
+
+ZmsTask *zms_subscribe(uint64_t token,
+                       const ZmsClient *client,
+                       ZmsSlice group,
+                       ZmsSlice settings,
+                       uint64_t workers_token,
+                       const uint64_t *assignments_token);
+
+ZmsTask *zms_assignment_await_expiry(uint64_t token, const ZmsAssignment *assignment);
+
+void zms_assignment_end(ZmsAssignment *assignment, ZmsSlice failure);
+
+void zms_subscription_pause(const ZmsSubscription *subscription, ZmsSlice partitions, bool pause);
+
+ZmsTask *zms_subscription_seek(uint64_t token,
+                               const ZmsSubscription *subscription,
+                               ZmsSlice topic,
+                               int32_t partition,
+                               ZmsSlice to);
+
+ZmsTask *zms_subscription_ended(uint64_t token, const ZmsSubscription *subscription);
+
+ZmsTask *zms_subscription_shutdown(uint64_t token, const ZmsSubscription *subscription, uint64_t timeout_ms);
+
+void zms_subscription_free(ZmsSubscription *subscription);
 
 ZmsStep zms_worker_next(uint64_t token,
                         ZmsWorker *worker,

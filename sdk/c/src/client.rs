@@ -1,23 +1,18 @@
-//! Connecting, sending and subscribing.
+//! Connecting and sending.
 
 use std::{ptr, sync::Arc, time::Duration};
 
-use zms_bindings::{ConnectOptions, render_metrics, subscribe};
+use zms_bindings::{ConnectOptions, render_metrics};
 
 use crate::{
     encoding::{self, Slice},
     events::{Queue, Task, Value, start, start_on},
     sandbox::Sandbox,
-    worker::Worker,
 };
 
 /// A connected client.
 #[derive(Debug)]
-pub struct Client(zms_bindings::Client);
-
-/// A running subscription.
-#[derive(Debug)]
-pub struct Subscription(Arc<zms_sdk::Subscription>);
+pub struct Client(pub(crate) zms_bindings::Client);
 
 /// A send that waits for a route or for memory.
 pub struct Admission(zms_bindings::Admission);
@@ -110,49 +105,4 @@ pub extern "C" fn zms_close(token: u64, client: &Client, timeout_ms: u64) -> *mu
 pub unsafe extern "C" fn zms_client_free(client: *mut Client) {
     // SAFETY: by contract.
     drop(unsafe { Box::from_raw(client) });
-}
-
-/// Joins a group. The result is a [`Subscription`], and each new [`Worker`] is an event with `workers_token`.
-#[unsafe(no_mangle)]
-pub unsafe extern "C" fn zms_subscribe(
-    token: u64,
-    client: &Client,
-    group: Slice,
-    settings: Slice,
-    workers_token: u64,
-) -> *mut Task {
-    let start_worker =
-        move |worker| Queue::Results.events().push((workers_token, Ok(Value::handle(Worker::new(worker)))));
-    // SAFETY: by contract.
-    let subscribing = unsafe {
-        subscribe(client.0.clone(), group.text(), encoding::settings(settings.copied()), start_worker, None)
-    };
-    start(token, async { Ok(Value::handle(Subscription(Arc::new(subscribing.await?)))) })
-}
-
-/// Waits until the subscription has ended.
-#[unsafe(no_mangle)]
-pub extern "C" fn zms_subscription_ended(token: u64, subscription: &Subscription) -> *mut Task {
-    let subscription = Arc::clone(&subscription.0);
-    start(token, async move { Ok(subscription.ended().await.map(|()| Value::None)?) })
-}
-
-/// Shuts the subscription down.
-#[unsafe(no_mangle)]
-pub extern "C" fn zms_subscription_shutdown(
-    token: u64,
-    subscription: &Subscription,
-    timeout_ms: u64,
-) -> *mut Task {
-    let subscription = Arc::clone(&subscription.0);
-    start(token, async move {
-        Ok(subscription.shutdown(Duration::from_millis(timeout_ms)).await.map(|()| Value::None)?)
-    })
-}
-
-/// Frees a subscription.
-#[unsafe(no_mangle)]
-pub unsafe extern "C" fn zms_subscription_free(subscription: *mut Subscription) {
-    // SAFETY: by contract.
-    drop(unsafe { Box::from_raw(subscription) });
 }

@@ -43,6 +43,8 @@ pub struct Event {
     pub timestamp_ms: i64,
     /// A receipt's cluster, a failure's message, or a text result.
     pub text: Slice,
+    /// A failure's cause.
+    pub cause: Slice,
     /// A new handle, which the reader must free, or null.
     pub handle: *mut c_void,
 }
@@ -66,6 +68,8 @@ pub(crate) enum Value {
     Receipt(Receipt),
     Text(Vec<u8>),
     Handle(usize),
+    /// The handle of an assignment call, and its encoded argument.
+    Assignment(usize, Vec<u8>),
 }
 
 impl Value {
@@ -173,6 +177,7 @@ fn view((token, result): &Completion) -> Event {
         offset: -1,
         timestamp_ms: i64::MIN,
         text: Slice::EMPTY,
+        cause: Slice::EMPTY,
         handle: ptr::null_mut(),
     };
     match result {
@@ -186,7 +191,11 @@ fn view((token, result): &Completion) -> Event {
         },
         Ok(Value::Text(text)) => Event { text: Slice::of(text), ..empty },
         Ok(Value::Handle(address)) => Event { handle: ptr::with_exposed_provenance_mut(*address), ..empty },
-        Err(Failure { kind, is_retryable, message, .. }) => Event {
+        Ok(Value::Assignment(address, change)) => {
+            Event { handle: ptr::with_exposed_provenance_mut(*address), text: Slice::of(change), ..empty }
+        }
+        Err(Failure { kind, cause, is_retryable, message }) => Event {
+            cause: Slice::of(cause.as_bytes()),
             failure: *kind as u8,
             is_retryable: *is_retryable,
             text: Slice::of(message.as_bytes()),

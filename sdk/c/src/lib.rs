@@ -13,6 +13,7 @@ mod client;
 mod encoding;
 mod events;
 mod sandbox;
+mod subscription;
 mod worker;
 
-pub use self::{client::*, encoding::Slice, events::*, sandbox::*, worker::*};
+pub use self::{client::*, encoding::Slice, events::*, sandbox::*, subscription::*, worker::*};
