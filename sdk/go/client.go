@@ -16,6 +16,7 @@ type Client struct {
 	// handle is freed once the Client is unreachable, so each use is followed by runtime.KeepAlive.
 	handle          *C.ZmsClient
 	shutdownTimeout time.Duration
+	tracer          Tracer
 	running         subscriptions
 }
 
@@ -40,7 +41,7 @@ func connect(ctx context.Context, sandbox *C.ZmsSandbox, options []Option) (*Cli
 	if err != nil {
 		return nil, err
 	}
-	client := &Client{handle: (*C.ZmsClient)(connected.handle), shutdownTimeout: config.shutdownTimeout}
+	client := &Client{handle: (*C.ZmsClient)(connected.handle), shutdownTimeout: config.shutdownTimeout, tracer: config.tracer}
 	runtime.AddCleanup(client, func(handle *C.ZmsClient) { C.zms_client_free(handle) }, client.handle)
 	return client, nil
 }

@@ -23,6 +23,14 @@ type Handler func(ctx context.Context, delivery *Delivery) error
 // a [Permanent] error it gets each message by itself, so that only the bad one fails.
 type BatchHandler func(ctx context.Context, deliveries []*Delivery) error
 
+type groupKey struct{}
+
+// Group returns the consumer's group for the context of a handler or an assignment callback, and otherwise "".
+func Group(ctx context.Context) string {
+	group, _ := ctx.Value(groupKey{}).(string)
+	return group
+}
+
 type stoppingKey struct{}
 
 // Stopping returns a channel that is closed when the consumer starts to give up the partition of a handler's
@@ -47,7 +55,11 @@ func (c *Client) Consume(ctx context.Context, group string, handler Handler, opt
 		return errNoHandler
 	}
 	return c.consume(ctx, group, options, func(ctx context.Context, encoded decoder, names names) error {
-		return handler(ctx, encoded.delivery(names))
+		delivery := encoded.delivery(names)
+		if c.tracer == nil {
+			return handler(ctx, delivery)
+		}
+		return c.traced(ctx, []*Delivery{delivery}, func(ctx context.Context) error { return handler(ctx, delivery) })
 	})
 }
 
@@ -64,7 +76,10 @@ func (c *Client) ConsumeBatches(
 		for len(encoded) > 0 {
 			deliveries = append(deliveries, encoded.delivery(names))
 		}
-		return handler(ctx, deliveries)
+		if c.tracer == nil {
+			return handler(ctx, deliveries)
+		}
+		return c.traced(ctx, deliveries, func(ctx context.Context) error { return handler(ctx, deliveries) })
 	})
 }
 
@@ -85,7 +100,7 @@ func (c *Client) consume(ctx context.Context, group string, options []ConsumeOpt
 	for _, option := range options {
 		option(&settings)
 	}
-	parent, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	parent, cancel := context.WithCancel(context.WithValue(context.WithoutCancel(ctx), groupKey{}, group))
 	defer cancel()
 	// Handlers and callbacks may pause or seek, so they wait until the client knows the subscription.
 	isKnown, markKnown := context.WithCancel(parent)

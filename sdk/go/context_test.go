@@ -32,8 +32,8 @@ func TestAFailureAfterTheEarlySignalIsLeftToTheNextOwner(t *testing.T) {
 	d.send(0, 2)
 	seen, stop := d.consume("billing", func(ctx context.Context, _ *zms.Delivery) error {
 		<-zms.Stopping(ctx)
-		if ctx.Err() != nil {
-			t.Error("the context has ended with the early signal")
+		if ctx.Err() != nil || zms.Group(ctx) != "billing" {
+			t.Error(ctx.Err(), zms.Group(ctx))
 		}
 		return zms.Permanent(errBad)
 	}, zms.ThenSkip())

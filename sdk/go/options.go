@@ -10,6 +10,7 @@ type config struct {
 	// settings has alternating names and values.
 	settings        []string
 	shutdownTimeout time.Duration
+	tracer          Tracer
 }
 
 // Option configures a [Client]. Options override the environment, which overrides the file.

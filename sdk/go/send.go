@@ -79,6 +79,9 @@ func (c *Client) Flush(ctx context.Context) error {
 // send returns once the message has its place in the send order, or ctx has ended.
 func (c *Client) send(ctx context.Context, queue C.ZmsQueue, topic string, message *Message, done func(result)) {
 	defer runtime.KeepAlive(c)
+	if c.tracer != nil {
+		message, done = c.traceSend(ctx, topic, *message, done)
+	}
 	if err := ctx.Err(); err != nil {
 		done(result{err: &failure{"context", err.Error() + "; not sent", []error{ErrNotSent, err}}})
 		return

@@ -1,0 +1,38 @@
+package zms
+
+import (
+	"context"
+	"errors"
+	"slices"
+)
+
+// Tracer observes sends and handler calls. The module zmsotel implements it with OpenTelemetry, so that this
+// one needs no dependency. Its methods and their results must not block.
+type Tracer interface {
+	// StartSend may append headers to the message. It returns the function that gets the result.
+	StartSend(ctx context.Context, topic string, message *Message) (end func(Receipt, error))
+	// StartProcess returns the context for a handler call, and the function that gets the result.
+	StartProcess(ctx context.Context, deliveries []*Delivery) (_ context.Context, end func(error))
+}
+
+// WithTracer reports the client's sends and handler calls to a tracer.
+func WithTracer(tracer Tracer) Option { return func(c *config) { c.tracer = tracer } }
+
+func (c *Client) traceSend(ctx context.Context, topic string, message Message, done func(result)) (*Message, func(result)) {
+	// An append must not write to the caller's memory.
+	message.Headers = slices.Clip(message.Headers)
+	end := c.tracer.StartSend(ctx, topic, &message)
+	return &message, func(r result) {
+		end(r.receipt, r.err)
+		done(r)
+	}
+}
+
+var errPanicked = errors.New("the handler panicked")
+
+func (c *Client) traced(ctx context.Context, deliveries []*Delivery, handle func(context.Context) error) (err error) {
+	ctx, end := c.tracer.StartProcess(ctx, deliveries)
+	err = errPanicked
+	defer func() { end(err) }()
+	return handle(ctx)
+}
