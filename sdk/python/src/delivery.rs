@@ -6,7 +6,7 @@ use zms_bindings::check_process;
 use crate::value::OrRaise;
 
 /// A message for a handler. Each access to `value`, `key` or `headers` makes a copy.
-#[pyclass(frozen, module = "zms")]
+#[pyclass(frozen, module = "zms._native")]
 pub(crate) struct Delivery(pub(crate) zms_sdk::Delivery);
 
 #[pymethods]

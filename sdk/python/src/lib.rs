@@ -17,11 +17,14 @@ mod worker;
 #[pyo3::pymodule]
 mod _native {
     #[pymodule_export]
+    const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+    #[pymodule_export]
     use crate::{
         client::{Client, Subscription, check_process, connect, metrics},
         delivery::Delivery,
         events::{Events, set_log_level},
-        message::Message,
+        message::check_options,
         pending::Pending,
         sandbox::{Sandbox, start_sandbox},
         value::Receipt,

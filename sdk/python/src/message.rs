@@ -4,66 +4,88 @@ use std::time::SystemTime;
 
 use pyo3::{
     exceptions::{PyTypeError, PyValueError},
+    intern,
     prelude::*,
-    types::{PyByteArray, PyBytes, PyDict, PyMapping, PyString},
+    sync::PyOnceLock,
+    types::{PyByteArray, PyBytes, PyDict, PyMapping, PyMemoryView, PyString, PyType},
 };
+use zms_sdk::Message;
 
 use crate::pending::seconds;
 
 type Object<'py> = Bound<'py, PyAny>;
 
-/// A message with more than a value, a key and headers.
-#[pyclass(frozen, module = "zms")]
-pub(crate) struct Message(zms_sdk::Message);
-
-#[pymethods]
-impl Message {
-    #[new]
-    #[pyo3(signature = (
-        value, *, key = None, headers = None, tag = None, id = None, partition = None, timestamp_ms = None, deliver_at = None
-    ))]
-    #[expect(clippy::too_many_arguments, reason = "they are keyword arguments")]
-    fn new(
-        value: &Object<'_>,
-        key: Option<&Object<'_>>,
-        headers: Option<&Object<'_>>,
-        tag: Option<String>,
-        id: Option<String>,
-        partition: Option<i32>,
-        timestamp_ms: Option<i64>,
-        deliver_at: Option<&Object<'_>>,
-    ) -> PyResult<Self> {
-        let mut message = message(value, key, headers)?;
-        message = tag.into_iter().fold(message, zms_sdk::Message::tag);
-        message = id.into_iter().fold(message, zms_sdk::Message::id);
-        message = partition.into_iter().fold(message, zms_sdk::Message::partition);
-        message = timestamp_ms.into_iter().fold(message, zms_sdk::Message::timestamp_ms);
-        if let Some(time) = deliver_at {
-            let time =
-                SystemTime::UNIX_EPOCH.checked_add(seconds(time.call_method0("timestamp")?.extract()?));
-            message =
-                message.deliver_at(time.ok_or_else(|| PyValueError::new_err("deliver_at is out of range"))?);
-        }
-        Ok(Self(message))
-    }
-}
-
-/// `value` is a payload, `None` for a tombstone, or a [`Message`].
+/// `value` is a payload, `None` for a tombstone, or anything else that `zms.Message` takes.
 pub(crate) fn message(
     value: &Object<'_>,
     key: Option<&Object<'_>>,
     headers: Option<&Object<'_>>,
-) -> PyResult<zms_sdk::Message> {
-    let mut message = match value.cast_exact::<Message>() {
-        Ok(message) => message.get().0.clone(),
-        Err(_) if value.is_none() => zms_sdk::Message::default(),
-        Err(_) => zms_sdk::Message::new(bytes(value, "a message's value")?),
+) -> PyResult<Message> {
+    let message = if value.is_instance_of::<PyBytes>() || value.is_instance_of::<PyString>() {
+        Message::new(bytes(value, "a message's value")?)
+    } else {
+        from_object(value)?
     };
+    with_key_and_headers(message, key, headers)
+}
+
+/// Raises the error that a send of this `zms.Message` would raise for its optional fields.
+#[pyfunction]
+pub(crate) fn check_options(object: &Object<'_>) -> PyResult<()> {
+    with_options(Message::default(), object).map(drop)
+}
+
+fn from_object(value: &Object<'_>) -> PyResult<Message> {
+    static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
+    let py = value.py();
+    let class = CLASS.import(py, "zms._records", "Message")?;
+    let object = if value.is_instance(class)? { value.clone() } else { class.call1((value,))? };
+    let message = match attribute(&object, intern!(py, "value"))? {
+        Some(payload) => Message::new(bytes(&payload, "a message's value")?),
+        None => Message::default(),
+    };
+    let key = attribute(&object, intern!(py, "key"))?;
+    let headers = attribute(&object, intern!(py, "headers"))?;
+    with_options(with_key_and_headers(message, key.as_ref(), headers.as_ref())?, &object)
+}
+
+/// Returns `None` if the attribute is `None`.
+fn attribute<'py>(object: &Object<'py>, name: &Bound<'py, PyString>) -> PyResult<Option<Object<'py>>> {
+    Ok(Some(object.getattr(name)?).filter(|value| !value.is_none()))
+}
+
+fn with_options(mut message: Message, object: &Object<'_>) -> PyResult<Message> {
+    let py = object.py();
+    if let Some(tag) = attribute(object, intern!(py, "tag"))? {
+        message = message.tag(tag.extract::<String>()?);
+    }
+    if let Some(id) = attribute(object, intern!(py, "id"))? {
+        message = message.id(id.extract::<String>()?);
+    }
+    if let Some(partition) = attribute(object, intern!(py, "partition"))? {
+        message = message.partition(partition.extract()?);
+    }
+    if let Some(timestamp) = attribute(object, intern!(py, "timestamp_ms"))? {
+        message = message.timestamp_ms(timestamp.extract()?);
+    }
+    if let Some(time) = attribute(object, intern!(py, "deliver_at"))? {
+        let time = SystemTime::UNIX_EPOCH.checked_add(seconds(time.call_method0("timestamp")?.extract()?));
+        message =
+            message.deliver_at(time.ok_or_else(|| PyValueError::new_err("deliver_at is out of range"))?);
+    }
+    Ok(message)
+}
+
+fn with_key_and_headers(
+    mut message: Message,
+    key: Option<&Object<'_>>,
+    headers: Option<&Object<'_>>,
+) -> PyResult<Message> {
     if let Some(key) = key {
         message = message.key(bytes(key, "a key")?);
     }
     let Some(headers) = headers else { return Ok(message) };
-    let add = |message: zms_sdk::Message, (name, value): (Object<'_>, Object<'_>)| {
+    let add = |message: Message, (name, value): (Object<'_>, Object<'_>)| {
         let name: String = name.extract()?;
         Ok(if value.is_none() {
             message.null_header(name)
@@ -87,6 +109,8 @@ fn bytes(object: &Object<'_>, what: &str) -> PyResult<Vec<u8>> {
         Ok(text.to_str()?.into())
     } else if let Ok(array) = object.cast::<PyByteArray>() {
         Ok(array.to_vec())
+    } else if object.is_instance_of::<PyMemoryView>() {
+        bytes(&object.call_method0("tobytes")?, what)
     } else {
         Err(PyTypeError::new_err(format!(
             "{what} must be bytes, bytearray or str, not {}",

@@ -51,7 +51,7 @@ impl<T> OrRaise<T> for Result<T, Failure> {
 }
 
 /// The place where a message is stored.
-#[pyclass(frozen, module = "zms")]
+#[pyclass(frozen, module = "zms._native")]
 pub(crate) struct Receipt(zms_sdk::Receipt);
 
 #[pymethods]

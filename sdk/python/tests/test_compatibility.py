@@ -43,7 +43,7 @@ def describe_package():
 def describe(path, item):
     if inspect.isclass(item):
         yield from describe_class(path, item)
-    elif callable(item):
+    elif inspect.isroutine(item):
         yield path, {"coroutine" if inspect.iscoroutinefunction(item) else "function"}
         yield from describe_parameters(path, item)
     else:

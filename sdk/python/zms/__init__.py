@@ -4,6 +4,7 @@ A service sends to a topic name and subscribes with a group name. ZooKeeper maps
 the client follows migrations and failovers without a restart. Start with `connect` or `connect_async`.
 """
 
+from zms import _native
 from zms._asyncio import AsyncClient, AsyncSubscription, connect_async
 from zms._blocking import Client, Subscription, connect
 from zms._errors import (
@@ -22,18 +23,25 @@ from zms._errors import (
     SubscriptionError,
     ZmsError,
 )
-from zms._native import Delivery, Message, Pending, Receipt, metrics
+from zms._native import Pending, metrics
+from zms._options import ConnectOptions, SubscribeOptions
+from zms._records import AssignmentChange, Delivery, Headers, Message, Receipt
+
+__version__: str = _native.VERSION
 
 __all__ = [
+    "AssignmentChange",
     "AsyncClient",
     "AsyncSubscription",
     "BufferFullError",
     "Client",
     "ClosedError",
     "ConfigError",
+    "ConnectOptions",
     "DeadLetter",
     "Delivery",
     "ForkError",
+    "Headers",
     "Message",
     "NotSentError",
     "OutcomeUnknownError",
@@ -44,6 +52,7 @@ __all__ = [
     "RetryAfter",
     "SendError",
     "ShutdownError",
+    "SubscribeOptions",
     "Subscription",
     "SubscriptionError",
     "ZmsError",

@@ -12,20 +12,18 @@ from typing import Any, Self, TypeVar, Unpack
 from zms import _native, _process
 from zms._dispatch import dispatch
 from zms._errors import SendError, ShutdownError, SubscriptionError, to_native
-from zms._native import Delivery, Pending, Receipt
+from zms._native import Pending
 from zms._options import (
     SHUTDOWN_TIMEOUT,
     Callback,
     ConnectOptions,
-    Headers,
-    Key,
     SubscribeOptions,
-    Value,
     check_handler,
     checked_batch,
     start_connecting,
     subscription_settings,
 )
+from zms._records import Delivery, Headers, Key, Receipt, Value
 
 T = TypeVar("T")
 Handler = Callable[[Any], Awaitable[object]]

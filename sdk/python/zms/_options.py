@@ -10,12 +10,10 @@ from typing import Literal, TypedDict
 
 from zms import _native
 from zms._errors import ConfigError, SendError
+from zms._records import Message, Receipt, Value
 
 Duration = float | timedelta | str
-Value = bytes | bytearray | str | _native.Message | None
-Key = bytes | bytearray | str | None
-Headers = Mapping[str, Key] | Iterable[tuple[str, Key]] | None
-Callback = Callable[[_native.Receipt | None, SendError | None], object]
+Callback = Callable[[Receipt | None, SendError | None], object]
 
 SHUTDOWN_TIMEOUT = 10.0
 
@@ -74,11 +72,11 @@ def start_connecting(
     return _native.connect(events, _program(), options.get("config"), settings, sandbox)
 
 
-def checked_batch(messages: Iterable[Value]) -> list[_native.Message]:
+def checked_batch(messages: Iterable[Value]) -> list[Value]:
     """Converts all messages, so that one of the wrong type fails the call before any is sent."""
-    if isinstance(messages, str | bytes | bytearray | Mapping):
+    if isinstance(messages, str | bytes | bytearray | memoryview | Mapping):
         raise TypeError(f"a batch must be a list of messages, not {type(messages).__name__}")
-    return [_native.Message(message) for message in messages]
+    return [message if isinstance(message, (bytes, Message)) else Message(message) for message in messages]
 
 
 def check_handler(handler: object) -> None:
