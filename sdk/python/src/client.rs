@@ -3,13 +3,14 @@
 use std::{path::PathBuf, sync::Arc};
 
 use pyo3::{exceptions::PyTypeError, prelude::*};
-use zms_bindings::{ConnectOptions, ProcessLocal, Settings, render_metrics, subscribe};
+use zms_bindings::{ConnectOptions, ProcessLocal, Settings, StartCall, render_metrics, subscribe};
 
 use crate::{
     events::{Events, Queue},
     message::message,
     pending::{Pending, seconds},
     sandbox::Sandbox,
+    subscription::{Assignment, Subscription},
     value::{OrRaise, Value},
     worker::Worker,
 };
@@ -88,19 +89,26 @@ impl Client {
         }))
     }
 
-    /// Queues a call of `start_worker` for each new worker.
+    /// Queues a call of `start_worker` for each new worker, and of `start_call` for each assignment change.
     fn subscribe(
         &self,
         py: Python<'_>,
         group: String,
         settings: Settings,
         start_worker: Py<PyAny>,
+        start_call: Option<Py<PyAny>>,
     ) -> PyResult<Pending> {
         let (client, queue) = self.0.get().or_raise(py)?.clone();
+        let on_assignment = start_call.map(Arc::new).map(|function| -> StartCall {
+            let queue = Arc::clone(&queue);
+            Arc::new(move |call| {
+                queue.push((Arc::clone(&function), Ok(Value::Assignment(Assignment::new(call)))));
+            })
+        });
         let function = Arc::new(start_worker);
         let start = move |worker| queue.push((Arc::clone(&function), Ok(Value::Worker(Worker::new(worker)))));
         Ok(Pending::start(async {
-            let subscription = subscribe(client, group, settings, start, None).await?;
+            let subscription = subscribe(client, group, settings, start, on_assignment).await?;
             Ok(Value::Subscription(Subscription(ProcessLocal::new(Arc::new(subscription)))))
         }))
     }
@@ -112,28 +120,5 @@ impl Client {
     fn close(&self, py: Python<'_>, timeout: f64) -> PyResult<Pending> {
         let client = self.0.get().or_raise(py)?.0.clone();
         Ok(Pending::start(async move { client.close(seconds(timeout)).await.map(|()| Value::None) }))
-    }
-}
-
-#[pyclass(frozen, module = "zms._native")]
-pub(crate) struct Subscription(ProcessLocal<Arc<zms_sdk::Subscription>>);
-
-#[pymethods]
-impl Subscription {
-    fn ready(&self, py: Python<'_>) -> PyResult<Pending> {
-        let subscription = Arc::clone(self.0.get().or_raise(py)?);
-        Ok(Pending::start(async move { Ok(subscription.ready().await.map(|()| Value::None)?) }))
-    }
-
-    fn ended(&self, py: Python<'_>) -> PyResult<Pending> {
-        let subscription = Arc::clone(self.0.get().or_raise(py)?);
-        Ok(Pending::start(async move { Ok(subscription.ended().await.map(|()| Value::None)?) }))
-    }
-
-    fn shutdown(&self, py: Python<'_>, timeout: f64) -> PyResult<Pending> {
-        let subscription = Arc::clone(self.0.get().or_raise(py)?);
-        Ok(Pending::start(
-            async move { Ok(subscription.shutdown(seconds(timeout)).await.map(|()| Value::None)?) },
-        ))
     }
 }

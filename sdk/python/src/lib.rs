@@ -11,6 +11,7 @@ mod events;
 mod message;
 mod pending;
 mod sandbox;
+mod subscription;
 mod value;
 mod worker;
 
@@ -21,12 +22,13 @@ mod _native {
 
     #[pymodule_export]
     use crate::{
-        client::{Client, Subscription, check_process, connect, metrics},
+        client::{Client, check_process, connect, metrics},
         delivery::Delivery,
         events::{Events, set_log_level},
         message::check_options,
         pending::Pending,
         sandbox::{Sandbox, start_sandbox},
+        subscription::{Assignment, Subscription},
         value::Receipt,
         worker::Worker,
     };

@@ -4,18 +4,21 @@ use pyo3::{IntoPyObjectExt, prelude::*};
 use zms_bindings::{Failure, LogRecord};
 
 use crate::{
-    client::{Client, Subscription},
+    client::Client,
     sandbox::Sandbox,
+    subscription::{Assignment, Subscription},
     worker::Worker,
 };
 
 pub(crate) enum Value {
     None,
+    Number(i64),
     Receipt(zms_sdk::Receipt),
     Client(Client),
     Subscription(Subscription),
     Sandbox(Sandbox),
     Worker(Worker),
+    Assignment(Assignment),
     Log(LogRecord),
 }
 
@@ -23,11 +26,13 @@ impl Value {
     pub(crate) fn into_object(self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         match self {
             Self::None => Ok(py.None()),
+            Self::Number(number) => number.into_py_any(py),
             Self::Receipt(receipt) => Receipt(receipt).into_py_any(py),
             Self::Client(client) => client.into_py_any(py),
             Self::Subscription(subscription) => subscription.into_py_any(py),
             Self::Sandbox(sandbox) => sandbox.into_py_any(py),
             Self::Worker(worker) => worker.into_py_any(py),
+            Self::Assignment(assignment) => assignment.into_py_any(py),
             Self::Log(record) => (record.level, record.message, record.fields).into_py_any(py),
         }
     }
@@ -35,7 +40,7 @@ impl Value {
 
 /// Converts a failure to one of the package's exceptions.
 pub(crate) fn exception(py: Python<'_>, failure: Failure) -> PyErr {
-    let arguments = (failure.kind as u8, failure.message, failure.is_retryable);
+    let arguments = (failure.kind as u8, failure.cause, failure.message, failure.is_retryable);
     let created = py.import("zms._errors").and_then(|module| module.call_method1("from_native", arguments));
     created.map_or_else(|error| error, PyErr::from_value)
 }

@@ -101,10 +101,18 @@ impl Worker {
         }
     }
 
-    /// Gives up a call in progress, whose messages stay uncommitted.
-    fn close(&self) {
-        if let Ok(state) = self.0.get() {
-            let _worker = state.lock().worker.take();
+    /// Returns the time limit of a call in seconds.
+    fn timeout(&self, py: Python<'_>) -> PyResult<Option<f64>> {
+        let state = self.0.get().or_raise(py)?.lock();
+        Ok(state.worker.as_ref().and_then(ExternalWorker::timeout).map(|timeout| timeout.as_secs_f64()))
+    }
+
+    /// Gives up a call in progress, whose messages stay uncommitted. If the worker has not ended, and its
+    /// subscription still runs, that ends with a fault.
+    fn close(&self, reason: String) {
+        let worker = self.0.get().ok().and_then(|state| state.lock().worker.take());
+        if let Some(worker) = worker {
+            worker.abandon(reason);
         }
     }
 }
