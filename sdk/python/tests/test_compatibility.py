@@ -36,12 +36,15 @@ def describe_package():
             yield from describe(f"{module.__name__}.{name}", getattr(module, name))
     for options in (ConnectOptions, SubscribeOptions):
         for name, hint in typing.get_type_hints(options).items():
-            values = typing.get_args(hint) if typing.get_origin(hint) is typing.Literal else ()
+            literals = [
+                it for it in (hint, *typing.get_args(hint)) if typing.get_origin(it) is typing.Literal
+            ]
+            values = [value for literal in literals for value in typing.get_args(literal)]
             yield f"{options.__name__}.{name}", {f"={value}" for value in values}
 
 
 def describe(path, item):
-    if inspect.isclass(item):
+    if inspect.isclass(item) and not typing.is_typeddict(item):
         yield from describe_class(path, item)
     elif inspect.isroutine(item):
         yield path, {"coroutine" if inspect.iscoroutinefunction(item) else "function"}

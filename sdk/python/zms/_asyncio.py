@@ -1,35 +1,31 @@
 """The client for services with asyncio."""
 
 import asyncio
-import inspect
 import json
-import math
 from collections.abc import Awaitable, Callable, Generator, Iterable
 from functools import partial
-from types import CoroutineType
-from typing import Any, Self, TypeVar, Unpack
+from typing import Any, Self, Unpack
 
 from zms import _native, _process
-from zms._dispatch import dispatch
-from zms._errors import SendError, ShutdownError, SubscriptionError, to_native
-from zms._native import Pending
+from zms._errors import SendError, ShutdownError
+from zms._functions import check_handler
+from zms._loop import LoopEvents, resolve
 from zms._options import (
     SHUTDOWN_TIMEOUT,
     Callback,
     ConnectOptions,
+    Position,
     SubscribeOptions,
-    check_handler,
     checked_batch,
+    checked_callback,
+    position,
     start_connecting,
     subscription_settings,
 )
 from zms._records import Delivery, Headers, Key, Receipt, Value
+from zms._tasks import Callers, Tasks
 
-T = TypeVar("T")
 Handler = Callable[[Any], Awaitable[object]]
-
-# A worker lets other tasks run after this many calls, in case its handler never waits.
-_CALLS_PER_TURN = 64
 
 
 def connect_async(zookeeper: str | None = None, **options: Unpack[ConnectOptions]) -> "AsyncClient":
@@ -47,7 +43,8 @@ class AsyncClient:
         self._connected: _native.Client | None = None
         # For each topic with a send that waits for memory, the future that the next send must wait for.
         self._last_waiting: dict[str, asyncio.Future[None]] = {}
-        self._workers: set[asyncio.Task[None]] = set()
+        # The tasks of the subscriptions, each with its group.
+        self._callers: Callers = {}
 
     def __await__(self) -> Generator[object, None, Self]:
         return self.__aenter__().__await__()
@@ -55,7 +52,7 @@ class AsyncClient:
     async def __aenter__(self) -> Self:
         if self._connected is None:
             _process.prepare()
-            self._events = _LoopEvents.of_running_loop()
+            self._events = LoopEvents.of_running_loop()
             self._connected = await self._events.wait(start_connecting(self._events.native, *self._arguments))
             _process.open_clients[self._connected] = {}
         return self
@@ -66,7 +63,7 @@ class AsyncClient:
     async def send(self, topic: str, value: Value, *, key: Key = None, headers: Headers = None) -> Receipt:
         """Sends a message and waits for its receipt. A cancelled send may still be stored."""
         result: asyncio.Future[Receipt] = asyncio.get_running_loop().create_future()
-        await self.send_with(topic, value, partial(_resolve, result), key=key, headers=headers)
+        await self._send(topic, value, key, headers, partial(resolve, result))
         return await result
 
     async def send_with(
@@ -76,6 +73,9 @@ class AsyncClient:
 
         The event loop calls `callback(receipt, error)` once, with one of them None.
         """
+        await self._send(topic, value, key, headers, checked_callback(callback))
+
+    async def _send(self, topic: str, value: Value, key: Key, headers: Headers, callback: Callback) -> None:
         native = self._handle()
         previous = self._last_waiting.get(topic)
         admission = None
@@ -100,7 +100,7 @@ class AsyncClient:
         checked = checked_batch(messages)
         results: list[asyncio.Future[Receipt | SendError]] = [asyncio.Future() for _ in checked]
         for message, result in zip(checked, results, strict=True):
-            await self.send_with(topic, message, partial(_resolve_with_either, result))
+            await self._send(topic, message, None, None, partial(_resolve_with_either, result))
         return [await result for result in results]
 
     async def flush(self) -> None:
@@ -137,7 +137,10 @@ class AsyncClient:
         return report
 
     async def close(self, timeout: float = SHUTDOWN_TIMEOUT) -> None:
-        """Stops the subscriptions and flushes. Raises `ShutdownError` if that leaves work unfinished."""
+        """Stops the subscriptions and flushes. Raises `ShutdownError` if that leaves work unfinished.
+
+        A call from one of the client's handlers only starts that.
+        """
         native = self._handle()
         # Sends that wait for their turn have not reached the SDK yet.
         deadline = self._events.loop.time() + timeout
@@ -145,14 +148,16 @@ class AsyncClient:
             await asyncio.wait(self._last_waiting.values(), timeout=timeout / 2)
         unsent = len(self._last_waiting)
         closing = native.close(deadline - self._events.loop.time())
+        if asyncio.current_task() in self._callers:
+            return
         try:
             await self._events.wait(closing)
         finally:
             # After a cancellation, the exit hook waits for the rest.
             if closing.done():
                 _process.open_clients.pop(native, None)
-                for worker in self._workers - {asyncio.current_task()}:
-                    worker.cancel()
+                for task in self._callers:
+                    task.cancel()
         if unsent:
             raise ShutdownError(f"sends to {unsent} topics were still waiting for the send buffer")
 
@@ -170,135 +175,69 @@ class AsyncClient:
     async def _subscribe(
         self, group: str, handler: Handler, batch: int | None, options: SubscribeOptions
     ) -> "AsyncSubscription":
-        check_handler(handler)
-        native = self._handle()
-        subscription = AsyncSubscription(self._events)
-        start = partial(self._start_worker, subscription, handler)
-        subscription._native = await self._events.wait(
-            native.subscribe(group, subscription_settings(options, batch), start)
-        )
-        _process.keep(native, group, subscription._native)
-        return subscription
+        check_handler(handler, "the handler", may_be_async=True)
+        client = self._handle()
+        tasks = Tasks(group, self._callers, self._events)
+        start_call = None
+        if (callback := options.get("on_assignment")) is not None:
+            check_handler(callback, "on_assignment", may_be_async=True)
+            start_call = partial(tasks.start_call, callback)
+        start_worker = partial(tasks.start_worker, handler)
+        settings = subscription_settings(options, batch)
+        native = await self._events.wait(client.subscribe(group, settings, start_worker, start_call))
+        _process.keep(client, group, native)
+        return AsyncSubscription(native, self._events, partial(self._is_in_handler, group))
 
-    def _start_worker(
-        self, subscription: "AsyncSubscription", handler: Handler, worker: _native.Worker, _error: None
-    ) -> None:
-        def clean_up(task: asyncio.Task[None]) -> None:
-            self._workers.discard(task)
-            worker.close()
-            if task.cancelled() or task.exception() is not None:
-                subscription._lose_worker()
-
-        task = self._events.loop.create_task(_work(worker, handler, self._events))
-        self._workers.add(task)
-        task.add_done_callback(clean_up)
+    def _is_in_handler(self, group: str) -> bool:
+        task = asyncio.current_task()
+        return task is not None and self._callers.get(task) == group
 
 
 class AsyncSubscription:
     """A member of a group. It runs until it is shut down or its client is closed."""
 
-    _native: _native.Subscription
-
-    def __init__(self, events: "_LoopEvents") -> None:
+    def __init__(
+        self, native: _native.Subscription, events: LoopEvents, is_in_handler: Callable[[], bool]
+    ) -> None:
+        self._native = native
         self._events = events
-        self._has_lost_worker = False
+        self._is_in_handler = is_in_handler
 
     async def ready(self) -> None:
         """Waits until the member has partitions."""
         await self._events.wait(self._native.ready())
 
+    async def wait(self) -> None:
+        """Waits until the subscription ends, and leaves signals alone. Raises its failure, if any."""
+        await self._events.wait(self._native.ended())
+
     async def run(self, shutdown_timeout: float = SHUTDOWN_TIMEOUT) -> None:
-        """Waits until the subscription ends. On the main thread, Ctrl-C and SIGTERM shut it down."""
+        """Like `wait`, but on the main thread, Ctrl-C and SIGTERM shut the subscription down."""
         with _process.on_stop_signal(lambda: self._native.shutdown(shutdown_timeout)):
-            await self._events.wait(self._native.ended())
+            await self.wait()
         await self.shutdown(shutdown_timeout)
-        if self._has_lost_worker:
-            raise SubscriptionError("the subscription has ended because one of its tasks was cancelled")
+
+    def pause(self, partitions: Iterable[int] | None = None) -> None:
+        """Stops fetching these partitions, or all. The member still handles the messages that it has."""
+        self._native.set_paused(None if partitions is None else list(partitions), True)
+
+    def resume(self, partitions: Iterable[int] | None = None) -> None:
+        """Undoes a `pause` with the same argument."""
+        self._native.set_paused(None if partitions is None else list(partitions), False)
+
+    async def seek(self, partition: int, to: Position, *, topic: str | None = None) -> int:
+        """Moves one of the member's partitions to an offset, a time, "earliest" or "latest".
+
+        Commits the new offset, and returns it. Only a group with several topics needs `topic`.
+        """
+        return await self._events.wait(self._native.seek(topic, partition, position(to)))
 
     async def shutdown(self, timeout: float = SHUTDOWN_TIMEOUT) -> None:
-        """Waits for the running handlers, commits, and leaves the group."""
-        await self._events.wait(self._native.shutdown(timeout))
-
-    def _lose_worker(self) -> None:
-        """Leaves the group, because the worker's partitions would make no progress."""
-        self._has_lost_worker = True
-        if hasattr(self, "_native"):
-            self._native.shutdown(SHUTDOWN_TIMEOUT)
-
-
-class _LoopEvents:
-    """The queue that one event loop dispatches for all of its clients."""
-
-    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self.loop = loop
-        self.native = _native.Events()
-        loop.add_reader(self.native.fileno(), dispatch, self.native)
-
-    @classmethod
-    def of_running_loop(cls) -> "_LoopEvents":
-        loop = asyncio.get_running_loop()
-        for closed in [known for known in list(_by_loop) if known.is_closed()]:
-            _by_loop.pop(closed, None)
-        return _by_loop.get(loop) or _by_loop.setdefault(loop, cls(loop))
-
-    def check_loop(self) -> None:
-        if asyncio.get_running_loop() is not self.loop:
-            _native.check_process()
-            raise RuntimeError("the client belongs to another event loop")
-
-    async def wait(self, pending: Pending[T]) -> T:
-        """Waits for an operation and for the calls queued before its end. A cancellation cancels it too."""
-        try:
-            self.check_loop()
-            done = self.loop.create_future()
-            pending._notify(self.native, partial(_resolve, done))
-            await done
-            return pending.result()
-        finally:
-            pending._cancel()
-
-
-_by_loop: dict[asyncio.AbstractEventLoop, _LoopEvents] = {}
-
-
-def _resolve(future: asyncio.Future[Any], value: object, error: BaseException | None) -> None:
-    if future.done():
-        return
-    if error is None:
-        future.set_result(value)
-    else:
-        future.set_exception(error)
+        """Waits for the running handlers, commits, and leaves the group. A handler's call only starts that."""
+        stopping = self._native.shutdown(timeout)
+        if not self._is_in_handler():
+            await self._events.wait(stopping)
 
 
 def _resolve_with_either(future: asyncio.Future[Any], value: object, error: BaseException | None) -> None:
-    _resolve(future, error or value, None)
-
-
-async def _work(worker: _native.Worker, handler: Handler, events: _LoopEvents) -> None:
-    woken = asyncio.Event()
-    worker.wake_through(events.native, lambda *_: woken.set())
-    failure = None
-    calls = 0
-    while (work := worker.next(failure)) is not None:
-        failure = None
-        if isinstance(work, float):
-            timer = None if work == math.inf else events.loop.call_later(work, woken.set)
-            await woken.wait()
-            woken.clear()
-            if timer is not None:
-                timer.cancel()
-            continue
-        try:
-            # The first test is much cheaper, and nearly always true.
-            if type(result := handler(work)) is CoroutineType or inspect.isawaitable(result):
-                await result
-        except (KeyboardInterrupt, SystemExit):
-            raise
-        except BaseException as error:
-            task = asyncio.current_task(events.loop)
-            if task is None or task.cancelling():
-                raise
-            failure = to_native(error, work)
-        calls += 1
-        if calls % _CALLS_PER_TURN == 0:
-            await asyncio.sleep(0)
+    resolve(future, error or value, None)

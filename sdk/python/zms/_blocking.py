@@ -1,6 +1,5 @@
 """The client for services without asyncio."""
 
-import inspect
 import json
 import threading
 from collections.abc import Callable, Iterable
@@ -8,19 +7,23 @@ from functools import partial
 from typing import Any, Self, TypeVar, Unpack
 
 from zms import _native, _process
-from zms._errors import SendError, ShutdownError, to_native
+from zms._errors import SendError, ShutdownError
+from zms._functions import check_handler
 from zms._native import Pending
 from zms._options import (
     SHUTDOWN_TIMEOUT,
     Callback,
     ConnectOptions,
+    Position,
     SubscribeOptions,
-    check_handler,
     checked_batch,
+    checked_callback,
+    position,
     start_connecting,
     subscription_settings,
 )
 from zms._records import Delivery, Headers, Key, Receipt, Value
+from zms._threads import Callers, Threads
 
 T = TypeVar("T")
 
@@ -39,6 +42,8 @@ class Client:
         self._callbacks = _process.prepare()
         self._native = wait(start_connecting(self._callbacks.events, zookeeper, sandbox, options))
         _process.open_clients[self._native] = {}
+        # The threads that call the application, each with its group.
+        self._callers = Callers()
 
     def __enter__(self) -> Self:
         return self
@@ -61,7 +66,7 @@ class Client:
 
         The callbacks of a process run on one thread, so they should not block.
         """
-        admission = self._native.send(topic, value, key, headers, callback)
+        admission = self._native.send(topic, value, key, headers, checked_callback(callback))
         if admission is not None:
             wait(admission)
 
@@ -98,9 +103,14 @@ class Client:
         return report
 
     def close(self, timeout: float = SHUTDOWN_TIMEOUT) -> None:
-        """Stops the subscriptions and flushes. Raises `ShutdownError` if that leaves work unfinished."""
+        """Stops the subscriptions and flushes. Raises `ShutdownError` if that leaves work unfinished.
+
+        A call from one of the client's handlers only starts that.
+        """
         self._callbacks.refuse_callback()
         closing = self._native.close(timeout)
+        if threading.current_thread() in self._callers:
+            return
         try:
             closing.result()
         finally:
@@ -113,34 +123,60 @@ class Client:
     def _subscribe(
         self, group: str, handler: Callable[[Any], object], batch: int | None, options: SubscribeOptions
     ) -> "Subscription":
-        check_handler(handler)
-        if inspect.iscoroutinefunction(handler):
-            raise TypeError("the handler must be a plain function; use zms.connect_async for an async one")
-        start = partial(_start_worker, group, handler)
-        native = wait(self._native.subscribe(group, subscription_settings(options, batch), start))
+        check_handler(handler, "the handler", may_be_async=False)
+        threads = Threads(group, self._callers)
+        start_call = None
+        if (callback := options.get("on_assignment")) is not None:
+            check_handler(callback, "on_assignment", may_be_async=False)
+            start_call = partial(threads.start_call, callback)
+        start_worker = partial(threads.start_worker, handler)
+        settings = subscription_settings(options, batch)
+        native = wait(self._native.subscribe(group, settings, start_worker, start_call))
         _process.keep(self._native, group, native)
-        return Subscription(native)
+        return Subscription(native, lambda: self._callers.get(threading.current_thread()) == group)
 
 
 class Subscription:
     """A member of a group. It runs until it is shut down or its client is closed."""
 
-    def __init__(self, native: _native.Subscription) -> None:
+    def __init__(self, native: _native.Subscription, is_in_handler: Callable[[], bool]) -> None:
         self._native = native
+        self._is_in_handler = is_in_handler
 
     def ready(self, timeout: float | None = None) -> None:
         """Waits until the member has partitions. Raises `TimeoutError` after `timeout` seconds."""
         wait(self._native.ready(), timeout)
 
+    def wait(self) -> None:
+        """Waits until the subscription ends, and leaves signals alone. Raises its failure, if any."""
+        wait(self._native.ended())
+
     def run(self, shutdown_timeout: float = SHUTDOWN_TIMEOUT) -> None:
-        """Waits until the subscription ends. On the main thread, Ctrl-C and SIGTERM shut it down."""
+        """Like `wait`, but on the main thread, Ctrl-C and SIGTERM shut the subscription down."""
         with _process.on_stop_signal(lambda: self._native.shutdown(shutdown_timeout)):
-            wait(self._native.ended())
+            self.wait()
         self.shutdown(shutdown_timeout)
 
+    def pause(self, partitions: Iterable[int] | None = None) -> None:
+        """Stops fetching these partitions, or all. The member still handles the messages that it has."""
+        self._native.set_paused(None if partitions is None else list(partitions), True)
+
+    def resume(self, partitions: Iterable[int] | None = None) -> None:
+        """Undoes a `pause` with the same argument."""
+        self._native.set_paused(None if partitions is None else list(partitions), False)
+
+    def seek(self, partition: int, to: Position, *, topic: str | None = None) -> int:
+        """Moves one of the member's partitions to an offset, a time, "earliest" or "latest".
+
+        Commits the new offset, and returns it. Only a group with several topics needs `topic`.
+        """
+        return wait(self._native.seek(topic, partition, position(to)))
+
     def shutdown(self, timeout: float = SHUTDOWN_TIMEOUT) -> None:
-        """Waits for the running handlers, commits, and leaves the group."""
-        self._native.shutdown(timeout).result()
+        """Waits for the running handlers, commits, and leaves the group. A handler's call only starts that."""
+        stopping = self._native.shutdown(timeout)
+        if not self._is_in_handler():
+            stopping.result()
 
 
 def wait(pending: Pending[T], timeout: float | None = None) -> T:
@@ -156,20 +192,3 @@ def _outcome(sending: Pending[Receipt]) -> Receipt | SendError:
         return sending.result()
     except SendError as error:
         return error
-
-
-def _start_worker(group: str, handler: Callable[[Any], object], worker: _native.Worker, _error: None) -> None:
-    threading.Thread(target=_work, args=(worker, handler), name=f"zms-{group}", daemon=True).start()
-
-
-def _work(worker: _native.Worker, handler: Callable[[Any], object]) -> None:
-    failure = None
-    while (work := worker.next(failure)) is not None:
-        failure = None
-        try:
-            if (result := handler(work)) is not None and inspect.isawaitable(result):
-                raise TypeError("the handler has returned an awaitable; use zms.connect_async")
-        except BaseException as error:
-            failure = to_native(error, work)
-        # A delivery keeps its neighbours in memory while the worker waits.
-        del work

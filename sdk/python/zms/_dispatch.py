@@ -1,10 +1,12 @@
 """Makes the calls that the SDK has queued."""
 
+import asyncio
 import select
 import threading
 
 from zms import _native
 from zms._errors import logger
+from zms._functions import check_result
 
 
 def dispatch(events: _native.Events) -> None:
@@ -12,7 +14,8 @@ def dispatch(events: _native.Events) -> None:
     interrupt = None
     for function, value, error in events.take():
         try:
-            function(value, error)
+            if (result := function(value, error)) is not None and not asyncio.isfuture(result):
+                check_result(result)
         except (KeyboardInterrupt, SystemExit) as raised:
             interrupt = raised
         except BaseException:

@@ -12,12 +12,16 @@ logger = logging.getLogger("zms")
 class ZmsError(Exception):
     """The base class of the client's errors."""
 
+    kind: str = "other"
+    """The cause, such as "too_large" or "unregistered". The manual lists the kinds."""
     retryable: bool = False
     """Whether the same call may succeed later, without duplicating a message."""
 
 
 class ConfigError(ZmsError, ValueError):
     """A setting or an option is invalid."""
+
+    kind = "config"
 
 
 class RegistryError(ZmsError):
@@ -47,9 +51,13 @@ class OutcomeUnknownError(SendError):
 class SubscriptionError(ZmsError):
     """A subscription cannot start, or has failed."""
 
+    kind = "subscription"
+
 
 class ShutdownError(ZmsError):
     """A shutdown has left messages or handlers unfinished."""
+
+    kind = "shutdown"
 
 
 class ForkError(ZmsError):
@@ -86,9 +94,9 @@ _CLASSES: dict[int, type[ZmsError]] = {
 }
 
 
-def from_native(kind: int, message: str, retryable: bool) -> ZmsError:
-    error = _CLASSES.get(kind, ZmsError)(message)
-    error.retryable = retryable
+def from_native(number: int, kind: str, message: str, retryable: bool) -> ZmsError:
+    error = _CLASSES.get(number, ZmsError)(message)
+    error.kind, error.retryable = kind, retryable
     return error
 
 
@@ -99,11 +107,15 @@ def decode_json(value: bytes) -> Any:
         raise PermanentError(f"the value is not JSON: {error}") from error
 
 
-def to_native(error: BaseException, work: Any) -> tuple[str, str, float]:
-    """Returns the kind, reason and delay of a failed attempt at `work`, which is a delivery or a batch."""
+def reason_of(error: BaseException) -> str:
     # `traceback` copes with an exception whose `__str__` fails.
     text = "".join(traceback.format_exception_only(error)).strip()
-    reason = text.encode(errors="backslashreplace").decode()
+    return text.encode(errors="backslashreplace").decode()
+
+
+def to_native(error: BaseException, work: Any) -> tuple[str, str, float]:
+    """Returns the kind, reason and delay of a failed attempt at `work`, which is a delivery or a batch."""
+    reason = reason_of(error)
     if isinstance(error, RetryAfter):
         return "retry_after", reason, error.seconds
     if isinstance(error, PermanentError):
@@ -111,5 +123,14 @@ def to_native(error: BaseException, work: Any) -> tuple[str, str, float]:
     if isinstance(error, DeadLetter):
         return "dead_letter", reason, 0.0
     first = work[0] if isinstance(work, list) else work
-    logger.warning("group %s: attempt %d at %r has failed", first.group, first.attempt, first, exc_info=error)
+    names = "group", "cluster", "topic", "partition", "offset", "attempt"
+    extra = {"zms": {name: str(getattr(first, name)) for name in names}}
+    logger.warning(
+        "group %s: attempt %d at %r has failed",
+        first.group,
+        first.attempt,
+        first,
+        exc_info=error,
+        extra=extra,
+    )
     return "retry", reason, 0.0

@@ -36,7 +36,9 @@ class Events:
 @final
 class Worker:
     def wake_through(self, events: Events, function: _Function) -> None: ...
-    def next(self, failure: tuple[str, str, float] | None) -> _records.Delivery | list[_records.Delivery] | float | None: ...
+    def next(
+        self, failure: tuple[str, str, float] | None
+    ) -> _records.Delivery | list[_records.Delivery] | float | None: ...
     def timeout(self) -> float | None: ...
     def close(self, reason: str) -> None: ...
 
@@ -58,7 +60,12 @@ class Subscription:
 @final
 class Client:
     def send(
-        self, topic: str, value: Value, key: Key, headers: Headers, target: Pending[_records.Receipt] | Callback
+        self,
+        topic: str,
+        value: Value,
+        key: Key,
+        headers: Headers,
+        target: Pending[_records.Receipt] | Callback,
     ) -> Pending[None] | None: ...
     def flush(self) -> Pending[None]: ...
     def subscribe(

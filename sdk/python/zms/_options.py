@@ -1,18 +1,21 @@
 """Converts keyword arguments to the SDK's settings."""
 
-import inspect
+import math
 import os
 import sys
 from collections.abc import Callable, Iterable, Mapping
-from datetime import timedelta
+from contextvars import copy_context
+from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Literal, TypedDict
 
 from zms import _native
 from zms._errors import ConfigError, SendError
-from zms._records import Message, Receipt, Value
+from zms._functions import check_function
+from zms._records import AssignmentChange, Message, Receipt, Value
 
 Duration = float | timedelta | str
+Position = int | datetime | Literal["earliest", "latest"]
 Callback = Callable[[Receipt | None, SendError | None], object]
 
 SHUTDOWN_TIMEOUT = 10.0
@@ -55,7 +58,11 @@ class SubscribeOptions(TypedDict, total=False):
     properties: Mapping[str, object]
     batch_wait: Duration
     broadcast: bool
-    consume_from: Literal["earliest", "latest"]
+    consume_from: Literal["earliest", "latest"] | datetime
+    on_assignment: Callable[[AssignmentChange], object]
+    """It is called whenever the member gets or gives up partitions. With asyncio, it may be async."""
+    timeout: Duration
+    """The limit of one handler call. An async handler is then cancelled, and a blocking one is reported."""
     instance_id: str
     tags: Iterable[str]
 
@@ -79,30 +86,37 @@ def checked_batch(messages: Iterable[Value]) -> list[Value]:
     return [message if isinstance(message, (bytes, Message)) else Message(message) for message in messages]
 
 
-def check_handler(handler: object) -> None:
-    """Refuses a handler whose every call would fail, before it can use up the attempts of any message."""
-    if not callable(handler):
-        raise TypeError("the handler must be a function")
-    try:
-        # A decorator may supply arguments of the function that it wraps.
-        signature = inspect.signature(handler, follow_wrapped=False)
-    except (TypeError, ValueError):
-        return  # Some built-in functions have no signature.
-    try:
-        signature.bind(None)
-    except TypeError as error:
-        raise TypeError(f"the handler must take one argument: {error}") from None
+def checked_callback(callback: Callback) -> Callback:
+    """Returns a callback that runs in a copy of the caller's context."""
+    check_function(callback, "the callback", may_be_async=False)
+    context = copy_context()
+    return lambda *result: context.run(callback, *result)
+
+
+def checked_partitions(partitions: Iterable[int] | None) -> list[int] | None:
+    numbers = None if partitions is None else list(partitions)
+    if numbers and min(numbers) < 0:
+        raise ConfigError("a partition must not be negative")
+    return numbers
+
+
+def position(to: Position) -> str:
+    return f"timestamp:{round(to.timestamp() * 1000)}" if isinstance(to, datetime) else str(to)
 
 
 def subscription_settings(options: SubscribeOptions, batch: int | None) -> list[tuple[str, str]]:
     settings = _settings({"batch": batch})
     for name, value in options.items():
+        if name == "on_assignment":
+            continue
         if name == "tags" and isinstance(value, Iterable):
             tags = [value] if isinstance(value, str) else list(value)
             if not tags:
                 raise ConfigError("tags is empty; leave it out to handle all messages")
             settings += [("tag", tag) for tag in tags]
         elif SubscribeOptions.__annotations__.get(name) == Duration and isinstance(value, int | float):
+            if not math.isfinite(value):
+                raise ConfigError(f"{name} must be a finite number of seconds, not {value}")
             settings += _settings({name: timedelta(seconds=value)})
         else:
             settings += _settings({name: value})
@@ -122,6 +136,8 @@ def _settings(values: Mapping[str, object], prefix: str = "") -> list[tuple[str,
 def _text(value: object) -> str:
     if isinstance(value, bool):
         return str(value).lower()
+    if isinstance(value, datetime):
+        return position(value)
     if isinstance(value, timedelta):
         return f"{round(value / timedelta(milliseconds=1))}ms"
     if isinstance(value, list | tuple):

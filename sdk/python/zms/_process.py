@@ -89,7 +89,12 @@ def _is_main_thread() -> bool:
 
 def _log(record: tuple[int, str, list[tuple[str, str]]], _error: None) -> None:
     level, message, fields = record
-    logger.log(level, "%s", " ".join([message, *(f"{name}={value}" for name, value in fields)]))
+    logger.log(
+        level,
+        "%s",
+        " ".join([message, *(f"{name}={value}" for name, value in fields)]),
+        extra={"zms": dict(fields)},
+    )
 
 
 def _close_clients(process_id: int) -> None:

@@ -1,0 +1,70 @@
+"""Makes sure that an application's function either runs to its end or is refused."""
+
+import inspect
+from collections.abc import Callable
+from functools import partial
+from types import AsyncGeneratorType, CodeType, CoroutineType, GeneratorType
+from typing import Any
+
+_GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
+_ASYNC = inspect.CO_COROUTINE | inspect.CO_ITERABLE_COROUTINE
+
+
+class NotRun(BaseException):
+    """A function has returned code that nothing would run. Every further call would do the same."""
+
+
+def check_function(function: object, what: str, may_be_async: bool) -> None:
+    """Refuses a function whose call would not run its body. It is fast enough for each send."""
+    if not callable(function):
+        raise TypeError(f"{what} must be a function")
+    while isinstance(function, partial):
+        function = function.func
+    code = getattr(function, "__code__", None) or getattr(type(function).__call__, "__code__", None)
+    flags = code.co_flags if isinstance(code, CodeType) else 0
+    if flags & _ASYNC:
+        if not may_be_async:
+            advice = "" if what == "the callback" else "; use zms.connect_async for an async one"
+            raise TypeError(f"{what} must be a plain function{advice}")
+    elif flags & _GENERATOR:
+        raise TypeError(f"{what} must not be a generator function, because its body would never run")
+
+
+def check_handler(handler: Callable[[Any], object], what: str, may_be_async: bool) -> None:
+    """Refuses a handler whose every call would fail, before it can use up the attempts of any message."""
+    check_function(handler, what, may_be_async)
+    try:
+        # A decorator may supply arguments of the function that it wraps.
+        signature = inspect.signature(handler, follow_wrapped=False)
+    except (TypeError, ValueError):
+        return  # Some built-in functions have no signature.
+    try:
+        signature.bind(None)
+    except TypeError as error:
+        raise TypeError(f"{what} must take one argument: {error}") from None
+
+
+def check_result(result: object) -> None:
+    """Raises `NotRun` for a result that is the function's unfinished work, as from a decorated generator."""
+    if isinstance(result, GeneratorType | AsyncGeneratorType):
+        raise NotRun("the function has returned a generator, whose body would never run")
+    if inspect.isawaitable(result):
+        if isinstance(result, CoroutineType):
+            result.close()
+        raise NotRun("the function has returned an awaitable, which nothing awaits; use zms.connect_async")
+
+
+def call(function: Callable[[Any], object], argument: object) -> None:
+    if (result := function(argument)) is not None:
+        check_result(result)
+
+
+async def call_async(function: Callable[[Any], object], argument: object) -> None:
+    # The first test is much cheaper, and nearly always true.
+    if type(result := function(argument)) is CoroutineType or inspect.isawaitable(result):
+        result = await result
+    while type(result) is CoroutineType:
+        result = await result
+    # A task or a future runs by itself.
+    if result is not None and not inspect.isawaitable(result):
+        check_result(result)

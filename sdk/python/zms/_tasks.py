@@ -1,0 +1,137 @@
+"""Runs the handler and the assignment callback of an asyncio subscription."""
+
+import asyncio
+import math
+import time
+import types
+from collections.abc import Callable, Coroutine, Generator
+from contextvars import Context, copy_context
+from typing import Any
+
+from zms import _native
+from zms._errors import logger, reason_of, to_native
+from zms._functions import NotRun, call_async
+from zms._loop import LoopEvents
+from zms._records import AssignmentChange
+
+Function = Callable[[Any], object]
+Callers = dict[asyncio.Task[Any], str]
+
+# A worker lets other tasks run after this many calls, in case its handler never waits.
+_CALLS_PER_TURN = 64
+
+
+class Tasks:
+    """Starts the tasks of one subscription. Each call gets a copy of the context that has created it."""
+
+    def __init__(self, group: str, callers: Callers, events: LoopEvents) -> None:
+        self._group = group
+        self._callers = callers
+        self._events = events
+        self._context = copy_context()
+
+    def start_worker(self, handler: Function, worker: _native.Worker, _error: None) -> None:
+        def close(ended: asyncio.Task[Any]) -> None:
+            error = None if ended.cancelled() else ended.exception()
+            worker.close("its task was cancelled" if error is None else reason_of(error))
+            runner.cancel()
+
+        runner = self._start(self._work(handler, worker))
+        runner.add_done_callback(close)
+        # A handler can swallow or replace the cancellation by which a loop ends all its tasks. This task runs
+        # no handler, so it always gets it.
+        self._start(asyncio.wait([runner])).add_done_callback(close)
+
+    def start_call(self, callback: Function, assignment: _native.Assignment, _error: None) -> None:
+        def finish(ended: asyncio.Task[Any]) -> None:
+            error = asyncio.CancelledError() if ended.cancelled() else ended.exception()
+            if error is not None:
+                logger.warning("group %s: the assignment callback has failed", self._group, exc_info=error)
+            assignment.finish(None if error is None else reason_of(error))
+
+        task = self._start(call_async(callback, AssignmentChange(*assignment.change)))
+        task.add_done_callback(finish)
+        assignment.abandoned()._notify(self._events.native, lambda *_: task.cancel())
+
+    def _start(self, coroutine: Coroutine[Any, Any, object]) -> asyncio.Task[Any]:
+        task = self._events.loop.create_task(
+            coroutine, name=f"zms-{self._group}", context=self._context.copy()
+        )
+        self._callers[task] = self._group
+        task.add_done_callback(self._callers.pop)
+        return task
+
+    async def _work(self, handler: Function, worker: _native.Worker) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+        woken = asyncio.Event()
+        worker.wake_through(self._events.native, lambda *_: woken.set())
+        timeout = worker.timeout()
+        failure = None
+        calls = 0
+        while (work := worker.next(failure)) is not None:
+            failure = None
+            if isinstance(work, float):
+                timer = None if work == math.inf else self._events.loop.call_later(work, woken.set)
+                await woken.wait()
+                woken.clear()
+                if timer is not None:
+                    timer.cancel()
+                continue
+            limit = None if timeout is None else _Limit(task, timeout)
+            try:
+                await _in_context(self._context.copy(), call_async(handler, work))
+            except (KeyboardInterrupt, SystemExit, GeneratorExit, NotRun):
+                raise
+            except asyncio.CancelledError as error:
+                if limit is not None and limit.has_expired:
+                    failure = to_native(TimeoutError().with_traceback(error.__traceback__), work)
+                elif task.cancelling():
+                    raise
+                else:
+                    failure = to_native(error, work)
+            except BaseException as error:
+                failure = to_native(error, work)
+            finally:
+                if limit is not None:
+                    limit.timer.cancel()
+            # The time limit leaves a count, and so does a failed `TaskGroup` before Python 3.13.
+            while task.cancelling():
+                task.uncancel()
+            calls += 1
+            if calls % _CALLS_PER_TURN == 0:
+                await asyncio.sleep(0)
+
+
+class _Limit:
+    """Cancels a task after some seconds. `asyncio.timeout` would be misled by a failed `TaskGroup`."""
+
+    def __init__(self, task: asyncio.Task[Any], seconds: float) -> None:
+        self.has_expired = False
+        self._task = task
+        self._deadline = time.monotonic() + seconds
+        self.timer = task.get_loop().call_later(seconds, self._expire)
+
+    def _expire(self) -> None:
+        # A loop's clock can lag behind the one by which the SDK counts timeouts.
+        if (left := self._deadline - time.monotonic()) > 0:
+            self.timer = self._task.get_loop().call_later(left, self._expire)
+        else:
+            self.has_expired = True
+            self._task.cancel()
+
+
+@types.coroutine
+def _in_context(context: Context, coroutine: Coroutine[Any, Any, None]) -> Generator[Any, Any, None]:
+    """Awaits a coroutine in another context. A task for each call would cost more than a short handler."""
+    step: Callable[[Any], Any] = coroutine.send
+    argument: object = None
+    while True:
+        try:
+            awaited = context.run(step, argument)
+        except StopIteration:
+            return
+        try:
+            step, argument = coroutine.send, (yield awaited)
+        except BaseException as error:
+            step, argument = coroutine.throw, error

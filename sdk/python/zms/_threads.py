@@ -1,0 +1,66 @@
+"""Runs the handler and the assignment callback of a blocking subscription."""
+
+import threading
+from collections.abc import Callable
+from contextvars import copy_context
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from zms import _native
+from zms._errors import logger, reason_of, to_native
+from zms._functions import NotRun, call
+from zms._records import AssignmentChange
+
+Function = Callable[[Any], object]
+Callers = WeakKeyDictionary[threading.Thread, str]
+
+
+class Threads:
+    """Starts the threads of one subscription. Each call gets a copy of the context that has created it."""
+
+    def __init__(self, group: str, callers: Callers) -> None:
+        self._group = group
+        self._callers = callers
+        self._context = copy_context()
+
+    def start_worker(self, handler: Function, worker: _native.Worker, _error: None) -> None:
+        try:
+            self._start(self._work, handler, worker)
+        except RuntimeError as error:
+            worker.close(reason_of(error))
+
+    def start_call(self, callback: Function, assignment: _native.Assignment, _error: None) -> None:
+        self._start(self._call_back, callback, assignment)
+
+    def _start(self, target: Callable[..., None], *arguments: object) -> None:
+        thread = threading.Thread(target=target, args=arguments, name=f"zms-{self._group}", daemon=True)
+        self._callers[thread] = self._group
+        thread.start()
+
+    def _work(self, handler: Function, worker: _native.Worker) -> None:
+        try:
+            self._handle_all(handler, worker)
+        except BaseException as error:
+            worker.close(reason_of(error))
+
+    def _handle_all(self, handler: Function, worker: _native.Worker) -> None:
+        failure = None
+        while (work := worker.next(failure)) is not None:
+            failure = None
+            try:
+                self._context.copy().run(call, handler, work)
+            except NotRun:
+                raise
+            except BaseException as error:
+                failure = to_native(error, work)
+            # A delivery keeps its neighbours in memory while the worker waits.
+            del work
+
+    def _call_back(self, callback: Function, assignment: _native.Assignment) -> None:
+        try:
+            self._context.copy().run(call, callback, AssignmentChange(*assignment.change))
+        except BaseException as error:
+            logger.warning("group %s: the assignment callback has failed", self._group, exc_info=error)
+            assignment.finish(reason_of(error))
+        else:
+            assignment.finish(None)
