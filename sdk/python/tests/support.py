@@ -1,4 +1,5 @@
 import asyncio
+import functools
 import time
 
 import zms
@@ -16,6 +17,12 @@ def eventually(condition):
 
 async def eventually_async(condition):
     await asyncio.to_thread(eventually, condition)
+
+
+def in_loop(test):
+    return functools.wraps(test)(
+        lambda **fixtures: asyncio.run(asyncio.wait_for(test(**fixtures), 2 * PATIENCE))
+    )
 
 
 def numbered(numbers):

@@ -1,16 +1,9 @@
 import asyncio
-import functools
 
 import pytest
-from support import PATIENCE, SOON, assert_once_and_by_key, eventually_async, numbered, numbers
+from support import SOON, assert_once_and_by_key, eventually_async, in_loop, numbered, numbers
 
 import zms
-
-
-def in_loop(test):
-    return functools.wraps(test)(
-        lambda **fixtures: asyncio.run(asyncio.wait_for(test(**fixtures), 2 * PATIENCE))
-    )
 
 
 @in_loop
