@@ -2,7 +2,7 @@
 //!
 //! A child has none of its parent's threads, and may have inherited a held lock. The SDK and its `ZooKeeper`
 //! client have process-wide threads, so not even a new client works in the child of a process that has had
-//! one.
+//! one. The Python package loads another copy of the library there.
 
 use std::{
     io,
@@ -58,8 +58,8 @@ pub fn check_process() -> Result<(), Failure> {
         IS_FORKED.store(true, Relaxed);
     }
     if IS_FORKED.load(Relaxed) {
-        let message = "this process was forked after its parent had connected, and cannot use zms; connect only \
-                       after the fork, or start children with `spawn` or `forkserver`";
+        let message = "this process is a fork, and cannot use its parent's clients; it can connect only if the \
+                       parent had no open client at the fork";
         return Err(Failure::new(FailureKind::Forked, message));
     }
     // SAFETY: the handler only sets a flag, and neither binding is ever unloaded.

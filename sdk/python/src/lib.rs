@@ -26,7 +26,7 @@ mod _native {
         delivery::Delivery,
         events::{Events, set_log_level},
         message::check_options,
-        pending::Pending,
+        pending::{Pending, sleep_with},
         sandbox::{Sandbox, start_sandbox},
         subscription::{Assignment, Subscription},
         value::Receipt,

@@ -19,6 +19,14 @@ use crate::{
 /// How soon a waiting thread runs Python's signal handlers.
 const SIGNAL_INTERVAL: Duration = Duration::from_millis(50);
 
+static SLEEP: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+
+/// Makes every later wait poll, and call `sleep` in between. Under gevent, that lets other greenlets run.
+#[pyfunction]
+pub(crate) fn sleep_with(py: Python<'_>, sleep: Py<PyAny>) {
+    SLEEP.get_or_init(py, || sleep);
+}
+
 #[derive(Default)]
 pub(crate) struct Slot {
     state: Mutex<State>,
@@ -103,13 +111,20 @@ impl Pending {
     #[pyo3(signature = (timeout = None))]
     fn result(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<Py<PyAny>> {
         let slot = self.slot(py)?;
-        let deadline = timeout.and_then(|timeout| Instant::now().checked_add(seconds(timeout)));
+        let began = Instant::now();
+        let deadline = timeout.and_then(|timeout| began.checked_add(seconds(timeout)));
         while !slot.state.lock().is_done {
             let left = deadline.map_or(Duration::MAX, |it| it.saturating_duration_since(Instant::now()));
             if left.is_zero() {
                 return Err(PyTimeoutError::new_err("there is no result yet"));
             }
-            py.detach(|| slot.wait(left.min(SIGNAL_INTERVAL)));
+            if let Some(sleep) = SLEEP.get(py) {
+                // Polling then adds at most an eighth to a longer wait.
+                let pause = (began.elapsed() / 8).clamp(Duration::from_millis(1), SIGNAL_INTERVAL);
+                sleep.call1(py, (pause.min(left).as_secs_f64(),))?;
+            } else {
+                py.detach(|| slot.wait(left.min(SIGNAL_INTERVAL)));
+            }
             py.check_signals()?;
         }
         let take = || {

@@ -30,6 +30,10 @@ impl Sandbox {
 
 #[pymethods]
 impl Sandbox {
+    fn check_process(&self, py: Python<'_>) -> PyResult<()> {
+        self.shared(py).map(drop)
+    }
+
     fn topic(&self, py: Python<'_>, topic: String, partitions: i32, cluster: String) -> PyResult<Pending> {
         let sandbox = self.shared(py)?;
         Ok(Pending::start(async move {

@@ -23,8 +23,9 @@ from zms._errors import (
     SubscriptionError,
     ZmsError,
 )
-from zms._native import Pending, metrics
+from zms._native import Pending
 from zms._options import ConnectOptions, SubscribeOptions
+from zms._process import metrics
 from zms._records import AssignmentChange, Delivery, Headers, Message, Receipt
 
 __version__: str = _native.VERSION

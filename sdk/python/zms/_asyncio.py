@@ -8,6 +8,7 @@ from typing import Any, Self, Unpack
 
 from zms import _native, _process
 from zms._errors import SendError, ShutdownError
+from zms._exit import prepare_process
 from zms._functions import check_handler
 from zms._loop import LoopEvents, resolve
 from zms._options import (
@@ -23,6 +24,7 @@ from zms._options import (
     subscription_settings,
 )
 from zms._records import Delivery, Headers, Key, Receipt, Value
+from zms._signals import on_stop_signal
 from zms._tasks import Callers, Tasks
 
 Handler = Callable[[Any], Awaitable[object]]
@@ -51,7 +53,7 @@ class AsyncClient:
 
     async def __aenter__(self) -> Self:
         if self._connected is None:
-            _process.prepare()
+            prepare_process()
             self._events = LoopEvents.of_running_loop()
             self._connected = await self._events.wait(start_connecting(self._events.native, *self._arguments))
             _process.open_clients[self._connected] = {}
@@ -213,7 +215,7 @@ class AsyncSubscription:
 
     async def run(self, shutdown_timeout: float = SHUTDOWN_TIMEOUT) -> None:
         """Like `wait`, but on the main thread, Ctrl-C and SIGTERM shut the subscription down."""
-        with _process.on_stop_signal(lambda: self._native.shutdown(shutdown_timeout)):
+        with on_stop_signal(lambda: self._native.shutdown(shutdown_timeout)):
             await self.wait()
         await self.shutdown(shutdown_timeout)
 

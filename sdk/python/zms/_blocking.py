@@ -8,6 +8,7 @@ from typing import Any, Self, TypeVar, Unpack
 
 from zms import _native, _process
 from zms._errors import SendError, ShutdownError
+from zms._exit import prepare_process
 from zms._functions import check_handler
 from zms._native import Pending
 from zms._options import (
@@ -23,6 +24,7 @@ from zms._options import (
     subscription_settings,
 )
 from zms._records import Delivery, Headers, Key, Receipt, Value
+from zms._signals import on_stop_signal
 from zms._threads import Callers, Threads
 
 T = TypeVar("T")
@@ -39,7 +41,8 @@ class Client:
     def __init__(
         self, zookeeper: str | None, sandbox: _native.Sandbox | None, options: ConnectOptions
     ) -> None:
-        self._callbacks = _process.prepare()
+        prepare_process()
+        self._callbacks = _process.dispatchers["callbacks"]
         self._native = wait(start_connecting(self._callbacks.events, zookeeper, sandbox, options))
         _process.open_clients[self._native] = {}
         # The threads that call the application, each with its group.
@@ -53,7 +56,7 @@ class Client:
 
     def send(self, topic: str, value: Value, *, key: Key = None, headers: Headers = None) -> Pending[Receipt]:
         """Starts a send, and waits only while the send buffer is full. Call `result()` for the receipt."""
-        sending: Pending[Receipt] = Pending()
+        sending: Pending[Receipt] = _native.Pending()
         admission = self._native.send(topic, value, key, headers, sending)
         if admission is not None:
             wait(admission)
@@ -124,6 +127,8 @@ class Client:
         self, group: str, handler: Callable[[Any], object], batch: int | None, options: SubscribeOptions
     ) -> "Subscription":
         check_handler(handler, "the handler", may_be_async=False)
+        # This refuses a process that gevent has patched since it connected.
+        _process.start()
         threads = Threads(group, self._callers)
         start_call = None
         if (callback := options.get("on_assignment")) is not None:
@@ -153,7 +158,7 @@ class Subscription:
 
     def run(self, shutdown_timeout: float = SHUTDOWN_TIMEOUT) -> None:
         """Like `wait`, but on the main thread, Ctrl-C and SIGTERM shut the subscription down."""
-        with _process.on_stop_signal(lambda: self._native.shutdown(shutdown_timeout)):
+        with on_stop_signal(lambda: self._native.shutdown(shutdown_timeout)):
             self.wait()
         self.shutdown(shutdown_timeout)
 

@@ -45,6 +45,8 @@ class Dispatcher(threading.Thread):
 
     def catch_up(self, timeout: float | None) -> bool:
         """Waits for the calls that are queued now. Returns false if they have not all returned."""
+        if threading.current_thread() is self:
+            return True
         reached = threading.Event()
         self.events.post(lambda *_: reached.set())
         return reached.wait(timeout)

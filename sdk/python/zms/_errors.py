@@ -61,7 +61,7 @@ class ShutdownError(ZmsError):
 
 
 class ForkError(ZmsError):
-    """This process is a fork of one that had connected."""
+    """This process is a fork of one that had an open client, or has inherited this object."""
 
 
 class PermanentError(Exception):

@@ -1,6 +1,7 @@
 """Brings the SDK's results into an event loop."""
 
 import asyncio
+import os
 from contextvars import Context
 from functools import partial
 from typing import Any, TypeVar
@@ -46,6 +47,7 @@ class LoopEvents:
 
 
 _by_loop: dict[asyncio.AbstractEventLoop, LoopEvents] = {}
+os.register_at_fork(after_in_child=_by_loop.clear)
 
 
 def resolve(future: asyncio.Future[Any], value: object, error: BaseException | None) -> None:

@@ -1,39 +1,64 @@
-"""The state that all clients of a process share: its threads, signal handlers and exit hook."""
+"""The state that all clients of a process share, and its renewal in a forked child."""
 
-import atexit
+import importlib.machinery
+import importlib.util
 import os
-import signal
+import shutil
+import sys
+import tempfile
 import threading
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from types import FrameType
+import time
+from typing import BinaryIO
 
-from zms import _native
+from zms import _native, _records
 from zms._dispatch import Dispatcher
-from zms._errors import ZmsError, logger
-from zms._options import SHUTDOWN_TIMEOUT
+from zms._errors import logger
 
 open_clients: dict[_native.Client, dict[str, _native.Subscription]] = {}
 """The clients to close at exit, each with its subscriptions by group."""
+dispatchers: dict[str, Dispatcher] = {}
+has_greenlets = False
+"""Whether gevent had replaced threads when the dispatchers started."""
 
 _lock = threading.Lock()
-_dispatchers: dict[str, Dispatcher] = {}
-_stop_actions: list[Callable[[], object]] = []
-_previous: dict[int, Callable[[int, FrameType | None], object] | int | None] = {}
+_process_id: int | None = None
+"""The process that has started the dispatchers."""
+_needs_library = False
+_library_copies = 0
 
 
-def prepare() -> Dispatcher:
-    """Starts the process's threads unless they run, and returns the one for callbacks."""
-    _native.check_process()
-    _native.set_log_level(logger.getEffectiveLevel())
+def start() -> bool:
+    """Starts the process's threads. Returns false if they were running."""
+    global _process_id, has_greenlets
     with _lock:
-        if not _dispatchers:
-            _dispatchers.update(logs=Dispatcher("zms-logs"), callbacks=Dispatcher("zms-callbacks"))
-            _dispatchers["logs"].events.forward_logs(_log)
-            atexit.register(_close_clients, os.getpid())
-    if _is_main_thread() and signal.getsignal(signal.SIGTERM) is signal.SIG_DFL:
-        signal.signal(signal.SIGTERM, _exit)
-    return _dispatchers["callbacks"]
+        if _needs_library:
+            _load_library_again()
+        _native.check_process()
+        _native.set_log_level(logger.getEffectiveLevel())
+        if dispatchers:
+            check_threads()
+            return False
+        if has_greenlets := _uses_greenlets():
+            _native.sleep_with(time.sleep)
+        dispatchers.update(logs=Dispatcher("zms-logs"), callbacks=Dispatcher("zms-callbacks"))
+        dispatchers["logs"].events.forward_logs(_log)
+        _process_id = os.getpid()
+        return True
+
+
+def check_threads() -> None:
+    """Refuses a process in which the dispatchers are threads, and new workers would be greenlets."""
+    if has_greenlets != _uses_greenlets():
+        raise RuntimeError("gevent must patch the standard library before the first call of zms.connect")
+
+
+def is_connected() -> bool:
+    return _process_id == os.getpid()
+
+
+def _uses_greenlets() -> bool:
+    monkey = sys.modules.get("gevent.monkey")
+    return monkey is not None and bool(monkey.is_module_patched("threading"))
 
 
 def keep(client: _native.Client, group: str, subscription: _native.Subscription) -> None:
@@ -41,73 +66,52 @@ def keep(client: _native.Client, group: str, subscription: _native.Subscription)
     open_clients.get(client, {})[group] = subscription
 
 
-@contextmanager
-def on_stop_signal(action: Callable[[], object]) -> Iterator[None]:
-    """Calls `action` at the first Ctrl-C or SIGTERM, if this is the main thread."""
-    if not _is_main_thread():
-        yield
-        return
-    if not _stop_actions:
-        _previous.update({number: signal.signal(number, _stop) for number in (signal.SIGINT, signal.SIGTERM)})
-    _stop_actions.append(action)
-    try:
-        yield
-    finally:
-        if action in _stop_actions:
-            _stop_actions.remove(action)
-        if not _stop_actions:
-            _restore_handlers()
-
-
-def _stop(_number: int, _frame: FrameType | None) -> None:
-    _restore_handlers()
-    while _stop_actions:
-        _stop_actions.pop()()
-
-
-def _restore_handlers() -> None:
-    while _previous:
-        number, handler = _previous.popitem()
-        signal.signal(number, signal.SIG_DFL if handler is None else handler)
-
-
-def _exit(number: int, _frame: FrameType | None) -> None:
-    """Replaces the default action of SIGTERM, which would skip `with` blocks and the exit hook."""
-    raise SystemExit(128 + number)
-
-
-def _reset_signals_in_child() -> None:
-    _stop_actions.clear()
-    _restore_handlers()
-    if signal.getsignal(signal.SIGTERM) is _exit:
-        signal.signal(signal.SIGTERM, signal.SIG_DFL)
-
-
-def _is_main_thread() -> bool:
-    return threading.current_thread() is threading.main_thread()
+def metrics() -> str:
+    """Returns the metrics of all clients in the process, in Prometheus's text format."""
+    return "" if _needs_library else _native.metrics()
 
 
 def _log(record: tuple[int, str, list[tuple[str, str]]], _error: None) -> None:
     level, message, fields = record
-    logger.log(
-        level,
-        "%s",
-        " ".join([message, *(f"{name}={value}" for name, value in fields)]),
-        extra={"zms": dict(fields)},
-    )
+    text = " ".join([message, *(f"{name}={value}" for name, value in fields)])
+    logger.log(level, "%s", text, extra={"zms": dict(fields)})
 
 
-def _close_clients(process_id: int) -> None:
-    if process_id != os.getpid():
-        return
-    for closing in [client.close(SHUTDOWN_TIMEOUT) for client in list(open_clients)]:
-        try:
-            closing.result()
-        except ZmsError as error:
-            logger.error("a client was not closed cleanly at exit: %s", error)
-    if not _dispatchers["callbacks"].catch_up(SHUTDOWN_TIMEOUT):
-        logger.error("a callback has not returned at exit")
-    _dispatchers["logs"].catch_up(1.0)
+def _reset_in_child() -> None:
+    global _lock, _needs_library
+    _lock = threading.Lock()
+    if dispatchers and not open_clients and sys.platform == "linux":
+        _needs_library = True
+        dispatchers.clear()
 
 
-os.register_at_fork(after_in_child=_reset_signals_in_child)
+def _load_library_again() -> None:
+    """Replaces the native library, whose threads have stayed in the parent, with a fresh copy.
+
+    The library and its dependencies keep those threads and their locks in static variables, which nothing can
+    reset. The dynamic linker treats a copy as another library.
+    """
+    global _needs_library, _library_copies
+    _library_copies += 1
+    with _unnamed_file() as copy, open(_native.__file__, "rb") as original:
+        shutil.copyfileobj(original, copy)
+        copy.flush()
+        # The linker also knows libraries by their path, and an ancestor may have had this descriptor.
+        path = f"/proc/self/fd/{'./' * _library_copies}{copy.fileno()}"
+        loader = importlib.machinery.ExtensionFileLoader(_native.__name__, path)
+        module = importlib.util.module_from_spec(
+            importlib.machinery.ModuleSpec(loader.name, loader, origin=path)
+        )
+        loader.exec_module(module)
+    vars(_native).update((name, item) for name, item in vars(module).items() if not name.startswith("__"))
+    vars(sys.modules["zms"])["Pending"] = _native.Pending
+    _records.register_native_classes()
+    _needs_library = False
+
+
+def _unnamed_file() -> BinaryIO:
+    # Builds of Python for an old C library, such as conda's, lack `memfd_create`.
+    return open(os.memfd_create("zms"), "wb") if hasattr(os, "memfd_create") else tempfile.TemporaryFile()
+
+
+os.register_at_fork(after_in_child=_reset_in_child)

@@ -1,12 +1,14 @@
 """Runs the handler and the assignment callback of a blocking subscription."""
 
+import math
 import threading
+import time
 from collections.abc import Callable
 from contextvars import copy_context
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from zms import _native
+from zms import _native, _process
 from zms._errors import logger, reason_of, to_native
 from zms._functions import NotRun, call
 from zms._records import AssignmentChange
@@ -44,8 +46,9 @@ class Threads:
             worker.close(reason_of(error))
 
     def _handle_all(self, handler: Function, worker: _native.Worker) -> None:
+        next_work = _greenlet_steps(worker) if _process.has_greenlets else worker.next
         failure = None
-        while (work := worker.next(failure)) is not None:
+        while (work := next_work(failure)) is not None:
             failure = None
             try:
                 self._context.copy().run(call, handler, work)
@@ -64,3 +67,19 @@ class Threads:
             assignment.finish(reason_of(error))
         else:
             assignment.finish(None)
+
+
+def _greenlet_steps(worker: _native.Worker) -> Callable[[tuple[str, str, float] | None], object]:
+    """Returns a replacement of `worker.next` that lets other greenlets run, and does not block the thread."""
+    woken = threading.Event()
+    worker.wake_through(_process.dispatchers["callbacks"].events, lambda *_: woken.set())
+
+    def next_work(failure: tuple[str, str, float] | None) -> object:
+        while isinstance(work := worker.next(failure), float):
+            failure = None
+            woken.wait(None if work == math.inf else work)
+            woken.clear()
+        time.sleep(0)
+        return work
+
+    return next_work

@@ -2,9 +2,10 @@
 
 from typing import Unpack
 
-from zms import _native, _process
+from zms import _native
 from zms._asyncio import AsyncClient
 from zms._blocking import Client, wait
+from zms._exit import prepare_process
 from zms._options import ConnectOptions
 
 __all__ = ["Sandbox"]
@@ -14,7 +15,7 @@ class Sandbox:
     """Starts a cluster for each name. They stop once the sandbox and its clients are unreachable."""
 
     def __init__(self, *clusters: str) -> None:
-        _process.prepare()
+        prepare_process()
         self._native = wait(_native.start_sandbox(clusters))
 
     def add_topic(self, topic: str, partitions: int, cluster: str) -> None:
@@ -31,8 +32,10 @@ class Sandbox:
 
     def connect(self, **options: Unpack[ConnectOptions]) -> Client:
         """Returns a new client of the sandbox."""
+        self._native.check_process()
         return Client(None, self._native, options)
 
     def connect_async(self, **options: Unpack[ConnectOptions]) -> AsyncClient:
         """Like `connect`, for asyncio."""
+        self._native.check_process()
         return AsyncClient(None, self._native, options)
