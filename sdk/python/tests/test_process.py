@@ -189,3 +189,141 @@ def test_confluent_kafka_works_in_the_same_process(first):
             other.flush()
     """
     assert run(script, before=f"import {first}") == (0, ["0", "None", "0"])
+
+
+@pytest.mark.parametrize("is_before", [True, False])
+def test_run_keeps_the_signal_handler_of_its_host(is_before):
+    script = f"""
+        async def main():
+            async with deploy().connect_async() as client:
+                subscription = await client.subscribe("billing", asyncio.sleep)
+                stopped = asyncio.Event()
+                loop = asyncio.get_running_loop()
+                host = lambda *_: loop.call_soon_threadsafe(stopped.set)
+                if {is_before}:
+                    signal.signal(signal.SIGTERM, host)
+                running = asyncio.create_task(subscription.run())
+                await subscription.ready()
+                if not {is_before}:
+                    signal.signal(signal.SIGTERM, host)
+                print("waiting")
+                await stopped.wait()
+            await running
+            print(signal.getsignal(signal.SIGTERM) is host)
+
+        asyncio.run(main())
+    """
+    assert run(script, signal.SIGTERM) == (0, ["True"])
+
+
+def test_wait_leaves_signals_alone():
+    script = """
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit(7))
+        subscription = deploy().connect().subscribe("billing", print)
+        print("waiting")
+        subscription.wait()
+    """
+    assert run(script, signal.SIGTERM) == (7, [])
+
+
+def test_sigterm_ends_a_program_with_an_ordinary_thread():
+    script = f"""
+        client = deploy().connect({LINGERING})
+        client.send_with("orders", b"", lambda receipt, error: print("stored", receipt.offset))
+        threading.Thread(target=threading.Event().wait).start()
+        print("waiting")
+        while True:
+            time.sleep(0.05)
+    """
+    assert run(script, signal.SIGTERM) == (143, ["stored", "0"])
+
+
+def test_sigterm_lets_an_async_handler_finish_without_run():
+    script = """
+        async def main():
+            async with deploy().connect_async() as client:
+
+                async def handle(delivery):
+                    print("waiting")
+                    while not delivery.is_cancelled():
+                        await asyncio.sleep(0.01)
+                    print("handled")
+
+                await client.send("orders", b"")
+                await client.subscribe("billing", handle)
+                await asyncio.Future()
+
+        asyncio.run(main())
+    """
+    assert run(script, signal.SIGTERM) == (143, ["handled"])
+
+
+@pytest.mark.parametrize("method", ["fork", "forkserver"])
+def test_a_child_that_ends_with_os_exit_flushes(method):
+    child = f"""
+client = deploy().connect({LINGERING})
+client.send_with("orders", b"", lambda receipt, error: print("stored", receipt.offset, flush=True))
+"""
+    script = f"""
+        import multiprocessing
+
+        process = multiprocessing.get_context("{method}").Process(target=exec, args=[{PRELUDE + child!r}, {{}}])
+        process.start()
+        process.join()
+        sys.exit(process.exitcode)
+    """
+    assert run(script) == (0, ["stored", "0"])
+
+
+def test_descendants_of_a_parent_with_only_closed_clients_can_connect():
+    script = """
+        import queue
+
+        for generation in range(3):
+            sandbox = deploy()
+            with sandbox.connect() as client:
+                deliveries = queue.SimpleQueue()
+                client.subscribe("billing", deliveries.put)
+                sending = client.send("orders", zms.Message(b""))
+                print(isinstance(sending, zms.Pending), isinstance(deliveries.get(), zms.Delivery))
+            if os.fork() != 0:
+                sys.exit(os.waitstatus_to_exitcode(os.wait()[1]))
+            try:
+                sandbox.connect()
+            except zms.ForkError:
+                print("refused")
+    """
+    assert run(script) == (0, ["True", "True", "refused"] * 3)
+
+
+def test_other_greenlets_run_while_a_subscription_or_a_send_waits():
+    script = """
+        import gevent
+
+        with deploy().connect(settings={"producer.properties.linger.ms": 1000}) as client:
+            handled = threading.Event()
+            client.subscribe("billing", lambda _: handled.set()).ready()
+            sending = client.send("orders", b"")
+            other = gevent.spawn(sending.done)
+            sending.result()
+            print(other.get(block=False))
+            handled.wait()
+    """
+    assert run(script, before="from gevent import monkey; monkey.patch_all()") == (0, ["False"])
+
+
+def test_a_patch_of_gevent_after_connect_is_refused():
+    script = """
+        client = deploy().connect()
+        from gevent import monkey
+
+        monkey.patch_thread()
+        try:
+            client.subscribe("billing", print)
+        except RuntimeError as error:
+            print("gevent" in str(error))
+        import posix
+
+        posix._exit(0)
+    """
+    assert run(script) == (0, ["True"])
