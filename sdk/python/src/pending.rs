@@ -39,11 +39,20 @@ struct State {
     is_done: bool,
     was_read: bool,
     listener: Option<(Queue, Function)>,
+    /// Gets a copy of a send's result.
+    observer: Option<(Queue, Function)>,
 }
 
 impl Slot {
     pub(crate) fn complete(&self, result: Result<Value, Failure>) {
         let mut state = self.state.lock();
+        if let Some((queue, function)) = state.observer.take() {
+            let copy = result.as_ref().map_err(Failure::clone).map(|value| match value {
+                Value::Receipt(receipt) => Value::Receipt(receipt.clone()),
+                _ => Value::None,
+            });
+            queue.push((function, copy));
+        }
         (state.result, state.is_done) = (Some(result), true);
         let listener = state.listener.take();
         drop(state);
@@ -151,6 +160,15 @@ impl Pending {
         } else {
             state.listener = Some((queue, function));
         }
+        Ok(())
+    }
+
+    /// Queues a call of `function` with the result of a send that has yet to start. That does not count as
+    /// reading the result.
+    #[pyo3(name = "_observe")]
+    fn observe(&self, py: Python<'_>, events: &Events, function: Py<PyAny>) -> PyResult<()> {
+        let observer = (Arc::clone(events.queue(py)?), Arc::new(function));
+        self.slot(py)?.state.lock().observer = Some(observer);
         Ok(())
     }
 

@@ -1,42 +1,9 @@
 """Signals, the interpreter's exit and forks, each in a process of its own."""
 
 import signal
-import subprocess
-import sys
-import textwrap
 
 import pytest
-from support import PATIENCE
-
-PRELUDE = """
-import asyncio, os, signal, sys, threading, time
-import zms, zms.testing
-
-# A shell starts a background job with SIGINT ignored, and children inherit that.
-if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
-    signal.signal(signal.SIGINT, signal.default_int_handler)
-
-def deploy():
-    sandbox = zms.testing.Sandbox("a")
-    sandbox.add_topic("orders", 1, "a")
-    sandbox.add_group("billing", "orders")
-    return sandbox
-"""
-LINGERING = 'settings={"producer.properties.linger.ms": 5000}'
-
-
-def run(script, stop_with=None, before=""):
-    """Returns the exit code and the words of the output. Sends `stop_with` after the first line."""
-    command = [sys.executable, "-u", "-c", before + PRELUDE + textwrap.dedent(script)]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
-        try:
-            if stop_with is not None:
-                assert process.stdout.readline() == "waiting\n"
-                process.send_signal(stop_with)
-            output, _ = process.communicate(timeout=PATIENCE)
-        finally:
-            process.kill()
-    return process.returncode, output.split()
+from programs import LINGERING, PRELUDE, run
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
@@ -267,7 +234,8 @@ client.send_with("orders", b"", lambda receipt, error: print("stored", receipt.o
     script = f"""
         import multiprocessing
 
-        process = multiprocessing.get_context("{method}").Process(target=exec, args=[{PRELUDE + child!r}, {{}}])
+        context = multiprocessing.get_context("{method}")
+        process = context.Process(target=exec, args=[{PRELUDE + child!r}, {{}}])
         process.start()
         process.join()
         sys.exit(process.exitcode)

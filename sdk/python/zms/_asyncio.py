@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Generator, Iterable
 from functools import partial
 from typing import Any, Self, Unpack
 
-from zms import _native, _process
+from zms import _native, _process, _tracing
 from zms._errors import SendError, ShutdownError
 from zms._exit import prepare_process
 from zms._functions import check_handler
@@ -19,6 +19,7 @@ from zms._options import (
     SubscribeOptions,
     checked_batch,
     checked_callback,
+    checked_partitions,
     position,
     start_connecting,
     subscription_settings,
@@ -79,6 +80,9 @@ class AsyncClient:
 
     async def _send(self, topic: str, value: Value, key: Key, headers: Headers, callback: Callback) -> None:
         native = self._handle()
+        if _tracing.is_enabled():
+            value, callback = _tracing.start_send(topic, value, key, headers, callback)
+            key = headers = None
         previous = self._last_waiting.get(topic)
         admission = None
         if previous is None and (admission := native.send(topic, value, key, headers, callback)) is None:
@@ -221,11 +225,11 @@ class AsyncSubscription:
 
     def pause(self, partitions: Iterable[int] | None = None) -> None:
         """Stops fetching these partitions, or all. The member still handles the messages that it has."""
-        self._native.set_paused(None if partitions is None else list(partitions), True)
+        self._native.set_paused(checked_partitions(partitions), True)
 
     def resume(self, partitions: Iterable[int] | None = None) -> None:
         """Undoes a `pause` with the same argument."""
-        self._native.set_paused(None if partitions is None else list(partitions), False)
+        self._native.set_paused(checked_partitions(partitions), False)
 
     async def seek(self, partition: int, to: Position, *, topic: str | None = None) -> int:
         """Moves one of the member's partitions to an offset, a time, "earliest" or "latest".
@@ -235,7 +239,7 @@ class AsyncSubscription:
         return await self._events.wait(self._native.seek(topic, partition, position(to)))
 
     async def shutdown(self, timeout: float = SHUTDOWN_TIMEOUT) -> None:
-        """Waits for the running handlers, commits, and leaves the group. A handler's call only starts that."""
+        """Waits for the running handlers, commits and leaves the group. A handler only starts that."""
         stopping = self._native.shutdown(timeout)
         if not self._is_in_handler():
             await self._events.wait(stopping)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, Self, TypeVar, Unpack
 
-from zms import _native, _process
+from zms import _native, _process, _tracing
 from zms._errors import SendError, ShutdownError
 from zms._exit import prepare_process
 from zms._functions import check_handler
@@ -19,6 +19,7 @@ from zms._options import (
     SubscribeOptions,
     checked_batch,
     checked_callback,
+    checked_partitions,
     position,
     start_connecting,
     subscription_settings,
@@ -57,6 +58,10 @@ class Client:
     def send(self, topic: str, value: Value, *, key: Key = None, headers: Headers = None) -> Pending[Receipt]:
         """Starts a send, and waits only while the send buffer is full. Call `result()` for the receipt."""
         sending: Pending[Receipt] = _native.Pending()
+        if _tracing.is_enabled():
+            value, end_span = _tracing.start_send(topic, value, key, headers, None)
+            key = headers = None
+            sending._observe(self._callbacks.events, end_span)
         admission = self._native.send(topic, value, key, headers, sending)
         if admission is not None:
             wait(admission)
@@ -69,7 +74,11 @@ class Client:
 
         The callbacks of a process run on one thread, so they should not block.
         """
-        admission = self._native.send(topic, value, key, headers, checked_callback(callback))
+        callback = checked_callback(callback)
+        if _tracing.is_enabled():
+            value, callback = _tracing.start_send(topic, value, key, headers, callback)
+            key = headers = None
+        admission = self._native.send(topic, value, key, headers, callback)
         if admission is not None:
             wait(admission)
 
@@ -127,8 +136,7 @@ class Client:
         self, group: str, handler: Callable[[Any], object], batch: int | None, options: SubscribeOptions
     ) -> "Subscription":
         check_handler(handler, "the handler", may_be_async=False)
-        # This refuses a process that gevent has patched since it connected.
-        _process.start()
+        _process.check_threads()
         threads = Threads(group, self._callers)
         start_call = None
         if (callback := options.get("on_assignment")) is not None:
@@ -164,11 +172,11 @@ class Subscription:
 
     def pause(self, partitions: Iterable[int] | None = None) -> None:
         """Stops fetching these partitions, or all. The member still handles the messages that it has."""
-        self._native.set_paused(None if partitions is None else list(partitions), True)
+        self._native.set_paused(checked_partitions(partitions), True)
 
     def resume(self, partitions: Iterable[int] | None = None) -> None:
         """Undoes a `pause` with the same argument."""
-        self._native.set_paused(None if partitions is None else list(partitions), False)
+        self._native.set_paused(checked_partitions(partitions), False)
 
     def seek(self, partition: int, to: Position, *, topic: str | None = None) -> int:
         """Moves one of the member's partitions to an offset, a time, "earliest" or "latest".
@@ -178,7 +186,7 @@ class Subscription:
         return wait(self._native.seek(topic, partition, position(to)))
 
     def shutdown(self, timeout: float = SHUTDOWN_TIMEOUT) -> None:
-        """Waits for the running handlers, commits, and leaves the group. A handler's call only starts that."""
+        """Waits for the running handlers, commits and leaves the group. A handler only starts that."""
         stopping = self._native.shutdown(timeout)
         if not self._is_in_handler():
             stopping.result()

@@ -113,15 +113,20 @@ def reason_of(error: BaseException) -> str:
     return text.encode(errors="backslashreplace").decode()
 
 
+def ending_of(error: BaseException) -> str:
+    """Returns what a handler asks for with this exception."""
+    if isinstance(error, PermanentError):
+        return "permanent"
+    return "dead_letter" if isinstance(error, DeadLetter) else "retry"
+
+
 def to_native(error: BaseException, work: Any) -> tuple[str, str, float]:
     """Returns the kind, reason and delay of a failed attempt at `work`, which is a delivery or a batch."""
     reason = reason_of(error)
     if isinstance(error, RetryAfter):
         return "retry_after", reason, error.seconds
-    if isinstance(error, PermanentError):
-        return "permanent", reason, 0.0
-    if isinstance(error, DeadLetter):
-        return "dead_letter", reason, 0.0
+    if (ending := ending_of(error)) != "retry":
+        return ending, reason, 0.0
     first = work[0] if isinstance(work, list) else work
     names = "group", "cluster", "topic", "partition", "offset", "attempt"
     extra = {"zms": {name: str(getattr(first, name)) for name in names}}

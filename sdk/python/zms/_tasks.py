@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine, Generator
 from contextvars import Context, copy_context
 from typing import Any
 
-from zms import _native
+from zms import _native, _tracing
 from zms._errors import logger, reason_of, to_native
 from zms._functions import NotRun, call_async
 from zms._loop import LoopEvents
@@ -80,7 +80,8 @@ class Tasks:
                 continue
             limit = None if timeout is None else _Limit(task, timeout)
             try:
-                await _in_context(self._context.copy(), call_async(handler, work))
+                call = _tracing.call_traced_async if _tracing.is_enabled() else call_async
+                await _in_context(self._context.copy(), call(handler, work))
             except (KeyboardInterrupt, SystemExit, GeneratorExit, NotRun):
                 raise
             except asyncio.CancelledError as error:

@@ -8,7 +8,7 @@ from contextvars import copy_context
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from zms import _native, _process
+from zms import _native, _process, _tracing
 from zms._errors import logger, reason_of, to_native
 from zms._functions import NotRun, call
 from zms._records import AssignmentChange
@@ -51,7 +51,9 @@ class Threads:
         while (work := next_work(failure)) is not None:
             failure = None
             try:
-                self._context.copy().run(call, handler, work)
+                self._context.copy().run(
+                    _tracing.call_traced if _tracing.is_enabled() else call, handler, work
+                )
             except NotRun:
                 raise
             except BaseException as error:
