@@ -6,3 +6,4 @@
 mod manual;
 mod mixed_group;
 mod programs;
+mod recipes;
