@@ -1,5 +1,5 @@
 name: Prepare
-description: Selects the versions of Rust and Java that the tests use, and allows network namespaces.
+description: Selects the versions of Rust, Java and Python that the tests use, and allows network namespaces.
 
 runs:
   using: composite
@@ -9,6 +9,11 @@ runs:
         distribution: temurin
         java-version: 17
         cache: maven
+    - uses: actions/setup-python@v5
+      with:
+        python-version: |
+          3.14
+          3.11
     # A newer clippy can have new lints, so the version is fixed.
     - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
       shell: bash
