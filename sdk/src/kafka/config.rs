@@ -173,8 +173,11 @@ impl ClientSettings {
         };
         match features::missing(error) {
             Some("gssapi") => {
-                format!("{reason}; set another sasl.mechanism, or rebuild with the cargo feature `gssapi`")
+                format!(
+                    "{reason}; set another sasl.mechanism, or, in Rust, rebuild with the cargo feature `gssapi`"
+                )
             }
+            Some("oidc") => format!("{reason}; in Rust, rebuild with the cargo feature `oidc`"),
             Some(feature) => format!("{reason}; rebuild with the cargo feature `{feature}`"),
             None => reason,
         }
