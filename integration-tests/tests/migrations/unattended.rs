@@ -9,7 +9,7 @@ use zms_integration_tests::{
     wait::await_that,
 };
 
-use crate::pools::moved_topics;
+use crate::{HEAVY, pools::moved_topics};
 
 /// Only `a` and `b` are in the pool, and `b` has room for everything.
 fn pool_of(a: KafkaBuilder, b: KafkaBuilder) -> Pool {
@@ -37,6 +37,7 @@ fn kept(report: &Value) -> Value {
 
 #[test]
 fn it_moves_what_our_clients_use_and_retires_what_nobody_needs() {
+    let _turn = HEAVY.blocking_lock();
     let pool = pool_of(KafkaCluster::builder(), KafkaCluster::builder());
     let fixture = &pool.fixture;
     let a = &pool.clusters[0];
@@ -78,6 +79,7 @@ fn it_moves_what_our_clients_use_and_retires_what_nobody_needs() {
 
 #[test]
 fn it_does_not_wait_for_a_migration_that_cannot_end() {
+    let _turn = HEAVY.blocking_lock();
     let pool = pool_of(KafkaCluster::builder(), KafkaCluster::builder());
     let fixture = &pool.fixture;
     create(&pool, &["orders"]);
@@ -92,6 +94,7 @@ fn it_does_not_wait_for_a_migration_that_cannot_end() {
 
 #[test]
 fn it_promises_no_retirement_on_brokers_without_a_fence() {
+    let _turn = HEAVY.blocking_lock();
     let old = || KafkaCluster::builder().version(KafkaVersion::V2_2);
     let pool = pool_of(old(), old());
     create(&pool, &["first", "second"]);
@@ -103,6 +106,7 @@ fn it_promises_no_retirement_on_brokers_without_a_fence() {
 
 #[test]
 fn the_differences_between_its_clusters_are_reported_and_respected() {
+    let _turn = HEAVY.blocking_lock();
     let a = KafkaCluster::builder().property("delete.topic.enable", "false");
     let pool = pool_of(a, KafkaCluster::builder().property("log.retention.hours", "1"));
     let fixture = &pool.fixture;
@@ -128,6 +132,7 @@ fn the_differences_between_its_clusters_are_reported_and_respected() {
 
 #[test]
 fn a_share_group_keeps_the_records_that_it_may_not_have_read() {
+    let _turn = HEAVY.blocking_lock();
     let sharing = KafkaCluster::builder()
         .property("group.share.enable", "true")
         .property("share.coordinator.state.topic.replication.factor", "1")
@@ -152,6 +157,7 @@ fn a_share_group_keeps_the_records_that_it_may_not_have_read() {
 
 #[test]
 fn a_skipped_group_keeps_its_backlog_through_a_second_migration() {
+    let _turn = HEAVY.blocking_lock();
     let pool = Pool::start([(); 3].map(|()| KafkaCluster::builder()), "");
     let fixture = &pool.fixture;
     create(&pool, &["orders"]);
