@@ -119,7 +119,7 @@ pub enum Fault {
     WorkerLost {
         /// The group.
         group: GroupName,
-        /// What has ended the worker.
+        /// The reason why the worker has ended.
         reason: String,
     },
 }

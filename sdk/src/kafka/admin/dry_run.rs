@@ -1,4 +1,4 @@
-//! What an admin client keeps while it serves a single dry run of many migrations.
+//! The cache of an admin client that serves a single dry run of many migrations.
 //!
 //! The checks of one topic would otherwise request its metadata and its configs again and again, and connect
 //! a new consumer to sample its records. A running migration must see every change, so its client keeps
