@@ -1,10 +1,14 @@
-//! Resource usage of a process.
+//! Resource usage of a process, and a lock for the tests that use the most.
 
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+
+/// Held by the tests that start three brokers or keep two cores busy. Beside each other, they make the
+/// brokers of every running test time out.
+pub static HEAVY: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// A snapshot of a process's threads, sockets and memory.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]

@@ -23,7 +23,3 @@ mod unattended;
 mod under_load;
 mod verification;
 mod versions;
-
-/// Held by the tests that start three brokers or keep two cores busy. Beside each other, they make the
-/// brokers of every running test time out.
-static HEAVY: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());

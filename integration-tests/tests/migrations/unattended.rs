@@ -5,11 +5,12 @@ use zms_integration_tests::{
     cli::{Background, Pool, QUICK, assert_contains, assert_found, check},
     java,
     kafka::{PlainRecord, write_records},
+    resources::HEAVY,
     services::{KafkaBuilder, KafkaCluster, KafkaVersion},
     wait::await_that,
 };
 
-use crate::{HEAVY, pools::moved_topics};
+use crate::pools::moved_topics;
 
 /// Only `a` and `b` are in the pool, and `b` has room for everything.
 fn pool_of(a: KafkaBuilder, b: KafkaBuilder) -> Pool {

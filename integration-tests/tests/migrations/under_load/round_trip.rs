@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use zms_integration_tests::deployment::Deployment;
 use zms_integration_tests::migration::{Load, migrate_back_and_forth};
+use zms_integration_tests::resources::HEAVY;
 
 use super::program;
 
@@ -12,7 +13,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(10);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn round_trip_has_no_loss_duplicates_reordering_or_failed_sends() {
-    let _turn = crate::HEAVY.lock().await;
+    let _turn = HEAVY.lock().await;
     let deployment = Deployment::shared().await;
     let load = Load { producers: 4, rate: 400, groups: 2, members: 2 };
     let report = migrate_back_and_forth(program(), &deployment, load, 2).await;
