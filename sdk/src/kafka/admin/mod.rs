@@ -1,6 +1,7 @@
 //! The admin client, which also serves the migration coordinator.
 
 mod brokers;
+mod creation;
 mod dry_run;
 mod end_offsets;
 mod group_requests;
@@ -35,12 +36,12 @@ use self::{
     dry_run::DryRunCache,
     group_requests::GroupClient,
     latency::Latency,
-    throttle::{CreationClient, Throttle, Waiting},
+    throttle::{CreationClient, Throttle},
 };
 use super::{
     config::ClientSettings,
     connection::ConnectionMonitor,
-    error::{NO_RESPONSE, failure, from_client_error, from_code, in_context, is_coordinator_change, other},
+    error::{NO_RESPONSE, failure, from_code, in_context, is_coordinator_change, other},
     ffi::{
         self, AdminClient, Client, ClusterRight, ConfigEntry, Consumer, ErrorCode, PartitionMetadata,
         Resource, alter_group_offsets, deadline, drop_in_background, fetch_group_offsets, remaining,
@@ -284,25 +285,7 @@ impl ClusterAdmin for KafkaAdmin {
     }
 
     fn create_topic(&self, topic: &NewTopic, timeout: Duration) -> Result<(), EngineError> {
-        let deadline = deadline(timeout);
-        let create = |topic: &NewTopic| {
-            self.request_creation(remaining(deadline), Waiting::Before, |client, left| {
-                ffi::create_topic(client, topic, false, left).map_err(|error| {
-                    let error = from_client_error(&error);
-                    failure(error.kind, format!("topic {}: {error}", topic.topic))
-                })
-            })
-        };
-        match create(topic) {
-            // Before Kafka 2.4 a request cannot leave the replication factor to the brokers.
-            Err(error) if error.kind == FailureKind::Unsuited && topic.replication.is_none() => {
-                let replication = Some(self.default_replication(remaining(deadline))?);
-                create(&NewTopic { replication, ..topic.clone() })
-            }
-            result => result,
-        }?;
-        self.await_existence(&topic.topic, true, remaining(deadline));
-        Ok(())
+        self.create(topic, timeout).map_err(|failed| failed.error)
     }
 
     fn has_messages(

@@ -27,7 +27,7 @@ use self::{
     fence_support::available_fences,
     member::{StartOffsets, commit_as_member, standby::join_as_standby},
     partitions::ensure_partitions,
-    queries::{committed_offsets, ensure_topic, group_consumers, partition_ends, topic_facts},
+    queries::{committed_offsets, group_consumers, partition_ends, topic_facts},
     topic_config::{read_topic_config, validate_topic},
     version::oldest_broker_version,
     write_fence::{close_topic, remove_fence, reopen_topic, set_fence, validate_fence_removal, write_state},
@@ -125,7 +125,7 @@ impl MigrationClient for KafkaAdmin {
         validate_only: bool,
         timeout: Duration,
     ) -> Result<Option<()>, EngineError> {
-        let request = if validate_only { validate_topic } else { ensure_topic };
+        let request = if validate_only { validate_topic } else { Self::ensure_topic };
         request(self, topic, timeout).map(Some)
     }
 
@@ -204,7 +204,7 @@ impl MigrationClient for KafkaAdmin {
                     .map_err(|_| failure(FailureKind::Other, "the partition count is out of range"))?;
                 let settings = settings.clone();
                 let topic = NewTopic { topic: topic.clone(), partitions, replication: None, settings };
-                ensure_topic(self, &topic, timeout)
+                self.ensure_topic(&topic, timeout)
             }
             BrokerAction::Close { .. } => close_topic(self, topic, timeout),
             BrokerAction::Open { previous, .. } => reopen_topic(self, topic, previous.as_deref(), timeout),

@@ -9,7 +9,7 @@ use zms_core::{
 };
 
 use crate::{
-    engine::{ClusterAdmin, CommittedOffset, EngineError, NewTopic, TopicInfo},
+    engine::{ClusterAdmin, CommittedOffset, EngineError, TopicInfo},
     kafka::{
         admin::KafkaAdmin,
         ffi::{self, End},
@@ -96,26 +96,6 @@ pub(super) fn group_consumers(
     let mut names = group_members(admin, group, Some(topic), timeout)?.names;
     names.retain(|name| !name.starts_with(&format!("{MIGRATION_CLIENT_ID} at ")));
     Ok(GroupMembers { count: names.len(), names })
-}
-
-/// Creates a topic unless it exists, or another client creates it concurrently.
-pub(super) fn ensure_topic(
-    admin: &KafkaAdmin,
-    new_topic: &NewTopic,
-    timeout: Duration,
-) -> Result<(), EngineError> {
-    // Each request has its own timeout, because a quota may delay the one before it.
-    let exists = || admin.topic(&new_topic.topic, timeout).map(|found| found.is_some());
-    if exists()? {
-        return Ok(());
-    }
-    match admin.create_topic(new_topic, timeout) {
-        Err(error) if exists().unwrap_or(false) => {
-            tracing::debug!(topic = %new_topic.topic, %error, "another client has created the topic");
-            Ok(())
-        }
-        created => created,
-    }
 }
 
 pub(super) fn partition_count(topic: &TopicInfo) -> usize {
