@@ -62,3 +62,26 @@ async def test_a_failed_assignment_callback_is_repeated_before_any_handler(sandb
         await eventually_async(lambda: "handled" in events)
     assigned, revoked = (zms.AssignmentChange(kind, "a", "orders", [0]) for kind in ["assigned", "revoked"])
     assert events == [assigned, assigned, "handled", revoked]
+
+
+@in_loop
+async def test_a_timeout_and_a_seek_work_beside_a_retry_topic(sandbox):
+    sandbox.add_topic("retry.billing", 18, "a")
+    sandbox.add_group("retry.billing", "retry.billing")
+    calls = []
+
+    async def handle(delivery):
+        calls.append(delivery.attempt)
+        # The first attempt and its retry time out.
+        if len(calls) < 3:
+            await asyncio.Event().wait()
+
+    async with sandbox.connect_async() as client:
+        await client.send("orders", b"")
+        subscription = await client.subscribe(
+            "billing", handle, timeout=0.05, backoff=0.01, attempts=5, retry_topic=True, exhausted="skip"
+        )
+        await eventually_async(lambda: len(calls) == 3)
+        assert await subscription.seek(0, 0) == 0
+        await eventually_async(lambda: len(calls) == 4)
+    assert calls == [1, 2, 3, 1]
