@@ -122,6 +122,12 @@ impl ClientSettings {
         self
     }
 
+    /// Gives a helper the fetch wait time of the SDK's consumers.
+    pub(super) fn with_short_fetch_wait(mut self) -> Self {
+        self.put_all([FETCH_WAIT]);
+        self
+    }
+
     /// Reports an offset that is out of range as an error.
     pub(super) fn without_offset_reset(mut self) -> Self {
         self.put("auto.offset.reset", "error");

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use rdkafka::TopicPartitionList;
 use zms_core::metadata::name::TopicName;
 
+use super::KafkaAdmin;
 use crate::{
     engine::{EngineError, FailureKind},
     kafka::{
@@ -20,16 +21,16 @@ const BY_NAME: usize = 8;
 
 /// Returns a result for each of `topics`, in order. `timeout` applies to each request.
 pub(super) fn end_offsets(
-    client: &Client,
+    admin: &KafkaAdmin,
     topics: &[TopicName],
     timeout: Duration,
 ) -> Result<Vec<Result<Vec<i64>, EngineError>>, EngineError> {
-    let counts = partition_counts(client, topics, timeout)?;
+    let counts = partition_counts(admin, topics, timeout)?;
     let mut partitions = Vec::new();
     for (topic, count) in &counts {
         partitions.extend((0..*count.as_ref().unwrap_or(&0)).map(|partition| (*topic, partition)));
     }
-    let found = list_offsets(client, &partitions, End::High, timeout)?;
+    let found = list_offsets(admin.client(), &partitions, End::High, timeout)?;
     let offsets = |topic: &TopicName| {
         let offset = |partition| match found.get(&(topic.to_string(), partition)) {
             Some(entry) if entry.error != ErrorCode::NO_ERROR => Err(from_code(entry.error)),
@@ -67,26 +68,26 @@ pub(super) fn list_offsets(
 }
 
 fn partition_counts<'a>(
-    client: &Client,
+    admin: &KafkaAdmin,
     topics: &'a [TopicName],
     timeout: Duration,
 ) -> Result<BTreeMap<&'a str, Result<i32, EngineError>>, EngineError> {
-    let all = (topics.len() > BY_NAME).then(|| ffi::partition_counts(client, timeout));
+    let all = (topics.len() > BY_NAME).then(|| ffi::partition_counts(admin.client(), timeout));
     let all = all.transpose().map_err(from_code)?;
     let mut counts = BTreeMap::new();
-    for topic in topics.iter().map(TopicName::as_str) {
-        let count = match all.as_ref().map(|all| all.get(topic)) {
+    for topic in topics {
+        let count = match all.as_ref().map(|all| all.get(topic.as_str())) {
             Some(Some(count)) => count.map_err(from_code),
             Some(None) => {
                 let reason = format!("topic {topic} does not exist, or this identity lacks Describe on it");
                 Err(failure(FailureKind::UnknownTopic, reason))
             }
-            None => match ffi::topic_partitions(client, topic, timeout).map_err(from_code) {
+            None => match admin.overview(topic, timeout).map_err(from_code) {
                 Err(error) if error.kind == FailureKind::Unreachable => return Err(error),
-                result => result.map(|partitions| i32::try_from(partitions.len()).unwrap_or(i32::MAX)),
+                result => result.map(|it| i32::try_from(it.partitions.len()).unwrap_or(i32::MAX)),
             },
         };
-        counts.insert(topic, count);
+        counts.insert(topic.as_str(), count);
     }
     Ok(counts)
 }

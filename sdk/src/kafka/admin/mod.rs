@@ -315,6 +315,9 @@ impl ClusterAdmin for KafkaAdmin {
     }
 
     fn access(&self, topic: &TopicName, timeout: Duration) -> Result<TopicAccess, EngineError> {
+        if self.lacks_authorizer() {
+            return Ok(TopicAccess::Unchecked);
+        }
         let deadline = deadline(timeout);
         let acls = self
             .request(timeout, |client, left| topic_acls(client, topic.as_str(), left).map_err(from_code))?;
@@ -325,7 +328,10 @@ impl ClusterAdmin for KafkaAdmin {
         let settings = self.broker_settings(remaining(deadline))?;
         let authorizer = settings.iter().find_map(|broker| broker.settings.get("authorizer.class.name"));
         match authorizer.map(String::as_str) {
-            Some("") => Ok(TopicAccess::Unchecked),
+            Some("") => {
+                self.note_missing_authorizer();
+                Ok(TopicAccess::Unchecked)
+            }
             Some(_) if self.may_describe_cluster(remaining(deadline))? => Ok(TopicAccess::Acls(acls)),
             _ => Err(from_code(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)),
         }
@@ -335,12 +341,16 @@ impl ClusterAdmin for KafkaAdmin {
         let deadline = deadline(timeout);
         let partitions: Vec<i32> = (0..self.existing_topic(topic, timeout)?.partitions).collect();
         self.request(remaining(deadline), |client, left| {
-            log_ranges(client, topic.as_str(), &partitions, left)
+            let deadline = ffi::deadline(left);
+            match self.ends_read_ahead(topic, left) {
+                Some(ends) => Ok(ends.iter().map(|it| LogRange { low: it.start, high: it.high }).collect()),
+                None => log_ranges(client, topic.as_str(), &partitions, remaining(deadline)),
+            }
         })
     }
 
     fn end_offsets(&self, topics: &[TopicName], timeout: Duration) -> Vec<Result<Vec<i64>, EngineError>> {
-        self.request(timeout, |client, left| end_offsets::end_offsets(client, topics, left))
+        self.request(timeout, |_, left| end_offsets::end_offsets(self, topics, left))
             .unwrap_or_else(|error| vec![Err(error); topics.len()])
     }
 

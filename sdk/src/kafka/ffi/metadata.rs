@@ -52,21 +52,53 @@ pub(crate) fn topic_overview(
     timeout: Duration,
 ) -> Result<TopicOverview, ErrorCode> {
     let metadata = Metadata::fetch(client, Some(topic), timeout)?;
+    Ok(TopicOverview { partitions: partitions(&metadata, topic)?, brokers: responder_first(&metadata) })
+}
+
+/// Overviews or errors by topic.
+pub(crate) type Overviews = BTreeMap<String, Result<TopicOverview, ErrorCode>>;
+
+/// Fetches the overview of every topic that this client may describe.
+pub(crate) fn topic_overviews(
+    client: &Client<impl ClientContext>,
+    timeout: Duration,
+) -> Result<Overviews, ErrorCode> {
+    let metadata = Metadata::fetch(client, None, timeout)?;
+    let brokers = responder_first(&metadata);
+    let overview = |partitions| TopicOverview { partitions, brokers: brokers.clone() };
+    // SAFETY: the array has the stated length and lives as long as the response.
+    Ok(unsafe {
+        let topics = pointers((*metadata.0).topics, (*metadata.0).topic_cnt);
+        topics.map(|it| (text((*it).topic), partitions_of(it).map(overview))).collect()
+    })
+}
+
+fn responder_first(metadata: &Metadata) -> Vec<i32> {
     // SAFETY: the response is alive.
     let responder = unsafe { (*metadata.0).orig_broker_id };
-    let mut brokers = brokers(&metadata);
+    let mut brokers = brokers(metadata);
     brokers.sort_by_key(|broker| *broker != responder);
-    Ok(TopicOverview { partitions: partitions(&metadata, topic)?, brokers })
+    brokers
 }
 
 fn partitions(metadata: &Metadata, topic: &str) -> Result<Vec<PartitionMetadata>, ErrorCode> {
-    // SAFETY: the arrays have the stated lengths and live as long as the response. No `err` field is read as an enum.
+    // SAFETY: the array has the stated length and lives as long as the response.
     unsafe {
         let mut topics = pointers((*metadata.0).topics, (*metadata.0).topic_cnt);
-        let found =
-            topics.find(|it| text((**it).topic) == topic).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
-        succeeded(ErrorCode::read(&raw const (*found).err))?;
-        let partitions = pointers((*found).partitions, (*found).partition_cnt);
+        let found = topics.find(|it| text((**it).topic) == topic);
+        partitions_of(found.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?)
+    }
+}
+
+/// # Safety
+/// `topic` must belong to a response that is alive.
+unsafe fn partitions_of(
+    topic: *const sys::rd_kafka_metadata_topic,
+) -> Result<Vec<PartitionMetadata>, ErrorCode> {
+    // SAFETY: by contract. The array has the stated length, and no `err` field is read as an enum.
+    unsafe {
+        succeeded(ErrorCode::read(&raw const (*topic).err))?;
+        let partitions = pointers((*topic).partitions, (*topic).partition_cnt);
         Ok(partitions
             .map(|it| PartitionMetadata {
                 id: (*it).id,

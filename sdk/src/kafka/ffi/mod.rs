@@ -73,8 +73,8 @@ pub(super) use self::{
     inventory::{group_names, inspect_group, protocol_types},
     list::{End, ListEntry, LogEnds, entries, position, request_log_ends, watermarks},
     metadata::{
-        PartitionMetadata, TopicOverview, broker_ids, footprint, partition_counts, ping, topic_overview,
-        topic_partitions,
+        Overviews, PartitionMetadata, TopicOverview, broker_ids, footprint, partition_counts, ping,
+        topic_overview, topic_overviews, topic_partitions,
     },
     partitioner::{NativePartitioner, PartitionerContext},
     partitions::create_partitions,

@@ -141,6 +141,15 @@ impl Context<'_> {
         }
     }
 
+    /// Reads the source's high watermarks, which takes fewer requests than [`read_ends`](Self::read_ends).
+    pub(super) async fn read_high_watermarks(&self) -> Result<Vec<i64>, String> {
+        let topics = [self.topic.clone()];
+        let read = self.clusters.query(self.source, move |client, timeout| {
+            client.admin().and_then(|admin| admin.end_offsets(&topics, timeout).pop()).transpose()
+        });
+        read.await.map_err(|error| error.reason)?.ok_or_else(|| "the engine does not report them".to_owned())
+    }
+
     /// Returns the offset of the first record of at most this age, for each partition of the source that has one.
     pub(super) async fn written_within(&self, age: Duration) -> Result<BTreeMap<i32, i64>, String> {
         let since = Duration::from_millis(self.shared.now().unix_ms).saturating_sub(age);

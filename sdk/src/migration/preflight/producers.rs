@@ -96,11 +96,11 @@ pub(super) async fn observe(context: &Context<'_>) -> Result<Activity, String> {
         sleep(POLL_INTERVAL).await;
         let is_over =
             !has_recent || Instant::now() >= deadline || context.written_within(SILENCE).await?.is_empty();
-        let now = context.read_ends(context.source).await?;
+        let now = context.read_high_watermarks().await?;
         if context.registrations(&path::topic(context.topic)).await.is_some_and(|it| !it.is_empty()) {
             return Ok(Activity::Registered);
         }
-        if now.iter().zip(&before).any(|(now, before)| now.high > before.high) {
+        if now.iter().zip(&before).any(|(now, before)| *now > before.high) {
             return Ok(Activity::Ongoing);
         }
         if is_over {

@@ -77,10 +77,15 @@ pub(super) fn config_fence(
 
 fn acl_fence(admin: &KafkaAdmin, topic: &TopicName, timeout: Duration) -> Availability<AclFence> {
     let client = admin.client();
-    let permitted = FenceAcl::Probe.delete(client, topic.as_str(), timeout);
+    let permitted = if admin.lacks_authorizer() {
+        Err(ErrorCode::SECURITY_DISABLED)
+    } else {
+        FenceAcl::Probe.delete(client, topic.as_str(), timeout)
+    };
     match permitted.and_then(|()| check_acls_are_visible(admin, topic, timeout)) {
         Ok(()) => {}
         Err(ErrorCode::SECURITY_DISABLED) => {
+            admin.note_missing_authorizer();
             return Ok(Err("the ACL fence needs an authorizer, and the brokers have none".to_owned()));
         }
         Err(code) => return refusal(code, "the ACL fence", "Alter and Describe on the cluster"),

@@ -13,7 +13,7 @@ use zms_core::{
 };
 
 use super::{
-    log_scan::{logs_end_at, open_reader},
+    log_scan::{has_gaps, logs_end_at},
     queries::partition_ends,
 };
 use crate::{
@@ -24,9 +24,8 @@ use crate::{
     },
     kafka::{
         admin::KafkaAdmin,
-        config::ClientSettings,
-        error::{from_client_error, from_code},
-        ffi::{self, ErrorCode, deadline, remaining},
+        error::from_code,
+        ffi::{self, ErrorCode},
         metadata::topic_info,
         offsets::position_list,
     },
@@ -78,6 +77,9 @@ impl Inspector for KafkaAdmin {
     fn has_write_fence(&self, topic: &TopicName, timeout: Duration) -> Result<bool, EngineError> {
         if is_fence_config(&self.topic_settings(topic, timeout)?) {
             return Ok(true);
+        }
+        if self.lacks_authorizer() {
+            return Ok(false);
         }
         let acls = self.request(timeout, |client, left| {
             ffi::topic_acls(client, topic.as_str(), left).map_err(from_code)
@@ -147,45 +149,7 @@ impl Inspector for KafkaAdmin {
         timeout: Duration,
     ) -> Result<bool, EngineError> {
         let timeout = timeout.saturating_add(self.latency.allowance());
-        let deadline = deadline(timeout);
-        let starts = ranges.iter().map(|(partition, range)| (*partition, range.start));
-        let reader = match self.idle_reader() {
-            Some(reader) => {
-                reader.assign(&position_list(topic.as_str(), starts)?).map_err(from_code)?;
-                reader
-            }
-            None => open_reader(self, topic, ClientSettings::read_committed, starts, timeout)?,
-        };
-        let mut unread = ranges.clone();
-        while unread.values().any(|range| !range.is_empty()) {
-            let left = remaining(deadline);
-            if left.is_zero() {
-                return Err(self.name_cluster(&from_code(ErrorCode::OPERATION_TIMED_OUT), timeout));
-            }
-            match reader.poll(left, |record| (record.partition(), record.offset())) {
-                Some(Ok((partition, offset))) => {
-                    let expected = unread.get_mut(&partition).and_then(Iterator::next);
-                    if expected.is_some_and(|expected| expected < offset) {
-                        return Ok(true);
-                    }
-                }
-                // A marker at the end of the log only shows in the consumer's position.
-                Some(Err(error)) if error.code == ErrorCode::PARTITION_EOF => {
-                    let position = |partition| ffi::position(reader.client(), topic.as_str(), partition);
-                    if unread.iter().any(|(at, range)| !range.is_empty() && position(*at) > Some(range.start))
-                    {
-                        return Ok(true);
-                    }
-                }
-                // The reader never joins its group.
-                Some(Err(error)) if error.code.known() != Some(Code::GroupAuthorizationFailed) => {
-                    return Err(from_client_error(&error));
-                }
-                _ => {}
-            }
-        }
-        self.release_reader(reader);
-        Ok(false)
+        has_gaps(self, topic, ranges, timeout)
     }
 
     fn may_write(&self, topic: &TopicName, timeout: Duration) -> Result<Option<bool>, EngineError> {

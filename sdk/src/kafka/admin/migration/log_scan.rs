@@ -1,22 +1,22 @@
-//! Checks whether an offset range holds a record. Compaction, aborted transactions and transaction markers leave offsets
+//! Checks which offsets hold a record. Compaction, aborted transactions and transaction markers leave offsets
 //! without one.
 
 use std::{
+    collections::BTreeMap,
     ops::Range,
     time::{Duration, Instant},
 };
 
-use rdkafka::client::DefaultClientContext;
 use zms_core::metadata::name::TopicName;
 
 use super::queries::partition_ends;
 use crate::{
     engine::{EngineError, FailureKind},
     kafka::{
-        admin::KafkaAdmin,
+        admin::{KafkaAdmin, dry_run::Reader},
         config::ClientSettings,
         error::{failure, from_client_error, from_code},
-        ffi::{Consumer, ErrorCode, deadline, position, remaining},
+        ffi::{ErrorCode, deadline, position, remaining},
         offsets::position_list,
     },
 };
@@ -32,8 +32,22 @@ pub(crate) fn has_records(
     timeout: Duration,
 ) -> Result<bool, EngineError> {
     let deadline = deadline(timeout);
-    let Range { start: from, end: to } = offsets;
-    let reader = open_reader(admin, topic, ClientSettings::read_committed, [(partition, from)], timeout)?;
+    let start = [(partition, offsets.start)];
+    let read = |reader: &Reader| scan(admin, reader, topic, (partition, offsets.clone()), deadline);
+    // An empty range lets a caller delete records, so only a new consumer may report one.
+    if admin.with_shared_reader(topic, &position_list(topic.as_str(), start)?, timeout, read)? == Some(true) {
+        return Ok(true);
+    }
+    read(&open_reader(admin, topic, ClientSettings::read_committed, start, remaining(deadline))?)
+}
+
+fn scan(
+    admin: &KafkaAdmin,
+    reader: &Reader,
+    topic: &TopicName,
+    (partition, Range { start: from, end: to }): (i32, Range<i64>),
+    deadline: Instant,
+) -> Result<bool, EngineError> {
     loop {
         let left = remaining(deadline);
         if left.is_zero() {
@@ -72,6 +86,52 @@ fn check_no_open_transaction(
     Err(failure(FailureKind::Other, reason))
 }
 
+/// Returns `true` if an offset of `ranges` has no record.
+pub(super) fn has_gaps(
+    admin: &KafkaAdmin,
+    topic: &TopicName,
+    ranges: &BTreeMap<i32, Range<i64>>,
+    timeout: Duration,
+) -> Result<bool, EngineError> {
+    let deadline = deadline(timeout);
+    let read = |reader: &Reader| {
+        let mut unread = ranges.clone();
+        while unread.values().any(|range| !range.is_empty()) {
+            let left = remaining(deadline);
+            if left.is_zero() {
+                return Err(admin.name_cluster(&from_code(ErrorCode::OPERATION_TIMED_OUT), timeout));
+            }
+            match reader.poll(left, |record| (record.partition(), record.offset())) {
+                Some(Ok((partition, offset))) => {
+                    let expected = unread.get_mut(&partition).and_then(Iterator::next);
+                    if expected.is_some_and(|expected| expected < offset) {
+                        return Ok(true);
+                    }
+                }
+                // A marker at the end of the log only shows in the consumer's position.
+                Some(Err(error)) if error.code == ErrorCode::PARTITION_EOF => {
+                    let reached = |partition| position(reader.client(), topic.as_str(), partition);
+                    if unread.iter().any(|(at, range)| !range.is_empty() && reached(*at) > Some(range.start))
+                    {
+                        return Ok(true);
+                    }
+                }
+                // The reader never joins its group.
+                Some(Err(error)) if error.code != ErrorCode::GROUP_AUTHORIZATION_FAILED => {
+                    return Err(from_client_error(&error));
+                }
+                _ => {}
+            }
+        }
+        Ok(false)
+    };
+    let starts = ranges.iter().map(|(partition, range)| (*partition, range.start));
+    match admin.with_shared_reader(topic, &position_list(topic.as_str(), starts.clone())?, timeout, read)? {
+        Some(has_gaps) => Ok(has_gaps),
+        None => read(&open_reader(admin, topic, ClientSettings::read_committed, starts, timeout)?),
+    }
+}
+
 /// Opens a consumer that reads each partition from its offset.
 pub(super) fn open_reader(
     admin: &KafkaAdmin,
@@ -79,12 +139,16 @@ pub(super) fn open_reader(
     configure: fn(ClientSettings) -> ClientSettings,
     offsets: impl IntoIterator<Item = (i32, i64)>,
     timeout: Duration,
-) -> Result<Consumer<DefaultClientContext>, EngineError> {
-    // librdkafka requires a `group.id`. The reader never joins the group.
-    let reader = admin.open_consumer(&format!("zms-remainder-{topic}"), configure)?;
+) -> Result<Reader, EngineError> {
+    let reader = admin.open_consumer(&reader_group(topic), configure)?;
     reader.assign(&position_list(topic.as_str(), offsets)?).map_err(from_code)?;
     admin.confirm_identity(reader.client(), timeout)?;
     Ok(reader)
+}
+
+/// librdkafka requires a `group.id`. A reader never joins the group.
+pub(crate) fn reader_group(topic: &TopicName) -> String {
+    format!("zms-remainder-{topic}")
 }
 
 /// Returns `true` if every leader rejects a fetch just above these offsets within the timeout.

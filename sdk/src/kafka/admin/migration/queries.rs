@@ -12,7 +12,7 @@ use crate::{
     engine::{ClusterAdmin, CommittedOffset, EngineError, TopicInfo},
     kafka::{
         admin::KafkaAdmin,
-        ffi::{self, End},
+        ffi::{self, End, deadline, remaining},
         offsets::{log_ends, parse_committed},
     },
 };
@@ -46,10 +46,15 @@ pub(super) fn partition_ends(
 ) -> Result<Vec<PartitionEnds>, EngineError> {
     let partitions: Vec<i32> = (0..admin.existing_topic(topic, timeout)?.partitions).collect();
     let ends = [End::Low, End::High, End::Stable];
-    let [start, high, stable] =
-        admin.request(timeout, |client, left| log_ends(client, topic.as_str(), &partitions, ends, left))?;
-    let ends = start.into_iter().zip(high).zip(stable);
-    Ok(ends.map(|((start, high), stable)| PartitionEnds { start, high, stable }).collect())
+    admin.request(timeout, |client, left| {
+        let deadline = deadline(left);
+        if let Some(ends) = admin.ends_read_ahead(topic, left) {
+            return Ok(ends);
+        }
+        let [start, high, stable] = log_ends(client, topic.as_str(), &partitions, ends, remaining(deadline))?;
+        let ends = start.into_iter().zip(high).zip(stable);
+        Ok(ends.map(|((start, high), stable)| PartitionEnds { start, high, stable }).collect())
+    })
 }
 
 pub(super) fn committed_offsets(
