@@ -53,12 +53,18 @@ type Connection = Arc<OnceCell<Result<Arc<Brokers>, Problem>>>;
 pub(crate) struct Connections {
     /// The source of the clusters' entries, if that is not the registry.
     admin: Option<Admin>,
+    is_dry_run: bool,
     clusters: Mutex<BTreeMap<ClusterName, Connection>>,
 }
 
 impl Connections {
     pub(crate) fn through(admin: Admin) -> Self {
         Self { admin: Some(admin), ..Self::default() }
+    }
+
+    /// These clients may read each fact only once, so nothing must be changed through them.
+    pub(crate) fn for_dry_run() -> Self {
+        Self { is_dry_run: true, ..Self::default() }
     }
 
     pub(crate) async fn to(&self, context: &Context, cluster: &ClusterName) -> Result<Arc<Brokers>, Problem> {
@@ -68,7 +74,11 @@ impl Connections {
                 Some(admin) => admin.clone(),
                 None => context.admin().await?,
             };
-            Ok(Arc::new(Brokers::connect(context, &admin, cluster, context.timeout()).await?))
+            let brokers = Brokers::connect(context, &admin, cluster, context.timeout()).await?;
+            if self.is_dry_run {
+                brokers.client.serve_dry_run();
+            }
+            Ok(Arc::new(brokers))
         };
         connection.get_or_init(connect).await.clone()
     }

@@ -167,7 +167,7 @@ impl RebalanceArgs {
     }
 
     async fn plan(&self, context: &Context, migrator: &Migrator) -> Result<Rebalance, CommandError> {
-        let inventory = &Inventory::new(context).await?;
+        let inventory = &Inventory::for_dry_run(context).await?;
         let load = PoolLoad::read(context, &inventory.admin, &self.name, None).await?;
         if let Some((cluster, problem)) = load.members.iter().find_map(|it| Some((&it.name, it.problem()?))) {
             return Err(CommandError::Unavailable(format!(

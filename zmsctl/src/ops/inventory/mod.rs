@@ -56,6 +56,11 @@ impl<'a> Inventory<'a> {
         })
     }
 
+    /// Returns an inventory for a plan of many topics. The deletions that follow need a new one.
+    pub(crate) async fn for_dry_run(context: &'a Context) -> Result<Self, CommandError> {
+        Ok(Self { connections: Connections::for_dry_run(), ..Self::new(context).await? })
+    }
+
     pub(crate) async fn topic(&self, name: &TopicName) -> Result<Arc<Topic>, Problem> {
         Ok(Arc::new(Topic::read(self.context, name).await?))
     }
