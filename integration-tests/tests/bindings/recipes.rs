@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    env, fs,
+    env,
     io::{Read, Write},
     net::{SocketAddr, TcpListener, TcpStream},
     os::unix::process::CommandExt,
@@ -30,11 +30,7 @@ use crate::programs::prepare;
 const SERVICES: [&str; 3] = ["fastapi", "celery", "go"];
 const KEYS: u64 = 64;
 const REMINDERS: usize = 6;
-const CELERY_CONFIG: &str = "
-broker_url = 'filesystem://'
-broker_transport_options = {'data_folder_in': 'tasks', 'data_folder_out': 'tasks', 'polling_interval': 0.1}
-worker_enable_remote_control = False
-";
+const REDIS_SOCKET: &str = "redis.sock";
 
 /// A server and its children.
 struct Server {
@@ -62,18 +58,22 @@ struct Recipes {
     directory: TempDir,
     registry: String,
     api: SocketAddr,
+    /// Celery's broker. With the file transport, Celery kills a replaced child at its own shutdown.
+    _redis: Background,
 }
 
 impl Recipes {
     fn build(registry: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        fs::create_dir(directory.path().join("tasks")).unwrap();
-        fs::write(directory.path().join("celeryconfig.py"), CELERY_CONFIG).unwrap();
+        let mut redis = Command::new("redis-server");
+        redis.args(["--port", "0", "--unixsocket", REDIS_SOCKET, "--save", "", "--loglevel", "warning"]);
+        let redis = Background::start(redis.current_dir(&directory));
+        await_that("Redis listens", || directory.path().join(REDIS_SOCKET).exists());
         let mut go = Command::new("go");
         go.args(["build", "-buildvcs=false", "-o"]).arg(directory.path().join("billing"));
         assert!(go.current_dir(project().join("examples/go")).status().unwrap().success());
         let api = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        Self { directory, registry: registry.to_owned(), api }
+        Self { directory, registry: registry.to_owned(), api, _redis: redis }
     }
 
     fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
@@ -86,7 +86,8 @@ impl Recipes {
     fn python(&self) -> Command {
         let mut command = self.command(env::var_os("ZMS_PYTHON").expect("`./dev test bindings` sets it"));
         command.env("PYTHONPATH", project().join("examples/python")).env("PYTHONDONTWRITEBYTECODE", "1");
-        command.env("CELERY_CONFIG_MODULE", "celeryconfig");
+        let socket = self.directory.path().join(REDIS_SOCKET);
+        command.env("CELERY_BROKER_URL", format!("redis+socket://{}", socket.display()));
         command
     }
 
@@ -170,6 +171,9 @@ fn restart_in_turn(recipes: &Recipes, operator: &Operator, invoices: &Ledger) ->
     };
     let mut servers: Vec<_> = SERVICES.iter().map(|service| recipes.start(service, 0)).collect();
     SERVICES.into_iter().for_each(await_invoice_of);
+    let has_celery =
+        || operator.run_line("clients --group billing").expect(0).stdout.contains("billing-worker");
+    assert!(has_celery());
     let script =
         format!("import billing_worker\nfor _ in range({REMINDERS}): billing_worker.remind.delay('k')");
     run(recipes.python().args(["-c", &script])).expect(0);
@@ -180,6 +184,8 @@ fn restart_in_turn(recipes: &Recipes, operator: &Operator, invoices: &Ledger) ->
         }
         let service = SERVICES[round % SERVICES.len()];
         servers.remove(0).terminate();
+        // The exit code does not show that a child was killed, but its registration remains.
+        assert!(service != "celery" || !has_celery(), "a child of Celery has not closed its client");
         servers.push(recipes.start(service, round));
         await_invoice_of(service);
     }
