@@ -27,7 +27,8 @@ use zms_sdk::{
 
 const BUFFER: usize = 1 << 20;
 
-/// Options without idempotence, which the mock cluster lacks. One request in flight keeps the order.
+/// Options without idempotence, which the mock cluster lacks. One request in flight keeps the order until a
+/// request fails: librdkafka has queued the next one by then, and sends it before the retry.
 fn plain() -> ProducerOptions {
     ProducerOptions::new()
         .profile(Profile::Custom)
@@ -83,7 +84,7 @@ async fn until_delivered(zms: &Zms, topic: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn storage_errors_keep_messages_in_order_and_do_not_affect_other_clusters() {
+async fn storage_errors_lose_no_message_and_do_not_affect_other_clusters() {
     let sandbox = sandbox(1, &[("orders", "a"), ("lively", "b")]).await;
     // Sends are retried until the delivery timeout.
     let options = plain().property("message.timeout.ms", "300000").property("batch.num.messages", "1");
@@ -109,8 +110,10 @@ async fn storage_errors_keep_messages_in_order_and_do_not_affect_other_clusters(
     assert_eq!(producer.in_flight(), 50);
     cluster.heal_requests(Api::Produce);
     eventually("all are stored", || order.lock().unwrap().len() == 50).await;
-    let order = order.lock().unwrap().clone();
-    assert_eq!(order, (0..50).map(|n| (n, i64::try_from(n).unwrap())).collect::<Vec<_>>());
+    let (mut numbers, offsets): (Vec<_>, Vec<_>) = order.lock().unwrap().iter().copied().unzip();
+    assert_eq!(offsets, (0..50).collect::<Vec<_>>());
+    numbers.sort_unstable();
+    assert_eq!(numbers, (0..50).collect::<Vec<_>>());
     until_buffer_is_free(&zms).await;
     within("the close", zms.close(TIMEOUT)).await.unwrap();
 }
