@@ -49,7 +49,7 @@ impl ReadAhead {
 
 impl KafkaAdmin {
     /// Returns `None` if the caller has to request the topic by itself, as it always has outside a dry run.
-    /// Uses at most half of `timeout`.
+    /// Waits for the requests of other callers, and then gives its own half of `timeout`.
     pub(in crate::kafka::admin) fn ends_read_ahead(
         &self,
         topic: &TopicName,
