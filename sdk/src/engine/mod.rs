@@ -16,6 +16,7 @@ mod engines;
 mod failure;
 
 pub(crate) mod inspect;
+pub(crate) mod linger;
 pub(crate) mod migration;
 mod open;
 mod partitioner;

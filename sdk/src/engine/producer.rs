@@ -239,6 +239,16 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
         false
     }
 
+    /// Lets the client skip `linger.ms` while waiting gathers no records. The SDK calls it once, before the
+    /// first record.
+    ///
+    /// # Errors
+    /// The operating system's error if the client cannot start a thread.
+    #[doc(hidden)]
+    fn adapt_linger(&self) -> std::io::Result<()> {
+        Ok(())
+    }
+
     /// Blocking: fetches a topic's metadata, so that its first record does not wait for it.
     ///
     /// # Errors
