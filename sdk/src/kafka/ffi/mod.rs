@@ -24,6 +24,7 @@ mod groups;
 mod handle;
 mod interceptor;
 mod inventory;
+mod kept_report;
 mod list;
 mod main_thread;
 mod metadata;

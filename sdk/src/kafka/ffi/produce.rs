@@ -20,6 +20,7 @@ use super::{
     event::{ClientError, Event},
     handle::Client,
     interceptor::Interceptor,
+    kept_report::KeptReport,
     partitioner::{PartitionerContext, set_partitioner},
     record::{self, Persistence},
     request::Queue,
@@ -96,7 +97,8 @@ impl From<Rejected> for DeliveryReport {
 
 /// A librdkafka producer and the blocks that it reads.
 pub(crate) struct NativeProducer<C: ClientContext> {
-    /// Dropped before the client, as is the queue.
+    /// Dropped before the client, as are the topics and the queue.
+    kept_report: KeptReport,
     topics: TopicHandles,
     queue: Queue,
     client: Client<C>,
@@ -118,6 +120,7 @@ impl<C: ThrottleHandler + PartitionerContext> Open<C> for NativeProducer<C> {
         let client = Client::new(native, config.log_level, RDKafkaType::RD_KAFKA_PRODUCER, context)?;
         super::token::start_refresh(&client);
         Ok(Self {
+            kept_report: KeptReport::default(),
             topics: TopicHandles::default(),
             queue: Queue::main(&client),
             client,
@@ -130,6 +133,18 @@ impl<C: ThrottleHandler + PartitionerContext> Open<C> for NativeProducer<C> {
 impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
     pub(crate) fn client(&self) -> &Client<C> {
         &self.client
+    }
+
+    /// Blocks for `duration`, in which librdkafka sends records without `linger.ms`. Returns `false` early if it
+    /// has no record, and has reported none since [`restore_linger`](Self::restore_linger).
+    pub(crate) fn suspend_linger(&self, duration: Duration) -> bool {
+        self.kept_report.begin();
+        record::flush_slice(&self.client, duration)
+    }
+
+    /// Releases what [`suspend_linger`](Self::suspend_linger) keeps for its next call.
+    pub(crate) fn restore_linger(&self) {
+        self.kept_report.end();
     }
 
     /// Fails every record that is queued or in flight. Their reports still have to be served.
@@ -252,6 +267,7 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
                 read_reports(&event, into, |record| {
                     is_recalled(record).then(|| recalled.push(record)).is_none()
                 });
+                self.kept_report.offer(event);
             } else if let Err(error) = event.serve(&self.client) {
                 on_error(&error);
             }
@@ -300,6 +316,11 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
     /// Finds the blocks that have been recalled, and interrupts [`serve`](Self::serve).
     pub(crate) fn find_recalled(&self) {
         self.blocks.lock().find_recalled();
+        self.interrupt();
+    }
+
+    /// Ends the wait of the current call of [`serve`](Self::serve), or that of the next one.
+    pub(crate) fn interrupt(&self) {
         // SAFETY: the queue is alive.
         unsafe { sys::rd_kafka_queue_yield(self.queue.0) };
     }

@@ -122,11 +122,11 @@ pub(super) unsafe fn header<'a>(
     Some((name, unsafe { bytes_at(value, size) }))
 }
 
-/// Makes the broker threads send lingering records for the duration of `slice`. The caller must poll for the reports.
-pub(crate) fn flush_slice(client: &Client<impl ClientContext>, slice: Duration) {
-    // SAFETY: the handle is alive while `client` is borrowed; the call is documented as thread-safe. Its result tells
-    // only whether reports are outstanding, which the caller counts itself.
-    let _ = unsafe { sys::rd_kafka_flush(client.native_ptr(), milliseconds(slice)) };
+/// Makes the broker threads send lingering records for the duration of `slice`. Returns `false` early once all
+/// reports are destroyed, so another thread must poll for them.
+pub(crate) fn flush_slice(client: &Client<impl ClientContext>, slice: Duration) -> bool {
+    // SAFETY: the handle is alive while `client` is borrowed; the call is documented as thread-safe.
+    unsafe { sys::rd_kafka_flush(client.native_ptr(), milliseconds(slice)) != ErrorCode::NO_ERROR }
 }
 
 /// Sends a record whose header name need not be UTF-8, as a client in another language can.

@@ -5,6 +5,7 @@
 //! threads to exit.
 
 mod delivery_reports;
+mod linger_thread;
 mod poll_thread;
 mod recalled;
 mod rejected_batch;
@@ -12,7 +13,7 @@ mod size_limit;
 mod stall;
 
 use std::{
-    fmt,
+    fmt, io,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -27,6 +28,7 @@ use zms_core::metadata::name::TopicName;
 
 use self::{
     delivery_reports::{Counters, DeliveryReportHandler, ProducerContext},
+    linger_thread::LingerThread,
     poll_thread::{CloseSignal, PollThread},
     recalled::RecalledTopics,
     size_limit::SizeLimit,
@@ -69,6 +71,7 @@ pub(super) struct KafkaProducer {
     monitor: Arc<ConnectionMonitor>,
     close_signal: Arc<CloseSignal>,
     staging: Arc<Staging>,
+    linger_thread: Arc<LingerThread>,
     size_limit: SizeLimit,
     /// Each topic as [`ProducerClient::was_recreated`] first found it.
     first_seen: DashMap<TopicName, TopicMetadata>,
@@ -116,11 +119,13 @@ impl KafkaProducer {
             outcomes: Vec::new(),
         };
         let staging = Arc::new(Staging::default());
+        let linger_thread = Arc::new(LingerThread::default());
         let poll_thread = PollThread {
             native: Arc::clone(&native),
             handler,
             close_signal: Arc::clone(&close_signal),
             staging: Arc::clone(&staging),
+            linger_thread: Arc::clone(&linger_thread),
             rate: linger.map(|linger| ReportRate::new(linger, Instant::now())),
             stall,
             recalled: RecalledTopics::default(),
@@ -135,6 +140,7 @@ impl KafkaProducer {
             monitor,
             close_signal,
             staging,
+            linger_thread,
             size_limit,
             first_seen: DashMap::new(),
             poll_thread: thread.id(),
@@ -149,8 +155,11 @@ impl KafkaProducer {
     /// Refuses further records and tells the poll thread to close.
     fn begin_close(&self, timeout: Duration) {
         self.closed.store(true, Ordering::SeqCst);
-        drop(self.native.swap(None));
+        let native = self.native.swap(None);
+        self.linger_thread.stop();
         self.close_signal.request(deadline(timeout));
+        // The poll thread waits for this reference before it destroys the client.
+        native.inspect(|native| native.interrupt());
     }
 }
 
@@ -169,7 +178,7 @@ impl ProducerClient for KafkaProducer {
         // Records are counted first, for two reasons. Their reports may arrive before `produce` returns. And the count
         // precedes the check of `closed`, so a concurrent close either refuses them or waits for their reports.
         let count = block.records().len();
-        self.counters.outstanding.fetch_add(count, Ordering::SeqCst);
+        let in_flight = self.counters.outstanding.fetch_add(count, Ordering::SeqCst) + count;
         let refused: Vec<_> =
             match self.native.load().as_deref().filter(|_| !self.closed.load(Ordering::SeqCst)) {
                 Some(native) => {
@@ -183,6 +192,7 @@ impl ProducerClient for KafkaProducer {
                 }
                 None => (0..count).map(|index| (index, closed())).collect(),
             };
+        self.linger_thread.on_send(in_flight);
         if !refused.is_empty() {
             self.counters.outstanding.fetch_sub(refused.len(), Ordering::SeqCst);
         }
@@ -195,6 +205,11 @@ impl ProducerClient for KafkaProducer {
 
     fn stage(&self, block: Arc<dyn StagedBlock>) -> bool {
         self.staging.add(block)
+    }
+
+    fn adapt_linger(&self) -> io::Result<()> {
+        let Some(native) = &*self.native.load() else { return Ok(()) };
+        self.linger_thread.start(Arc::downgrade(native), Arc::clone(&self.counters))
     }
 
     fn recall(&self, wanted: &dyn Fn(&dyn Completion) -> bool) -> Vec<(Message, Ticket)> {

@@ -8,16 +8,21 @@ use std::{
 
 use parking_lot::{Condvar, Mutex};
 
-use super::{Native, delivery_reports::DeliveryReportHandler, recalled::RecalledTopics, stall::StallGuard};
+use super::{
+    Native, delivery_reports::DeliveryReportHandler, linger_thread::LingerThread, recalled::RecalledTopics,
+    stall::StallGuard,
+};
 use crate::{
     engine::staging::{self, ReportRate, Staging},
     kafka::ffi::{self, DeliveryReport, remaining},
 };
 
-/// The timeout of one poll, and so the delay before a close is noticed.
+/// The timeout of one poll, after which the thread looks for records that cannot be delivered.
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
-/// The number of empty polls after which the memory for reports is freed.
-const IDLE_POLLS_BEFORE_SHRINK: u32 = 20;
+/// The same while the client is idle. A report or a close ends the poll at once.
+const IDLE_POLL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The number of empty polls after which the client is idle, and the memory for reports is freed.
+const POLLS_UNTIL_IDLE: u32 = 20;
 /// The timeout of one poll while closing.
 const CLOSE_SLICE: Duration = Duration::from_millis(20);
 
@@ -72,6 +77,7 @@ pub(super) struct PollThread {
     pub(super) handler: DeliveryReportHandler,
     pub(super) close_signal: Arc<CloseSignal>,
     pub(super) staging: Arc<Staging>,
+    pub(super) linger_thread: Arc<LingerThread>,
     /// `None` unless `linger.ms` is high enough for staging.
     pub(super) rate: Option<ReportRate>,
     /// `None` unless the producer is idempotent.
@@ -90,18 +96,20 @@ impl PollThread {
         let mut quiet: u32 = 0;
         while self.close_signal.requested().is_none() {
             self.fail_unauthenticated();
-            let count = self.serve(POLL_TIMEOUT, &mut reports);
+            let is_idle = quiet >= POLLS_UNTIL_IDLE && !self.outstanding();
+            let count = self.serve(if is_idle { IDLE_POLL_TIMEOUT } else { POLL_TIMEOUT }, &mut reports);
             if self.is_busy(count) {
                 self.serve_staged(&mut reports);
             }
             quiet = if count > 0 { 0 } else { quiet.saturating_add(1) };
-            if quiet == IDLE_POLLS_BEFORE_SHRINK {
+            if quiet == POLLS_UNTIL_IDLE {
                 reports = Vec::new();
             }
         }
         self.flush(&mut reports);
         self.purge(&mut reports);
         self.close_signal.set_closed();
+        self.native.restore_linger();
         // A produce call may still hold the client although its report was served. It must not be the one to drop the
         // client and wait for librdkafka's threads.
         while Arc::strong_count(&self.native) > 1 {
@@ -153,6 +161,7 @@ impl PollThread {
         if let Some(stall) = &mut self.stall {
             stall.on_reports(&self.native, reports);
         }
+        self.linger_thread.on_reports(reports);
         self.handler.complete(&self.native, reports);
         count
     }

@@ -6,6 +6,7 @@ mod coordinator_lookup;
 mod delivery;
 mod groups;
 mod identity;
+mod linger;
 mod migration;
 mod outage;
 mod parking;

@@ -1,0 +1,106 @@
+//! Suspends librdkafka's `linger.ms` while waiting does not pay.
+//!
+//! The property cannot be changed on a running client, but librdkafka ignores it during a flush. A thread
+//! therefore spends each period either in a flush or asleep. It parks while the client has no records.
+
+use std::{
+    io,
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
+    thread::{self, Thread},
+};
+
+use super::{Native, delivery_reports::Counters};
+use crate::{
+    engine::linger::{AdaptiveLinger, PERIOD, Traffic},
+    kafka::ffi::DeliveryReport,
+    util::thread::spawn_detached,
+};
+
+/// Counts a producer's traffic for the thread, which runs only if the linger is adaptive.
+#[derive(Default)]
+pub(super) struct LingerThread {
+    peak: AtomicUsize,
+    records: AtomicUsize,
+    batches: AtomicUsize,
+    is_stopped: AtomicBool,
+    thread: OnceLock<Thread>,
+}
+
+impl LingerThread {
+    pub(super) fn start(self: &Arc<Self>, native: Weak<Native>, counters: Arc<Counters>) -> io::Result<()> {
+        let this = Arc::clone(self);
+        let thread = spawn_detached("zms-linger", move || this.run(&native, &counters))?;
+        self.thread.get_or_init(|| thread);
+        Ok(())
+    }
+
+    pub(super) fn stop(&self) {
+        self.is_stopped.store(true, Ordering::SeqCst);
+        self.wake();
+    }
+
+    /// Notes a send after librdkafka has enqueued it.
+    pub(super) fn on_send(&self, in_flight: usize) {
+        let is_higher = in_flight > self.peak.load(Ordering::Relaxed);
+        if is_higher && self.peak.fetch_max(in_flight, Ordering::SeqCst) == 0 {
+            self.wake();
+        }
+    }
+
+    pub(super) fn on_reports(&self, reports: &[DeliveryReport]) {
+        if self.thread.get().is_some() {
+            let batches = reports.iter().filter(|report| !report.continues_batch).count();
+            self.records.fetch_add(reports.len(), Ordering::Relaxed);
+            self.batches.fetch_add(batches, Ordering::Relaxed);
+        }
+    }
+
+    fn wake(&self) {
+        if let Some(thread) = self.thread.get() {
+            thread.unpark();
+        }
+    }
+
+    fn run(&self, native: &Weak<Native>, counters: &Counters) {
+        let mut linger = AdaptiveLinger::default();
+        let mut has_sent = false;
+        while !self.is_stopped.load(Ordering::SeqCst) {
+            let Some(client) = native.upgrade() else { return };
+            let is_idle = !has_sent
+                && self.peak.load(Ordering::SeqCst) == 0
+                && counters.outstanding.load(Ordering::SeqCst) == 0;
+            if linger.lingers() {
+                restore_linger(client);
+                thread::sleep(PERIOD);
+            } else if is_idle {
+                restore_linger(client);
+                thread::park();
+                continue;
+            } else if !client.suspend_linger(PERIOD) && !has_sent {
+                // The counted records are outside of librdkafka, as during a callback.
+                drop(client);
+                thread::park_timeout(PERIOD);
+            }
+            let traffic = self.take_traffic();
+            has_sent = traffic.peak > 0;
+            linger.end_period(traffic);
+        }
+    }
+
+    fn take_traffic(&self) -> Traffic {
+        Traffic {
+            peak: self.peak.swap(0, Ordering::SeqCst),
+            records: self.records.swap(0, Ordering::Relaxed),
+            batches: self.batches.swap(0, Ordering::Relaxed),
+        }
+    }
+}
+
+/// Takes the reference, because the poll thread cannot destroy the client while this thread sleeps with it.
+fn restore_linger(client: Arc<Native>) {
+    client.restore_linger();
+    drop(client);
+}
