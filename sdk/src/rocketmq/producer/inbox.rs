@@ -37,6 +37,7 @@ struct State {
     outstanding: usize,
     /// The number of callers that wait for a flush.
     flushes: usize,
+    adapts_linger: bool,
     close_by: Option<Instant>,
     /// The number of purged records, once the task has ended.
     purged: Option<usize>,
@@ -45,6 +46,9 @@ struct State {
 /// The callers' current requests.
 pub(super) struct Requests {
     pub(super) is_flushing: bool,
+    pub(super) adapts_linger: bool,
+    /// The records in flight, including the new ones.
+    pub(super) outstanding: usize,
     pub(super) close_by: Option<Instant>,
     pub(super) routes: HashMap<TopicName, Route>,
 }
@@ -88,6 +92,8 @@ impl Inbox {
         let routes = mem::take(&mut state.routes);
         Requests {
             is_flushing: state.flushes > 0 || state.close_by.is_some(),
+            adapts_linger: state.adapts_linger,
+            outstanding: state.outstanding,
             close_by: state.close_by,
             routes,
         }
@@ -109,6 +115,10 @@ impl Inbox {
             state.accepted = Vec::new();
             self.settled.notify_all();
         }
+    }
+
+    pub(super) fn adapt_linger(&self) {
+        self.state.lock().adapts_linger = true;
     }
 
     pub(super) fn flush(&self, timeout: Duration) {

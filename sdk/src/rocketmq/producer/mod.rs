@@ -5,11 +5,12 @@
 
 mod batch;
 mod inbox;
+mod linger;
 mod queue;
 mod sender;
 mod topic;
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, io, sync::Arc, time::Duration};
 
 use futures_util::future::{join_all, try_join_all};
 use zms_core::metadata::name::TopicName;
@@ -92,6 +93,11 @@ impl ProducerClient for RocketMqProducer {
 
     fn stage(&self, block: Arc<dyn StagedBlock>) -> bool {
         self.inbox.staging.add(block)
+    }
+
+    fn adapt_linger(&self) -> io::Result<()> {
+        self.inbox.adapt_linger();
+        Ok(())
     }
 
     fn recall(&self, wanted: &dyn Fn(&dyn Completion) -> bool) -> Vec<(Message, Ticket)> {

@@ -15,6 +15,7 @@ use zms_core::metadata::name::TopicName;
 use super::{
     batch::{Encoder, Limits, Pending, Reporter, SendResult},
     inbox::Inbox,
+    linger::LingerPeriods,
     topic::{Outgoing, Topic},
 };
 use crate::{
@@ -45,6 +46,7 @@ pub(super) struct Sender {
     reporter: Reporter,
     /// While staging is enabled, when the staged blocks are sent next, and how often there have been none.
     staging: Option<(Instant, u32)>,
+    linger: LingerPeriods,
     sweep_at: Instant,
 }
 
@@ -66,6 +68,7 @@ impl Sender {
             encoder: Encoder::new(),
             reporter: Reporter::default(),
             staging: None,
+            linger: LingerPeriods::new(Instant::now()),
             sweep_at: Instant::now(),
         }
     }
@@ -82,10 +85,14 @@ impl Sender {
                     topic.index_queues(route);
                 }
             }
+            let skips_linger = wanted.adapts_linger && !self.linger.lingers(now);
+            if !blocks.is_empty() {
+                self.linger.traffic.peak = self.linger.traffic.peak.max(wanted.outstanding);
+            }
             for (topic, block) in blocks.drain(..) {
                 self.accept(topic, &block, now);
             }
-            let next = self.dispatch(now, wanted.is_flushing);
+            let next = self.dispatch(now, wanted.is_flushing || skips_linger);
             self.count_reports(now);
             if wanted.close_by.is_some_and(|deadline| deadline <= now || self.active.is_empty()) {
                 return;
@@ -154,6 +161,7 @@ impl Sender {
         match event {
             Event::Route(_, route) => topic.apply_route(route, Instant::now(), &mut self.reporter),
             Event::Sent(_, queue, result) => {
+                self.linger.traffic.batches += 1;
                 topic.apply_result(queue, result, Instant::now(), &mut self.reporter);
             }
         }
@@ -163,6 +171,7 @@ impl Sender {
     fn count_reports(&mut self, now: Instant) {
         let reported = mem::take(&mut self.reporter.reported);
         if reported > 0 {
+            self.linger.traffic.records += reported;
             self.inbox.count_reported(reported);
         }
         if reported >= staging::MIN_REPORTS
