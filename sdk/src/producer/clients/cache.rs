@@ -99,9 +99,16 @@ impl ClientCache {
             properties: key.properties.clone(),
         };
         let partitioner = key.partitioner.clone();
-        let open = move || match partitioner {
-            Some(partitioner) => engine.open_producer_with_partitioner(&spec, partitioner),
-            None => engine.open_producer(&spec),
+        let adapts_linger = key.adapts_linger;
+        let open = move || -> Result<_, OpenError> {
+            let client = match partitioner {
+                Some(partitioner) => engine.open_producer_with_partitioner(&spec, partitioner)?,
+                None => engine.open_producer(&spec)?,
+            };
+            if adapts_linger && let Err(error) = client.adapt_linger() {
+                tracing::warn!(cluster = %spec.cluster.name, %error, "cannot start a thread, so every message waits for linger.ms");
+            }
+            Ok(client)
         };
         let opened = self.runtime.spawn_blocking(open).await;
         let client = opened.map_err(|error| LeaseError::Crashed {

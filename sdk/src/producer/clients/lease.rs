@@ -39,6 +39,7 @@ pub(crate) const MANY_TOPICS: usize = 100;
 pub(crate) struct ClientKey {
     pub(crate) cluster: Arc<ClusterSpec>,
     pub(crate) properties: Vec<(String, String)>,
+    pub(crate) adapts_linger: bool,
     /// Gives a topic that was created again a client that has not seen it before.
     pub(crate) generation: usize,
     /// A partitioner applies to a whole client, so its topic gets its own.
@@ -47,7 +48,9 @@ pub(crate) struct ClientKey {
 
 impl ClientKey {
     pub(crate) fn same_settings(&self, other: &Self) -> bool {
-        self.cluster.same_client(&other.cluster) && self.properties == other.properties
+        self.cluster.same_client(&other.cluster)
+            && self.properties == other.properties
+            && self.adapts_linger == other.adapts_linger
     }
 }
 

@@ -19,7 +19,7 @@ use crate::{
     engine::FailureKind,
     producer::{
         clients::{ClientKey, ClientLease, LeaseError},
-        options::{EffectiveConfig, ProducerConfigError, check_supported},
+        options::{ClientLimits, EffectiveConfig, ProducerConfigError, check_supported},
         pipeline::{ActiveRoute, ClientBinding, ProducerShared, TopicPipeline},
     },
 };
@@ -59,7 +59,7 @@ impl Connector {
         route: &Arc<TopicRoute>,
     ) -> Result<Option<ActiveRoute>, ClientRejection> {
         let config = self.config_for(route).map_err(|error| ClientRejection::unopened(&error))?;
-        let key = self.key(route.cluster.clone(), config.properties);
+        let key = self.key(route.cluster.clone(), config.properties, config.limits);
         let is_edit = self
             .active_on(&route.cluster)
             .is_some_and(|active| !active.binding.lease.key().same_settings(&key));
@@ -86,7 +86,7 @@ impl Connector {
     pub(super) async fn reconnect(&self, cluster: &ClusterSpec) -> Option<ActiveRoute> {
         let active = self.active_on(cluster)?;
         let ClientKey { cluster, properties, .. } = active.binding.lease.key().clone();
-        let binding = match self.lease(self.key(cluster, properties)).await {
+        let binding = match self.lease(self.key(cluster, properties, active.limits)).await {
             Ok(lease) => self.bind(lease),
             Err(_) if active.binding.lease.has_failed() => return None,
             Err(_) => active.binding.clone(),
@@ -107,7 +107,7 @@ impl Connector {
         let is_forced = !route.keeps_order();
         let route = TopicRoute { cluster: target, ..route.clone() };
         let config = self.config_for(&route).map_err(|error| error.to_string())?;
-        let key = self.key(route.cluster, config.properties);
+        let key = self.key(route.cluster, config.properties, config.limits);
         let lease = self.lease(key).await.map_err(|error| error.to_string())?;
         self.pipeline.fetch_metadata(&lease).await.map_err(|error| error.reason)?;
         if is_forced {
@@ -185,9 +185,15 @@ impl Connector {
         Ok(config)
     }
 
-    fn key(&self, cluster: Arc<ClusterSpec>, properties: Vec<(String, String)>) -> ClientKey {
+    fn key(
+        &self,
+        cluster: Arc<ClusterSpec>,
+        properties: Vec<(String, String)>,
+        limits: ClientLimits,
+    ) -> ClientKey {
         let partitioner = self.pipeline.shared.config.options.partitioners.get(&self.pipeline.name).cloned();
-        ClientKey { cluster, properties, generation: self.generation.load(Ordering::Acquire), partitioner }
+        let generation = self.generation.load(Ordering::Acquire);
+        ClientKey { cluster, properties, adapts_linger: limits.adapts_linger, generation, partitioner }
     }
 
     async fn lease(&self, key: ClientKey) -> Result<ClientLease, LeaseError> {

@@ -24,6 +24,8 @@ pub(crate) struct EffectiveConfig {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ClientLimits {
     pub(crate) linger: Duration,
+    /// Whether the client skips the linger while that gathers no records.
+    pub(crate) adapts_linger: bool,
     pub(crate) delivery_timeout: Duration,
     /// `message.max.bytes`.
     pub(crate) max_message: usize,
@@ -125,6 +127,7 @@ impl RequestedConfig {
             properties: all.into_iter().collect(),
             limits: ClientLimits {
                 linger: Duration::from_millis(numbers.linger),
+                adapts_linger: self.profile == Profile::Durable && !self.properties.contains_key(LINGER),
                 delivery_timeout: Duration::from_millis(numbers.delivery_timeout),
                 max_message: usize::try_from(numbers.max_message).unwrap_or(usize::MAX),
             },

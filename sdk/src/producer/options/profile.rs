@@ -8,8 +8,9 @@ use super::error::{ProducerConfigError, invalid};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Profile {
-    /// No acknowledged message is lost, and retries keep order: `acks=all`, idempotence, 5 ms linger, 30 s delivery
-    /// timeout.
+    /// No acknowledged message is lost, and retries keep order: `acks=all`, idempotence, 30 s delivery
+    /// timeout. A message waits up to 5 ms for others only while that makes batches larger, unless you set
+    /// `linger.ms`.
     #[default]
     Durable,
     /// Large batches, lz4, 50 ms linger, 120 s delivery timeout. As safe as [`Durable`](Self::Durable).

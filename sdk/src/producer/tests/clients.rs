@@ -53,7 +53,7 @@ async fn a_thousand_topics_on_three_clusters_cost_three_clients() {
 async fn topics_with_equal_effective_settings_share_a_client() {
     let fixture = Fixture::new();
     fixture.adopt(route("plain", "a")).await;
-    fixture.adopt(with_setting(route("same", "a"), "linger", "5ms")).await;
+    fixture.adopt(with_setting(route("same", "a"), "deliveryTimeout", "30s")).await;
     assert_eq!(fixture.engine.opened(), 1);
     fixture.adopt(with_setting(route("other", "a"), "profile", "throughput")).await;
     assert_eq!(fixture.engine.opened(), 2);
@@ -83,4 +83,13 @@ async fn another_bootstrap_of_the_same_cluster_gets_another_client() {
     assert_eq!(fixture.engine.opened(), 2);
     fixture.deliver(&producer, "1").await;
     until(|| fixture.engine.cluster("a").closed() == 1).await;
+}
+
+#[tokio::test]
+async fn a_topic_that_sets_the_default_linger_gets_a_client_that_keeps_it() {
+    let fixture = Fixture::new();
+    fixture.adopt(route("orders", "a")).await;
+    fixture.adopt(with_setting(route("audit", "a"), "linger", "5ms")).await;
+    assert_eq!(fixture.engine.opened(), 2);
+    assert_eq!(fixture.engine.cluster("a").adaptive_clients.load(Ordering::SeqCst), 1);
 }

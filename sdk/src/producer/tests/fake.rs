@@ -83,6 +83,8 @@ pub(super) struct FakeCluster {
     warming: AtomicUsize,
     /// The highest number of concurrent metadata requests.
     pub(super) warming_most: AtomicUsize,
+    /// The number of clients whose linger is adaptive.
+    pub(super) adaptive_clients: AtomicUsize,
     pub(super) slow_to_warm: Mutex<Duration>,
     /// Runs inside the next hand-over, once the record is queued.
     pub(super) on_produce: Mutex<Option<Hook>>,
@@ -310,6 +312,11 @@ impl ProducerClient for FakeClient {
         if let Some(hook) = hook {
             hook();
         }
+        Ok(())
+    }
+
+    fn adapt_linger(&self) -> std::io::Result<()> {
+        self.cluster.adaptive_clients.fetch_add(1, Ordering::SeqCst);
         Ok(())
     }
 

@@ -51,9 +51,22 @@ fn every_profile_is_free_of_contradictions() {
 
 #[test]
 fn equivalent_requests_give_equal_configs() {
-    assert_eq!(resolve(&[("linger", "5ms")]).unwrap(), resolve(&[]).unwrap());
+    assert_eq!(resolve(&[("deliveryTimeout", "30s")]).unwrap(), resolve(&[]).unwrap());
     let linger = own(Profile::Durable, "queue.buffering.max.ms", "20").unwrap();
     assert_eq!(linger, resolve(&[("linger", "20ms")]).unwrap());
+}
+
+#[test]
+fn only_the_default_profile_without_a_linger_adapts_it() {
+    let adapts = |config: Result<EffectiveConfig, _>| config.unwrap().limits.adapts_linger;
+    assert!(adapts(resolve(&[])));
+    assert!(adapts(resolve(&[("profile", "durable"), ("compression", "lz4")])));
+    for name in ["linger.ms", "queue.buffering.max.ms"] {
+        assert!(!adapts(own(Profile::Durable, name, "5")), "{name}");
+    }
+    for entry in [("linger", "5ms"), ("linger.ms", "5"), ("profile", "throughput"), ("profile", "custom")] {
+        assert!(!adapts(resolve(&[entry])), "{entry:?}");
+    }
 }
 
 #[test]
