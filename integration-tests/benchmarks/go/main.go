@@ -40,7 +40,10 @@ func main() {
 	var j job
 	must(json.Unmarshal([]byte(os.Args[1]), &j))
 	sides := map[string]func(job) side{"ours": newOurs, "confluent": newConfluent, "franz": newFranz}
-	works := map[string]func(side, int) sample{"go-service": service, "go-produce": produce, "go-consume": consume}
+	works := map[string]func(side, int) sample{
+		"go-service": service, "go-callers-1": caller, "go-produce": produce,
+		"go-consume": consume, "go-consume-batches": consume,
+	}
 	must(json.NewEncoder(os.Stdout).Encode(works[j.Work](sides[j.Side](j), j.Messages)))
 }
 
@@ -55,6 +58,17 @@ func measure(messages int, work func()) sample {
 	work()
 	after, peak := usage()
 	return sample{"messages": int64(messages), "wall_ns": int64(time.Since(began)), "cpu_ns": after - before, "peak_bytes": peak}
+}
+
+func caller(s side, messages int) sample {
+	value := make([]byte, 600)
+	run := func(count int) {
+		for i := range count {
+			s.send(strconv.AppendInt(nil, int64(i), 10), value, strconv.Itoa(i))
+		}
+	}
+	run(100)
+	return measure(messages, func() { run(messages) })
 }
 
 func produce(s side, messages int) sample {

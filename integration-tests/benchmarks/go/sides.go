@@ -41,6 +41,15 @@ func (s *ours) start(key, value []byte, acknowledged *sync.WaitGroup) {
 }
 
 func (s *ours) consume(handle func([]byte)) {
+	if s.Work == "go-consume-batches" {
+		must(s.client.ConsumeBatches(background, s.Group, 500, func(_ context.Context, batch []*zms.Delivery) error {
+			for _, delivery := range batch {
+				handle(delivery.Value)
+			}
+			return nil
+		}))
+		return
+	}
 	must(s.client.Consume(background, s.Group, func(_ context.Context, delivery *zms.Delivery) error {
 		handle(delivery.Value)
 		return nil

@@ -102,6 +102,12 @@ async def in_loop(work: str, side: Any) -> None:
     await side.open(is_producer=work != "consume")
     if work == "consume":
         await side.consume(Counter().handle)
+    elif work == "callers-1":
+        for count in WARM_UP, messages:
+            watch = Stopwatch()
+            for number in range(count):
+                await side.send(*order(number))
+        watch.report()
     elif work == "produce":
         keys = [b"%d" % key for key in range(KEYS)]
         for count in messages // 20, messages:
@@ -121,7 +127,7 @@ async def in_loop(work: str, side: Any) -> None:
             await asyncio.to_thread(service.is_warm.wait)
 
 
-style, work = job["work"].split("-")
+style, work = job["work"].split("-", 1)
 if style == "python":
     blocking(work, (sides.Ours if job["side"] == "ours" else sides.Confluent)(job))
 else:

@@ -231,6 +231,9 @@ pub(crate) fn run_line(run: u32, side: &str, sample: &Sample) -> String {
     if let Some(allocations) = sample.allocations {
         _ = write!(line, " allocations={allocations}");
     }
+    if let Some(batch_size) = sample.batch_size {
+        _ = write!(line, " batch={batch_size:.1}");
+    }
     if sample.peak.is_some() {
         _ = write!(line, " rss={:.0}MiB", sample.peak_mib());
     }

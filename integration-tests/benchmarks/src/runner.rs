@@ -162,11 +162,13 @@ impl Runner<'_> {
         let program = self.arguments.earlier.as_deref().filter(|_| side == EARLIER.name);
         let process = child::spawn_of(program, ["measure", &job.to_json().to_string()])?;
         let output = child::output_within(process, TIMEOUT)?;
-        let sample = Sample::from_json(&output)?;
-        println!("{}", report::run_line(run, side, &sample));
+        let mut sample = Sample::from_json(&output)?;
         if matches!(work.stage, TopicSetup::Fresh { .. }) {
-            self.servers()?.cluster.delete_topic(&job.topic)?;
+            let cluster = &self.servers()?.cluster;
+            sample.batch_size = cluster.batch_size(&job.topic)?;
+            cluster.delete_topic(&job.topic)?;
         }
+        println!("{}", report::run_line(run, side, &sample));
         Ok(sample)
     }
 

@@ -34,6 +34,7 @@ impl Stopwatch {
             latency: None,
             effort: None,
             allocations: None,
+            batch_size: None,
         }
     }
 }
@@ -85,6 +86,8 @@ pub(crate) struct Sample {
     pub(crate) effort: Option<HandlerTime>,
     /// Allocations on the measured thread, if the workload counts them.
     pub(crate) allocations: Option<u64>,
+    /// The mean number of records in the batches that the broker has stored, including the warm-up.
+    pub(crate) batch_size: Option<f64>,
 }
 
 /// Latency of single messages.
@@ -187,6 +190,9 @@ impl Sample {
         if let Some(allocations) = self.allocations {
             value["allocations"] = allocations.into();
         }
+        if let Some(batch_size) = self.batch_size {
+            value["batch_size"] = batch_size.into();
+        }
         if let Some(effort) = self.effort {
             value["spent_ns"] = nanos(effort.spent).into();
             value["nominal_ns"] = nanos(effort.nominal).into();
@@ -216,6 +222,7 @@ impl Sample {
                 .zip(workers)
                 .map(|((spent, nominal), workers)| HandlerTime { spent, nominal, workers }),
             allocations: value["allocations"].as_u64(),
+            batch_size: value["batch_size"].as_f64(),
         })
     }
 }
@@ -247,6 +254,7 @@ mod tests {
                 workers: 4,
             }),
             allocations: Some(5),
+            batch_size: Some(1.5),
             latency: Some(Latency { p50: Duration::from_micros(3), p99: Duration::from_millis(1) }),
         }
     }

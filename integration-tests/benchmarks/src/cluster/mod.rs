@@ -1,5 +1,6 @@
 //! The cluster that a benchmark runs against.
 
+mod batches;
 mod mock;
 
 use zms_integration_tests::services::KafkaCluster;
@@ -54,6 +55,14 @@ impl Cluster {
         let topic = format!("bench-{work}-{}", self.topics);
         self.create_topic_named(&topic, partitions)?;
         Ok(topic)
+    }
+
+    /// Returns the mean number of records in a topic's batches. A mock does not tell.
+    pub(crate) fn batch_size(&self, topic: &str) -> Result<Option<f64>, Failure> {
+        match &self.servers {
+            Servers::Kafka(cluster) => batches::mean_size(cluster.broker(0).log_directory(), topic),
+            Servers::Mock(_) => Ok(None),
+        }
     }
 
     /// Frees a topic's disk space and page cache. A mock's topics are small, and stay.

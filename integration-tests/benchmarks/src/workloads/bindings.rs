@@ -21,7 +21,7 @@ const CONFLUENT_GO: Incumbent = Incumbent {
     measure: go,
 };
 const FRANZ: Incumbent =
-    Incumbent { name: "franz", what: "franz-go", goal: Goal::AtLeast(0.0), ..CONFLUENT_GO };
+    Incumbent { name: "franz", what: "franz-go", goal: Goal::AtLeast(0.6), ..CONFLUENT_GO };
 const CONFLUENT_PYTHON: Incumbent = Incumbent {
     name: "confluent",
     what: "confluent-kafka, with delivery callbacks and `poll`",
@@ -41,7 +41,10 @@ pub(super) const GO_SERVICE: Workload = Workload {
     name: "go-service",
     what: "service-1k in Go",
     ours: go,
-    incumbents: &[Incumbent { goal: Goal::AtLeast(0.0), ..CONFLUENT_GO }, FRANZ],
+    incumbents: &[
+        Incumbent { goal: Goal::AtLeast(0.0), ..CONFLUENT_GO },
+        Incumbent { goal: Goal::AtLeast(0.0), ..FRANZ },
+    ],
     ..service::AT_1K
 };
 pub(super) const GO_PRODUCE: Workload = Workload {
@@ -61,11 +64,30 @@ pub(super) const GO_CONSUME: Workload = Workload {
     incumbents: &[CONFLUENT_GO, FRANZ],
     ..consume::BY_PARTITION
 };
+pub(super) const GO_CONSUME_BATCHES: Workload = Workload {
+    name: "go-consume-batches",
+    what: "go-consume, but the SDK passes up to 500 messages to Go in each call",
+    ..GO_CONSUME
+};
+pub(super) const GO_CALLER: Workload = Workload {
+    name: "go-callers-1",
+    what: "one goroutine that waits for each send of 600 bytes before the next",
+    ours: go,
+    incumbents: &[Incumbent { goal: Goal::AtLeast(5.0), ..CONFLUENT_GO }],
+    ..service::ONE_CALLER
+};
+pub(super) const ASYNCIO_CALLER: Workload = Workload {
+    name: "asyncio-callers-1",
+    what: "go-callers-1 with asyncio",
+    ours: python,
+    incumbents: &[Incumbent { goal: Goal::AtLeast(5.0), cpu_goal: None, ..AIOKAFKA }],
+    ..GO_CALLER
+};
 pub(super) const PYTHON_SERVICE: Workload = Workload {
     name: "python-service",
     what: "service-1k in Python, with callbacks instead of awaited sends",
     ours: python,
-    incumbents: &[CONFLUENT_PYTHON],
+    incumbents: &[Incumbent { cpu_goal: Some(Goal::AtMost(1.1)), ..CONFLUENT_PYTHON }],
     ..GO_SERVICE
 };
 pub(super) const PYTHON_PRODUCE: Workload = Workload {

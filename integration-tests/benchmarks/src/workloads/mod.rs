@@ -6,6 +6,7 @@ mod consume_floor;
 mod feed;
 mod fill;
 mod java;
+mod load;
 mod payload;
 mod poll_thread;
 mod produce;
@@ -39,6 +40,8 @@ pub(crate) const ALL: &[Workload] = &[
     service::AT_100,
     service::AT_1K,
     service::AT_10K,
+    service::ONE_CALLER,
+    service::SIXTEEN_CALLERS,
     service::WAITING,
     roundtrip::WORKLOAD,
     produce::SMALL,
@@ -60,12 +63,15 @@ pub(crate) const ALL: &[Workload] = &[
     bindings::GO_SERVICE,
     bindings::GO_PRODUCE,
     bindings::GO_CONSUME,
+    bindings::GO_CONSUME_BATCHES,
+    bindings::GO_CALLER,
     bindings::PYTHON_SERVICE,
     bindings::PYTHON_PRODUCE,
     bindings::PYTHON_CONSUME,
     bindings::ASYNCIO_SERVICE,
     bindings::ASYNCIO_PRODUCE,
     bindings::ASYNCIO_CONSUME,
+    bindings::ASYNCIO_CALLER,
 ];
 
 /// The name of our side.

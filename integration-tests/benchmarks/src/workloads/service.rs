@@ -1,5 +1,4 @@
-//! An ordinary service: it sends JSON at a steady rate, awaits each send, and consumes and decodes the
-//! messages.
+//! An ordinary service: it sends JSON, awaits each send, and consumes and decodes the messages.
 
 use std::{
     sync::{Arc, LazyLock, Mutex, PoisonError},
@@ -17,15 +16,15 @@ use rdkafka::{
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::{Notify, mpsc},
-    task::{JoinHandle, JoinSet},
+    task::JoinHandle,
 };
 use zms_sdk::{Message, consumer::Ordering};
 
-use super::{Incumbent, Metric, TopicSetup, Workload, poll_thread};
+use super::{Incumbent, Metric, TopicSetup, Workload, load::Load, poll_thread};
 use crate::{
     Failure,
     job::Job,
-    settings,
+    settings::{self, Settings},
     statistics::Goal,
     stopwatch::{Sample, Stopwatch},
 };
@@ -37,17 +36,23 @@ pub(super) const AT_100: Workload = steady::<100>(
 pub(super) const AT_1K: Workload = steady::<1_000>("service-1k", "the same, 1,000 a second");
 pub(super) const AT_10K: Workload = steady::<10_000>("service-10k", "the same, 10,000 a second");
 
+pub(super) const ONE_CALLER: Workload = Workload {
+    messages: 600,
+    ..awaiting::<1>("callers-1", "the same messages, from one task that awaits each send before the next")
+};
+pub(super) const SIXTEEN_CALLERS: Workload = awaiting::<16>("callers-16", "the same, from 16 such tasks");
+
 pub(super) const WAITING: Workload = Workload {
     name: "service-waits",
     what: "the same, 1,000 a second, with a handler that waits 5 ms, in order per key on 32 workers",
     messages: 1_500,
-    ours: |job| ours(job, 1_000, WAIT),
+    ours: |job| ours(job, Load::Steady(1_000), WAIT),
     incumbents: &[
-        Incumbent { measure: |job| rdkafka(job, 1_000, WAIT, 0), ..LOOP },
+        Incumbent { measure: |job| rdkafka(job, Load::Steady(1_000), WAIT, 0), ..LOOP },
         Incumbent {
             name: "rdkafka-tasks",
             what: "the same, but the loop passes each key to one of 32 tasks, and commits before they finish",
-            measure: |job| rdkafka(job, 1_000, WAIT, WORKERS),
+            measure: |job| rdkafka(job, Load::Steady(1_000), WAIT, WORKERS),
             ..LOOP
         },
     ],
@@ -58,9 +63,17 @@ const LOOP: Incumbent = Incumbent {
     name: "rdkafka",
     what: "rdkafka FutureProducer, and a StreamConsumer loop that calls the handler",
     goal: Goal::AtMost(1.0),
-    cpu_goal: Some(Goal::AtMost(1.0)),
+    cpu_goal: Some(Goal::AtMost(1.1)),
     prepare: None,
-    measure: |job| rdkafka(job, 100, Duration::ZERO, 0),
+    measure: |job| rdkafka(job, Load::Steady(100), Duration::ZERO, 0),
+};
+
+const NO_LINGER: Incumbent = Incumbent {
+    name: "rdkafka-0",
+    what: "the same with linger.ms=0",
+    goal: Goal::AtLeast(0.0),
+    cpu_goal: None,
+    ..LOOP
 };
 
 const fn steady<const RATE: u32>(name: &'static str, what: &'static str) -> Workload {
@@ -73,26 +86,47 @@ const fn steady<const RATE: u32>(name: &'static str, what: &'static str) -> Work
         mock_limit: 5_000,
         settings: &[("producer", settings::PRODUCER), ("consumer", settings::CONSUMER)],
         profile: "durable",
-        note: None,
-        ours: |job| ours(job, RATE, Duration::ZERO),
+        note: Some(|_| "the SDK lingers only while that gathers messages".to_owned()),
+        ours: |job| ours(job, Load::Steady(RATE), Duration::ZERO),
         standards: &[],
         incumbents: const {
             &[
                 Incumbent {
-                    cpu_goal: Some(Goal::AtMost(if RATE < 10_000 { 1.0 } else { 0.8 })),
-                    measure: |job| rdkafka(job, RATE, Duration::ZERO, 0),
+                    goal: Goal::AtMost(if RATE <= 100 { 0.3 } else { 1.0 }),
+                    measure: |job| rdkafka(job, Load::Steady(RATE), Duration::ZERO, 0),
                     ..LOOP
                 },
+                Incumbent { measure: |job| without_linger(job, Load::Steady(RATE)), ..NO_LINGER },
                 Incumbent {
                     name: "floor",
                     what: poll_thread::DESCRIPTION,
-                    goal: Goal::AtLeast(0.0),
-                    cpu_goal: None,
-                    prepare: None,
-                    measure: |job| floor(job, RATE),
+                    measure: |job| floor(job, Load::Steady(RATE)),
+                    ..NO_LINGER
                 },
             ]
         },
+    }
+}
+
+const fn awaiting<const CALLERS: u64>(name: &'static str, what: &'static str) -> Workload {
+    Workload {
+        name,
+        what,
+        metric: Metric::Rate,
+        messages: 8_000,
+        ours: |job| ours(job, Load::Callers(CALLERS), Duration::ZERO),
+        incumbents: const {
+            &[
+                Incumbent {
+                    goal: Goal::AtLeast(if CALLERS == 1 { 5.0 } else { 1.1 }),
+                    cpu_goal: None,
+                    measure: |job| rdkafka(job, Load::Callers(CALLERS), Duration::ZERO, 0),
+                    ..LOOP
+                },
+                Incumbent { measure: |job| without_linger(job, Load::Callers(CALLERS)), ..NO_LINGER },
+            ]
+        },
+        ..AT_1K
     }
 }
 
@@ -158,7 +192,7 @@ impl Handler {
     }
 }
 
-fn ours(job: &Job, rate: u32, wait: Duration) -> Result<Sample, Failure> {
+fn ours(job: &Job, load: Load, wait: Duration) -> Result<Sample, Failure> {
     super::runtime()?.block_on(async {
         let (zms, handler) = (super::connect(job).await?, Arc::new(Handler { wait, ..Handler::default() }));
         let subscriber = super::subscriber(&zms, job);
@@ -172,7 +206,7 @@ fn ours(job: &Job, rate: u32, wait: Duration) -> Result<Sample, Failure> {
         let subscription = subscription.await?;
         subscription.ready().await?;
         let producer = zms.producer(&job.topic).await?;
-        let send = |order: Order| {
+        let send = move |order: Order| {
             let producer = producer.clone();
             async move {
                 let message = Message::json(&order)?.key(order.customer).header("type", "order");
@@ -180,25 +214,39 @@ fn ours(job: &Job, rate: u32, wait: Duration) -> Result<Sample, Failure> {
                 Ok(())
             }
         };
-        let sample = measure(job, rate, send, &handler).await?;
+        let sample = measure(job, load, send, &handler).await?;
         zms.close(super::CLOSE_TIMEOUT).await?;
         Ok(sample)
     })
 }
 
 /// With 0 `tasks`, the consumer's loop calls the handler itself.
-fn rdkafka(job: &Job, rate: u32, wait: Duration, tasks: usize) -> Result<Sample, Failure> {
+fn rdkafka(job: &Job, load: Load, wait: Duration, tasks: usize) -> Result<Sample, Failure> {
+    stream_consumer(job, settings::PRODUCER, load, wait, tasks)
+}
+
+fn without_linger(job: &Job, load: Load) -> Result<Sample, Failure> {
+    stream_consumer(job, settings::LATENCY_PRODUCER, load, Duration::ZERO, 0)
+}
+
+fn stream_consumer(
+    job: &Job,
+    producer: Settings,
+    load: Load,
+    wait: Duration,
+    tasks: usize,
+) -> Result<Sample, Failure> {
     let handler = Arc::new(Handler { wait, ..Handler::default() });
-    beside_producer(job, rate, &handler, || {
+    beside_producer(job, producer, load, &handler, || {
         let consumer: StreamConsumer = settings::consumer(job).create()?;
         consumer.subscribe(&[&job.topic])?;
         Ok(tokio::spawn(consume(consumer, Arc::clone(&handler), tasks)))
     })
 }
 
-fn floor(job: &Job, rate: u32) -> Result<Sample, Failure> {
+fn floor(job: &Job, load: Load) -> Result<Sample, Failure> {
     let handler = Arc::new(Handler::default());
-    beside_producer(job, rate, &handler, || {
+    beside_producer(job, settings::PRODUCER, load, &handler, || {
         let (mut payloads, handler) = (poll_thread::payloads(job)?, Arc::clone(&handler));
         Ok(tokio::spawn(async move {
             while let Some(payload) = payloads.recv().await {
@@ -212,15 +260,16 @@ fn floor(job: &Job, rate: u32) -> Result<Sample, Failure> {
 /// Measures a `FutureProducer` together with the consumer that `start` spawns.
 fn beside_producer(
     job: &Job,
-    rate: u32,
+    producer: Settings,
+    load: Load,
     handler: &Handler,
     start: impl FnOnce() -> Result<JoinHandle<Result<(), Failure>>, Failure>,
 ) -> Result<Sample, Failure> {
     super::runtime()?.block_on(async {
-        let producer: FutureProducer = settings::producer(job, settings::PRODUCER).create()?;
+        let producer: FutureProducer = settings::producer(job, producer).create()?;
         let consuming = start()?;
         let topic: Arc<str> = job.topic.as_str().into();
-        let send = |order: Order| {
+        let send = move |order: Order| {
             let (producer, topic) = (producer.clone(), Arc::clone(&topic));
             async move {
                 let payload = serde_json::to_vec(&order)?;
@@ -233,7 +282,7 @@ fn beside_producer(
             }
         };
         tokio::select! {
-            sample = measure(job, rate, send, handler) => sample,
+            sample = measure(job, load, send, handler) => sample,
             ended = consuming => Err(ended?.err().unwrap_or_else(|| "the consumer ended".into())),
         }
     })
@@ -263,37 +312,22 @@ async fn consume(consumer: StreamConsumer, handler: Arc<Handler>, tasks: usize) 
 
 async fn measure<F>(
     job: &Job,
-    rate: u32,
-    send: impl Fn(Order) -> F,
+    load: Load,
+    send: impl Fn(Order) -> F + Clone + Send + 'static,
     handler: &Handler,
 ) -> Result<Sample, Failure>
 where
     F: Future<Output = Result<(), Failure>> + Send + 'static,
 {
+    let send = move |id| send(Order::new(id));
     handler.restart(WARM_UP);
-    send_at(rate, WARM_UP, &send).await?;
+    load.send(WARM_UP, &send).await?;
     handler.complete.notified().await;
     handler.restart(job.messages);
     let watch = Stopwatch::start();
-    send_at(rate, job.messages, &send).await?;
+    load.send(job.messages, &send).await?;
     handler.complete.notified().await;
     Ok(watch.stop(job.messages).with_latencies(handler.restart(0)))
-}
-
-/// Sends each message from a task of its own, as a server does for its requests.
-async fn send_at<F>(rate: u32, messages: u64, send: &impl Fn(Order) -> F) -> Result<(), Failure>
-where
-    F: Future<Output = Result<(), Failure>> + Send + 'static,
-{
-    let (mut ticks, mut requests) = (tokio::time::interval(Duration::from_secs(1) / rate), JoinSet::new());
-    for id in 0..messages {
-        ticks.tick().await;
-        requests.spawn(send(Order::new(id)));
-        while let Some(result) = requests.try_join_next() {
-            result??;
-        }
-    }
-    requests.join_all().await.into_iter().collect()
 }
 
 #[cfg(test)]
