@@ -70,7 +70,7 @@ func (d *decoder) field() []byte {
 }
 
 // delivery decodes one delivery, whose slices share the decoder's memory.
-func (d *decoder) delivery(names names) *Delivery {
+func (d *decoder) delivery(names *names) *Delivery {
 	delivery := &Delivery{
 		Cluster:   names.of(d.field()),
 		Topic:     names.of(d.field()),
@@ -103,18 +103,20 @@ func timeOf(ms int64) time.Time {
 	return time.UnixMilli(ms)
 }
 
-// names saves an allocation for each name that it has seen.
-type names map[string]string
+// names saves an allocation for each name that it has seen. A worker sees few, so a search beats a map.
+type names []string
 
-const maxNames = 64
+const maxNames = 32
 
-func (n names) of(name []byte) string {
-	known, ok := n[string(name)]
-	if !ok {
-		known = string(name)
-		if len(n) < maxNames {
-			n[known] = known
+func (n *names) of(name []byte) string {
+	for _, known := range *n {
+		if known == string(name) {
+			return known
 		}
 	}
-	return known
+	text := string(name)
+	if len(*n) < maxNames {
+		*n = append(*n, text)
+	}
+	return text
 }

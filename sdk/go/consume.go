@@ -54,7 +54,7 @@ func (c *Client) Consume(ctx context.Context, group string, handler Handler, opt
 	if handler == nil {
 		return errNoHandler
 	}
-	return c.consume(ctx, group, options, func(ctx context.Context, encoded decoder, names names) error {
+	return c.consume(ctx, group, options, func(ctx context.Context, encoded decoder, names *names) error {
 		delivery := encoded.delivery(names)
 		if c.tracer == nil {
 			return handler(ctx, delivery)
@@ -71,7 +71,7 @@ func (c *Client) ConsumeBatches(
 		return errNoHandler
 	}
 	options = append([]ConsumeOption{consumeOption("batch", strconv.Itoa(limit))}, options...)
-	return c.consume(ctx, group, options, func(ctx context.Context, encoded decoder, names names) error {
+	return c.consume(ctx, group, options, func(ctx context.Context, encoded decoder, names *names) error {
 		var deliveries []*Delivery
 		for len(encoded) > 0 {
 			deliveries = append(deliveries, encoded.delivery(names))
@@ -92,7 +92,7 @@ type consumer struct {
 	contexts sync.Map
 }
 
-type encodedHandler func(context.Context, decoder, names) error
+type encodedHandler func(context.Context, decoder, *names) error
 
 func (c *Client) consume(ctx context.Context, group string, options []ConsumeOption, handle encodedHandler) error {
 	defer runtime.KeepAlive(c)

@@ -38,10 +38,13 @@ type worker struct {
 	token  C.uint64_t
 	woken  chan struct{}
 	names  names
+	// ctx is the context of the last call, and assignment is the number of its assignment.
+	ctx        context.Context
+	assignment C.uint64_t
 }
 
 func startWorker(shared *consumer, native *C.ZmsWorker) {
-	w := &worker{consumer: shared, native: native, woken: make(chan struct{}, 1), names: names{}}
+	w := &worker{consumer: shared, native: native, woken: make(chan struct{}, 1)}
 	w.token = register(receiver{lasting: true, receive: func(result) {
 		select {
 		case w.woken <- struct{}{}:
@@ -85,13 +88,16 @@ func (w *worker) run(last outcome) {
 }
 
 func (w *worker) call(step C.ZmsStep) error {
-	ctx := w.contextOf(step.assignment)
+	if w.ctx == nil || w.assignment != step.assignment {
+		w.ctx, w.assignment = w.contextOf(step.assignment), step.assignment
+	}
+	ctx := w.ctx
 	if step.timeout_ms > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Duration(step.timeout_ms)*time.Millisecond)
 		defer cancel()
 	}
-	return w.handle(ctx, bytes.Clone(borrow(step.deliveries)), w.names)
+	return w.handle(ctx, bytes.Clone(borrow(step.deliveries)), &w.names)
 }
 
 // contextOf returns the context that ends when the assignment of the current call expires.
