@@ -129,8 +129,5 @@ pub use crate::{
 #[doc = include_str!("../../docs/getting-started.md")]
 #[doc = include_str!("../../docs/producing.md")]
 #[cfg_attr(feature = "signal", doc = include_str!("../../docs/running-a-service.md"))]
-#[cfg_attr(feature = "tower", doc = include_str!("../../docs/internals/consuming.md"))]
-#[doc = include_str!("../../docs/internals/producing.md")]
-#[doc = include_str!("../../docs/internals/retries-and-dead-letters.md")]
-#[doc = include_str!("../../docs/internals/running-a-service.md")]
+#[cfg_attr(feature = "tower", doc = include_str!("../../docs/reference/clients.md"))]
 struct Documents;

@@ -1,4 +1,4 @@
-//! The getting-started guide's commands, with exactly the ACLs of `docs/internals/kafka-acls.md`.
+//! The getting-started guide's commands, with exactly the ACLs of `docs/reference/access.md`.
 
 use zms_integration_tests::{
     cli::{Operator, Shell},
@@ -35,7 +35,7 @@ struct Clusters {
 impl Clusters {
     /// Grants the documented ACLs of `role`, for a topic and a group called `name`.
     fn grant(&self, user: &str, role: &str, name: &str) {
-        let page = std::fs::read_to_string(project().join("docs/internals/kafka-acls.md")).unwrap();
+        let page = std::fs::read_to_string(project().join("docs/reference/access.md")).unwrap();
         let page = page.replace('`', "").replace("<topic>", name).replace("<group>", name);
         let rows: Vec<_> = page.lines().filter(|line| line.starts_with(&format!("| {role} |"))).collect();
         assert!(!rows.is_empty(), "role {role} is not documented");

@@ -1,4 +1,4 @@
-//! Adds partitions to a topic and keeps the order per key. `docs/internals/adding-partitions.md` has
+//! Adds partitions to a topic and keeps the order per key. `docs/reference/migration-checks.md` has
 //! the details.
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The fault campaigns that run `zmsctl serve`. `docs/internals/fault-campaigns.md` describes them.
+//! The fault campaigns that run `zmsctl serve`. `docs/design/testing.md` describes them.
 //!
 //! A campaign blocks, and needs a tokio runtime for its registry client, so call it through `spawn_blocking`. It panics
 //! on a violation. The servers then keep their logs.
