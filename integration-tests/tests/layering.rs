@@ -74,6 +74,28 @@ const ZMSCTL: Rules = Rules {
     without_crate: &[("ops", "clap")],
 };
 
+#[test]
+fn the_architecture_page_lists_the_modules_in_order() {
+    let page = include_str!("../../docs/design/architecture.md");
+    let map = page.split("```text\n").find(|block| block.starts_with("sdk/src/")).unwrap();
+    for (root, rules) in [("sdk/src/", SDK), ("sdk/core/src/", CORE), ("zmsctl/src/", ZMSCTL)] {
+        let lines = map.lines().skip_while(|line| *line != root).skip(1);
+        let mut listed: Vec<(&str, &str)> = Vec::new();
+        let mut parent = "";
+        for line in lines.take_while(|line| line.starts_with(' ')) {
+            let is_nested = line.starts_with("    ");
+            for name in line.split_whitespace().map_while(|word| word.strip_suffix('/')) {
+                listed.push((if is_nested { parent } else { "" }, name));
+                parent = if is_nested { parent } else { name };
+            }
+        }
+        for layers in rules.layers {
+            let names: Vec<_> = listed.iter().filter(|it| it.0 == layers.parent).map(|it| it.1).collect();
+            assert_eq!(names, layers.children.split_whitespace().collect::<Vec<_>>(), "{root}");
+        }
+    }
+}
+
 impl Rules {
     /// Returns whether code in the module `from` may name the absolute path `to`.
     fn allow(&self, from: &[String], to: &[String]) -> bool {
