@@ -1,6 +1,6 @@
 //! Generates the manual's reference of commands and settings, and checks that its files are current.
 
-use std::fmt::Write as _;
+use std::{collections::BTreeMap, fmt::Write as _};
 
 use clap::{Arg, Command, CommandFactory};
 use zms_core::metadata::property::{Scope, names};
@@ -9,6 +9,16 @@ use zms_integration_tests::documents::assert_current;
 use crate::{cli::Cli, error::EXIT_CODES};
 
 const WIDTH: usize = 110;
+
+const CLUSTER_KEYS: &str = "The SDK lowers the default of `reconnect.backoff.max.ms` to 2000, and that of \
+    `topic.metadata.propagation.max.ms`, after which a send to a missing topic fails, to 5000.";
+const TOPIC_KEYS: &str = "`profile` selects a [profile](../producing.md#batching-and-durability). `linger`, \
+    `batchSize`, `compression` and `deliveryTimeout` set `linger.ms`, `batch.size`, `compression.type` and \
+    `message.timeout.ms`. The batch size is at most `message.max.bytes`. The default partitioner is \
+    `murmur2_random`, and a change of it breaks the order of keys.";
+const GROUP_KEYS: &str = "`maxPollInterval` and `sessionTimeout` set `max.poll.interval.ms` and \
+    `session.timeout.ms`. The SDK lowers the default of [`fetch.wait.max.ms`](access.md#tiered-storage), because \
+    a fetch for idle partitions delays the busy ones on the same broker.";
 
 #[test]
 fn the_reference_of_commands_is_current() {
@@ -23,8 +33,9 @@ fn the_reference_of_commands_is_current() {
     page.extend(cli.get_arguments().map(argument));
     let help = cli.get_after_help().unwrap().to_string();
     writeln!(page, "\n```text\n{}\n```", help.strip_prefix(EXIT_CODES).unwrap().trim()).unwrap();
+    let mut sections = BTreeMap::new();
     for command in cli.get_subcommands() {
-        describe(&mut page, "zmsctl", command);
+        describe(&mut page, "zmsctl", command, &mut sections);
     }
     assert_current("docs/reference/commands.md", &page);
 }
@@ -35,26 +46,43 @@ fn the_reference_of_settings_is_current() {
     // A test of the SDK checks that this file has every key.
     writeln!(page, "```toml\n{}```", include_str!("../../examples/zms.toml")).unwrap();
     page += "\n## Settings in the registry\n\nA name with a dot is a property of librdkafka, as is `partitioner`.\n";
-    for (scope, heading, command) in [
-        (Scope::Cluster, "Clusters", "cluster set NAME --property"),
-        (Scope::Producer, "Topics", "topic set NAME --producer"),
-        (Scope::Consumer, "Groups", "group set NAME --consumer"),
+    for (scope, heading, command, meanings) in [
+        (Scope::Cluster, "Clusters", "cluster set NAME --property", CLUSTER_KEYS),
+        (Scope::Producer, "Topics", "topic set NAME --producer", TOPIC_KEYS),
+        (Scope::Consumer, "Groups", "group set NAME --consumer", GROUP_KEYS),
     ] {
         writeln!(page, "\n### {heading}\n\n`zmsctl {command} KEY=VALUE` accepts these keys:\n").unwrap();
         page += &wrap(&names(scope).map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", "), "");
+        write!(page, "\n{}", wrap(meanings, "")).unwrap();
     }
     assert_current("docs/reference/settings.md", &page);
 }
 
-fn describe(page: &mut String, parent: &str, command: &Command) {
+/// Describes a command, and links to an earlier one for the options that they share. `sections` has the
+/// command under which each option is described.
+fn describe(page: &mut String, parent: &str, command: &Command, sections: &mut BTreeMap<String, String>) {
     let path = format!("{parent} {}", command.get_name());
     let mut subcommands = command.get_subcommands().filter(|it| !it.is_hide_set()).peekable();
     if subcommands.peek().is_some() {
-        return subcommands.for_each(|subcommand| describe(page, &path, subcommand));
+        return subcommands.for_each(|subcommand| describe(page, &path, subcommand, sections));
     }
     let about = command.get_long_about().or(command.get_about()).unwrap().to_string();
     write!(page, "\n## {path}\n\n{}", wrap(&sentence(&about), "")).unwrap();
-    let arguments: String = command.get_arguments().filter(|it| !it.is_hide_set()).map(argument).collect();
+    let mut arguments = String::new();
+    let mut shared: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for arg in command.get_arguments().filter(|it| !it.is_hide_set()) {
+        let text = argument(arg);
+        if let Some((long, section)) = arg.get_long().zip(sections.get(&text)) {
+            shared.entry(section.clone()).or_default().push(format!("`--{long}`"));
+        } else {
+            arguments += &text;
+            sections.insert(text, path.clone());
+        }
+    }
+    for (section, options) in shared {
+        let link = format!("[{}](#{})", section.trim_start_matches("zmsctl "), section.replace(' ', "-"));
+        arguments += &wrap(&format!("- {}: See {link}.", options.join(", ")), "  ");
+    }
     if !arguments.is_empty() {
         write!(page, "\n{arguments}").unwrap();
     }
