@@ -129,5 +129,4 @@ pub use crate::{
 #[doc = include_str!("../../docs/getting-started.md")]
 #[doc = include_str!("../../docs/producing.md")]
 #[cfg_attr(feature = "signal", doc = include_str!("../../docs/running-a-service.md"))]
-#[cfg_attr(feature = "tower", doc = include_str!("../../docs/reference/clients.md"))]
 struct Documents;

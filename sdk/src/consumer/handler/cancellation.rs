@@ -53,7 +53,8 @@ impl Delivery {
     ///
     /// Once a handler has seen the signal, here or through [`is_cancelled`](Self::is_cancelled), its result is ignored.
     /// The message is not committed, dead-lettered or counted as failed, and the partition's next owner handles it.
-    /// The handler can therefore return anything.
+    /// The handler can therefore return anything. One that does not look at the signal can finish within the
+    /// drain limit or the shutdown's deadline, and its result counts. A migration's drain cancels no handler.
     ///
     /// This method is cancel safe.
     pub fn cancelled(&self) -> impl Future<Output = ()> + Send + use<> {

@@ -11,6 +11,9 @@ use super::{error_chain, outcome::Outcome};
 /// inside any other error whose message includes it (`#[error(transparent)]` or `{0}` with `thiserror`). Converting it
 /// to a string makes it an ordinary error.
 ///
+/// If it fails a whole batch, the SDK passes each message again in a batch of its own, without counting the
+/// failed call as an attempt. Return one outcome for each message to avoid those calls.
+///
 /// ```
 /// use zms_sdk::{Delivery, consumer::PermanentError};
 ///

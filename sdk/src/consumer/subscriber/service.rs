@@ -24,6 +24,14 @@ impl Subscriber {
     /// The error of a call is a failed attempt. An error from `poll_ready` means that the service cannot be used any
     /// more, and ends the subscription with [`Fault::Service`].
     ///
+    /// ```no_run
+    /// # async fn bill(_: zms_sdk::Delivery) -> Result<(), tower::BoxError> { Ok(()) }
+    /// # async fn subscribe(zms: &zms_sdk::Zms) -> Result<zms_sdk::Subscription, zms_sdk::SubscribeError> {
+    /// let layers = tower::ServiceBuilder::new().concurrency_limit(8).timeout(std::time::Duration::from_secs(5));
+    /// zms.subscribe("billing").handle_service(layers.service_fn(bill)).await
+    /// # }
+    /// ```
+    ///
     /// # Errors
     /// See [`handle`](Self::handle).
     pub async fn handle_service<S>(mut self, service: S) -> Result<Subscription, SubscribeError>
