@@ -143,6 +143,7 @@ impl Subscriber {
     ///
     /// An async handler's future is then dropped, and the attempt counts as failed; for a batch, that of each message.
     /// A delivery of a [`stream`](Self::stream) fails in the same way if it is not acknowledged in time.
+    /// The SDK cannot stop the work on it, so its retry can overlap with that work.
     ///
     /// A blocking handler cannot be interrupted. Its call is logged, counted and reported as
     /// [stuck](Self::stuck_after). No retry and no message ordered after it starts before it returns, and its result

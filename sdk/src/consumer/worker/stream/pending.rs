@@ -18,7 +18,8 @@ use crate::consumer::handler::{
 ///
 /// As with a handler, its result is ignored once the application has seen [`cancelled`](Delivery::cancelled) on this
 /// delivery, even an acknowledgement. Otherwise an acknowledgement counts while the shutdown or revocation waits. A failure
-/// at that time uses no attempt.
+/// at that time uses no attempt. Do not acknowledge the rest of a chunk whose work was interrupted, because
+/// those acknowledgements still count.
 #[must_use = "a delivery that is dropped without `ack` is retried"]
 pub struct PendingDelivery {
     delivery: Delivery,
