@@ -1,37 +1,66 @@
-//! Blocks in flight, and the handling of their delivery reports.
+//! A block that a client has, and the ways in which its records leave it.
 //!
-//! Acknowledged records of a block complete together. A record that fails leaves its block and is handled by itself. A
-//! record releases its memory and its in-flight count before its caller gets the result.
+//! Every message reaches a client in a [`Block`], alone or with others, and [`InFlightBlock::start`] takes
+//! that over. Each record then leaves exactly once:
+//!
+//! | Event | Method | The record |
+//! |---|---|---|
+//! | The broker acknowledges it | [`acknowledge`] | Is not copied. Its caller gets a receipt |
+//! | The client reports a failure | [`fail`] | Is copied out, and is queued again or fails |
+//! | The client refuses to enqueue it | [`take`] | The same, through [`UndeliveredRecord::reject`] |
+//! | The topic leaves a dead cluster | [`recall`], [`take_recalled`] | Is copied out for the new route |
+//!
+//! A record leaves by taking its caller out of the block. A second event for it finds no caller, and does
+//! nothing. A record releases its memory and its in-flight count before its caller gets the result, so the
+//! caller can send again at once.
+//!
+//! [`acknowledge`]: InFlightBlock::acknowledge
+//! [`fail`]: InFlightBlock::fail
+//! [`take`]: InFlightBlock::take
+//! [`recall`]: InFlightBlock::recall
+//! [`take_recalled`]: InFlightBlock::take_recalled
 
-use std::{cell::Cell, mem, sync::Arc, time::Duration};
+use std::{mem, slice, sync::Arc};
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use zms_core::routing::route::TopicRoute;
 
 use super::{
     block::{Block, BlockSends},
-    record::{Attempt, PendingRecord, PreviousAttempt, SendContext},
+    record::{Attempt, PendingRecord},
+    report_scope::ReportScope,
     route::{ActiveRoute, ClientBinding},
     topic::CompletionGuard,
+    undelivered::{InFlightCount, UndeliveredRecord},
 };
 use crate::{
-    engine::{BlockRecords, EngineError, FailureKind, Outcome, RecordBlock},
+    engine::{BlockRecords, Outcome, RecordBlock},
     message::Receipt,
-    producer::{buffer::BufferPermit, options::ClientLimits, status::SendError},
+    producer::buffer::BufferPermit,
 };
+
+/// A record's index in its block, and what the client has reported for it.
+type Report = (usize, Outcome);
 
 /// A block that a client has.
 pub(super) struct InFlightBlock {
+    /// The client reads the payloads in place, so they stay until the block is dropped.
     records: BlockRecords,
     /// Whether the client had the topic's metadata when it got the block.
     had_metadata: bool,
-    /// `None` once every record has been reported. Never locked while a callback runs.
-    ///
-    /// A recalled block has no route. It keeps its whole permit, for itself and for what its client has of it.
-    unreported: Mutex<Option<(Option<Arc<ActiveRoute>>, BlockSends)>>,
+    /// Never locked while a callback runs.
+    state: Mutex<State>,
     /// An empty permit, through which the block's memory returns to the pool.
     recycler: Option<BufferPermit>,
+}
+
+enum State {
+    /// The records of `sends` wait for their reports, and count as in flight on `active`.
+    Sent { active: Arc<ActiveRoute>, sends: BlockSends },
+    /// Reports are ignored. The block keeps its whole permit, because its client still has the records.
+    Recalled(BlockSends),
+    /// Every record has left.
+    Empty,
 }
 
 impl InFlightBlock {
@@ -43,116 +72,117 @@ impl InFlightBlock {
             recycler: matches!(records, BlockRecords::Packed(_)).then(|| sends.permit.split(0)),
             records,
             had_metadata: active.binding.has_metadata(),
-            unreported: Mutex::new(Some((Some(active.clone()), sends))),
+            state: Mutex::new(State::Sent { active: active.clone(), sends }),
         })
     }
 
-    pub(super) fn is_on(&self, binding: &Arc<ClientBinding>) -> bool {
-        matches!(&*self.unreported.lock(), Some((Some(active), _)) if Arc::ptr_eq(&active.binding, binding))
-    }
-
-    /// Takes a record out of the block, unless it has been reported or taken before. Its report is then ignored.
-    pub(super) fn take(&self, index: usize) -> Option<InFlightRecord> {
-        let (active, record) = self.update(|sends| sends.take_record(&self.records, index))?;
-        Some(InFlightRecord { record: record?, count: InFlightCount(active, 1) })
-    }
-
-    /// Takes all records back that have not been reported. Their reports are then ignored.
-    pub(super) fn recall(&self) -> Option<(Attempt, InFlightCount)> {
-        let mut unreported = self.unreported.lock();
-        let (active, sends) = unreported.as_mut()?;
-        Some((Attempt { previous: None, ..sends.attempt }, InFlightCount(active.take()?, sends.count)))
-    }
-
-    pub(super) fn accepted_at(&self) -> Option<Instant> {
-        self.unreported.lock().as_ref().map(|(_, sends)| sends.attempt.accepted_at)
-    }
-
-    /// Copies a record out of a recalled block, with an empty permit.
-    pub(super) fn take_recalled(&self, index: usize) -> Option<PendingRecord> {
-        self.unreported.lock().as_mut()?.1.copy_record(&self.records, index)
-    }
-
-    fn update<T>(&self, change: impl FnOnce(&mut BlockSends) -> T) -> Option<(Arc<ActiveRoute>, T)> {
-        let mut unreported = self.unreported.lock();
-        let (Some(active), sends) = unreported.as_mut()? else { return None };
-        let result = change(sends);
-        let active = if sends.count > 0 { active.clone() } else { unreported.take()?.0? };
-        Some((active, result))
-    }
-
-    fn acknowledge(self: Arc<Self>, delivered: &[(usize, Outcome)]) {
-        let indices = &mut delivered.iter().map(|(index, _)| *index);
-        let take = |sends: &mut BlockSends| {
-            (sends.take_callers(indices), Attempt { previous: None, ..sends.attempt })
-        };
-        let Some((active, ((callers, count, permit), attempt))) = self.update(take) else { return };
+    /// Completes records that the broker has acknowledged.
+    fn acknowledge(self: Arc<Self>, reports: &[Report]) {
+        let indices = &mut reports.iter().map(|(index, _)| *index);
+        let taken = self.remove(|sends| (sends.take_callers(indices), without_history(&sends.attempt)));
+        let Some((active, ((callers, count, permit), attempt))) = taken else { return };
         let _completing = active.pipeline.upgrade().map(CompletionGuard::new);
-        // Before the in-flight count falls, so that a task that sees the topic idle sees the offsets too.
-        for (_, outcome) in delivered {
+
+        // This precedes the fall of the in-flight count, so a task that sees the topic idle sees the offsets.
+        for (_, outcome) in reports {
             if let Outcome::Delivered { partition, offset: Some(offset), .. } = outcome {
                 active.binding.acked.record(*partition, *offset);
             }
         }
-        self.record_report(&active, &attempt, delivered, count);
+        self.record_statistics(&active, &attempt, reports, count);
         if !self.had_metadata {
             active.on_metadata();
         }
+
         drop((self, permit));
         active.end_in_flight(count);
         active.counters.delivered.add(count);
-        let mut receipts = delivered.iter().filter_map(|(_, outcome)| match *outcome {
-            Outcome::Delivered { partition, offset, timestamp_ms } => {
-                let (cluster, topic) = (active.cluster().clone(), active.topic.clone());
-                Some(Receipt { cluster, topic, partition, offset, timestamp_ms })
-            }
-            _ => None,
-        });
+
+        let mut receipts = reports.iter().filter_map(|(_, outcome)| receipt(&active, outcome));
         callers.acknowledge(&mut receipts, &active.counters);
     }
 
-    fn fail(&self, report: &(usize, Outcome)) {
-        let Some(mut failed) = self.take(report.0) else { return };
-        let active = failed.count.0.clone();
+    /// Handles a record that was not acknowledged.
+    fn fail(&self, report: &Report) {
+        let (index, outcome) = report;
+        let Some(mut failed) = self.take(*index) else { return };
+        let active = failed.count.active.clone();
         let _completing = active.pipeline.upgrade().map(CompletionGuard::new);
-        if let Outcome::Returned(error, _) = &report.1 {
+
+        // The brokers may have rejected it because the topic has moved.
+        if let Outcome::Returned(error, _) = outcome {
             let Some(unqueued) = failed.try_requeue(error) else { return };
             failed = unqueued;
         }
-        let PendingRecord { message, context: SendContext { permit, caller, attempt }, .. } = failed.record;
-        self.record_report(&active, &attempt, std::slice::from_ref(report), 0);
-        drop((permit, failed.count));
-        let is_in_doubt = attempt.previous.is_some_and(|previous| previous.is_in_doubt);
-        let (partition, aged) =
-            (message.partition, |error: &EngineError| with_age(error, attempt.accepted_at));
-        let error = match &report.1 {
-            Outcome::Returned(error, _) if !is_in_doubt => {
-                let error = explain_rejection(&active.route, error, message.size());
-                active.not_sent(partition, aged(&error), Some(message))
+        self.record_statistics(&active, &failed.record.context.attempt, slice::from_ref(report), 0);
+        failed.fail(outcome);
+    }
+
+    /// Copies a record out of the block, with its share of the memory. Returns `None` if it has left before.
+    pub(super) fn take(&self, index: usize) -> Option<UndeliveredRecord> {
+        let (active, record) = self.remove(|sends| sends.take_record(&self.records, index))?;
+        Some(UndeliveredRecord { record: record?, count: InFlightCount { active, records: 1 } })
+    }
+
+    /// Stops waiting for reports. The records stay in the block until [`take_recalled`](Self::take_recalled).
+    pub(super) fn recall(&self) -> Option<(Attempt, InFlightCount)> {
+        let mut state = self.state.lock();
+        match mem::replace(&mut *state, State::Empty) {
+            State::Sent { active, sends } => {
+                let attempt = without_history(&sends.attempt);
+                let count = InFlightCount { active, records: sends.count };
+                *state = State::Recalled(sends);
+                Some((attempt, count))
             }
-            Outcome::NotSent(error) if !is_in_doubt => {
-                active.on_error(error);
-                active.not_sent(partition, aged(error), None)
+            unchanged => {
+                *state = unchanged;
+                None
             }
-            Outcome::NotSent(error) | Outcome::Returned(error, _) | Outcome::Unknown(error) => {
-                active.on_error(error);
-                active.unknown(partition, aged(error))
-            }
-            Outcome::Delivered { .. } => unreachable!("`complete` passes only failures"),
-        };
-        active.meter.record_failure();
-        caller.fail(error, &active.counters);
+        }
+    }
+
+    /// Copies a record out of a recalled block, with an empty permit.
+    pub(super) fn take_recalled(&self, index: usize) -> Option<PendingRecord> {
+        match &mut *self.state.lock() {
+            State::Sent { sends, .. } | State::Recalled(sends) => sends.copy_record(&self.records, index),
+            State::Empty => None,
+        }
+    }
+
+    /// Returns whether records of this block wait for the reports of that client.
+    pub(super) fn is_on(&self, binding: &Arc<ClientBinding>) -> bool {
+        matches!(&*self.state.lock(), State::Sent { active, .. } if Arc::ptr_eq(&active.binding, binding))
+    }
+
+    pub(super) fn accepted_at(&self) -> Option<Instant> {
+        match &*self.state.lock() {
+            State::Sent { sends, .. } | State::Recalled(sends) => Some(sends.attempt.accepted_at),
+            State::Empty => None,
+        }
+    }
+
+    /// Lets `take` remove records from a block that waits for reports, and returns their route too.
+    fn remove<T>(&self, take: impl FnOnce(&mut BlockSends) -> T) -> Option<(Arc<ActiveRoute>, T)> {
+        let mut state = self.state.lock();
+        let State::Sent { active, sends } = &mut *state else { return None };
+        let taken = take(sends);
+        let active = active.clone();
+        if sends.count == 0 {
+            *state = State::Empty;
+        }
+        Some((active, taken))
     }
 
     /// Records the latency and the sizes of reported records, of which `delivered` were acknowledged.
-    fn record_report(
+    fn record_statistics(
         &self,
         active: &ActiveRoute,
         attempt: &Attempt,
-        reports: &[(usize, Outcome)],
+        reports: &[Report],
         delivered: usize,
     ) {
-        let (now, ClientBinding { lease, activity, .. }) = (Instant::now(), &*active.binding);
+        let now = Instant::now();
+        let ClientBinding { lease, activity, .. } = &*active.binding;
         let waited = attempt.produced_at()..now;
         active.counters.waits.record_reports(
             lease.meter(),
@@ -172,16 +202,17 @@ impl RecordBlock for InFlightBlock {
     }
 
     fn is_recalled(&self) -> bool {
-        matches!(*self.unreported.lock(), Some((None, _)))
+        matches!(*self.state.lock(), State::Recalled(_))
     }
 
-    fn complete(self: Arc<Self>, outcomes: &[(usize, Outcome)]) {
+    /// Handles the reports in order. Adjacent acknowledgements complete together.
+    fn complete(self: Arc<Self>, reports: &[Report]) {
         let _scope = ReportScope::enter();
-        let is_delivered = |(_, outcome): &(usize, Outcome)| matches!(outcome, Outcome::Delivered { .. });
-        if outcomes.iter().all(is_delivered) {
-            return self.acknowledge(outcomes);
+        let is_delivered = |(_, outcome): &Report| matches!(outcome, Outcome::Delivered { .. });
+        if reports.iter().all(is_delivered) {
+            return self.acknowledge(reports);
         }
-        for run in outcomes.chunk_by(|one, next| is_delivered(one) && is_delivered(next)) {
+        for run in reports.chunk_by(|one, next| is_delivered(one) && is_delivered(next)) {
             if is_delivered(&run[0]) { self.clone().acknowledge(run) } else { self.fail(&run[0]) }
         }
     }
@@ -195,111 +226,17 @@ impl Drop for InFlightBlock {
     }
 }
 
-/// A record that has left its block without an acknowledgement.
-pub(super) struct InFlightRecord {
-    pub(super) record: PendingRecord,
-    pub(super) count: InFlightCount,
+fn without_history(attempt: &Attempt) -> Attempt {
+    Attempt { previous: None, ..*attempt }
 }
 
-/// Counts records in their topic's gate and on their client until it is dropped.
-pub(super) struct InFlightCount(Arc<ActiveRoute>, usize);
-
-impl InFlightCount {
-    pub(super) fn records(&self) -> usize {
-        self.1
-    }
-}
-
-impl Drop for InFlightCount {
-    fn drop(&mut self) {
-        self.0.end_in_flight(self.1);
-    }
-}
-
-impl InFlightRecord {
-    /// Returns the error for a record that the client did not accept. A denied record is queued instead, because the route
-    /// may be out of date.
-    pub(super) fn reject(self, error: EngineError) -> Option<(SendContext, SendError)> {
-        let failed = if error.kind == FailureKind::Denied { self.try_requeue(&error)? } else { self };
-        let (PendingRecord { message, context, .. }, active) = (failed.record, &failed.count.0);
-        let error = if error.kind == FailureKind::TooLarge {
-            SendError::TooLarge {
-                topic: active.topic.clone(),
-                cluster: Some(active.cluster().clone()),
-                size: message.size(),
-                limit: active.limits.max_message,
-                limited_by: ClientLimits::MAX_MESSAGE_SOURCE,
-                message: message.into(),
-            }
-        } else {
-            active.not_sent(message.partition, error, Some(message))
-        };
-        Some((context, error))
-    }
-
-    /// Queues a rejected record for another attempt, and only then ends its in-flight count. Returns the record if it has
-    /// to fail.
-    fn try_requeue(mut self, error: &EngineError) -> Option<Self> {
-        let previous = &mut self.record.context.attempt.previous;
-        // A record that another cluster may have persisted stays in doubt, whatever this cluster says.
-        if previous.as_ref().is_none_or(|attempt| !attempt.is_in_doubt) {
-            let (cluster, error) = (self.count.0.cluster().clone(), error.clone());
-            let is_refreshed =
-                previous.take().is_some_and(|attempt| attempt.is_refreshed && attempt.cluster == cluster);
-            *previous = Some(Box::new(PreviousAttempt { cluster, error, is_in_doubt: false, is_refreshed }));
-        } else if error.kind == FailureKind::Denied {
-            return Some(self);
-        }
-        if let Some(pipeline) = self.count.0.pipeline.upgrade() {
-            self.record = pipeline.requeue_rejected(self.record)?;
-        }
-        Some(self)
-    }
-}
-
-thread_local! {
-    static IN_DELIVERY_REPORT: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Returns whether this thread is handling delivery reports. Blocking it on a send would deadlock.
-pub(crate) fn in_delivery_report() -> bool {
-    IN_DELIVERY_REPORT.get()
-}
-
-/// Sets [`in_delivery_report`] until it is dropped.
-pub(super) struct ReportScope {
-    previous: bool,
-}
-
-impl ReportScope {
-    pub(super) fn enter() -> Self {
-        Self { previous: IN_DELIVERY_REPORT.replace(true) }
-    }
-}
-
-impl Drop for ReportScope {
-    fn drop(&mut self) {
-        IN_DELIVERY_REPORT.set(self.previous);
-    }
-}
-
-/// Adds the likely causes to a rejection by the cluster that the topic is routed to.
-pub(super) fn explain_rejection(route: &TopicRoute, error: &EngineError, size: usize) -> EngineError {
-    if matches!(error.kind, FailureKind::Other | FailureKind::Denied | FailureKind::Unsupported) {
-        // The size of this record is not the cause.
-        return error.clone();
-    }
-    let (topic, cluster) = (&route.topic, &route.cluster.name);
-    let reason = format!(
-        "{}; the topic is routed to {cluster}, so either the message of {size} bytes exceeds the topic's \
-         max.message.bytes there, or the topic is fenced by mistake: check with `zmsctl doctor` and `zmsctl topic show \
-         {topic}`",
-        error.reason
-    );
-    EngineError { kind: error.kind, reason }
-}
-
-fn with_age(error: &EngineError, accepted_at: Instant) -> EngineError {
-    let age = Duration::from_millis(u64::try_from(accepted_at.elapsed().as_millis()).unwrap_or(u64::MAX));
-    EngineError { kind: error.kind, reason: format!("{} (after {age:?})", error.reason) }
+fn receipt(active: &ActiveRoute, outcome: &Outcome) -> Option<Receipt> {
+    let Outcome::Delivered { partition, offset, timestamp_ms } = *outcome else { return None };
+    Some(Receipt {
+        cluster: active.cluster().clone(),
+        topic: active.topic.clone(),
+        partition,
+        offset,
+        timestamp_ms,
+    })
 }

@@ -5,8 +5,8 @@ use std::{mem, sync::Arc};
 use parking_lot::Mutex;
 
 use super::{
-    delivery::ReportScope,
     record::SendContext,
+    report_scope::ReportScope,
     topic::{CompletionGuard, TopicPipeline},
 };
 use crate::{engine::StagedBlock, producer::status::SendError};

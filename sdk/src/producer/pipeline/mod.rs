@@ -13,19 +13,21 @@ mod recalled;
 mod recent_acks;
 mod record;
 mod reply;
+mod report_scope;
 mod retry;
 mod route;
 mod shared;
 mod staging;
 mod topic;
+mod undelivered;
 
 pub(super) use self::{
     acked::RangeCollector,
-    delivery::in_delivery_report,
     heap_trim::trim_heap_during_resend,
     hold::HoldReason,
     record::{FailedAttempt, PendingRecord, RouteWait, SendContext},
     reply::{Caller, Reply, Respond, SendResult},
+    report_scope::in_delivery_report,
     retry::{DenialRetry, RejectionListener},
     route::{ActiveRoute, ClientBinding},
     shared::ProducerShared,

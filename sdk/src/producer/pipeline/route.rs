@@ -18,10 +18,11 @@ use zms_core::{
 use super::{
     acked::AckedOffsets,
     block::Block,
-    delivery::{InFlightBlock, InFlightCount},
+    delivery::InFlightBlock,
     failed::FailedSends,
     record::{Attempt, PendingRecord},
     topic::TopicPipeline,
+    undelivered::InFlightCount,
 };
 use crate::{
     engine::{BlockRecords, EngineError, FailureKind, RecordBlock},
@@ -205,7 +206,7 @@ impl ClientBinding {
             // The records count as in flight until they have been queued.
             let Some((attempt, count)) = block.recall() else { continue };
             queue(block, &attempt, &count);
-            total += count.records();
+            total += count.records;
         }
         if total > 0 {
             self.lease.mark_recalled();

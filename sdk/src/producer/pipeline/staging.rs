@@ -10,10 +10,10 @@ use parking_lot::MutexGuard;
 
 use super::{
     block::OpenBlock,
-    delivery::ReportScope,
     failed::FailedSends,
     record::{PendingRecord, SendContext},
     reply::{Caller, Reply, Respond},
+    report_scope::ReportScope,
     topic::TopicPipeline,
 };
 use crate::{

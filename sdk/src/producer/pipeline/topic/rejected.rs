@@ -11,13 +11,13 @@ use crate::{
     producer::{
         buffer::footprint,
         pipeline::{
-            delivery::explain_rejection,
             failed::FailedSends,
             hold::{CloseState, HoldReason, HoldState},
             recalled::RecalledBlock,
             record::PendingRecord,
             retry::DenialRetry,
             route::{ActiveRoute, ClientBinding},
+            undelivered::explain_rejection,
         },
         status::SendError,
     },
@@ -116,7 +116,7 @@ impl TopicPipeline {
             let deadline = self.delivery_deadline(attempt.accepted_at);
             let mut state = self.state.lock();
             let block = RecalledBlock::new(block, attempt, binding.cluster().clone(), deadline);
-            state.retries.recalled.push(block, count.records());
+            state.retries.recalled.push(block, count.records);
             if state.close_state == CloseState::Closed {
                 let records = state.retries.recalled.drain();
                 drop(state);
@@ -124,7 +124,7 @@ impl TopicPipeline {
                     self.fail(record, None);
                 }
             } else {
-                self.count_held(&mut state, count.records());
+                self.count_held(&mut state, count.records);
             }
         });
         if total > 0 {

@@ -1,0 +1,125 @@
+//! A record that has left its block without an acknowledgement, and is either queued again or fails.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::Instant;
+use zms_core::routing::route::TopicRoute;
+
+use super::{
+    record::{PendingRecord, PreviousAttempt, SendContext},
+    route::ActiveRoute,
+};
+use crate::{
+    engine::{EngineError, FailureKind, Outcome},
+    producer::{options::ClientLimits, status::SendError},
+};
+
+/// Counts records in their topic's gate and on their client until it is dropped.
+pub(super) struct InFlightCount {
+    pub(super) active: Arc<ActiveRoute>,
+    pub(super) records: usize,
+}
+
+impl Drop for InFlightCount {
+    fn drop(&mut self) {
+        self.active.end_in_flight(self.records);
+    }
+}
+
+/// A record with its own copy of the message. It counts as in flight until it is queued again or has failed, so
+/// that a cutover cannot pass it.
+pub(super) struct UndeliveredRecord {
+    pub(super) record: PendingRecord,
+    pub(super) count: InFlightCount,
+}
+
+impl UndeliveredRecord {
+    /// Returns the error for a record that the client did not accept. A denied record is queued instead,
+    /// because the route may be out of date.
+    pub(super) fn reject(self, error: EngineError) -> Option<(SendContext, SendError)> {
+        let failed = if error.kind == FailureKind::Denied { self.try_requeue(&error)? } else { self };
+        let PendingRecord { message, context, .. } = failed.record;
+        let active = &failed.count.active;
+        let error = if error.kind == FailureKind::TooLarge {
+            SendError::TooLarge {
+                topic: active.topic.clone(),
+                cluster: Some(active.cluster().clone()),
+                size: message.size(),
+                limit: active.limits.max_message,
+                limited_by: ClientLimits::MAX_MESSAGE_SOURCE,
+                message: message.into(),
+            }
+        } else {
+            active.not_sent(message.partition, error, Some(message))
+        };
+        Some((context, error))
+    }
+
+    /// Queues a rejected record for another attempt, and only then ends its in-flight count. Returns the record
+    /// if it has to fail.
+    pub(super) fn try_requeue(mut self, error: &EngineError) -> Option<Self> {
+        let previous = &mut self.record.context.attempt.previous;
+        // A record that another cluster may have persisted stays in doubt, whatever this cluster says.
+        if previous.as_ref().is_none_or(|attempt| !attempt.is_in_doubt) {
+            let cluster = self.count.active.cluster().clone();
+            let is_refreshed =
+                previous.take().is_some_and(|attempt| attempt.is_refreshed && attempt.cluster == cluster);
+            let error = error.clone();
+            *previous = Some(Box::new(PreviousAttempt { cluster, error, is_in_doubt: false, is_refreshed }));
+        } else if error.kind == FailureKind::Denied {
+            return Some(self);
+        }
+        if let Some(pipeline) = self.count.active.pipeline.upgrade() {
+            self.record = pipeline.requeue_rejected(self.record)?;
+        }
+        Some(self)
+    }
+
+    /// Releases the record's memory and its in-flight count, and then gives its caller the error of `outcome`.
+    pub(super) fn fail(self, outcome: &Outcome) {
+        let active = self.count.active.clone();
+        let PendingRecord { message, context: SendContext { permit, caller, attempt }, .. } = self.record;
+        drop((permit, self.count));
+        let is_in_doubt = attempt.previous.is_some_and(|previous| previous.is_in_doubt);
+        let partition = message.partition;
+        let aged = |error: &EngineError| with_age(error, attempt.accepted_at);
+        let error = match outcome {
+            Outcome::Returned(error, _) if !is_in_doubt => {
+                let error = explain_rejection(&active.route, error, message.size());
+                active.not_sent(partition, aged(&error), Some(message))
+            }
+            Outcome::NotSent(error) if !is_in_doubt => {
+                active.on_error(error);
+                active.not_sent(partition, aged(error), None)
+            }
+            Outcome::NotSent(error) | Outcome::Returned(error, _) | Outcome::Unknown(error) => {
+                active.on_error(error);
+                active.unknown(partition, aged(error))
+            }
+            Outcome::Delivered { .. } => unreachable!("an acknowledged record stays in its block"),
+        };
+        active.meter.record_failure();
+        caller.fail(error, &active.counters);
+    }
+}
+
+/// Adds the likely causes to a rejection by the cluster that the topic is routed to.
+pub(super) fn explain_rejection(route: &TopicRoute, error: &EngineError, size: usize) -> EngineError {
+    if matches!(error.kind, FailureKind::Other | FailureKind::Denied | FailureKind::Unsupported) {
+        // The size of this record is not the cause.
+        return error.clone();
+    }
+    let (topic, cluster) = (&route.topic, &route.cluster.name);
+    let reason = format!(
+        "{}; the topic is routed to {cluster}, so either the message of {size} bytes exceeds the topic's \
+         max.message.bytes there, or the topic is fenced by mistake: check with `zmsctl doctor` and `zmsctl topic show \
+         {topic}`",
+        error.reason
+    );
+    EngineError { kind: error.kind, reason }
+}
+
+fn with_age(error: &EngineError, accepted_at: Instant) -> EngineError {
+    let age = Duration::from_millis(u64::try_from(accepted_at.elapsed().as_millis()).unwrap_or(u64::MAX));
+    EngineError { kind: error.kind, reason: format!("{} (after {age:?})", error.reason) }
+}
