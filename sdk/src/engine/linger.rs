@@ -186,7 +186,9 @@ mod tests {
         }
 
         #[test]
-        fn a_low_rate_never_waits(mut linger in after_any_traffic(), rate in 1..400_usize, trip in 100..50_000_usize) {
+        fn a_low_rate_never_waits(
+            mut linger in after_any_traffic(), rate in 1..400_usize, trip in 100..50_000_usize,
+        ) {
             let load = steady(rate, 1, trip);
             run(&mut linger, &load, 1);
             prop_assert_eq!(run(&mut linger, &load, 500), 0);

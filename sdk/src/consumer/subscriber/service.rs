@@ -27,7 +27,8 @@ impl Subscriber {
     /// ```no_run
     /// # async fn bill(_: zms_sdk::Delivery) -> Result<(), tower::BoxError> { Ok(()) }
     /// # async fn subscribe(zms: &zms_sdk::Zms) -> Result<zms_sdk::Subscription, zms_sdk::SubscribeError> {
-    /// let layers = tower::ServiceBuilder::new().concurrency_limit(8).timeout(std::time::Duration::from_secs(5));
+    /// let timeout = std::time::Duration::from_secs(5);
+    /// let layers = tower::ServiceBuilder::new().concurrency_limit(8).timeout(timeout);
     /// zms.subscribe("billing").handle_service(layers.service_fn(bill)).await
     /// # }
     /// ```

@@ -31,11 +31,11 @@ impl Subscriber {
     /// | `Key` | a key's next message once the previous one is done | its key yields nothing |
     /// | `Unordered` | any message | all others continue |
     ///
-    /// Limit the time for which you hold deliveries while you wait for more, as [`DeliveryStream::chunks`] does.
-    /// A migration yields no message from the target until the source's last ones are acknowledged. A chunk
-    /// also never fills if it exceeds the number of keys in key order, or its partitions' share of the buffer.
-    /// After another adapter, as in `orders.map(..).chunks(100)`, the method is that of `futures`, which has
-    /// no time limit. `ready_chunks`, and `chunks_timeout` of `tokio-stream`, are safe.
+    /// Limit the time for which you hold deliveries while you wait for more, as [`DeliveryStream::chunks`]
+    /// does. A migration yields no message from the target until the source's last ones are acknowledged. A
+    /// chunk also never fills if it exceeds the number of keys in key order, or its partitions' share of the
+    /// buffer. After another adapter, as in `orders.map(..).chunks(100)`, the method is that of `futures`,
+    /// which has no time limit. `ready_chunks`, and `chunks_timeout` of `tokio-stream`, are safe.
     ///
     /// ```no_run
     /// use futures_util::StreamExt;

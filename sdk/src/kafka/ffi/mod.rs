@@ -6,32 +6,33 @@
 //!
 //! # Workarounds
 //!
-//! These hold for librdkafka 2.16 and rdkafka 0.39. Paths and tests are relative to `kafka` and `kafka::tests`.
-//! To try an upgrade, remove a workaround and run its test.
+//! These hold for librdkafka 2.16 and rdkafka 0.39. Paths and tests are relative to `kafka` and
+//! `kafka::tests`. To try an upgrade, remove a workaround and run its test.
 //!
 //! - `ffi/sys.rs` and `ffi/code.rs` read error codes as numbers. Remove them when rdkafka can represent an
 //!   unknown code. Test: `unknown_codes`.
-//! - `ffi/handle.rs` owns the client. Remove it when rdkafka releases the main queue, and the configuration of
-//!   a client that it fails to create. Test: `./dev memcheck`.
-//! - `ffi/main_thread.rs` pauses the main thread during `ListOffsets`, which races with it up to 2.15. Remove it
-//!   when every supported version has a fix. Test: `concurrent_offset_requests_with_unknown_leaders_are_safe`.
+//! - `ffi/handle.rs` owns the client. Remove it when rdkafka releases the main queue, and the configuration
+//!   of a client that it fails to create. Test: `./dev memcheck`.
+//! - `ffi/main_thread.rs` pauses the main thread during `ListOffsets`, which races with it up to 2.15. Remove
+//!   it when every supported version has a fix. Test:
+//!   `concurrent_offset_requests_with_unknown_leaders_are_safe`.
 //! - `ffi/broker_threads.rs` restores the bootstrap servers. Remove it when librdkafka keeps them. Test:
 //!   `every_kind_of_client_survives_a_metadata_response_without_brokers`.
 //! - `ffi/descriptions.rs` delays a client's destruction. Remove it when that is safe during a describe
 //!   request. Its own test checks the delay, and no test provokes the crash.
-//! - `ffi/commit.rs` has one commit in flight. That can go when librdkafka keeps their order in retries. Test:
-//!   `a_retried_commit_does_not_overwrite_a_newer_one`.
+//! - `ffi/commit.rs` has one commit in flight. That can go when librdkafka keeps their order in retries.
+//!   Test: `a_retried_commit_does_not_overwrite_a_newer_one`.
 //! - `ffi/enqueue.rs` makes one call for each partition setting. Join them when a mixed call reports a record
 //!   whose partition does not exist. Test: `a_partition_that_does_not_exist_fails_the_record_alone`.
 //! - `ffi/rotation.rs` and `producer/stall.rs` keep broker threads from spinning. Remove them when a thread
 //!   sleeps while idempotence holds a batch back. Tests: `rotation`, and
 //!   `a_stalled_broker_costs_little_cpu_time` in the target `long`.
-//! - `ffi/kept_report.rs` and `producer/linger_thread.rs` suspend the linger. Remove them when `linger.ms` can
-//!   change on a running client. Test: `linger`.
-//! - `ffi/acls.rs` cannot tell an empty list from a denial, so callers check the right first. That can go when
-//!   librdkafka reports the response's error. Test: `documented_acls` in the target `migrations`.
-//! - `admin/group_requests.rs` has a client with a `group.id`, and replaces it after an outage. Remove it when
-//!   librdkafka needs no such id and clears its coordinator cache. Test: `coordinator_lookup`.
+//! - `ffi/kept_report.rs` and `producer/linger_thread.rs` suspend the linger. Remove them when `linger.ms`
+//!   can change on a running client. Test: `linger`.
+//! - `ffi/acls.rs` cannot tell an empty list from a denial, so callers check the right first. That can go
+//!   when librdkafka reports the response's error. Test: `documented_acls` in the target `migrations`.
+//! - `admin/group_requests.rs` has a client with a `group.id`, and replaces it after an outage. Remove it
+//!   when librdkafka needs no such id and clears its coordinator cache. Test: `coordinator_lookup`.
 //! - `consumer/session.rs` rejoins before the session expires. Remove it when librdkafka keeps its member id
 //!   through an outage. Its own tests check the steps.
 //! - `consumer/leave_group.rs` unsubscribes before a close. Remove it when a close always sends `LeaveGroup`.

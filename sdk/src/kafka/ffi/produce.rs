@@ -135,8 +135,8 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
         &self.client
     }
 
-    /// Blocks for `duration`, in which librdkafka sends records without `linger.ms`. Returns `false` early if it
-    /// has no record, and has reported none since [`restore_linger`](Self::restore_linger).
+    /// Blocks for `duration`, in which librdkafka sends records without `linger.ms`. Returns `false` early if
+    /// it has no record, and has reported none since [`restore_linger`](Self::restore_linger).
     pub(crate) fn suspend_linger(&self, duration: Duration) -> bool {
         self.kept_report.begin();
         record::flush_slice(&self.client, duration)

@@ -122,8 +122,8 @@ pub(super) unsafe fn header<'a>(
     Some((name, unsafe { bytes_at(value, size) }))
 }
 
-/// Makes the broker threads send lingering records for the duration of `slice`. Returns `false` early once all
-/// reports are destroyed, so another thread must poll for them.
+/// Makes the broker threads send lingering records for the duration of `slice`. Returns `false` early once
+/// all reports are destroyed, so another thread must poll for them.
 pub(crate) fn flush_slice(client: &Client<impl ClientContext>, slice: Duration) -> bool {
     // SAFETY: the handle is alive while `client` is borrowed; the call is documented as thread-safe.
     unsafe { sys::rd_kafka_flush(client.native_ptr(), milliseconds(slice)) != ErrorCode::NO_ERROR }

@@ -106,7 +106,8 @@ impl ClientCache {
                 None => engine.open_producer(&spec)?,
             };
             if adapts_linger && let Err(error) = client.adapt_linger() {
-                tracing::warn!(cluster = %spec.cluster.name, %error, "cannot start a thread, so every message waits for linger.ms");
+                let cluster = &spec.cluster.name;
+                tracing::warn!(%cluster, %error, "cannot start a thread, so every message waits for linger.ms");
             }
             Ok(client)
         };

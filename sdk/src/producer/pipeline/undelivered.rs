@@ -26,8 +26,8 @@ impl Drop for InFlightCount {
     }
 }
 
-/// A record with its own copy of the message. It counts as in flight until it is queued again or has failed, so
-/// that a cutover cannot pass it.
+/// A record with its own copy of the message. It counts as in flight until it is queued again or has failed,
+/// so that a cutover cannot pass it.
 pub(super) struct UndeliveredRecord {
     pub(super) record: PendingRecord,
     pub(super) count: InFlightCount,
@@ -55,8 +55,8 @@ impl UndeliveredRecord {
         Some((context, error))
     }
 
-    /// Queues a rejected record for another attempt, and only then ends its in-flight count. Returns the record
-    /// if it has to fail.
+    /// Queues a rejected record for another attempt, and only then ends its in-flight count. Returns the
+    /// record if it has to fail.
     pub(super) fn try_requeue(mut self, error: &EngineError) -> Option<Self> {
         let previous = &mut self.record.context.attempt.previous;
         // A record that another cluster may have persisted stays in doubt, whatever this cluster says.
@@ -75,7 +75,8 @@ impl UndeliveredRecord {
         Some(self)
     }
 
-    /// Releases the record's memory and its in-flight count, and then gives its caller the error of `outcome`.
+    /// Releases the record's memory and its in-flight count, and then gives its caller the error of
+    /// `outcome`.
     pub(super) fn fail(self, outcome: &Outcome) {
         let active = self.count.active.clone();
         let PendingRecord { message, context: SendContext { permit, caller, attempt }, .. } = self.record;
