@@ -106,7 +106,7 @@ fn the_manuals_remedy_skips_a_blocked_retry_and_no_other_message() {
     assert_eq!(fields["original"], format!("{name}/0@0"));
     operator.feed(&["produce", &name], "1\n").expect(0);
 
-    let remedy = scripts("docs/monitoring.md").into_iter().find(|it| it.contains("--shift-by")).unwrap();
+    let remedy = scripts("docs/troubleshooting.md").into_iter().find(|it| it.contains("--shift-by")).unwrap();
     let remedy = remedy
         .replace("offsets retry.billing", &format!("offsets {}", fields["group"]))
         .replace("--topic retry.billing", &format!("--topic {}", fields["topic"]))
