@@ -105,7 +105,10 @@ fn messages_that_are_deleted_before_they_are_handled_are_lost() {
     let verify =
         ["verify", "--topic", &name, "--group", &name, "--count", &text, "--timeout", "60s", "-o", "json"];
     let child = operator.background(&verify);
-    await_that("all messages are stored", || messages_of(&name) == count);
+    // Each wait has its own time limit, so that the test needs progress and not a rate.
+    for tenths in 1..=10 {
+        await_that("more messages are stored", || messages_of(&name) >= count / 10 * tenths);
+    }
     delete_messages(&name);
     operator.done(&["group", "set", &name, "--suspend", "false"]);
     let ended = child.wait().expect(10);
