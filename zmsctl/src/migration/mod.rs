@@ -2,7 +2,7 @@
 //! and `migrate`.
 //!
 //! The protocol and its coordinator are in [`zms_sdk::migration`]. This module parses the [`options`], runs
-//! the coordinator under a [`mod@monitor`] that shows its [`progress`] on a [`display`], and prints the final
+//! the coordinator under a [`mod@monitor`] that shows its progress on a [`display`], and prints the final
 //! [`report`].
 
 mod display;
