@@ -18,7 +18,7 @@ const MIN_RISE: usize = 2;
 const MIN_TRIAL_INTERVAL: u32 = 4;
 const MAX_TRIAL_INTERVAL: u32 = 64;
 
-/// What a producer has seen in one [`PERIOD`].
+/// A producer's traffic in one [`PERIOD`].
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Traffic {
     /// The highest number of records in flight after a send, or 0 without a send.

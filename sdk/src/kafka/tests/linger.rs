@@ -1,7 +1,6 @@
 //! The adaptive linger. `linger.ms` is longer than any test waits, so only its suspension delivers a record.
 
 use super::*;
-use crate::engine::linger::PERIOD;
 
 const NEVER: [(&str, &str); 2] = [("linger.ms", "200000"), ("enable.idempotence", "true")];
 
@@ -14,16 +13,12 @@ fn adaptive(partitions: i32) -> (MockCluster, Arc<dyn ProducerClient>) {
 #[test]
 fn a_caller_that_awaits_each_send_does_not_wait_for_the_linger() {
     let (_cluster, producer) = adaptive(1);
-    let began = Instant::now();
-    let mut offset = 0;
-    // This includes the first trials of lingering.
-    while offset < 100 || began.elapsed() < PERIOD * 10 {
+    for offset in 0..2_000 {
         let outcome = Outcomes::of(&*producer, 1).next();
         assert!(
             matches!(outcome, Outcome::Delivered { offset: Some(it), .. } if it == offset),
             "{outcome:?}"
         );
-        offset += 1;
     }
     assert_eq!(producer.close(TIMEOUT), 0);
 }
