@@ -214,8 +214,8 @@ impl KafkaAdmin {
 
     /// Returns whether this client may list ACLs and all groups. True if there is no authorizer.
     fn may_describe_cluster(&self, timeout: Duration) -> Result<bool, EngineError> {
-        self.request(timeout, |client, left| {
-            Ok(ClusterRight::Describe.is_granted(client, left).map_err(from_code)? == Some(true))
+        self.request(timeout, |_, left| {
+            Ok(ClusterRight::Describe.is_granted(self.native(), left).map_err(from_code)? == Some(true))
         })
     }
 

@@ -18,7 +18,7 @@ use crate::{
     },
     kafka::{
         error::{failure, from_code},
-        ffi::{self, Client, ClusterDescription, ClusterRequests, ErrorCode, deadline, remaining},
+        ffi::{self, ClusterDescription, ClusterRequests, ErrorCode, deadline, remaining},
     },
 };
 
@@ -39,7 +39,13 @@ impl KafkaAdmin {
             if known.is_empty() {
                 known.extend(ffi::ping(client, PROBE_TOPIC, left).map_err(from_code)?);
             }
-            self.survey_known(client, &known, topics, deadline)
+            let mut requests = ClusterRequests::new(self.native());
+            let survey = self.survey_known(&mut requests, &known, topics, deadline);
+            if requests.are_all_fenced() {
+                // A new client notices sooner than this one that the brokers are back.
+                return Err(failure(FailureKind::Fatal, "all brokers are fenced"));
+            }
+            survey
         })?;
         self.brokers.lock().clone_from(&survey.brokers.listed);
         Ok(survey)
@@ -47,19 +53,19 @@ impl KafkaAdmin {
 
     fn survey_known(
         &self,
-        client: &Client,
+        requests: &mut ClusterRequests<'_>,
         known: &BTreeSet<i32>,
         topics: &WatchedTopics,
         deadline: Instant,
     ) -> Result<Survey, EngineError> {
         let began = Instant::now();
-        let mut requests = ClusterRequests::new(client);
         requests.ask(known, remaining(deadline)).map_err(from_code)?;
-        let (first, listed) = self.first_response(&mut requests, deadline)?;
+        let (first, listed) = self.first_response(requests, deadline)?;
         let round_trip = began.elapsed();
         requests.ask(&listed, remaining(deadline)).map_err(from_code)?;
         let names = topics.keys().map(AsRef::as_ref);
-        let placements = ffi::placements(client, first, names, remaining(deadline)).map_err(from_code)?;
+        let placements =
+            ffi::placements(self.client(), first, names, remaining(deadline)).map_err(from_code)?;
         let patience = deadline.min(began + MIN_PATIENCE.max(round_trip * SLOWER));
         let mut responding = BTreeSet::from([first]);
         while let Some((broker, response)) = requests.next(remaining(patience)) {

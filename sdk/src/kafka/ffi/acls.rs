@@ -11,6 +11,7 @@ use sys::{
 use zms_core::migration::{Acl, AclGrant, AclOperation};
 
 use super::{
+    client::AdminClient,
     code::ErrorCode,
     handle::Client,
     raw::{array, text},
@@ -113,14 +114,15 @@ impl ClusterRight {
     /// Whether this client has the right; `None` before Kafka 2.3.
     pub(crate) fn is_granted(
         self,
-        client: &Client<impl ClientContext>,
+        admin: &AdminClient,
         timeout: Duration,
     ) -> Result<Option<bool>, ErrorCode> {
+        let client = admin.client();
         let queue = Queue::new(client);
         let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER, timeout);
         options.include_authorized_operations();
-        // SAFETY: all are alive; the call copies the options, and answers with an event on `queue`.
-        unsafe { sys::rd_kafka_DescribeCluster(client.native_ptr(), options.0, queue.0) };
+        // SAFETY: the queue is alive, and belongs to this client.
+        unsafe { admin.empty_metadata.describe_cluster(client, &options, queue.0, timeout) };
         let event = queue.response(timeout)?;
         let mut count = 0;
         // SAFETY: as in `topic_acls`; the array is null when the brokers are too old to tell.

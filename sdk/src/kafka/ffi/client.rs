@@ -12,6 +12,7 @@ use rdkafka::{
 
 use super::{
     code::ErrorCode,
+    empty_metadata::EmptyMetadata,
     event::ClientError,
     handle::Client,
     interceptor::{Interceptor, install},
@@ -35,6 +36,7 @@ pub(crate) struct AdminClient {
     /// Dropped before the client.
     events: Queue,
     client: Client,
+    pub(super) empty_metadata: Arc<EmptyMetadata>,
 }
 
 impl AdminClient {
@@ -54,9 +56,11 @@ impl Open<DefaultClientContext> for AdminClient {
         interceptors: &[Arc<dyn Interceptor>],
         context: DefaultClientContext,
     ) -> KafkaResult<Self> {
+        let empty_metadata = Arc::<EmptyMetadata>::default();
+        let interceptors = &[interceptors, &[Arc::clone(&empty_metadata) as _]].concat();
         let client =
             create(config, interceptors, RDKafkaType::RD_KAFKA_PRODUCER, sys::RD_KAFKA_EVENT_NONE, context)?;
-        Ok(Self { events: Queue::main(&client), client })
+        Ok(Self { events: Queue::main(&client), client, empty_metadata })
     }
 }
 

@@ -39,6 +39,10 @@ impl Descriptions {
         replies.queue.native_ptr()
     }
 
+    pub(super) fn has_pending(&self) -> bool {
+        self.replies.as_ref().is_some_and(|replies| replies.pending.get() > 0)
+    }
+
     /// Waits for the next response. Returns `None` after the timeout, or if no request is left.
     pub(super) fn next(&self, timeout: Duration) -> Option<Event> {
         self.replies.as_ref()?.next(timeout)

@@ -29,6 +29,9 @@ pub(crate) trait Interceptor: Send + Sync {
 
     /// A broker has responded. The client has not read the response yet, which may hold an error.
     fn on_response(&self, _response: &Response<'_>) {}
+
+    /// The client is about to join its brokers' threads. This call runs on its main thread.
+    fn on_destroy(&self) {}
 }
 
 /// The type of a request.
@@ -37,6 +40,7 @@ pub(crate) trait Interceptor: Send + Sync {
 pub(crate) struct ApiKey(i16);
 
 impl ApiKey {
+    pub(super) const METADATA: Self = Self(3);
     pub(crate) const JOIN_GROUP: Self = Self(11);
     pub(crate) const HEARTBEAT: Self = Self(12);
     pub(crate) const SYNC_GROUP: Self = Self(14);
@@ -48,6 +52,8 @@ pub(crate) struct Response<'a> {
     /// The version of the request.
     pub(crate) version: i16,
     pub(crate) round_trip: Duration,
+    /// The number of bytes after the correlation id.
+    pub(super) size: usize,
     broker: &'a CStr,
 }
 
@@ -147,7 +153,9 @@ unsafe extern "C" fn on_conf_destroy(opaque: *mut c_void) -> ErrorCode {
 
 unsafe extern "C" fn on_destroy(_client: *mut sys::rd_kafka_t, opaque: *mut c_void) -> ErrorCode {
     // SAFETY: the client is alive.
-    unsafe { state(opaque) }.threads.on_destroy();
+    let state = unsafe { state(opaque) };
+    state.threads.on_destroy();
+    state.each(|interceptor| interceptor.on_destroy());
     ErrorCode::NO_ERROR
 }
 
@@ -213,17 +221,18 @@ unsafe extern "C" fn on_response(
     api: i16,
     version: i16,
     _correlation_id: i32,
-    _size: usize,
+    size: usize,
     round_trip_us: i64,
     error: ErrorCode,
     opaque: *mut c_void,
 ) -> ErrorCode {
-    // librdkafka also reports the requests that have failed without a response.
-    if error == ErrorCode::NO_ERROR && !broker.is_null() {
+    // librdkafka also reports the requests that have failed without a response. It reports a response once
+    // more on the thread that parses it, which has no socket.
+    if error == ErrorCode::NO_ERROR && !broker.is_null() && SOCKET.get().is_some() {
         // SAFETY: the client is alive, and so is the name during the call.
         let (state, broker) = unsafe { (state(opaque), CStr::from_ptr(broker)) };
         let round_trip = Duration::from_micros(round_trip_us.try_into().unwrap_or(u64::MAX));
-        let response = Response { api: ApiKey(api), version, round_trip, broker };
+        let response = Response { api: ApiKey(api), version, round_trip, size, broker };
         state.each(|interceptor| interceptor.on_response(&response));
     }
     ErrorCode::NO_ERROR

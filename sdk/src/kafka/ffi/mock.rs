@@ -96,6 +96,13 @@ impl MockHandle {
         done(unsafe { sys::rd_kafka_mock_broker_set_rtt(self.cluster, broker, milliseconds) })
     }
 
+    /// Must be called before a client connects.
+    #[cfg(test)]
+    pub(crate) fn set_controller(&self, broker: i32) {
+        // SAFETY: the cluster is alive.
+        unsafe { sys::rd_kafka_mock_set_controller_id(self.cluster, broker) }
+    }
+
     /// Leaves a running broker out of metadata responses, as a controller does with one that it has fenced.
     #[cfg(test)]
     pub(crate) fn fence(&self, broker: i32) -> Done {

@@ -11,6 +11,7 @@ use std::{
 use zms_core::migration::failover::Placement;
 
 use super::{
+    client::AdminClient,
     code::ErrorCode,
     descriptions::Descriptions,
     event::Event,
@@ -21,7 +22,11 @@ use super::{
         self,
         rd_kafka_admin_op_t::{RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER, RD_KAFKA_ADMIN_OP_DESCRIBETOPICS},
     },
+    timeout::{deadline, remaining},
 };
+
+/// How often a wait checks [`ClusterRequests::are_all_fenced`].
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The cluster as one broker sees it.
 pub(crate) struct ClusterDescription {
@@ -31,24 +36,25 @@ pub(crate) struct ClusterDescription {
 
 /// `DescribeCluster` requests in flight. Dropping this abandons the responses that have not arrived.
 pub(crate) struct ClusterRequests<'a> {
-    client: &'a Client,
+    admin: &'a AdminClient,
     replies: Descriptions,
     /// The broker of each request, in the order of the requests.
     asked: Vec<i32>,
 }
 
 impl<'a> ClusterRequests<'a> {
-    pub(crate) fn new(client: &'a Client) -> Self {
-        Self { client, replies: Descriptions::new(client, Waker::noop().clone()), asked: Vec::new() }
+    pub(crate) fn new(admin: &'a AdminClient) -> Self {
+        Self { admin, replies: Descriptions::new(admin.client(), Waker::noop().clone()), asked: Vec::new() }
     }
 
     /// Sends a request to each of `brokers` that has not been asked yet.
     pub(crate) fn ask(&mut self, brokers: &BTreeSet<i32>, timeout: Duration) -> Result<(), ErrorCode> {
+        let client = self.admin.client();
         for &broker in brokers {
             if self.asked.contains(&broker) {
                 continue;
             }
-            let options = Options::new(self.client, RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER, timeout);
+            let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER, timeout);
             options.set_broker(Some(broker))?;
             // SAFETY: all arguments are alive, and the call copies the options. The opaque is only a number.
             unsafe {
@@ -56,21 +62,31 @@ impl<'a> ClusterRequests<'a> {
                     options.0,
                     ptr::without_provenance_mut(self.asked.len()),
                 );
-                sys::rd_kafka_DescribeCluster(
-                    self.client.native_ptr(),
-                    options.0,
-                    self.replies.queue_for_request(),
-                );
+                let queue = self.replies.queue_for_request();
+                self.admin.empty_metadata.describe_cluster(client, &options, queue, timeout);
             }
             self.asked.push(broker);
         }
         Ok(())
     }
 
-    /// Waits for the next result, and returns it with its broker. Returns `None` after the timeout, or if no
-    /// request is left.
+    /// Returns `true` if a broker has listed no brokers. The client cannot use it until the requests time out.
+    pub(crate) fn are_all_fenced(&self) -> bool {
+        self.admin.empty_metadata.holds_a_broker()
+    }
+
+    /// Waits for the next result, and returns it with its broker. Returns `None` after the timeout, if no
+    /// request is left, or if [all brokers are fenced](Self::are_all_fenced).
     pub(crate) fn next(&mut self, timeout: Duration) -> Option<(i32, Result<ClusterDescription, ErrorCode>)> {
-        let event = self.replies.next(timeout)?;
+        let deadline = deadline(timeout);
+        let event = loop {
+            if let Some(event) = self.replies.next(remaining(deadline).min(POLL_INTERVAL)) {
+                break event;
+            }
+            if remaining(deadline).is_zero() || !self.replies.has_pending() || self.are_all_fenced() {
+                return None;
+            }
+        };
         // SAFETY: the event is alive.
         let broker = *self.asked.get(unsafe { sys::rd_kafka_event_opaque(event.0) }.addr())?;
         Some((broker, event.checked().and_then(|event| cluster_description(&event))))

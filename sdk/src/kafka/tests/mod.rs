@@ -4,6 +4,7 @@ mod admin_requests;
 mod commits;
 mod coordinator_lookup;
 mod delivery;
+mod fenced_brokers;
 mod groups;
 mod identity;
 mod linger;

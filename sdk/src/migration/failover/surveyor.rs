@@ -125,7 +125,8 @@ impl Surveyor {
                     return Some(surveyed);
                 }
                 Err(error) => {
-                    self.paths[index].client = Some(client).filter(|it| it.1.elapsed() < REQUEST_TIMEOUT);
+                    let is_usable = error.kind != FailureKind::Fatal && client.1.elapsed() < REQUEST_TIMEOUT;
+                    self.paths[index].client = is_usable.then_some(client);
                     // A broker that rejects the controller says more than one that is silent.
                     if !is_rejected {
                         is_rejected = is_inconclusive(&error);

@@ -125,7 +125,7 @@ fn allows_everyone(admin: &KafkaAdmin, broker: i32, timeout: Duration) -> Result
         // A client that lacks a right is not a super user.
         _ => {
             let has_right =
-                ClusterRight::ClusterAction.is_granted(admin.client(), timeout).map_err(from_code)?;
+                ClusterRight::ClusterAction.is_granted(admin.native(), timeout).map_err(from_code)?;
             (has_right == Some(false)).then_some(true)
         }
     })
@@ -137,7 +137,7 @@ pub(super) fn check_acls_are_visible(
     topic: &TopicName,
     timeout: Duration,
 ) -> Result<(), ErrorCode> {
-    match ClusterRight::Describe.is_granted(admin.client(), timeout)? {
+    match ClusterRight::Describe.is_granted(admin.native(), timeout)? {
         Some(true) => Ok(()),
         Some(false) => Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
         // `Alter` implies `Describe`.
