@@ -394,22 +394,26 @@ async fn topics_of(
         let missing: BTreeSet<_> = named.iter().filter(|topic| !is_registered(topic)).collect();
         found.extend(missing.into_iter().map(|topic| (topic.clone(), TopicAction::Move)));
     }
+    let mut candidates = Vec::new();
     for entry in topics {
         let Ok(topic) = TopicName::new(&entry.name) else {
             tracing::warn!(topic = entry.name, "skipping a topic whose name no client can use");
             continue;
         };
+        if matches!(from, Selection::Cluster(_)) || from.includes(&topic, None) {
+            candidates.push(async move { (migrator.record(&topic).await, topic, entry.meta) });
+        }
+    }
+    let mut candidates = stream::iter(candidates).buffered(CONCURRENCY);
+    while let Some((record, topic, meta)) = candidates.next().await {
         let each = &from.options_for(&topic, each);
         let is_named = from.includes(&topic, None);
-        if !matches!(from, Selection::Cluster(_)) && !is_named {
-            continue;
-        }
         let leaves = |record: &Record| {
             record.is_running()
                 && from.includes(&topic, record.from.as_ref())
                 && record.to.as_ref() == Some(&each.to)
         };
-        let action = match (migrator.record(&topic).await, entry.meta) {
+        let action = match (record, meta) {
             // The coordinator refuses it, and names the migration in progress.
             (Ok(Some(record)), _)
                 if leaves(&record.value) && record.value.history_copy().is_some() != each.copies_history =>
