@@ -166,10 +166,13 @@ impl<'a> Campaign<'a> {
         }
         let stream = &self.streams[index];
         if !copy.is_empty() && stream.reader == Reader::Nobody && site.cluster_of(&name) != source {
-            // The copy has other offsets, so only the start of its log is checked.
-            for entry in stream.ledger.lock().entries.values_mut().filter(|it| it.cluster == source) {
-                entry.cluster = 1 - source;
-                entry.offset = 0;
+            // A message that the copy lacks still needs its record on the source.
+            let copied = site.offsets_by_number(&name, 1 - source);
+            for (number, entry) in &mut stream.ledger.lock().entries {
+                if let Some(offset) = copied.get(number) {
+                    entry.cluster = 1 - source;
+                    entry.offset = *offset;
+                }
             }
         }
         self.follow_migration(index);

@@ -1,11 +1,16 @@
 //! Two clusters that our registry shares with another team's.
 
-use std::{any::Any, sync::Arc, thread, time::Duration};
+use std::{any::Any, collections::BTreeMap, sync::Arc, thread, time::Duration};
 
+use rdkafka::{
+    ClientConfig, Message, Offset, TopicPartitionList,
+    consumer::{BaseConsumer, Consumer},
+    error::KafkaError,
+};
 use zms_integration_tests::{
     cli::{Background, Exited, Operator, block_on},
     services::{KafkaCluster, RocketMqCluster, RocketMqVersion, ZooKeeperServer},
-    wait::{TIMEOUT, retry},
+    wait::{TIMEOUT, await_some, retry},
 };
 use zms_sdk::{
     admin::Admin,
@@ -71,6 +76,7 @@ pub(crate) struct Site {
     pub(crate) replication: usize,
     /// The `cluster add` of each cluster.
     pub(crate) registrations: [String; 2],
+    bootstraps: [String; 2],
 }
 
 impl Site {
@@ -96,7 +102,16 @@ impl Site {
             engines.open_admin(&spec).unwrap()
         });
         let is_kafka = *broker == "kafka";
-        Self { seed, operator, other_team, admins, is_kafka, replication: *replication, registrations }
+        Self {
+            seed,
+            operator,
+            other_team,
+            admins,
+            is_kafka,
+            replication: *replication,
+            registrations,
+            bootstraps: bootstraps.clone(),
+        }
     }
 
     /// Prints a line of the seed's history.
@@ -142,6 +157,35 @@ impl Site {
         let read =
             || admin.topic(&topic, TIMEOUT)?.map_or(Ok(Vec::new()), |_| admin.log_ranges(&topic, TIMEOUT));
         retry(TIMEOUT, Duration::from_millis(100), read).unwrap()
+    }
+
+    /// Reads the committed messages of a Kafka topic. An interrupted history copy leaves aborted ones too.
+    pub(crate) fn offsets_by_number(&self, topic: &str, cluster: usize) -> BTreeMap<u64, i64> {
+        let reader: BaseConsumer = ClientConfig::new()
+            .set("bootstrap.servers", &self.bootstraps[cluster])
+            .set("group.id", "ledger")
+            .set("enable.auto.commit", "false")
+            .set("enable.partition.eof", "true")
+            .create()
+            .unwrap();
+        let mut unread: Vec<i32> = (0..).take(self.logs(topic, cluster).len()).collect();
+        let mut starts = TopicPartitionList::new();
+        for partition in &unread {
+            starts.add_partition_offset(topic, *partition, Offset::Beginning).unwrap();
+        }
+        reader.assign(&starts).unwrap();
+        let mut offsets = BTreeMap::new();
+        while !unread.is_empty() {
+            match await_some("the copy is read", || reader.poll(Duration::from_secs(1))) {
+                Err(KafkaError::PartitionEOF(ended)) => unread.retain(|partition| *partition != ended),
+                record => {
+                    let record = record.unwrap();
+                    let number = str::from_utf8(record.payload().unwrap()).unwrap().parse().unwrap();
+                    offsets.insert(number, record.offset());
+                }
+            }
+        }
+        offsets
     }
 
     pub(crate) fn cluster_of(&self, topic: &str) -> usize {
