@@ -1,6 +1,6 @@
 //! The plan of a rebalance, as text and as JSON.
 
-use std::fmt::Write as _;
+use std::{collections::BTreeMap, fmt::Write as _};
 
 use serde_json::{Value, json};
 use zms_sdk::{ClusterName, TopicName, migration::CheckStatus};
@@ -124,16 +124,18 @@ impl Proposal {
         for here in to_retire.chunk_by(|one, other| one.cluster == other.cluster) {
             self.value["toRetire"][here[0].cluster.as_str()] = names(here.iter().map(|it| &it.topic)).into();
         }
+        let mut by_reason = BTreeMap::<_, Vec<_>>::new();
         for Retirement { topic, cluster, checks, .. } in kept {
             let Some(check) = obstacle(checks) else { continue };
-            let _ = writeln!(
-                self.text,
-                "{}",
-                sanitize(&format!("{topic} is kept on {cluster}: {}", reason(check)))
-            );
+            by_reason.entry((cluster, reason(check))).or_default().push(topic.as_str());
             if check.status == CheckStatus::Unknown {
                 self.shortfall.get_or_insert_with(|| format!("{topic} could not be checked on {cluster}"));
             }
+        }
+        for ((cluster, reason), topics) in by_reason {
+            let verb = if topics.len() == 1 { "is" } else { "are" };
+            let line = format!("{} {verb} kept on {cluster}: {reason}", first_few(&topics));
+            let _ = writeln!(self.text, "{}", sanitize(&line));
         }
         let row = |it: &Retirement| {
             let mut row = retirement_row(it);
