@@ -187,7 +187,7 @@ pub(super) fn offsets_for_times<C: RebalanceHandler>(
 /// Converts an `OffsetFetch` response, omitting partitions without a committed offset.
 pub(super) fn parse_committed(entries: Vec<ListEntry>) -> Result<Vec<CommittedOffset>, EngineError> {
     let mut offsets = Vec::with_capacity(entries.len());
-    for ListEntry { partition, offset, metadata, error } in entries {
+    for ListEntry { partition, offset, metadata, error, .. } in entries {
         if error != ErrorCode::NO_ERROR {
             return Err(from_code(error));
         }

@@ -1,11 +1,14 @@
 //! Pools on the shared clusters. Other tests change their load, so extreme limits decide each choice.
 
+use std::time::UNIX_EPOCH;
+
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Deployment, assert_contains, assert_found},
+    cli::{Deployment, assert_contains, assert_found, block_on},
     services::{KafkaCluster, Shared},
+    wait::TIMEOUT,
 };
-use zms_sdk::spi::Registry;
+use zms_sdk::{Message, Zms, spi::Registry};
 
 /// The topic is on `a`, which is full. `b` has room.
 pub(super) fn pool_with_a_full_cluster() -> Deployment<'static> {
@@ -69,6 +72,37 @@ fn a_full_cluster_is_reported_and_a_dead_one_is_unknown() {
         &fixture.run("pool rebalance main --wait 3s").expect(8).stderr,
         "cluster set b --no-pool",
     );
+}
+
+/// The second record is older than the first, and several hours have none.
+#[test]
+fn the_peak_rate_is_that_of_the_busiest_hour() {
+    let cluster = KafkaCluster::start(1).unwrap();
+    let fixture = Deployment::empty();
+    fixture.done(&format!("cluster add a --bootstrap {} --pool main", cluster.bootstrap()));
+    fixture.done("topic create $T --cluster a --partitions 1 --register");
+    let builder =
+        Zms::builder().zookeeper(&fixture.operator.registry).without_snapshot().without_statistics();
+    let zms = block_on(builder.connect()).unwrap();
+    let now_ms = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
+    for (minutes_ago, count) in [(1230, 1), (1350, 1), (630, 3600), (570, 7200), (90, 3600)] {
+        let messages = (0..count).map(|_| Message::new("paid").timestamp_ms(now_ms - minutes_ago * 60_000));
+        assert!(
+            block_on(zms.send_batch(&fixture.expand("$T"), messages.collect())).iter().all(Result::is_ok)
+        );
+    }
+    block_on(zms.close(TIMEOUT)).unwrap();
+    assert_eq!(fixture.run("pool show main -o json").expect(0).json()[0]["peakRate"], 2.0);
+}
+
+/// The shared brokers create missing topics.
+#[test]
+fn a_plan_gives_a_shared_reason_to_keep_copies_once() {
+    let fixture = pool_with_a_full_cluster();
+    fixture.done("topic create $T-2 --cluster a --partitions 1 --register");
+    let plan = fixture.run("pool rebalance main --retire --plan --wait 60s").expect(5).stdout;
+    assert_contains(&plan, &fixture.expand("$T, $T-2 are kept on a: "));
+    assert_eq!(plan.matches("create missing topics").count(), 1, "{plan}");
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::{
     },
     kafka::{
         error::{failure, from_client_error, from_code},
-        ffi::{self, End, ErrorCode},
+        ffi::{self, End, ErrorCode, ListEntry},
     },
 };
 
@@ -39,10 +39,15 @@ impl TopicAdmin for KafkaAdmin {
                 .extend(written.map(|(partition, end)| ((topics[index].as_str(), partition), (index, *end))));
         }
         let mut counts: Vec<_> = ends.iter().map(|it| it.clone().map(|_| vec![0; times_ms.len()])).collect();
+        let mut found = BTreeMap::<(String, i32), ListEntry>::new();
         for (window, &time) in times_ms.iter().enumerate() {
-            let partitions: Vec<_> = active.keys().copied().collect();
-            let found = self
-                .request(timeout, |client, left| list_offsets(client, &partitions, End::Since(time), left))?;
+            // The first record since one time is also the first since any later one, up to its own timestamp.
+            found.retain(|_, entry| entry.timestamp_ms >= Some(time));
+            let mut open: Vec<_> = active.keys().copied().collect();
+            open.retain(|(topic, partition)| !found.contains_key(&((*topic).to_owned(), *partition)));
+            found.extend(
+                self.request(timeout, |client, left| list_offsets(client, &open, End::Since(time), left))?,
+            );
             active.retain(|(topic, partition), (index, end)| {
                 let offset = match found.get(&((*topic).to_owned(), *partition)) {
                     Some(entry) if entry.error != ErrorCode::NO_ERROR => Err(from_code(entry.error)),

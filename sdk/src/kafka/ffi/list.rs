@@ -20,6 +20,8 @@ pub(crate) struct ListEntry {
     pub(crate) offset: i64,
     pub(crate) metadata: String,
     pub(crate) error: ErrorCode,
+    /// The timestamp of the record that [`End::Since`] has found.
+    pub(crate) timestamp_ms: Option<i64>,
 }
 
 /// Reads a partition list. Metadata that is not UTF-8, which any client can commit, is returned as empty; the `rdkafka`
@@ -58,6 +60,7 @@ pub(super) unsafe fn entry(element: *const sys::rd_kafka_topic_partition_t) -> L
             offset: (*element).offset,
             metadata: std::str::from_utf8(metadata).map(str::to_owned).unwrap_or_default(),
             error: ErrorCode::read(&raw const (*element).err),
+            timestamp_ms: None,
         }
     }
 }
@@ -154,9 +157,13 @@ impl LogEnds {
                 return Ok(Vec::new());
             }
             let infos = array(|count| sys::rd_kafka_ListOffsets_result_infos(result, count).cast_const());
-            let partitions =
-                infos.into_iter().map(|info| sys::rd_kafka_ListOffsetsResultInfo_topic_partition(info));
-            Ok(partitions.map(|element| (text((*element).topic), entry(element))).collect())
+            let read = |info| {
+                let element = sys::rd_kafka_ListOffsetsResultInfo_topic_partition(info);
+                let timestamp_ms =
+                    Some(sys::rd_kafka_ListOffsetsResultInfo_timestamp(info)).filter(|it| *it >= 0);
+                (text((*element).topic), ListEntry { timestamp_ms, ..entry(element) })
+            };
+            Ok(infos.into_iter().map(read).collect())
         }
     }
 }
