@@ -7,6 +7,7 @@ mod cli;
 mod consumer;
 mod delivery;
 mod errors;
+mod fenced_brokers;
 mod from_slow_targets;
 mod harness;
 mod producer;
