@@ -20,8 +20,8 @@
 //!   `every_kind_of_client_survives_a_metadata_response_without_brokers`.
 //! - `ffi/descriptions.rs` delays a client's destruction. Remove it when that is safe during a describe
 //!   request. Its own test checks the delay, and no test provokes the crash.
-//! - `ffi/empty_metadata.rs` lets a `DescribeCluster` request time out if its response lists no broker. Remove
-//!   it when librdkafka reports an error instead of aborting. Test: `fenced_brokers`.
+//! - `ffi/empty_metadata.rs` lets a `DescribeCluster` request time out if its response lists no broker.
+//!   Remove it when librdkafka reports an error instead of aborting. Test: `fenced_brokers`.
 //! - `ffi/commit.rs` has one commit in flight. That can go when librdkafka keeps their order in retries.
 //!   Test: `a_retried_commit_does_not_overwrite_a_newer_one`.
 //! - `ffi/enqueue.rs` makes one call for each partition setting. Join them when a mixed call reports a record

@@ -70,7 +70,7 @@ impl<'a> ClusterRequests<'a> {
         Ok(())
     }
 
-    /// Returns `true` if a broker has listed no brokers. The client cannot use it until the requests time out.
+    /// Returns `true` if a broker has listed no brokers. It is unusable until the requests time out.
     pub(crate) fn are_all_fenced(&self) -> bool {
         self.admin.empty_metadata.holds_a_broker()
     }
