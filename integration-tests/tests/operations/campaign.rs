@@ -189,6 +189,11 @@ impl<'a> Campaign<'a> {
         command.kill();
         self.send(index);
         self.streams[index].assert_lag(site, &format!("from {} on", phases[0]));
+        let Stream { name, cluster, .. } = &self.streams[index];
+        if !site.is_kafka && site.cluster_of(&format!("dlq.{name}")) != *cluster {
+            // The command may have died while a seal hid the letters. `dlq list` then names this remedy.
+            site.attempt(&format!("migrate resume dlq.{name} {QUICK}"));
+        }
         self.check();
     }
 

@@ -12,6 +12,7 @@ pub(crate) const DRAWN: &[&str] = &[
     "group add",
     "group remove",
     "group reset-offsets",
+    "migrate resume",
     "migrate skip-group",
     "pool rebalance",
     "topic alter",
@@ -51,7 +52,7 @@ const EXEMPT: &[(&str, &[&str])] = &[
     ("it only adds records, or consumes as a service does", &["consume", "produce", "verify"]),
     (
         "it runs the migrations of `topic migrate`, and deletes nothing",
-        &["cluster drain", "migrate abort", "migrate finish", "migrate resume"],
+        &["cluster drain", "migrate abort", "migrate finish"],
     ),
     ("`chaos all` checks it under faults", &["serve", "topic grow"]),
     ("it needs a broker that is gone for good", &["cluster forget-broker"]),

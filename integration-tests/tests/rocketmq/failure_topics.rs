@@ -39,3 +39,25 @@ fn they_migrate_to_kafka_and_unreplayed_letters_outlive_their_source() {
         assert_contains(&run(format!("dlq replay {name} --wait 60s")).expect(0).stderr, "replayed 1 letter");
     });
 }
+
+/// The group is added after the migration, which leaves the same seal as a command that is killed at its end.
+#[test]
+fn a_repeated_drain_unseals_the_letters_on_the_source() {
+    on_each_version(|version| {
+        let site = Site::on(shared(version));
+        let name = &site.name;
+        let run = |line: &str| site.operator.run_line(&format!("{line} --wait 60s")).expect(0);
+        run(&format!("cluster add b --bootstrap {}", Shared::get().b().bootstrap()));
+        run(&format!("topic create dlq.{name}-2 --cluster r --partitions 1 --register"));
+        run(&format!("produce dlq.{name}-2 letter"));
+        let risks = "--accept-smaller-message-limit --accept-shorter-retention --accept-unregistered-topics";
+        let drain = format!("cluster drain r --to b {risks} {QUICK}");
+        run(&drain);
+        run(&format!("group add {name}-2 --topic {name}"));
+        run(&drain);
+        assert_contains(
+            &run(&format!("topic reopen dlq.{name}-2 --cluster r -o json")).stdout,
+            "alreadyOpen",
+        );
+    });
+}

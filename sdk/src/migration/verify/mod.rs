@@ -150,6 +150,8 @@ impl Migrator {
             source.is_none_or(|source| record.from.as_ref() == Some(source))
                 && record.to.as_ref() == Some(target)
         }) {
+            // The earlier command may have been killed between the end of the migration and this step.
+            self.unseal_dead_letters(topic).await?;
             let state = self.reader().read(topic).await?;
             let report = MigrationReport::new(topic, TaskOutcome::NothingToDo, &state);
             if let Some(mut verification) =

@@ -235,8 +235,9 @@ impl Task {
         }
         let Shared { topic_name, cluster, .. } = &*self.shared;
         let reason = format!(
-            "partition {} has unread records but cannot be read; if a migration has sealed the topic, run `zmsctl topic \
-             reopen {topic_name} --cluster {}`",
+            "partition {} has unread records but cannot be read; if a migration has sealed the topic, let \
+             it end with `zmsctl migrate resume {topic_name}`, and then run `zmsctl topic reopen \
+             {topic_name} --cluster {}`",
             self.partition, cluster.name
         );
         Err(failure(FailureKind::Other, reason))
