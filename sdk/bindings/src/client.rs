@@ -12,7 +12,7 @@ use std::{
 
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::sync::Notify;
-use zms_sdk::{Message, Receipt, Zms, ZmsBuilder, testing::Sandbox};
+use zms_sdk::{Message, Receipt, SendError, Zms, ZmsBuilder, testing::Sandbox};
 
 use crate::{
     failure::{Failure, FailureKind},
@@ -80,12 +80,15 @@ impl Client {
     pub fn send(
         &self,
         topic: &str,
-        message: Message,
+        mut message: Message,
         room: Option<BoxFuture<'static, Result<(), Failure>>>,
         done: impl FnOnce(Result<Receipt, Failure>) + Send + 'static,
     ) -> Option<Admission> {
         self.sends.count.fetch_add(1, SeqCst);
         let mut reply = Reply { done: Some(done), sends: Arc::clone(&self.sends) };
+        if room.is_none() {
+            reply = self.zms.stage_for_binding(topic, &mut message, reply, Reply::finish).err()?;
+        }
         let _context = runtime().inspect_err(|failure| reply.send(Err(failure.clone()))).ok()?.enter();
         let (zms, topic) = (self.zms.clone(), topic.to_owned());
         let mut admission: Admission = Box::pin(async move {
@@ -94,7 +97,7 @@ impl Client {
             {
                 return reply.send(Err(failure));
             }
-            zms.send_with(&topic, message, move |result| reply.send(result.map_err(Failure::from))).await;
+            zms.send_with(&topic, message, move |result| reply.finish(result)).await;
         });
         (&mut admission).now_or_never().is_none().then_some(admission)
     }
@@ -132,6 +135,10 @@ struct Reply<F: FnOnce(Result<Receipt, Failure>)> {
 }
 
 impl<F: FnOnce(Result<Receipt, Failure>)> Reply<F> {
+    fn finish(mut self, result: Result<Receipt, SendError>) {
+        self.send(result.map_err(Failure::from));
+    }
+
     fn send(&mut self, result: Result<Receipt, Failure>) {
         if let Some(done) = self.done.take() {
             done(result);

@@ -31,7 +31,7 @@ pub unsafe extern "C" fn zms_connect(
         // SAFETY: by contract.
         file: (file.length > 0).then(|| unsafe { file.text() }.into()),
         // SAFETY: by contract.
-        settings: encoding::settings(unsafe { settings.copied() }),
+        settings: encoding::settings(unsafe { settings.bytes() }),
         sandbox: sandbox.map(|sandbox| Arc::clone(&sandbox.0)),
     };
     start(token, async { Ok(Value::handle(Client(zms_bindings::Client::connect(options).await?))) })
@@ -47,8 +47,8 @@ pub unsafe extern "C" fn zms_send(
 ) -> *mut Admission {
     let events = queue.events();
     // SAFETY: by contract.
-    let admission = match encoding::message(unsafe { message.copied() }) {
-        Ok((topic, message)) => client.0.send(&topic, message, events.room(), move |result| {
+    let admission = match encoding::message(unsafe { message.bytes() }) {
+        Ok((topic, message)) => client.0.send(topic, message, events.room(), move |result| {
             events.push((token, result.map(Value::Receipt)));
         }),
         Err(failure) => {

@@ -31,50 +31,53 @@ impl Slice {
     }
 
     /// # Safety
-    /// The bytes must be readable.
-    pub(crate) unsafe fn copied(self) -> Bytes {
+    /// The bytes must stay readable while the result is used.
+    pub(crate) unsafe fn bytes(&self) -> &[u8] {
         if self.length == 0 {
-            return Bytes::new();
+            return &[];
         }
         // SAFETY: by contract.
-        Bytes::copy_from_slice(unsafe { slice::from_raw_parts(self.data, self.length) })
+        unsafe { slice::from_raw_parts(self.data, self.length) }
     }
 
     /// # Safety
     /// The bytes must be readable.
     pub(crate) unsafe fn text(self) -> String {
         // SAFETY: by contract.
-        String::from_utf8_lossy(&unsafe { self.copied() }).into_owned()
+        String::from_utf8_lossy(unsafe { self.bytes() }).into_owned()
     }
 }
 
-fn field(buffer: &mut Bytes) -> Option<Bytes> {
+fn field<'a>(buffer: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = usize::try_from(buffer.get_i64_le()).ok()?;
-    Some(buffer.split_to(length))
+    buffer.split_off(..length)
 }
 
-fn text_field(buffer: &mut Bytes, what: &str) -> Result<String, Failure> {
-    let bytes = field(buffer).unwrap_or_default().to_vec();
-    String::from_utf8(bytes)
+fn copied_field(buffer: &mut &[u8]) -> Option<Bytes> {
+    field(buffer).map(Bytes::copy_from_slice)
+}
+
+fn text_field<'a>(buffer: &mut &'a [u8], what: &str) -> Result<&'a str, Failure> {
+    str::from_utf8(field(buffer).unwrap_or_default())
         .map_err(|_| Failure::new(FailureKind::NotSent, format!("{what} is not UTF-8; not sent")))
 }
 
 /// Decodes fields of text until the buffer ends.
-pub(crate) fn texts(mut buffer: Bytes) -> Vec<String> {
+pub(crate) fn texts(mut buffer: &[u8]) -> Vec<String> {
     let next = || buffer.has_remaining().then(|| field(&mut buffer).unwrap_or_default());
-    std::iter::from_fn(next).map(|text| String::from_utf8_lossy(&text).into_owned()).collect()
+    std::iter::from_fn(next).map(|text| String::from_utf8_lossy(text).into_owned()).collect()
 }
 
 /// Decodes alternating names and values.
-pub(crate) fn settings(buffer: Bytes) -> Settings {
+pub(crate) fn settings(buffer: &[u8]) -> Settings {
     texts(buffer).chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect()
 }
 
 /// Decodes a topic and a message. A number that is not set is `i64::MIN`.
-pub(crate) fn message(mut buffer: Bytes) -> Result<(String, Message), Failure> {
+pub(crate) fn message(mut buffer: &[u8]) -> Result<(&str, Message), Failure> {
     let topic = text_field(&mut buffer, "the topic's name")?;
-    let mut message = field(&mut buffer).map_or_else(Message::default, Message::new);
-    message = field(&mut buffer).into_iter().fold(message, Message::key);
+    let mut message = copied_field(&mut buffer).map_or_else(Message::default, Message::new);
+    message = copied_field(&mut buffer).into_iter().fold(message, Message::key);
     let [partition, timestamp_ms, deliver_at_ms] =
         [(); 3].map(|()| Some(buffer.get_i64_le()).filter(|it| *it != i64::MIN));
     message = partition.and_then(|it| i32::try_from(it).ok()).into_iter().fold(message, Message::partition);
@@ -86,7 +89,7 @@ pub(crate) fn message(mut buffer: Bytes) -> Result<(String, Message), Failure> {
     let id = text_field(&mut buffer, "the id")?;
     while buffer.has_remaining() {
         let name = text_field(&mut buffer, "a header's name")?;
-        message = match field(&mut buffer) {
+        message = match copied_field(&mut buffer) {
             Some(value) => message.header(name, value),
             None => message.null_header(name),
         };

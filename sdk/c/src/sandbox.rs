@@ -15,7 +15,7 @@ pub struct Sandbox(pub(crate) Arc<zms_sdk::testing::Sandbox>);
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn zms_sandbox_start(token: u64, clusters: Slice) -> *mut Task {
     // SAFETY: by contract.
-    let clusters = texts(unsafe { clusters.copied() });
+    let clusters = texts(unsafe { clusters.bytes() });
     start(token, async move {
         let names: Vec<&str> = clusters.iter().map(String::as_str).collect();
         Ok(Value::handle(Sandbox(Arc::new(zms_sdk::testing::Sandbox::start(names).await?))))

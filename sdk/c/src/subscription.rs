@@ -43,7 +43,7 @@ pub unsafe extern "C" fn zms_subscribe(
         subscribe(
             client.0.clone(),
             group.text(),
-            encoding::settings(settings.copied()),
+            encoding::settings(settings.bytes()),
             start_worker,
             on_assignment,
         )
@@ -85,7 +85,7 @@ pub unsafe extern "C" fn zms_assignment_end(assignment: *mut Assignment, failure
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn zms_subscription_pause(subscription: &Subscription, partitions: Slice, pause: bool) {
     // SAFETY: by contract.
-    let mut buffer = unsafe { partitions.copied() };
+    let mut buffer = unsafe { partitions.bytes() };
     let numbers = std::iter::from_fn(|| buffer.has_remaining().then(|| buffer.get_i64_le()));
     let partitions: Vec<i32> = numbers.filter_map(|number| number.try_into().ok()).collect();
     set_paused(&subscription.0, Some(&*partitions).filter(|it| !it.is_empty()), pause);

@@ -59,6 +59,25 @@ impl Zms {
         }
     }
 
+    /// Copies a small message into the open block of a busy topic, and later calls `respond` with `caller` and
+    /// the result. The bindings try this first, because they must allocate the future of `send_with`.
+    ///
+    /// # Errors
+    /// Returns `caller` if the message has to be sent by itself.
+    #[doc(hidden)]
+    pub fn stage_for_binding<T: Send + 'static>(
+        &self,
+        topic: &str,
+        message: &mut Message,
+        caller: T,
+        respond: impl FnOnce(T, Result<Receipt, SendError>) + Send + 'static,
+    ) -> Result<(), T> {
+        match self.inner.producers.lookup(topic) {
+            Some(producer) => producer.stage_with(message, caller, respond),
+            None => Err(caller),
+        }
+    }
+
     /// Sends a message without waiting and without a result. Drops it if the send buffer is full.
     ///
     /// Until the topic has a route, its messages wait in the send buffer in call order. Up to 1,000 topics can wait at a

@@ -227,6 +227,18 @@ impl Producer {
         Ok(sending)
     }
 
+    /// Like [`stage`](Self::stage), but passes the result to `respond`. Returns `caller` instead of the message.
+    pub(crate) fn stage_with<T: Send + 'static>(
+        &self,
+        message: &mut Message,
+        caller: T,
+        respond: impl FnOnce(T, SendResult) + Send + 'static,
+    ) -> Result<(), T> {
+        let Some(reservation) = self.topic.reserve(&(&*message).into(), false) else { return Err(caller) };
+        reservation.fill(message, move |result| respond(caller, result));
+        Ok(())
+    }
+
     pub(super) fn channel(&self) -> (Reply, Sending) {
         let (caller, result) = oneshot::channel();
         (Reply::Future(caller), Sending::new(result, self.topic.clone()))
