@@ -103,10 +103,10 @@ func dispatcher() func(C.ZmsEvent) {
 		case !ok:
 		case event.failure != 0:
 			kind := string(borrow(event.cause))
-			r.receive(result{err: newFailure(uint8(event.failure), bool(event.is_retryable), kind, text)})
+			r.deliver(result{err: newFailure(uint8(event.failure), bool(event.is_retryable), kind, text)})
 		default:
 			receipt := Receipt{text, int32(event.partition), int64(event.offset), timeOf(int64(event.timestamp_ms))}
-			r.receive(result{receipt: receipt, text: text, handle: event.handle})
+			r.deliver(result{receipt: receipt, text: text, handle: event.handle})
 		}
 	}
 }

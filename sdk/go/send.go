@@ -21,7 +21,7 @@ var encoders = sync.Pool{New: func() any { return new(encoder) }}
 // If ctx ends first, the error also matches the context's. The message may then still be stored.
 func (c *Client) Send(ctx context.Context, topic string, message Message) (Receipt, error) {
 	results := make(chan result, 1)
-	c.send(ctx, C.ZmsQueue_Results, topic, &message, func(r result) { results <- r })
+	c.send(ctx, C.ZmsQueue_Results, topic, &message, into(results))
 	r := await(ctx, results)
 	return r.receipt, r.err
 }
@@ -32,7 +32,7 @@ func (c *Client) Send(ctx context.Context, topic string, message Message) (Recei
 // All callbacks of the process run on one goroutine, so they should not block. They must not call
 // [Client.Flush] or [Client.Close]. If ctx has ended already, SendFunc calls done itself.
 func (c *Client) SendFunc(ctx context.Context, topic string, message Message, done func(Receipt, error)) {
-	c.send(ctx, C.ZmsQueue_Callbacks, topic, &message, func(r result) { done(r.receipt, r.err) })
+	c.send(ctx, C.ZmsQueue_Callbacks, topic, &message, done)
 }
 
 // SendResult is the result of one message of a batch.
@@ -47,7 +47,7 @@ func (c *Client) SendBatch(ctx context.Context, topic string, messages []Message
 	pending := make([]chan result, len(messages))
 	for i := range messages {
 		pending[i] = make(chan result, 1)
-		c.send(ctx, C.ZmsQueue_Results, topic, &messages[i], func(r result) { pending[i] <- r })
+		c.send(ctx, C.ZmsQueue_Results, topic, &messages[i], into(pending[i]))
 	}
 	results := make([]SendResult, len(messages))
 	var failures []error
@@ -77,23 +77,29 @@ func (c *Client) Flush(ctx context.Context) error {
 }
 
 // send returns once the message has its place in the send order, or ctx has ended.
-func (c *Client) send(ctx context.Context, queue C.ZmsQueue, topic string, message *Message, done func(result)) {
+func (c *Client) send(
+	ctx context.Context, queue C.ZmsQueue, topic string, message *Message, done func(Receipt, error),
+) {
 	defer runtime.KeepAlive(c)
 	if c.tracer != nil {
 		message, done = c.traceSend(ctx, topic, *message, done)
 	}
 	if err := ctx.Err(); err != nil {
-		done(result{err: &failure{"context", err.Error() + "; not sent", []error{ErrNotSent, err}}})
+		done(Receipt{}, &failure{"context", err.Error() + "; not sent", []error{ErrNotSent, err}})
 		return
 	}
 	buffer := encoders.Get().(*encoder)
 	*buffer = (*buffer)[:0].message(topic, message)
-	admission := C.zms_send(register(receiver{receive: done}), c.handle, queue, slice(*buffer))
+	admission := C.zms_send(register(receiver{sent: done}), c.handle, queue, slice(*buffer))
 	encoders.Put(buffer)
 	if admission != nil {
 		// A cancelled send reports that in its own result.
 		_, _ = call(ctx, func(token C.uint64_t) *C.ZmsTask { return C.zms_admit(token, admission) })
 	}
+}
+
+func into(results chan<- result) func(Receipt, error) {
+	return func(receipt Receipt, err error) { results <- result{receipt: receipt, err: err} }
 }
 
 // await prefers a result that has arrived to the end of ctx.

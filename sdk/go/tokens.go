@@ -8,8 +8,18 @@ import "sync"
 // receiver gets the events of one token, on the goroutine that reads their queue.
 type receiver struct {
 	receive func(result)
+	// sent replaces receive for a send, whose callback then needs no closure around it.
+	sent func(Receipt, error)
 	// lasting keeps the token valid after its first event.
 	lasting bool
+}
+
+func (r receiver) deliver(outcome result) {
+	if r.sent != nil {
+		r.sent(outcome.receipt, outcome.err)
+	} else {
+		r.receive(outcome)
+	}
 }
 
 // receivers is a table and not a map, because every send uses it twice. The low half of a token is an index.

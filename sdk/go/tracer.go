@@ -18,13 +18,15 @@ type Tracer interface {
 // WithTracer reports the client's sends and handler calls to a tracer.
 func WithTracer(tracer Tracer) Option { return func(c *config) { c.tracer = tracer } }
 
-func (c *Client) traceSend(ctx context.Context, topic string, message Message, done func(result)) (*Message, func(result)) {
+func (c *Client) traceSend(
+	ctx context.Context, topic string, message Message, done func(Receipt, error),
+) (*Message, func(Receipt, error)) {
 	// An append must not write to the caller's memory.
 	message.Headers = slices.Clip(message.Headers)
 	end := c.tracer.StartSend(ctx, topic, &message)
-	return &message, func(r result) {
-		end(r.receipt, r.err)
-		done(r)
+	return &message, func(receipt Receipt, err error) {
+		end(receipt, err)
+		done(receipt, err)
 	}
 }
 
