@@ -2,6 +2,7 @@ package zms_test
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"reflect"
 	"runtime"
@@ -64,6 +65,38 @@ func TestCallbacksKeepTheOrderThroughAFullBufferAndPrecedeClose(t *testing.T) {
 	d.must(d.client.Close())
 	if len(offsets) != 300 || !slices.IsSorted(offsets) {
 		t.Error(offsets)
+	}
+}
+
+// A busy topic packs small messages into blocks, and sends the large ones between them by themselves.
+func TestABusyTopicKeepsTheOrderAndContentsOfAReusedMessage(t *testing.T) {
+	const count = 30_000
+	d := deploy(t, 1)
+	buffer := make([]byte, 20_000)
+	var offsets []int64
+	note := func(receipt zms.Receipt, err error) {
+		if err != nil {
+			t.Error(err)
+		}
+		offsets = append(offsets, receipt.Offset)
+	}
+	for i := range count {
+		binary.BigEndian.PutUint64(buffer, uint64(i))
+		value := buffer[:8]
+		if i%1000 == 0 {
+			value = buffer
+		}
+		d.client.SendFunc(d.ctx, "orders", zms.Message{Value: value}, note)
+	}
+	d.must(d.client.Flush(d.ctx))
+	if len(offsets) != count || !slices.IsSorted(offsets) {
+		t.Fatal("receipts are missing or out of order:", len(offsets))
+	}
+	seen, _ := d.consume("billing", nil)
+	for i, delivery := range seen.atLeast(count) {
+		if number := binary.BigEndian.Uint64(delivery.Value); number != uint64(i) {
+			t.Fatalf("offset %d has message %d", i, number)
+		}
 	}
 }
 
