@@ -125,6 +125,19 @@ async def test_a_coroutine_that_a_handler_returns_is_awaited(sandbox):
         await handled.wait()
 
 
+def test_callbacks_of_a_caller_without_context_variables_share_none(client):
+    seen = []
+
+    def note(*_):
+        seen.append(tenant.get())
+        tenant.set("leaked")
+
+    for _ in range(2):
+        contextvars.Context().run(client.send_with, "orders", b"", note)
+    client.flush()
+    assert seen == ["none"] * 2
+
+
 def test_each_blocking_call_starts_from_the_callers_context(client):
     seen = []
 

@@ -3,6 +3,7 @@
 import asyncio
 import select
 import threading
+from contextvars import Context
 
 from zms import _native
 from zms._errors import logger
@@ -10,11 +11,15 @@ from zms._functions import check_result
 
 
 def dispatch(events: _native.Events) -> None:
-    """Makes all calls in the queue. A callback that fails or exits does not keep the others from running."""
+    """Makes all calls in the queue, each in an empty context.
+
+    A callback that fails or exits does not keep the others from running.
+    """
     interrupt = None
     for function, value, error in events.take():
         try:
-            if (result := function(value, error)) is not None and not asyncio.isfuture(result):
+            result = Context().run(function, value, error)
+            if result is not None and not asyncio.isfuture(result):
                 check_result(result)
         except (KeyboardInterrupt, SystemExit) as raised:
             interrupt = raised

@@ -3,7 +3,7 @@
 import inspect
 from collections.abc import Callable
 from functools import partial
-from types import AsyncGeneratorType, CodeType, CoroutineType, GeneratorType
+from types import AsyncGeneratorType, CodeType, CoroutineType, FunctionType, GeneratorType
 from typing import Any
 
 _GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
@@ -16,6 +16,8 @@ class NotRun(BaseException):
 
 def check_function(function: object, what: str, may_be_async: bool) -> None:
     """Refuses a function whose call would not run its body. It is fast enough for each send."""
+    if type(function) is FunctionType and not function.__code__.co_flags & (_ASYNC | _GENERATOR):
+        return
     if not callable(function):
         raise TypeError(f"{what} must be a function")
     while isinstance(function, partial):

@@ -5,6 +5,7 @@ import os
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from contextvars import copy_context
+from functools import partial
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Literal, TypedDict
@@ -90,7 +91,8 @@ def checked_callback(callback: Callback) -> Callback:
     """Returns a callback that runs in a copy of the caller's context."""
     check_function(callback, "the callback", may_be_async=False)
     context = copy_context()
-    return lambda *result: context.run(callback, *result)
+    # `dispatch` supplies an empty context. One for each send in flight would keep the garbage collector busy.
+    return partial(context.run, callback) if context else callback
 
 
 def checked_partitions(partitions: Iterable[int] | None) -> list[int] | None:
