@@ -5,8 +5,8 @@ import os
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from contextvars import copy_context
-from functools import partial
 from datetime import datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import Literal, TypedDict
 
@@ -91,8 +91,11 @@ def checked_callback(callback: Callback) -> Callback:
     """Returns a callback that runs in a copy of the caller's context."""
     check_function(callback, "the callback", may_be_async=False)
     context = copy_context()
-    # `dispatch` supplies an empty context. One for each send in flight would keep the garbage collector busy.
-    return partial(context.run, callback) if context else callback
+    if not context:
+        # `dispatch` supplies one. A context for each send in flight would keep the garbage collector busy.
+        return callback
+    run: Callable[..., object] = context.run
+    return partial(run, callback)
 
 
 def checked_partitions(partitions: Iterable[int] | None) -> list[int] | None:
