@@ -59,8 +59,8 @@ impl Zms {
         }
     }
 
-    /// Copies a small message into the open block of a busy topic, and later calls `respond` with `caller` and
-    /// the result. The bindings try this first, because they must allocate the future of `send_with`.
+    /// Copies a small message into the open block of a busy topic, and later calls `respond` with `caller`
+    /// and the result. The bindings try this first, because they must allocate the future of `send_with`.
     ///
     /// # Errors
     /// Returns `caller` if the message has to be sent by itself.

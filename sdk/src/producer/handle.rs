@@ -227,7 +227,7 @@ impl Producer {
         Ok(sending)
     }
 
-    /// Like [`stage`](Self::stage), but passes the result to `respond`. Returns `caller` instead of the message.
+    /// Like [`stage`](Self::stage), but passes the result to `respond`. A refusal returns `caller`.
     pub(crate) fn stage_with<T: Send + 'static>(
         &self,
         message: &mut Message,
