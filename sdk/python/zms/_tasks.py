@@ -4,7 +4,7 @@ import asyncio
 import math
 import time
 import types
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextvars import Context, copy_context
 from typing import Any
 
@@ -16,9 +16,11 @@ from zms._records import AssignmentChange
 
 Function = Callable[[Any], object]
 Callers = dict[asyncio.Task[Any], str]
+Steps = Generator[Any, Any, None]
 
 # A worker lets other tasks run after this many calls, in case its handler never waits.
 _CALLS_PER_TURN = 64
+_ENDED = object()
 
 
 class Tasks:
@@ -81,7 +83,8 @@ class Tasks:
             limit = None if timeout is None else _Limit(task, timeout)
             try:
                 call = _tracing.call_traced_async if _tracing.is_enabled() else call_async
-                await _in_context(self._context.copy(), call(handler, work))
+                if (rest := _start_in(self._context.copy(), call(handler, work))) is not None:
+                    await rest
             except (KeyboardInterrupt, SystemExit, GeneratorExit, NotRun):
                 raise
             except asyncio.CancelledError as error:
@@ -122,17 +125,25 @@ class _Limit:
             self._task.cancel()
 
 
+def _start_in(context: Context, coroutine: Coroutine[Any, Any, None]) -> Awaitable[None] | None:
+    """Runs a coroutine in another context until it first waits. Returns its rest, unless it has ended.
+
+    A task for each call would cost more than a short handler.
+    """
+    steps = coroutine.__await__()
+    awaited = context.run(next, steps, _ENDED)
+    return None if awaited is _ENDED else _continue_in(context, steps, awaited)
+
+
 @types.coroutine
-def _in_context(context: Context, coroutine: Coroutine[Any, Any, None]) -> Generator[Any, Any, None]:
-    """Awaits a coroutine in another context. A task for each call would cost more than a short handler."""
-    step: Callable[[Any], Any] = coroutine.send
-    argument: object = None
+def _continue_in(context: Context, steps: Steps, awaited: object) -> Steps:
+    step: Callable[[Any], Any]
     while True:
+        try:
+            step, argument = steps.send, (yield awaited)
+        except BaseException as error:
+            step, argument = steps.throw, error
         try:
             awaited = context.run(step, argument)
         except StopIteration:
             return
-        try:
-            step, argument = coroutine.send, (yield awaited)
-        except BaseException as error:
-            step, argument = coroutine.throw, error
