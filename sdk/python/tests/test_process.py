@@ -243,6 +243,29 @@ client.send_with("orders", b"", lambda receipt, error: print("stored", receipt.o
     assert run(script) == (0, ["stored", "0"])
 
 
+def test_os_exit_in_an_async_handler_flushes_and_does_not_wait_for_that_handler():
+    script = f"""
+        import logging
+
+        logging.basicConfig(stream=sys.stdout, level=logging.ERROR)
+
+        async def main():
+            sandbox = deploy()
+            producer = sandbox.connect({LINGERING})
+
+            async def handle(_delivery):
+                producer.send_with("orders", b"", lambda receipt, error: print("stored", error, flush=True))
+                os._exit(3)
+
+            async with sandbox.connect_async() as client:
+                await client.send("orders", b"")
+                await (await client.subscribe("billing", handle)).wait()
+
+        asyncio.run(main())
+    """
+    assert run(script) == (3, ["stored", "None"])
+
+
 def test_descendants_of_a_parent_with_only_closed_clients_can_connect():
     script = """
         import queue

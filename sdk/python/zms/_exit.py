@@ -47,10 +47,18 @@ def _install_hooks() -> None:
 
 def _finish_and_exit(status: int) -> NoReturn:
     try:
-        # Another thread may be a handler or a watchdog, which must not wait for the handlers.
-        _finish(closes=threading.current_thread() is threading.main_thread())
+        # Another thread may be a handler or a watchdog, which must not wait for the handlers. A running loop
+        # cannot finish its handlers while this call blocks it.
+        _finish(closes=threading.current_thread() is threading.main_thread() and _running_loop() is None)
     finally:
         _exit_at_once(status)
+
+
+def _running_loop() -> asyncio.AbstractEventLoop | None:
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None
 
 
 def _finish(closes: bool = True) -> None:
@@ -89,9 +97,7 @@ def exit_at_signal(number: int, _frame: FrameType | None) -> None:
         raise SystemExit(status)
     _is_terminating = True
     subscriptions = [it for by_group in list(_process.open_clients.values()) for it in by_group.values()]
-    loop = None
-    with suppress(RuntimeError):
-        loop = asyncio.get_running_loop() if subscriptions else None
+    loop = _running_loop() if subscriptions else None
     # `Thread.start` waits, which a signal handler must not do. An exiting interpreter starts no thread.
     with suppress(RuntimeError):
         _thread.start_new_thread(_terminate, (status, loop, subscriptions))
