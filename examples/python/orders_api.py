@@ -49,6 +49,13 @@ async def place_order(customer: str, request: Request) -> dict[str, str]:
 
 @app.get("/alive")
 async def alive(request: Request) -> JSONResponse:
-    """Fails once the subscription has failed, so that a liveness probe restarts the service."""
+    """Fails once an error has ended the subscription, so that a liveness probe restarts the service."""
     health = request.app.state.zms.health()
     return JSONResponse(health, 200 if health["alive"] else 503)
+
+
+@app.get("/ready")
+async def ready(request: Request) -> JSONResponse:
+    """Also fails while the subscription starts, or waits for something like a missing ACL."""
+    health = request.app.state.zms.health()
+    return JSONResponse(health, 200 if health["ready"] else 503)

@@ -110,12 +110,17 @@ impl Recipes {
         Server { group: Pid::from_raw(process.pid().cast_signed()).unwrap(), process: Some(process) }
     }
 
-    /// Places an order over HTTP, and returns the id of its trace.
-    fn place_order(&self, customer: &str) -> String {
+    fn request(&self, method_and_path: &str, body: &str) -> String {
         let mut stream = TcpStream::connect(self.api).unwrap();
-        write!(stream, "POST /orders/{customer} HTTP/1.0\r\nContent-Length: 1\r\n\r\n0").unwrap();
+        write!(stream, "{method_and_path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
         let mut response = String::new();
         stream.read_to_string(&mut response).unwrap();
+        response
+    }
+
+    /// Places an order over HTTP, and returns the id of its trace.
+    fn place_order(&self, customer: &str) -> String {
+        let response = self.request(&format!("POST /orders/{customer}"), "0");
         let body: serde_json::Value = serde_json::from_str(response.lines().last().unwrap()).unwrap();
         body["trace"].as_str().expect(&response).to_owned()
     }
@@ -218,6 +223,10 @@ fn restarts_and_a_migration_lose_repeat_and_reorder_nothing_and_one_trace_covers
         let servers = block_in_place(|| restart_in_turn(&recipes, &operator, &invoices));
         drop(running);
         let mut sent = usize::try_from(sending.await.unwrap()).unwrap();
+
+        for probe in ["GET /alive", "GET /ready"] {
+            block_in_place(|| await_that(probe, || recipes.request(probe, "").contains(" 200 OK")));
+        }
 
         // A new key goes to any member, so orders are placed until Go has forwarded one.
         loop {
