@@ -1,9 +1,6 @@
 package zms
 
-/*
-#cgo LDFLAGS: -lzms -lm -ldl -lpthread
-#include "zms.h"
-*/
+// #include "zms.h"
 import "C"
 
 import (

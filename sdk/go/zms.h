@@ -83,6 +83,8 @@ void zms_client_free(ZmsClient *client);
 
 void zms_task_end(ZmsTask *task);
 
+ZmsSlice zms_version(void);
+
 int32_t zms_events_open(ZmsQueue queue);
 
 ZmsEventList zms_events_take(ZmsQueue queue);

@@ -129,6 +129,12 @@ pub unsafe extern "C" fn zms_task_end(task: *mut Task) {
     unsafe { Box::from_raw(task) }.0.inspect(AbortHandle::abort);
 }
 
+/// Returns the archive's version, which the module compares with its own before any other call.
+#[unsafe(no_mangle)]
+pub extern "C" fn zms_version() -> Slice {
+    Slice::of(env!("CARGO_PKG_VERSION").as_bytes())
+}
+
 /// Opens a queue. Returns a socket that becomes readable with its first event, or -1.
 #[unsafe(no_mangle)]
 pub extern "C" fn zms_events_open(queue: Queue) -> i32 {

@@ -1,4 +1,4 @@
-//! The C interface of the Go module. It is private to that module, and both come from the same commit.
+//! The C interface of the Go module. It is private to that module, and both must have the same version.
 //!
 //! No function blocks. An operation takes a token, and its result arrives as an event with that token.
 //!
