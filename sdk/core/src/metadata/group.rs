@@ -72,9 +72,11 @@ pub struct GroupMeta {
     pub consumer: BTreeMap<String, String>,
     /// The topic that holds the group's waiting retries. A group of the same name reads it. Routing does not
     /// depend on it, so an invalid value counts as none.
+    #[doc(hidden)]
     pub retry_topic: Option<TopicName>,
     /// The topic that takes the group's dead letters, unless a member's retry policy names another. An
     /// invalid value counts as none.
+    #[doc(hidden)]
     pub dead_letter_topic: Option<TopicName>,
     pub(super) list: Option<TopicList>,
     document: Document,
