@@ -14,6 +14,8 @@ runs:
         python-version: |
           3.14
           3.11
+    # It provides the compilers of a release, and Redis.
+    - uses: mamba-org/setup-micromamba@v2
     # A newer clippy can have new lints, so the version is fixed.
     - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
       shell: bash
