@@ -12,7 +12,10 @@ use zms_integration_tests::{
     wait::await_that,
 };
 
-use crate::programs::{Program, prepare};
+use crate::{
+    host::{Host, dist},
+    programs::{Program, prepare},
+};
 
 const PRODUCERS: [&str; 3] = ["rust-producer", "go-producer", "python-producer"];
 
@@ -73,10 +76,10 @@ impl Services {
         services
     }
 
+    /// Runs the released `zmsctl`.
     fn zmsctl(&self, line: &str) -> String {
-        block_in_place(|| {
-            self.operator.run_line(&line.replace("$T", self.workload.topic().as_str())).expect(0).stdout
-        })
+        let script = format!("T={}; ZMS_ZK={} zmsctl {line}", self.workload.topic(), self.operator.registry);
+        block_in_place(|| Host::get().shell(&dist(), &script).expect(0).stdout)
     }
 
     /// Returns the number of failed sends. A member fails unless it has handled messages on `a` and `b`.

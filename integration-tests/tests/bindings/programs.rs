@@ -1,14 +1,25 @@
-//! Builds Go, Python and Rust programs outside the checkout.
+//! Builds Go, Python and Rust programs from the files of `./dev dist`, and runs them on the [`Host`].
 
-use std::{env, fs, path::Path, process::Command};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    sync::LazyLock,
+};
 
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use zms_integration_tests::{
-    child::{outside_cargo, run},
+    child::{Exited, outside_cargo, run},
     documents::project,
     services::{RocketMqVersion, confine_to_loopback},
 };
+
+use crate::host::{Host, dist};
+
+/// The path of the released module, as in the README.
+pub(crate) const GO_MODULE: &str = "zms.invalid/zms-go";
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Moves this process into a network namespace, which `RocketMQ` needs. Every test calls this first.
 pub(crate) fn prepare() {
@@ -18,32 +29,37 @@ pub(crate) fn prepare() {
 /// A program in a temporary directory.
 pub(crate) struct Program {
     directory: TempDir,
-    is_python: bool,
+    language: Language,
+}
+
+enum Language {
+    Go,
+    Python,
+    Rust,
 }
 
 impl Program {
-    /// Builds a module as the manual says.
+    /// Builds a program in a copy of the module that the README has made.
     pub(crate) fn go(source: &str) -> Self {
-        let program = Self { directory: tempfile::tempdir().unwrap(), is_python: false };
+        let program = Self { directory: tempfile::tempdir().unwrap(), language: Language::Go };
+        let source = source.replace("\t\"zms\"\n", &format!("\t\"{GO_MODULE}\"\n"));
         fs::write(program.directory.path().join("main.go"), source).unwrap();
-        let module = format!("-replace=zms={}", project().join("sdk/go").canonicalize().unwrap().display());
-        program.run_go(&["mod", "init", "service"]);
-        program.run_go(&["mod", "edit", "-require=zms@v0.0.0", &module]);
-        program.run_go(&["build"]);
+        program.shell("cp ~/billing/go.{mod,sum} . && go build -o service").expect(0);
         program
     }
 
     pub(crate) fn python(source: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
         fs::write(directory.path().join("service.py"), source).unwrap();
-        Self { directory, is_python: true }
+        Self { directory, language: Language::Python }
     }
 
-    /// Installs a crate that depends on the SDK. The namespace has no network, so the crate takes the
-    /// versions of the workspace's lock file, which cargo has downloaded.
+    /// Installs a crate that depends on the packaged SDK. The namespace has no network, so the crate takes
+    /// the versions of the workspace's lock file, which cargo has downloaded.
     pub(crate) fn rust(source: &str) -> Self {
         // Each installation writes a program of the same name to the shared build directory.
         static INSTALLING: Mutex<()> = Mutex::new(());
+        static CRATES: LazyLock<PathBuf> = LazyLock::new(unpack_crates);
         let _installing = INSTALLING.lock();
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
@@ -53,10 +69,14 @@ impl Program {
              edition = '2024'
 
              [dependencies]
-             zms-sdk.path = '{}'
+             zms-sdk = '={VERSION}'
              rustix = {{ version = '1', features = ['time'] }}
-             tokio = {{ version = '1', features = ['macros', 'rt-multi-thread', 'sync', 'time'] }}",
-            project().join("sdk").canonicalize().unwrap().display()
+             tokio = {{ version = '1', features = ['macros', 'rt-multi-thread', 'sync', 'time'] }}
+
+             [patch.crates-io]
+             zms-core.path = '{crates}/zms-core-{VERSION}'
+             zms-sdk.path = '{crates}/zms-sdk-{VERSION}'",
+            crates = CRATES.display()
         );
         fs::create_dir(root.join("src")).unwrap();
         fs::write(root.join("src/main.rs"), source).unwrap();
@@ -72,29 +92,47 @@ impl Program {
             assert!(!dependencies.contains(&format!("\"{binding}\"")), "a Rust service compiles {binding}");
         }
         fs::rename(root.join("bin/service"), root.join("service")).unwrap();
-        Self { directory, is_python: false }
+        Self { directory, language: Language::Rust }
     }
 
     /// Adds a test file to a Go module, and runs it.
     pub(crate) fn test_go(&self, source: &str) {
         fs::write(self.directory.path().join("main_test.go"), source).unwrap();
-        self.run_go(&["test"]);
+        self.shell("go test").expect(0);
     }
 
-    /// Returns a command that starts the program with this registry.
+    /// Returns a command that starts the program with this registry. A Rust program runs where it was built.
     pub(crate) fn command(&self, registry: &str) -> Command {
         let directory = self.directory.path();
-        let mut command = if self.is_python {
-            Command::new(env::var_os("ZMS_PYTHON").expect("`./dev test bindings` sets ZMS_PYTHON"))
-        } else {
-            Command::new(directory.join("service"))
+        let mut command = match self.language {
+            Language::Go => Host::get().command(directory, "./service"),
+            Language::Python => {
+                let mut python = Host::get().command(directory, "python");
+                python.args(["-u", "service.py"]);
+                python
+            }
+            Language::Rust => {
+                let mut service = Command::new(directory.join("service"));
+                service.current_dir(directory).env_clear();
+                service
+            }
         };
-        command.args(self.is_python.then_some(["-u", "service.py"]).into_iter().flatten());
-        command.current_dir(directory).env_clear().env("ZMS_ZK", registry).env("ZMS_STATE_DIR", directory);
+        command.env("ZMS_ZK", registry).env("ZMS_STATE_DIR", directory);
         command
     }
 
-    fn run_go(&self, arguments: &[&str]) {
-        run(Command::new("go").args(arguments).current_dir(self.directory.path())).expect(0);
+    /// Runs a script in the program's directory.
+    pub(crate) fn shell(&self, script: &str) -> Exited {
+        Host::get().shell(self.directory.path(), script)
     }
+}
+
+fn unpack_crates() -> PathBuf {
+    let directory = Host::get().service_directory();
+    for name in ["zms-core", "zms-sdk"] {
+        // Without -m the files have a fixed old timestamp, and cargo may reuse a stale build.
+        let archive = dist().join(format!("{name}-{VERSION}.crate"));
+        run(Command::new("tar").arg("-xmzf").arg(archive).current_dir(&directory)).expect(0);
+    }
+    directory
 }
