@@ -9,3 +9,4 @@ mod manual;
 mod mixed_group;
 mod programs;
 mod recipes;
+mod release;
