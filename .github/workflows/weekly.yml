@@ -1,0 +1,31 @@
+# A service resolves the newest dependencies, including librdkafka, whereas the other workflows use the lock
+# file. This one finds out first when an update breaks the SDK. It commits nothing.
+name: Weekly
+
+on:
+  schedule:
+    - cron: "17 3 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  updated:
+    name: ./dev ${{ matrix.command }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        command: [test, test migrations, memcheck, features, dependencies]
+    steps:
+      - uses: actions/checkout@v4
+      - uses: ./.github/actions/prepare
+      - run: .ci/install
+      - run: sudo apt-get update && sudo apt-get install --yes valgrind
+        if: matrix.command == 'memcheck'
+      - run: cargo update
+      - run: ./dev ${{ matrix.command }}
+        env:
+          ZMS_REQUIRE_SERVICES: "1"
