@@ -79,7 +79,8 @@ fn document_names() -> Vec<String> {
         let pages = files.filter(|file| file.path().extension().is_some_and(|it| it == "md"));
         pages.map(move |page| format!("{directory}/{}", page.file_name().display()))
     });
-    ["README.md", "CHANGELOG.md", "CONTRIBUTING.md"].map(str::to_owned).into_iter().chain(pages).collect()
+    let top = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"];
+    top.map(str::to_owned).into_iter().chain(pages).collect()
 }
 
 fn read(document: &str) -> String {
