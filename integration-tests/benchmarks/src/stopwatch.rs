@@ -19,7 +19,7 @@ pub(crate) struct Stopwatch {
 
 impl Stopwatch {
     pub(crate) fn start() -> Self {
-        Self { wake_ups: wake_ups(), cpu: process_cpu(), wall: Instant::now() }
+        Self { wake_ups: wake_ups(|_| true), cpu: process_cpu(), wall: Instant::now() }
     }
 
     /// Returns the sample for `messages` since the start.
@@ -30,7 +30,7 @@ impl Stopwatch {
             wall,
             cpu: process_cpu().saturating_sub(self.cpu),
             peak: peak_memory(),
-            wake_ups: wake_ups().zip(self.wake_ups).map(|(now, before)| now.saturating_sub(before)),
+            wake_ups: wake_ups(|_| true).zip(self.wake_ups).map(|(now, before)| now.saturating_sub(before)),
             latency: None,
             effort: None,
             allocations: None,
@@ -53,16 +53,13 @@ fn peak_memory() -> Option<u64> {
     Some(line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()? * 1024)
 }
 
-/// Returns how often the live threads of this process have slept, if the system reports it.
-fn wake_ups() -> Option<u64> {
+/// Returns how often the live threads with the selected names have slept, if the system reports it.
+pub(crate) fn wake_ups(selects: fn(&str) -> bool) -> Option<u64> {
     let of_thread = |thread: fs::DirEntry| {
         let status = fs::read_to_string(thread.path().join("status")).ok()?;
-        status
-            .lines()
-            .find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?
-            .trim()
-            .parse::<u64>()
-            .ok()
+        let field = |name: &str| Some(status.lines().find_map(|line| line.strip_prefix(name))?.trim());
+        field("Name:").filter(|name| selects(name))?;
+        field("voluntary_ctxt_switches:")?.parse::<u64>().ok()
     };
     Some(fs::read_dir("/proc/self/task").ok()?.flatten().filter_map(of_thread).sum())
 }

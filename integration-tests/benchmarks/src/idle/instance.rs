@@ -2,8 +2,9 @@
 
 use std::{
     fmt, fs,
+    ops::Range,
     sync::Arc,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use rdkafka::{
@@ -14,8 +15,12 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use zms_sdk::{Delivery, Zms};
 
-use super::PARTITIONS;
-use crate::{Failure, settings, stopwatch::Stopwatch, workloads};
+use super::{PARTITIONS, requests::per_group_and_minute};
+use crate::{
+    Failure, settings,
+    stopwatch::{Stopwatch, wake_ups},
+    workloads,
+};
 
 /// The time between the last assignment and the measurement, in which the threads that joined the groups end.
 const SETTLE: Duration = Duration::from_secs(3);
@@ -57,14 +62,18 @@ pub(super) struct Usage {
     /// The most threads of the SDK in any sample.
     pub(super) sdk_threads_max: u32,
     librdkafka_threads: u32,
+    /// How often the threads outside librdkafka were woken, for each group and minute.
+    own_wake_ups: f64,
+    pub(super) window: Range<SystemTime>,
 }
 
 impl fmt::Display for Usage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { cpu_percent, sdk_threads_max, librdkafka_threads } = self;
+        let Self { cpu_percent, sdk_threads_max, librdkafka_threads, own_wake_ups, .. } = self;
         write!(
             f,
-            "cpu_percent={cpu_percent:.2} sdk_threads_max={sdk_threads_max} librdkafka_threads={librdkafka_threads}"
+            "cpu_percent={cpu_percent:.2} sdk_threads_max={sdk_threads_max} \
+             librdkafka_threads={librdkafka_threads} own_wake_ups={own_wake_ups:.0}"
         )
     }
 }
@@ -122,9 +131,15 @@ async fn measure(job: &IdleJob, is_assigned: impl Fn() -> bool) -> Result<Usage,
         sleep(JOIN_POLL).await;
     }
     sleep(SETTLE).await;
+    let count_wake_ups = || wake_ups(|name| !name.starts_with("rdk:")).ok_or("cannot count wake-ups");
+    let earlier_wake_ups = count_wake_ups()?;
     let watch = Stopwatch::start();
+    let start = SystemTime::now();
     sleep(Duration::from_secs(job.seconds)).await;
+    let window = start..SystemTime::now();
     let sample = watch.stop(1);
+    let woken = count_wake_ups()?.saturating_sub(earlier_wake_ups);
+    let own_wake_ups = per_group_and_minute(woken, &window, job.groups.len());
     let mut sdk_threads_max = 0;
     for _ in 0..THREAD_SAMPLES {
         let next = Instant::now() + SAMPLE_INTERVAL;
@@ -135,7 +150,7 @@ async fn measure(job: &IdleJob, is_assigned: impl Fn() -> bool) -> Result<Usage,
         return Err("a group lost its assignment during the measurement".into());
     }
     let cpu_percent = 100.0 * sample.cpu.as_secs_f64() / sample.wall.as_secs_f64();
-    Ok(Usage { cpu_percent, sdk_threads_max, librdkafka_threads: threads("rdk:")? })
+    Ok(Usage { cpu_percent, sdk_threads_max, librdkafka_threads: threads("rdk:")?, own_wake_ups, window })
 }
 
 /// Counts the threads whose name starts with `prefix`.

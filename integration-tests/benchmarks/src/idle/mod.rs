@@ -1,18 +1,22 @@
-//! Measures the threads and the CPU time of groups that have nothing to consume.
+//! Measures the threads, requests and CPU time of groups that have nothing to consume.
 //!
 //! An idle client spends most of its CPU time on empty fetches, whose number depends on `fetch.wait.max.ms`. The SDK and
 //! librdkafka have different defaults for it, so both sides are measured with both.
 
 mod instance;
+mod requests;
 
 use std::time::Duration;
 
 use clap::Args;
+use zms_integration_tests::services::KafkaCluster;
 
-use self::instance::{IdleJob, Side, Usage};
+use self::{
+    instance::{IdleJob, Side, Usage},
+    requests::RequestLog,
+};
 use crate::{
     Failure, child,
-    cluster::Cluster,
     registry::Registry,
     statistics::{Goal, Range},
 };
@@ -34,8 +38,8 @@ pub(crate) struct IdleArgs {
     /// Runs per side and setting.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     runs: u32,
-    /// Seconds to measure, after every group has its assignment.
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=600))]
+    /// Seconds to measure, after every group has its assignment. The default includes one idle commit.
+    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=600))]
     seconds: u64,
 }
 
@@ -54,8 +58,11 @@ pub(crate) fn run(arguments: &IdleArgs) -> Result<(), Failure> {
     println!(
         "# {groups} idle groups on a topic of {PARTITIONS} partitions, for {seconds} s; stream is rdkafka's StreamConsumer"
     );
-    let mut cluster = Cluster::start_kafka()?;
-    let topic = cluster.create_topic("idle", PARTITIONS.into())?;
+    println!("# wake-ups and requests are counted for each group and minute");
+    let cluster = KafkaCluster::builder().proxied().start()?;
+    let requests = RequestLog::of(cluster.broker(0).proxy().ok_or("the broker has no proxy")?);
+    let topic = "bench-idle".to_owned();
+    cluster.create_topic(&topic, PARTITIONS.into())?;
     let registry = Registry::start(&[cluster.bootstrap()])?;
     registry.add_topics(&[(topic.clone(), 0)])?;
 
@@ -68,11 +75,18 @@ pub(crate) fn run(arguments: &IdleArgs) -> Result<(), Failure> {
                 if side == Side::Sdk {
                     groups.iter().try_for_each(|group| registry.add_group(group, &topic))?;
                 }
-                let (bootstrap, registry, topic) =
-                    (cluster.bootstrap(), registry.connect_string(), topic.clone());
-                let usage =
-                    measure(&IdleJob { side, bootstrap, registry, topic, groups, fetch_wait, seconds })?;
-                println!("run={run} side={side} fetch.wait.max.ms={fetch_wait} {usage}");
+                let job = IdleJob {
+                    side,
+                    bootstrap: cluster.bootstrap(),
+                    registry: registry.connect_string(),
+                    topic: topic.clone(),
+                    groups,
+                    fetch_wait,
+                    seconds,
+                };
+                let usage = measure(&job)?;
+                let rates = requests.take_rates(&usage.window, job.groups.len());
+                println!("run={run} side={side} fetch.wait.max.ms={fetch_wait} {usage} {rates}");
                 usages.push(usage);
             }
         }
