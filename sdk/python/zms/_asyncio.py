@@ -9,7 +9,7 @@ from typing import Any, Self, Unpack
 from zms import _native, _process, _tracing
 from zms._errors import SendError, ShutdownError
 from zms._exit import prepare_process
-from zms._functions import check_handler
+from zms._functions import check_handler, checked_callback
 from zms._loop import LoopEvents, resolve
 from zms._options import (
     SHUTDOWN_TIMEOUT,
@@ -18,7 +18,6 @@ from zms._options import (
     Position,
     SubscribeOptions,
     checked_batch,
-    checked_callback,
     checked_partitions,
     position,
     start_connecting,
@@ -29,6 +28,7 @@ from zms._signals import on_stop_signal
 from zms._tasks import Callers, Tasks
 
 Handler = Callable[[Any], Awaitable[object]]
+Admission = _native.Pending[None] | None
 
 
 def connect_async(zookeeper: str | None = None, **options: Unpack[ConnectOptions]) -> "AsyncClient":
@@ -66,7 +66,8 @@ class AsyncClient:
     async def send(self, topic: str, value: Value, *, key: Key = None, headers: Headers = None) -> Receipt:
         """Sends a message and waits for its receipt. A cancelled send may still be stored."""
         result: asyncio.Future[Receipt] = asyncio.get_running_loop().create_future()
-        await self._send(topic, value, key, headers, partial(resolve, result))
+        if waiting := self._start(topic, value, key, headers, partial(resolve, result)):
+            await waiting
         return await result
 
     async def send_with(
@@ -76,22 +77,38 @@ class AsyncClient:
 
         The event loop calls `callback(receipt, error)` once, with one of them None.
         """
-        await self._send(topic, value, key, headers, checked_callback(callback))
+        if waiting := self._start(topic, value, key, headers, checked_callback(callback)):
+            await waiting
 
-    async def _send(self, topic: str, value: Value, key: Key, headers: Headers, callback: Callback) -> None:
-        native = self._handle()
+    def _start(
+        self, topic: str, value: Value, key: Key, headers: Headers, callback: Callback
+    ) -> Awaitable[None] | None:
+        """Starts a send. If it must wait, returns that wait, which the caller awaits at once.
+
+        Each function call here costs about a twentieth of the highest send rate.
+        """
+        native = self._connected
+        if native is None or asyncio.get_running_loop() is not self._events.loop:
+            native = self._handle()  # This raises the error.
         if _tracing.is_enabled():
             value, callback = _tracing.start_send(topic, value, key, headers, callback)
             key = headers = None
+        if topic in self._last_waiting:
+            return self._take_turn(topic, partial(native.send, topic, value, key, headers, callback), None)
+        admission = native.send(topic, value, key, headers, callback)
+        return None if admission is None else self._take_turn(topic, None, admission)
+
+    async def _take_turn(
+        self, topic: str, send: Callable[[], Admission] | None, admission: Admission
+    ) -> None:
+        """Waits for the topic's earlier sends, calls `send` unless that is done, and waits for memory."""
         previous = self._last_waiting.get(topic)
-        admission = None
-        if previous is None and (admission := native.send(topic, value, key, headers, callback)) is None:
-            return
         turn = self._last_waiting[topic] = self._events.loop.create_future()
         try:
             if previous is not None:
                 await asyncio.shield(previous)
-                admission = native.send(topic, value, key, headers, callback)
+            if send is not None:
+                admission = send()
             if admission is not None:
                 await self._events.wait(admission)
         finally:
@@ -106,7 +123,8 @@ class AsyncClient:
         checked = checked_batch(messages)
         results: list[asyncio.Future[Receipt | SendError]] = [asyncio.Future() for _ in checked]
         for message, result in zip(checked, results, strict=True):
-            await self._send(topic, message, None, None, partial(_resolve_with_either, result))
+            if waiting := self._start(topic, message, None, None, partial(_resolve_with_either, result)):
+                await waiting
         return [await result for result in results]
 
     async def flush(self) -> None:

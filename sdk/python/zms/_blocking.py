@@ -9,7 +9,7 @@ from typing import Any, Self, TypeVar, Unpack
 from zms import _native, _process, _tracing
 from zms._errors import SendError, ShutdownError
 from zms._exit import prepare_process
-from zms._functions import check_handler
+from zms._functions import check_handler, checked_callback
 from zms._native import Pending
 from zms._options import (
     SHUTDOWN_TIMEOUT,
@@ -18,7 +18,6 @@ from zms._options import (
     Position,
     SubscribeOptions,
     checked_batch,
-    checked_callback,
     checked_partitions,
     position,
     start_connecting,

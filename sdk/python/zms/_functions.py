@@ -2,12 +2,16 @@
 
 import inspect
 from collections.abc import Callable
+from contextvars import copy_context
 from functools import partial
 from types import AsyncGeneratorType, CodeType, CoroutineType, FunctionType, GeneratorType
 from typing import Any
 
+from zms._options import Callback
+
 _GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 _ASYNC = inspect.CO_COROUTINE | inspect.CO_ITERABLE_COROUTINE
+_DEFERRED = _ASYNC | _GENERATOR
 
 
 class NotRun(BaseException):
@@ -15,9 +19,7 @@ class NotRun(BaseException):
 
 
 def check_function(function: object, what: str, may_be_async: bool) -> None:
-    """Refuses a function whose call would not run its body. It is fast enough for each send."""
-    if type(function) is FunctionType and not function.__code__.co_flags & (_ASYNC | _GENERATOR):
-        return
+    """Refuses a function whose call would not run its body."""
     if not callable(function):
         raise TypeError(f"{what} must be a function")
     while isinstance(function, partial):
@@ -30,6 +32,18 @@ def check_function(function: object, what: str, may_be_async: bool) -> None:
             raise TypeError(f"{what} must be a plain function{advice}")
     elif flags & _GENERATOR:
         raise TypeError(f"{what} must not be a generator function, because its body would never run")
+
+
+def checked_callback(callback: Callback) -> Callback:
+    """Returns a callback that runs in a copy of the caller's context."""
+    if type(callback) is not FunctionType or callback.__code__.co_flags & _DEFERRED:
+        check_function(callback, "the callback", may_be_async=False)
+    context = copy_context()
+    if not context:
+        # `dispatch` supplies one. A context for each send in flight would keep the garbage collector busy.
+        return callback
+    run: Callable[..., object] = context.run
+    return partial(run, callback)
 
 
 def check_handler(handler: Callable[[Any], object], what: str, may_be_async: bool) -> None:

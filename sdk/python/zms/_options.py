@@ -4,15 +4,12 @@ import math
 import os
 import sys
 from collections.abc import Callable, Iterable, Mapping
-from contextvars import copy_context
 from datetime import datetime, timedelta
-from functools import partial
 from pathlib import Path
 from typing import Literal, TypedDict
 
 from zms import _native
 from zms._errors import ConfigError, SendError
-from zms._functions import check_function
 from zms._records import AssignmentChange, Message, Receipt, Value
 
 Duration = float | timedelta | str
@@ -85,17 +82,6 @@ def checked_batch(messages: Iterable[Value]) -> list[Value]:
     if isinstance(messages, str | bytes | bytearray | memoryview | Mapping):
         raise TypeError(f"a batch must be a list of messages, not {type(messages).__name__}")
     return [message if isinstance(message, (bytes, Message)) else Message(message) for message in messages]
-
-
-def checked_callback(callback: Callback) -> Callback:
-    """Returns a callback that runs in a copy of the caller's context."""
-    check_function(callback, "the callback", may_be_async=False)
-    context = copy_context()
-    if not context:
-        # `dispatch` supplies one. A context for each send in flight would keep the garbage collector busy.
-        return callback
-    run: Callable[..., object] = context.run
-    return partial(run, callback)
 
 
 def checked_partitions(partitions: Iterable[int] | None) -> list[int] | None:
