@@ -33,22 +33,27 @@ pub fn confine_to_loopback(versions: &[RocketMqVersion]) {
         for version in versions {
             version.class_path().expect("the jars of RocketMQ");
         }
-        let probe = in_namespace().arg("true").stdin(Stdio::null()).stderr(Stdio::null()).status();
-        if probe.is_ok_and(|status| status.success()) {
+        // Root needs no user namespace, in which it could not become another user.
+        if let Some(flags) = ["-n", "-rn"].into_iter().find(|flags| is_allowed(flags)) {
             let program = env::current_exe().expect("this program's path");
-            let error = in_namespace().arg(program).args(env::args_os().skip(1)).env(MARKER, "1").exec();
+            let error = in_namespace(flags).arg(program).args(env::args_os().skip(1)).env(MARKER, "1").exec();
             panic!("cannot enter a network namespace: {error}");
         }
         // Bypass the test output capture.
         let _ = writeln!(
             std::io::stderr(),
-            "warning: `unshare -rn` or `ip` does not work here, so the RocketMQ servers listen on all interfaces"
+            "warning: `unshare -rn` or `ip` does not work here, so some servers listen on all interfaces"
         );
     });
 }
 
-fn in_namespace() -> Command {
+fn is_allowed(flags: &str) -> bool {
+    let probe = in_namespace(flags).arg("true").stdin(Stdio::null()).stderr(Stdio::null()).status();
+    probe.is_ok_and(|status| status.success())
+}
+
+fn in_namespace(flags: &str) -> Command {
     let mut command = Command::new("unshare");
-    command.args(["-rn", "sh", "-c", r#"PATH=$PATH:/sbin:/usr/sbin ip link set lo up && exec "$@""#, "sh"]);
+    command.args([flags, "sh", "-c", r#"PATH=$PATH:/sbin:/usr/sbin ip link set lo up && exec "$@""#, "sh"]);
     command
 }
