@@ -21,7 +21,7 @@ impl Installation {
     /// Builds from the repository's `HEAD` commit, through a `file://` URL.
     pub(crate) fn from_git() -> Self {
         let installation = Self { directory: tempfile::tempdir().unwrap() };
-        let url = format!("file://{}", project().canonicalize().unwrap().display());
+        let url = git_url();
         // Cargo would reuse the libraries that it has built from an earlier commit.
         run(cargo(&project()).arg("clean").args(CRATES.iter().flat_map(|name| ["--package", name])));
         installation.build_service(&format!("{{ git = '{url}' }}"));
@@ -87,7 +87,11 @@ impl Installation {
     }
 }
 
-fn cargo(directory: &Path) -> Command {
+pub(crate) fn git_url() -> String {
+    format!("file://{}", project().canonicalize().unwrap().display())
+}
+
+pub(crate) fn cargo(directory: &Path) -> Command {
     outside_cargo(directory, Path::new(env!("CARGO_TARGET_TMPDIR")))
 }
 

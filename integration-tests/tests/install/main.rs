@@ -1,8 +1,9 @@
-//! The SDK and `zmsctl` as users get them, on real servers: `./dev test install`.
+//! The SDK, `zmsctl` and the Python package, as users build them from source: `./dev test install`.
 
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod installation;
+mod python;
 mod service;
 
 use serde_json::Value;
