@@ -29,7 +29,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [models, migrations, rocketmq, long, install, releases, features, bindings, campaign]
+        target: [models, migrations, rocketmq, long, install, releases, features, bindings, containers, campaign]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -37,3 +37,6 @@ jobs:
           fetch-depth: 0
       - uses: ./.github/actions/prepare
       - run: .ci/run ${{ matrix.target }}
+        if: matrix.target != 'containers'
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/run containers
+        if: matrix.target == 'containers'
