@@ -88,6 +88,8 @@ async fn first_message_is_sent_during_a_registry_outage() {
     sandbox.registry_down();
     let receipt = within("a first message", lazy[0].send(Message::new("one"))).await.unwrap();
     assert_eq!(receipt.cluster.as_str(), "a");
+    // The status counts a route once the producer has adopted it, which can be after the first receipt.
+    eventually("the route is the snapshot's", || zms.status().routes_from_snapshot == 1).await;
     sandbox.registry_up();
     eventually("the topic is watched", || zms.status().routes_from_snapshot == 0).await;
     assert_eq!(registered(&sandbox, &lazy[0]).await, 1);
