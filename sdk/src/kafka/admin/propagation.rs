@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, iter, thread, time::Duration};
 
 use zms_core::metadata::name::TopicName;
 
-use super::{KafkaAdmin, PROBE_TOPIC};
-use crate::kafka::ffi::{self, ConfigEntry, ErrorCode, Resource, deadline, remaining};
+use super::{KafkaAdmin, PROBE_TOPIC, end_offsets::list_offsets};
+use crate::kafka::ffi::{self, ConfigEntry, End, ErrorCode, Resource, deadline, remaining};
 
 /// The change has been made, so a broker that is frozen or cut off only delays the caller by this much.
 const MAX_WAIT: Duration = Duration::from_secs(3);
@@ -33,6 +33,26 @@ impl KafkaAdmin {
             let entries = ffi::describe_configs(self.client(), resource, Some(broker), left)?.response()?;
             Ok(settings.iter().all(|(name, value)| own_value(&entries, name) == *value))
         });
+    }
+
+    /// Waits until the topic has `total` partitions whose leaders serve them. A broker lists a new partition
+    /// before it has created the log, and rejects a producer's first requests until then.
+    pub(super) fn await_leaders(&self, topic: &TopicName, total: usize, timeout: Duration) {
+        let deadline = deadline(timeout.min(MAX_WAIT + self.latency.allowance()));
+        let partitions: Vec<_> = (0..).map(|partition| (topic.as_str(), partition)).take(total).collect();
+        let is_served = || {
+            let overview = ffi::topic_overview(self.client(), topic.as_str(), remaining(deadline));
+            overview.is_ok_and(|it| it.partitions.len() >= total)
+                && list_offsets(self.client(), &partitions, End::High, remaining(deadline)).is_ok_and(
+                    |ends| {
+                        ends.values().filter(|it| it.error == ErrorCode::NO_ERROR && it.offset >= 0).count()
+                            == total
+                    },
+                )
+        };
+        while !remaining(deadline).is_zero() && !is_served() {
+            thread::sleep(POLL_INTERVAL);
+        }
     }
 
     fn await_brokers(&self, timeout: Duration, knows: impl Fn(i32, Duration) -> Result<bool, ErrorCode>) {

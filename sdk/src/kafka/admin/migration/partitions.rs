@@ -24,6 +24,7 @@ pub(super) fn ensure_partitions(
     validate_only: bool,
     timeout: Duration,
 ) -> Result<(), EngineError> {
+    let deadline = ffi::deadline(timeout);
     // Clients are paused while the partitions are added.
     let waiting = if validate_only { Waiting::BeforeAndAfter } else { Waiting::WithinTimeout };
     admin.request_creation(timeout, waiting, |client, left| {
@@ -40,5 +41,9 @@ pub(super) fn ensure_partitions(
             ) => Err(EngineError { kind: FailureKind::Rejected, ..from_client_error(&error) }),
             _ => Err(from_client_error(&error)),
         }
-    })
+    })?;
+    if !validate_only {
+        admin.await_leaders(topic, total, ffi::remaining(deadline));
+    }
+    Ok(())
 }
