@@ -55,7 +55,7 @@ struct State {
     observer: Option<Observer>,
 }
 
-type Observe = dyn Fn(&[u8]) + Send + Sync;
+type Observe = dyn Fn(&mut [u8]) + Send + Sync;
 
 #[derive(Clone)]
 struct Observer(Arc<Observe>);
@@ -134,8 +134,9 @@ impl Proxy {
         self.shared.lock().connections.values().any(|connection| connection.is_corrupt)
     }
 
-    /// Passes the bytes of each read from a client to `observe`, and forwards them when that returns.
-    pub fn before_requests(&self, observe: impl Fn(&[u8]) + Send + Sync + 'static) {
+    /// Passes the bytes of each read from a client to `observe`, which may change them, and then forwards
+    /// them.
+    pub fn before_requests(&self, observe: impl Fn(&mut [u8]) + Send + Sync + 'static) {
         self.shared.lock().observer = Some(Observer(Arc::new(observe)));
     }
 
@@ -351,7 +352,7 @@ impl Shared {
             }
             let observer = self.lock().observer.clone().filter(|_| direction == Direction::ToServer);
             if let Some(Observer(observe)) = observer {
-                observe(&buffer[..length]);
+                observe(&mut buffer[..length]);
             }
             if !self.discards(id, direction) {
                 forward(&buffer[..length])?;

@@ -5,6 +5,7 @@ mod admin;
 mod broker;
 mod builder;
 mod quota;
+mod rejection;
 mod transactions;
 mod version;
 mod wire;

@@ -5,3 +5,4 @@ mod large_dead_letter;
 mod recreated_topic;
 mod registry_edits;
 mod rejected_batch;
+mod sequence_gap;

@@ -42,7 +42,6 @@ impl ErrorCode {
     pub(crate) const SECURITY_DISABLED: Self = Self(Known::SecurityDisabled as i32);
     pub(crate) const SSL: Self = Self(Known::SSL as i32);
     pub(crate) const UNKNOWN_GROUP: Self = Self(Known::UnknownGroup as i32);
-    pub(crate) const PARTIAL: Self = Self(Known::Partial as i32);
     pub(crate) const UNKNOWN_TOPIC: Self = Self(Known::UnknownTopic as i32);
     pub(crate) const UNKNOWN_TOPIC_OR_PARTITION: Self = Self(Known::UnknownTopicOrPartition as i32);
     pub(crate) const UNSUPPORTED_FEATURE: Self = Self(Known::UnsupportedFeature as i32);

@@ -10,11 +10,7 @@ use std::{
 
 use rdkafka::{ClientContext, config::RDKafkaLogLevel};
 
-use super::{
-    Native,
-    inferred_acks::{UNCONFIRMED, WrittenPartitions},
-    rejected_batch::mark_retryable,
-};
+use super::{Native, rejected_batch::mark_retryable};
 use crate::{
     engine::{EngineError, FailureKind, Outcome, RecordBlock},
     kafka::{
@@ -80,8 +76,6 @@ pub(super) struct DeliveryReportHandler {
     pub(super) monitor: Arc<ConnectionMonitor>,
     /// The reason for the last purge, unless that was a close.
     pub(super) purge_cause: Option<EngineError>,
-    /// `None` unless the producer is idempotent.
-    pub(super) written: Option<WrittenPartitions>,
     /// Empty between calls.
     pub(super) outcomes: Vec<(usize, Outcome)>,
 }
@@ -89,9 +83,6 @@ pub(super) struct DeliveryReportHandler {
 impl DeliveryReportHandler {
     pub(super) fn complete(&mut self, native: &Native, reports: &mut Vec<DeliveryReport>) {
         mark_retryable(native, reports);
-        if let Some(written) = &mut self.written {
-            written.mark_unconfirmed(native, reports);
-        }
         let mut outcomes = std::mem::take(&mut self.outcomes);
         native.release(reports, |block, reports| {
             outcomes
@@ -108,6 +99,10 @@ impl DeliveryReportHandler {
 
     fn outcome(&self, native: &Native, block: &dyn RecordBlock, report: &DeliveryReport) -> Outcome {
         let Some(code) = report.error else {
+            if report.is_inferred() {
+                let reason = "the request has failed, and the broker has accepted a later one";
+                return Outcome::Unknown(failure(FailureKind::Other, reason));
+            }
             return Outcome::Delivered {
                 partition: report.partition,
                 offset: Some(report.offset).filter(|offset| *offset >= 0),
@@ -133,11 +128,6 @@ impl DeliveryReportHandler {
     }
 
     fn explain(&self, code: ErrorCode) -> EngineError {
-        if code == UNCONFIRMED {
-            let reason =
-                "the first request to a partition has failed, and the broker has accepted a later one";
-            return failure(FailureKind::Other, reason.to_owned());
-        }
         if !matches!(code, ErrorCode::PURGE_QUEUE | ErrorCode::PURGE_INFLIGHT) {
             return self.monitor.explain(from_code(code));
         }

@@ -5,7 +5,6 @@
 //! threads to exit.
 
 mod delivery_reports;
-mod inferred_acks;
 mod linger_thread;
 mod poll_thread;
 mod recalled;
@@ -117,7 +116,6 @@ impl KafkaProducer {
             log,
             monitor: Arc::clone(&monitor),
             purge_cause: None,
-            written: is_idempotent.then(inferred_acks::WrittenPartitions::default),
             outcomes: Vec::new(),
         };
         let staging = Arc::new(Staging::default());

@@ -55,6 +55,19 @@ fn a_record_purged_in_flight_is_unknown() {
     assert!(unknown(&ended[&0], FailureKind::Purged), "{ended:?}");
 }
 
+/// The mock checks no sequence numbers, like a broker that has expired the producer.
+#[test]
+fn a_rejected_record_is_not_delivered_by_the_success_of_the_next() {
+    let (cluster, producer) =
+        with_producer(1, &[("enable.idempotence", "true"), ("batch.num.messages", "1")]);
+    send_all(&*producer, numbered(0, 0..1));
+    cluster.round_trip_time(Duration::from_secs(2)).unwrap();
+    cluster.fail_requests(Api::Produce, &[BrokerError::NotEnoughReplicas]);
+    let ended = Outcomes::of(&*producer, 2).all(2);
+    assert!(matches!(ended[&1], Outcome::Delivered { offset: Some(1), .. }), "{ended:?}");
+    assert!(unknown(&ended[&0], FailureKind::Other), "{ended:?}");
+}
+
 #[test]
 fn the_shortest_of_several_closes_counts() {
     let (cluster, producer) = with_producer(1, &[]);

@@ -1,0 +1,96 @@
+//! The broker rejects a request while the next one for its partition is in flight.
+
+use std::time::Duration;
+
+use tokio::task::block_in_place;
+use zms_integration_tests::{
+    deployment::{CLOSE_TIMEOUT, Deployment},
+    kafka::read_records,
+    services::{KafkaCluster, ZooKeeperServer},
+    wait::eventually,
+};
+use zms_sdk::{
+    Delivery, Message, Outcome, RetryPolicy, TopicName, Zms,
+    producer::{ProducerOptions, SendOutcome},
+};
+
+struct Fixture {
+    zms: Zms,
+    deployment: Deployment,
+    cluster: KafkaCluster,
+    _zookeeper: ZooKeeperServer,
+}
+
+impl Fixture {
+    /// Each message has a request of its own, and two of them are sent within a round trip.
+    async fn start() -> Self {
+        let builder = KafkaCluster::builder()
+            .round_trip(Duration::from_millis(500))
+            .property("producer.id.expiration.check.interval.ms", "10")
+            .property("log.retention.ms", "-1");
+        let cluster = block_in_place(|| builder.start()).unwrap();
+        let zookeeper = block_in_place(ZooKeeperServer::start).unwrap();
+        let deployment = Deployment::on(&zookeeper, &[("a", &cluster)]).await;
+        let options = ProducerOptions::new().property("batch.num.messages", "1");
+        let zms = deployment.builder("service").producer(options).connect().await.unwrap();
+        Self { zms, deployment, cluster, _zookeeper: zookeeper }
+    }
+
+    fn stored(&self, topic: &TopicName) -> Vec<String> {
+        let records = block_in_place(|| read_records(&self.cluster, topic.as_str(), 0));
+        records.into_iter().map(|record| String::from_utf8(record.payload.unwrap()).unwrap()).collect()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: ./dev test long"]
+async fn a_send_succeeds_only_if_the_broker_has_stored_it() {
+    let fixture = Fixture::start().await;
+    let unknown = Some(SendOutcome::Unknown);
+    // A broker expires a producer by the timestamp of its last record.
+    for (producer, earlier, failure, stored) in [
+        ("known", Some(Message::new("0")), None, &["0", "1", "2"][..]),
+        ("unseen", None, unknown, &["2"]),
+        ("expired", Some(Message::new("0").timestamp_ms(1)), unknown, &["0", "2"]),
+    ] {
+        let topic = fixture.deployment.topic(producer, 1).await;
+        assert!(fixture.stored(&topic).is_empty());
+        if let Some(message) = earlier {
+            fixture.zms.send(topic.as_str(), message).await.unwrap();
+        }
+        fixture.cluster.broker(0).reject_next_write(topic.as_str());
+        let results = fixture.zms.send_batch(topic.as_str(), ["1", "2"].map(Message::new).to_vec()).await;
+        let failures: Vec<_> = results.into_iter().map(|it| it.err().map(|error| error.outcome())).collect();
+        assert_eq!(fixture.stored(&topic), stored, "{producer}");
+        assert_eq!(failures, [failure, None], "{producer}");
+    }
+    fixture.zms.close(CLOSE_TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: ./dev test long"]
+async fn a_dead_letter_that_the_broker_has_skipped_is_sent_again() {
+    let fixture = Fixture::start().await;
+    let topic = fixture.deployment.topic("orders", 2).await;
+    let dead_letters = fixture.deployment.topic("dlq", 1).await;
+    let group = fixture.deployment.group(&topic).await;
+    for partition in 0..2 {
+        let message = Message::new(partition.to_string()).partition(partition);
+        fixture.zms.send(topic.as_str(), message).await.unwrap();
+    }
+    fixture.cluster.broker(0).reject_next_write(dead_letters.as_str());
+    let both = std::sync::Barrier::new(2);
+    let reject = move |_: Delivery| {
+        both.wait();
+        Outcome::DeadLetter("invalid".to_owned())
+    };
+    let policy = RetryPolicy::default().dead_letter_topic(dead_letters.as_str());
+    let subscriber = fixture.zms.subscribe(group.as_str()).workers(2).retry(policy);
+    let subscription = subscriber.handle_blocking(reject).await.unwrap();
+    eventually("both are dead letters", || subscription.inspect().counts.dead_lettered == 2).await;
+    let mut stored = fixture.stored(&dead_letters);
+    stored.sort();
+    assert_eq!(stored, ["0", "1"]);
+    assert_eq!(subscription.inspect().counts.dead_letter_failures, 1);
+    fixture.zms.close(CLOSE_TIMEOUT).await.unwrap();
+}
