@@ -2,6 +2,7 @@
 
 mod invalid_records;
 mod large_dead_letter;
+mod new_topic;
 mod recreated_topic;
 mod registry_edits;
 mod rejected_batch;

@@ -42,7 +42,9 @@ impl KafkaAdmin {
             result => result,
         };
         result.map_err(|error| FailedCreation { error, is_taken })?;
-        self.await_existence(&topic.topic, true, remaining(deadline));
+        // A quota may have delayed the request beyond the deadline.
+        self.await_existence(&topic.topic, true, timeout);
+        self.await_leaders(&topic.topic, usize::try_from(topic.partitions).unwrap_or(0), timeout);
         Ok(())
     }
 

@@ -6,7 +6,13 @@ use std::{collections::BTreeSet, iter, thread, time::Duration};
 use zms_core::metadata::name::TopicName;
 
 use super::{KafkaAdmin, PROBE_TOPIC, end_offsets::list_offsets};
-use crate::kafka::ffi::{self, ConfigEntry, End, ErrorCode, Resource, deadline, remaining};
+use crate::{
+    engine::FailureKind,
+    kafka::{
+        error::kind_of,
+        ffi::{self, ConfigEntry, End, ErrorCode, Resource, deadline, remaining},
+    },
+};
 
 /// The change has been made, so a broker that is frozen or cut off only delays the caller by this much.
 const MAX_WAIT: Duration = Duration::from_secs(3);
@@ -40,19 +46,24 @@ impl KafkaAdmin {
     pub(super) fn await_leaders(&self, topic: &TopicName, total: usize, timeout: Duration) {
         let deadline = deadline(timeout.min(MAX_WAIT + self.latency.allowance()));
         let partitions: Vec<_> = (0..).map(|partition| (topic.as_str(), partition)).take(total).collect();
-        let is_served = || {
+        while !remaining(deadline).is_zero() {
             let overview = ffi::topic_overview(self.client(), topic.as_str(), remaining(deadline));
-            overview.is_ok_and(|it| it.partitions.len() >= total)
-                && list_offsets(self.client(), &partitions, End::High, remaining(deadline)).is_ok_and(
-                    |ends| {
-                        ends.values().filter(|it| it.error == ErrorCode::NO_ERROR && it.offset >= 0).count()
-                            == total
-                    },
-                )
-        };
-        while !remaining(deadline).is_zero() && !is_served() {
-            thread::sleep(POLL_INTERVAL);
+            match overview.map(|it| it.partitions.len()) {
+                Ok(count) if count >= total && self.are_served(&partitions, remaining(deadline)) => return,
+                // An identity may create a topic that it cannot describe.
+                Err(code) if kind_of(code) == FailureKind::Denied => return,
+                _ => thread::sleep(POLL_INTERVAL),
+            }
         }
+        let cluster = &self.cluster.name;
+        tracing::warn!(%topic, %cluster, "cannot confirm that the new partitions are ready");
+    }
+
+    fn are_served(&self, partitions: &[(&str, i32)], timeout: Duration) -> bool {
+        list_offsets(self.client(), partitions, End::High, timeout).is_ok_and(|ends| {
+            ends.len() == partitions.len()
+                && ends.values().all(|it| it.error == ErrorCode::NO_ERROR && it.offset >= 0)
+        })
     }
 
     fn await_brokers(&self, timeout: Duration, knows: impl Fn(i32, Duration) -> Result<bool, ErrorCode>) {
