@@ -10,6 +10,10 @@ mod migrations;
 use std::{path::Path, process::Command};
 
 use zms_integration_tests::programs::built;
+use zms_sdk::migration::Phase;
+
+/// Producers pause in this phase. The target `long` stops a coordinator in the other phases too.
+const COORDINATOR_STOPS_IN: &[Phase] = &[Phase::Fence];
 
 /// The program for the child processes of [`migrations`].
 fn program() -> &'static Path {

@@ -7,18 +7,20 @@ use zms_integration_tests::{
 use zms_sdk::consumer::Ordering;
 use zms_sdk::migration::{MigrationOptions, MigrationOutcome, Phase, SafetyOverrides};
 
+use super::COORDINATOR_STOPS_IN;
+
 const PHASES: [Phase; 4] = [Phase::Prepare, Phase::Fence, Phase::Drain, Phase::Closing];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_coordinators_resume_a_migration_that_stopped_in_any_phase() {
+async fn two_coordinators_resume_a_stopped_migration() {
     let deployment = Deployment::shared().await;
     let mut traffic = Traffic::start(&deployment, Ordering::Key).await;
     let topic = traffic.workload.topic();
-    for (index, to) in ["b", "a", "b", "a"].into_iter().enumerate() {
+    for (phase, to) in COORDINATOR_STOPS_IN.iter().zip(["b", "a"].into_iter().cycle()) {
         let mut killed = migrator(&deployment).start(topic, MigrationOptions::to(cluster(to)));
         // A short phase may be missed, so a later one counts too.
         while phase_index(&killed.changed().await.expect("the migration reaches the phase").phase)
-            < Some(index)
+            < phase_index(phase)
         {}
         let stopped_in = killed.progress().phase;
         drop(killed);
@@ -30,7 +32,7 @@ async fn two_coordinators_resume_a_migration_that_stopped_in_any_phase() {
         }
         traffic.until_handled_on(to).await;
     }
-    traffic.stop_sending("four migrations with three coordinators each").await;
+    traffic.stop_sending("migrations with three coordinators each").await;
     traffic.members.clear();
     traffic.close().await;
 }
