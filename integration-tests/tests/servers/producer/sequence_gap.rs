@@ -69,6 +69,20 @@ async fn a_send_succeeds_only_if_the_broker_has_stored_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: ./dev test long"]
+async fn a_stored_message_of_a_known_producer_succeeds_although_its_request_has_failed() {
+    let fixture = Fixture::start().await;
+    let topic = fixture.deployment.topic("orders", 1).await;
+    fixture.zms.send(topic.as_str(), Message::new("0")).await.unwrap();
+    fixture.cluster.broker(0).store_and_fail_next_write(topic.as_str());
+    let results = fixture.zms.send_batch(topic.as_str(), ["1", "2"].map(Message::new).to_vec()).await;
+    let offsets: Vec<_> = results.into_iter().map(|result| result.unwrap().offset).collect();
+    assert_eq!(offsets, [None, Some(2)]);
+    assert_eq!(fixture.stored(&topic), ["0", "1", "2"]);
+    fixture.zms.close(CLOSE_TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: ./dev test long"]
 async fn a_dead_letter_that_the_broker_has_skipped_is_sent_again() {
     let fixture = Fixture::start().await;
     let topic = fixture.deployment.topic("orders", 2).await;

@@ -77,11 +77,13 @@ impl DeliveryReport {
     }
 
     /// Returns whether librdkafka takes the record for stored only because a later request has succeeded.
-    ///
-    /// That relies on the broker's check of sequence numbers. A broker accepts any number from a producer
-    /// that is new to the partition or has expired there, and a client cannot tell when it has expired.
     pub(crate) fn is_inferred(&self) -> bool {
         self.persistence == Persistence::Certain && self.offset == i64::from(sys::RD_KAFKA_OFFSET_INVALID)
+    }
+
+    /// Turns an inferred acknowledgement into an ordinary one without an offset.
+    pub(crate) fn confirm(&mut self) {
+        self.offset = -1;
     }
 }
 

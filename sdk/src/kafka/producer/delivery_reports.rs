@@ -10,7 +10,7 @@ use std::{
 
 use rdkafka::{ClientContext, config::RDKafkaLogLevel};
 
-use super::{Native, rejected_batch::mark_retryable};
+use super::{Native, inferred_acks::LastWrites, rejected_batch::mark_retryable};
 use crate::{
     engine::{EngineError, FailureKind, Outcome, RecordBlock},
     kafka::{
@@ -76,6 +76,8 @@ pub(super) struct DeliveryReportHandler {
     pub(super) monitor: Arc<ConnectionMonitor>,
     /// The reason for the last purge, unless that was a close.
     pub(super) purge_cause: Option<EngineError>,
+    /// `None` unless the producer is idempotent.
+    pub(super) last_writes: Option<LastWrites>,
     /// Empty between calls.
     pub(super) outcomes: Vec<(usize, Outcome)>,
 }
@@ -83,6 +85,9 @@ pub(super) struct DeliveryReportHandler {
 impl DeliveryReportHandler {
     pub(super) fn complete(&mut self, native: &Native, reports: &mut Vec<DeliveryReport>) {
         mark_retryable(native, reports);
+        if let Some(last_writes) = &mut self.last_writes {
+            last_writes.confirm_inferred(native, reports);
+        }
         let mut outcomes = std::mem::take(&mut self.outcomes);
         native.release(reports, |block, reports| {
             outcomes

@@ -5,6 +5,7 @@
 //! threads to exit.
 
 mod delivery_reports;
+mod inferred_acks;
 mod linger_thread;
 mod poll_thread;
 mod recalled;
@@ -116,6 +117,7 @@ impl KafkaProducer {
             log,
             monitor: Arc::clone(&monitor),
             purge_cause: None,
+            last_writes: is_idempotent.then(inferred_acks::LastWrites::default),
             outcomes: Vec::new(),
         };
         let staging = Arc::new(Staging::default());

@@ -9,8 +9,8 @@ use std::{
 use parking_lot::{Condvar, Mutex};
 
 use super::{
-    Native, delivery_reports::DeliveryReportHandler, linger_thread::LingerThread, recalled::RecalledTopics,
-    stall::StallGuard,
+    Native, delivery_reports::DeliveryReportHandler, inferred_acks::awaits_next_report,
+    linger_thread::LingerThread, recalled::RecalledTopics, stall::StallGuard,
 };
 use crate::{
     engine::staging::{self, ReportRate, Staging},
@@ -23,6 +23,8 @@ const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 const IDLE_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of empty polls after which the client is idle, and the memory for reports is freed.
 const POLLS_UNTIL_IDLE: u32 = 20;
+/// The longest wait for the report that follows an inferred acknowledgement. Recalled records have none.
+const NEXT_REPORT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The timeout of one poll while closing.
 const CLOSE_SLICE: Duration = Duration::from_millis(20);
 
@@ -147,16 +149,14 @@ impl PollThread {
     fn serve(&mut self, timeout: Duration, reports: &mut Vec<DeliveryReport>) -> usize {
         self.withhold_recalled(reports);
         let next_update = self.stall.as_mut().and_then(|stall| stall.update(&self.native, &self.recalled));
-        let recalled = self.native.serve(
-            next_update.map_or(timeout, |it| it.min(timeout)),
-            BATCH_SIZE,
-            reports,
-            |error| {
-                self.handler.log.error(error);
-                self.handler.monitor.record(error);
-            },
-        );
-        self.handler.counters.outstanding.fetch_sub(recalled, Ordering::SeqCst);
+        self.poll(next_update.map_or(timeout, |it| it.min(timeout)), reports);
+        let mut waiting_since = None;
+        while awaits_next_report(&self.native, reports)
+            && let Some(left) =
+                NEXT_REPORT_TIMEOUT.checked_sub(waiting_since.get_or_insert_with(Instant::now).elapsed())
+        {
+            self.poll(left, reports);
+        }
         let count = reports.len();
         if let Some(stall) = &mut self.stall {
             stall.on_reports(&self.native, reports);
@@ -164,6 +164,14 @@ impl PollThread {
         self.linger_thread.on_reports(reports);
         self.handler.complete(&self.native, reports);
         count
+    }
+
+    fn poll(&self, timeout: Duration, reports: &mut Vec<DeliveryReport>) {
+        let recalled = self.native.serve(timeout, reports.len() + BATCH_SIZE, reports, |error| {
+            self.handler.log.error(error);
+            self.handler.monitor.record(error);
+        });
+        self.handler.counters.outstanding.fetch_sub(recalled, Ordering::SeqCst);
     }
 
     fn withhold_recalled(&mut self, reports: &mut Vec<DeliveryReport>) {
