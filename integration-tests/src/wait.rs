@@ -13,6 +13,9 @@ use tokio::sync::Mutex;
 /// The timeout of every wait. It is generous because test machines are busy.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(5);
+/// A blocking wait also pauses for as long as its probe took, up to this limit. A probe that starts a program
+/// would otherwise occupy a core.
+const MAX_PAUSE: Duration = Duration::from_millis(250);
 
 /// Waits until `condition` returns `true`.
 ///
@@ -119,7 +122,11 @@ pub fn await_that(what: &str, mut condition: impl FnMut() -> bool) {
 /// After [`TIMEOUT`].
 #[track_caller]
 pub fn await_some<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
-    let Ok(found) = retry(TIMEOUT, POLL, || probe().ok_or(())) else {
+    let attempt = || {
+        let began = Instant::now();
+        probe().ok_or(()).inspect_err(|()| std::thread::sleep(began.elapsed().min(MAX_PAUSE)))
+    };
+    let Ok(found) = retry(TIMEOUT, POLL, attempt) else {
         panic!("not within {TIMEOUT:?}: {what}");
     };
     found
