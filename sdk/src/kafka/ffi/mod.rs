@@ -31,6 +31,8 @@
 //!   `a_stalled_broker_costs_little_cpu_time` in the target `long`.
 //! - `ffi/kept_report.rs` and `producer/linger_thread.rs` suspend the linger. Remove them when `linger.ms`
 //!   can change on a running client. Test: `linger`.
+//! - `producer/inferred_acks.rs` checks inferred acknowledgements. Remove it when librdkafka infers none from
+//!   a broker that may not know the producer. Test: `sequence_gap` in the target `long`.
 //! - `ffi/acls.rs` cannot tell an empty list from a denial, so callers check the right first. That can go
 //!   when librdkafka reports the response's error. Test: `documented_acls` in the target `migrations`.
 //! - `admin/group_requests.rs` has a client with a `group.id`, and replaces it after an outage. Remove it
