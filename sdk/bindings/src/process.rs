@@ -127,13 +127,17 @@ mod tests {
 
     use super::*;
 
+    fn blocked_signals() -> u64 {
+        let status = fs::read_to_string("/proc/thread-self/status").unwrap();
+        let mask = status.lines().find_map(|line| line.strip_prefix("SigBlk:")).unwrap();
+        u64::from_str_radix(mask.trim(), 16).unwrap()
+    }
+
     #[test]
     fn threads_that_the_runtime_starts_block_sigpipe() {
-        let read = || fs::read_to_string("/proc/thread-self/status").unwrap();
+        let inherited = blocked_signals();
         let runtime = runtime().unwrap();
-        let status =
-            runtime.block_on(runtime.spawn(async move { thread::spawn(read) })).unwrap().join().unwrap();
-        let mask = status.lines().find_map(|line| line.strip_prefix("SigBlk:")).unwrap();
-        assert_eq!(u64::from_str_radix(mask.trim(), 16).unwrap(), 1 << (libc::SIGPIPE - 1));
+        let thread = runtime.block_on(runtime.spawn(async { thread::spawn(blocked_signals) })).unwrap();
+        assert_eq!(thread.join().unwrap(), inherited | (1 << (libc::SIGPIPE - 1)));
     }
 }
