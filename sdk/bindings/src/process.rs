@@ -128,9 +128,9 @@ mod tests {
     use super::*;
 
     fn blocked_signals() -> u64 {
-        let status = fs::read_to_string("/proc/thread-self/status").unwrap();
-        let mask = status.lines().find_map(|line| line.strip_prefix("SigBlk:")).unwrap();
-        u64::from_str_radix(mask.trim(), 16).unwrap()
+        let status = fs::read_to_string("/proc/thread-self/status").expect("the status is readable");
+        let mask = status.lines().find_map(|line| line.strip_prefix("SigBlk:")).expect("it has a mask");
+        u64::from_str_radix(mask.trim(), 16).expect("the mask is hexadecimal")
     }
 
     #[test]
