@@ -21,6 +21,8 @@ use crate::services::{
 const CONFIG: &str = "server.properties";
 /// The servers ignore this key, and `restart_detached` reads it.
 const VERSION_KEY: &str = "zmsRelease";
+/// The servers read the settings with this prefix only from system properties.
+const TLS_PREFIX: &str = "tls.";
 const CLUSTER_INFO: i32 = 106;
 /// Version 4 does not start without a configuration for its log.
 const LOGBACK: &str = r#"<configuration>
@@ -64,12 +66,9 @@ impl RocketMqServer {
         for name in ["conf/logback_namesrv.xml", "conf/logback_broker.xml"] {
             fs::write(directory.join(name), LOGBACK).context("write a log's configuration")?;
         }
-        // The servers read these only from system properties.
-        let tls = settings.iter().filter(|(name, _)| name.starts_with("tls."));
-        let tls: Vec<_> = tls.map(|(name, value)| format!("-D{name}={value}")).collect();
         Ok(Self {
-            requires_tls: !tls.is_empty(),
-            jvm: jvm(directory.clone(), version, port, !name_servers.is_empty(), tls),
+            requires_tls: settings.iter().any(|(name, _)| name.starts_with(TLS_PREFIX)),
+            jvm: jvm(directory.clone(), version, port, !name_servers.is_empty(), settings),
             port,
             directory,
             name_servers: name_servers.to_vec(),
@@ -88,7 +87,7 @@ impl RocketMqServer {
         })?;
         let addresses = value("namesrvAddr").unwrap_or_default().split(';');
         let name_servers: Vec<u16> = addresses.filter_map(|it| it.rsplit_once(':')?.1.parse().ok()).collect();
-        let jvm = jvm(directory.to_owned(), version, port, !name_servers.is_empty(), Vec::new());
+        let jvm = jvm(directory.to_owned(), version, port, !name_servers.is_empty(), &[]);
         jvm.restart_detached(port, || is_ready(port, &name_servers))
     }
 
@@ -202,14 +201,17 @@ fn jvm(
     version: RocketMqVersion,
     port: u16,
     is_broker: bool,
-    mut jvm_options: Vec<String>,
+    settings: &[(&str, String)],
 ) -> Jvm {
     let (role, heap, main_class) = if is_broker {
         ("broker", "-Xmx768m", "org.apache.rocketmq.broker.BrokerStartup")
     } else {
         ("name server", "-Xmx128m", "org.apache.rocketmq.namesrv.NamesrvStartup")
     };
-    jvm_options.push(heap.to_owned());
+    // By default a server generates RSA keys for a self-signed certificate, which takes most of its start.
+    let mut jvm_options = vec![heap.to_owned(), "-Dtls.server.mode=disabled".to_owned()];
+    let tls = settings.iter().filter(|(name, _)| name.starts_with(TLS_PREFIX));
+    jvm_options.extend(tls.map(|(name, value)| format!("-D{name}={value}")));
     jvm_options
         .extend(["user.home", "rocketmq.home.dir"].map(|key| format!("-D{key}={}", directory.display())));
     // The store unmaps its files by reflection.
