@@ -224,7 +224,9 @@ fn jvm(
         jvm_options,
         release: Release::RocketMq(version),
         main_class,
-        has_own_session: false,
+        // A broker scans its whole timer wheel for each request for its statistics, which takes half a second
+        // of CPU time. Without its own share, the request times out beside other tests.
+        has_own_session: is_broker && settings.contains(&("timerWheelEnable", "true".to_owned())),
     })
 }
 
