@@ -5,9 +5,12 @@
 
 mod assertions;
 mod deployment;
+pub mod http;
 mod operator;
 mod pool;
 mod repeating;
+mod server;
+mod setup;
 mod shared_cluster;
 mod shell;
 mod statistics;
@@ -18,6 +21,8 @@ pub use self::{
     operator::Operator,
     pool::Pool,
     repeating::Repeating,
+    server::Server,
+    setup::{commit_on_a, deployment, letter, migrate_to, pool_with_a_full_cluster},
     shared_cluster::{cluster_a, messages_of},
     shell::Shell,
     statistics::{add_statistics_topics, row},

@@ -1,11 +1,9 @@
 //! Every copy of a topic has its configs.
 
 use zms_integration_tests::{
-    cli::{Deployment, Exited, assert_contains, assert_found},
+    cli::{Deployment, Exited, assert_contains, assert_found, deployment, migrate_to},
     services::Shared,
 };
-
-use super::lifecycle::{deployment, migrate_to};
 
 fn apply(fixture: &Deployment<'_>, table: &str, flags: &[&str]) -> Exited {
     let file = fixture.expand(&format!("[topics.$T]\npartitions = 2\n{table}\n"));

@@ -8,7 +8,7 @@ use rdkafka::{
 };
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Deployment, QUICK, assert_contains, block_on},
+    cli::{Deployment, QUICK, assert_contains, block_on, letter},
     documents::scripts,
     kafka::{PlainRecord, REQUEST_TIMEOUT, client, read_records, write_records},
     services::Shared,
@@ -22,15 +22,6 @@ pub(super) fn deployment(options: &str) -> Deployment<'static> {
     fixture.done("group add $T --topic $T");
     fixture.done("topic create dlq.$T --cluster a --partitions 2 --register");
     fixture
-}
-
-/// Returns a dead letter with the headers that version 0.1.0 wrote.
-pub(super) fn letter(topic: &str, group: &str, key: &str, payload: &str) -> PlainRecord {
-    let released = include_str!("../../fixtures/0.1.0/dead-letter-headers.json");
-    let headers = released.replace("compat-orders", topic).replace("compat-billing", group);
-    let headers: Vec<(String, String)> = serde_json::from_str(&headers).unwrap();
-    let headers = headers.into_iter().map(|(name, value)| (name, Some(value.into_bytes()))).collect();
-    PlainRecord { headers, ..PlainRecord::text(key, payload) }
 }
 
 fn payloads(records: &[PlainRecord]) -> Vec<&str> {

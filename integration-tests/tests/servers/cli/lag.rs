@@ -3,12 +3,10 @@
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Deployment, assert_contains},
+    cli::{Deployment, assert_contains, commit_on_a, deployment},
     kafka::client,
     wait::{TIMEOUT, await_that},
 };
-
-use super::lifecycle::{commit_on_a, deployment};
 
 /// Returns the lag and its bound, on which all commands must agree.
 fn lag(fixture: &Deployment<'_>) -> Value {

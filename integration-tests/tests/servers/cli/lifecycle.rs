@@ -1,41 +1,10 @@
 //! `topic alter`, `topic retire` and `topic delete`.
 
-use std::{sync::Arc, time::Duration};
-
-use rdkafka::{
-    Offset, TopicPartitionList,
-    consumer::{CommitMode, Consumer},
-};
 use serde_json::json;
-use zms_integration_tests::{
-    cli::{Deployment, assert_contains, check},
-    kafka::consumer,
-    services::Shared,
-    wait::block_on,
-};
-use zms_sdk::migration::{CoordinatorConfig, MigrationOptions, Migrator};
+use zms_integration_tests::cli::{assert_contains, check, commit_on_a, deployment, migrate_to};
 
 /// The shared brokers create missing topics.
 pub(super) const RETIRE: &str = "topic retire $T --cluster a --accept-auto-creation";
-
-pub(super) fn deployment(options: &str) -> Deployment<'static> {
-    Deployment::new(Shared::get().a(), Shared::get().b(), options)
-}
-
-/// Migrates without the cooldown that `zmsctl` keeps between two migrations.
-pub(super) fn migrate_to(fixture: &Deployment<'_>, cluster: &str) {
-    let zero = Duration::ZERO;
-    let settings = CoordinatorConfig { lag: zero, linger: zero, rest: zero, ..CoordinatorConfig::default() };
-    let migrator = Migrator::with(Arc::new(fixture.operator.connect()), settings);
-    let (topic, options) = (fixture.topic.parse().unwrap(), MigrationOptions::to(cluster.parse().unwrap()));
-    block_on(async { migrator.start(&topic, options).end().await }).unwrap();
-}
-
-pub(super) fn commit_on_a(fixture: &Deployment<'_>, group: &str, offset: i64) {
-    let mut offsets = TopicPartitionList::new();
-    offsets.add_partition_offset(&fixture.topic, 0, Offset::Offset(offset)).unwrap();
-    consumer(fixture.source(), &fixture.expand(group)).commit(&offsets, CommitMode::Sync).unwrap();
-}
 
 #[test]
 fn a_migration_with_default_flags_waits_for_no_timer() {

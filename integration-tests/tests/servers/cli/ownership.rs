@@ -1,15 +1,14 @@
 //! Another team's topic with the name of one of ours.
 
 use zms_integration_tests::{
-    cli::{Deployment, assert_contains, assert_found, check},
+    cli::{
+        Deployment, assert_contains, assert_found, check, deployment, migrate_to, pool_with_a_full_cluster,
+    },
     kafka::{PlainRecord, read_records, write_records},
     services::KafkaCluster,
 };
 
-use super::{
-    lifecycle::{RETIRE, deployment, migrate_to},
-    pools::pool_with_a_full_cluster,
-};
+use super::lifecycle::RETIRE;
 
 fn create_namesake(fixture: &Deployment<'_>, cluster: &KafkaCluster) -> Vec<PlainRecord> {
     let records = vec![PlainRecord::text("key", "of another team")];

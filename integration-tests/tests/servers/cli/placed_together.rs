@@ -2,11 +2,9 @@
 
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Deployment, QUICK, assert_contains},
+    cli::{Deployment, QUICK, assert_contains, letter, pool_with_a_full_cluster},
     kafka::write_records,
 };
-
-use super::{dead_letters::letter, pools::pool_with_a_full_cluster};
 
 fn standbys(fixture: &Deployment<'_>) -> Value {
     let rows = fixture.run("topic list --no-broker-checks -o json").expect(0).json();

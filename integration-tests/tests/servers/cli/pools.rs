@@ -4,19 +4,11 @@ use std::time::UNIX_EPOCH;
 
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Deployment, assert_contains, assert_found, block_on},
+    cli::{Deployment, assert_contains, assert_found, block_on, pool_with_a_full_cluster},
     services::{KafkaCluster, Shared},
     wait::TIMEOUT,
 };
 use zms_sdk::{Message, Zms, spi::Registry};
-
-/// The topic is on `a`, which is full. `b` has room.
-pub(super) fn pool_with_a_full_cluster() -> Deployment<'static> {
-    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
-    fixture.done("cluster set a --pool main --max-replicas 1");
-    fixture.done("cluster set b --pool main --max-replicas 1000000 --max-rate 2000000000");
-    fixture
-}
 
 fn entry(fixture: &Deployment<'_>, topic: &str) -> Value {
     let shown = fixture.run(&format!("topic list {topic} --no-broker-checks -o json")).expect(0).json();

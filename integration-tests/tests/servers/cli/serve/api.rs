@@ -5,12 +5,10 @@ use std::{net::TcpListener, time::Duration};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Operator, Repeating, add_statistics_topics, assert_contains, assert_found},
+    cli::{Operator, Repeating, Server, add_statistics_topics, assert_contains, assert_found},
     services::{KafkaCluster, Shared},
     wait::await_that,
 };
-
-use super::server::Server;
 
 #[test]
 fn a_signal_ends_the_command_and_a_bad_address_is_an_error() {

@@ -10,11 +10,12 @@ use std::{
 
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::Background,
+    cli::{
+        Background,
+        http::{POLL, send},
+    },
     wait::{TIMEOUT, retry},
 };
-
-use super::{http::send, server::POLL};
 
 pub(super) const TAB: &str = "\u{E004}";
 pub(super) const ENTER: &str = "\u{E007}";

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use zms_integration_tests::{
+    cli::{Server, http::POLL},
     json_keys::missing_keys,
     wait::{TIMEOUT, retry},
 };
 
-use super::server::{POLL, Server};
 use crate::cli::compatibility::{Replayed, replay};
 
 #[test]

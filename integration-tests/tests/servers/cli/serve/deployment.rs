@@ -9,11 +9,11 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use zms_integration_tests::{
-    cli::{Operator, assert_contains},
+    cli::{Operator, Server, assert_contains, http::send},
     wait::await_that,
 };
 
-use super::{browser::Browser, http::send, server::Server};
+use super::browser::Browser;
 
 #[test]
 fn an_outage_of_the_registry_fails_only_the_readiness_probe() {

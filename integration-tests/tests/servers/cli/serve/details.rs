@@ -2,16 +2,13 @@
 
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Deployment, assert_contains},
+    cli::{Deployment, Server, assert_contains, letter, migrate_to},
     kafka::write_records,
     services::Shared,
 };
 
-use super::{browser::Browser, server::Server};
-use crate::cli::{
-    dead_letters::{deployment, letter},
-    lifecycle::migrate_to,
-};
+use super::browser::Browser;
+use crate::cli::dead_letters::deployment;
 
 const MARKUP: &str = "<img src=x onerror=alert(1)>";
 

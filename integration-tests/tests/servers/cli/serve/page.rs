@@ -4,13 +4,13 @@ use std::{io::Write, process::Stdio, time::Duration};
 
 use serde_json::json;
 use zms_integration_tests::{
-    cli::{Background, Deployment, Operator, Repeating},
+    cli::{Background, Deployment, Operator, Repeating, Server},
     services::{KafkaCluster, Shared},
     wait::{TIMEOUT, await_that},
 };
 use zms_sdk::spi::{Op, Registry};
 
-use super::{browser::Browser, server::Server};
+use super::browser::Browser;
 
 /// Markup that would run a script, in a form that fits into the name of a znode.
 const MARKUP: &str = r#""><img src=x onerror=alert(1)>"#;

@@ -1,9 +1,11 @@
 //! The load of pooled clusters on the page and in the metrics.
 
-use zms_integration_tests::{cli::assert_contains, wait::await_that};
+use zms_integration_tests::{
+    cli::{Server, assert_contains, pool_with_a_full_cluster},
+    wait::await_that,
+};
 
-use super::{browser::Browser, server::Server};
-use crate::cli::pools::pool_with_a_full_cluster;
+use super::browser::Browser;
 
 #[test]
 fn a_cluster_shows_its_replicas_peak_rate_and_headroom() {

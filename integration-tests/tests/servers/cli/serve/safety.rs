@@ -4,12 +4,12 @@ use std::{io::Read, net::TcpStream};
 
 use serde_json::json;
 use zms_integration_tests::{
-    cli::{Deployment, Operator, assert_contains},
+    cli::{Deployment, Operator, Server, assert_contains},
     services::Shared,
     wait::TIMEOUT,
 };
 
-use super::server::{Server, TABLES};
+const TABLES: [&str; 5] = ["topics", "groups", "clients", "migrations", "findings"];
 
 #[test]
 fn only_reads_with_a_local_host_name_are_answered() {

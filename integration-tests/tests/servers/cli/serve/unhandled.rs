@@ -4,14 +4,13 @@ use std::{collections::BTreeSet, time::SystemTime};
 
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Deployment, QUICK, assert_contains, row},
+    cli::{Deployment, QUICK, Server, assert_contains, letter, row},
     kafka::{PlainRecord, write_records},
     services::Shared,
     wait::await_that,
 };
 
-use super::{browser::Browser, server::Server};
-use crate::cli::dead_letters::letter;
+use super::browser::Browser;
 
 const MINUTE_MS: i64 = 60_000;
 

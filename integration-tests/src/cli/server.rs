@@ -3,26 +3,26 @@
 use std::{process::Command, time::Duration};
 
 use serde_json::Value;
-use zms_integration_tests::{
-    cli::{Background, Operator},
-    wait::{TIMEOUT, retry},
+
+use super::{
+    Background, Operator,
+    http::{POLL, Response, send},
 };
+use crate::wait::{TIMEOUT, retry};
 
-use super::http::{Response, send};
-
-/// The pause between requests, which leaves the server time for its refreshes.
-pub(super) const POLL: Duration = Duration::from_millis(50);
-pub(super) const TABLES: [&str; 5] = ["topics", "groups", "clients", "migrations", "findings"];
-
-pub(super) struct Server {
-    pub(super) process: Background,
-    pub(super) url: String,
-    pub(super) port: u16,
+/// A server on a loopback port, which is killed when it is dropped.
+pub struct Server {
+    /// The running command.
+    pub process: Background,
+    /// The URL that the server has printed.
+    pub url: String,
+    /// The port in that URL.
+    pub port: u16,
 }
 
 impl Server {
     /// Listens on a free port, and refreshes quickly.
-    pub(super) fn command(operator: &Operator) -> Command {
+    pub fn command(operator: &Operator) -> Command {
         operator.command(&[
             "serve",
             "-o",
@@ -36,12 +36,13 @@ impl Server {
         ])
     }
 
-    pub(super) fn start(operator: &Operator) -> Self {
+    /// Starts [`command`](Self::command) without further options.
+    pub fn start(operator: &Operator) -> Self {
         Self::spawn(&mut Self::command(operator))
     }
 
     /// Waits for the URL, which `command` must print as JSON.
-    pub(super) fn spawn(command: &mut Command) -> Self {
+    pub fn spawn(command: &mut Command) -> Self {
         let started = retry(TIMEOUT, POLL, || {
             let mut process = Background::start(command);
             match process.stdout_lines().read() {
@@ -56,12 +57,14 @@ impl Server {
         Self { process, url, port }
     }
 
-    pub(super) fn request(&self, request: &str, host: &str) -> Response {
+    /// Sends a request such as `GET /metrics`, with `host` as its `Host` header.
+    pub fn request(&self, request: &str, host: &str) -> Response {
         send(self.port, request, host, "").unwrap()
     }
 
+    /// Requests a path, and expects status 200.
     #[track_caller]
-    pub(super) fn get(&self, path: &str) -> Response {
+    pub fn get(&self, path: &str) -> Response {
         let response = self.request(&format!("GET {path}"), "localhost");
         assert_eq!(response.status, 200, "{path}: {response:?}");
         response
@@ -69,17 +72,13 @@ impl Server {
 
     /// Returns the first JSON response that satisfies `holds`.
     #[track_caller]
-    pub(super) fn await_json(&self, path: &str, holds: impl Fn(&Value) -> bool) -> Value {
+    pub fn await_json(&self, path: &str, holds: impl Fn(&Value) -> bool) -> Value {
         self.await_json_within(path, TIMEOUT, holds)
     }
 
+    /// Like [`await_json`](Self::await_json), with another timeout.
     #[track_caller]
-    pub(super) fn await_json_within(
-        &self,
-        path: &str,
-        timeout: Duration,
-        holds: impl Fn(&Value) -> bool,
-    ) -> Value {
+    pub fn await_json_within(&self, path: &str, timeout: Duration, holds: impl Fn(&Value) -> bool) -> Value {
         let response = retry(timeout, POLL, || {
             let value = self.get(path).json();
             if holds(&value) { Ok(value) } else { Err(value) }
@@ -92,7 +91,7 @@ impl Server {
 
     /// Returns the first metrics that contain `part`.
     #[track_caller]
-    pub(super) fn await_metrics(&self, part: &str) -> String {
+    pub fn await_metrics(&self, part: &str) -> String {
         let response = retry(TIMEOUT, POLL, || {
             let metrics = self.get("/metrics").body;
             if metrics.contains(part) { Ok(metrics) } else { Err(metrics) }
@@ -105,7 +104,7 @@ impl Server {
 
     /// Waits until every source is current, and returns the status.
     #[track_caller]
-    pub(super) fn await_current(&self) -> Value {
+    pub fn await_current(&self) -> Value {
         self.await_json("/api/status", |status| {
             status["freshness"].as_object().unwrap().values().all(|source| source["stale"] == false)
         })

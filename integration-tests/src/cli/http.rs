@@ -4,28 +4,40 @@ use std::{
     collections::BTreeMap,
     io::{self, BufRead, BufReader, Read, Write},
     net::{Ipv4Addr, TcpStream},
+    time::Duration,
 };
 
 use serde_json::Value;
-use zms_integration_tests::wait::TIMEOUT;
 
+use crate::wait::TIMEOUT;
+
+/// The pause between requests, which leaves the server time for its refreshes.
+pub const POLL: Duration = Duration::from_millis(50);
+
+/// A complete response.
 #[derive(Debug)]
-pub(super) struct Response {
-    pub(super) status: u16,
-    /// By name in lower case.
-    pub(super) headers: BTreeMap<String, String>,
-    pub(super) body: String,
+pub struct Response {
+    /// The status code.
+    pub status: u16,
+    /// The headers, by name in lower case.
+    pub headers: BTreeMap<String, String>,
+    /// The body, as text.
+    pub body: String,
 }
 
 impl Response {
+    /// Parses the body.
     #[track_caller]
-    pub(super) fn json(&self) -> Value {
+    pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_else(|error| panic!("{error}: {self:?}"))
     }
 }
 
 /// Sends a request such as `GET /metrics` to a loopback port, whatever `host` says.
-pub(super) fn send(port: u16, request: &str, host: &str, body: &str) -> io::Result<Response> {
+///
+/// # Errors
+/// When the connection fails, or closes before the status line.
+pub fn send(port: u16, request: &str, host: &str, body: &str) -> io::Result<Response> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
     stream.set_read_timeout(Some(TIMEOUT * 2))?;
     let length = body.len();
