@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: [test, test migrations, memcheck, features, dependencies]
+        command: [test, test commands, test migrations, memcheck, features, dependencies]
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/prepare

@@ -57,7 +57,7 @@ const EXEMPT: &[(&str, &[&str])] = &[
     ("`chaos all` checks it under faults", &["serve", "topic grow"]),
     ("it needs a broker that is gone for good", &["cluster forget-broker"]),
     ("it only adds an entry, or removes a fence", &["topic add", "topic reopen"]),
-    ("`group_links` in `servers` tests each change that could strand a message", &["group set"]),
+    ("`group_links` in `commands` tests each change that could strand a message", &["group set"]),
     (
         "it rewrites an entry, and keeps its route",
         &[

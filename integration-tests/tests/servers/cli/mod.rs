@@ -1,33 +1,13 @@
-//! Runs `zmsctl` against real `ZooKeeper` and Kafka servers.
+//! Checks that `zmsctl` stays compatible, deletes no unhandled message and prints no secret. The target
+//! `commands` has its other tests.
 
-mod access;
-mod backup;
-mod client_errors;
 mod compatibility;
-mod configs;
-mod dead_letters;
-mod doctor;
 mod escaping;
 mod getting_started;
-mod group_links;
-mod group_names;
-mod import;
-mod inspection;
-mod lag;
 mod lifecycle;
-mod lists;
 mod losses;
-mod messages;
-mod outage_messages;
 mod output;
 mod ownership;
-mod placed_together;
-mod pools;
 mod secrets;
 mod secured;
 mod serve;
-mod standby;
-mod tail;
-mod top_and_watch;
-mod topics;
-mod verify;

@@ -1,11 +1,4 @@
-//! The web page of `zmsctl serve`, its JSON and its metrics.
+//! The compatibility and the safety of the responses of `zmsctl serve`.
 
-mod api;
-mod browser;
 mod compatibility;
-mod deployment;
-mod details;
-mod page;
-mod pools;
 mod safety;
-mod unhandled;

@@ -1,4 +1,4 @@
-//! Exports and applies files on an in-memory registry. The target `servers` has the cases with brokers.
+//! Exports and applies files on an in-memory registry. The target `commands` has the cases with brokers.
 
 use std::{
     collections::BTreeMap,

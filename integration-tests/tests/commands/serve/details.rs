@@ -8,7 +8,7 @@ use zms_integration_tests::{
 };
 
 use super::browser::Browser;
-use crate::cli::dead_letters::deployment;
+use crate::dead_letters::deployment;
 
 const MARKUP: &str = "<img src=x onerror=alert(1)>";
 

@@ -93,7 +93,7 @@ fn a_stopped_groups_failed_messages_appear_on_every_surface() {
     for (name, value) in [("retry_overdue_seconds", "7"), ("dead_letters", "2\n")] {
         assert_contains(&exposed, &sample(name, value));
     }
-    assert_eq!(series(include_str!("../../../../../deploy/prometheus/alerts_test.yml")), series(&exposed));
+    assert_eq!(series(include_str!("../../../../deploy/prometheus/alerts_test.yml")), series(&exposed));
     if let Some(browser) = Browser::start() {
         browser.open(&server.url);
         browser.await_text("h2", "Groups with retries or dead letters");
