@@ -1,11 +1,8 @@
 //! Custom partitioners.
 
-use std::time::Duration;
-
-use futures_util::future::join_all;
 use zms_integration_tests::{
     sandbox::sandbox,
-    wait::{TIMEOUT, eventually_async},
+    wait::{TIMEOUT, eventually, eventually_async},
 };
 use zms_sdk::{ConnectError, Message, Receipt, SendError, Zms, producer::ProducerOptions, testing::Sandbox};
 
@@ -98,25 +95,24 @@ async fn a_failing_partitioner_fails_only_its_message() {
         assert_rejected(batch.remove(1), reason);
         assert!(batch.into_iter().map(|sent| sent.unwrap().partition).eq([3, 2]));
     }
+    zms.close(TIMEOUT).await.unwrap();
+}
 
-    // Records are staged after many reports in a short time, and the buffer keeps their blocks for reuse. A
-    // slow broker collects the sends into one batch, whose reports arrive at once however slow this machine
-    // is.
-    sandbox.cluster("a").unwrap().round_trip_time(Duration::from_millis(500)).unwrap();
+/// A batch is packed on any machine, whereas single sends are packed only at a high rate.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failing_partitioner_returns_its_message_from_a_packed_block() {
+    let sandbox = sandbox(4, &[("orders", "a")]).await;
+    let zms = connect(&sandbox, ProducerOptions::new()).await;
     let orders = zms.producer("orders").await.unwrap();
+    orders.send(keyed(2)).await.unwrap();
     let idle_blocks = || zms.status().sends.pool.idle_blocks;
-    let before = idle_blocks();
-    eventually_async("a record is staged", async || {
-        let message =
-            |number| Message::new(vec![0; 100]).key(if number == 900 { &b"high"[..] } else { &[2] });
-        let mut load: Vec<_> = (0..5_000).map(|_| orders.try_send(message(0)).unwrap()).collect();
-        load.pop().unwrap().await.unwrap();
-        let mut sent = join_all((0..1_000).map(|number| orders.send(message(number)))).await;
-        assert_eq!(assert_rejected(sent.remove(900), "chose partition 4").into_message(), Some(message(900)));
-        assert!(sent.into_iter().all(|sent| sent.unwrap().partition == 1));
-        idle_blocks() > before
-    })
-    .await;
+    assert_eq!(idle_blocks(), 0);
+
+    let message = |number| Message::new(vec![0; 100]).key(if number == 900 { &b"high"[..] } else { &[2] });
+    let mut sent = orders.send_batch((0..1_000).map(message).collect::<Vec<_>>()).await;
+    assert_eq!(assert_rejected(sent.remove(900), "chose partition 4").into_message(), Some(message(900)));
+    assert!(sent.into_iter().all(|sent| sent.unwrap().partition == 1));
+    eventually("the buffer keeps a packed block for reuse", || idle_blocks() > 0).await;
     assert_eq!(orders.send(keyed(2)).await.unwrap().partition, 1);
     zms.close(TIMEOUT).await.unwrap();
 }
