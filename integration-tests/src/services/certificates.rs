@@ -1,9 +1,6 @@
 //! Test certificates, as PKCS #12 stores for Java servers and as PEM files for clients.
 
-use std::{
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::{path::PathBuf, process::Command};
 
 use tempfile::TempDir;
 
@@ -20,14 +17,11 @@ impl Authority {
     /// Generates a new key and a self-signed certificate.
     ///
     /// # Panics
-    /// When `keytool` fails or no temporary directory can be created.
-    #[expect(clippy::new_without_default, reason = "it runs keytool")]
+    /// When `openssl` fails or no temporary directory can be created.
+    #[expect(clippy::new_without_default, reason = "it runs openssl")]
     pub fn new() -> Self {
         let authority = Self { directory: tempfile::tempdir().expect("a temporary directory is created") };
-        authority.generate("ca", &["-ext", "BC:c"]);
-        let pem = authority.pem().display().to_string();
-        keytool(&authority.all(), &["-exportcert", "-rfc", "-alias", "ca", "-file", &pem]);
-        keytool(&authority.trust_store(), &["-importcert", "-noprompt", "-alias", "ca", "-file", &pem]);
+        authority.generate("ca", "-out ca.pem -addext basicConstraints=critical,CA:TRUE");
         authority
     }
 
@@ -38,53 +32,41 @@ impl Authority {
 
     /// Returns the path of a trust store with the CA certificate.
     pub fn trust_store(&self) -> PathBuf {
-        self.directory.path().join("trusted.p12")
+        let store = self.directory.path().join("trusted.p12");
+        if !store.exists() {
+            // Java trusts only certificates with an attribute that OpenSSL 3.0 cannot write.
+            let options = format!("-keystore trusted.p12 -storetype PKCS12 -storepass {PASSWORD}");
+            self.run("keytool", &format!("-importcert -noprompt -alias ca -file ca.pem {options}"));
+        }
+        store
     }
 
     /// Creates a key store with a new key and its signed certificate.
     pub fn key_store(&self, name: &str) -> PathBuf {
-        self.generate(name, &["-signer", "ca", "-ext", "SAN=IP:127.0.0.1"]);
-        let store = self.directory.path().join(name).with_extension("p12");
-        let all = self.all().display().to_string();
-        let source = ["-srckeystore", &all, "-srcstorepass", PASSWORD, "-srcalias", name];
-        keytool(&store, &[&["-importkeystore", "-noprompt"], &source[..]].concat());
-        store
+        let extensions = "-addext subjectAltName=IP:127.0.0.1";
+        self.generate(name, &format!("-out {name}.crt -CA ca.pem -CAkey ca.key {extensions}"));
+        let contents = format!("-name {name} -inkey {name}.key -in {name}.crt -certfile ca.pem");
+        self.run("openssl", &format!("pkcs12 -export {contents} -passout pass:{PASSWORD} -out {name}.p12"));
+        self.directory.path().join(format!("{name}.p12"))
     }
 
     /// Creates a new key and its signed certificate as one PEM file.
     pub fn key_pem(&self, name: &str) -> PathBuf {
         let store = self.key_store(name);
-        let pem = store.with_extension("pem");
-        let mut openssl = Command::new("openssl");
-        openssl.args(["pkcs12", "-nodes", "-passin", &format!("pass:{PASSWORD}"), "-in"]);
-        run(openssl.arg(&store).arg("-out").arg(&pem));
-        pem
+        self.run("openssl", &format!("pkcs12 -nodes -passin pass:{PASSWORD} -in {name}.p12 -out {name}.pem"));
+        store.with_extension("pem")
     }
 
-    fn generate(&self, name: &str, more: &[&str]) {
-        let subject = format!("CN={name}");
-        let key = ["-genkeypair", "-keyalg", "RSA", "-keysize", "2048", "-validity", "30", "-alias", name];
-        keytool(&self.all(), &[&key[..], &["-dname", &subject], more].concat());
+    fn generate(&self, name: &str, options: &str) {
+        let key = format!("-newkey rsa:2048 -nodes -keyout {name}.key -subj /CN={name}");
+        // The system's configuration would make every certificate an authority.
+        self.run("openssl", &format!("req -x509 -config /dev/null -days 30 {key} {options}"));
     }
 
-    fn all(&self) -> PathBuf {
-        self.directory.path().join("all.p12")
+    fn run(&self, program: &str, arguments: &str) {
+        let mut command = Command::new(program);
+        command.args(arguments.split(' ')).current_dir(&self.directory);
+        let output = command.output().expect("the program is installed");
+        assert!(output.status.success(), "{command:?}: {output:?}");
     }
-}
-
-fn keytool(store: &Path, arguments: &[&str]) {
-    // `keytool` names the store options differently for an import.
-    let is_copy = arguments.contains(&"-importkeystore");
-    let names = if is_copy {
-        ["-destkeystore", "-deststoretype", "-deststorepass"]
-    } else {
-        ["-keystore", "-storetype", "-storepass"]
-    };
-    let mut command = Command::new("keytool");
-    run(command.args(arguments).arg(names[0]).arg(store).args([names[1], "PKCS12", names[2], PASSWORD]));
-}
-
-fn run(command: &mut Command) {
-    let output = command.output().expect("the program is installed");
-    assert!(output.status.success(), "{command:?}: {output:?}");
 }
