@@ -54,16 +54,17 @@ macro_rules! on_both {
         }
         on_both!(@zookeeper_3_4, V3_4, $($scenario),*);
         on_both!(@zookeeper_3_5, V3_5, $($scenario),*);
-        on_both!(@zookeeper_3_6, V3_6, $($scenario),*);
-        on_both!(@zookeeper_3_7, V3_7, $($scenario),*);
-        on_both!(@zookeeper_3_8, V3_8, $($scenario),*);
+        on_both!(@zookeeper_3_6, V3_6, $(#[ignore = "slow: ./dev test long"] $scenario),*);
+        on_both!(@zookeeper_3_7, V3_7, $(#[ignore = "slow: ./dev test long"] $scenario),*);
+        on_both!(@zookeeper_3_8, V3_8, $(#[ignore = "slow: ./dev test long"] $scenario),*);
         on_both!(@zookeeper_3_9, V3_9, $($scenario),*);
     };
-    (@$module:ident, $version:ident, $($scenario:ident),*) => {
+    (@$module:ident, $version:ident, $($(#[$attribute:meta])? $scenario:ident),*) => {
         mod $module {
             static SERVER: super::OnceLock<super::ZooKeeperServer> = super::OnceLock::new();
-            $(#[tokio::test] async fn $scenario() {
-                                    super::$scenario(super::on_zookeeper(&SERVER, super::ZooKeeperVersion::$version).await).await;
+            $(#[tokio::test] $(#[$attribute])? async fn $scenario() {
+                let version = super::ZooKeeperVersion::$version;
+                super::$scenario(super::on_zookeeper(&SERVER, version).await).await;
             })*
         }
     };
