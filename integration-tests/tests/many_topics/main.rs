@@ -1,8 +1,10 @@
-//! Scenarios with hundreds or thousands of topics. Each can keep two cores busy, which would make the tests
-//! beside it miss their deadlines, so they run one at a time.
+//! Scenarios with many topics or groups. Each can keep two cores busy, which would make the tests beside it
+//! miss their deadlines, so they run one at a time.
 
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod clients;
 mod pool;
 mod registrations;
+#[cfg(target_os = "linux")]
+mod threads;

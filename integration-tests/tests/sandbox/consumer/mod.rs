@@ -5,6 +5,4 @@ mod groups;
 mod manual_switch;
 mod modes;
 mod support;
-#[cfg(target_os = "linux")]
-mod threads;
 mod throughput;

@@ -1,4 +1,5 @@
-//! The number of threads does not grow with the number of groups.
+//! The number of threads does not grow with the number of groups. No other test may run beside this one,
+//! because the scheduler adds a thread for each one that is preempted for 5 ms.
 
 use std::fs;
 
