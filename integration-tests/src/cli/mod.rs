@@ -22,7 +22,7 @@ pub use self::{
     pool::Pool,
     repeating::Repeating,
     server::Server,
-    setup::{commit_on_a, deployment, letter, migrate_to, pool_with_a_full_cluster},
+    setup::{RETIRE, commit_on_a, deployment, letter, migrate_to, pool_with_a_full_cluster},
     shared_cluster::{cluster_a, messages_of},
     shell::Shell,
     statistics::{add_statistics_topics, row},

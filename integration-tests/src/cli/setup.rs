@@ -15,6 +15,9 @@ use crate::{
     wait::block_on,
 };
 
+/// Retires the topic on `a`, although the shared brokers create missing topics.
+pub const RETIRE: &str = "topic retire $T --cluster a --accept-auto-creation";
+
 /// Creates the topic on the shared cluster `a`. `options` are those of `topic create`.
 pub fn deployment(options: &str) -> Deployment<'static> {
     Deployment::new(Shared::get().a(), Shared::get().b(), options)

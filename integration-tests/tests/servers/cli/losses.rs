@@ -9,13 +9,12 @@ use rdkafka::{
 use serde_json::{Value, json};
 use zms_integration_tests::{
     cli::{
-        Deployment, QUICK, assert_contains, assert_found, check, commit_on_a, deployment, letter, migrate_to,
+        Deployment, QUICK, RETIRE, assert_contains, assert_found, check, commit_on_a, deployment, letter,
+        migrate_to,
     },
     kafka::{PlainRecord, client, consumer, read_records, write_records},
     wait::{await_that, block_on},
 };
-
-use super::lifecycle::RETIRE;
 
 fn losses(kind: &str, group: Option<&str>, count: u64) -> Value {
     json!([{ "kind": kind, "group": group, "count": count }])

@@ -4,10 +4,8 @@
 mod compatibility;
 mod escaping;
 mod getting_started;
-mod lifecycle;
 mod losses;
 mod output;
-mod ownership;
 mod secrets;
 mod secured;
 mod serve;

@@ -35,6 +35,7 @@ fn recreate(lease: &ClusterLease, topic: &TopicName, replicas: &[&[i32]]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: ./dev test long"]
 async fn sends_reach_the_same_leader_another_leader_and_fewer_partitions() {
     let lease = ClusterLease::acquire().await;
     let topic = lease.topic(&[&[1], &[2], &[3]], &[]).await;

@@ -13,6 +13,7 @@ use zms_sdk::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: ./dev test long"]
 async fn several_sessions_resume_expire_and_close_as_one() {
     let server = ZooKeeperServer::start().unwrap();
     let proxy = Proxy::start(server.port()).unwrap();

@@ -79,6 +79,7 @@ async fn a_group_can_be_skipped_in_closing() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow: ./dev test long"]
 async fn no_transaction_has_to_hold_all_groups() {
     for source_is_dead in [false, true] {
         let (deployment, orders) = (Deployment::new().await, topic("orders"));

@@ -2,13 +2,12 @@
 
 use zms_integration_tests::{
     cli::{
-        Deployment, assert_contains, assert_found, check, deployment, migrate_to, pool_with_a_full_cluster,
+        Deployment, RETIRE, assert_contains, assert_found, check, deployment, migrate_to,
+        pool_with_a_full_cluster,
     },
     kafka::{PlainRecord, read_records, write_records},
     services::KafkaCluster,
 };
-
-use super::lifecycle::RETIRE;
 
 fn create_namesake(fixture: &Deployment<'_>, cluster: &KafkaCluster) -> Vec<PlainRecord> {
     let records = vec![PlainRecord::text("key", "of another team")];

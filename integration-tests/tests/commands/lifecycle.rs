@@ -1,10 +1,7 @@
 //! `topic alter`, `topic retire` and `topic delete`.
 
 use serde_json::json;
-use zms_integration_tests::cli::{assert_contains, check, commit_on_a, deployment, migrate_to};
-
-/// The shared brokers create missing topics.
-pub(super) const RETIRE: &str = "topic retire $T --cluster a --accept-auto-creation";
+use zms_integration_tests::cli::{RETIRE, assert_contains, check, commit_on_a, deployment, migrate_to};
 
 #[test]
 fn a_migration_with_default_flags_waits_for_no_timer() {
