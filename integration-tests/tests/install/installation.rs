@@ -5,7 +5,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tempfile::TempDir;
-use zms_integration_tests::{child::outside_cargo, documents::project};
+use zms_integration_tests::{
+    child::outside_cargo,
+    documents::{project, scripts},
+};
 
 use crate::service::run;
 
@@ -24,7 +27,7 @@ impl Installation {
         let url = git_url();
         // Cargo would reuse the libraries that it has built from an earlier commit.
         run(cargo(&project()).arg("clean").args(CRATES.iter().flat_map(|name| ["--package", name])));
-        installation.build_service(&format!("{{ git = '{url}' }}"));
+        installation.build_service(&format!("cargo add zms-sdk --git '{url}'"));
         installation.install(&["--locked", "--git", &url, "zmsctl"]);
         installation
     }
@@ -38,18 +41,22 @@ impl Installation {
         run(cargo(&project()).args(["package", "--no-verify", "--allow-dirty"]).args(packages));
         for name in CRATES {
             let archive = target_directory().join(format!("package/{name}-{VERSION}.crate"));
+            fs::copy(&archive, root.join(archive.file_name().unwrap())).unwrap();
             // Without -m the files have a fixed old timestamp, and cargo may reuse a stale build.
             run(Command::new("tar").arg("-xmzf").arg(archive).current_dir(root));
             let read = |file| fs::read_to_string(root.join(format!("{name}-{VERSION}/{file}"))).unwrap();
             assert!(read("LICENSE").contains("Apache License"), "{name}");
             assert!(read("README.md").contains(name), "{name}");
         }
+        let manual = scripts("docs/getting-started.md");
+        installation.build_service(manual.iter().find(|script| script.contains(".crate")).unwrap());
+
+        // These patches are for zmsctl. The service must build with only what the manual says.
         let patches = format!(
             "[patch.crates-io]\nzms-core.path = 'zms-core-{VERSION}'\nzms-sdk.path = 'zms-sdk-{VERSION}'\n"
         );
         fs::create_dir(root.join(".cargo")).unwrap();
         fs::write(root.join(".cargo/config.toml"), patches).unwrap();
-        installation.build_service(&format!("'={VERSION}'"));
         installation.install(&["--path", &format!("zmsctl-{VERSION}")]);
         installation
     }
@@ -61,23 +68,25 @@ impl Installation {
         command
     }
 
-    /// The crate has no lock file, so cargo resolves the newest version of every dependency.
-    fn build_service(&self, sdk_dependency: &str) {
+    /// Runs the script `add_sdk` in a new crate, and installs the crate. It has no lock file, so cargo
+    /// resolves the newest version of every dependency.
+    fn build_service(&self, add_sdk: &str) {
         let service = self.directory.path().join("service");
-        let manifest = format!(
-            "[package]
+        let manifest = "[package]
              name = 'order_service'
              edition = '2024'
 
              [dependencies]
-             zms-sdk = {sdk_dependency}
-             serde = {{ version = '1', features = ['derive'] }}
+             serde = { version = '1', features = ['derive'] }
              serde_json = '1'
-             tokio = {{ version = '1', features = ['macros', 'rt-multi-thread', 'sync', 'time'] }}"
-        );
+             tokio = { version = '1', features = ['macros', 'rt-multi-thread', 'sync', 'time'] }";
         fs::create_dir_all(service.join("src")).unwrap();
         fs::write(service.join("Cargo.toml"), manifest).unwrap();
         fs::write(service.join("src/main.rs"), include_str!("../../src/bin/order_service.rs")).unwrap();
+        run(Command::new("sh")
+            .args(["-ec", add_sdk])
+            .env("dist", self.directory.path())
+            .current_dir(service));
         self.install(&["--path", "service"]);
     }
 
