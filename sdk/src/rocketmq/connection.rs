@@ -120,7 +120,7 @@ impl Connection {
         access_key: Option<AccessKey>,
         notices: Option<NoticeHandler>,
     ) -> Self {
-        let (outgoing, frames) = mpsc::channel(WRITE_QUEUE);
+        let (outgoing, mut frames) = mpsc::channel(WRITE_QUEUE);
         let state = State {
             waiting: HashMap::new(),
             has_responded: false,
@@ -132,9 +132,10 @@ impl Connection {
         let state = Arc::new(Mutex::new(state));
         let (shared, responses) = (Arc::clone(&state), outgoing.clone());
         let task = tokio::spawn(async move {
+            // The queue must outlive `close`, or a request on another thread could fail without the reason.
             let reason = tokio::select! {
                 reason = read(reader, &shared, &responses, notices) => reason,
-                reason = write(writer, frames) => reason,
+                reason = write(writer, &mut frames) => reason,
             };
             shared.lock().close(reason);
         });
@@ -301,7 +302,7 @@ async fn read(
     "the server has closed it, requires TLS, or is not a RocketMQ server".to_owned()
 }
 
-async fn write(mut socket: impl AsyncWrite + Unpin, mut frames: mpsc::Receiver<[Bytes; 2]>) -> String {
+async fn write(mut socket: impl AsyncWrite + Unpin, frames: &mut mpsc::Receiver<[Bytes; 2]>) -> String {
     while let Some([head, body]) = frames.recv().await {
         if let Err(error) = socket.write_all_buf(&mut head.chain(body)).await {
             return error.to_string();
@@ -315,6 +316,24 @@ mod tests {
     use tokio::{io::AsyncReadExt, net::TcpListener};
 
     use super::*;
+
+    #[test]
+    fn the_write_queue_stays_open_until_the_reason_for_closing_is_recorded() {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let _context = runtime.enter();
+        let (client, mut server) = tokio::io::duplex(64);
+        let connection = Connection::start("server", tokio::io::split(client), None, None);
+
+        let state = connection.state.lock();
+        runtime.block_on(server.shutdown()).unwrap();
+        // The task drops the socket, and then waits for the lock.
+        assert_eq!(runtime.block_on(server.read(&mut [0])).unwrap(), 0);
+        assert!(!connection.outgoing.is_closed());
+
+        drop(state);
+        runtime.block_on(connection.outgoing.closed());
+        assert!(!connection.is_open());
+    }
 
     #[tokio::test]
     async fn an_oversized_frame_closes_the_connection_and_leaves_the_request_in_doubt() {
