@@ -109,42 +109,37 @@ fn a_java_group_returns_to_the_source_for_its_retries() {
     let operator = &site.operator;
     let name = &site.name;
     add_rocketmq(operator, "s", shared(first));
-    let mut java = JavaConsumer::start(shared(last), &site, "concurrent");
+    let java = JavaConsumer::start(shared(last), &site, "concurrent");
     register_java_consumer(operator, name);
     let line = format!(
         "topic migrate {name} --to s --legacy --replica-lag 1s --linger 1s --accept-smaller-message-limit"
     );
     check(&operator.run_line(&format!("{line} --plan -o json")).json(), "warn", "for its retries");
 
-    let mut migration = operator.background(&line.split(' ').collect::<Vec<_>>());
+    // The consumer stops first, or it would handle the retry before its group leaves the source.
+    java.stop();
+    let properties = format!("RETRY_TOPIC\u{1}{name}\u{2}");
+    assert_eq!(send_with_properties(shared(last), &format!("%RETRY%{name}"), 7, &properties)["code"], 0);
+
+    let migration = operator.background(&line.split(' ').collect::<Vec<_>>());
+    let is_on = |cluster: &str| operator.json(&["group", "show", name, "-o", "json"])["cluster"] == cluster;
     // The consumer restarts on the cluster in its group's entry, as ZMS's does.
-    for (step, (entry, version)) in [("s", first), ("r", last), ("s", first)].into_iter().enumerate() {
-        await_that("the group switches", || {
-            operator.json(&["group", "show", name, "-o", "json"])["cluster"] == entry
-        });
-        if step == 2 {
-            assert_eq!(java.numbers(), [7]);
-        }
-        java.stop();
-        if step == 0 {
-            let properties = format!("RETRY_TOPIC\u{1}{name}\u{2}");
-            assert_eq!(
-                send_with_properties(shared(last), &format!("%RETRY%{name}"), 7, &properties)["code"],
-                0
-            );
-            assert!(migration.exit_status().is_none(), "the retry came too late for this test");
-        }
-        if step == 1 {
-            operator.done(&["group", "set", name, "--suspend", "true", "--force"]);
-        }
-        java = JavaConsumer::spawn(shared(version), &site, "concurrent");
-        if step == 1 {
-            await_that("a suspended group does not switch", || {
-                operator.run(&["migrate", "status", name]).stdout.contains("could not restart")
-            });
-            operator.done(&["group", "set", name, "--suspend", "false", "--force"]);
-        }
-    }
+    await_that("the group switches", || is_on("s"));
+    let java = JavaConsumer::spawn(shared(first), &site, "concurrent");
+
+    await_that("the group returns", || is_on("r"));
+    java.stop();
+    operator.done(&["group", "set", name, "--suspend", "true", "--force"]);
+    let java = JavaConsumer::spawn(shared(last), &site, "concurrent");
+    await_that("a suspended group does not switch", || {
+        operator.run(&["migrate", "status", name]).stdout.contains("could not restart")
+    });
+    operator.done(&["group", "set", name, "--suspend", "false", "--force"]);
+
+    await_that("the group switches again", || is_on("s"));
+    assert_eq!(java.numbers(), [7]);
+    java.stop();
+    let java = JavaConsumer::spawn(shared(first), &site, "concurrent");
     migration.wait().expect(0);
     java.stop();
 }
