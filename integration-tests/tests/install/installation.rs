@@ -48,8 +48,7 @@ impl Installation {
             assert!(read("LICENSE").contains("Apache License"), "{name}");
             assert!(read("README.md").contains(name), "{name}");
         }
-        let manual = scripts("docs/getting-started.md");
-        installation.build_service(manual.iter().find(|script| script.contains(".crate")).unwrap());
+        installation.build_service(&add_packages_script());
 
         // These patches are for zmsctl. The service must build with only what the manual says.
         let patches = format!(
@@ -68,32 +67,58 @@ impl Installation {
         command
     }
 
-    /// Runs the script `add_sdk` in a new crate, and installs the crate. It has no lock file, so cargo
-    /// resolves the newest version of every dependency.
+    /// Builds the service from the archives in a workspace, as the manual describes. Returns the workspace's
+    /// members, one per line.
+    pub(crate) fn build_workspace(&self) -> String {
+        // This is outside the installation's directory, so the patches for zmsctl do not apply.
+        let workspace = tempfile::tempdir().unwrap();
+        let root = workspace.path();
+        let manifest = "[workspace]\nresolver = '3'\nmembers = ['service']\nexclude = ['zms']\n";
+        fs::write(root.join("Cargo.toml"), manifest).unwrap();
+        write_service(&root.join("service"));
+        self.run_script(root, &add_packages_script().replace("cargo add", "cargo add -p order_service"));
+        run(cargo(root).arg("build"));
+        run(cargo(root).args(["tree", "--workspace", "--depth", "0"]))
+    }
+
+    /// Runs the script `add_sdk` in a new crate, and installs the crate.
     fn build_service(&self, add_sdk: &str) {
         let service = self.directory.path().join("service");
-        let manifest = "[package]
-             name = 'order_service'
-             edition = '2024'
-
-             [dependencies]
-             serde = { version = '1', features = ['derive'] }
-             serde_json = '1'
-             tokio = { version = '1', features = ['macros', 'rt-multi-thread', 'sync', 'time'] }";
-        fs::create_dir_all(service.join("src")).unwrap();
-        fs::write(service.join("Cargo.toml"), manifest).unwrap();
-        fs::write(service.join("src/main.rs"), include_str!("../../src/bin/order_service.rs")).unwrap();
-        run(Command::new("sh")
-            .args(["-ec", add_sdk])
-            .env("dist", self.directory.path())
-            .current_dir(service));
+        write_service(&service);
+        self.run_script(&service, add_sdk);
         self.install(&["--path", "service"]);
+    }
+
+    fn run_script(&self, directory: &Path, script: &str) {
+        run(Command::new("sh")
+            .args(["-ec", script])
+            .env("dist", self.directory.path())
+            .current_dir(directory));
     }
 
     fn install(&self, source: &[&str]) {
         let root = self.directory.path();
         run(cargo(root).args(["install", "--debug", "--root"]).arg(root).args(source));
     }
+}
+
+/// Writes the service's crate. It has no lock file, so cargo resolves the newest version of every dependency.
+fn write_service(directory: &Path) {
+    let manifest = "[package]
+         name = 'order_service'
+         edition = '2024'
+
+         [dependencies]
+         serde = { version = '1', features = ['derive'] }
+         serde_json = '1'
+         tokio = { version = '1', features = ['macros', 'rt-multi-thread', 'sync', 'time'] }";
+    fs::create_dir_all(directory.join("src")).unwrap();
+    fs::write(directory.join("Cargo.toml"), manifest).unwrap();
+    fs::write(directory.join("src/main.rs"), include_str!("../../src/bin/order_service.rs")).unwrap();
+}
+
+fn add_packages_script() -> String {
+    scripts("docs/getting-started.md").into_iter().find(|script| script.contains(".crate")).unwrap()
 }
 
 pub(crate) fn git_url() -> String {

@@ -25,6 +25,8 @@ fn installed_from_git() {
 fn installed_from_packages() {
     let installation = Installation::from_packages();
     the_service_works(&installation);
+    let members = installation.build_workspace();
+    assert_eq!(members.lines().count(), 1, "the SDK's crates joined the user's workspace: {members}");
 }
 
 fn the_service_works(installation: &Installation) {
