@@ -9,7 +9,7 @@ import "C"
 
 import "fmt"
 
-const version = "0.1.3"
+const version = "0.1.4"
 
 // The C interface changes between versions, so no call into another version's archive is safe.
 func init() {
