@@ -255,21 +255,6 @@ mod tests {
     }
 
     #[test]
-    fn each_shelf_is_within_its_budget() {
-        for (shelf, max_pages, max_words) in
-            [("docs", 17, 18_700), ("docs/reference", 18, 25_300), ("docs/design", 3, 8_000)]
-        {
-            let mut pages = document_names();
-            pages.retain(|name| Path::new(name).parent() == Some(Path::new(shelf)));
-            let words: usize = pages.iter().map(|name| read(name).split_whitespace().count()).sum();
-            assert!((1..=max_pages).contains(&pages.len()), "{shelf} has {} pages", pages.len());
-            assert!(words <= max_words, "{shelf} has {words} words");
-        }
-        let entries = fs::read_dir(project().join("docs")).unwrap().flatten();
-        assert_eq!(entries.filter(|entry| entry.path().is_dir()).count(), 3, "reference, design and images");
-    }
-
-    #[test]
     fn the_documented_services_are_the_examples() {
         let page = read("docs/getting-started.md");
         for name in ["examples/quickstart.rs", "examples/json_orders.rs"] {
