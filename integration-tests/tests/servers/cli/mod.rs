@@ -1,11 +1,13 @@
-//! Checks that `zmsctl` stays compatible, deletes no unhandled message and prints no secret. The target
+//! Checks that `zmsctl` stays compatible, deletes only what it may and prints no secret. The target
 //! `commands` has its other tests.
 
 mod compatibility;
 mod escaping;
 mod getting_started;
+mod lifecycle;
 mod losses;
 mod output;
+mod ownership;
 mod secrets;
 mod secured;
 mod serve;
