@@ -49,8 +49,9 @@ impl Host {
         fs::create_dir_all(host.home.join("target")).unwrap();
         symlink(dist(), host.home.join("target/dist")).unwrap();
         host.shell(&host.home, "! command -v cargo rustc").expect(0);
+        let install = scripts("README.md").into_iter().find(|script| script.contains("SHA256SUMS")).unwrap();
         let began = Instant::now();
-        host.shell(&host.home, &scripts("README.md")[0]).expect(0);
+        host.shell(&host.home, &install).expect(0);
         println!("the install lines took {:.1?}", began.elapsed());
         host
     }
