@@ -1,4 +1,7 @@
-//! A TCP proxy that injects network faults.
+//! A TCP proxy that injects network faults and delays, and counts the traffic.
+
+mod meter;
+mod traffic;
 
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
@@ -10,11 +13,15 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
+use self::meter::Meter;
 use crate::resources::local_ports;
 use crate::services::ServiceError;
 use crate::services::port::{PortLease, loopback};
 
+pub use traffic::{ApiKey, Counts, Traffic};
+
 /// The number of reads that a delayed connection holds in each direction, as a TCP window would limit it.
+/// Full reads make that 16 MiB, or 1.6 GB/s at a round trip of 20 ms.
 const WINDOW: usize = 256;
 
 /// A proxy between clients and a server on loopback. It starts by forwarding everything.
@@ -40,6 +47,7 @@ enum Mode {
 struct Shared {
     server: SocketAddr,
     round_trip: Duration,
+    is_kafka: bool,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -53,6 +61,7 @@ struct State {
     /// The ids of the processes that get no response.
     refused: Vec<u32>,
     observer: Option<Observer>,
+    traffic: Traffic,
 }
 
 type Observe = dyn Fn(&mut [u8]) + Send + Sync;
@@ -72,6 +81,7 @@ struct Connection {
     server: Option<TcpStream>,
     /// Whether bytes were discarded, which corrupts the stream.
     is_corrupt: bool,
+    meter: Meter,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -95,6 +105,18 @@ impl Proxy {
     /// # Errors
     /// When no port is free.
     pub fn with_round_trip(target: u16, round_trip: Duration) -> Result<Self, ServiceError> {
+        Self::listen(target, round_trip, false)
+    }
+
+    /// Like [`with_round_trip`](Self::with_round_trip), and also counts Kafka's requests by API key.
+    ///
+    /// # Errors
+    /// When no port is free.
+    pub fn for_kafka(target: u16, round_trip: Duration) -> Result<Self, ServiceError> {
+        Self::listen(target, round_trip, true)
+    }
+
+    fn listen(target: u16, round_trip: Duration, is_kafka: bool) -> Result<Self, ServiceError> {
         let state = State {
             target: loopback(target),
             mode: Mode::Cut,
@@ -102,10 +124,12 @@ impl Proxy {
             connections: HashMap::new(),
             refused: Vec::new(),
             observer: None,
+            traffic: Traffic::default(),
         };
         let shared = Arc::new(Shared {
             server: loopback(target),
             round_trip,
+            is_kafka,
             state: Mutex::new(state),
             changed: Condvar::new(),
         });
@@ -127,6 +151,11 @@ impl Proxy {
     /// Returns the number of open client connections.
     pub fn connections(&self) -> usize {
         self.shared.lock().connections.len()
+    }
+
+    /// Returns the traffic of all connections since the proxy started.
+    pub fn traffic(&self) -> Traffic {
+        self.shared.lock().traffic.clone()
     }
 
     /// Returns whether an open connection has lost a response.
@@ -283,9 +312,9 @@ impl Shared {
         let mut state = self.lock();
         let id = state.next_id;
         state.next_id += 1;
-        state
-            .connections
-            .insert(id, Connection { client: client.try_clone()?, server: None, is_corrupt: false });
+        let meter = Meter::new(self.is_kafka);
+        let connection = Connection { client: client.try_clone()?, server: None, is_corrupt: false, meter };
+        state.connections.insert(id, connection);
         Ok((id, client))
     }
 
@@ -350,6 +379,7 @@ impl Shared {
             if length == 0 || !self.await_open(id) {
                 return Ok(());
             }
+            self.count(id, direction, &buffer[..length]);
             let observer = self.lock().observer.clone().filter(|_| direction == Direction::ToServer);
             if let Some(Observer(observe)) = observer {
                 observe(&mut buffer[..length]);
@@ -366,6 +396,13 @@ impl Shared {
         let hangs = |state: &mut State| state.mode == Mode::Hang && state.connections.contains_key(&id);
         self.changed.wait_while(&mut state, hangs);
         state.connections.contains_key(&id)
+    }
+
+    fn count(&self, id: u64, direction: Direction, bytes: &[u8]) {
+        let state = &mut *self.lock();
+        if let Some(connection) = state.connections.get_mut(&id) {
+            connection.meter.count(bytes, direction, &mut state.traffic);
+        }
     }
 
     fn discards(&self, id: u64, direction: Direction) -> bool {

@@ -224,7 +224,7 @@ impl KafkaBuilder {
             Some(location) => PortLease::preferring(location.first_port.saturating_add(offset))?,
             None => PortLease::any()?,
         };
-        let proxy = self.proxied.map(|time| Proxy::with_round_trip(client.port(), time)).transpose()?;
+        let proxy = self.proxied.map(|time| Proxy::for_kafka(client.port(), time)).transpose()?;
         Ok(Ports { client, direct: PortLease::any()?, controller: PortLease::any()?, proxy })
     }
 

@@ -17,6 +17,7 @@ use rdkafka::admin::TopicReplication;
 
 use super::error::ServiceError;
 use super::zookeeper::ZooKeeperServer;
+use crate::proxy::Traffic;
 
 pub use acls::Acls;
 pub use broker::Broker;
@@ -74,6 +75,14 @@ impl KafkaCluster {
     /// Returns bootstrap servers that bypass the proxies, for inspecting a cluster that clients cannot reach.
     pub fn direct_bootstrap(&self) -> String {
         self.addresses(Broker::direct_address)
+    }
+
+    /// Returns the clients' traffic with all brokers so far, without replication and the direct listeners.
+    ///
+    /// # Panics
+    /// When the cluster is not [`proxied`](KafkaBuilder::proxied).
+    pub fn traffic(&self) -> Traffic {
+        self.brokers().iter().map(|broker| broker.proxy().expect("a proxied cluster").traffic()).sum()
     }
 
     /// Returns an editor for the cluster's ACLs. Needs a JDK.
