@@ -1,6 +1,7 @@
 //! The harness for tests on real `ZooKeeper` and Kafka servers.
 //!
 //! - [`services`] starts, kills, pauses and restarts servers, and [`proxy`] breaks connections to them.
+//! - [`shape`] describes a production deployment, for tests and benchmarks.
 //! - [`deployment`] registers clusters, topics and groups, and runs producers and members inside the test's process.
 //!   [`multiprocess`] runs them as child processes that can be killed, and [`java`] runs Java clients.
 //! - [`child`] starts any other program, [`kafka`] has plain Kafka clients, and [`wait`] waits for conditions.
@@ -31,5 +32,6 @@ pub mod recorder;
 pub mod resources;
 pub mod sandbox;
 pub mod services;
+pub mod shape;
 pub mod stall_detector;
 pub mod wait;

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "a failure in a helper fails the test")]
 
+mod backlog;
 mod records;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use crate::services::KafkaCluster;
 use crate::wait::TIMEOUT;
 
+pub use backlog::Backlog;
 pub use records::{PlainRecord, read_payloads, read_records, read_topic, write_records};
 
 /// The timeout for one request of a plain client.
