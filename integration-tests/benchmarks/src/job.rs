@@ -29,6 +29,10 @@ pub(crate) struct Job {
     pub(crate) stuck: Duration,
     /// Overrides the size of the SDK's send buffer, in bytes.
     pub(crate) buffer: Option<usize>,
+    /// Overrides the producers' `compression.type`.
+    pub(crate) compression: Option<String>,
+    /// Overrides the time that the handler takes.
+    pub(crate) handler_time: Option<Duration>,
 }
 
 impl Job {
@@ -44,6 +48,8 @@ impl Job {
             "mock": self.mock,
             "stuck_secs": self.stuck.as_secs(),
             "buffer": self.buffer,
+            "compression": self.compression,
+            "handler_time": self.handler_time,
         })
     }
 
@@ -63,6 +69,8 @@ impl Job {
             mock: value["mock"].as_bool().ok_or("a job without mock")?,
             stuck: Duration::from_secs(value["stuck_secs"].as_u64().ok_or("a job without stuck_secs")?),
             buffer: value["buffer"].as_u64().map(usize::try_from).transpose()?,
+            compression: value["compression"].as_str().map(str::to_owned),
+            handler_time: serde_json::from_value(value["handler_time"].clone())?,
         })
     }
 }
@@ -84,6 +92,8 @@ mod tests {
             mock: true,
             stuck: Duration::from_secs(60),
             buffer: Some(1 << 20),
+            compression: Some("zstd".to_owned()),
+            handler_time: Some(Duration::from_millis(10)),
         };
         assert_eq!(Job::from_json(&job.to_json().to_string()).unwrap(), job);
     }

@@ -17,6 +17,7 @@ mod rocketmq;
 mod runner;
 mod scale;
 mod settings;
+mod shape;
 mod statistics;
 mod stopwatch;
 mod workloads;
@@ -95,6 +96,8 @@ pub(crate) struct BenchArgs {
     /// Messages per measurement [default: see `list`].
     #[arg(long, value_parser = clap::value_parser!(u64).range(2..))]
     messages: Option<u64>,
+    #[command(flatten)]
+    shape: shape::ShapeArgs,
     /// Measure only this incumbent.
     #[arg(long)]
     incumbent: Option<String>,

@@ -59,10 +59,12 @@ impl Registry {
         Ok(self.server.watches()?)
     }
 
-    /// Registers a topic with a producer profile on the first cluster.
-    pub(crate) fn add_topic(&self, topic: &str, profile: &str) -> Result<(), Failure> {
+    /// Registers a topic with producer settings on the first cluster.
+    pub(crate) fn add_topic(&self, topic: &str, producer: &[(&str, &str)]) -> Result<(), Failure> {
         let fill = |entry: &mut zms_sdk::admin::TopicMeta| {
-            entry.producer.insert("profile".to_owned(), profile.to_owned());
+            for &(name, value) in producer {
+                entry.producer.insert(name.to_owned(), value.to_owned());
+            }
         };
         let topic = TopicName::new(topic)?;
         self.runtime.block_on(self.admin.add_topic(&topic, Format::Json, &self.clusters[0], fill))?;

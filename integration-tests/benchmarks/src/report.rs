@@ -168,6 +168,7 @@ pub(crate) fn to_json(results: &Results, arguments: &BenchArgs) -> Result<Value,
     Ok(json!({
         "machine": machine(),
         "cluster": describe_cluster(arguments),
+        "shape": arguments.shape.describe(),
         "mock": arguments.mock,
         "buffer": arguments.buffer,
         "runs": arguments.runs,
@@ -210,6 +211,9 @@ pub(crate) fn heading(contest: &Contest, arguments: &BenchArgs) -> String {
     for line in describe_settings(work) {
         _ = writeln!(text, "# all sides: {line}");
     }
+    if let Some(flags) = arguments.shape.describe() {
+        _ = writeln!(text, "# overridden on all sides: {flags}");
+    }
     if let (Some(note), Ok(messages)) = (work.note, work.messages(arguments.messages, arguments.mock)) {
         _ = writeln!(text, "# {}", note(messages));
     }
@@ -236,6 +240,10 @@ pub(crate) fn run_line(run: u32, side: &str, sample: &Sample) -> String {
     }
     if sample.peak.is_some() {
         _ = write!(line, " rss={:.0}MiB", sample.peak_mib());
+    }
+    if let Some(traffic) = sample.traffic {
+        _ = write!(line, " requests={} request_bytes={}", traffic.requests, traffic.request_bytes);
+        _ = write!(line, " response_bytes={}", traffic.response_bytes);
     }
     line
 }

@@ -8,6 +8,7 @@ use crate::{
     job::Job,
     registry::Registry,
     report::{self, Comparison, Results, SideResult},
+    shape::Flag,
     stopwatch::Sample,
     workloads::{self, EARLIER, Incumbent, OURS, Preparation, TopicSetup, Workload},
 };
@@ -71,6 +72,9 @@ impl Contest {
 
 /// Returns the selected workloads and incumbents. Errors are reported before anything is measured.
 fn selected(arguments: &BenchArgs) -> Result<Vec<Contest>, Failure> {
+    if arguments.mock {
+        arguments.shape.refuse(&[Flag::RoundTrip, Flag::Replicas], "the mock cluster")?;
+    }
     let mut workloads: Vec<&Workload> = Vec::new();
     for name in &arguments.names {
         match name.as_str() {
@@ -80,6 +84,7 @@ fn selected(arguments: &BenchArgs) -> Result<Vec<Contest>, Failure> {
     }
     let mut contests = Vec::new();
     for work in workloads {
+        arguments.shape.refuse(work.unsupported, &format!("the workload {}", work.name))?;
         work.messages(arguments.messages, arguments.mock)?;
         let wanted =
             |incumbent: &&Incumbent| arguments.incumbent.as_ref().is_none_or(|name| name == incumbent.name);
@@ -131,7 +136,8 @@ struct Servers {
 
 impl Servers {
     fn start(arguments: &BenchArgs) -> Result<Self, Failure> {
-        let cluster = if arguments.mock { Cluster::start_mock()? } else { Cluster::start_kafka()? };
+        let cluster =
+            if arguments.mock { Cluster::start_mock()? } else { Cluster::start_kafka(&arguments.shape)? };
         Ok(Self { registry: Registry::start(&[cluster.bootstrap()])?, cluster })
     }
 }
@@ -160,9 +166,12 @@ impl Runner<'_> {
     fn measure(&mut self, work: &'static Workload, run: u32, side: &str) -> Result<Sample, Failure> {
         let job = self.job(work, side)?;
         let program = self.arguments.earlier.as_deref().filter(|_| side == EARLIER.name);
+        let before = self.servers()?.cluster.traffic();
         let process = child::spawn_of(program, ["measure", &job.to_json().to_string()])?;
         let output = child::output_within(process, TIMEOUT)?;
         let mut sample = Sample::from_json(&output)?;
+        let after = self.servers()?.cluster.traffic();
+        sample.traffic = after.zip(before).map(|(after, before)| after.since(&before).total());
         if matches!(work.stage, TopicSetup::Fresh { .. }) {
             let cluster = &self.servers()?.cluster;
             sample.batch_size = cluster.batch_size(&job.topic)?;
@@ -175,6 +184,7 @@ impl Runner<'_> {
     /// Creates the topic and the group for one measurement.
     fn job(&mut self, work: &'static Workload, side: &str) -> Result<Job, Failure> {
         self.groups += 1;
+        let shape = &self.arguments.shape;
         let mut job = Job {
             work: work.name.to_owned(),
             side: if side == EARLIER.name { OURS } else { side }.to_owned(),
@@ -186,21 +196,25 @@ impl Runner<'_> {
             mock: self.arguments.mock,
             stuck: Duration::from_secs(self.arguments.stuck),
             buffer: self.arguments.buffer,
+            compression: shape.compression.map(|codec| codec.name().to_owned()),
+            handler_time: shape.handler_time.map(Duration::from_millis),
         };
         match work.stage {
             TopicSetup::Fresh { partitions } => {
                 self.connect(&mut job)?;
-                job.topic = self.create_topic(work, partitions)?;
+                job.topic = self.create_topic(work, shape.partitions.unwrap_or(partitions))?;
                 self.add_group(&job)?;
             }
             TopicSetup::Filled { partitions, keys } => {
+                let partitions = shape.partitions.unwrap_or(partitions);
                 self.connect(&mut job)?;
                 job.topic = match self.filled.get(work.name) {
                     Some(topic) => topic.clone(),
                     None => self.create_topic(work, partitions)?,
                 };
                 if self.filled.insert(work.name, job.topic.clone()).is_none() {
-                    workloads::fill(&job, partitions, keys)?;
+                    let bootstrap = self.servers()?.cluster.direct_bootstrap();
+                    workloads::fill(&Job { bootstrap, ..job.clone() }, partitions, keys)?;
                 }
                 self.add_group(&job)?;
             }
@@ -223,9 +237,11 @@ impl Runner<'_> {
     }
 
     fn create_topic(&mut self, work: &Workload, partitions: i32) -> Result<String, Failure> {
+        let mut producer = vec![("profile", work.profile)];
+        producer.extend(self.arguments.shape.compression.map(|codec| ("compression", codec.name())));
         let servers = self.servers()?;
         let topic = servers.cluster.create_topic(work.name, partitions)?;
-        servers.registry.add_topic(&topic, work.profile)?;
+        servers.registry.add_topic(&topic, &producer)?;
         Ok(topic)
     }
 

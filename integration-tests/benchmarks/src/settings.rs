@@ -46,7 +46,7 @@ pub(crate) const LATENCY_PRODUCER: Settings = &[
 pub(crate) const CONSUMER: Settings =
     &[("auto.offset.reset", "earliest"), ("partition.assignment.strategy", "cooperative-sticky"), BACK_OFF];
 
-const BACK_OFF: (&str, &str) = ("fetch.queue.backoff.ms", "10");
+pub(crate) const BACK_OFF: (&str, &str) = ("fetch.queue.backoff.ms", "10");
 
 /// The mock answers an empty fetch only after the full wait, whereas a real broker answers as soon as a message
 /// arrives.
@@ -59,7 +59,16 @@ pub(crate) fn of_subscribers(mock: bool) -> Settings {
 
 /// The configuration of a producer.
 pub(crate) fn producer(job: &Job, settings: Settings) -> ClientConfig {
-    client(job, settings)
+    let mut config = client(job, settings);
+    set_compression(&mut config, job);
+    config
+}
+
+/// Applies the job's codec, if it has one.
+pub(crate) fn set_compression(config: &mut ClientConfig, job: &Job) {
+    if let Some(codec) = &job.compression {
+        config.set("compression.type", codec);
+    }
 }
 
 /// The configuration of a consumer.

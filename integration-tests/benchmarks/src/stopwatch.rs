@@ -7,6 +7,7 @@ use std::{
 
 use rustix::time::{ClockId, clock_gettime};
 use serde_json::{Value, json};
+use zms_integration_tests::proxy::Counts;
 
 use crate::{Failure, statistics::percentile};
 
@@ -35,6 +36,7 @@ impl Stopwatch {
             effort: None,
             allocations: None,
             batch_size: None,
+            traffic: None,
         }
     }
 }
@@ -47,7 +49,7 @@ fn process_cpu() -> Duration {
 }
 
 /// Returns this process's peak resident memory, if the system reports it.
-fn peak_memory() -> Option<u64> {
+pub(crate) fn peak_memory() -> Option<u64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
     Some(line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()? * 1024)
@@ -85,6 +87,8 @@ pub(crate) struct Sample {
     pub(crate) allocations: Option<u64>,
     /// The mean number of records in the batches that the broker has stored, including the warm-up.
     pub(crate) batch_size: Option<f64>,
+    /// The traffic with the brokers, including the start and the warm-up. The runner's proxies count it.
+    pub(crate) traffic: Option<Counts>,
 }
 
 /// Latency of single messages.
@@ -190,6 +194,11 @@ impl Sample {
         if let Some(batch_size) = self.batch_size {
             value["batch_size"] = batch_size.into();
         }
+        if let Some(traffic) = self.traffic {
+            value["requests"] = traffic.requests.into();
+            value["request_bytes"] = traffic.request_bytes.into();
+            value["response_bytes"] = traffic.response_bytes.into();
+        }
         if let Some(effort) = self.effort {
             value["spent_ns"] = nanos(effort.spent).into();
             value["nominal_ns"] = nanos(effort.nominal).into();
@@ -220,6 +229,7 @@ impl Sample {
                 .map(|((spent, nominal), workers)| HandlerTime { spent, nominal, workers }),
             allocations: value["allocations"].as_u64(),
             batch_size: value["batch_size"].as_f64(),
+            traffic: None,
         })
     }
 }
@@ -229,8 +239,8 @@ fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-#[expect(clippy::cast_precision_loss, reason = "counts of messages stay far below 2^53")]
-fn as_f64(count: u64) -> f64 {
+#[expect(clippy::cast_precision_loss, reason = "counts of messages and bytes stay far below 2^53")]
+pub(crate) fn as_f64(count: u64) -> f64 {
     count as f64
 }
 
@@ -252,6 +262,7 @@ mod tests {
             }),
             allocations: Some(5),
             batch_size: Some(1.5),
+            traffic: None,
             latency: Some(Latency { p50: Duration::from_micros(3), p99: Duration::from_millis(1) }),
         }
     }

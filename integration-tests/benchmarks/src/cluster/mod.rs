@@ -3,9 +3,9 @@
 mod batches;
 mod mock;
 
-use zms_integration_tests::services::KafkaCluster;
+use zms_integration_tests::{proxy::Traffic, services::KafkaCluster, shape::Shape};
 
-use crate::Failure;
+use crate::{Failure, shape::ShapeArgs};
 
 pub(crate) use mock::serve as serve_mock;
 
@@ -21,10 +21,15 @@ enum Servers {
 }
 
 impl Cluster {
-    /// Starts a real Kafka cluster with one broker.
-    pub(crate) fn start_kafka() -> Result<Self, Failure> {
+    /// Starts a real Kafka cluster. It has proxies only if a round trip is given, since they take CPU time.
+    pub(crate) fn start_kafka(flags: &ShapeArgs) -> Result<Self, Failure> {
+        let shape = flags.over(Shape::default());
+        let builder = match flags.round_trip {
+            Some(_) => shape.cluster(),
+            None => KafkaCluster::builder().brokers(shape.replicas),
+        };
         // A deleted topic's files go at once. The default delays would remove them during a later measurement.
-        let builder = KafkaCluster::builder().property("log.segment.delete.delay.ms", "100");
+        let builder = builder.property("log.segment.delete.delay.ms", "100");
         let cluster = builder.property("log.initial.task.delay.ms", "100").start()?;
         Ok(Self { servers: Servers::Kafka(cluster), topics: 0 })
     }
@@ -38,6 +43,22 @@ impl Cluster {
         match &self.servers {
             Servers::Kafka(cluster) => cluster.bootstrap(),
             Servers::Mock(process) => process.bootstrap.clone(),
+        }
+    }
+
+    /// Returns bootstrap servers that bypass the proxies.
+    pub(crate) fn direct_bootstrap(&self) -> String {
+        match &self.servers {
+            Servers::Kafka(cluster) => cluster.direct_bootstrap(),
+            Servers::Mock(_) => self.bootstrap(),
+        }
+    }
+
+    /// Returns the clients' traffic so far, if the cluster has proxies.
+    pub(crate) fn traffic(&self) -> Option<Traffic> {
+        match &self.servers {
+            Servers::Kafka(cluster) => cluster.broker(0).proxy().map(|_| cluster.traffic()),
+            Servers::Mock(_) => None,
         }
     }
 

@@ -103,7 +103,7 @@ impl Bench {
                 settings: [].into(),
             };
             self.registry.cluster_admin()?.create_topic(&new, TIMEOUT)?;
-            self.registry.add_topic(topic, "durable")?;
+            self.registry.add_topic(topic, &[("profile", "durable")])?;
             self.registry.add_group(topic, topic)?;
         }
         let step = |step: &str| {

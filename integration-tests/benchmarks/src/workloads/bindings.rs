@@ -10,7 +10,10 @@ use std::{
 use zms_integration_tests::documents::project;
 
 use super::{Incumbent, Preparation, Workload, consume, produce, service};
-use crate::{Failure, child, job::Job, runner, statistics::Goal, stopwatch::Sample};
+use crate::{Failure, child, job::Job, runner, shape::Flag, statistics::Goal, stopwatch::Sample};
+
+/// The programs' producers and handlers have fixed settings.
+const FIXED: &[Flag] = &[Flag::Compression, Flag::HandlerTime];
 
 const CONFLUENT_GO: Incumbent = Incumbent {
     name: "confluent",
@@ -45,6 +48,7 @@ pub(super) const GO_SERVICE: Workload = Workload {
         Incumbent { goal: Goal::AtLeast(0.0), ..CONFLUENT_GO },
         Incumbent { goal: Goal::AtLeast(0.0), ..FRANZ },
     ],
+    unsupported: FIXED,
     ..service::AT_1K
 };
 pub(super) const GO_PRODUCE: Workload = Workload {
@@ -54,6 +58,7 @@ pub(super) const GO_PRODUCE: Workload = Workload {
     ours: go,
     standards: &[],
     incumbents: &[CONFLUENT_GO, FRANZ],
+    unsupported: FIXED,
     ..produce::SMALL
 };
 pub(super) const GO_CONSUME: Workload = Workload {
@@ -74,6 +79,7 @@ pub(super) const GO_CALLER: Workload = Workload {
     what: "one goroutine that waits for each send of 600 bytes before the next",
     ours: go,
     incumbents: &[Incumbent { goal: Goal::AtLeast(5.0), ..CONFLUENT_GO }],
+    unsupported: FIXED,
     ..service::ONE_CALLER
 };
 pub(super) const ASYNCIO_CALLER: Workload = Workload {

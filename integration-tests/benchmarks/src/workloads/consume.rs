@@ -23,6 +23,7 @@ use crate::{
     Failure,
     job::Job,
     settings,
+    shape::Flag,
     statistics::Goal,
     stopwatch::{Sample, Stopwatch},
 };
@@ -32,6 +33,7 @@ pub(super) const BY_PARTITION: Workload = Workload {
     what: "100-byte messages of 8 partitions, by one member of a new group, with a handler that does nothing",
     metric: Metric::Rate,
     stage: TopicSetup::Filled { partitions: 8, keys: None },
+    unsupported: &[Flag::HandlerTime],
     messages: 2_000_000,
     // The mock keeps 5 MiB per partition and drops older records.
     mock_limit: 300_000,

@@ -25,7 +25,8 @@ pub(super) fn prepare_producer(preparation: &Preparation) -> Result<(), Failure>
 
 pub(super) fn producer(job: &Job, size: usize, settings: Settings) -> Result<Sample, Failure> {
     let settings = settings.iter().map(|(name, value)| format!("{name}={value}"));
-    let arguments = [size.to_string()].into_iter().chain(settings);
+    let compression = job.compression.iter().map(|codec| format!("compression.type={codec}"));
+    let arguments = [size.to_string()].into_iter().chain(settings).chain(compression);
     run(job, "ProducerPeer", &parallel_consumer_class_path()?, arguments)
 }
 

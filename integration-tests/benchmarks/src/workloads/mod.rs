@@ -28,6 +28,7 @@ use crate::{
     Failure,
     job::Job,
     settings::{self, Settings},
+    shape::Flag,
     statistics::Goal,
     stopwatch::Sample,
 };
@@ -91,6 +92,8 @@ pub(crate) struct Workload {
     /// The metric that sides are compared by.
     pub(crate) metric: Metric,
     pub(crate) stage: TopicSetup,
+    /// The flags that some side cannot honour, or that would defeat the comparison.
+    pub(crate) unsupported: &'static [Flag],
     /// The default number of messages per measurement.
     pub(crate) messages: u64,
     /// The most messages that the mock cluster can hold.

@@ -17,6 +17,7 @@ use crate::{
     Failure, allocations,
     job::Job,
     settings::{self, Settings},
+    shape::Flag,
     statistics::Goal,
     stopwatch::{Sample, Stopwatch},
 };
@@ -26,6 +27,7 @@ pub(super) const SMALL: Workload = Workload {
     what: "100-byte messages without a key, from one thread, to 8 partitions, until all are acknowledged",
     metric: Metric::Rate,
     stage: TopicSetup::Fresh { partitions: 8 },
+    unsupported: &[Flag::HandlerTime],
     messages: 2_000_000,
     mock_limit: u64::MAX,
     settings: &[("producer", settings::PRODUCER)],
@@ -184,6 +186,7 @@ pub(super) fn peer_config(job: &Job) -> Result<ClientConfig, Failure> {
         .settings
         .iter()
         .for_each(|(_, properties)| settings::set_all(&mut config, properties));
+    settings::set_compression(&mut config, job);
     Ok(config)
 }
 

@@ -16,6 +16,7 @@ use crate::{
     Failure,
     job::Job,
     settings,
+    shape::Flag,
     statistics::Goal,
     stopwatch::{Sample, Stopwatch},
 };
@@ -25,6 +26,7 @@ pub(super) const WORKLOAD: Workload = Workload {
     what: "one 100-byte message from the call to send it to the entry of its handler, one after the other",
     metric: Metric::Latency,
     stage: TopicSetup::Fresh { partitions: 1 },
+    unsupported: &[Flag::HandlerTime],
     messages: 5_000,
     mock_limit: 2_000,
     settings: &[("producer", settings::LATENCY_PRODUCER), ("consumer", settings::CONSUMER)],

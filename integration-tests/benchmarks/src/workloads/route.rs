@@ -6,6 +6,7 @@ use super::{AbsoluteGoal, Metric, TopicSetup, Workload};
 use crate::{
     Failure, allocations,
     job::Job,
+    shape::Flag,
     statistics::Goal,
     stopwatch::{Sample, Stopwatch},
 };
@@ -15,6 +16,7 @@ pub(super) const WORKLOAD: Workload = Workload {
     what: "a producer looks up its topic's current cluster, as every send does",
     metric: Metric::Rate,
     stage: TopicSetup::Fresh { partitions: 1 },
+    unsupported: Flag::ALL,
     messages: 20_000_000,
     mock_limit: u64::MAX,
     settings: &[],

@@ -25,6 +25,7 @@ use crate::{
     Failure,
     job::Job,
     settings::{self, Settings},
+    shape::Flag,
     statistics::Goal,
     stopwatch::{Sample, Stopwatch},
 };
@@ -45,14 +46,15 @@ pub(super) const SIXTEEN_CALLERS: Workload = awaiting::<16>("callers-16", "the s
 pub(super) const WAITING: Workload = Workload {
     name: "service-waits",
     what: "the same, 1,000 a second, with a handler that waits 5 ms, in order per key on 32 workers",
+    unsupported: &[],
     messages: 1_500,
-    ours: |job| ours(job, Load::Steady(1_000), WAIT),
+    ours: |job| ours(job, Load::Steady(1_000), wait_of(job)),
     incumbents: &[
-        Incumbent { measure: |job| rdkafka(job, Load::Steady(1_000), WAIT, 0), ..LOOP },
+        Incumbent { measure: |job| rdkafka(job, Load::Steady(1_000), wait_of(job), 0), ..LOOP },
         Incumbent {
             name: "rdkafka-tasks",
             what: "the same, but the loop passes each key to one of 32 tasks, and commits before they finish",
-            measure: |job| rdkafka(job, Load::Steady(1_000), WAIT, WORKERS),
+            measure: |job| rdkafka(job, Load::Steady(1_000), wait_of(job), WORKERS),
             ..LOOP
         },
     ],
@@ -82,6 +84,7 @@ const fn steady<const RATE: u32>(name: &'static str, what: &'static str) -> Work
         what,
         metric: Metric::Latency,
         stage: TopicSetup::Fresh { partitions: 8 },
+        unsupported: &[Flag::HandlerTime],
         messages: RATE as u64 * SECONDS,
         mock_limit: 5_000,
         settings: &[("producer", settings::PRODUCER), ("consumer", settings::CONSUMER)],
@@ -190,6 +193,10 @@ impl Handler {
         let progress = &mut *self.progress.lock().unwrap_or_else(PoisonError::into_inner);
         std::mem::replace(progress, (Vec::new(), expected)).0
     }
+}
+
+fn wait_of(job: &Job) -> Duration {
+    job.handler_time.unwrap_or(WAIT)
 }
 
 fn ours(job: &Job, load: Load, wait: Duration) -> Result<Sample, Failure> {

@@ -16,6 +16,7 @@ use crate::{
     Failure, child,
     job::Job,
     settings,
+    shape::Flag,
     statistics::Goal,
     stopwatch::{Sample, Stopwatch},
 };
@@ -28,6 +29,7 @@ pub(super) const WORKLOAD: Workload = Workload {
            counted are those of the other seven",
     metric: Metric::Latency,
     stage: TopicSetup::Fresh { partitions: PARTITIONS },
+    unsupported: &[Flag::Partitions, Flag::HandlerTime],
     messages: 3_000_000,
     mock_limit: 240_000,
     settings: &[("producer", settings::LATENCY_PRODUCER)],

@@ -22,6 +22,7 @@ use super::{
 use crate::{
     Failure,
     job::Job,
+    shape::Flag,
     statistics::Goal,
     stopwatch::{HandlerTime, Sample, Stopwatch},
 };
@@ -36,6 +37,7 @@ pub(super) const BLOCKING: Workload = Workload {
     what: "1 partition, 1,000 keys in order, 64 handlers side by side that block for 0 to 5 ms",
     metric: Metric::Rate,
     stage: TopicSetup::Filled { partitions: 1, keys: Some(KEYS) },
+    unsupported: &[Flag::Partitions, Flag::HandlerTime],
     messages: 10_000,
     mock_limit: 10_000,
     settings: &[],
