@@ -4,6 +4,7 @@
 //! its CPU time is that of one client.
 
 mod allocations;
+mod backlog;
 mod chart;
 mod child;
 mod cluster;
@@ -48,6 +49,11 @@ struct Cli {
 enum Command {
     /// List the workloads, their incumbents and goals.
     List,
+    /// Compare the rate, memory and fetched bytes of a consumer that has a backlog with rdkafka's.
+    Backlog(backlog::BacklogArgs),
+    /// Run one consumer for `backlog`.
+    #[command(hide = true)]
+    BacklogInstance { job: String },
     /// Compare the rate of `--copy-history` with a plain rdkafka copy loop.
     Copy(copy::CopyArgs),
     /// Compare the threads and CPU time of idle groups with those of as many rdkafka `StreamConsumer`s.
@@ -138,6 +144,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
             print!("{}", report::list(workloads::ALL));
             Ok(())
         }
+        Some(Command::Backlog(arguments)) => backlog::run(&arguments),
+        Some(Command::BacklogInstance { job }) => backlog::serve(&job),
         Some(Command::Copy(arguments)) => copy::run(&arguments),
         Some(Command::Idle(arguments)) => idle::run(&arguments),
         Some(Command::IdleInstance { job }) => idle::serve(&job),

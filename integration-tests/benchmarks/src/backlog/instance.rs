@@ -1,0 +1,132 @@
+//! The process of one consumer.
+
+use std::{
+    convert::Infallible,
+    future, io, process,
+    sync::{Arc, mpsc::sync_channel},
+    thread,
+    time::Duration,
+};
+
+use clap::ValueEnum;
+use rdkafka::{
+    ClientConfig, Message,
+    consumer::{BaseConsumer, Consumer},
+    message::BorrowedMessage,
+};
+use serde::{Deserialize, Serialize};
+use zms_sdk::{Delivery, Outcome, Zms};
+
+use super::{TOPIC, handler::Handler};
+use crate::{
+    Failure,
+    settings::{self, Settings},
+    workloads,
+};
+
+pub(super) const WORKERS: usize = 8;
+/// The messages that may wait for each of rdkafka's workers, in all as much as the SDK buffers. librdkafka
+/// delivers a partition's whole fetch in a row, so short queues would leave all workers but one idle.
+const WORKER_QUEUE: usize = 8192;
+
+#[derive(Clone, Copy, ValueEnum, Serialize, Deserialize)]
+pub(super) enum Side {
+    /// The SDK with its defaults.
+    Ours,
+    /// An rdkafka consumer with its defaults, which passes each partition to one of the worker threads.
+    Rdkafka,
+    /// The same, with a pause of 10 ms instead of 1 s in fetching when its queue is full.
+    RdkafkaTuned,
+}
+
+impl Side {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Ours => "ours",
+            Self::Rdkafka => "rdkafka",
+            Self::RdkafkaTuned => "rdkafka-tuned",
+        }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct BacklogJob {
+    pub(super) side: Side,
+    pub(super) bootstrap: String,
+    pub(super) registry: String,
+    pub(super) group: String,
+    /// The number of partitions that have a backlog.
+    pub(super) partitions: i32,
+    pub(super) messages_each: u64,
+    pub(super) handler_time: Duration,
+}
+
+/// Consumes from the first line of standard input until its end, and prints the progress for each later line.
+pub(crate) fn serve(job: &str) -> Result<(), Failure> {
+    let job: BacklogJob = serde_json::from_str(job)?;
+    let handler = Arc::new(Handler::new(job.partitions, job.messages_each, job.handler_time));
+    let mut requests = io::stdin().lines();
+    requests.next().transpose()?;
+    let shared = Arc::clone(&handler);
+    thread::spawn(move || {
+        let Err(failure) = match job.side {
+            Side::Ours => ours(&job, shared),
+            Side::Rdkafka => rdkafka(&job, &[], &shared),
+            Side::RdkafkaTuned => rdkafka(&job, &[settings::BACK_OFF], &shared),
+        };
+        eprintln!("bench: the consumer failed: {failure}");
+        process::exit(1);
+    });
+    for request in requests {
+        request?;
+        println!("{}", serde_json::to_string(&handler.progress())?);
+    }
+    Ok(())
+}
+
+fn ours(job: &BacklogJob, handler: Arc<Handler>) -> Result<Infallible, Failure> {
+    workloads::runtime()?.block_on(async {
+        let zms = Zms::builder().zookeeper(&job.registry).without_snapshot().connect().await?;
+        let subscriber = zms.subscribe(&job.group).workers(WORKERS);
+        let call = move |delivery: Delivery| {
+            handler.handle(delivery.partition(), delivery.payload());
+            Outcome::Done
+        };
+        // A handler that waits blocks a thread, because tokio's timer would add up to a millisecond.
+        let _subscription = if job.handler_time.is_zero() {
+            subscriber.handle(move |delivery: Delivery| future::ready(call(delivery))).await?
+        } else {
+            subscriber.handle_blocking(call).await?
+        };
+        future::pending().await
+    })
+}
+
+fn rdkafka(job: &BacklogJob, tuning: Settings, handler: &Handler) -> Result<Infallible, Failure> {
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", &job.bootstrap).set("group.id", &job.group);
+    settings::set_all(config.set("auto.offset.reset", "earliest"), tuning);
+    let consumer: BaseConsumer = config.create()?;
+    consumer.subscribe(&[TOPIC])?;
+    thread::scope(|scope| {
+        let queues = [(); WORKERS].map(|()| {
+            let (sender, messages) = sync_channel::<BorrowedMessage<'_>>(WORKER_QUEUE);
+            scope.spawn(move || {
+                for message in messages {
+                    handler.handle(message.partition(), message.payload());
+                }
+            });
+            sender
+        });
+        loop {
+            let Some(message) = consumer.poll(Duration::from_secs(1)).transpose()? else { continue };
+            // Passing a message to a thread would cost more than an empty handler does.
+            if job.handler_time.is_zero() {
+                handler.handle(message.partition(), message.payload());
+            } else {
+                let worker = usize::try_from(message.partition())? % WORKERS;
+                queues[worker].send(message).map_err(|_| "a worker has ended")?;
+            }
+        }
+    })
+}
