@@ -1,6 +1,6 @@
 package zms_test
 
-// The exported names of version 0.1.2. This file stops compiling when one is removed or changes its type.
+// The exported names of each release. This file stops compiling when one is removed or changes its type.
 
 import (
 	"context"
@@ -100,4 +100,44 @@ func _(result zms.SendResult, receipt zms.Receipt) {
 func _(health zms.Health) {
 	fields[bool](&health.Ready, &health.Alive)
 	fields[json.RawMessage](&health.Report)
+}
+
+// Added in version 0.1.3.
+
+var (
+	_ func(context.Context) string          = zms.Group
+	_ func(context.Context) <-chan struct{} = zms.Stopping
+	_ func(error) string                    = zms.KindOf
+	_ func(int64) zms.Position              = zms.AtOffset
+	_ func(time.Time) zms.Position          = zms.AtTime
+	_ func(zms.Tracer) zms.Option           = zms.WithTracer
+	_ func(time.Duration) zms.ConsumeOption = zms.HandlerTimeout
+
+	_ func(func(context.Context, zms.AssignmentChange) error) zms.ConsumeOption = zms.OnAssignment
+
+	_ = []zms.AssignmentKind{zms.Assigned, zms.Revoked, zms.Lost}
+	_ = []zms.Position{zms.Earliest, zms.Latest}
+)
+
+var _ interface {
+	Pause(string, ...int32) error
+	Resume(string, ...int32) error
+	Seek(context.Context, string, string, int32, zms.Position) (int64, error)
+} = (*zms.Client)(nil)
+
+// Programs implement Tracer, so it can neither lose nor gain a method.
+type releasedTracer interface {
+	StartSend(context.Context, string, *zms.Message) func(zms.Receipt, error)
+	StartProcess(context.Context, []*zms.Delivery) (context.Context, func(error))
+}
+
+var (
+	_ zms.Tracer     = releasedTracer(nil)
+	_ releasedTracer = zms.Tracer(nil)
+)
+
+func _(change zms.AssignmentChange) {
+	fields[zms.AssignmentKind](&change.Kind)
+	fields[string](&change.Cluster, &change.Topic)
+	fields[[]int32](&change.Partitions)
 }

@@ -4,20 +4,18 @@ import inspect
 import typing
 from pathlib import Path
 
-import pytest
-
 import zms
 import zms.testing
 from zms._options import ConnectOptions, SubscribeOptions
 
 FIXTURES = Path(__file__).parents[3] / "integration-tests/tests/fixtures"
-RELEASES = ["0.1.2"]
+RELEASES = ["0.1.2", "0.1.3"]
 PROTOCOLS = {"__enter__", "__exit__", "__aenter__", "__aexit__", "__await__"}
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_the_released_interface_is_kept(release):
-    lines = (FIXTURES / release / "python.txt").read_text().splitlines()
+def test_the_released_interface_is_kept():
+    # A fixture has only the lines that its release added or changed.
+    lines = [line for it in RELEASES for line in (FIXTURES / it / "python.txt").read_text().splitlines()]
     released = {name: set(properties) for name, *properties in map(str.split, lines)}
     current = dict(describe_package())
     assert released.keys() - current.keys() == set(), "these were removed"
@@ -56,7 +54,7 @@ def describe(path, item):
 def describe_class(path, item):
     yield path, {"class", *(f"<{base.__name__}" for base in item.__mro__[1:-1])}
     # Programs get the other classes from the client, or raise them with any arguments.
-    if item in (zms.Message, zms.RetryAfter, zms.testing.Sandbox):
+    if item in (zms.Delivery, zms.Message, zms.Receipt, zms.RetryAfter, zms.testing.Sandbox):
         yield from describe_parameters(path, item)
     for name in dir(item):
         if name in PROTOCOLS:

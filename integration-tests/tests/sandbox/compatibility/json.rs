@@ -197,3 +197,11 @@ fn unit_variants_added_in_0_1_1_keep_their_names() {
         json!(["undecodable", "barrier"])
     );
 }
+
+#[test]
+fn variants_added_in_0_1_3_keep_their_names() {
+    assert_eq!(json!(PauseReason::NotDue), "notDue");
+    let cause = json!(Cause::RetryTopic { reason: "unreadable".to_owned() });
+    assert_eq!(cause["cause"], "retryTopic");
+    assert_eq!(cause["reason"], "unreadable");
+}

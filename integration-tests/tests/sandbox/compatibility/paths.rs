@@ -166,3 +166,9 @@ mod added_in_0_1_2 {
     use zms_sdk::migration::FailureTopics;
     use zms_sdk::spi::{Footprint, TopicAdmin, TopicSize};
 }
+
+// Added in version 0.1.3.
+
+mod added_in_0_1_3 {
+    use zms_sdk::status::Fault::WorkerLost;
+}

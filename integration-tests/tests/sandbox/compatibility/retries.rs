@@ -14,6 +14,8 @@ use zms_sdk::{Delivery, Message, Outcome, RetryPolicy, Zms, consumer::Exhausted,
 const RETRY_TOPIC: &str = "retry.compat-billing";
 const ATTEMPTS: &str = "__zms.retry.attempts";
 const DUE: &str = "__zms.retry.due";
+const STORED: &str = "__zms.retry.stored";
+const RELEASES: [&str; 2] = ["0.1.2", "0.1.3"];
 const POLICY: RetryPolicy = RetryPolicy::new().attempts(5).then(Exhausted::Skip).via_retry_topic();
 /// The delays that the handler asked for in the recording.
 const DELAYS_MS: [u64; 2] = [1000, 3_600_000];
@@ -38,16 +40,19 @@ impl Released {
         let shift = due_ms - self.header(DUE).parse::<i64>().unwrap();
         let mut message = Message::new(self.payload.clone()).key(self.key.clone());
         for (name, value) in self.headers.iter().cloned() {
-            let value = if name == DUE { due_ms.to_string() } else { value };
+            let value = match name.as_str() {
+                DUE | STORED => (value.parse::<i64>().unwrap() + shift).to_string(),
+                _ => value,
+            };
             message = message.header(name, value);
         }
         message.partition(self.partition).timestamp_ms(self.timestamp + shift)
     }
 }
 
-/// Returns the records that version 0.1.2 stored after the first and the second attempt at [`original`].
-fn released() -> Vec<Released> {
-    let lines = std::fs::read_to_string("tests/fixtures/0.1.2/retry-records.jsonl").unwrap();
+/// Returns the records that a release stored after the first and the second attempt at [`original`].
+fn released(release: &str) -> Vec<Released> {
+    let lines = std::fs::read_to_string(format!("tests/fixtures/{release}/retry-records.jsonl")).unwrap();
     lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
@@ -82,7 +87,7 @@ async fn a_released_retry_runs_when_it_is_due_with_its_origin_and_attempt() {
     let billing = zms.subscribe("compat-billing").retry(POLICY).handle_blocking(handler).await.unwrap();
     billing.ready().await.unwrap();
 
-    for (record, attempt) in released().iter().zip([2, 3]) {
+    for (record, attempt) in RELEASES.into_iter().flat_map(|it| released(it).into_iter().zip([2, 3])) {
         let due_ms = now_ms() + 1000;
         zms.send(RETRY_TOPIC, record.due_at(due_ms)).await.unwrap();
         let (called_ms, it) = within("the retry runs", calls.recv()).await.unwrap();
@@ -98,9 +103,15 @@ async fn a_released_retry_runs_when_it_is_due_with_its_origin_and_attempt() {
     zms.close(TIMEOUT).await.unwrap();
 }
 
-/// The partition and further headers are free, because a member of version 0.1.2 needs neither.
+/// The partition and further headers are free, because a released member needs neither.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_is_written_with_every_released_header() {
+    for release in RELEASES {
+        assert_written_like(release).await;
+    }
+}
+
+async fn assert_written_like(release: &str) {
     let (_sandbox, zms) = deployment().await;
     // The recorded original has offset 3.
     for _ in 0..3 {
@@ -119,7 +130,7 @@ async fn a_retry_is_written_with_every_released_header() {
     let stored = Recorder::new();
     let _reader = stored.attach(zms.standalone(RETRY_TOPIC)).await;
 
-    for (released, delay_ms) in released().into_iter().zip(DELAYS_MS) {
+    for (released, delay_ms) in released(release).into_iter().zip(DELAYS_MS) {
         let failed_ms = within("the attempt fails", failures.recv()).await.unwrap();
         let attempts = released.header(ATTEMPTS).as_bytes();
         let record = eventually_some("the retry is stored", async || {
@@ -135,6 +146,14 @@ async fn a_retry_is_written_with_every_released_header() {
         let waits_from_ms = due.parse::<i64>().unwrap() - delay_ms.cast_signed();
         assert!((failed_ms..=now_ms() + 1).contains(&waits_from_ms), "failed at {failed_ms}, due at {due}");
         released.header(DUE).clone_into(due);
+        if let Some((_, time)) = written.iter_mut().find(|(name, _)| name == STORED) {
+            let stored_ms: i64 = time.parse().unwrap();
+            assert!(
+                (failed_ms..=now_ms() + 1).contains(&stored_ms),
+                "failed at {failed_ms}, stored at {time}"
+            );
+            released.header(STORED).clone_into(time);
+        }
         assert_eq!(written, released.headers);
     }
     zms.close(TIMEOUT).await.unwrap();

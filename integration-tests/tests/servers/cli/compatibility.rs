@@ -66,8 +66,18 @@ fn commands_on_a_group_whose_retry_topic_was_made_by_hand_keep_their_exit_codes_
 }
 
 #[test]
+fn commands_on_a_group_with_its_own_topics_keep_their_exit_codes_and_json_keys() {
+    replay("0.1.3", "group-topics");
+}
+
+#[test]
+fn commands_that_adopt_a_copy_or_accept_a_loss_keep_their_exit_codes_and_json_keys() {
+    replay("0.1.3", "ownership");
+}
+
+#[test]
 fn a_released_export_is_restored_whole() {
-    for release in ["0.1.1", "0.1.2"] {
+    for release in ["0.1.1", "0.1.2", "0.1.3"] {
         restore_export(release);
     }
 }

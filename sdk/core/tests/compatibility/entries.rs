@@ -160,3 +160,15 @@ fn pool_settings_are_read_and_written_as_released() {
         assert_eq!(lines(&new.encode()), lines(data.as_bytes()));
     }
 }
+
+#[test]
+fn the_own_topics_of_a_group_are_read_and_written_as_released() {
+    for format in [Format::Json, Format::Properties] {
+        let path = format!("{}/{format}", path::GROUPS);
+        let data = crate::znode("0.1.3", &path);
+        let read = GroupMeta::parse(&path, data.as_bytes()).unwrap().unwrap();
+        assert_eq!(read.retry_topic, Some(format!("retry.{format}").parse().unwrap()));
+        assert_eq!(read.dead_letter_topic, Some("compat-failed".parse().unwrap()));
+        assert_eq!(lines(&read.encode()), lines(data.as_bytes()));
+    }
+}

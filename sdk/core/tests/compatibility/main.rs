@@ -6,6 +6,7 @@ mod added_fields;
 mod commit_metadata;
 mod entries;
 mod migration;
+mod ownership;
 mod paths;
 mod registrations;
 mod retry_topic;

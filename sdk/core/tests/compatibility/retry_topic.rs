@@ -1,8 +1,8 @@
-//! The names and partitions of a retry topic, as members of version 0.1.2 use them.
+//! The names and partitions of a retry topic, as members of versions 0.1.2 and 0.1.3 use them.
 
 use std::time::Duration;
 
-use zms_core::consumer::retry_topic::{LONGEST_DELAY, PARTITIONS, names_for, partition_for};
+use zms_core::consumer::retry_topic::{LONGEST_DELAY, Layout, PARTITIONS, names_for, partition_for};
 
 #[test]
 fn each_delay_has_its_released_partition() {
@@ -19,6 +19,14 @@ fn each_delay_has_its_released_partition() {
     }
     assert_eq!(longest, LONGEST_DELAY);
     assert_eq!(partition_for(Duration::MAX), partition_for(longest));
+}
+
+#[test]
+fn a_long_delay_waits_in_its_released_stage() {
+    let layout = Layout { partitions: PARTITIONS };
+    for line in crate::fixture("0.1.3", "retry-stages.jsonl") {
+        assert_eq!(layout.partition_for(line["delayMs"].as_u64().unwrap(), 0), line["partition"], "{line}");
+    }
 }
 
 #[test]

@@ -12,6 +12,7 @@ fn backups_are_read_whole_and_written_unchanged() {
         ("0.1.1", path::TOPICS, 4),
         ("0.1.1", path::GROUPS, 1),
         ("0.1.2", path::CLUSTERS, 3),
+        ("0.1.3", path::GROUPS, 2),
     ] {
         for format in [Format::Json, Format::Properties] {
             let path = format!("{parent}/{format}");

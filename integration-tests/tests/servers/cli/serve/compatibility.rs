@@ -21,6 +21,13 @@ fn responses_keep_their_json_keys_and_metrics() {
     compare(&server, &replayed, "0.1.2");
 }
 
+#[test]
+fn retries_dead_letters_and_finished_migrations_keep_their_json_keys_and_metrics() {
+    let replayed = replay("0.1.3", "serve");
+    let server = Server::spawn(Server::command(&replayed.operator).arg("--show-payloads"));
+    compare(&server, &replayed, "0.1.3");
+}
+
 fn compare(server: &Server, replayed: &Replayed, release: &str) {
     for line in replayed.fixture(release, "serve-responses.jsonl").lines() {
         let released: Value = line.parse().unwrap();
