@@ -8,7 +8,7 @@ use zms_integration_tests::{
     services::Shared,
 };
 
-use crate::release::Release::{self, Current, Previous};
+use crate::release::Release::{self, Current, Previous, V0_1_2};
 
 #[test]
 fn the_previous_release_reads_and_restores_what_the_current_one_wrote() {
@@ -22,6 +22,15 @@ fn the_current_release_reads_and_restores_what_the_previous_one_wrote() {
 
 #[test]
 fn the_previous_release_keeps_the_retry_and_dead_letter_topics_of_a_group() {
+    change_linked_groups(Previous);
+}
+
+#[test]
+fn version_0_1_2_keeps_the_retry_and_dead_letter_topics_that_it_does_not_know() {
+    change_linked_groups(V0_1_2);
+}
+
+fn change_linked_groups(earlier: Release) {
     let deployment = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     let groups = ["json", "properties"].map(|format| {
         let options = format!("--format {format} --retries --dead-letters $T-dead");
@@ -37,11 +46,11 @@ fn the_previous_release_keeps_the_retry_and_dead_letter_topics_of_a_group() {
     };
     for group in &groups {
         for change in ["--consumer sessionTimeout=10s", "--unset-consumer sessionTimeout"] {
-            Previous.done(&deployment, &format!("group set {group} {change}"));
+            earlier.done(&deployment, &format!("group set {group} {change}"));
             assert_linked(group, change);
         }
     }
-    Previous.done(&deployment, &format!("topic migrate $T --to b {QUICK}"));
+    earlier.done(&deployment, &format!("topic migrate $T --to b {QUICK}"));
     for group in &groups {
         assert_eq!(assert_linked(group, "the migration").cluster.as_str(), "b");
     }

@@ -1,4 +1,4 @@
-//! Starts the `zmsctl` of either release.
+//! Starts the `zmsctl` of each release.
 
 use std::{env, path::PathBuf, process::Command};
 
@@ -9,6 +9,8 @@ use zms_integration_tests::{
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Release {
+    /// The last release that neither stores retries in stages nor knows a group's own topics.
+    V0_1_2,
     Previous,
     Current,
 }
@@ -33,21 +35,28 @@ impl Release {
         self.start(deployment, line).wait().expect(0)
     }
 
-    /// Returns the path of a program of the previous release.
-    pub(crate) fn previous_program(name: &str) -> PathBuf {
-        let directory = env::var_os("ZMS_PREVIOUS_RELEASE").expect(
-            "ZMS_PREVIOUS_RELEASE must name the directory that holds the previous release's programs; \
-             `./dev test releases` builds them and sets the variable",
-        );
+    /// Returns the path of a program of an earlier release.
+    pub(crate) fn installed(self, name: &str) -> PathBuf {
+        let variable = match self {
+            Self::V0_1_2 => "ZMS_RELEASE_0_1_2",
+            Self::Previous => "ZMS_PREVIOUS_RELEASE",
+            Self::Current => panic!("the current release is not installed"),
+        };
+        let directory = env::var_os(variable).unwrap_or_else(|| {
+            panic!(
+                "{variable} must name the directory that holds that release's programs; \
+                 `./dev test releases` builds them and sets the variable"
+            )
+        });
         let program = PathBuf::from(directory).join(name);
-        assert!(program.is_file(), "ZMS_PREVIOUS_RELEASE is set, but {} is missing", program.display());
+        assert!(program.is_file(), "{variable} is set, but {} is missing", program.display());
         program
     }
 
     fn program(self) -> PathBuf {
         match self {
             Self::Current => zmsctl().to_owned(),
-            Self::Previous => Self::previous_program("zmsctl"),
+            Self::V0_1_2 | Self::Previous => self.installed("zmsctl"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Members of both releases that share a retry topic.
+//! Members of two releases that share a retry topic.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,7 +21,7 @@ use zms_integration_tests::{
 use zms_sdk::Zms;
 
 use crate::{
-    release::Release::{self, Current, Previous},
+    release::Release::{self, Current, Previous, V0_1_2},
     retry_member::{self, Call},
 };
 
@@ -30,6 +30,15 @@ const PAYLOADS: [&str; 6] = ["[50]", "[3000]", "[]", "[900,2000]", "[5500]", "[1
 
 #[test]
 fn a_retry_of_either_release_runs_on_either_and_is_neither_lost_nor_early() {
+    share_retries(Previous);
+}
+
+#[test]
+fn retries_are_shared_with_version_0_1_2_which_chooses_other_partitions() {
+    share_retries(V0_1_2);
+}
+
+fn share_retries(earlier: Release) {
     let deployment = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     for line in [
         "group add $T --topic $T",
@@ -37,18 +46,18 @@ fn a_retry_of_either_release_runs_on_either_and_is_neither_lost_nor_early() {
         "topic create retry.$T --cluster a --partitions 18 --register",
         "group add retry.$T --topic retry.$T",
     ] {
-        Previous.done(&deployment, line);
+        earlier.done(&deployment, line);
     }
     let journal = Journal(NamedTempFile::new().unwrap());
-    let previous = start_previous(&deployment, &journal);
-    let mut producer = Background::start(Previous.command(&deployment, "produce $T").stdin(Stdio::piped()));
+    let member = start_member(earlier, &deployment, &journal);
+    let mut producer = Background::start(earlier.command(&deployment, "produce $T").stdin(Stdio::piped()));
     let mut input = producer.input();
     let sent = Arc::new(AtomicUsize::new(0));
     let next = Arc::clone(&sent);
     let feeder = Repeating::every(Duration::from_millis(50), move || {
         writeln!(input, "{}", PAYLOADS[next.fetch_add(1, SeqCst) % PAYLOADS.len()]).unwrap();
     });
-    journal.await_retries(Previous, Previous);
+    journal.await_retries(earlier, earlier);
 
     // The assignment decides who reads what while both run. A member that stops leaves its retries to the
     // other.
@@ -56,15 +65,15 @@ fn a_retry_of_either_release_runs_on_either_and_is_neither_lost_nor_early() {
         block_on(Zms::builder().zookeeper(&deployment.operator.registry).without_snapshot().connect());
     let current = current.unwrap();
     let _subscription = block_on(retry_member::join(&current, &deployment.topic, journal.0.path())).unwrap();
-    await_both(&deployment, &journal);
-    previous.wait().expect(0);
-    journal.await_retries(Previous, Current);
+    await_both(earlier, &deployment, &journal);
+    member.wait().expect(0);
+    journal.await_retries(earlier, Current);
     journal.await_retries(Current, Current);
 
-    let previous = start_previous(&deployment, &journal);
-    await_both(&deployment, &journal);
+    let member = start_member(earlier, &deployment, &journal);
+    await_both(earlier, &deployment, &journal);
     block_on(current.close(TIMEOUT)).unwrap();
-    journal.await_retries(Current, Previous);
+    journal.await_retries(Current, earlier);
 
     drop(feeder);
     producer.wait().expect(0);
@@ -72,23 +81,23 @@ fn a_retry_of_either_release_runs_on_either_and_is_neither_lost_nor_early() {
         let succeeded = journal.calls().into_iter().filter(|call| call.delay.is_none());
         succeeded.map(|call| call.origin).collect::<BTreeSet<_>>().len() == sent.load(SeqCst)
     });
-    previous.wait().expect(0);
+    member.wait().expect(0);
     for [failed, retry] in retries(&journal.calls()) {
         assert!(retry.at >= failed.at + failed.delay.unwrap(), "{retry:?} is early after {failed:?}");
     }
 }
 
-fn start_previous(deployment: &Deployment<'_>, journal: &Journal) -> Background {
-    let mut command = deployment.operator.program(Release::previous_program("retry_member"));
+fn start_member(earlier: Release, deployment: &Deployment<'_>, journal: &Journal) -> Background {
+    let mut command = deployment.operator.program(earlier.installed("retry_member"));
     Background::start(command.arg(&deployment.topic).arg(journal.0.path()).stdin(Stdio::piped()))
 }
 
 /// Waits until both members own partitions of both topics, and each has then failed messages with long
 /// delays.
-fn await_both(deployment: &Deployment<'_>, journal: &Journal) {
+fn await_both(earlier: Release, deployment: &Deployment<'_>, journal: &Journal) {
     for group in ["$T", "retry.$T"] {
         await_that(&format!("{group} has two members"), || {
-            let lag = Previous.done(deployment, &format!("group lag {group} -o json")).json();
+            let lag = earlier.done(deployment, &format!("group lag {group} -o json")).json();
             let owners = lag.as_array().unwrap().iter().filter_map(|partition| partition["member"].as_str());
             owners.collect::<BTreeSet<_>>().len() == 2
         });
@@ -97,7 +106,9 @@ fn await_both(deployment: &Deployment<'_>, journal: &Journal) {
     await_that("both members store retries", || {
         let calls = journal.calls();
         let long = || calls[before..].iter().filter(|call| call.delay >= Some(Duration::from_secs(3)));
-        Release::BOTH.iter().all(|release| long().filter(|call| release_of(call) == *release).count() >= 10)
+        [earlier, Current]
+            .iter()
+            .all(|release| long().filter(|call| release_of(call) == *release).count() >= 10)
     });
 }
 
@@ -133,5 +144,9 @@ fn retries(calls: &[Call]) -> Vec<[&Call; 2]> {
 }
 
 fn release_of(call: &Call) -> Release {
-    if call.version == env!("CARGO_PKG_VERSION") { Current } else { Previous }
+    match call.version.as_str() {
+        env!("CARGO_PKG_VERSION") => Current,
+        "0.1.2" => V0_1_2,
+        _ => Previous,
+    }
 }

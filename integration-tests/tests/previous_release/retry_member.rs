@@ -1,5 +1,5 @@
 //! A member with a retry topic. The tests call [`join`] for the current release, and `./dev` builds this file
-//! as a program of the previous one.
+//! as a program of earlier ones.
 //!
 //! Usage: `retry_member GROUP JOURNAL`. The program runs until its standard input closes.
 
@@ -51,7 +51,7 @@ pub(crate) async fn join(zms: &Zms, group: &str, journal: &Path) -> Result<Subsc
     Ok(zms.subscribe(group).retry(policy).handle_blocking(handler).await?)
 }
 
-#[cfg_attr(test, expect(dead_code, reason = "only the previous release runs this file as a program"))]
+#[cfg_attr(test, expect(dead_code, reason = "only an earlier release runs this file as a program"))]
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = env::args().skip(1).collect();
