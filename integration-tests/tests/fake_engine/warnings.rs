@@ -47,14 +47,18 @@ async fn idle_workers_and_a_stuck_handler_are_each_logged_once() {
     let subscriber = zms.subscribe("strided").workers(4).stuck_after(Duration::from_millis(300));
     let sub = subscriber.handle_blocking(move |message| calls.call_blocking(&message)).await.unwrap();
     eventually("the consumer is open", || !cluster.state().members.is_empty()).await;
-    cluster.push_event(0, Event::Assign(vec![0, 4, 8, 12]));
+    cluster.push_event(0, Event::Assign((0..16).collect()));
+    eventually("the handler has started", || script.started(4) == [0]).await;
+    cluster.push_event(0, Event::Revoke((0..16).filter(|partition| partition % 4 != 0).collect()));
+    let idle = "ZMS_CONSUMER_WORK_STEALING=true group=strided partitions=[0, 4, 8, 12]";
+    eventually("the idle workers are logged", || log.lines(idle) > 0).await;
 
     let stuck = "group=strided partition=4 offset=0";
     eventually("the stuck handler is logged", || log.lines(stuck) > 0).await;
     script.release(4, 0);
     sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(log.lines(stuck), 1);
-    assert_eq!(log.lines("ZMS_CONSUMER_WORK_STEALING=true group=strided partitions=[0, 4, 8, 12]"), 1);
+    assert_eq!(log.lines(idle), 1);
 }
 
 #[tokio::test]

@@ -1,18 +1,16 @@
-//! Four members with four workers each share 16 partitions. The assignor gives members that start together strides
-//! such as 0, 4, 8, 12, which `partition % workers` maps to a single worker.
-
-use std::collections::BTreeSet;
+//! Four members with four workers each share 16 partitions. The assignor gives members that start together
+//! strides such as 0, 4, 8, 12, which `partition % workers` alone would map to a single worker.
 
 use futures_util::future::join_all;
 use zms_integration_tests::deployment::{CLOSE_TIMEOUT, Deployment};
 use zms_integration_tests::recorder::Recorder;
 use zms_integration_tests::wait::eventually;
-use zms_sdk::{Message, Subscription};
+use zms_sdk::Message;
 
 const MESSAGES: i64 = 200;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_workers_run_with_stealing_and_only_the_mapped_ones_without() {
+async fn all_workers_run_with_and_without_stealing() {
     let deployment = Deployment::shared().await;
     tokio::join!(check_concurrency(&deployment, false), check_concurrency(&deployment, true));
 }
@@ -36,9 +34,7 @@ async fn check_concurrency(deployment: &Deployment, stealing: bool) {
 
     let partitions = || members.iter().flat_map(|member| member.inspect().partitions);
     eventually("every partition has messages", || partitions().all(|it| it.queued_messages > 0)).await;
-    let expected = if stealing { 16 } else { members.iter().map(mapped_workers).sum() };
-    eventually("the expected workers are busy", || handled.count() == expected).await;
-    println!("work_stealing({stealing}): {expected} of 16 workers run");
+    eventually("all workers are busy", || handled.count() == 16).await;
 
     handled.release_all();
     eventually("all is handled", || partitions().all(|it| it.position == Some(MESSAGES))).await;
@@ -48,9 +44,4 @@ async fn check_concurrency(deployment: &Deployment, stealing: bool) {
     for closed in join_all(services.iter().map(|zms| zms.close(CLOSE_TIMEOUT))).await {
         closed.unwrap();
     }
-}
-
-/// Counts the workers to which `partition % workers` gives a partition.
-fn mapped_workers(member: &Subscription) -> usize {
-    member.inspect().partitions.iter().map(|it| it.partition % 4).collect::<BTreeSet<_>>().len()
 }

@@ -30,7 +30,7 @@ pub(crate) struct WorkerMonitor {
 /// Why an assignment leaves workers idle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum IdleReason {
-    /// Partitions share a worker while another worker has none.
+    /// A rebalance has taken all partitions of a worker, while others have kept several.
     SharedWorker,
     TooFewPartitions,
 }
@@ -83,13 +83,16 @@ impl WorkerMonitor {
         let Some(assigned) = context.view().assigned.clone() else { return };
         let partitions: Vec<i32> = assigned.states().keys().copied().collect();
         let workers = options.adaptive.as_ref().map_or_else(|| context.sizer.workers(), |range| *range.end());
-        let Some((idle, reason)) = idle_workers(&partitions, workers, options) else { return };
+        let avoidable = context.sizer.avoidably_idle();
+        let Some((idle, reason)) = idle_workers(partitions.len(), avoidable, workers, options) else {
+            return;
+        };
         if !self.reported.insert(reason) {
             return;
         }
         let advice = match reason {
             IdleReason::SharedWorker => {
-                "partitions share a worker under `partition % workers`; set `.work_stealing(true)` or \
+                "the partitions that remain after a rebalance share a worker; set `.work_stealing(true)` or \
                  ZMS_CONSUMER_WORK_STEALING=true"
             }
             IdleReason::TooFewPartitions => {
@@ -109,14 +112,18 @@ pub(crate) fn stuck_handler(sizer: &PoolSizer) -> Option<Cause> {
 }
 
 /// Counts the workers that this assignment cannot use, if that deserves a warning.
-fn idle_workers(partitions: &[i32], workers: usize, options: &Options) -> Option<(usize, IdleReason)> {
-    if options.ordering != Ordering::Partition || partitions.is_empty() {
+fn idle_workers(
+    partitions: usize,
+    avoidable: usize,
+    workers: usize,
+    options: &Options,
+) -> Option<(usize, IdleReason)> {
+    if options.ordering != Ordering::Partition || partitions == 0 {
         return None;
     }
-    let usable = partitions.len().min(workers);
-    let used: BTreeSet<usize> = partitions.iter().map(|p| p.unsigned_abs() as usize % workers).collect();
-    if used.len() < usable && !options.work_stealing {
-        return Some((workers - used.len(), IdleReason::SharedWorker));
+    let usable = partitions.min(workers);
+    if avoidable > 0 && !options.work_stealing {
+        return Some((workers - usable + avoidable, IdleReason::SharedWorker));
     }
     // The default of one worker per processor often exceeds the partitions, and that is not a mistake.
     let is_requested = options.adaptive.is_none() && (options.explicit_workers || workers != options.workers);
@@ -133,20 +140,23 @@ mod tests {
         let explicit = Options { explicit_workers: true, ..default.clone() };
         let stealing = Options { work_stealing: true, ..explicit.clone() };
         let by_key = Options { ordering: Ordering::Key, ..explicit.clone() };
-        for (partitions, workers, options, expected) in [
-            (&[0, 4, 8, 12][..], 4, &default, Some((3, SharedWorker))),
-            (&[0, 4, 8, 12], 4, &stealing, None),
-            (&[0, 4, 8, 12], 4, &by_key, None),
-            (&[0, 4, 8, 12], 3, &explicit, None),
-            (&[0, 1, 2, 3, 4], 4, &explicit, None),
-            (&[1, 5], 4, &explicit, Some((3, SharedWorker))),
-            (&[1, 5], 4, &stealing, Some((2, TooFewPartitions))),
-            (&[0], 4, &explicit, Some((3, TooFewPartitions))),
-            (&[0], 4, &default, None),
-            (&[0], 8, &default, Some((7, TooFewPartitions))),
-            (&[], 4, &explicit, None),
+        for (partitions, avoidable, workers, options, expected) in [
+            (4, 3, 4, &default, Some((3, SharedWorker))),
+            (4, 3, 4, &stealing, None),
+            (4, 3, 4, &by_key, None),
+            (5, 0, 4, &explicit, None),
+            (2, 1, 4, &explicit, Some((3, SharedWorker))),
+            (2, 1, 4, &stealing, Some((2, TooFewPartitions))),
+            (1, 0, 4, &explicit, Some((3, TooFewPartitions))),
+            (1, 0, 4, &default, None),
+            (1, 0, 8, &default, Some((7, TooFewPartitions))),
+            (0, 0, 4, &explicit, None),
         ] {
-            assert_eq!(idle_workers(partitions, workers, options), expected, "{partitions:?} {options:?}");
+            assert_eq!(
+                idle_workers(partitions, avoidable, workers, options),
+                expected,
+                "{partitions} {options:?}"
+            );
         }
     }
 }

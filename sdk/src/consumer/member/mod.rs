@@ -102,6 +102,8 @@ pub(crate) struct Member {
     errors: ErrorStreak,
     /// The revision of the assignment at which the coordinator last rejected the client's assignors.
     rejected_at: Option<u64>,
+    /// The revision of the assignment that the pool has spread over its workers.
+    placed_at: Option<u64>,
     recovery: Timer,
     pacing: Pacing,
     /// When log end offsets are next recorded.
@@ -138,6 +140,7 @@ impl Member {
             seek_retry: Timer::new(now),
             errors: ErrorStreak::default(),
             rejected_at: None,
+            placed_at: None,
             recovery: Timer::new(now),
             pacing,
             track_logs_at: now,
@@ -245,6 +248,11 @@ impl Member {
             self.records.clear();
         }
         self.pacing.end_poll(!self.records.is_empty(), polled.is_err(), load.messages > 0);
+        let revision = self.assigned.revision();
+        if self.placed_at.replace(revision) != Some(revision) {
+            let partitions: Vec<i32> = self.assigned.states().keys().copied().collect();
+            self.pool.place(&partitions);
+        }
         self.dispatch();
         self.handle_poll_result(polled)
     }

@@ -9,9 +9,11 @@
 pub enum Ordering {
     /// Messages of a partition are handled in order.
     ///
-    /// A partition belongs to worker `partition % workers`, which handles about 64 messages before it turns to its next
-    /// partition. Workers beyond the number of partitions stay idle. A retry delay does not block the worker's other
-    /// partitions, but a slow handler call does, unless [`work_stealing`](crate::Subscriber::work_stealing) is on.
+    /// A newly assigned partition goes to worker `partition % workers`, unless another worker has fewer
+    /// partitions. It keeps that worker until it is revoked or the subscription is resized. A worker handles
+    /// about 64 messages before it turns to its next partition, and workers beyond the number of partitions
+    /// stay idle. A retry delay does not block the worker's other partitions, but a slow handler call does,
+    /// unless [`work_stealing`](crate::Subscriber::work_stealing) is on.
     #[default]
     Partition,
     /// Messages with the same partition and key are handled in order, on any worker.

@@ -118,12 +118,13 @@ impl Subscriber {
         self
     }
 
-    /// Lets any idle worker take a waiting partition, instead of binding each partition to worker `partition % workers`.
-    /// A partition's messages are still handled one at a time and in order, but not always on the same thread or task.
+    /// Lets any idle worker take a waiting partition, instead of binding each partition to one worker. A
+    /// partition's messages are still handled one at a time and in order, but not always on the same thread
+    /// or task.
     ///
-    /// Turn it on when the group has several members, whose partitions (such as 0, 4, 8, 12) may all map to one worker, or
-    /// when a slow handler call must not delay other partitions. It only affects [`Ordering::Partition`]: the other
-    /// orderings always use any idle worker. Default: off, or `ZMS_CONSUMER_WORK_STEALING`.
+    /// Turn it on when a slow handler call must not delay other partitions. It only affects
+    /// [`Ordering::Partition`]: the other orderings always use any idle worker. Default: off, or
+    /// `ZMS_CONSUMER_WORK_STEALING`.
     #[must_use]
     pub fn work_stealing(mut self, enabled: bool) -> Self {
         self.options.work_stealing = enabled;

@@ -111,6 +111,11 @@ impl Pool {
         Ok(pool)
     }
 
+    /// Gives each newly assigned partition a worker. `partitions` is the whole assignment.
+    pub(crate) fn place(&self, partitions: &[i32]) {
+        self.shared.queue.place(&partitions.iter().map(|it| it.unsigned_abs() as usize).collect());
+    }
+
     /// Adds a batch for the next [`submit`](Self::submit).
     pub(crate) fn add(&mut self, batch: BufferedBatch) {
         self.batches.push(batch);

@@ -89,6 +89,11 @@ impl PoolSizer {
         self.state.lock().workers.get()
     }
 
+    /// Returns how many workers of a pool have no partition although others have several.
+    pub(crate) fn avoidably_idle(&self) -> usize {
+        self.pools().iter().map(|pool| pool.queue.avoidably_idle()).max().unwrap_or(0)
+    }
+
     /// Samples all workers and returns the handler calls that have run for `stuck_after` or longer.
     pub(crate) fn stuck_calls(&self, now: Instant) -> Vec<ActiveCall> {
         let pools = self.pools();

@@ -12,6 +12,7 @@
 
 #[cfg(all(test, loom))]
 mod loom;
+mod placement;
 #[cfg(all(test, not(loom)))]
 mod tests;
 
@@ -21,7 +22,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering::Relaxed},
 };
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     num::NonZeroUsize,
     ops::RangeInclusive,
     sync::PoisonError,
@@ -34,13 +35,16 @@ use ::loom::sync::{
     atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
+use self::placement::Placement;
+
 /// The number of tasks that a worker takes from the global queue at once. Loom models have few tasks but must still
 /// fill local queues.
 const CHUNK: RangeInclusive<usize> = if cfg!(loom) { 2..=2 } else { 1..=32 };
 
 /// A task that may be pinned to one worker.
 pub trait Homed {
-    /// Returns `Some(n)` if only worker `n % workers` may run the task, and `None` if any worker may.
+    /// Returns `Some(n)` if only the worker of home `n` may run the task, and `None` if any worker may. That is
+    /// worker `n % workers`, unless the queue has placed the home elsewhere.
     fn home(&self) -> Option<usize>;
 }
 
@@ -94,6 +98,7 @@ struct State<T> {
     global: VecDeque<T>,
     slots: Vec<WorkerSlot<T>>,
     workers: usize,
+    placement: Placement,
     /// The sleeping workers, most recent last.
     idle: Vec<usize>,
     /// The worker that was woken for unpinned work and has not called `next` yet.
@@ -131,6 +136,7 @@ impl<T: Homed> Default for RunQueue<T> {
                 global: VecDeque::new(),
                 slots: Vec::new(),
                 workers: 0,
+                placement: Placement::default(),
                 idle: Vec::new(),
                 waking: None,
                 parked: BTreeMap::new(),
@@ -162,6 +168,9 @@ impl<T: Homed> RunQueue<T> {
         if state.closed {
             return Vec::new();
         }
+        if state.workers != workers.get() {
+            state.placement.resize(workers.get());
+        }
         state.workers = workers.get();
         self.workers.store(workers.get(), Relaxed);
         while state.slots.len() < workers.get() {
@@ -188,6 +197,22 @@ impl<T: Homed> RunQueue<T> {
     /// Returns the number of workers.
     pub fn workers(&self) -> usize {
         self.workers.load(Relaxed)
+    }
+
+    /// Sets the homes that are in use. A new one goes to a worker with the fewest, and keeps it until a resize.
+    #[doc(hidden)]
+    pub fn place(&self, homes: &BTreeSet<usize>) {
+        let state = &mut *lock(&self.state);
+        if !state.closed {
+            state.placement.update(homes, state.workers.max(1));
+        }
+    }
+
+    /// Returns how many workers have no home although others have several.
+    #[doc(hidden)]
+    pub fn avoidably_idle(&self) -> usize {
+        let state = lock(&self.state);
+        state.placement.avoidably_idle(state.workers)
     }
 
     /// Releases a handle whose worker could not be started.
@@ -301,7 +326,7 @@ impl<T: Homed> State<T> {
                 self.global.push_back(work);
             }
             Some(home) => {
-                let owner = home % self.workers.max(1);
+                let owner = self.placement.worker_of(home, self.workers.max(1));
                 self.slots[owner].pinned.push_back(work);
                 self.wake_worker(owner, wake);
             }
