@@ -4,6 +4,8 @@ pub mod assignor;
 pub mod backpressure;
 pub mod commit_metadata;
 pub mod gradient;
+#[doc(hidden)]
+pub mod prefetch;
 pub mod rate;
 pub mod retry_topic;
 pub mod run_queue;

@@ -1,0 +1,172 @@
+//! Chooses how much the backlog reader fetches for a partition in one turn.
+//!
+//! A broker limits a fetch before decompression, and fills it up with the beginning of the next batch, which
+//! the client discards. A fetch therefore has to cover many batches, or exactly one.
+
+use std::ops::AddAssign;
+
+/// The fetch size at which a broker returns one whole batch of one partition for each request.
+pub(super) const SINGLE_BATCH: usize = 1;
+/// The number of batches in a fetch at which the discarded one matters little.
+const WANTED_BATCHES: usize = 8;
+/// The reader is replaced when its fetches have fewer batches than this.
+const MIN_BATCHES: usize = 6;
+const MIN_TURN: usize = 32 << 10;
+/// The memory that librdkafka uses for each record until the SDK has copied it.
+const CLIENT_OVERHEAD: usize = 400;
+/// The unit of [`FetchSizer::expansion`].
+const PERCENT: usize = 100;
+/// The expansion that is assumed until one has been measured.
+const ASSUMED_EXPANSION: usize = 12 * PERCENT;
+
+/// The records of one fetch.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Fetched {
+    /// Their size in memory.
+    pub bytes: usize,
+    /// Their number.
+    pub records: usize,
+    /// The number of batches in which their producers wrote them.
+    pub batches: usize,
+}
+
+impl AddAssign for Fetched {
+    fn add_assign(&mut self, other: Self) {
+        self.bytes += other.bytes;
+        self.records += other.records;
+        self.batches += other.batches;
+    }
+}
+
+/// The facts about a backlog that decide the size of a turn.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Demand {
+    /// The memory for all turns.
+    pub(super) pool: usize,
+    pub(super) partitions: usize,
+    /// Whether the handlers have kept up with the fetches.
+    pub(super) is_fast: bool,
+}
+
+/// Estimates the memory that a fetch takes, from the earlier ones.
+#[derive(Debug, Default)]
+pub(super) struct FetchSizer {
+    /// The bytes in memory for each hundred bytes of fetch size.
+    expansion: Option<usize>,
+    batch: usize,
+    record: usize,
+}
+
+impl FetchSizer {
+    /// Learns the size of records and batches.
+    pub(super) fn observe(&mut self, fetched: Fetched) {
+        self.batch = follow(self.batch, fetched.bytes / fetched.batches.max(1));
+        self.record = fetched.bytes / fetched.records.max(1);
+    }
+
+    /// Learns the compression from a fetch that `fetch_size` has cut short.
+    pub(super) fn observe_full(&mut self, fetched: Fetched, fetch_size: usize) {
+        let measured = (fetched.bytes.saturating_mul(PERCENT) / fetch_size).max(PERCENT);
+        // A single batch may exceed the fetch size, so it gives only an upper bound.
+        if fetched.batches > 1 || measured < self.expansion() {
+            self.expansion = Some(follow(self.expansion.unwrap_or(0), measured));
+        }
+    }
+
+    /// Returns the memory that the records of one fetch are expected to keep.
+    pub(super) fn kept_bytes(&self, fetch_size: usize) -> usize {
+        (fetch_size.saturating_mul(self.expansion()) / PERCENT).max(self.batch)
+    }
+
+    /// Returns the memory that one fetch is expected to take on arrival.
+    pub(super) fn peak_bytes(&self, fetch_size: usize) -> usize {
+        let kept = self.kept_bytes(fetch_size);
+        kept.saturating_add((kept / self.record.max(1)).saturating_mul(CLIENT_OVERHEAD))
+    }
+
+    /// Returns the fetch size for a new reader.
+    pub(super) fn choose(&self, demand: Demand) -> usize {
+        let size = self.turn_size(demand);
+        // One batch less allows for rounding.
+        if demand.is_fast || self.covers(size, WANTED_BATCHES - 1) { size } else { SINGLE_BATCH }
+    }
+
+    /// Returns whether a reader's fetch size is close enough to the best one to keep the reader.
+    pub(super) fn suits(&self, current: usize, demand: Demand) -> bool {
+        if current == SINGLE_BATCH {
+            return self.choose(demand) == SINGLE_BATCH;
+        }
+        (current / 2..current.saturating_mul(3)).contains(&self.turn_size(demand))
+            && (demand.is_fast || self.covers(current, MIN_BATCHES))
+    }
+
+    /// A turn takes half of a partition's share, so that the next one can begin before it is handled. It
+    /// takes more to cover enough batches, and much more if handlers finish a long turn quickly.
+    fn turn_size(&self, Demand { pool, partitions, is_fast }: Demand) -> usize {
+        let for_batches = self.batch.saturating_mul(WANTED_BATCHES).min(pool / if is_fast { 8 } else { 128 });
+        let largest = (pool / 2 / (self.record + CLIENT_OVERHEAD)).saturating_mul(self.record);
+        let turn = (pool / partitions.max(1) / 2).max(for_batches).min(largest).max(MIN_TURN);
+        (turn.saturating_mul(PERCENT) / self.expansion()).clamp(SINGLE_BATCH + 1, max_response(pool))
+    }
+
+    fn covers(&self, fetch_size: usize, batches: usize) -> bool {
+        self.kept_bytes(fetch_size) >= self.batch.saturating_mul(batches)
+    }
+
+    fn expansion(&self) -> usize {
+        self.expansion.unwrap_or(ASSUMED_EXPANSION)
+    }
+}
+
+/// Returns the limit of a response to the reader. It bounds the harm of a sudden rise in compression.
+pub(super) fn max_response(pool: usize) -> usize {
+    (pool / 6).clamp(64 << 10, 16 << 20)
+}
+
+/// Rises at once and falls slowly, because a low estimate costs memory.
+fn follow(estimate: usize, sample: usize) -> usize {
+    sample.max(estimate - estimate / 8 + sample / 8)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const POOL: usize = 24 << 20;
+
+    fn measured(batch: usize, compression: usize) -> FetchSizer {
+        let mut sizer = FetchSizer::default();
+        let fetched = Fetched { bytes: 10 * batch, records: batch / 100, batches: 10 };
+        sizer.observe(fetched);
+        sizer.observe_full(fetched, fetched.bytes / compression);
+        sizer
+    }
+
+    #[test]
+    fn a_lone_partition_gets_large_fetches_and_many_get_one_batch_each() {
+        let sizer = measured(64_000, 1);
+        let size = |partitions, is_fast| sizer.choose(Demand { pool: POOL, partitions, is_fast });
+        assert_eq!(size(1, false), 4 << 20);
+        assert_eq!(size(200, false), SINGLE_BATCH);
+        assert_eq!(size(200, true), 8 * 64_000);
+    }
+
+    proptest! {
+        #[test]
+        fn a_chosen_size_fits_the_pool_wastes_little_and_is_kept(
+            batch in 1000_usize..2_000_000,
+            compression in 1_usize..30,
+            partitions in 1_usize..3000,
+            is_fast: bool,
+        ) {
+            let sizer = measured(batch, compression);
+            let demand = Demand { pool: POOL, partitions, is_fast };
+            let size = sizer.choose(demand);
+            prop_assert!(sizer.peak_bytes(size) <= POOL / 2 + 1000);
+            prop_assert!(is_fast || size == SINGLE_BATCH || size * compression >= 6 * batch);
+            prop_assert!(sizer.suits(size, demand));
+        }
+    }
+}

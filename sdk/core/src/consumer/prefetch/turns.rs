@@ -1,0 +1,238 @@
+//! Decides which of the partitions that have left the member the backlog reader fetches next.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::{Duration, Instant},
+};
+
+use super::{
+    Action,
+    fetch_size::{Demand, FetchSizer, SINGLE_BATCH, max_response},
+    ledger::Ledger,
+};
+use crate::backoff::Backoff;
+
+/// A turn fails when the reader has received nothing for this long, or at the latest after [`TURN_TIMEOUT`].
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
+const TURN_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long the member fetches every partition after a reader has received nothing at all.
+const BYPASS: Duration = Duration::from_secs(30);
+/// How long a reader without turns stays open.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time between replacements of the reader, each of which costs new connections.
+const REPLACEMENT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(30));
+/// Each turn lengthens every request and response, but a single batch ends only one turn.
+const MAX_SINGLE_TURNS: usize = 8;
+/// An older turn does not count towards [`MAX_SINGLE_TURNS`], because its broker may be down.
+const OVERDUE: Duration = Duration::from_millis(500);
+
+/// Where a partition was after its last fetch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Position {
+    Behind,
+    /// At the end of its log, with more than its share in memory.
+    AtEnd,
+    /// At the end of its log, and within its share.
+    CaughtUp,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Waiting {
+    position: Position,
+    /// The order of arrival.
+    ticket: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Reader {
+    fetch_size: usize,
+    received_at: Option<Instant>,
+    used_at: Instant,
+    replaceable_at: Instant,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Turns {
+    pub(super) sizer: FetchSizer,
+    pub(super) actions: VecDeque<Action>,
+    waiting: BTreeMap<i32, Waiting>,
+    /// The partitions that the reader is fetching, and since when.
+    running: BTreeMap<i32, Instant>,
+    tickets: u64,
+    reader: Option<Reader>,
+    replacements: u32,
+    bypassed_until: Option<Instant>,
+}
+
+impl Turns {
+    pub(super) fn contains(&self, partition: i32) -> bool {
+        self.waiting.contains_key(&partition) || self.running.contains_key(&partition)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty() && self.running.is_empty()
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        !self.running.is_empty()
+    }
+
+    pub(super) fn has_reader(&self) -> bool {
+        self.reader.is_some()
+    }
+
+    pub(super) fn is_bypassed(&self) -> bool {
+        self.bypassed_until.is_some()
+    }
+
+    pub(super) fn is_any_starving(&self, ledger: &Ledger) -> bool {
+        self.waiting.keys().any(|partition| ledger.partitions[partition].is_starving())
+    }
+
+    /// Returns the memory that the running turns are expected to take.
+    pub(super) fn reserved(&self) -> usize {
+        self.reader.map_or(0, |it| self.sizer.peak_bytes(it.fetch_size).saturating_mul(self.running.len()))
+    }
+
+    /// Ends a partition's turn if it has one, and puts the partition behind all that wait.
+    pub(super) fn enqueue(&mut self, partition: i32, position: Position) {
+        self.running.remove(&partition);
+        self.tickets += 1;
+        self.waiting.insert(partition, Waiting { position, ticket: self.tickets });
+    }
+
+    pub(super) fn remove(&mut self, partition: i32) {
+        self.running.remove(&partition);
+        self.waiting.remove(&partition);
+    }
+
+    /// Records a response, and returns the fetch size of its request.
+    pub(super) fn handle_response(&mut self, now: Instant) -> Option<usize> {
+        let reader = self.reader.as_mut()?;
+        reader.received_at = Some(now);
+        Some(reader.fetch_size)
+    }
+
+    /// Closes the reader. The partitions of its running turns get the next ones.
+    pub(super) fn close_reader(&mut self) {
+        let first = Waiting { position: Position::Behind, ticket: 0 };
+        self.waiting.extend(std::mem::take(&mut self.running).into_keys().map(|it| (it, first)));
+        if self.reader.take().is_some() {
+            self.actions.push_back(Action::CloseReader);
+        }
+    }
+
+    pub(super) fn bypass_reader(&mut self, now: Instant) {
+        self.close_reader();
+        self.bypassed_until = Some(now + BYPASS);
+    }
+
+    /// Lets the member fetch these partitions again.
+    pub(super) fn return_to_member(&mut self, partitions: Vec<i32>) {
+        for partition in &partitions {
+            self.remove(*partition);
+        }
+        if !partitions.is_empty() {
+            self.actions.push_back(Action::Unpark(partitions));
+        }
+    }
+
+    /// Ends the turns that have failed. The member then finds the cause and reports it.
+    pub(super) fn handle_timeouts(&mut self, now: Instant, ledger: &mut Ledger) {
+        self.bypassed_until.take_if(|until| now >= *until);
+        let Some(reader) = self.reader else { return };
+        let has_failed = |since: Instant| {
+            now >= (since.max(reader.received_at.unwrap_or(since)) + SILENCE_TIMEOUT)
+                .min(since + TURN_TIMEOUT)
+        };
+        let failed: Vec<i32> = self.running.iter().filter(|it| has_failed(*it.1)).map(|it| *it.0).collect();
+        if !failed.is_empty() && reader.received_at.is_none() {
+            self.bypass_reader(now);
+        } else if now >= reader.used_at + IDLE_TIMEOUT {
+            self.close_reader();
+            self.replacements = 0;
+        }
+        for partition in &failed {
+            ledger.update(*partition, |state| state.is_unreadable = true);
+        }
+        self.return_to_member(failed);
+    }
+
+    /// Returns those partitions to the member that it would not park again at once.
+    pub(super) fn return_caught_up(&mut self, ledger: &Ledger) {
+        let may_return = |(partition, waiting): &(&i32, &Waiting)| {
+            let has_room = match waiting.position {
+                Position::Behind => false,
+                Position::AtEnd => ledger.bytes <= ledger.unshared() / 2,
+                Position::CaughtUp => ledger.bytes <= ledger.limits.maximum / 8 * 7,
+            };
+            has_room && ledger.partitions[*partition].is_in_use()
+        };
+        self.return_to_member(self.waiting.iter().filter(may_return).map(|it| *it.0).collect());
+    }
+
+    /// Begins as many turns as the memory allows.
+    pub(super) fn begin(&mut self, now: Instant, ledger: &Ledger, is_fast: bool) {
+        let pool = ledger.pool();
+        if self.waiting.is_empty() || ledger.bytes > pool {
+            return;
+        }
+        let behind = self.waiting.values().filter(|it| it.position == Position::Behind).count();
+        let demand = Demand { pool, partitions: (behind + self.running.len()).max(1), is_fast };
+        let kept =
+            self.reader.filter(|it| now < it.replaceable_at || self.sizer.suits(it.fetch_size, demand));
+        // Closing the reader during a turn would discard a response.
+        if kept.is_none() && self.running.values().any(|since| now < *since + OVERDUE) {
+            return;
+        }
+        let fetch_size = kept.map_or_else(|| self.sizer.choose(demand), |reader| reader.fetch_size);
+        let count = self.affordable(now, fetch_size, pool - ledger.bytes);
+        if count == 0 {
+            return;
+        }
+        let refill_at = (pool / demand.partitions).checked_sub(self.sizer.kept_bytes(fetch_size));
+        let next = self.next_in_line(ledger, count, refill_at);
+        if next.is_empty() || self.is_bypassed() {
+            return self.return_to_member(next);
+        }
+        let reader = kept.unwrap_or_else(|| self.open_reader(now, fetch_size, pool));
+        self.reader = Some(Reader { used_at: now, ..reader });
+        for partition in &next {
+            self.waiting.remove(partition);
+            self.running.insert(*partition, now);
+        }
+        self.actions.push_back(Action::Fetch(next));
+    }
+
+    /// Returns how many further turns fit into `room`. A first one always does, whatever its batch's size.
+    fn affordable(&self, now: Instant, fetch_size: usize, room: usize) -> usize {
+        let turns = (room / self.sizer.peak_bytes(fetch_size).max(1)).max(1);
+        let further = turns.saturating_sub(self.running.len());
+        if fetch_size != SINGLE_BATCH {
+            return further;
+        }
+        let recent = self.running.values().filter(|since| now < **since + OVERDUE).count();
+        further.min(MAX_SINGLE_TURNS.saturating_sub(recent))
+    }
+
+    /// Partitions without records come first, and then those that have no more than `refill_at`.
+    fn next_in_line(&self, ledger: &Ledger, count: usize, refill_at: Option<usize>) -> Vec<i32> {
+        let rank = |(partition, waiting): (&i32, &Waiting)| {
+            let state = ledger.partitions[partition];
+            let is_low =
+                waiting.position == Position::Behind && state.is_in_use() && Some(state.bytes) <= refill_at;
+            (state.is_starving() || is_low).then_some((!state.is_starving(), waiting.ticket, *partition))
+        };
+        let mut line: Vec<_> = self.waiting.iter().filter_map(rank).collect();
+        line.sort_unstable();
+        line.into_iter().take(count).map(|(_, _, partition)| partition).collect()
+    }
+
+    fn open_reader(&mut self, now: Instant, fetch_size: usize, pool: usize) -> Reader {
+        self.close_reader();
+        self.replacements = self.replacements.saturating_add(1);
+        self.actions.push_back(Action::OpenReader { fetch_size, response_size: max_response(pool) });
+        let replaceable_at = now + REPLACEMENT_BACKOFF.delay(self.replacements, 0);
+        Reader { fetch_size, received_at: None, used_at: now, replaceable_at }
+    }
+}
