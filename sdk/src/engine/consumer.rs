@@ -1,10 +1,10 @@
 //! The consumer client of an engine.
 
-use std::{task::Waker, time::Duration};
+use std::{sync::Arc, task::Waker, time::Duration};
 
 use zms_core::consumer::commit_metadata::TopicId;
 
-use super::{failure::EngineError, records::Records};
+use super::{failure::EngineError, prefetch_budget::PrefetchBudget, records::Records};
 
 /// The committed offset of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,6 +59,12 @@ pub trait AssignmentListener: Send + Sync {
     /// Handles partitions that are revoked when this returns. If `lost`, the member no longer owns them and a commit would
     /// fail.
     fn revoked(&self, control: &dyn ConsumerControl, partitions: &[i32], lost: bool);
+
+    /// Returns the memory for the records that the client has fetched and not yet returned from a poll.
+    #[doc(hidden)]
+    fn prefetch_budget(&self) -> Arc<PrefetchBudget> {
+        Arc::default()
+    }
 }
 
 /// The operations that a consumer's thread can call at any time, including from an [`AssignmentListener`].
@@ -153,6 +159,11 @@ pub trait ConsumerClient: ConsumerControl + Send {
     fn set_waker(&mut self, _waker: Waker) -> bool {
         false
     }
+
+    /// Tells the client how many bytes of polled records are not handled yet, and which paused partitions have
+    /// `stalled`. The client may discard what it has prefetched for those.
+    #[doc(hidden)]
+    fn report_workers(&mut self, _queued_bytes: usize, _stalled: &[i32]) {}
 
     /// Starts an asynchronous [`commit`](ConsumerControl::commit), whose result [`poll_commit`](Self::poll_commit) returns.
     ///

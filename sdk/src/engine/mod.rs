@@ -20,6 +20,7 @@ pub(crate) mod linger;
 pub(crate) mod migration;
 mod open;
 mod partitioner;
+pub(crate) mod prefetch_budget;
 mod producer;
 mod records;
 pub(crate) mod staging;

@@ -115,6 +115,10 @@ impl ConsumerClient for ManualAssignConsumer {
         self.client.set_waker(waker)
     }
 
+    fn report_workers(&mut self, queued_bytes: usize, stalled: &[i32]) {
+        self.client.report_workers(queued_bytes, stalled);
+    }
+
     fn begin_commit(&mut self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {
         let Some(offset_store) = &self.offset_store else { return self.client.begin_commit(offsets) };
         offset_store.commit(offsets.iter().cloned());

@@ -13,6 +13,7 @@ mod metadata;
 mod pacing;
 mod retry_topic_check;
 mod seek;
+mod stalls;
 pub(crate) mod start_offset_lookup;
 
 use std::{
@@ -35,6 +36,7 @@ use self::{
     connect::OpenedClient,
     pacing::{Pacing, URGENT_WAIT},
     retry_topic_check::RetryTopicCheck,
+    stalls::StallDetector,
     start_offset_lookup::{LookupClientFactory, StartOffsetLookup},
 };
 use super::{
@@ -106,6 +108,7 @@ pub(crate) struct Member {
     placed_at: Option<u64>,
     recovery: Timer,
     pacing: Pacing,
+    stalls: StallDetector,
     /// When log end offsets are next recorded.
     track_logs_at: Instant,
     metadata: metadata::MetadataRefresh,
@@ -120,8 +123,9 @@ impl Member {
         switched: bool,
         OpenedClient { mut client, assigned, lookup_clients }: OpenedClient,
         pool: Pool,
-        limits: MemberLimits,
+        mut limits: MemberLimits,
     ) -> Self {
+        limits.buffer.bytes = assigned.shared.prefetch.rest_of(limits.buffer.bytes);
         let now = Instant::now();
         let pacing = Pacing::new(client.set_waker(assigned.shared.wakeup.waker()), now);
         Self {
@@ -143,6 +147,7 @@ impl Member {
             placed_at: None,
             recovery: Timer::new(now),
             pacing,
+            stalls: StallDetector::new(now),
             track_logs_at: now,
             metadata: metadata::MetadataRefresh::new(now),
             gate: BarrierGate::new(now),
@@ -242,6 +247,7 @@ impl Member {
         let watermarks = Watermarks::new(self.limits.buffer, self.assigned.states().len());
         let batch = watermarks.batch(load, self.record_size, self.limits.batch);
         self.assigned.hold(directive.hold.or(backpressure::buffer_full(&watermarks, load)));
+        self.client.report_workers(load.bytes, &self.stalls.poll(&self.assigned, &self.pool));
         let polled = self.client.poll(timeout, batch, &mut self.records);
         if detect_recreated_topic(&self.assigned, self.client.known_topic_id()) {
             // They were fetched at offsets of the deleted topic.

@@ -26,6 +26,7 @@ use self::{mode::ModeOptions, ordering::Ordering};
 use super::handler::{
     assignment::AssignmentCallback, dead_letter::DeadLetterSink, retry_policy::RetryPolicy,
 };
+use crate::engine::prefetch_budget::DEFAULT_BUFFER_BYTES;
 
 /// librdkafka's default of `max.poll.interval.ms`.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(300);
@@ -139,7 +140,7 @@ impl Default for Options {
             burst: None,
             retry: RetryPolicy::new(),
             dead_letters: None,
-            buffer: Load { messages: 50_000, bytes: 64 << 20 },
+            buffer: Load { messages: 50_000, bytes: DEFAULT_BUFFER_BYTES },
             ahead: 20_000,
             batch: 500,
             commit_interval: Duration::from_secs(1),

@@ -7,6 +7,7 @@ use zms_core::metadata::name::ClusterName;
 
 use crate::engine::{
     AssignmentListener, CommittedOffset, ConsumerControl, EngineError, LogRange, Start, TopicMetadata,
+    prefetch_budget::PrefetchBudget,
 };
 
 /// The offsets for one cluster. The store outlives clients, so a replacement client resumes where the last one stopped.
@@ -109,5 +110,9 @@ impl AssignmentListener for StoreListener {
     fn revoked(&self, control: &dyn ConsumerControl, partitions: &[i32], lost: bool) {
         let control = StoreControl { control, offset_store: self.offset_store.as_deref() };
         self.listener.revoked(&control, partitions, lost);
+    }
+
+    fn prefetch_budget(&self) -> Arc<PrefetchBudget> {
+        self.listener.prefetch_budget()
     }
 }

@@ -40,13 +40,16 @@ use crate::{
             inspection::{DrainLag, PauseReason},
         },
     },
-    engine::{AssignmentListener, ConsumerControl, EngineError, FailureKind, Start},
+    engine::{
+        AssignmentListener, ConsumerControl, EngineError, FailureKind, Start, prefetch_budget::PrefetchBudget,
+    },
 };
 
 /// State that all clients of a subscription share.
 pub(crate) struct SubscriptionShared {
     pub(crate) stats: Arc<Stats>,
     pub(crate) gauge: Arc<Gauge>,
+    pub(crate) prefetch: Arc<PrefetchBudget>,
     pub(crate) epochs: AtomicU64,
     pub(crate) drain_limit: Duration,
     // Locked only to change or clone the set, which is nearly always empty.
@@ -66,6 +69,7 @@ impl SubscriptionShared {
         Self {
             stats: Arc::default(),
             gauge: Arc::default(),
+            prefetch: Arc::default(),
             epochs: AtomicU64::new(1),
             drain_limit,
             pauses: Mutex::default(),
@@ -470,6 +474,10 @@ impl AssignmentListener for AssignedPartitions {
         }
         self.close(revoked);
         self.request_purge();
+    }
+
+    fn prefetch_budget(&self) -> Arc<PrefetchBudget> {
+        Arc::clone(&self.shared.prefetch)
     }
 }
 

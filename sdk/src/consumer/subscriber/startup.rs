@@ -20,6 +20,7 @@ use crate::consumer::{
         pool_sizer::PoolSizer, retry_store::RetryStore, runner::Runner,
     },
 };
+use crate::engine::prefetch_budget::PrefetchBudget;
 
 pub(super) fn runtime_of(binding: &GroupBinding) -> Result<tokio::runtime::Handle, SubscribeError> {
     tokio::runtime::Handle::try_current()
@@ -98,7 +99,10 @@ fn prepare(
     let first = Arc::clone(&route.borrow());
     options.mode.check(&first).map_err(invalid)?;
     let offset_stores = options.mode.offset_stores().map_err(invalid)?;
-    let shared = SubscriptionShared::new(options.drain_limit, offset_stores, options.mode.tags.clone());
+    let shared = SubscriptionShared {
+        prefetch: Arc::new(PrefetchBudget::of_buffer(options.buffer.bytes)),
+        ..SubscriptionShared::new(options.drain_limit, offset_stores, options.mode.tags.clone())
+    };
     let sink = options.dead_letters.clone().or(dead_letters);
     let owner = beside.map_or(&group, |first| &first.group);
     let mut publisher = DeadLetterPublisher::new(sink, &options.retry, owner, Arc::clone(&shared.stats));

@@ -116,6 +116,10 @@ impl Pool {
         self.shared.queue.place(&partitions.iter().map(|it| it.unsigned_abs() as usize).collect());
     }
 
+    pub(crate) fn has_idle_worker(&self) -> bool {
+        self.shared.queue.has_idle_worker()
+    }
+
     /// Adds a batch for the next [`submit`](Self::submit).
     pub(crate) fn add(&mut self, batch: BufferedBatch) {
         self.batches.push(batch);

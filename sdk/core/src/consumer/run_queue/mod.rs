@@ -215,6 +215,13 @@ impl<T: Homed> RunQueue<T> {
         state.placement.avoidably_idle(state.workers)
     }
 
+    /// Returns whether a worker sleeps because it has no task.
+    #[doc(hidden)]
+    pub fn has_idle_worker(&self) -> bool {
+        let state = lock(&self.state);
+        state.held_until.is_none() && !state.idle.is_empty()
+    }
+
     /// Releases a handle whose worker could not be started.
     #[expect(clippy::needless_pass_by_value, reason = "the handle must not be used again")]
     pub fn vacate(&self, handle: WorkerHandle<T>, wake: &mut Vec<usize>) {
