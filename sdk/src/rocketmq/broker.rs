@@ -143,9 +143,10 @@ impl Broker {
         from_response(&self.connection.address, response)
     }
 
-    /// Pulls the records from `offset` on, and waits for one if there are none.
-    pub(super) async fn pull(&self, pull: Pull<'_>, offset: i64) -> Result<Frame, EngineError> {
-        self.send_pull(pull, offset, PULL_RECORDS, PULL_WAIT).await
+    /// Pulls up to `max` records from `offset` on, and waits for one if there are none.
+    pub(super) async fn pull(&self, pull: Pull<'_>, offset: i64, max: usize) -> Result<Frame, EngineError> {
+        let max = i32::try_from(max).unwrap_or(i32::MAX).clamp(1, PULL_RECORDS);
+        self.send_pull(pull, offset, max, PULL_WAIT).await
     }
 
     pub(super) async fn pull_one(&self, pull: Pull<'_>, offset: i64) -> Result<Frame, EngineError> {

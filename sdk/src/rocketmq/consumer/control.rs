@@ -95,7 +95,7 @@ impl RocketMqConsumer {
     fn set_paused(&self, partitions: &[i32], is_paused: bool) {
         let mut assigned = self.partitions.borrow_mut();
         for number in partitions {
-            assigned.entry(*number).and_modify(|partition| partition.is_paused = is_paused);
+            assigned.entry(*number).and_modify(|partition| partition.set_paused(is_paused));
         }
     }
 }

@@ -9,13 +9,17 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+    sync::mpsc,
     task::AbortHandle,
     time::{Instant, sleep},
 };
 use zms_core::backoff::Backoff;
 
-use super::{lease::Lease, shared::Shared};
+use super::{
+    lease::Lease,
+    memory::{Charge, QueueMemory},
+    shared::Shared,
+};
 use crate::{
     engine::{EngineError, FailureKind, LogRange, Start},
     rocketmq::{
@@ -28,8 +32,7 @@ use crate::{
     },
 };
 
-/// The limits of what is fetched and not yet polled. One more response may wait for room.
-const PREFETCH_BYTES: u32 = 1 << 20;
+/// The most responses that a queue keeps, however small they are.
 const PREFETCH_CHUNKS: usize = 64;
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 /// How often a sealed queue, or one whose files are being deleted, is tried.
@@ -42,7 +45,7 @@ pub(super) struct Chunk {
     pub(super) records: Bytes,
     /// The offsets that the response covers, of which some may have no record.
     pub(super) offsets: Range<i64>,
-    _memory: OwnedSemaphorePermit,
+    _memory: Option<Charge>,
 }
 
 /// Dropping the fetcher stops it.
@@ -58,6 +61,7 @@ impl Fetcher {
         shared: Arc<Shared>,
         partition: i32,
         lease: Option<Arc<Lease>>,
+        memory: Arc<QueueMemory>,
         start: Start,
     ) -> Self {
         let ((sender, chunks), log) = (mpsc::channel(PREFETCH_CHUNKS), Arc::<Mutex<_>>::default());
@@ -68,7 +72,9 @@ impl Fetcher {
             lease,
             next: start,
             chunks: sender,
-            memory: Arc::new(Semaphore::new(PREFETCH_BYTES as usize)),
+            memory,
+            record_size: None,
+            was_dropped: false,
             log: Arc::clone(&log),
             checked: Weak::new(),
             sealed_since: None,
@@ -98,7 +104,11 @@ struct Task {
     lease: Option<Arc<Lease>>,
     next: Start,
     chunks: mpsc::Sender<Chunk>,
-    memory: Arc<Semaphore>,
+    memory: Arc<QueueMemory>,
+    /// The mean size of the records in the last response.
+    record_size: Option<usize>,
+    /// Whether the last response did not fit into the memory.
+    was_dropped: bool,
     log: Arc<Mutex<Option<LogRange>>>,
     /// The connection whose log is known to continue the one that was read before.
     checked: Weak<Connection>,
@@ -125,6 +135,7 @@ impl Task {
     }
 
     async fn fetch(&mut self) -> Result<(), EngineError> {
+        let (records, reserved) = self.await_memory().await;
         let (queue, broker) = self.shared.locate(self.partition, self.lease.as_deref()).await?;
         let group = self.group.clone();
         let pull = Pull { group: &group, topic: &queue.topic, queue: queue.queue.id };
@@ -136,8 +147,11 @@ impl Task {
         self.next = Start::At(offset);
         // The first pull on a connection does not wait, so that the log's range is known at once.
         let is_first = !self.checked.ptr_eq(&Arc::downgrade(&broker.connection));
-        let response =
-            if is_first { broker.pull_one(pull, offset).await? } else { broker.pull(pull, offset).await? };
+        let response = if is_first || reserved.is_some() {
+            broker.pull_one(pull, offset).await?
+        } else {
+            broker.pull(pull, offset, records).await?
+        };
         if is_missing_queue(&response) {
             return self.await_unsealing(&broker, pull, offset).await;
         }
@@ -148,14 +162,14 @@ impl Task {
             let divergence = self.shared.progress.divergence(self.partition, &broker, pull, offset).await?;
             self.checked = Arc::downgrade(&broker.connection);
             if let Some(end) = divergence {
-                self.send(end..end, Bytes::new()).await;
+                self.skip(end..end).await;
                 return Ok(());
             }
         }
         match response.code {
             response::SUCCESS | response::NO_NEW_MESSAGE | response::PULL_AGAIN => {
                 self.shared.progress.record_fetch(self.partition, &broker, &response.body);
-                self.accept(offset, response).await
+                self.accept(offset, &response, reserved).await
             }
             response::OFFSET_MOVED => self.reposition(&broker, pull, offset, &response).await,
             // A reader without a group needs none of its own.
@@ -167,7 +181,25 @@ impl Task {
         }
     }
 
-    async fn accept(&mut self, offset: i64, response: Frame) -> Result<(), EngineError> {
+    /// Returns how many records to pull, and the memory for them if it had to be reserved.
+    async fn await_memory(&mut self) -> (usize, Option<Charge>) {
+        let Some(size) = self.record_size else { return (1, None) };
+        let records = self.memory.room(size).await;
+        // A pull at the end of the log would keep its reservation while it waits for a record.
+        let is_behind =
+            matches!((self.next, *self.log.lock()), (Start::At(next), Some(log)) if next < log.high);
+        if std::mem::take(&mut self.was_dropped) || (records == 0 && is_behind) {
+            return (1, Some(self.memory.reserve(size).await));
+        }
+        (records, None)
+    }
+
+    async fn accept(
+        &mut self,
+        offset: i64,
+        response: &Frame,
+        reserved: Option<Charge>,
+    ) -> Result<(), EngineError> {
         let next = response.field::<i64>("nextBeginOffset")?;
         let log = LogRange {
             low: response.field("minOffset")?,
@@ -175,9 +207,9 @@ impl Task {
         };
         *self.log.lock() = Some(log);
         if response.code == response::SUCCESS {
-            self.send(offset..next, response.body).await;
+            self.store(offset..next, &response.body, reserved).await;
         } else if next > offset {
-            self.send(offset..next, Bytes::new()).await;
+            self.skip(offset..next).await;
         } else if response.code == response::PULL_AGAIN {
             sleep(BLOCKED_INTERVAL).await;
         }
@@ -207,9 +239,9 @@ impl Task {
         *self.log.lock() = Some(log);
         if offset > log.high {
             let end = self.shared.progress.truncation(self.partition, broker, pull, offset).await?;
-            self.send(end..end, Bytes::new()).await;
+            self.skip(end..end).await;
         } else if offset < log.low {
-            self.send(log.low..log.low, Bytes::new()).await;
+            self.skip(log.low..log.low).await;
         } else {
             sleep(BLOCKED_INTERVAL).await;
         }
@@ -243,12 +275,28 @@ impl Task {
         Err(failure(FailureKind::Other, reason))
     }
 
-    async fn send(&mut self, offsets: Range<i64>, records: Bytes) {
-        let bytes = u32::try_from(records.len()).unwrap_or(u32::MAX).min(PREFETCH_BYTES);
-        self.next = Start::At(offsets.end);
-        // The semaphore is never closed, and the receiver outlives the task.
-        let Ok(memory) = Arc::clone(&self.memory).acquire_many_owned(bytes).await else { return };
-        let _ = self.chunks.send(Chunk { records, offsets, _memory: memory }).await;
+    /// Keeps records for the polls. If they do not fit into the memory, they are pulled again later.
+    async fn store(&mut self, offsets: Range<i64>, records: &[u8], reserved: Option<Charge>) {
+        let count = usize::try_from(offsets.end.saturating_sub(offsets.start)).unwrap_or(1);
+        self.record_size = Some(records.len() / count.max(1));
+        let Some(mut charge) = reserved.or_else(|| self.memory.try_charge(records.len())) else {
+            self.was_dropped = true;
+            return;
+        };
+        charge.resize(records.len());
+        // Without the copy, the records would keep the connection's whole read buffer in memory.
+        self.send(Chunk { records: Bytes::copy_from_slice(records), offsets, _memory: Some(charge) }).await;
+    }
+
+    /// Continues after offsets that have no records.
+    async fn skip(&mut self, offsets: Range<i64>) {
+        self.send(Chunk { records: Bytes::new(), offsets, _memory: None }).await;
+    }
+
+    async fn send(&mut self, chunk: Chunk) {
+        self.next = Start::At(chunk.offsets.end);
+        // The receiver outlives the task.
+        let _ = self.chunks.send(chunk).await;
         self.shared.signal.notify();
     }
 }

@@ -9,6 +9,7 @@ mod fetcher;
 pub(super) mod group_start;
 mod lease;
 mod membership;
+mod memory;
 mod partition;
 mod progress;
 mod retry_queue;
@@ -26,6 +27,7 @@ use tokio::{sync::oneshot, task::JoinHandle};
 
 use self::{
     lease::{Lease, Stage},
+    memory::Memory,
     partition::Partition,
     shared::Shared,
 };
@@ -33,7 +35,7 @@ use super::{RocketMqEngine, broker::Pull, error::failure, io_thread::IoThread};
 use crate::{
     engine::{
         AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, EngineError, FailureKind,
-        Membership, OpenError, Records,
+        Membership, OpenError, Records, prefetch_budget::PrefetchAccount,
     },
     util::timeout::bounded,
 };
@@ -45,6 +47,7 @@ pub(super) struct RocketMqConsumer {
     shared: Arc<Shared>,
     io: Arc<IoThread>,
     listener: Arc<dyn AssignmentListener>,
+    memory: Arc<Memory>,
     /// Never borrowed while the listener runs, which calls back.
     partitions: RefCell<BTreeMap<i32, Partition>>,
     /// The partition that was polled last. The next poll starts after it.
@@ -88,6 +91,7 @@ impl RocketMqConsumer {
         Ok(Self {
             shared,
             io,
+            memory: Memory::new(PrefetchAccount::new(listener.prefetch_budget())),
             listener,
             partitions,
             last_polled: -1,
@@ -144,16 +148,17 @@ impl RocketMqConsumer {
 
     fn add_partitions(&self, new: Vec<(i32, Option<Arc<Lease>>)>) {
         let numbers: Vec<i32> = new.iter().map(|(number, _)| *number).collect();
-        self.partitions
-            .borrow_mut()
-            .extend(new.into_iter().map(|(number, lease)| (number, Partition::new(number, lease))));
+        self.partitions.borrow_mut().extend(
+            new.into_iter()
+                .map(|(number, lease)| (number, Partition::new(number, lease, self.memory.add_queue()))),
+        );
         let starts = self.listener.assigned(self, &numbers);
         for (number, partition) in
             self.partitions.borrow_mut().iter_mut().filter(|(it, _)| numbers.contains(it))
         {
             match starts.iter().find(|(started, _)| started == number) {
                 Some((_, start)) => partition.fetch_from(*start, &self.shared, &self.io),
-                None => partition.is_paused = true,
+                None => partition.set_paused(true),
             }
         }
     }

@@ -11,6 +11,7 @@ use zms_core::consumer::backpressure::Load;
 use super::{
     fetcher::{Chunk, Fetcher},
     lease::Lease,
+    memory::QueueMemory,
     retry_queue::FIRST_RETRY_PARTITION,
     shared::Shared,
 };
@@ -50,7 +51,8 @@ pub(super) struct Partition {
     pub(super) lease: Option<Arc<Lease>>,
     /// For a retry partition, the topic that its records must come from.
     retried_topic: Option<String>,
-    pub(super) is_paused: bool,
+    is_paused: bool,
+    memory: Arc<QueueMemory>,
     /// `None` until the partition has a start offset.
     fetcher: Option<Fetcher>,
     /// The chunk that is partly decoded.
@@ -62,12 +64,13 @@ pub(super) struct Partition {
 }
 
 impl Partition {
-    pub(super) fn new(number: i32, lease: Option<Arc<Lease>>) -> Self {
+    pub(super) fn new(number: i32, lease: Option<Arc<Lease>>, memory: Arc<QueueMemory>) -> Self {
         Self {
             number,
             lease,
             retried_topic: None,
             is_paused: false,
+            memory,
             fetcher: None,
             current: None,
             position: None,
@@ -77,8 +80,15 @@ impl Partition {
 
     pub(super) fn fetch_from(&mut self, start: Start, shared: &Arc<Shared>, io: &IoThread) {
         self.retried_topic = (self.number >= FIRST_RETRY_PARTITION).then(|| shared.topic.clone());
-        let fetcher = Fetcher::start(io, Arc::clone(shared), self.number, self.lease.clone(), start);
+        let memory = Arc::clone(&self.memory);
+        let fetcher = Fetcher::start(io, Arc::clone(shared), self.number, self.lease.clone(), memory, start);
         (self.fetcher, self.current, self.position, self.stopped) = (Some(fetcher), None, None, None);
+        self.set_paused(self.is_paused);
+    }
+
+    pub(super) fn set_paused(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
+        self.memory.set_paused(is_paused || self.stopped.is_some());
     }
 
     pub(super) fn known_log(&self) -> Option<LogRange> {
@@ -111,6 +121,7 @@ impl Partition {
             if let Err(cause) = self.decode(&mut chunk, budget, into) {
                 let at = self.position.unwrap_or(chunk.offsets.start);
                 let reason = format!("cannot decode offset {at} of partition {}: {cause}", self.number);
+                self.memory.set_paused(true);
                 return Err(self
                     .stopped
                     .insert((failure(FailureKind::Undecodable, reason), Instant::now()))
