@@ -175,6 +175,27 @@ impl Records {
         }
     }
 
+    /// Copies some records into a batch with a buffer of its own.
+    pub(crate) fn copy_of(&self, range: Range<usize>) -> Self {
+        let entries = &self.entries[range];
+        let bytes = entries.iter().map(|entry| entry.key.len() + entry.payload.len()).sum();
+        let mut copy = RecordsBuilder::with_capacity(self.partition, Load { messages: entries.len(), bytes });
+        for record in entries.iter().map(|entry| self.record(entry)) {
+            copy.push(record.offset, record.timestamp_ms, record.key, record.payload);
+            for header in record.headers.iter() {
+                copy.header(header.name, header.value);
+            }
+        }
+        copy.build()
+    }
+
+    /// Returns about how much memory the batch takes.
+    pub(crate) fn footprint(&self) -> usize {
+        const PER_HEADER: usize = 48;
+        let headers = self.headers.as_ref().map_or(0, |table| table.size() + table.len() * PER_HEADER);
+        size_of::<Self>() + self.entries.len() * size_of::<Entry>() + self.bytes.len() + headers
+    }
+
     fn record(&self, entry: &Entry) -> Record<'_> {
         Record {
             partition: self.partition,

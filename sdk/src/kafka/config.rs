@@ -19,11 +19,10 @@ use crate::{
 /// The fetch backoff when a queue is full. librdkafka's default of 1 s stalls the partition however fast the queue drains.
 const QUEUE_BACKOFF: (&str, &str) = ("fetch.queue.backoff.ms", "10");
 
-/// The prefetch limits of one partition's queue; one more fetch may be in flight. librdkafka's defaults, 64 MiB and 100,000
-/// records, assume one queue for all partitions. The count matters for small records, because each has about 500 bytes of
-/// overhead. The size also limits a fetch response unless `fetch.max.bytes` is set.
-const QUEUE_LIMITS: [(&str, &str); 2] =
-    [("queued.max.messages.kbytes", "4096"), ("queued.min.messages", "10000")];
+/// The limit of the queue in which a member's records arrive. Each has about 400 bytes of overhead there.
+const QUEUED_MESSAGES: (&str, &str) = ("queued.min.messages", "10000");
+/// The size of that queue in fetches. With less, a busy partition would wait for the poll after each fetch.
+const QUEUED_FETCHES: usize = 3;
 /// How long a broker may hold an empty fetch. Each broker has one fetch in flight, so a fetch for idle partitions delays
 /// the busy ones, whose queues run dry within librdkafka's default of 500 ms.
 const FETCH_WAIT: (&str, &str) = ("fetch.wait.max.ms", "100");
@@ -39,6 +38,7 @@ const RECONNECT: (&str, &str) = ("reconnect.backoff.max.ms", "2000");
 const ASSIGNMENT: (&str, &str) = ("partition.assignment.strategy", "cooperative-sticky");
 
 /// The properties of one client. Not `Debug`, because values may be secrets.
+#[derive(Clone)]
 pub(super) struct ClientSettings {
     cluster: String,
     config: ClientConfig,
@@ -58,10 +58,9 @@ impl ClientSettings {
 
     pub(super) fn consumer(spec: &ConsumerSpec) -> Result<Self, OpenError> {
         let mut settings = Self::new(&spec.cluster);
-        settings.put_all(QUEUE_LIMITS.into_iter().chain([QUEUE_BACKOFF, FETCH_WAIT]));
+        settings.put_all([QUEUED_MESSAGES, QUEUE_BACKOFF, FETCH_WAIT]);
         settings.layer(&spec.cluster, &spec.properties)?;
         settings.default_assignment();
-        settings.fit_fetch_size();
         settings.put("client.id", &spec.client_id);
         settings.put("group.id", spec.group.as_str());
         settings.put("enable.auto.commit", "false");
@@ -71,6 +70,36 @@ impl ClientSettings {
         // default would skip to the end, past unprocessed records.
         settings.put("auto.offset.reset", "earliest");
         Ok(settings)
+    }
+
+    /// Gives a [consumer](Self::consumer) this fetch size, unless its properties have one. Returns the size.
+    pub(super) fn default_fetch_size(&mut self, size: usize) -> usize {
+        let size = self.limit_responses(self.number("fetch.max.bytes").unwrap_or(size));
+        if self.get("queued.max.messages.kbytes").is_none() {
+            let kibibytes = (size.min(64 << 20) * QUEUED_FETCHES).div_ceil(1024).max(1);
+            self.put("queued.max.messages.kbytes", &kibibytes.to_string());
+        }
+        size
+    }
+
+    /// Turns a [consumer](Self::consumer) into its backlog reader. Fetch sizes among its properties are upper
+    /// limits.
+    pub(super) fn for_backlog(mut self, fetch_size: usize, response_size: usize) -> Self {
+        let names = ["fetch.message.max.bytes", "max.partition.fetch.bytes"];
+        let fetch_size = names.iter().filter_map(|name| self.number(name)).fold(fetch_size, usize::min);
+        let response_size = self.number("fetch.max.bytes").map_or(response_size, |it| it.min(response_size));
+        for property in [names[1], "fetch.max.bytes", "group.instance.id"] {
+            self.config.remove(property);
+        }
+        self.put(names[0], &fetch_size.to_string());
+        self.limit_responses(response_size);
+        self.put_all([
+            QUEUE_BACKOFF,
+            ("queued.min.messages", "1"),
+            ("fetch.min.bytes", "1"),
+            ("enable.partition.eof", "true"),
+        ]);
+        self
     }
 
     /// Checks that librdkafka accepts these properties. Skips secret references, which may only resolve later.
@@ -253,8 +282,26 @@ impl ClientSettings {
         }
     }
 
+    /// Sets `fetch.max.bytes` to about `size`, unless it is set. Returns its value.
+    fn limit_responses(&mut self, size: usize) -> usize {
+        if self.get("fetch.max.bytes").is_some() {
+            return size;
+        }
+        let overhead = usize::try_from(FETCH_OVERHEAD).unwrap_or(0);
+        let size =
+            self.number("receive.message.max.bytes").map_or(size, |it| size.min(it.saturating_sub(overhead)));
+        self.put("fetch.max.bytes", &size.to_string());
+        // librdkafka refuses a fetch size below this limit, although it receives larger messages.
+        self.put("message.max.bytes", &size.to_string());
+        size
+    }
+
+    fn number(&self, property: &str) -> Option<usize> {
+        self.get(property)?.parse().ok()
+    }
+
     /// librdkafka refuses a `receive.message.max.bytes` below its own default fetch size, so the default is lowered.
-    fn fit_fetch_size(&mut self) {
+    pub(super) fn fit_fetch_size(&mut self) {
         if self.config.get("fetch.max.bytes").is_some()
             || self.config.get("receive.message.max.bytes").is_none()
         {

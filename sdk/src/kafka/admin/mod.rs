@@ -106,6 +106,12 @@ impl KafkaAdmin {
         })
     }
 
+    /// Returns how many brokers can serve a topic's partitions at once, if the cluster says so in time.
+    pub(super) fn fetch_sources(&self, topic: &TopicName, timeout: Duration) -> Option<usize> {
+        let overview = ffi::topic_overview(self.client(), topic.as_str(), timeout).ok()?;
+        Some(overview.brokers.len().min(overview.partitions.len())).filter(|count| *count > 0)
+    }
+
     /// Opens a consumer, which must pass [`Self::confirm_identity`] before it is used.
     fn open_consumer(
         &self,

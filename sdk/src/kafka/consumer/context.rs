@@ -8,13 +8,16 @@ use std::{
     },
 };
 
+use parking_lot::Mutex;
 use rdkafka::{ClientContext, TopicPartitionList, config::RDKafkaLogLevel};
 
-use super::{control::Control, partition_queues::PartitionQueues, session::Session};
+use super::{
+    backlog_reader::ReaderFactory, control::Control, poll_waker::PollWaker, prefetch::Prefetch,
+    session::Session,
+};
 use crate::{
-    engine::{AssignmentListener, ConsumerControl, ConsumerSpec, Membership, Start},
+    engine::{AssignmentListener, ConsumerSpec, Membership, Start, prefetch_budget::PrefetchAccount},
     kafka::{
-        config::ClientSettings,
         ffi::{self, Consumer, ErrorCode, Rebalance, RebalanceHandler, ThrottleHandler},
         logging::ClientLog,
         metadata::TopicIdLookup,
@@ -26,8 +29,10 @@ use crate::{
 pub(super) struct ConsumerContext {
     pub(super) topic: String,
     listener: Arc<dyn AssignmentListener>,
-    pub(super) log: ClientLog,
-    pub(super) queues: PartitionQueues,
+    pub(super) log: Arc<ClientLog>,
+    pub(super) poll_waker: Arc<PollWaker>,
+    // Only the polling thread locks this, and never while the listener runs. The context must be `Sync`.
+    pub(super) prefetch: Mutex<Prefetch>,
     pub(super) topic_ids: TopicIdLookup,
     /// A rebalance has happened since the last poll.
     pub(super) rebalanced: AtomicBool,
@@ -43,23 +48,26 @@ pub(super) struct ConsumerContext {
 impl ConsumerContext {
     pub(super) fn new(
         spec: &ConsumerSpec,
-        settings: &ClientSettings,
+        readers: ReaderFactory,
+        fetch_size: usize,
         listener: Arc<dyn AssignmentListener>,
     ) -> Self {
         let keeps_membership = spec.properties.iter().any(|(name, value)| {
             name == "group.instance.id" || name == "group.protocol" && value.eq_ignore_ascii_case("consumer")
         });
         let leaves_on_close = spec.membership == Membership::Group && !keeps_membership;
+        let account = PrefetchAccount::new(listener.prefetch_budget());
         Self {
             topic: spec.topic.to_string(),
-            listener,
-            log: ClientLog::new(spec.cluster.name.as_str(), &spec.client_id),
-            queues: PartitionQueues::default(),
+            log: Arc::clone(&readers.log),
+            poll_waker: Arc::clone(&readers.poll_waker),
             topic_ids: TopicIdLookup::default(),
             rebalanced: AtomicBool::new(false),
-            session: Session::new(settings).filter(|_| leaves_on_close).map(Arc::new),
+            session: Session::new(&readers.settings).filter(|_| leaves_on_close).map(Arc::new),
             closing: AtomicBool::new(false),
             leaves_on_close,
+            prefetch: Mutex::new(Prefetch::new(account, readers, fetch_size)),
+            listener,
         }
     }
 
@@ -71,20 +79,18 @@ impl ConsumerContext {
         partitions: &[i32],
     ) {
         let control = Control::new(consumer);
-        // librdkafka keeps a partition paused from one assignment to the next.
-        control.resume(partitions);
-        self.queues.add(consumer.client(), &self.topic, partitions);
+        self.prefetch.lock().add(consumer, partitions);
         // A closing client gets no response to offset requests.
         let is_closing = self.closing.load(Ordering::Relaxed);
         let starts = || if is_closing { Vec::new() } else { self.listener.assigned(&control, partitions) };
         let Some(starts) = self.call_listener(starts) else { return };
         for (partition, start) in &starts {
-            self.queues.set_position(*partition, *start);
+            self.prefetch.lock().set_position(consumer, *partition, *start);
         }
         let unknown =
             partitions.iter().copied().filter(|partition| starts.iter().all(|(known, _)| known != partition));
         let unknown: Vec<i32> = unknown.collect();
-        control.pause_until_seek(&unknown);
+        self.prefetch.lock().stop(consumer, &unknown);
         // Partitions without a start offset get 0 as a placeholder. Without any offset, librdkafka would ask the
         // coordinator and, after an error such as `NOT_COORDINATOR`, never fetch or seek the partition. With the end
         // offset it would ask the leader, and a late response would override our seek.
@@ -99,7 +105,7 @@ impl ConsumerContext {
 
     /// Reports all partitions as lost. librdkafka may revoke them only when a broker responds again.
     pub(super) fn give_up_partitions(&self, consumer: &Consumer<Self>, session: &Session) {
-        let assigned = self.queues.assigned().into_iter().map(|(number, _)| number).collect();
+        let assigned = self.prefetch.lock().assigned();
         self.release(&Control::new(consumer), &session.give_up(assigned), true);
     }
 
@@ -120,14 +126,12 @@ impl ConsumerContext {
         let control = Control::new(consumer);
         let owned = self.session.as_ref().map(|session| session.on_revocation(partitions));
         self.release(&control, owned.as_deref().unwrap_or(partitions), consumer.assignment_lost());
-        // librdkafka would keep them paused in a later assignment.
-        control.resume(partitions);
         let unassigned = if consumer.is_cooperative() {
             consumer.incremental_unassign(revoked)
         } else {
             consumer.unassign()
         };
-        self.queues.remove(partitions);
+        self.prefetch.lock().remove(consumer, partitions);
         unassigned
     }
 

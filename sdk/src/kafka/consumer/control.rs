@@ -1,15 +1,13 @@
 //! Pause, seek, commit and offset lookups, for the polling thread and its rebalance listener.
 
-use std::time::{Duration, Instant};
-
-use rdkafka::Offset;
+use std::time::Duration;
 
 use super::context::ConsumerContext;
 use crate::{
     engine::{CommittedOffset, ConsumerControl, EngineError, FailureKind, LogRange, Start, TopicMetadata},
     kafka::{
         error::{failure, from_code},
-        ffi::{Consumer, ErrorCode, watermarks},
+        ffi::Consumer,
         offsets::{
             commit_result, known_log_ranges, offset_list, offset_of, offsets_for_times, parse_committed,
             partition_list,
@@ -36,33 +34,6 @@ impl<'a> Control<'a> {
         Self { consumer, context, topic: &context.topic }
     }
 
-    /// Parks the partitions that have been paused for long, which discards their prefetched records.
-    pub(super) fn park(&self) {
-        let queues = &self.context.queues;
-        let overdue = queues.park(Instant::now(), |partition| {
-            Some(watermarks(self.consumer.client(), self.topic, partition)?.1)
-        });
-        if !overdue.is_empty() {
-            self.log_failure("pause", self.consumer.pause(&partition_list(self.topic, &overdue)));
-            queues.discard(&overdue);
-        }
-    }
-
-    /// Stops librdkafka from fetching partitions that are about to be assigned, until they are resumed.
-    pub(super) fn pause_until_seek(&self, partitions: &[i32]) {
-        if partitions.is_empty() {
-            return;
-        }
-        self.log_failure("pause", self.consumer.pause(&partition_list(self.topic, partitions)));
-        self.context.queues.mark_parked(partitions);
-    }
-
-    fn log_failure(&self, operation: &str, result: Result<(), ErrorCode>) {
-        if let Err(error) = result {
-            self.context.log.warn(operation, &format!("cannot {operation} partitions: {error}"));
-        }
-    }
-
     /// Prepares a revocation. A queued commit must not be sent after it, where it would overwrite the next owner's
     /// offsets, and the final commit cannot be sent while another is in flight.
     pub(super) fn drain_commits(&self, may_wait: bool) {
@@ -72,35 +43,20 @@ impl<'a> Control<'a> {
 
 impl ConsumerControl for Control<'_> {
     fn pause(&self, partitions: &[i32]) {
-        self.context.queues.pause(partitions);
+        self.context.prefetch.lock().pause(partitions);
     }
 
     fn resume(&self, partitions: &[i32]) {
-        let parked = self.context.queues.resume(partitions);
-        if parked.is_empty() {
-            return;
-        }
-        let seek = || {
-            for (partition, next) in &parked {
-                let Some(next) = next else { continue };
-                let moved = self.consumer.seek(self.topic, *partition, Offset::Offset(*next), Duration::ZERO);
-                self.log_failure("seek", moved);
-            }
-        };
-        // librdkafka's own position may have advanced past an error, which would skip the record at that offset.
-        seek();
-        let partitions: Vec<i32> = parked.iter().map(|(partition, _)| *partition).collect();
-        self.log_failure("resume", self.consumer.resume(&partition_list(self.topic, &partitions)));
-        // Resuming does not wake librdkafka's broker thread, which sleeps for up to a second if it has nothing else to fetch.
-        // A seek to an offset above 0 does.
-        seek();
+        self.context.prefetch.lock().resume(self.consumer, partitions);
+        // The records that arrived during the pause are not reported again.
+        self.context.poll_waker.notify();
     }
 
     fn seek(&self, partition: i32, start: Start, timeout: Duration) -> Result<(), EngineError> {
         self.consumer.seek(self.topic, partition, offset_of(start), timeout).map_err(|code| {
             failure(FailureKind::Other, format!("cannot seek {}/{partition}: {code}", self.topic))
         })?;
-        self.context.queues.set_position(partition, start);
+        self.context.prefetch.lock().set_position(self.consumer, partition, start);
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use crate::{
 };
 
 pub(super) struct FetchError {
-    pub(super) partition: i32,
+    partition: i32,
     pub(super) offset: i64,
     code: ErrorCode,
     text: String,
@@ -44,7 +44,7 @@ impl FetchError {
         failure(FailureKind::Undecodable, reason)
     }
 
-    fn is_undecodable(&self) -> bool {
+    pub(super) fn is_undecodable(&self) -> bool {
         self.offset >= 0
             && matches!(
                 self.code,

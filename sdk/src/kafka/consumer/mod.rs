@@ -1,11 +1,17 @@
 //! The consumer client. All events, including rebalances, are handled on the polling thread.
 
+mod backlog_reader;
+mod cluster_facts;
 mod context;
 mod control;
 mod error_backlog;
 mod fetch_error;
+mod fetched_records;
 mod leave_group;
-mod partition_queues;
+mod member_fetcher;
+mod partition;
+mod poll_waker;
+mod prefetch;
 pub(super) mod probe;
 mod records;
 mod session;
@@ -18,13 +24,16 @@ use std::{
     time::{Duration, Instant},
 };
 
+use zms_core::consumer::prefetch::member_fetch_size;
+
 use self::{
+    backlog_reader::ReaderFactory,
+    cluster_facts::ClusterFacts,
     context::ConsumerContext,
     control::Control,
     error_backlog::ErrorBacklog,
-    fetch_error::FetchError,
     leave_group::leave,
-    partition_queues::PollWaker,
+    poll_waker::PollWaker,
     records::next_records,
     session::{PLACEHOLDER_TOPIC, SessionStep},
     topic_id::TopicIdMonitor,
@@ -35,23 +44,22 @@ use super::{
     connection::ConnectionMonitor,
     error::{fatal, from_client_error, from_code},
     ffi::{self, ClientError, Consumer, WatchedQueue, deadline},
+    logging::ClientLog,
     metadata::topic_info,
-    offsets::{commit_result, offset_list, offset_of, partition_list},
+    offsets::{commit_result, offset_list, partition_list},
     tiered,
     tokens::TokenCache,
 };
 use crate::{
     engine::{
         AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, EngineError, FailureKind,
-        Membership, OpenError, Records, Start, TopicId, controlled::Controlled,
+        Membership, OpenError, Records, TopicId, controlled::Controlled,
     },
     util::thread::spawn_detached,
 };
 
 /// How long a member without partitions waits for metadata, during which it is not polled.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often the queues that have reported no records are read too. Each read takes a lock.
-const READ_ALL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A consumer of one topic.
 pub(super) struct KafkaConsumer {
@@ -61,10 +69,6 @@ pub(super) struct KafkaConsumer {
     native: Native,
     topic: String,
     monitor: Arc<ConnectionMonitor>,
-    /// The partition of the most recently returned records.
-    last_partition: i32,
-    /// When every queue was last marked as ready.
-    all_read_at: Instant,
     /// An error that followed records. The next poll returns it, so that the records are not lost.
     pending_error: Option<EngineError>,
     errors: ErrorBacklog,
@@ -79,18 +83,28 @@ impl KafkaConsumer {
         let mut settings = ClientSettings::consumer(spec)?;
         let monitor = Arc::new(settings.monitor());
         let identity = IdentityCheck::begin(&spec.cluster, &spec.properties, tokens)?;
-        if tiered::needs_longer_wait(spec, identity.as_ref(), tokens) {
+        let cluster = ClusterFacts::read(spec, identity.as_ref(), tokens);
+        if cluster.needs_longer_wait {
             settings.put(tiered::FETCH_WAIT, &tiered::FETCH_WAIT_MS.to_string());
         }
         if let Some(check) = identity {
             check.install(&mut settings, &monitor);
         }
         let topic = spec.topic.to_string();
-        let context = ConsumerContext::new(spec, &settings, listener);
+        let readers = ReaderFactory {
+            settings: settings.clone(),
+            tokens: tokens.clone(),
+            topic: topic.clone(),
+            log: Arc::new(ClientLog::new(spec.cluster.name.as_str(), &spec.client_id)),
+            poll_waker: Arc::default(),
+        };
+        let budget = listener.prefetch_budget().bytes();
+        let fetch_size = settings.default_fetch_size(member_fetch_size(budget, cluster.brokers));
+        let context = ConsumerContext::new(spec, readers, fetch_size, listener);
         if let Some(session) = &context.session {
             settings.intercept(Arc::clone(session) as _);
         }
-        let poll_waker = Arc::clone(&context.queues.poll_waker);
+        let poll_waker = Arc::clone(&context.poll_waker);
         let native: Consumer<ConsumerContext> = settings.open(tokens, context)?;
         let events = WatchedQueue::of_events(native.client(), poll_waker)
             .ok_or_else(|| settings.unusable("the client has no group"))?;
@@ -105,8 +119,6 @@ impl KafkaConsumer {
             native: Native(Some(native)),
             topic,
             monitor,
-            last_partition: -1,
-            all_read_at: Instant::now(),
             pending_error: None,
             errors: ErrorBacklog::default(),
         })
@@ -183,23 +195,21 @@ impl KafkaConsumer {
         cause.map_or(mapped, |(code, text)| fatal(code, &text))
     }
 
-    /// Reports a partition's error. Seeks back if librdkafka has skipped a batch that it could not decode.
-    fn fetch_failed(&self, error: &FetchError) -> EngineError {
-        let failure = error.describe(&self.topic);
-        let start = offset_of(Start::At(error.offset));
-        if error.skips_batch()
-            && let Err(code) = self.native.seek(&self.topic, error.partition, start, Duration::ZERO)
-        {
-            // A new client starts at the committed offset, which is before the batch.
-            return fatal(code, &failure.reason);
-        }
-        failure
+    /// Collects what has been fetched, takes up to `max` records of it, and starts further fetches.
+    fn take_records(&mut self, max: usize, into: &mut Vec<Records>) -> Result<(), EngineError> {
+        let member = &*self.native;
+        let mut prefetch = member.context().prefetch.lock();
+        self.topic_id.update(member, || prefetch.fetch_states(member));
+        prefetch.receive(member, &mut self.topic_id);
+        let taken = prefetch.take(member, &mut self.topic_id, max, into);
+        prefetch.plan(member);
+        taken.map_err(|error| error.describe(&self.topic))
     }
 
-    /// Returns the number of prefetched records of a partition.
+    /// Returns the number of a partition's prefetched records, and whether the member has parked it.
     #[cfg(all(test, feature = "testing"))]
-    pub(super) fn prefetched(&self, partition: i32) -> usize {
-        self.native.context().queues.prefetched(partition)
+    pub(super) fn prefetched(&self, partition: i32) -> (usize, bool) {
+        self.native.context().prefetch.lock().inspect(partition)
     }
 }
 
@@ -218,34 +228,24 @@ impl ConsumerClient for KafkaConsumer {
         }
         let deadline = deadline(timeout);
         self.rejoin_before_expiry()?;
-        self.control().park();
         loop {
             // Records that arrive with a rebalance may predate it, so they are left for the next call.
             if !self.serve_event(into).inspect_err(|_| self.topic_id.interrupt_all())? {
                 // The event queue reports only its first event.
-                self.native.context().queues.poll_waker.notify();
+                self.native.context().poll_waker.notify();
                 return Ok(());
             }
-            let ConsumerContext { queues, topic_ids, .. } = &**self.native.context();
             if !self.continue_rejoin()? {
-                queues.poll_waker.wait(deadline);
+                self.native.context().poll_waker.wait(deadline);
                 return Ok(());
             }
-            self.topic_id.update(self.native.client(), &self.topic, topic_ids, queues);
-            let taken = queues
-                .take(max, &mut self.last_partition, into, |partition| self.topic_id.admit(partition))
-                .map_err(|error| self.fetch_failed(&error));
+            let taken = self.take_records(max, into);
             if !into.is_empty() {
                 self.pending_error = taken.err();
                 return Ok(());
             }
             taken?;
-            if !self.topic_id.is_request_due() && !queues.poll_waker.wait(deadline) {
-                // A queue whose wake-up was missed would otherwise never be read again.
-                if deadline >= self.all_read_at + READ_ALL_INTERVAL {
-                    self.all_read_at = deadline;
-                    queues.mark_all_ready();
-                }
+            if !self.topic_id.is_request_due() && !self.native.context().poll_waker.wait(deadline) {
                 return Ok(());
             }
         }
@@ -253,8 +253,12 @@ impl ConsumerClient for KafkaConsumer {
 
     fn set_waker(&mut self, waker: Waker) -> bool {
         self.native.commits().waker = Some(waker.clone());
-        self.native.context().queues.poll_waker.set_caller(waker);
+        self.native.context().poll_waker.set_caller(waker);
         true
+    }
+
+    fn report_workers(&mut self, queued_bytes: usize, stalled: &[i32]) {
+        self.native.context().prefetch.lock().report_workers(&self.native, queued_bytes, stalled);
     }
 
     fn assign(&mut self, partitions: &[i32]) -> Result<(), EngineError> {
@@ -274,11 +278,12 @@ impl ConsumerClient for KafkaConsumer {
     }
 
     fn known_end(&self, partition: i32) -> Option<i64> {
-        Some(ffi::watermarks(self.native.client(), &self.topic, partition)?.1)
+        Some(self.native.context().prefetch.lock().watermarks(&self.native, partition)?.1)
     }
 
     fn known_start(&self, partition: i32) -> Option<i64> {
-        Some(ffi::watermarks(self.native.client(), &self.topic, partition)?.0).filter(|low| *low >= 0)
+        let (low, _) = self.native.context().prefetch.lock().watermarks(&self.native, partition)?;
+        (low >= 0).then_some(low)
     }
 
     fn known_topic_id(&self) -> Option<TopicId> {
@@ -286,12 +291,7 @@ impl ConsumerClient for KafkaConsumer {
     }
 
     fn fetch_position(&self, partition: i32) -> Option<i64> {
-        // Read before the queue is checked: any record below this log start was queued by an earlier fetch.
-        let (start, end) = (self.known_start(partition), self.known_end(partition)?);
-        if !self.native.context().queues.is_drained(partition) {
-            return None;
-        }
-        ffi::position(self.native.client(), &self.topic, partition).max(start).filter(|offset| *offset <= end)
+        self.native.context().prefetch.lock().position(&self.native, partition)
     }
 
     fn begin_commit(&mut self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {
@@ -339,11 +339,12 @@ impl Drop for Native {
 /// Releases the partition queues and leaves the group, before the client is destroyed.
 fn prepare_close(native: &Consumer<ConsumerContext>) {
     let context = native.context();
-    context.queues.clear();
+    // The reader is destroyed last, so that the group does not wait for that.
+    let _reader = context.prefetch.lock().clear(native);
     context.closing.store(true, Ordering::Relaxed);
     if context.leaves_on_close {
         leave(native);
         // Partitions may have been assigned meanwhile.
-        context.queues.clear();
+        context.prefetch.lock().clear(native);
     }
 }

@@ -77,6 +77,7 @@ fn open(
     latency: &Arc<Latency>,
 ) -> Result<(ClientSettings, Consumer<DefaultClientContext>), OpenError> {
     let mut settings = ClientSettings::consumer(spec)?.without_logs();
+    settings.fit_fetch_size();
     settings.intercept(Arc::clone(latency) as _);
     let consumer: Consumer<_> = settings.open(tokens, DefaultClientContext)?;
     Ok((settings, consumer))

@@ -9,14 +9,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rdkafka::client::ClientContext;
 use zms_core::consumer::commit_metadata::TopicId;
 
-use super::partition_queues::PartitionQueues;
-use crate::kafka::{
-    ffi::{Client, TopicIdRequest, watermarks},
-    metadata::TopicIdLookup,
-};
+use super::{context::ConsumerContext, member_fetcher::Member};
+use crate::kafka::ffi::TopicIdRequest;
 
 const REQUEST_INTERVAL: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -54,14 +50,10 @@ impl TopicIdMonitor {
         self.id
     }
 
-    /// Looks for interruptions, handles a response, and sends a request if one is due.
-    pub(super) fn update(
-        &mut self,
-        client: &Client<impl ClientContext>,
-        topic: &str,
-        lookup: &TopicIdLookup,
-        queues: &PartitionQueues,
-    ) {
+    /// Looks for interruptions, handles a response, and sends a request if one is due. `fetch_states` returns
+    /// each assigned partition, and whether its fetches succeed.
+    pub(super) fn update(&mut self, member: &Member, fetch_states: impl FnOnce() -> Vec<(i32, bool)>) {
+        let ConsumerContext { topic, topic_ids: lookup, poll_waker, .. } = &**member.context();
         if self.is_disabled {
             return;
         }
@@ -70,7 +62,7 @@ impl TopicIdMonitor {
             if self.scanned_at.replace(now).is_some_and(|at| now >= at + MAX_SCAN_GAP) {
                 self.interrupt_all();
             }
-            self.scan(client, topic, queues);
+            self.scan(fetch_states());
         }
         match self.request.as_ref().map(|request| request.response(Duration::ZERO)) {
             Some(None) => return,
@@ -89,7 +81,7 @@ impl TopicIdMonitor {
             None => !self.partitions.is_empty(),
         };
         if is_due {
-            self.request = lookup.send(client, topic, queues.poll_waker.waker(), REQUEST_TIMEOUT).ok();
+            self.request = lookup.send(member.client(), topic, poll_waker.waker(), REQUEST_TIMEOUT).ok();
             self.requested_at = Some(now);
         }
     }
@@ -97,6 +89,13 @@ impl TopicIdMonitor {
     /// Requires a new response before any further record is delivered.
     pub(super) fn interrupt_all(&mut self) {
         for state in self.partitions.values_mut().filter(|state| **state == FetchState::Continuous) {
+            *state = FetchState::Interrupted;
+        }
+    }
+
+    /// Requires a new response before any further record of one partition is delivered.
+    pub(super) fn interrupt(&mut self, partition: i32) {
+        if let Some(state) = self.partitions.get_mut(&partition) {
             *state = FetchState::Interrupted;
         }
     }
@@ -122,9 +121,8 @@ impl TopicIdMonitor {
         !self.is_disabled && self.request.is_none() && self.partitions.values().any(is_new)
     }
 
-    fn scan(&mut self, client: &Client<impl ClientContext>, topic: &str, queues: &PartitionQueues) {
-        let state = |(partition, is_parked): (i32, bool)| {
-            let is_fetching = !is_parked && watermarks(client, topic, partition).is_some();
+    fn scan(&mut self, fetch_states: Vec<(i32, bool)>) {
+        let state = |(partition, is_fetching): (i32, bool)| {
             let state = match self.partitions.get(&partition) {
                 None => is_fetching.then_some(FetchState::Continuous)?,
                 Some(FetchState::Continuous) if !is_fetching => FetchState::Interrupted,
@@ -132,7 +130,7 @@ impl TopicIdMonitor {
             };
             Some((partition, state))
         };
-        self.partitions = queues.assigned().into_iter().filter_map(state).collect();
+        self.partitions = fetch_states.into_iter().filter_map(state).collect();
     }
 
     /// Ends the request and releases the records that were fetched before it was sent.

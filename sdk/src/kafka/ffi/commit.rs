@@ -105,7 +105,7 @@ impl CommitQueue {
         offsets: &TopicPartitionList,
     ) -> Result<(), ErrorCode> {
         let waker = self.waker.as_ref().unwrap_or(Waker::noop());
-        let queue = WatchedQueue::for_responses(client, Arc::new(waker.clone()));
+        let queue = WatchedQueue::new(client, Arc::new(waker.clone()));
         // SAFETY: the client, list and queue are alive, and the call copies the list. Without a callback the response is
         // an event on `queue`, to which the operation holds its own reference.
         succeeded(unsafe {

@@ -101,6 +101,12 @@ impl<C: RebalanceHandler> Consumer<C> {
         }
     }
 
+    /// Takes the errors reported since the last call. Drops any other event, so it is only for a consumer
+    /// that has joined no group and whose partitions have their own queues.
+    pub(crate) fn errors(&self) -> impl Iterator<Item = ClientError> {
+        iter::from_fn(|| self.events.poll(Duration::ZERO)).filter_map(|event| event.serve(&self.client).err())
+    }
+
     fn rebalance(&self, event: &Event) -> Result<(), ErrorCode> {
         let kind = match event.code() {
             ErrorCode::ASSIGN_PARTITIONS => Rebalance::Assign,
@@ -251,11 +257,6 @@ impl Consumer<DefaultClientContext> {
             end
         };
         Ok(Some(read(end)))
-    }
-
-    /// Takes the errors reported since the last call. Only for a consumer without partitions.
-    pub(crate) fn errors(&self) -> impl Iterator<Item = ClientError> {
-        iter::from_fn(|| self.events.poll(Duration::ZERO)).filter_map(|event| event.serve(&self.client).err())
     }
 }
 

@@ -25,7 +25,7 @@ pub(super) struct Descriptions {
 impl Descriptions {
     /// A response calls `waker`.
     pub(super) fn new(client: &Client<impl ClientContext>, waker: Waker) -> Self {
-        let queue = WatchedQueue::for_responses(client, Arc::new(waker));
+        let queue = WatchedQueue::new(client, Arc::new(waker));
         Self {
             replies: Some(Replies { queue, pending: Cell::new(0) }),
             abandoned: client.abandoned().clone(),

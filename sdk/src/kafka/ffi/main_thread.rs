@@ -21,7 +21,7 @@ pub(super) fn with_main_thread_paused<R>(
     act: impl FnOnce() -> R,
 ) -> Result<R, ErrorCode> {
     let pause = Arc::new(Pause::default());
-    let responses = WatchedQueue::for_responses(client, Arc::clone(&pause));
+    let responses = WatchedQueue::new(client, Arc::clone(&pause));
     // Dropped before the queue, which cannot be destroyed while its callback blocks the main thread.
     let _end = ResumeGuard(&pause);
     // The main thread itself fails a request with a zero timeout, at once.

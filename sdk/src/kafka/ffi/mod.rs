@@ -41,6 +41,9 @@
 //!   through an outage. Its own tests check the steps.
 //! - `consumer/leave_group.rs` unsubscribes before a close. Remove it when a close always sends `LeaveGroup`.
 //!   Test: `member_closed_while_joining_does_not_stall_the_group` in the target `servers`.
+//! - `consumer/backlog_reader.rs` and `ffi/fetch_gate.rs` fetch a backlog in turns. Remove them when a running
+//!   client can change its fetch size, and pause a partition without discarding a response. Tests: `prefetch`,
+//!   and `backlog` in the target `servers`.
 //! - `consumer/topic_id.rs` polls the topic id. Remove it when librdkafka reports a recreated topic. Test:
 //!   `a_topic_recreated_under_a_running_consumer_is_read_from_its_beginning` in the target `servers`.
 #![allow(unsafe_code)]
@@ -60,6 +63,7 @@ mod empty_metadata;
 mod enqueue;
 mod event;
 mod fence_acls;
+mod fetch_gate;
 mod group_offsets;
 mod groups;
 mod handle;
@@ -108,6 +112,7 @@ pub(super) use self::{
     delete::delete_topic,
     event::ClientError,
     fence_acls::FenceAcl,
+    fetch_gate::FetchGate,
     group_offsets::{alter_group_offsets, fetch_group_offsets},
     groups::{describe_group, describe_protocol, is_member},
     handle::Client,

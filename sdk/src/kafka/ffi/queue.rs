@@ -51,9 +51,9 @@ impl<W: Wake> WatchedQueue<W> {
         if queue.is_null() {
             return None;
         }
-        // SAFETY: the queue is alive; forwarding it nowhere keeps its messages in it.
-        unsafe { sys::rd_kafka_queue_forward(queue, ptr::null_mut()) };
-        Some(Self::watched(queue, wake))
+        let queue = Self::watched(queue, wake);
+        queue.detach();
+        Some(queue)
     }
 
     /// Returns the consumer's event queue, for watching only. Reading it here would complete rebalances without the
@@ -64,8 +64,8 @@ impl<W: Wake> WatchedQueue<W> {
         (!queue.is_null()).then(|| Self::watched(queue, wake))
     }
 
-    /// Creates a reply queue.
-    pub(super) fn for_responses(client: &Client<impl ClientContext>, wake: Arc<W>) -> Self {
+    /// Creates a queue for responses, or for the messages of other queues.
+    pub(crate) fn new(client: &Client<impl ClientContext>, wake: Arc<W>) -> Self {
         // SAFETY: the client is alive while borrowed.
         Self::watched(unsafe { sys::rd_kafka_queue_new(client.native_ptr()) }, wake)
     }
@@ -85,6 +85,18 @@ impl<W: Wake> WatchedQueue<W> {
     pub(super) fn event(&self, timeout: Duration) -> Option<Event> {
         // The reference to the queue stays with `self`.
         ManuallyDrop::new(Queue(self.queue)).event(timeout)
+    }
+
+    /// Moves the queue's present and future contents to another queue of the same client.
+    pub(crate) fn forward_to(&self, destination: &WatchedQueue<impl Wake>) {
+        // SAFETY: both queues are alive, and librdkafka takes its own reference to the destination.
+        unsafe { sys::rd_kafka_queue_forward(self.queue, destination.queue) }
+    }
+
+    /// Makes the queue keep its future contents.
+    pub(crate) fn detach(&self) {
+        // SAFETY: the queue is alive until `self` is dropped.
+        unsafe { sys::rd_kafka_queue_forward(self.queue, ptr::null_mut()) }
     }
 
     /// Returns the number of queued operations.
@@ -146,9 +158,10 @@ impl Messages {
         self.count
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = MessageRef<'_>> + Clone {
-        // SAFETY: librdkafka filled in this many, and they live until `self` is dropped.
-        self.taken[..self.count].iter().map(|message| unsafe { MessageRef::new(*message) })
+    pub(crate) fn as_slice(&self) -> &[MessageRef<'_>] {
+        // SAFETY: librdkafka filled in this many, and they live until `self` is dropped. A `MessageRef` has
+        // the layout of its pointer.
+        unsafe { std::slice::from_raw_parts(self.taken.as_ptr().cast(), self.count) }
     }
 }
 

@@ -18,6 +18,7 @@ pub(crate) enum Persistence {
 ///
 /// Fields are read through the pointer: a reference would assert that `err` is a valid value of the bindings' enum.
 #[derive(Clone, Copy)]
+#[repr(transparent)]
 pub(crate) struct MessageRef<'a> {
     message: *mut sys::rd_kafka_message_t,
     lives: PhantomData<&'a sys::rd_kafka_message_t>,

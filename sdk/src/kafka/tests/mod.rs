@@ -10,7 +10,7 @@ mod identity;
 mod linger;
 mod migration;
 mod outage;
-mod parking;
+mod prefetch;
 mod rotation;
 mod round_trip;
 mod settings;

@@ -8,7 +8,7 @@ use std::{
 use super::*;
 
 /// Appends a batch of one invalid record with a wrong checksum to partition 0 of `orders`. The mock checks neither.
-fn append_garbage(cluster: &MockCluster, codec: u8) {
+pub(super) fn append_garbage(cluster: &MockCluster, codec: u8) {
     let sized = |bytes: &[u8]| [&u32::try_from(bytes.len()).unwrap().to_be_bytes(), bytes].concat();
     let one = &1_i32.to_be_bytes()[..];
     // Leader epoch, format 2, checksum, attributes, offset delta and timestamps, no producer id, record count.

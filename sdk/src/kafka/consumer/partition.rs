@@ -1,0 +1,74 @@
+//! The state of one assigned partition, whichever client fetches it.
+
+use super::{fetch_error::FetchError, fetched_records::FetchedRecords};
+
+#[derive(Default)]
+pub(super) struct Partition {
+    pub(super) records: FetchedRecords,
+    /// Whether polls leave the partition out. It is still fetched as far as the budget allows.
+    pub(super) is_paused: bool,
+    pub(super) progress: Progress,
+    /// An error that no poll has returned yet.
+    error: Option<FetchError>,
+    /// The watermarks of the backlog reader's last fetch, until the member has received later records.
+    pub(super) reader_log: Option<(i64, i64)>,
+    /// Whether the next records come from a client that would not have noticed a recreated topic.
+    pub(super) needs_topic_id: bool,
+}
+
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Progress {
+    #[default]
+    Fetching,
+    /// The last message was an error, so librdkafka's position may be past records that it has not delivered.
+    Failed,
+    /// No client fetches the partition. It has no start offset, or librdkafka would skip its next batch.
+    Stopped,
+}
+
+impl Partition {
+    pub(super) fn restart(&mut self, next: Option<i64>) {
+        self.records = FetchedRecords::starting_at(next);
+        self.progress = Progress::Fetching;
+        self.error = None;
+    }
+
+    /// Returns the offset from which another client can continue, if one may.
+    pub(super) fn resumable_at(&self) -> Option<i64> {
+        self.records.next_offset().filter(|_| self.progress != Progress::Stopped)
+    }
+
+    pub(super) fn fail(&mut self, mut error: FetchError) {
+        self.progress = Progress::Failed;
+        if error.skips_batch() {
+            self.progress = Progress::Stopped;
+            // Reading may have started inside the batch.
+            match self.records.next_offset() {
+                Some(next) => error.offset = next,
+                None => self.records = FetchedRecords::starting_at(Some(error.offset)),
+            }
+        }
+        self.error = Some(error);
+    }
+
+    /// Ends a stop once all records before it have been polled. Returns whether it did.
+    pub(super) fn retry(&mut self) -> bool {
+        let is_due = self.progress == Progress::Stopped && self.records.is_empty();
+        if is_due {
+            self.progress = Progress::Failed;
+        }
+        is_due
+    }
+
+    /// Drops the records beyond `keep` bytes, and any error that followed them. Returns the bytes freed.
+    pub(super) fn discard(&mut self, keep: usize) -> usize {
+        self.progress = Progress::Fetching;
+        self.error = None;
+        self.records.truncate(keep)
+    }
+
+    /// Returns the error that is due. That of an undecodable batch follows the records before the batch.
+    pub(super) fn take_error(&mut self) -> Option<FetchError> {
+        self.error.take_if(|error| !error.is_undecodable() || self.records.is_empty())
+    }
+}

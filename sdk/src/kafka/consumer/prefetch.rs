@@ -1,0 +1,368 @@
+//! Collects the records of the member and of its backlog reader, and takes the steps that the [`Planner`]
+//! asks for.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use zms_core::consumer::prefetch::{Action, Fetched, Planner};
+
+use super::{
+    backlog_reader::{BacklogReader, ReaderFactory, Turn},
+    fetch_error::FetchError,
+    member_fetcher::{Member, MemberFetcher},
+    partition::{Partition, Progress},
+    topic_id::TopicIdMonitor,
+};
+use crate::{
+    engine::{Records, Start, prefetch_budget::PrefetchAccount},
+    kafka::ffi::{self, ErrorCode, MessageRef, Messages, drop_in_background},
+};
+
+const FORWARDING_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) struct Prefetch {
+    partitions: BTreeMap<i32, Partition>,
+    planner: Planner,
+    account: PrefetchAccount,
+    fetcher: MemberFetcher,
+    readers: ReaderFactory,
+    reader: Option<BacklogReader>,
+    /// The partition of the most recently returned records.
+    last_polled: i32,
+    forwarded_at: Instant,
+}
+
+impl Prefetch {
+    pub(super) fn new(account: PrefetchAccount, readers: ReaderFactory, member_fetch_size: usize) -> Self {
+        Self {
+            partitions: BTreeMap::new(),
+            planner: Planner::new(account.limits(), member_fetch_size),
+            account,
+            fetcher: MemberFetcher::default(),
+            readers,
+            reader: None,
+            last_polled: -1,
+            forwarded_at: Instant::now(),
+        }
+    }
+
+    /// Must be called before the partitions are fetched.
+    pub(super) fn add(&mut self, member: &Member, partitions: &[i32]) {
+        self.remove(member, partitions);
+        self.fetcher.add(member, partitions);
+        for &number in partitions {
+            self.partitions.insert(number, Partition::default());
+            self.planner.handle_start(number, false);
+        }
+    }
+
+    pub(super) fn remove(&mut self, member: &Member, partitions: &[i32]) {
+        self.use_reader(|reader| reader.release(partitions));
+        self.fetcher.remove(member, partitions);
+        for number in partitions {
+            self.partitions.remove(number);
+            self.planner.handle_revoked(*number);
+        }
+    }
+
+    /// Releases all records and queues, none of which may outlive the member. Returns the reader, whose
+    /// destructor blocks.
+    pub(super) fn clear(&mut self, member: &Member) -> Option<BacklogReader> {
+        // Leaving the group can take as long as a rebalance.
+        self.fetcher.park(member, &self.assigned());
+        for number in std::mem::take(&mut self.partitions).into_keys() {
+            self.planner.handle_revoked(number);
+        }
+        self.account.set_used(0);
+        self.fetcher = MemberFetcher::default();
+        self.reader.take()
+    }
+
+    /// Keeps partitions without a start offset from being fetched until they get one, or are resumed.
+    pub(super) fn stop(&mut self, member: &Member, partitions: &[i32]) {
+        self.fetcher.park(member, partitions);
+        self.set_paused(partitions, true);
+        for number in partitions {
+            self.partitions.entry(*number).and_modify(|partition| partition.progress = Progress::Stopped);
+        }
+    }
+
+    /// Records a start offset, or a seek of the member.
+    pub(super) fn set_position(&mut self, member: &Member, number: i32, to: Start) {
+        let Some(partition) = self.partitions.get_mut(&number) else { return };
+        partition.restart(if let Start::At(offset) = to { Some(offset) } else { None });
+        self.planner.handle_start(number, partition.is_paused);
+        self.unpark(member, &[number]);
+    }
+
+    pub(super) fn pause(&mut self, partitions: &[i32]) {
+        self.set_paused(partitions, true);
+    }
+
+    pub(super) fn resume(&mut self, member: &Member, partitions: &[i32]) {
+        self.set_paused(partitions, false);
+        self.retry_stopped(member, partitions);
+    }
+
+    /// See [`ConsumerClient::report_workers`](crate::engine::ConsumerClient::report_workers).
+    pub(super) fn report_workers(&mut self, member: &Member, queued: usize, stalled: &[i32]) {
+        self.planner.handle_workers(queued, stalled);
+        self.act(member);
+    }
+
+    /// Takes over everything that the clients have received.
+    pub(super) fn receive(&mut self, member: &Member, topic_id: &mut TopicIdMonitor) {
+        self.receive_from_member(member, topic_id);
+        for number in self.reader.as_ref().map(BacklogReader::poll).unwrap_or_default() {
+            self.receive_from_reader(number, topic_id);
+            self.act(member);
+        }
+    }
+
+    /// Takes up to `max` records, from each partition in turn. The records before an error are still appended.
+    pub(super) fn take(
+        &mut self,
+        member: &Member,
+        topic_id: &mut TopicIdMonitor,
+        max: usize,
+        into: &mut Vec<Records>,
+    ) -> Result<(), FetchError> {
+        let mut left = max;
+        for range in [self.last_polled.saturating_add(1)..=i32::MAX, i32::MIN..=self.last_polled] {
+            for (&number, partition) in self.partitions.range_mut(range).filter(|it| !it.1.is_paused) {
+                if left == 0 {
+                    return Ok(());
+                }
+                if !partition.records.is_empty() && topic_id.admit(number) {
+                    let before = into.len();
+                    let freed = partition.records.take(&mut left, into);
+                    if into.len() > before {
+                        self.last_polled = number;
+                        self.planner.handle_polled(number, freed);
+                    }
+                }
+                if let Some(error) = partition.take_error() {
+                    self.last_polled = number;
+                    self.retry_stopped(member, &[number]);
+                    return Err(error);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts the fetches for which there is memory.
+    pub(super) fn plan(&mut self, member: &Member) {
+        let now = Instant::now();
+        self.planner.plan(now, self.account.limits());
+        self.act(member);
+        self.account.set_used(self.planner.used());
+        if now >= self.forwarded_at + FORWARDING_INTERVAL {
+            self.forwarded_at = now;
+            self.fetcher.restore_forwarding();
+        }
+    }
+
+    pub(super) fn assigned(&self) -> Vec<i32> {
+        self.partitions.keys().copied().collect()
+    }
+
+    /// Returns each partition, and whether its fetches succeed.
+    pub(super) fn fetch_states(&self, member: &Member) -> Vec<(i32, bool)> {
+        let is_reader_interrupted = self.reader.as_ref().is_some_and(BacklogReader::is_interrupted);
+        let is_fetching = |number| {
+            self.watermarks(member, number).is_some()
+                && !(is_reader_interrupted && self.fetcher.is_parked(number))
+        };
+        self.partitions.keys().map(|number| (*number, is_fetching(*number))).collect()
+    }
+
+    /// Returns the log start offset, or -1, and the high watermark of the last fetch by either client.
+    pub(super) fn watermarks(&self, member: &Member, number: i32) -> Option<(i64, i64)> {
+        let own = member_watermarks(member, number);
+        match self.partitions.get(&number).and_then(|partition| partition.reader_log) {
+            Some(log) if self.fetcher.is_parked(number) => Some(log),
+            Some((start, end)) => own.map(|own| (own.0.max(start), own.1.max(end))),
+            None => own,
+        }
+    }
+
+    /// See [`ConsumerClient::fetch_position`](crate::engine::ConsumerClient::fetch_position).
+    pub(super) fn position(&self, member: &Member, number: i32) -> Option<i64> {
+        let partition = self.partitions.get(&number).filter(|_| !self.fetcher.is_parked(number))?;
+        if partition.is_paused || partition.progress != Progress::Fetching || !partition.records.is_empty() {
+            return None;
+        }
+        // Read before the queue is checked: any record below this log start was queued by an earlier fetch.
+        let (start, end) = member_watermarks(member, number)?;
+        let start = (start >= 0 && self.fetcher.queued() == 0).then_some(start);
+        ffi::position(member.client(), &self.readers.topic, number).max(start).filter(|offset| *offset <= end)
+    }
+
+    /// Returns the number of a partition's records, and whether the member has parked it.
+    #[cfg(all(test, feature = "testing"))]
+    pub(super) fn inspect(&self, number: i32) -> (usize, bool) {
+        (self.partitions.get(&number).map_or(0, |it| it.records.len()), self.fetcher.is_parked(number))
+    }
+
+    fn receive_from_member(&mut self, member: &Member, topic_id: &mut TopicIdMonitor) {
+        let mut all = Fetched::default();
+        let mut last = None;
+        // The records that arrive meanwhile are left for the next poll, so that this one ends.
+        for _ in 0..self.fetcher.queued().div_ceil(Messages::MAX) {
+            let Some(messages) = self.fetcher.take() else { break };
+            let is_same_run = |one: &MessageRef<'_>, next: &MessageRef<'_>| {
+                one.partition() == next.partition() && one.error().or(next.error()).is_none()
+            };
+            for run in messages.as_slice().chunk_by(is_same_run) {
+                all += self.accept(member, run, topic_id);
+                last = Some(run[0].partition());
+            }
+            if self.planner.is_review_due() {
+                self.planner.review(|number| lag(member, &self.partitions, number));
+                self.act(member);
+            }
+        }
+        if let Some(last) = last.filter(|_| all.records > 0) {
+            self.planner.handle_member_fetch(all, lag(member, &self.partitions, last) > Some(0));
+        }
+        // Only a drained queue reports its next message.
+        if self.fetcher.queued() > 0 {
+            self.readers.poll_waker.notify();
+        }
+    }
+
+    /// Stores consecutive records of one partition, or one error.
+    fn accept(&mut self, member: &Member, run: &[MessageRef<'_>], topic_id: &mut TopicIdMonitor) -> Fetched {
+        let number = run[0].partition();
+        // A parked partition continues at its next offset, so dropping its messages loses none.
+        let Some(partition) = self.partitions.get_mut(&number).filter(|_| !self.fetcher.is_parked(number))
+        else {
+            return Fetched::default();
+        };
+        if let Some(error) = FetchError::of(run[0]) {
+            partition.fail(error);
+            if partition.progress == Progress::Stopped {
+                self.fetcher.park(member, &[number]);
+            }
+            return Fetched::default();
+        }
+        if std::mem::take(&mut partition.needs_topic_id) {
+            topic_id.interrupt(number);
+        }
+        partition.progress = Progress::Fetching;
+        partition.reader_log = None;
+        let fetched = partition.records.append(run);
+        self.planner.handle_member_records(number, fetched);
+        fetched
+    }
+
+    fn receive_from_reader(&mut self, number: i32, topic_id: &mut TopicIdMonitor) {
+        let Some((reader, partition)) = self.reader.as_mut().zip(self.partitions.get_mut(&number)) else {
+            return;
+        };
+        let turn = reader.receive(number, &mut partition.records);
+        let fetched = match turn {
+            Turn::Running => return,
+            Turn::Lost => return self.planner.handle_reader_lost(),
+            Turn::Ended(fetched) | Turn::Stopped(fetched) => fetched,
+        };
+        let now = Instant::now();
+        if fetched.records > 0 {
+            if std::mem::take(&mut partition.needs_topic_id) {
+                topic_id.interrupt(number);
+            }
+            partition.reader_log = reader.watermarks(number);
+            let has_more = partition.reader_log.map(|(_, end)| end) > partition.records.next_offset();
+            self.planner.handle_turn(now, number, fetched, has_more);
+        }
+        if matches!(turn, Turn::Stopped(_)) {
+            self.planner.handle_turn(now, number, Fetched::default(), false);
+        }
+    }
+
+    fn act(&mut self, member: &Member) {
+        while let Some(action) = self.planner.poll_action() {
+            match action {
+                Action::Park(partitions) => self.fetcher.park(member, &partitions),
+                Action::Unpark(partitions) => self.unpark(member, &partitions),
+                Action::OpenReader { fetch_size, response_size } => {
+                    tracing::debug!(topic = self.readers.topic, fetch_size, "opening a backlog reader");
+                    match self.readers.open(fetch_size, response_size) {
+                        Ok(reader) => self.reader = Some(reader),
+                        Err(reason) => self.fail_reader(&reason),
+                    }
+                }
+                Action::CloseReader => drop_in_background(self.reader.take()),
+                Action::Fetch(partitions) => self.begin_turns(&partitions),
+                Action::Discard { partition: number, keep } => {
+                    self.use_reader(|reader| reader.release(&[number]));
+                    if let Some(partition) = self.partitions.get_mut(&number) {
+                        self.planner.handle_discarded(number, partition.discard(keep));
+                    }
+                }
+            }
+        }
+    }
+
+    fn begin_turns(&mut self, partitions: &[i32]) {
+        let is_new_reader = !self.reader.as_ref().is_some_and(BacklogReader::has_fetched);
+        let start = |number: &i32| {
+            let partition = self.partitions.get_mut(number)?;
+            partition.needs_topic_id |= is_new_reader;
+            Some((*number, partition.resumable_at()?))
+        };
+        let starts: Vec<_> = partitions.iter().filter_map(start).collect();
+        self.use_reader(|reader| reader.fetch(&starts));
+    }
+
+    fn unpark(&mut self, member: &Member, partitions: &[i32]) {
+        self.use_reader(|reader| reader.release(partitions));
+        for number in partitions.iter().filter(|number| self.fetcher.is_parked(**number)) {
+            self.partitions.entry(*number).and_modify(|partition| partition.needs_topic_id = true);
+        }
+        self.fetcher.unpark(member, partitions, |number| self.partitions.get(&number)?.records.next_offset());
+    }
+
+    /// Lets the member fetch those of the partitions again that have stopped and have no records left.
+    fn retry_stopped(&mut self, member: &Member, partitions: &[i32]) {
+        let restarts = |number: &i32| self.partitions.get_mut(number).is_some_and(Partition::retry);
+        let stopped: Vec<i32> = partitions.iter().copied().filter(restarts).collect();
+        self.unpark(member, &stopped);
+    }
+
+    fn set_paused(&mut self, partitions: &[i32], is_paused: bool) {
+        for &number in partitions {
+            self.partitions.entry(number).and_modify(|partition| partition.is_paused = is_paused);
+            self.planner.handle_paused(number, is_paused);
+        }
+    }
+
+    /// Calls the reader if there is one, and gives it up if the call fails.
+    fn use_reader(&mut self, call: impl FnOnce(&mut BacklogReader) -> Result<(), ErrorCode>) {
+        if let Some(Err(code)) = self.reader.as_mut().map(call) {
+            self.fail_reader(&code.to_string());
+        }
+    }
+
+    fn fail_reader(&mut self, reason: &str) {
+        let text =
+            format!("cannot use a second client for the backlog, so records may be fetched twice: {reason}");
+        self.readers.log.warn("backlog reader", &text);
+        drop_in_background(self.reader.take());
+        self.planner.handle_reader_failed(Instant::now());
+    }
+}
+
+fn member_watermarks(member: &Member, number: i32) -> Option<(i64, i64)> {
+    ffi::watermarks(member.client(), &member.context().topic, number)
+}
+
+/// Returns the number of offsets that the member knows of and has not fetched.
+fn lag(member: &Member, partitions: &BTreeMap<i32, Partition>, number: i32) -> Option<usize> {
+    let next = partitions.get(&number)?.resumable_at()?;
+    let end = member_watermarks(member, number).map_or(next, |(_, end)| end);
+    Some(usize::try_from(end - next).unwrap_or(0))
+}
