@@ -30,7 +30,7 @@ fuzz_target!(|data: &[u8]| {
     let mut rest = &frame.body[..];
     while let Ok((record, after)) = StoredRecord::parse(rest) {
         assert!(after.len() < rest.len() && record.offset >= 0);
-        assert!(record.body().map_or(0, |body| body.len()) <= MAX_INFLATED);
+        assert!(record.body(MAX_INFLATED).map_or(0, |body| body.len()) <= MAX_INFLATED);
         check_properties(record.properties);
         rest = after;
     }

@@ -37,8 +37,14 @@ impl FetchError {
         if !self.is_undecodable() {
             return failure(kind_of(*code), format!("topic {topic}, partition {partition}: {code}: {text}"));
         }
-        let lacks_zstd = *code == ErrorCode::NOT_IMPLEMENTED && text.contains("(codec 0x4)");
-        let hint = if lacks_zstd { "; rebuild with the cargo feature `zstd`" } else { "" };
+        let hint = match (*code, text.contains("(codec 0x4)")) {
+            (ErrorCode::NOT_IMPLEMENTED, true) => "; rebuild with the cargo feature `zstd`",
+            // librdkafka triples its buffer until the batch fits, and reports the limit as corrupt data.
+            (ErrorCode::BAD_COMPRESSION, true) => {
+                "; if the batch is valid, raise `receive.message.max.bytes` to three times its uncompressed size"
+            }
+            _ => "",
+        };
         let reason =
             format!("cannot decode topic {topic}, partition {partition} at offset {offset}: {text}{hint}");
         failure(FailureKind::Undecodable, reason)

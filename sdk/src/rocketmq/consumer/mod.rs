@@ -148,10 +148,9 @@ impl RocketMqConsumer {
 
     fn add_partitions(&self, new: Vec<(i32, Option<Arc<Lease>>)>) {
         let numbers: Vec<i32> = new.iter().map(|(number, _)| *number).collect();
-        self.partitions.borrow_mut().extend(
-            new.into_iter()
-                .map(|(number, lease)| (number, Partition::new(number, lease, self.memory.add_queue()))),
-        );
+        self.partitions.borrow_mut().extend(new.into_iter().map(|(number, lease)| {
+            (number, Partition::new(number, lease, self.memory.add_queue(), self.shared.max_body))
+        }));
         let starts = self.listener.assigned(self, &numbers);
         for (number, partition) in
             self.partitions.borrow_mut().iter_mut().filter(|(it, _)| numbers.contains(it))

@@ -53,6 +53,7 @@ pub(super) struct Partition {
     retried_topic: Option<String>,
     is_paused: bool,
     memory: Arc<QueueMemory>,
+    max_body: usize,
     /// `None` until the partition has a start offset.
     fetcher: Option<Fetcher>,
     /// The chunk that is partly decoded.
@@ -64,13 +65,19 @@ pub(super) struct Partition {
 }
 
 impl Partition {
-    pub(super) fn new(number: i32, lease: Option<Arc<Lease>>, memory: Arc<QueueMemory>) -> Self {
+    pub(super) fn new(
+        number: i32,
+        lease: Option<Arc<Lease>>,
+        memory: Arc<QueueMemory>,
+        max_body: usize,
+    ) -> Self {
         Self {
             number,
             lease,
             retried_topic: None,
             is_paused: false,
             memory,
+            max_body,
             fetcher: None,
             current: None,
             position: None,
@@ -148,7 +155,8 @@ impl Partition {
         let mut decode = || {
             while !chunk.records.is_empty() && !budget.is_spent() {
                 let (record, rest) = StoredRecord::parse(&chunk.records)?;
-                let (attributes, body) = (Attributes::decode(record.properties), record.body()?);
+                let attributes = Attributes::decode(record.properties);
+                let body = record.body(self.max_body)?;
                 self.check_topic(&attributes)?;
                 let size = attributes.key.as_ref().map_or(0, |key| key.len()) + body.len();
                 if batch.as_ref().is_some_and(|batch| !RecordsBuilder::fits(batch.load(), size)) {

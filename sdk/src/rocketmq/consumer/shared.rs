@@ -35,7 +35,7 @@ use crate::{
         group::TopicQueue,
         io_thread::IoThread,
         names,
-        protocol::{code::request, frame::Frame, json},
+        protocol::{code::request, frame::Frame, json, record::MAX_INFLATED},
         route::Route,
     },
 };
@@ -48,6 +48,8 @@ pub(super) struct Shared {
     pub(super) group: String,
     pub(super) retry_topic: String,
     pub(super) member_id: String,
+    /// The largest size of a body after decompression.
+    pub(super) max_body: usize,
     pub(super) signal: Signal,
     pub(super) leases: Mutex<BTreeMap<i32, Arc<Lease>>>,
     pub(super) commit_order: CommitOrder,
@@ -73,6 +75,7 @@ impl Shared {
         let io = IoThread::shared()
             .map_err(|error| settings.invalid(&format!("cannot start a thread: {error}")))?;
         let cluster = Cluster::new(engine, &settings)?;
+        let max_body = (settings.number("receive.message.max.bytes", 0_u32)? as usize).max(MAX_INFLATED);
         let shared = Arc::new_cyclic(|shared: &Weak<Self>| Self {
             cluster: cluster.with_notices(notice_handler(shared.clone())),
             topic_name: spec.topic.clone(),
@@ -80,6 +83,7 @@ impl Shared {
             retry_topic: format!("{}{group}", names::RETRY_PREFIX),
             group,
             member_id: assignor::member_id(&spec.client_id, &spec.topic),
+            max_body,
             signal: Signal::default(),
             leases: Mutex::default(),
             commit_order: CommitOrder::default(),

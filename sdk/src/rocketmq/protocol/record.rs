@@ -82,8 +82,8 @@ impl<'a> StoredRecord<'a> {
         }
     }
 
-    /// Returns the body, decompressed.
-    pub(crate) fn body(&self) -> Result<Cow<'a, [u8]>, Malformed> {
+    /// Returns the body, decompressed to at most `limit` bytes.
+    pub(crate) fn body(&self, limit: usize) -> Result<Cow<'a, [u8]>, Malformed> {
         if self.flags & INNER_BATCH != 0 {
             return Err(Malformed("topics of type BatchCQ are not supported".to_owned()));
         }
@@ -91,20 +91,24 @@ impl<'a> StoredRecord<'a> {
             return Ok(Cow::Borrowed(self.body));
         }
         let inflated = match self.flags >> 8 & 0b111 {
-            0 | 3 => inflate(ZlibDecoder::new(self.body)),
-            1 => inflate(lz4_flex::frame::FrameDecoder::new(self.body)),
-            2 => ruzstd::decoding::StreamingDecoder::new(self.body).map_err(undecodable).and_then(inflate),
+            0 | 3 => inflate(ZlibDecoder::new(self.body), limit),
+            1 => inflate(lz4_flex::frame::FrameDecoder::new(self.body), limit),
+            2 => ruzstd::decoding::StreamingDecoder::new(self.body)
+                .map_err(undecodable)
+                .and_then(|it| inflate(it, limit)),
             codec => Err(Malformed(format!("unknown compression codec {codec}"))),
         };
         inflated.map(Cow::Owned)
     }
 }
 
-fn inflate(decoder: impl Read) -> Result<Vec<u8>, Malformed> {
+fn inflate(decoder: impl Read, limit: usize) -> Result<Vec<u8>, Malformed> {
     let mut body = Vec::new();
-    decoder.take(MAX_INFLATED as u64 + 1).read_to_end(&mut body).map_err(undecodable)?;
-    if body.len() > MAX_INFLATED {
-        return Err(Malformed(format!("the body exceeds {MAX_INFLATED} bytes after decompression")));
+    decoder.take(limit as u64 + 1).read_to_end(&mut body).map_err(undecodable)?;
+    if body.len() > limit {
+        return Err(Malformed(format!(
+            "the body exceeds {limit} bytes after decompression; raise `receive.message.max.bytes`"
+        )));
     }
     Ok(body)
 }
@@ -148,15 +152,15 @@ mod tests {
         let zstd = ruzstd::encoding::compress_to_vec(&text[..], ruzstd::encoding::CompressionLevel::Fastest);
         for (codec, body) in [(0, compress(text)), (3, compress(text)), (1, lz4.finish().unwrap()), (2, zstd)]
         {
-            assert_eq!(&*record(COMPRESSED | codec << 8, &body).body().unwrap(), text);
-            assert!(record(COMPRESSED | codec << 8, b"not compressed").body().is_err());
+            assert_eq!(&*record(COMPRESSED | codec << 8, &body).body(MAX_INFLATED).unwrap(), text);
+            assert!(record(COMPRESSED | codec << 8, b"not compressed").body(MAX_INFLATED).is_err());
         }
     }
 
     #[test]
     fn decompression_is_bounded() {
-        assert_eq!(inflate(std::io::repeat(0).take(MAX_INFLATED as u64)).unwrap().len(), MAX_INFLATED);
-        assert!(inflate(std::io::repeat(0)).unwrap_err().0.contains("exceeds"));
+        assert_eq!(inflate(std::io::repeat(0).take(1000), 1000).unwrap().len(), 1000);
+        assert!(inflate(std::io::repeat(0), 1000).unwrap_err().0.contains("receive.message.max.bytes"));
     }
 
     #[test]
