@@ -1,20 +1,19 @@
 //! Finds the partitions whose prefetched records take memory that other partitions could use.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
 use crate::consumer::{
-    partition::assigned::{AssignedPartitions, PartitionState},
-    worker::pool::Pool,
+    partition::assigned::AssignedPartitions, status::inspection::PauseReason, worker::pool::Pool,
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct StallDetector {
     checked_at: Instant,
-    /// The positions of the paused partitions at the last check, if a worker was idle then.
+    /// The position of each partition at the last check, if a worker was idle then.
     positions: BTreeMap<i32, i64>,
 }
 
@@ -23,8 +22,8 @@ impl StallDetector {
         Self { checked_at: now, positions: BTreeMap::new() }
     }
 
-    /// If a check is due, returns the paused partitions that have not advanced since the last one. While all
-    /// workers are busy, those only wait for their turn, and none is returned.
+    /// If a check is due and a worker is idle, returns the paused partitions that have not advanced since the
+    /// last check. It leaves out those that only wait for their turn on a worker that does advance.
     pub(super) fn poll(&mut self, assigned: &AssignedPartitions, pool: &Pool) -> Vec<i32> {
         let now = Instant::now();
         if now < self.checked_at + CHECK_INTERVAL {
@@ -32,13 +31,24 @@ impl StallDetector {
         }
         self.checked_at = now;
         let before = std::mem::take(&mut self.positions);
-        if pool.has_idle_worker() {
-            let position = |(partition, state): (&i32, &PartitionState)| {
-                let epoch = state.assignment.as_ref().filter(|_| state.paused.is_some())?;
-                Some((*partition, epoch.progress().tracker.position()))
-            };
-            self.positions = assigned.states().iter().filter_map(position).collect();
+        if !pool.has_idle_worker() {
+            return Vec::new();
         }
-        self.positions.iter().filter(|it| before.get(it.0) == Some(it.1)).map(|it| *it.0).collect()
+        self.positions = assigned.positions();
+        let has_advanced = |partition: &i32| before.get(partition) != self.positions.get(partition);
+        let advanced = self.positions.keys().copied().filter(has_advanced);
+        let advancing_workers: BTreeSet<usize> = advanced.filter_map(|it| pool.worker_of(it)).collect();
+        let mut unchanged = Vec::new();
+        for (partition, state) in assigned.states().iter().filter(|it| !has_advanced(it.0)) {
+            if let Some((reason, epoch)) = state.paused.zip(state.assignment.as_ref()) {
+                let is_runnable = matches!(reason, PauseReason::ShareFull | PauseReason::BufferFull)
+                    && epoch.progress().failing.is_none();
+                unchanged.push((*partition, is_runnable));
+            }
+        }
+        unchanged.retain(|(partition, is_runnable)| {
+            !(*is_runnable && pool.worker_of(*partition).is_some_and(|it| advancing_workers.contains(&it)))
+        });
+        unchanged.into_iter().map(|(partition, _)| partition).collect()
     }
 }

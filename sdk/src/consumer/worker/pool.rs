@@ -57,6 +57,7 @@ pub(crate) struct PoolConfig {
 pub(crate) struct Pool {
     pub(super) shared: Arc<PoolState>,
     ordering: Ordering,
+    binds_partitions: bool,
     batch_size: BatchSize,
     key_hasher: RandomState,
     /// Whether a key has one lane for all partitions. In a retry topic, it would otherwise occupy a worker
@@ -91,6 +92,7 @@ impl Pool {
         let pool = Self {
             shared: PoolState::new(runner, processor, queue, lanes, config.batch_size),
             ordering: config.ordering,
+            binds_partitions: config.ordering == Ordering::Partition && !config.work_stealing,
             batch_size: config.batch_size,
             key_hasher: RandomState::new(),
             has_keys_across_partitions: matches!(config.due_rule, Some(DueRule::Retry(..))),
@@ -114,6 +116,11 @@ impl Pool {
     /// Gives each newly assigned partition a worker. `partitions` is the whole assignment.
     pub(crate) fn place(&self, partitions: &[i32]) {
         self.shared.queue.place(&partitions.iter().map(|it| it.unsigned_abs() as usize).collect());
+    }
+
+    /// Returns the worker to which a partition is bound, or `None` if any worker may handle it.
+    pub(crate) fn worker_of(&self, partition: i32) -> Option<usize> {
+        self.binds_partitions.then(|| self.shared.queue.worker_of(partition.unsigned_abs() as usize))
     }
 
     pub(crate) fn has_idle_worker(&self) -> bool {

@@ -208,6 +208,13 @@ impl<T: Homed> RunQueue<T> {
         }
     }
 
+    /// Returns the worker that runs the tasks of a home.
+    #[doc(hidden)]
+    pub fn worker_of(&self, home: usize) -> usize {
+        let state = lock(&self.state);
+        state.placement.worker_of(home, state.workers.max(1))
+    }
+
     /// Returns how many workers have no home although others have several.
     #[doc(hidden)]
     pub fn avoidably_idle(&self) -> usize {
