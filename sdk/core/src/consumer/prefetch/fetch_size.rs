@@ -8,9 +8,9 @@ use std::ops::AddAssign;
 /// The fetch size at which a broker returns one whole batch of one partition for each request.
 pub(super) const SINGLE_BATCH: usize = 1;
 /// The number of batches in a fetch at which the discarded one matters little.
-const WANTED_BATCHES: usize = 8;
+const WANTED_BATCHES: usize = 12;
 /// The reader is replaced when its fetches have fewer batches than this.
-const MIN_BATCHES: usize = 6;
+const MIN_BATCHES: usize = 8;
 const MIN_TURN: usize = 32 << 10;
 /// The memory that librdkafka uses for each record until the SDK has copied it.
 const CLIENT_OVERHEAD: usize = 400;
@@ -103,7 +103,7 @@ impl FetchSizer {
     /// A turn takes half of a partition's share, so that the next one can begin before it is handled. It
     /// takes more to cover enough batches, and much more if handlers finish a long turn quickly.
     fn turn_size(&self, Demand { pool, partitions, is_fast }: Demand) -> usize {
-        let for_batches = self.batch.saturating_mul(WANTED_BATCHES).min(pool / if is_fast { 8 } else { 128 });
+        let for_batches = self.batch.saturating_mul(WANTED_BATCHES).min(pool / if is_fast { 8 } else { 96 });
         let largest = (pool / 2 / (self.record + CLIENT_OVERHEAD)).saturating_mul(self.record);
         let turn = (pool / partitions.max(1) / 2).max(for_batches).min(largest).max(MIN_TURN);
         (turn.saturating_mul(PERCENT) / self.expansion()).clamp(SINGLE_BATCH + 1, max_response(pool))
@@ -150,7 +150,7 @@ mod tests {
         let size = |partitions, is_fast| sizer.choose(Demand { pool: POOL, partitions, is_fast });
         assert_eq!(size(1, false), 4 << 20);
         assert_eq!(size(200, false), SINGLE_BATCH);
-        assert_eq!(size(200, true), 8 * 64_000);
+        assert_eq!(size(200, true), 12 * 64_000);
     }
 
     proptest! {
