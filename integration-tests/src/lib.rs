@@ -1,7 +1,7 @@
 //! The harness for tests on real `ZooKeeper` and Kafka servers.
 //!
 //! - [`services`] starts, kills, pauses and restarts servers, and [`proxy`] breaks connections to them.
-//! - [`shape`] describes a production deployment, for tests and benchmarks.
+//! - [`shape`] describes a production deployment, and [`backlog_group`] works off a backlog on one.
 //! - [`deployment`] registers clusters, topics and groups, and runs producers and members inside the test's process.
 //!   [`multiprocess`] runs them as child processes that can be killed, and [`java`] runs Java clients.
 //! - [`child`] starts any other program, [`kafka`] has plain Kafka clients, and [`wait`] waits for conditions.
@@ -14,6 +14,7 @@
 //! that started them, even if it is killed. Calls that control a server block, with a timeout. In async code, wrap them
 //! in `tokio::task::spawn_blocking`; the handles are cheap to clone.
 
+pub mod backlog_group;
 pub mod captured_log;
 pub mod child;
 pub mod cli;

@@ -51,7 +51,7 @@ impl Resources {
             kafka_clients: names.iter().filter(|name| name.trim() == "rdk:main").count(),
             sockets: files.iter().filter(|target| target.to_string_lossy().starts_with("socket:")).count(),
             descriptors: files.len(),
-            resident: resident(pid)?,
+            resident: memory(pid, "VmRSS:")?,
             cpu_time: cpu_time(pid)?,
         })
     }
@@ -75,9 +75,14 @@ fn open_files(pid: u32) -> Vec<PathBuf> {
     files.filter_map(|file| fs::read_link(file.path()).ok()).collect()
 }
 
-fn resident(pid: u32) -> Option<usize> {
+/// Returns the most resident memory that process `pid` has had, in bytes, if the system reports it.
+pub fn peak_resident(pid: u32) -> Option<usize> {
+    memory(pid, "VmHWM:")
+}
+
+fn memory(pid: u32, field: &str) -> Option<usize> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix(field))?;
     let kib: usize = line.trim_end_matches("kB").trim().parse().ok()?;
     Some(kib * 1024)
 }

@@ -50,9 +50,7 @@ fn process_cpu() -> Duration {
 
 /// Returns this process's peak resident memory, if the system reports it.
 pub(crate) fn peak_memory() -> Option<u64> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
-    Some(line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()? * 1024)
+    zms_integration_tests::resources::peak_resident(std::process::id()).map(|bytes| bytes as u64)
 }
 
 /// Returns how often the live threads with the selected names have slept, if the system reports it.

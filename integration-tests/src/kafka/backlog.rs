@@ -55,6 +55,14 @@ impl Backlog {
         }
     }
 
+    /// Returns a random payload of at least `size` bytes that has this number.
+    pub fn numbered(number: u64, size: usize) -> Vec<u8> {
+        let mut payload = vec![0; size.max(NUMBER.end)];
+        fastrand::Rng::with_seed(number).fill(&mut payload);
+        write!(&mut payload[NUMBER], "{number:012}").unwrap();
+        payload
+    }
+
     /// Returns a message's number within its partition, or `None` if the payload has no number.
     pub fn number_of(payload: &[u8]) -> Option<u64> {
         str::from_utf8(payload.get(NUMBER)?).ok()?.parse().ok()

@@ -4,6 +4,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+#[cfg(target_os = "linux")]
+mod backlog;
 mod campaign;
 mod commands;
 mod conformance;

@@ -1,5 +1,7 @@
 //! Subscriptions on real brokers.
 
+#[cfg(target_os = "linux")]
+mod backlog;
 mod crashes;
 mod group_settings;
 mod handlers;

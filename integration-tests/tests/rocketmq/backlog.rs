@@ -1,0 +1,33 @@
+//! A consumer with default settings works off a backlog that exceeds its memory limit.
+
+use std::time::Duration;
+
+use zms_integration_tests::{backlog_group::MemberProgram, kafka::Backlog, services::RocketMqVersion};
+use zms_sdk::Message;
+
+use crate::site::{Site, prepare, shared};
+
+const QUEUES: u8 = 200;
+
+#[test]
+fn a_wide_backlog_of_small_and_large_records_is_handled_within_the_budget() {
+    prepare();
+    let program = MemberProgram::of_this_test();
+    let site = Site::on(shared(RocketMqVersion::V5_3));
+    let name = format!("{}-wide", site.name);
+    site.create(&name, QUEUES.into());
+    site.operator.done(&["group", "add", &name, "--topic", &name]);
+    // The large records exceed a queue's share, and follow records that give no warning of them.
+    let sizes = [[10_000; 20].as_slice(), &[300_000; 5]].concat();
+    let total = u64::from(QUEUES) * sizes.len() as u64;
+    site.serve(async |zms| {
+        for (number, size) in (0..).zip(sizes) {
+            let payload = Backlog::numbered(number, size);
+            let messages = (0..QUEUES).map(|queue| Message::new(payload.clone()).partition(queue.into()));
+            assert!(zms.send_batch(&name, messages.collect()).await.iter().all(Result::is_ok));
+        }
+        let mut members = program.start(&site.operator.registry, &name, Duration::from_millis(40));
+        members.await_handled(total).await;
+        assert_eq!(members.finish(), total);
+    });
+}
