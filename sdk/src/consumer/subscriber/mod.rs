@@ -196,17 +196,19 @@ impl Subscriber {
 
     /// Sets how many messages may be queued or running, divided evenly among the assigned partitions. Default: 50,000.
     ///
-    /// A partition pauses at two thirds of its share and resumes at one third. librdkafka's prefetch for each partition
-    /// comes on top: `queued.max.messages.kbytes` (4 MiB here) or `queued.min.messages` (10,000), plus one fetch. A
-    /// partition that stays paused for two seconds discards its prefetched messages.
+    /// A partition pauses at two thirds of its share and resumes at one third. Prefetched messages count only
+    /// towards [`max_buffered_bytes`](Self::max_buffered_bytes).
     #[must_use]
     pub fn max_buffered_messages(mut self, messages: usize) -> Self {
         self.options.buffer.messages = messages;
         self
     }
 
-    /// Like [`max_buffered_messages`](Self::max_buffered_messages), in bytes of keys, payloads and headers. One fetch
-    /// can exceed it if messages suddenly get larger. Default: 64 MiB.
+    /// Sets the memory for all messages that the subscription has fetched and not finished, however many
+    /// partitions it has. Default: 64 MiB.
+    ///
+    /// Half is for queued and running messages, counted as keys, payloads and headers. The other half, but at
+    /// least 1 MiB, is for prefetched messages. A batch that is larger than the limit is still read.
     #[must_use]
     pub fn max_buffered_bytes(mut self, bytes: usize) -> Self {
         self.options.buffer.bytes = bytes;
