@@ -48,6 +48,13 @@ impl ReaderFactory {
             fetched_before: BTreeSet::new(),
         })
     }
+
+    /// Logs why the member has to do without a reader.
+    pub(super) fn warn(&self, reason: &str) {
+        let text =
+            format!("cannot use a second client for the backlog, so records may be fetched twice: {reason}");
+        self.log.warn("no backlog reader", &text);
+    }
 }
 
 pub(super) struct BacklogReader {
@@ -94,7 +101,8 @@ impl BacklogReader {
     /// Logs the client's events, and returns the partitions for which something has arrived.
     pub(super) fn poll(&self) -> Vec<i32> {
         for error in self.native.errors() {
-            self.native.context().0.error(&error);
+            let text = format!("the second client, which fetches the backlog, reports: {}", error.text);
+            self.native.context().0.warn("backlog reader", &text);
         }
         self.fetching.iter().copied().filter(|partition| self.queues[partition].len() > 0).collect()
     }

@@ -296,6 +296,7 @@ impl Prefetch {
                     }
                 }
                 Action::CloseReader => drop_in_background(self.reader.take()),
+                Action::ReportSilence => self.readers.warn("the brokers do not respond to it"),
                 Action::Fetch(partitions) => self.begin_turns(&partitions),
                 Action::Discard { partition: number, keep } => {
                     self.use_reader(|reader| reader.release(&[number]));
@@ -348,9 +349,7 @@ impl Prefetch {
     }
 
     fn fail_reader(&mut self, reason: &str) {
-        let text =
-            format!("cannot use a second client for the backlog, so records may be fetched twice: {reason}");
-        self.readers.log.warn("backlog reader", &text);
+        self.readers.warn(reason);
         drop_in_background(self.reader.take());
         self.planner.handle_reader_failed(Instant::now());
     }

@@ -35,6 +35,7 @@ impl Partition {
 #[derive(Debug)]
 pub(super) struct Ledger {
     pub(super) limits: Limits,
+    pub(super) member_fetch_size: usize,
     pub(super) partitions: BTreeMap<i32, Partition>,
     /// The sum over all partitions.
     pub(super) bytes: usize,

@@ -46,6 +46,8 @@ pub enum Action {
     },
     /// Destroy the reader.
     CloseReader,
+    /// Warn that the reader gets no responses, so that the member takes over.
+    ReportSilence,
     /// Let the reader fetch once for each of these partitions.
     Fetch(Vec<i32>),
     /// Drop a parked partition's newest records, and call [`Planner::handle_discarded`].
@@ -67,7 +69,6 @@ pub struct Planner {
     ledger: Ledger,
     turns: Turns,
     pace: Pace,
-    member_fetch_size: usize,
     /// The records that the member has received since the last review.
     unreviewed: Fetched,
     /// The size of the records that have been polled and not handled.
@@ -78,10 +79,14 @@ impl Planner {
     /// Creates a planner without partitions.
     pub fn new(limits: Limits, member_fetch_size: usize) -> Self {
         Self {
-            ledger: Ledger { limits, partitions: BTreeMap::new(), bytes: 0 },
+            ledger: Ledger {
+                limits,
+                member_fetch_size: member_fetch_size.max(1),
+                partitions: BTreeMap::new(),
+                bytes: 0,
+            },
             turns: Turns::default(),
             pace: Pace::default(),
-            member_fetch_size: member_fetch_size.max(1),
             unreviewed: Fetched::default(),
             queued: 0,
         }
@@ -121,7 +126,7 @@ impl Planner {
         }
         self.turns.sizer.observe(fetched);
         if has_more {
-            self.turns.sizer.observe_full(fetched, self.member_fetch_size);
+            self.turns.sizer.observe_full(fetched, self.ledger.member_fetch_size);
             self.pace.observe(fetched.bytes, self.ledger.bytes + self.queued);
         } else {
             self.pace.interrupt();
@@ -217,7 +222,7 @@ impl Planner {
         let on_member = self.ledger.partitions.iter().filter(|it| !self.turns.contains(*it.0));
         let mut lags: Vec<(i32, usize)> = on_member.filter_map(lag_bytes).collect();
         let total_lag = lags.iter().fold(0_usize, |sum, (_, lag)| sum.saturating_add(*lag));
-        let has_backlog = total_lag > self.member_fetch_size.saturating_mul(BACKLOG_FETCHES);
+        let has_backlog = total_lag > self.ledger.member_fetch_size.saturating_mul(BACKLOG_FETCHES);
         let is_short_of_memory = self.ledger.bytes > self.ledger.unshared();
         if is_short_of_memory && self.turns.is_empty() {
             self.pace = Pace::default();
@@ -229,8 +234,8 @@ impl Planner {
             let is_behind = has_backlog && *lag > 0;
             self.ledger.is_full()
                 || (exceeds_share && is_short_of_memory && (state.is_paused || is_behind))
-                || (needs_larger_fetches && *lag > self.member_fetch_size)
-                || (!state.is_in_use() && state.bytes >= self.member_fetch_size)
+                || (needs_larger_fetches && *lag > self.ledger.member_fetch_size)
+                || (!state.is_in_use() && state.bytes >= self.ledger.member_fetch_size)
         });
         for &(partition, lag) in &lags {
             self.turns.enqueue(partition, self.position(partition, lag > 0));

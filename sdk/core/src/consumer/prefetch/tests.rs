@@ -172,6 +172,7 @@ impl Simulation {
                 Action::OpenReader { fetch_size, response_size } => {
                     assert_eq!(self.reader.replace((fetch_size, response_size)), None);
                 }
+                Action::ReportSilence => assert!(self.is_reader_cut_off),
                 Action::CloseReader => {
                     self.reader = None;
                     self.turns.clear();
@@ -248,8 +249,13 @@ fn batches_above_the_budget_are_fetched_one_at_a_time() {
 }
 
 #[test]
-fn the_member_works_off_the_backlog_if_the_reader_cannot_connect() {
-    let mut simulation = Simulation { is_reader_cut_off: true, ..Simulation::new(50, 4000) };
-    simulation.run_until(|_, records| records.handled == 4000);
-    assert!(simulation.peak <= BUDGET + MEMBER_FETCH);
+fn the_member_works_off_the_backlog_if_the_reader_is_cut_off() {
+    for steps_before in [0, 100] {
+        let mut simulation = Simulation::new(50, 4000);
+        (0..steps_before).for_each(|_| simulation.step());
+        simulation.is_reader_cut_off = true;
+        simulation.run_until(|_, records| records.handled == 4000);
+        assert!(simulation.peak <= BUDGET + MEMBER_FETCH);
+        assert!(simulation.steps <= 250_000 / simulation.speed, "{}", simulation.steps);
+    }
 }

@@ -15,7 +15,7 @@ use crate::backoff::Backoff;
 /// A turn fails when the reader has received nothing for this long, or at the latest after [`TURN_TIMEOUT`].
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 const TURN_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long the member fetches every partition after a reader has received nothing at all.
+/// How long the member fetches every partition after a reader has fallen silent.
 const BYPASS: Duration = Duration::from_secs(30);
 /// How long a reader without turns stays open.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -146,7 +146,8 @@ impl Turns {
                 .min(since + TURN_TIMEOUT)
         };
         let failed: Vec<i32> = self.running.iter().filter(|it| has_failed(*it.1)).map(|it| *it.0).collect();
-        if !failed.is_empty() && reader.received_at.is_none() {
+        if !failed.is_empty() && reader.received_at.is_none_or(|at| now >= at + SILENCE_TIMEOUT) {
+            self.actions.push_back(Action::ReportSilence);
             self.bypass_reader(now);
         } else if now >= reader.used_at + IDLE_TIMEOUT {
             self.close_reader();
@@ -195,7 +196,7 @@ impl Turns {
         if next.is_empty() || self.is_bypassed() {
             return self.return_to_member(next);
         }
-        let reader = kept.unwrap_or_else(|| self.open_reader(now, fetch_size, pool));
+        let reader = kept.unwrap_or_else(|| self.open_reader(now, fetch_size, ledger));
         self.reader = Some(Reader { used_at: now, ..reader });
         for partition in &next {
             self.waiting.remove(partition);
@@ -228,10 +229,12 @@ impl Turns {
         line.into_iter().take(count).map(|(_, _, partition)| partition).collect()
     }
 
-    fn open_reader(&mut self, now: Instant, fetch_size: usize, pool: usize) -> Reader {
+    fn open_reader(&mut self, now: Instant, fetch_size: usize, ledger: &Ledger) -> Reader {
         self.close_reader();
         self.replacements = self.replacements.saturating_add(1);
-        self.actions.push_back(Action::OpenReader { fetch_size, response_size: max_response(pool) });
+        // The member's fetch size allows for the number of brokers that can respond at once.
+        let limit = max_response(ledger.pool()).min(ledger.member_fetch_size.saturating_mul(4));
+        self.actions.push_back(Action::OpenReader { fetch_size, response_size: limit.max(fetch_size) });
         let replaceable_at = now + REPLACEMENT_BACKOFF.delay(self.replacements, 0);
         Reader { fetch_size, received_at: None, used_at: now, replaceable_at }
     }
