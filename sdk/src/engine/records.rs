@@ -182,7 +182,7 @@ impl Records {
         let mut copy = RecordsBuilder::with_capacity(self.partition, Load { messages: entries.len(), bytes });
         for record in entries.iter().map(|entry| self.record(entry)) {
             copy.push(record.offset, record.timestamp_ms, record.key, record.payload);
-            for header in record.headers.iter() {
+            for header in record.headers {
                 copy.header(header.name, header.value);
             }
         }

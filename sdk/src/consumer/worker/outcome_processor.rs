@@ -188,7 +188,7 @@ impl OutcomeProcessor {
                         warn,
                         message.delivery(),
                         not_logged,
-                        "handler finished after its partition was revoked; the offset is not committed"
+                        "handler finished after a seek or a revocation; the offset is not committed"
                     );
                 }
             }
