@@ -160,8 +160,8 @@ pub trait ConsumerClient: ConsumerControl + Send {
         false
     }
 
-    /// Tells the client how many bytes of polled records are not handled yet, and which paused partitions have
-    /// `stalled`. The client may discard what it has prefetched for those.
+    /// Tells the client how many bytes of polled records are not handled yet, and which paused partitions
+    /// have `stalled`. The client may discard what it has prefetched for those.
     #[doc(hidden)]
     fn report_workers(&mut self, _queued_bytes: usize, _stalled: &[i32]) {}
 

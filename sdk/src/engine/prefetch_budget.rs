@@ -58,6 +58,7 @@ impl PrefetchAccount {
         Self { budget, used: 0 }
     }
 
+    #[cfg(feature = "rocketmq")]
     pub(crate) fn used(&self) -> usize {
         self.used
     }

@@ -57,8 +57,8 @@ impl MemberFetcher {
         }
     }
 
-    /// librdkafka ends a partition's forwarding in the background when it stops the partition. That can follow
-    /// [`add`](Self::add) if the partition is assigned again at once.
+    /// librdkafka ends a partition's forwarding in the background when it stops the partition. That can
+    /// follow [`add`](Self::add) if the partition is assigned again at once.
     pub(super) fn restore_forwarding(&self) {
         let Some(received) = &self.received else { return };
         for queue in self.queues.values() {
@@ -107,8 +107,8 @@ impl MemberFetcher {
         // librdkafka's own position may be behind the backlog reader's, or past an error.
         seek();
         log_failure(member, "resume", member.resume(&partition_list(topic, &parked)));
-        // Resuming does not wake librdkafka's broker thread, which sleeps for up to a second if it has nothing
-        // else to fetch. A seek to an offset above 0 does.
+        // Resuming does not wake librdkafka's broker thread, which sleeps for up to a second if it has
+        // nothing else to fetch. A seek to an offset above 0 does.
         seek();
     }
 }

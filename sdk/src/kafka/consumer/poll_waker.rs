@@ -6,7 +6,8 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::kafka::ffi::Wake;
 
-/// Reports that a poll has something to do: to the poll that is waiting, and to the caller that is not polling.
+/// Reports that a poll has something to do: to the poll that is waiting, and to the caller that is not
+/// polling.
 #[derive(Default)]
 pub(super) struct PollWaker {
     is_woken: Mutex<bool>,

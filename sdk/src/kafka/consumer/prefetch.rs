@@ -121,7 +121,8 @@ impl Prefetch {
         }
     }
 
-    /// Takes up to `max` records, from each partition in turn. The records before an error are still appended.
+    /// Takes up to `max` records, from each partition in turn. The records before an error are still
+    /// appended.
     pub(super) fn take(
         &mut self,
         member: &Member,

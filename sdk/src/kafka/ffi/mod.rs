@@ -41,9 +41,9 @@
 //!   through an outage. Its own tests check the steps.
 //! - `consumer/leave_group.rs` unsubscribes before a close. Remove it when a close always sends `LeaveGroup`.
 //!   Test: `member_closed_while_joining_does_not_stall_the_group` in the target `servers`.
-//! - `consumer/backlog_reader.rs` and `ffi/fetch_gate.rs` fetch a backlog in turns. Remove them when a running
-//!   client can change its fetch size, and pause a partition without discarding a response. Tests: `prefetch`,
-//!   and `backlog` in the target `servers`.
+//! - `consumer/backlog_reader.rs` and `ffi/fetch_gate.rs` fetch a backlog in turns. Remove them when a
+//!   running client can change its fetch size, and pause a partition without discarding a response. Tests:
+//!   `prefetch`, and `backlog` in the target `servers`.
 //! - `consumer/topic_id.rs` polls the topic id. Remove it when librdkafka reports a recreated topic. Test:
 //!   `a_topic_recreated_under_a_running_consumer_is_read_from_its_beginning` in the target `servers`.
 #![allow(unsafe_code)]

@@ -1,8 +1,8 @@
 //! Divides a consumer's prefetch budget among its queues.
 //!
 //! A queue pulls as many records as its share has room for. Their size is known only from earlier ones, so a
-//! response that does not fit the budget is dropped. That queue then reserves memory for one record at a time,
-//! and so does a queue whose records exceed its share.
+//! response that does not fit the budget is dropped. That queue then reserves memory for one record at a
+//! time, and so does a queue whose records exceed its share.
 
 use std::sync::Arc;
 

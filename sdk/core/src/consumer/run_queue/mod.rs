@@ -43,8 +43,8 @@ const CHUNK: RangeInclusive<usize> = if cfg!(loom) { 2..=2 } else { 1..=32 };
 
 /// A task that may be pinned to one worker.
 pub trait Homed {
-    /// Returns `Some(n)` if only the worker of home `n` may run the task, and `None` if any worker may. That is
-    /// worker `n % workers`, unless the queue has placed the home elsewhere.
+    /// Returns `Some(n)` if only the worker of home `n` may run the task, and `None` if any worker may. That
+    /// is worker `n % workers`, unless the queue has placed the home elsewhere.
     fn home(&self) -> Option<usize>;
 }
 
@@ -199,7 +199,8 @@ impl<T: Homed> RunQueue<T> {
         self.workers.load(Relaxed)
     }
 
-    /// Sets the homes that are in use. A new one goes to a worker with the fewest, and keeps it until a resize.
+    /// Sets the homes that are in use. A new one goes to a worker with the fewest, and keeps it until a
+    /// resize.
     #[doc(hidden)]
     pub fn place(&self, homes: &BTreeSet<usize>) {
         let state = &mut *lock(&self.state);
