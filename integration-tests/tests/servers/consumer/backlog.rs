@@ -95,6 +95,8 @@ fn a_wide_backlog_is_handled_once_while_members_join_and_the_topic_migrates() {
 #[test]
 #[ignore = "slow: ./dev test long"]
 fn compressed_backlogs_of_any_width_are_fetched_once_and_in_turns() {
+    /// The messages in the twelve batches of one turn.
+    const TURN: u64 = 12 * 64;
     let program = MemberProgram::of_this_test();
     let _heavy = HEAVY.blocking_lock();
     for (partitions, messages_each) in [(20, 15_000), (200, 1500), (2000, 150)] {
@@ -102,12 +104,16 @@ fn compressed_backlogs_of_any_width_are_fetched_once_and_in_turns() {
         let backlog = Backlog::new(&shape, messages_each);
         let site = Site::new(&[("a", &shape.cluster().start().unwrap())], &backlog);
         let mut members = site.start(&program, &shape);
-        block_on(members.await_handled(backlog.messages() / 2));
-        // One turn can cover the whole backlog of a partition of the widest topic.
-        assert!(members.partitions_served() >= usize::try_from(partitions).unwrap().min(1000));
+        // The widest topic has less than one turn in each partition, and its empty fetch responses outweigh
+        // so small a backlog. It therefore shows only the memory and the order.
+        let has_several_turns = messages_each > TURN;
+        if has_several_turns {
+            let round = TURN * u64::from(partitions.unsigned_abs());
+            block_on(members.await_handled(round * 3 / 2));
+            assert_eq!(members.partitions_served(), usize::try_from(partitions).unwrap());
+        }
         block_on(members.await_handled(backlog.messages()));
-        if partitions < 2000 {
-            // Otherwise the empty responses for the finished partitions outweigh so small a backlog.
+        if has_several_turns {
             site.assert_fetched_once();
         }
         assert_eq!(members.finish(), backlog.messages());
