@@ -95,11 +95,11 @@ fn a_wide_backlog_is_handled_once_while_members_join_and_the_topic_migrates() {
 #[test]
 #[ignore = "slow: ./dev test long"]
 fn compressed_backlogs_of_any_width_are_fetched_once_and_in_turns() {
-    /// The messages in the twelve batches of one turn.
-    const TURN: u64 = 12 * 64;
+    /// The messages in the longest turn. A reader is kept up to twice the planned twelve batches.
+    const TURN: u64 = 24 * 64;
     let program = MemberProgram::of_this_test();
     let _heavy = HEAVY.blocking_lock();
-    for (partitions, messages_each) in [(20, 15_000), (200, 1500), (2000, 150)] {
+    for (partitions, messages_each) in [(20, 12_000), (200, 2200), (2000, 150)] {
         let shape = Shape { partitions, ..WIDE };
         let backlog = Backlog::new(&shape, messages_each);
         let site = Site::new(&[("a", &shape.cluster().start().unwrap())], &backlog);
@@ -109,7 +109,7 @@ fn compressed_backlogs_of_any_width_are_fetched_once_and_in_turns() {
         let has_several_turns = messages_each > TURN;
         if has_several_turns {
             let round = TURN * u64::from(partitions.unsigned_abs());
-            block_on(members.await_handled(round * 3 / 2));
+            block_on(members.await_handled(round));
             assert_eq!(members.partitions_served(), usize::try_from(partitions).unwrap());
         }
         block_on(members.await_handled(backlog.messages()));
