@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, task::Waker, time::Duration};
 
-use zms_core::consumer::commit_metadata::TopicId;
+use zms_core::consumer::{backpressure::PollSize, commit_metadata::TopicId};
 
 use super::{failure::EngineError, prefetch_budget::PrefetchBudget, records::Records};
 
@@ -148,6 +148,18 @@ pub trait ConsumerClient: ConsumerControl + Send {
     /// Any [`EngineError`] that the client reports. Keep polling unless its kind is
     /// [`FailureKind::Fatal`](super::FailureKind::Fatal) or [`FailureKind::Fenced`](super::FailureKind::Fenced).
     fn poll(&mut self, timeout: Duration, max: usize, into: &mut Vec<Records>) -> Result<(), EngineError>;
+
+    /// Like [`poll`](Self::poll), with a limit for each partition. A client that cannot keep one returns no
+    /// more than that in total.
+    #[doc(hidden)]
+    fn poll_evenly(
+        &mut self,
+        timeout: Duration,
+        size: PollSize,
+        into: &mut Vec<Records>,
+    ) -> Result<(), EngineError> {
+        self.poll(timeout, size.each, into)
+    }
 
     /// Asks the client to call `waker` whenever [`poll`](Self::poll) or [`poll_commit`](Self::poll_commit) may have something
     /// new to do, also because a partition was resumed or a poll has left events unserved. Returns `false` if the client

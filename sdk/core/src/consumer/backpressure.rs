@@ -54,6 +54,15 @@ impl Backpressure {
     }
 }
 
+/// The most messages that one poll may return.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PollSize {
+    /// The limit for one partition.
+    pub each: usize,
+    /// The limit for all partitions together.
+    pub total: usize,
+}
+
 /// Divides a subscription's buffer among its partitions.
 ///
 /// A third of each share is reserved for the batch that arrives before a pause takes effect. The partitions therefore
@@ -106,6 +115,15 @@ impl Watermarks {
         messages.min(bytes / typical_bytes.max(1)).clamp(1, max.max(1))
     }
 
+    /// Allows one [`batch`](Self::batch) for each partition. A poll takes time for every assigned partition,
+    /// so its total stops shrinking with their shares.
+    pub fn poll_size(&self, load: Load, typical_bytes: usize, max: usize) -> PollSize {
+        const FEW_PARTITIONS: usize = 16;
+        let each = self.batch(load, typical_bytes, max);
+        let total = Self::new(self.total, FEW_PARTITIONS).batch(load, typical_bytes, max);
+        PollSize { each, total: total.max(each) }
+    }
+
     /// Returns `true` if `load` is below the total limit.
     pub fn has_room(&self, load: Load) -> bool {
         !load.reaches(self.total)
@@ -122,6 +140,15 @@ mod tests {
 
     fn load(messages: usize, bytes: usize) -> Load {
         Load { messages, bytes }
+    }
+
+    #[test]
+    fn a_poll_of_a_wide_topic_covers_many_partitions_and_fits_the_buffer() {
+        let total = load(48_000, 48_000_000);
+        let size = |partitions, used| Watermarks::new(total, partitions).poll_size(used, 1000, 5000);
+        assert_eq!(size(8, load(0, 0)), PollSize { each: 2000, total: 2000 });
+        assert_eq!(size(2000, load(0, 0)), PollSize { each: 8, total: 1000 });
+        assert_eq!(size(2000, load(47_980, 0)), PollSize { each: 8, total: 20 });
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_core::metadata::name::TopicName;
+use zms_core::{consumer::backpressure::PollSize, metadata::name::TopicName};
 
 use crate::{
     consumer::{
@@ -105,9 +105,18 @@ impl Controlled for ManualAssignConsumer {
 
 impl ConsumerClient for ManualAssignConsumer {
     fn poll(&mut self, timeout: Duration, max: usize, into: &mut Vec<Records>) -> Result<(), EngineError> {
+        self.poll_evenly(timeout, PollSize { each: max, total: max }, into)
+    }
+
+    fn poll_evenly(
+        &mut self,
+        timeout: Duration,
+        size: PollSize,
+        into: &mut Vec<Records>,
+    ) -> Result<(), EngineError> {
         let assigned = self.discover_partitions();
         // Assigned partitions are fetched even if the check failed.
-        self.client.poll(timeout, max, into)?;
+        self.client.poll_evenly(timeout, size, into)?;
         assigned
     }
 

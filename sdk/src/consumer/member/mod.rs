@@ -245,10 +245,10 @@ impl Member {
     fn poll_client(&mut self, timeout: Duration, directive: PollDirective) -> Result<(), EngineError> {
         let load = self.assigned.shared.gauge.load();
         let watermarks = Watermarks::new(self.limits.buffer, self.assigned.states().len());
-        let batch = watermarks.batch(load, self.record_size, self.limits.batch);
+        let size = watermarks.poll_size(load, self.record_size, self.limits.batch);
         self.assigned.hold(directive.hold.or(backpressure::buffer_full(&watermarks, load)));
         self.client.report_workers(load.bytes, &self.stalls.poll(&self.assigned, &self.pool));
-        let polled = self.client.poll(timeout, batch, &mut self.records);
+        let polled = self.client.poll_evenly(timeout, size, &mut self.records);
         if detect_recreated_topic(&self.assigned, self.client.known_topic_id()) {
             // They were fetched at offsets of the deleted topic.
             self.records.clear();

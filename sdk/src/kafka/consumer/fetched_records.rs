@@ -71,13 +71,14 @@ impl FetchedRecords {
     }
 
     /// Moves up to `left` records to `into`, and subtracts their number. Returns the bytes that this frees.
-    pub(super) fn take(&mut self, left: &mut usize, into: &mut Vec<Records>) -> usize {
+    ///
+    /// Splitting a chunk costs a copy, so it is done only if `may_split` and no whole chunk fits.
+    pub(super) fn take(&mut self, left: &mut usize, may_split: bool, into: &mut Vec<Records>) -> usize {
         let mut freed = 0;
         while let Some(chunk) = self.chunks.pop_front() {
             let rest = self.polled..chunk.len();
             if rest.len() > *left {
-                // Only a poll that would otherwise be empty pays for splitting a chunk.
-                if into.is_empty() {
+                if may_split && freed == 0 {
                     self.polled += *left;
                     into.push(chunk.copy_of(rest.start..self.polled));
                 }

@@ -24,7 +24,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_core::consumer::prefetch::member_fetch_size;
+use zms_core::consumer::{backpressure::PollSize, prefetch::member_fetch_size};
 
 use self::{
     backlog_reader::ReaderFactory,
@@ -196,12 +196,12 @@ impl KafkaConsumer {
     }
 
     /// Collects what has been fetched, takes up to `max` records of it, and starts further fetches.
-    fn take_records(&mut self, max: usize, into: &mut Vec<Records>) -> Result<(), EngineError> {
+    fn take_records(&mut self, size: PollSize, into: &mut Vec<Records>) -> Result<(), EngineError> {
         let member = &*self.native;
         let mut prefetch = member.context().prefetch.lock();
         self.topic_id.update(member, || prefetch.fetch_states(member));
         prefetch.receive(member, &mut self.topic_id);
-        let taken = prefetch.take(member, &mut self.topic_id, max, into);
+        let taken = prefetch.take(member, &mut self.topic_id, size, into);
         prefetch.plan(member);
         taken.map_err(|error| error.describe(&self.topic))
     }
@@ -223,6 +223,15 @@ impl Controlled for KafkaConsumer {
 
 impl ConsumerClient for KafkaConsumer {
     fn poll(&mut self, timeout: Duration, max: usize, into: &mut Vec<Records>) -> Result<(), EngineError> {
+        self.poll_evenly(timeout, PollSize { each: max, total: max }, into)
+    }
+
+    fn poll_evenly(
+        &mut self,
+        timeout: Duration,
+        size: PollSize,
+        into: &mut Vec<Records>,
+    ) -> Result<(), EngineError> {
         if let Some(error) = self.pending_error.take() {
             return Err(error);
         }
@@ -239,7 +248,7 @@ impl ConsumerClient for KafkaConsumer {
                 self.native.context().poll_waker.wait(deadline);
                 return Ok(());
             }
-            let taken = self.take_records(max, into);
+            let taken = self.take_records(size, into);
             if !into.is_empty() {
                 self.pending_error = taken.err();
                 return Ok(());

@@ -6,7 +6,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_core::consumer::prefetch::{Action, Fetched, Planner};
+use zms_core::consumer::{
+    backpressure::PollSize,
+    prefetch::{Action, Fetched, Planner},
+};
 
 use super::{
     backlog_reader::{BacklogReader, ReaderFactory, Turn},
@@ -121,16 +124,15 @@ impl Prefetch {
         }
     }
 
-    /// Takes up to `max` records, from each partition in turn. The records before an error are still
-    /// appended.
+    /// Takes records from each partition in turn. The records before an error are still appended.
     pub(super) fn take(
         &mut self,
         member: &Member,
         topic_id: &mut TopicIdMonitor,
-        max: usize,
+        size: PollSize,
         into: &mut Vec<Records>,
     ) -> Result<(), FetchError> {
-        let mut left = max;
+        let mut left = size.total;
         for range in [self.last_polled.saturating_add(1)..=i32::MAX, i32::MIN..=self.last_polled] {
             for (&number, partition) in self.partitions.range_mut(range).filter(|it| !it.1.is_paused) {
                 if left == 0 {
@@ -138,7 +140,11 @@ impl Prefetch {
                 }
                 if !partition.records.is_empty() && topic_id.admit(number) {
                     let before = into.len();
-                    let freed = partition.records.take(&mut left, into);
+                    let mut allowed = left.min(size.each);
+                    let may_split = allowed == size.each;
+                    left -= allowed;
+                    let freed = partition.records.take(&mut allowed, may_split, into);
+                    left += allowed;
                     if into.len() > before {
                         self.last_polled = number;
                         self.planner.handle_polled(number, freed);
