@@ -1,16 +1,12 @@
 //! Looks up the partitions and the id of a topic.
 
-use std::{collections::VecDeque, task::Waker, time::Duration};
+use std::time::Duration;
 
-use parking_lot::Mutex;
 use rdkafka::ClientContext;
 
 use super::{
     error::in_context,
-    ffi::{
-        self, Client, ErrorCode, PartitionMetadata, TopicIdRequest, TopicOverview, deadline, remaining,
-        topic_overview,
-    },
+    ffi::{self, Client, ErrorCode, PartitionMetadata},
 };
 use crate::engine::{EngineError, TopicInfo, TopicMetadata};
 
@@ -43,54 +39,12 @@ fn info(partitions: &[PartitionMetadata]) -> TopicInfo {
     }
 }
 
-/// Sends topic id requests to one broker until a request fails, then to the next.
-#[derive(Default)]
-pub(super) struct TopicIdLookup {
-    /// `None` is the controller: librdkafka finds it after all brokers were replaced, but mock clusters have none.
-    brokers: Mutex<VecDeque<Option<i32>>>,
-}
-
-impl TopicIdLookup {
-    /// Blocks until the cluster has described the topic.
-    pub(super) fn topic_metadata(
-        &self,
-        client: &Client<impl ClientContext>,
-        topic: &str,
-        timeout: Duration,
-    ) -> Result<TopicMetadata, EngineError> {
-        let deadline = deadline(timeout);
-        let failed = |code| in_context(code, &format!("cannot look up the id of topic {topic}"));
-        let TopicOverview { partitions, brokers } = topic_overview(client, topic, timeout).map_err(failed)?;
-        let partitions = info(&partitions).partitions;
-        *self.brokers.lock() = brokers.iter().copied().map(Some).chain([None]).collect();
-        let mut failure = ErrorCode::OPERATION_TIMED_OUT;
-        for _ in brokers {
-            let timeout = remaining(deadline) / 2;
-            match self.send(client, topic, Waker::noop().clone(), timeout).map_err(failed)?.response(timeout)
-            {
-                Some(Ok(id)) => return Ok(TopicMetadata { id, partitions }),
-                Some(Err(code)) => failure = code,
-                None => {}
-            }
-            self.use_next_broker();
-        }
-        Err(failed(failure))
-    }
-
-    pub(super) fn send(
-        &self,
-        client: &Client<impl ClientContext>,
-        topic: &str,
-        waker: Waker,
-        timeout: Duration,
-    ) -> Result<TopicIdRequest, ErrorCode> {
-        let broker = self.brokers.lock().front().copied().flatten();
-        TopicIdRequest::send(client, topic, broker, waker, timeout)
-    }
-
-    pub(super) fn use_next_broker(&self) {
-        let mut brokers = self.brokers.lock();
-        let failed = brokers.pop_front();
-        brokers.extend(failed);
-    }
+/// Returns a topic's id and partition count.
+pub(super) fn topic_metadata(
+    client: &Client<impl ClientContext>,
+    topic: &str,
+    timeout: Duration,
+) -> Result<TopicMetadata, EngineError> {
+    ffi::topic_metadata(client, topic, timeout)
+        .map_err(|code| in_context(code, &format!("cannot look up the id of topic {topic}")))
 }

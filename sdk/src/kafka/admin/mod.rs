@@ -12,6 +12,7 @@ mod propagation;
 mod survey;
 mod throttle;
 mod topic_admin;
+pub(super) mod write_access;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -37,15 +38,16 @@ use self::{
     group_requests::GroupClient,
     latency::Latency,
     throttle::{CreationClient, Throttle},
+    write_access::WriteAccess,
 };
 use super::{
     config::ClientSettings,
     connection::ConnectionMonitor,
     error::{NO_RESPONSE, failure, from_code, in_context, is_coordinator_change, other},
     ffi::{
-        self, AdminClient, Client, ClusterRight, ConfigEntry, Consumer, ErrorCode, PartitionMetadata,
-        Resource, alter_group_offsets, deadline, drop_in_background, fetch_group_offsets, remaining,
-        topic_acls,
+        self, AdminClient, Client, ClusterRight, ConfigEntry, Consumer, ErrorCode, Interceptor,
+        PartitionMetadata, Resource, alter_group_offsets, deadline, drop_in_background, fetch_group_offsets,
+        remaining, topic_acls,
     },
     metadata::describe,
     offsets::{commit_result, log_ranges, offset_list, offsets_for_times, parse_committed},
@@ -73,6 +75,7 @@ pub(super) struct KafkaAdmin {
     /// Opened for the first group request.
     group_client: Mutex<Option<GroupClient>>,
     creations: Mutex<CreationClient>,
+    write_access: WriteAccess,
     throttle: Throttle,
     latency: Arc<Latency>,
     tokens: TokenCache,
@@ -80,7 +83,18 @@ pub(super) struct KafkaAdmin {
 
 impl KafkaAdmin {
     pub(super) fn open(cluster: &ClusterSpec, tokens: &TokenCache) -> Result<Self, OpenError> {
+        Self::open_with(cluster, tokens, None)
+    }
+
+    fn open_with(
+        cluster: &ClusterSpec,
+        tokens: &TokenCache,
+        interceptor: Option<Arc<dyn Interceptor>>,
+    ) -> Result<Self, OpenError> {
         let mut settings = ClientSettings::admin(cluster)?;
+        if let Some(interceptor) = interceptor {
+            settings.intercept(interceptor);
+        }
         // librdkafka remembers each missing topic that a request has named. While it waits for them to appear,
         // it asks for all of them again whenever a request names another topic.
         settings.put("topic.metadata.propagation.max.ms", "0");
@@ -100,6 +114,7 @@ impl KafkaAdmin {
             dry_run: OnceLock::new(),
             group_client: Mutex::default(),
             creations: Mutex::default(),
+            write_access: WriteAccess::default(),
             latency,
             throttle: Throttle::new(cluster.name.as_str(), "zms-admin"),
             tokens: tokens.clone(),

@@ -1,7 +1,7 @@
 //! Waits until every broker knows of a change to a topic. The controller acknowledges a change before the
 //! brokers have applied it, and each of them answers requests from its own copy of the metadata.
 
-use std::{collections::BTreeSet, iter, thread, time::Duration};
+use std::{collections::BTreeSet, thread, time::Duration};
 
 use zms_core::metadata::name::TopicName;
 
@@ -22,8 +22,12 @@ impl KafkaAdmin {
     /// Waits until every broker reports the topic, or until none does.
     pub(super) fn await_existence(&self, topic: &TopicName, exists: bool, timeout: Duration) {
         self.await_brokers(timeout, |broker, left| {
-            let found = ffi::placements(self.client(), broker, iter::once(topic.as_str()), left)?;
-            Ok(found.contains_key(topic.as_str()) == exists)
+            // A metadata request cannot be sent to a chosen broker.
+            let resource = Resource::Topic(topic.as_str());
+            match ffi::describe_configs(self.client(), resource, Some(broker), left)?.response() {
+                Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => Ok(!exists),
+                response => response.map(|_| exists),
+            }
         });
     }
 

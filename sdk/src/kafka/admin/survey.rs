@@ -5,6 +5,8 @@
 
 use std::{
     collections::BTreeSet,
+    sync::Arc,
+    task::Waker,
     time::{Duration, Instant},
 };
 
@@ -18,13 +20,18 @@ use crate::{
     },
     kafka::{
         error::{failure, from_code},
-        ffi::{self, ClusterDescription, ClusterRequests, ErrorCode, deadline, remaining},
+        ffi::{
+            self, BackgroundCalls, ClusterDescription, ClusterRequests, ErrorCode, Placements, deadline,
+            remaining,
+        },
     },
 };
 
 /// A broker is silent if it takes longer than this, and longer than [`SLOWER`] times the fastest one.
 const MIN_PATIENCE: Duration = Duration::from_millis(750);
 const SLOWER: u32 = 3;
+const MIN_REPEAT_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_REQUESTS: usize = 16;
 
 impl KafkaAdmin {
     pub(super) fn survey_brokers(
@@ -63,21 +70,56 @@ impl KafkaAdmin {
         let (first, listed) = self.first_response(requests, deadline)?;
         let round_trip = began.elapsed();
         requests.ask(&listed, remaining(deadline)).map_err(from_code)?;
-        let names = topics.keys().map(AsRef::as_ref);
-        let placements =
-            ffi::placements(self.client(), first, names, remaining(deadline)).map_err(from_code)?;
-        let patience = deadline.min(began + MIN_PATIENCE.max(round_trip * SLOWER));
         let mut responding = BTreeSet::from([first]);
-        while let Some((broker, response)) = requests.next(remaining(patience)) {
-            if listed.contains(&broker) && self.own_brokers(broker, response).is_ok() {
-                responding.insert(broker);
+        let mut have_all_responded = |by: Instant| {
+            while let Some((broker, response)) = requests.next(remaining(by)) {
+                if listed.contains(&broker) && self.own_brokers(broker, response).is_ok() {
+                    responding.insert(broker);
+                }
             }
-        }
+            responding == listed
+        };
+        let interval = MIN_REPEAT_INTERVAL.max(round_trip * 2);
+        let placements = self
+            .placements(topics, deadline, interval, || have_all_responded(Instant::now()))
+            .map_err(from_code)?;
+        have_all_responded(deadline.min(began + MIN_PATIENCE.max(round_trip * SLOWER)));
         let brokers = Brokers { listed, responding };
         let writes = topics.iter().filter_map(|(topic, min_in_sync)| {
             Some((topic.clone(), Writes::of(placements.get(topic.as_str())?, *min_in_sync, &brokers)))
         });
         Ok(Survey { writes: writes.collect(), brokers, round_trip })
+    }
+
+    /// Fetches the partitions of the topics. librdkafka chooses the broker at random, so the request is
+    /// repeated at `interval` while any broker is silent.
+    fn placements(
+        &self,
+        topics: &WatchedTopics,
+        deadline: Instant,
+        interval: Duration,
+        mut have_all_responded: impl FnMut() -> bool,
+    ) -> Result<Placements, ErrorCode> {
+        if topics.is_empty() {
+            return Ok(Placements::new());
+        }
+        let names: Arc<[String]> = topics.keys().map(ToString::to_string).collect();
+        let calls = BackgroundCalls::new(Waker::noop().clone());
+        let mut error = ErrorCode::OPERATION_TIMED_OUT;
+        for number in (1..=MAX_REQUESTS).take_while(|_| Instant::now() < deadline) {
+            let names = Arc::clone(&names);
+            calls.start(self.client(), move |client| ffi::placements(client, &names, remaining(deadline)));
+            let mut result = calls.result(interval.min(remaining(deadline)));
+            if result.is_none() && (number == MAX_REQUESTS || have_all_responded()) {
+                result = calls.result(remaining(deadline));
+            }
+            match result {
+                Some(Ok(Some(placements))) => return Ok(placements),
+                Some(Err(code)) => error = code,
+                Some(Ok(None)) | None => {}
+            }
+        }
+        Err(error)
     }
 
     /// Returns the first broker of this cluster that responds, and the brokers that it lists.

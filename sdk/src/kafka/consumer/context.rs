@@ -20,7 +20,6 @@ use crate::{
     kafka::{
         ffi::{self, Consumer, ErrorCode, Rebalance, RebalanceHandler, ThrottleHandler},
         logging::ClientLog,
-        metadata::TopicIdLookup,
         offsets::offset_of,
     },
 };
@@ -33,7 +32,6 @@ pub(super) struct ConsumerContext {
     pub(super) poll_waker: Arc<PollWaker>,
     // Only the polling thread locks this, and never while the listener runs. The context must be `Sync`.
     pub(super) prefetch: Mutex<Prefetch>,
-    pub(super) topic_ids: TopicIdLookup,
     /// A rebalance has happened since the last poll.
     pub(super) rebalanced: AtomicBool,
     /// `None` for a member whose id librdkafka keeps by itself.
@@ -61,7 +59,6 @@ impl ConsumerContext {
             topic: spec.topic.to_string(),
             log: Arc::clone(&readers.log),
             poll_waker: Arc::clone(&readers.poll_waker),
-            topic_ids: TopicIdLookup::default(),
             rebalanced: AtomicBool::new(false),
             session: Session::new(&readers.settings).filter(|_| leaves_on_close).map(Arc::new),
             closing: AtomicBool::new(false),

@@ -8,6 +8,7 @@ use crate::{
     kafka::{
         error::{failure, from_code},
         ffi::Consumer,
+        metadata::topic_metadata,
         offsets::{
             commit_result, known_log_ranges, offset_list, offset_of, offsets_for_times, parse_committed,
             partition_list,
@@ -82,7 +83,7 @@ impl ConsumerControl for Control<'_> {
     }
 
     fn topic_metadata(&self, timeout: Duration) -> Result<Option<TopicMetadata>, EngineError> {
-        self.context.topic_ids.topic_metadata(self.consumer.client(), self.topic, timeout).map(Some)
+        topic_metadata(self.consumer.client(), self.topic, timeout).map(Some)
     }
 
     fn offsets_for_times(

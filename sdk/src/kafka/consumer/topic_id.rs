@@ -12,7 +12,7 @@ use std::{
 use zms_core::consumer::commit_metadata::TopicId;
 
 use super::{context::ConsumerContext, member_fetcher::Member};
-use crate::kafka::ffi::TopicIdRequest;
+use crate::kafka::ffi::{self, BackgroundCalls};
 
 const REQUEST_INTERVAL: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -23,13 +23,13 @@ const SCAN_INTERVAL: Duration = Duration::from_millis(50);
 /// After this long without a scan, a failed fetch may have gone unnoticed.
 const MAX_SCAN_GAP: Duration = Duration::from_millis(400);
 
-/// Keeps the topic id current without blocking the poll loop. Must be dropped before its client.
+/// Keeps the topic id current without blocking the poll loop.
 #[derive(Default)]
 pub(super) struct TopicIdMonitor {
     id: Option<TopicId>,
     /// The broker has no topic ids.
     is_disabled: bool,
-    request: Option<TopicIdRequest>,
+    request: Option<BackgroundCalls<Option<TopicId>>>,
     requested_at: Option<Instant>,
     scanned_at: Option<Instant>,
     /// The assigned partitions that have been fetched at least once.
@@ -53,7 +53,7 @@ impl TopicIdMonitor {
     /// Looks for interruptions, handles a response, and sends a request if one is due. `fetch_states` returns
     /// each assigned partition, and whether its fetches succeed.
     pub(super) fn update(&mut self, member: &Member, fetch_states: impl FnOnce() -> Vec<(i32, bool)>) {
-        let ConsumerContext { topic, topic_ids: lookup, poll_waker, .. } = &**member.context();
+        let ConsumerContext { topic, poll_waker, .. } = &**member.context();
         if self.is_disabled {
             return;
         }
@@ -64,16 +64,13 @@ impl TopicIdMonitor {
             }
             self.scan(fetch_states());
         }
-        match self.request.as_ref().map(|request| request.response(Duration::ZERO)) {
+        match self.request.as_ref().map(|request| request.result(Duration::ZERO)) {
             Some(None) => return,
             Some(Some(Ok(id))) => {
                 (self.id, self.is_disabled) = (id, id.is_none());
                 self.release();
             }
-            Some(Some(Err(_))) => {
-                lookup.use_next_broker();
-                self.release();
-            }
+            Some(Some(Err(_))) => self.release(),
             None => {}
         }
         let is_due = match self.requested_at {
@@ -81,7 +78,11 @@ impl TopicIdMonitor {
             None => !self.partitions.is_empty(),
         };
         if is_due {
-            self.request = lookup.send(member.client(), topic, poll_waker.waker(), REQUEST_TIMEOUT).ok();
+            let topic = topic.clone();
+            let request = self.request.insert(BackgroundCalls::new(poll_waker.waker()));
+            request.start(member.client(), move |client| {
+                Ok(ffi::topic_metadata(client, &topic, REQUEST_TIMEOUT)?.id)
+            });
             self.requested_at = Some(now);
         }
     }

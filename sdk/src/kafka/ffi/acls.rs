@@ -120,7 +120,6 @@ impl ClusterRight {
         let client = admin.client();
         let queue = Queue::new(client);
         let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER, timeout);
-        options.include_authorized_operations();
         // SAFETY: the queue is alive, and belongs to this client.
         unsafe { admin.empty_metadata.describe_cluster(client, &options, queue.0, timeout) };
         let event = queue.response(timeout)?;

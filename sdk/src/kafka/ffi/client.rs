@@ -16,6 +16,7 @@ use super::{
     event::ClientError,
     handle::Client,
     interceptor::{Interceptor, install},
+    log::Log,
     raw::text,
     request::Queue,
     sys,
@@ -46,7 +47,7 @@ impl AdminClient {
 
     /// Takes the errors reported since the last call.
     pub(crate) fn errors(&self) -> impl Iterator<Item = ClientError> {
-        iter::from_fn(|| self.events.poll(Duration::ZERO)).filter_map(|event| event.serve(&self.client).err())
+        iter::from_fn(|| self.events.poll(Duration::ZERO)).filter_map(|event| event.client_error())
     }
 }
 
@@ -78,7 +79,7 @@ pub(super) fn create<C: ThrottleHandler>(
         // SAFETY: the context is a `C`.
         unsafe { throttle::report_to::<C>(&native) };
     }
-    Client::new(native, config.log_level, kind, context).inspect(token::start_refresh)
+    Client::new(native, Log::new(config.log_level, interceptors), kind, context).inspect(token::start_refresh)
 }
 
 /// Returns the configuration that [`create`] uses.

@@ -89,6 +89,7 @@ impl<C: RebalanceHandler> Consumer<C> {
         timeout: Duration,
         read: impl FnOnce(MessageRef<'_>) -> T,
     ) -> Option<Result<T, ClientError>> {
+        self.client.serve_log();
         let event = self.events.poll(timeout)?;
         match event.kind() {
             sys::RD_KAFKA_EVENT_FETCH => {
@@ -97,14 +98,15 @@ impl<C: RebalanceHandler> Consumer<C> {
                 Some(message.error().map_or_else(|| Ok(read(message)), |code| Err(code.into())))
             }
             sys::RD_KAFKA_EVENT_REBALANCE => self.rebalance(&event).err().map(|code| Err(code.into())),
-            _ => event.serve(&self.client).err().map(Err),
+            _ => event.client_error().map(Err),
         }
     }
 
     /// Takes the errors reported since the last call. Drops any other event, so it is only for a consumer
     /// that has joined no group and whose partitions have their own queues.
     pub(crate) fn errors(&self) -> impl Iterator<Item = ClientError> {
-        iter::from_fn(|| self.events.poll(Duration::ZERO)).filter_map(|event| event.serve(&self.client).err())
+        self.client.serve_log();
+        iter::from_fn(|| self.events.poll(Duration::ZERO)).filter_map(|event| event.client_error())
     }
 
     fn rebalance(&self, event: &Event) -> Result<(), ErrorCode> {
@@ -244,7 +246,7 @@ impl Consumer<DefaultClientContext> {
                 .map_or_else(|| Ok(Some(read(Fetched::Record(message)))), |code| Err(code.into()));
         }
         if event.code() != ErrorCode::PARTITION_EOF {
-            return event.serve(&self.client).map(|()| None);
+            return event.client_error().map_or(Ok(None), Err);
         }
         // SAFETY: the event is alive. The entry is null or ours, and is destroyed once.
         let end = unsafe {

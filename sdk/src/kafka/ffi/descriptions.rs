@@ -1,9 +1,9 @@
-//! Keeps a client alive until its `DescribeTopics` and `DescribeCluster` requests have ended.
+//! Keeps a client alive until its `DescribeCluster` requests have ended.
 //!
 //! librdkafka 2.16 dereferences a null pointer if a client is destroyed just as its main thread begins to
 //! parse such a response. Every request ends by its timeout at the latest.
 
-use std::{cell::Cell, sync::Arc, task::Waker, time::Duration};
+use std::{cell::Cell, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use rdkafka::client::ClientContext;
@@ -11,7 +11,7 @@ use rdkafka::client::ClientContext;
 use super::{
     event::Event,
     handle::Client,
-    queue::WatchedQueue,
+    request::Queue,
     sys,
     timeout::{deadline, remaining},
 };
@@ -23,9 +23,8 @@ pub(super) struct Descriptions {
 }
 
 impl Descriptions {
-    /// A response calls `waker`.
-    pub(super) fn new(client: &Client<impl ClientContext>, waker: Waker) -> Self {
-        let queue = WatchedQueue::new(client, Arc::new(waker));
+    pub(super) fn new(client: &Client<impl ClientContext>) -> Self {
+        let queue = Queue::new(client);
         Self {
             replies: Some(Replies { queue, pending: Cell::new(0) }),
             abandoned: client.abandoned().clone(),
@@ -36,7 +35,7 @@ impl Descriptions {
     pub(super) fn queue_for_request(&self) -> *mut sys::rd_kafka_queue_t {
         let replies = self.replies.as_ref().expect("taken only on drop");
         replies.pending.set(replies.pending.get() + 1);
-        replies.queue.native_ptr()
+        replies.queue.0
     }
 
     pub(super) fn has_pending(&self) -> bool {
@@ -60,7 +59,7 @@ impl Drop for Descriptions {
 }
 
 struct Replies {
-    queue: WatchedQueue<Waker>,
+    queue: Queue,
     pending: Cell<usize>,
 }
 
@@ -96,7 +95,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        kafka::ffi::{AdminClient, Open, TopicIdRequest, base_config},
+        kafka::ffi::{AdminClient, ClusterRequests, Open, base_config},
         testing::MockCluster,
     };
 
@@ -112,8 +111,7 @@ mod tests {
         config.set("bootstrap.servers", cluster.bootstrap());
         let admin = AdminClient::open(&config, &[], DefaultClientContext).unwrap();
         let context = Arc::downgrade(admin.client().context());
-        let waker = Waker::noop().clone();
-        drop(TopicIdRequest::send(admin.client(), "orders", Some(1), waker, 2 * TIMEOUT).unwrap());
+        ClusterRequests::new(&admin).ask(&[1].into(), 2 * TIMEOUT).unwrap();
         drop(admin);
         assert!(context.upgrade().is_some());
 

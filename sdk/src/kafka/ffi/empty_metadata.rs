@@ -39,7 +39,7 @@ struct State {
 }
 
 impl EmptyMetadata {
-    /// Sends the request, whose `options` have this `timeout`.
+    /// Sends the request, whose `options` have this `timeout`. It always asks for the client's rights.
     ///
     /// # Safety
     /// `queue` must be a live queue of `client`.
@@ -50,6 +50,8 @@ impl EmptyMetadata {
         queue: *mut sys::rd_kafka_queue_t,
         timeout: Duration,
     ) {
+        // This selects a version without a top-level error, on which librdkafka would abort too.
+        options.include_authorized_operations();
         let id_length = cluster_id(client, Duration::ZERO).map_or(USUAL_ID_LENGTH, |id| id.len());
         // librdkafka's timeout starts within the call. The lock makes a response wait for the new deadline.
         let mut state = self.state.lock();

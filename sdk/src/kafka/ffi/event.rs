@@ -1,12 +1,7 @@
 //! Events taken from a librdkafka queue.
 
-use std::ptr;
-
-use rdkafka::{client::ClientContext, config::RDKafkaLogLevel};
-
 use super::{
     code::ErrorCode,
-    handle::Client,
     raw::{succeeded, text},
     sys,
 };
@@ -56,33 +51,14 @@ impl Event {
         (!message.is_null()).then_some(message.cast_mut())
     }
 
-    /// Handles the events that all clients get: passes log lines to the context, and returns errors.
-    pub(super) fn serve<C: ClientContext>(&self, client: &Client<C>) -> Result<(), ClientError> {
-        match self.kind() {
-            sys::RD_KAFKA_EVENT_LOG => self.log(client.context().as_ref()),
-            sys::RD_KAFKA_EVENT_ERROR if self.code() != ErrorCode::NO_ERROR => {
-                // SAFETY: this is a live error event, and its text lives as long.
-                let (text, fatal) = unsafe {
-                    (
-                        text(sys::rd_kafka_event_error_string(self.0)),
-                        sys::rd_kafka_event_error_is_fatal(self.0),
-                    )
-                };
-                return Err(ClientError { code: self.code(), text, is_fatal: fatal != 0 });
-            }
-            _ => {}
-        }
-        Ok(())
-    }
-
-    fn log(&self, context: &impl ClientContext) {
-        let (mut facility, mut line, mut level) = (ptr::null(), ptr::null(), 0);
-        // SAFETY: the event is alive, and on success both strings belong to it.
-        unsafe {
-            if sys::rd_kafka_event_log(self.0, &raw mut facility, &raw mut line, &raw mut level) == 0 {
-                context.log(log_level(level), text(facility).trim(), text(line).trim());
-            }
-        }
+    /// Returns the error of an error event.
+    pub(super) fn client_error(&self) -> Option<ClientError> {
+        let code = self.code();
+        // SAFETY: this is a live error event, and its text lives as long.
+        (self.kind() == sys::RD_KAFKA_EVENT_ERROR && code != ErrorCode::NO_ERROR).then(|| unsafe {
+            let text = text(sys::rd_kafka_event_error_string(self.0));
+            ClientError { code, text, is_fatal: sys::rd_kafka_event_error_is_fatal(self.0) != 0 }
+        })
     }
 }
 
@@ -90,18 +66,5 @@ impl Drop for Event {
     fn drop(&mut self) {
         // SAFETY: taken from a queue, and destroyed once.
         unsafe { sys::rd_kafka_event_destroy(self.0) }
-    }
-}
-
-fn log_level(level: i32) -> RDKafkaLogLevel {
-    match level {
-        0 => RDKafkaLogLevel::Emerg,
-        1 => RDKafkaLogLevel::Alert,
-        2 => RDKafkaLogLevel::Critical,
-        3 => RDKafkaLogLevel::Error,
-        4 => RDKafkaLogLevel::Warning,
-        5 => RDKafkaLogLevel::Notice,
-        6 => RDKafkaLogLevel::Info,
-        _ => RDKafkaLogLevel::Debug,
     }
 }

@@ -30,6 +30,9 @@ pub(crate) trait Interceptor: Send + Sync {
     /// A broker has responded. The client has not read the response yet, which may hold an error.
     fn on_response(&self, _response: &Response<'_>) {}
 
+    /// The client has logged a debug line, on any of its threads and possibly under its locks.
+    fn on_debug(&self, _facility: &str, _text: &str) {}
+
     /// The client is about to join its brokers' threads. This call runs on its main thread.
     fn on_destroy(&self) {}
 }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use rdkafka::client::ClientContext;
+use zms_core::migration::failover::Placement;
 
 use super::{
     code::ErrorCode,
@@ -14,9 +15,12 @@ use super::{
     raw::{pointers, succeeded, text},
     sys,
     timeout::milliseconds,
-    topic_handles::topic_handle,
+    topic_handles::{Handle, topic_handle},
 };
-use crate::engine::topic_admin::{Footprint, TopicSize};
+use crate::engine::{
+    TopicMetadata,
+    topic_admin::{Footprint, TopicSize},
+};
 
 /// A partition in a metadata response.
 #[derive(Clone)]
@@ -35,6 +39,47 @@ pub(crate) fn topic_partitions(
     timeout: Duration,
 ) -> Result<Vec<PartitionMetadata>, ErrorCode> {
     partitions(&Metadata::fetch(client, Some(topic), timeout)?, topic)
+}
+
+/// Fetches a topic's partition count, and its id unless the brokers are older than Kafka 2.8.
+pub(crate) fn topic_metadata(
+    client: &Client<impl ClientContext>,
+    topic: &str,
+    timeout: Duration,
+) -> Result<TopicMetadata, ErrorCode> {
+    let partitions = i32::try_from(topic_partitions(client, topic, timeout)?.len()).unwrap_or(i32::MAX);
+    Ok(TopicMetadata { id: client.log.topic_ids.get(topic), partitions })
+}
+
+/// The partitions of each topic.
+pub(crate) type Placements = BTreeMap<String, Vec<Placement>>;
+
+/// Fetches the partitions of `topics`, of which there must be one, and of those that earlier requests have
+/// named. A topic with an error is left out. Returns `None` if the broker that responds is fenced.
+pub(crate) fn placements(
+    client: &Client,
+    topics: &[String],
+    timeout: Duration,
+) -> Result<Option<Placements>, ErrorCode> {
+    assert!(!topics.is_empty(), "without a handle, librdkafka lets the brokers create missing topics");
+    let _handles = topics.iter().map(|topic| topic_handle(client, topic)).collect::<Result<Vec<_>, _>>()?;
+    let metadata = Metadata::request(client, false, None, timeout)?;
+    // SAFETY: the arrays have the stated lengths and live as long as the response. No `err` field is read as
+    // an enum.
+    Ok(unsafe {
+        let ids = |first: *mut i32, count| pointers(first, count).map(|id| *id).collect();
+        let described = pointers((*metadata.0).topics, (*metadata.0).topic_cnt)
+            .filter(|topic| ErrorCode::read(&raw const (**topic).err) == ErrorCode::NO_ERROR);
+        let placements = described.map(|topic| {
+            let partitions = pointers((*topic).partitions, (*topic).partition_cnt).map(|it| Placement {
+                leader: Some((*it).leader).filter(|id| *id >= 0),
+                replicas: ids((*it).replicas, (*it).replica_cnt),
+                in_sync: ids((*it).isrs, (*it).isr_cnt),
+            });
+            (text((*topic).topic), partitions.collect())
+        });
+        brokers(&metadata).contains(&(*metadata.0).orig_broker_id).then(|| placements.collect())
+    })
 }
 
 /// A topic's partitions and the brokers that can describe it.
@@ -183,13 +228,23 @@ impl Metadata {
         timeout: Duration,
     ) -> Result<Self, ErrorCode> {
         let topic = topic.map(|topic| topic_handle(client, topic)).transpose()?;
-        let only = topic.as_ref().map_or(ptr::null_mut(), |topic| topic.0);
+        Self::request(client, topic.is_none(), topic.as_ref(), timeout)
+    }
+
+    /// Without `all` or a `topic`, requests the topics that the client knows.
+    fn request(
+        client: &Client<impl ClientContext>,
+        all: bool,
+        topic: Option<&Handle>,
+        timeout: Duration,
+    ) -> Result<Self, ErrorCode> {
+        let only = topic.map_or(ptr::null_mut(), |topic| topic.0);
         let mut response = ptr::null();
         // SAFETY: the client and the topic handle are alive. On success the caller owns the response.
         succeeded(unsafe {
             sys::rd_kafka_metadata(
                 client.native_ptr(),
-                only.is_null().into(),
+                all.into(),
                 only,
                 &raw mut response,
                 milliseconds(timeout),

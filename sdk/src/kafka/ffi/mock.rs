@@ -7,6 +7,7 @@ use rdkafka::{client::DefaultClientContext, types::RDKafkaType};
 use super::{
     code::ErrorCode,
     handle::Client,
+    log::Log,
     raw::{succeeded as done, text},
     sys,
 };
@@ -34,7 +35,12 @@ impl MockHandle {
     pub(crate) fn new(brokers: i32) -> Result<Self, ErrorCode> {
         let config = super::client::base_config();
         let open = |native| {
-            Client::new(native, config.log_level, RDKafkaType::RD_KAFKA_PRODUCER, DefaultClientContext)
+            Client::new(
+                native,
+                Log::new(config.log_level, &[]),
+                RDKafkaType::RD_KAFKA_PRODUCER,
+                DefaultClientContext,
+            )
         };
         let owner = config.create_native_config().and_then(open).map_err(|_| ErrorCode::FAIL)?;
         // SAFETY: the owner's handle is alive, and stays so longer than the cluster.

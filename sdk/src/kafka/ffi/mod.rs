@@ -7,7 +7,8 @@
 //! # Workarounds
 //!
 //! These hold for librdkafka 2.16 and rdkafka 0.39. Paths and tests are relative to `kafka` and
-//! `kafka::tests`. To try an upgrade, remove a workaround and run its test.
+//! `kafka::tests`. To try an upgrade, remove a workaround and run its test. `ffi/version.rs` names the tested
+//! release.
 //!
 //! - `ffi/sys.rs` and `ffi/code.rs` read error codes as numbers. Remove them when rdkafka can represent an
 //!   unknown code. Test: `unknown_codes`.
@@ -22,6 +23,8 @@
 //!   request. Its own test checks the delay, and no test provokes the crash.
 //! - `ffi/empty_metadata.rs` lets a `DescribeCluster` request time out if its response lists no broker.
 //!   Remove it when librdkafka reports an error instead of aborting. Test: `fenced_brokers`.
+//! - `ffi/topic_id.rs` and `ffi/background.rs` replace `DescribeTopics`, and `ffi/write_access.rs` guards its
+//!   one use. Remove them when that call survives a top-level error. Test: `metadata_errors`.
 //! - `ffi/commit.rs` has one commit in flight. That can go when librdkafka keeps their order in retries.
 //!   Test: `a_retried_commit_does_not_overwrite_a_newer_one`.
 //! - `ffi/enqueue.rs` makes one call for each partition setting. Join them when a mixed call reports a record
@@ -49,6 +52,7 @@
 #![allow(unsafe_code)]
 
 mod acls;
+mod background;
 mod blocks;
 mod broker_threads;
 mod client;
@@ -71,6 +75,7 @@ mod interceptor;
 mod inventory;
 mod kept_report;
 mod list;
+mod log;
 mod main_thread;
 mod metadata;
 #[cfg(feature = "testing")]
@@ -91,6 +96,8 @@ mod token;
 mod topic_handles;
 mod topic_id;
 mod transaction;
+mod version;
+mod write_access;
 
 pub(crate) use self::code::ErrorCode;
 #[cfg(feature = "testing")]
@@ -99,6 +106,7 @@ pub(crate) use self::mock::MockHandle;
 pub(super) use self::record::send_foreign;
 pub(super) use self::{
     acls::{ClusterRight, group_acls, has_acls, topic_acls},
+    background::BackgroundCalls,
     blocks::OldestBlock,
     client::{
         AdminClient, Open, base_config, cluster_id, drop_in_background, fatal_error,
@@ -120,8 +128,8 @@ pub(super) use self::{
     inventory::{group_names, inspect_group, protocol_types},
     list::{End, ListEntry, LogEnds, entries, position, request_log_ends, watermarks},
     metadata::{
-        Overviews, PartitionMetadata, TopicOverview, broker_ids, footprint, partition_counts, ping,
-        topic_overview, topic_overviews, topic_partitions,
+        Overviews, PartitionMetadata, Placements, TopicOverview, broker_ids, footprint, partition_counts,
+        ping, placements, topic_metadata, topic_overview, topic_overviews, topic_partitions,
     },
     partitioner::{NativePartitioner, PartitionerContext},
     partitions::create_partitions,
@@ -129,9 +137,9 @@ pub(super) use self::{
     queue::{Messages, Wake, WatchedQueue},
     record::{MessageRef, Persistence, flush_slice},
     rotation::BatchLimits,
-    survey::{ClusterDescription, ClusterRequests, placements},
+    survey::{ClusterDescription, ClusterRequests},
     throttle::{ThrottleHandler, take_throttle_time},
     timeout::{deadline, remaining},
-    topic_id::{TopicIdRequest, id_of_topic, may_write},
     transaction::TransactionalProducer,
+    write_access::WriteAccessQuery,
 };

@@ -21,6 +21,7 @@ use super::{
     handle::Client,
     interceptor::Interceptor,
     kept_report::KeptReport,
+    log::Log,
     partitioner::{PartitionerContext, set_partitioner},
     record::{self, Persistence},
     request::Queue,
@@ -127,7 +128,8 @@ impl<C: ThrottleHandler + PartitionerContext> Open<C> for NativeProducer<C> {
         }
         // SAFETY: the context is a `C`.
         unsafe { super::throttle::report_to::<C>(&native) };
-        let client = Client::new(native, config.log_level, RDKafkaType::RD_KAFKA_PRODUCER, context)?;
+        let log = Log::new(config.log_level, interceptors);
+        let client = Client::new(native, log, RDKafkaType::RD_KAFKA_PRODUCER, context)?;
         super::token::start_refresh(&client);
         Ok(Self {
             kept_report: KeptReport::default(),
@@ -278,10 +280,11 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
                     is_recalled(record).then(|| recalled.push(record)).is_none()
                 });
                 self.kept_report.offer(event);
-            } else if let Err(error) = event.serve(&self.client) {
+            } else if let Some(error) = event.client_error() {
                 on_error(&error);
             }
         }
+        self.client.serve_log();
         for record in &recalled {
             // Dropped after the lock, because that wakes the sends that wait for its memory.
             let _block = self.blocks.lock().release(record.block(), 1);

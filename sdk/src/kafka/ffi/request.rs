@@ -32,7 +32,7 @@ impl Queue {
         Self(unsafe { sys::rd_kafka_queue_new(client.native_ptr()) })
     }
 
-    /// The queue of the client's log lines, errors and delivery reports. Must be dropped before the client.
+    /// The queue of the client's errors and delivery reports. Must be dropped before the client.
     pub(super) fn main(client: &Client<impl ClientContext>) -> Self {
         // SAFETY: the handle is alive while `client` is borrowed.
         Self(unsafe { sys::rd_kafka_queue_get_main(client.native_ptr()) })

@@ -1,27 +1,15 @@
-//! Describes the cluster at several brokers at once, and the partitions of many topics.
+//! Describes the cluster at several brokers at once.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ffi::CString,
-    ptr,
-    task::Waker,
-    time::Duration,
-};
-
-use zms_core::migration::failover::Placement;
+use std::{collections::BTreeSet, ptr, time::Duration};
 
 use super::{
     client::AdminClient,
     code::ErrorCode,
     descriptions::Descriptions,
     event::Event,
-    handle::Client,
-    raw::{array, error, text},
-    request::{Options, Queue},
-    sys::{
-        self,
-        rd_kafka_admin_op_t::{RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER, RD_KAFKA_ADMIN_OP_DESCRIBETOPICS},
-    },
+    raw::{array, text},
+    request::Options,
+    sys::{self, rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBECLUSTER},
     timeout::{deadline, remaining},
 };
 
@@ -44,7 +32,7 @@ pub(crate) struct ClusterRequests<'a> {
 
 impl<'a> ClusterRequests<'a> {
     pub(crate) fn new(admin: &'a AdminClient) -> Self {
-        Self { admin, replies: Descriptions::new(admin.client(), Waker::noop().clone()), asked: Vec::new() }
+        Self { admin, replies: Descriptions::new(admin.client()), asked: Vec::new() }
     }
 
     /// Sends a request to each of `brokers` that has not been asked yet.
@@ -103,61 +91,6 @@ fn cluster_description(event: &Event) -> Result<ClusterDescription, ErrorCode> {
         let brokers = ids(|count| sys::rd_kafka_DescribeCluster_result_nodes(result, count));
         let id = text(sys::rd_kafka_DescribeCluster_result_cluster_id(result));
         Ok(ClusterDescription { id, brokers: brokers.into_iter().collect() })
-    }
-}
-
-/// Asks `broker` for the partitions of `topics`. A topic with an error is left out.
-pub(crate) fn placements<'a>(
-    client: &Client,
-    broker: i32,
-    topics: impl Iterator<Item = &'a str>,
-    timeout: Duration,
-) -> Result<BTreeMap<String, Vec<Placement>>, ErrorCode> {
-    let topics: Vec<_> = topics.filter_map(|topic| CString::new(topic).ok()).collect();
-    if topics.is_empty() {
-        return Ok(BTreeMap::new());
-    }
-    let mut names: Vec<_> = topics.iter().map(|topic| topic.as_ptr()).collect();
-    let options = Options::new(client, RD_KAFKA_ADMIN_OP_DESCRIBETOPICS, timeout);
-    options.set_broker(Some(broker))?;
-    let queue = Queue::new(client);
-    // SAFETY: all arguments outlive the calls, which copy them. The collection is destroyed once.
-    unsafe {
-        let collection = sys::rd_kafka_TopicCollection_of_topic_names(names.as_mut_ptr(), names.len());
-        sys::rd_kafka_DescribeTopics(client.native_ptr(), collection, options.0, queue.0);
-        sys::rd_kafka_TopicCollection_destroy(collection);
-    }
-    let event = queue.response(timeout)?;
-    // SAFETY: the result and everything in it live as long as the event.
-    unsafe {
-        let result = sys::rd_kafka_event_DescribeTopics_result(event.0);
-        if result.is_null() {
-            return Err(ErrorCode::FAIL);
-        }
-        let topics = array(|count| sys::rd_kafka_DescribeTopics_result_topics(result, count).cast_const());
-        let described =
-            topics.into_iter().filter(|it| error(sys::rd_kafka_TopicDescription_error(*it)).is_ok());
-        Ok(described
-            .map(|topic| (text(sys::rd_kafka_TopicDescription_name(topic)), partitions(topic)))
-            .collect())
-    }
-}
-
-/// # Safety
-/// `topic` must be live.
-unsafe fn partitions(topic: *const sys::rd_kafka_TopicDescription_t) -> Vec<Placement> {
-    // SAFETY: the partitions and their nodes live as long as the topic.
-    unsafe {
-        let placement = |partition| {
-            let leader = sys::rd_kafka_TopicPartitionInfo_leader(partition);
-            Placement {
-                leader: (!leader.is_null()).then(|| sys::rd_kafka_Node_id(leader)).filter(|id| *id >= 0),
-                replicas: ids(|count| sys::rd_kafka_TopicPartitionInfo_replicas(partition, count)),
-                in_sync: ids(|count| sys::rd_kafka_TopicPartitionInfo_isr(partition, count)),
-            }
-        };
-        let partitions = array(|count| sys::rd_kafka_TopicDescription_partitions(topic, count).cast_const());
-        partitions.into_iter().map(placement).collect()
     }
 }
 

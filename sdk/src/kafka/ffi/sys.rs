@@ -155,7 +155,6 @@ unsafe extern "C" {
         offset: i64,
         timeout_ms: c_int,
     ) -> ErrorCode;
-    pub(super) fn rd_kafka_set_log_queue(rk: *mut rd_kafka_t, rkqu: *mut rd_kafka_queue_t) -> ErrorCode;
     pub(super) fn rd_kafka_subscribe(
         rk: *mut rd_kafka_t,
         topics: *const rd_kafka_topic_partition_list_t,

@@ -12,7 +12,7 @@ use rdkafka::{
     config::NativeClientConfig,
 };
 
-use super::sys;
+use super::{handle::Opaque, sys};
 
 thread_local! {
     static REPORTED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
@@ -52,8 +52,8 @@ unsafe extern "C" fn on_throttle<C: ThrottleHandler>(
     milliseconds: c_int,
     opaque: *mut c_void,
 ) {
-    // SAFETY: `Client::new` sets the opaque value to its context, which outlives librdkafka's client.
-    let context = unsafe { &*opaque.cast::<C>() };
+    // SAFETY: `Client::new` sets the opaque value, which outlives librdkafka's client.
+    let context = unsafe { &(*opaque.cast::<Opaque<C>>()).context };
     if let Ok(milliseconds @ 1..) = u64::try_from(milliseconds) {
         // A panic must not unwind into librdkafka. The panic hook has reported it.
         let _ = catch_unwind(AssertUnwindSafe(|| context.throttled(Duration::from_millis(milliseconds))));

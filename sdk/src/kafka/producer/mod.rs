@@ -25,7 +25,7 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use dashmap::DashMap;
-use zms_core::metadata::name::TopicName;
+use zms_core::metadata::{ClusterSpec, name::TopicName};
 
 use self::{
     delivery_reports::{Counters, DeliveryReportHandler, ProducerContext},
@@ -36,13 +36,13 @@ use self::{
     stall::StallGuard,
 };
 use super::{
-    admin::identity::IdentityCheck,
+    admin::{identity::IdentityCheck, write_access::WriteAccess},
     config::ClientSettings,
     connection::ConnectionMonitor,
     error::{failure, from_code},
     ffi::{self, BatchLimits, NativePartitioner, NativeProducer, deadline},
     logging::ClientLog,
-    metadata::{TopicIdLookup, topic_info},
+    metadata::{topic_info, topic_metadata},
     offsets::known_log_ranges,
     tokens::TokenCache,
 };
@@ -50,6 +50,7 @@ use crate::{
     engine::{
         BlockRecords, Completion, EngineError, FailureKind, OpenError, Partitioner, ProducerClient,
         ProducerSpec, RecordBlock, Refused, StagedBlock, Ticket, TopicInfo, TopicMetadata,
+        admin_spec::admin_spec,
         staging::{MIN_LINGER, ReportRate, Staging},
         ticket_block::TicketBlock,
     },
@@ -64,7 +65,9 @@ type Native = NativeProducer<ProducerContext>;
 
 /// A producer on one cluster.
 pub(super) struct KafkaProducer {
-    cluster: String,
+    /// With the producer's own security properties.
+    cluster: ClusterSpec,
+    tokens: TokenCache,
     /// `None` once closing has begun.
     native: ArcSwapOption<Native>,
     closed: AtomicBool,
@@ -135,7 +138,8 @@ impl KafkaProducer {
         let thread = spawn_detached("zms-producer", move || poll_thread.run())
             .map_err(|error| settings.unusable(&format!("cannot start the poll thread: {error}")))?;
         Ok(Self {
-            cluster: spec.cluster.name.to_string(),
+            cluster: admin_spec(&spec.cluster, &spec.properties),
+            tokens: tokens.clone(),
             native: ArcSwapOption::new(Some(native)),
             closed: AtomicBool::new(false),
             counters,
@@ -235,7 +239,7 @@ impl ProducerClient for KafkaProducer {
         let found = left.and_then(|left| topic_info(native.client(), topic.as_str(), left));
         let found = found.map_err(|error| self.monitor.explain(error))?;
         found.inspect(|info| native.set_partition_count(topic, info.partitions)).ok_or_else(|| {
-            let reason = format!("topic {topic} does not exist on cluster {}", self.cluster);
+            let reason = format!("topic {topic} does not exist on cluster {}", self.cluster.name);
             failure(FailureKind::UnknownTopic, reason)
         })
     }
@@ -249,9 +253,12 @@ impl ProducerClient for KafkaProducer {
     }
 
     fn check_write_access(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
-        let native = self.native.load_full().ok_or_else(|| self.fatal().unwrap_or_else(closed))?;
-        if ffi::may_write(native.client(), topic.as_str(), timeout).map_err(from_code)? == Some(false) {
-            let reason = format!("this producer lacks Write on topic {topic} on cluster {}", self.cluster);
+        if self.closed.load(Ordering::SeqCst) {
+            return Err(closed());
+        }
+        if WriteAccess::default().is_granted(&self.cluster, &self.tokens, topic, timeout)? == Some(false) {
+            let reason =
+                format!("this producer lacks Write on topic {topic} on cluster {}", self.cluster.name);
             return Err(failure(FailureKind::Denied, reason));
         }
         // An idempotent producer fails fatally when the brokers refuse it a producer id.
@@ -260,7 +267,7 @@ impl ProducerClient for KafkaProducer {
 
     fn was_recreated(&self, topic: &TopicName, timeout: Duration) -> Result<bool, EngineError> {
         let native = self.native.load_full().ok_or_else(closed)?;
-        let now = TopicIdLookup::default().topic_metadata(native.client(), topic.as_str(), timeout)?;
+        let now = topic_metadata(native.client(), topic.as_str(), timeout)?;
         native.set_partition_count(topic, now.partitions);
         let first = *self.first_seen.entry(topic.clone()).or_insert(now);
         Ok(match first.id.zip(now.id) {
@@ -305,7 +312,7 @@ impl Drop for KafkaProducer {
 impl fmt::Debug for KafkaProducer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("KafkaProducer")
-            .field("cluster", &self.cluster)
+            .field("cluster", &self.cluster.name)
             .field("outstanding", &self.outstanding())
             .finish_non_exhaustive()
     }

@@ -8,6 +8,7 @@ mod fenced_brokers;
 mod groups;
 mod identity;
 mod linger;
+mod metadata_errors;
 mod migration;
 mod outage;
 mod prefetch;

@@ -98,7 +98,7 @@ impl Inspector for KafkaAdmin {
 
     fn topic_id(&self, topic: &TopicName, timeout: Duration) -> Result<Option<String>, EngineError> {
         let id = self.request(timeout, |client, left| {
-            ffi::id_of_topic(client, topic.as_str(), left).map_err(from_code)
+            Ok(ffi::topic_metadata(client, topic.as_str(), left).map_err(from_code)?.id)
         })?;
         Ok(id.map(|id| id.to_string()))
     }
@@ -153,7 +153,7 @@ impl Inspector for KafkaAdmin {
     }
 
     fn may_write(&self, topic: &TopicName, timeout: Duration) -> Result<Option<bool>, EngineError> {
-        self.request(timeout, |client, left| ffi::may_write(client, topic.as_str(), left).map_err(from_code))
+        self.write_access.is_granted(&self.cluster, &self.tokens, topic, timeout)
     }
 
     /// Commits an offset for a partition that cannot exist. Brokers check Read on the group, then Read on the topic, and
