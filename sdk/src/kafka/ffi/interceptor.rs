@@ -10,10 +10,11 @@ use std::{
     time::Duration,
 };
 
-use super::{broker_threads::BrokerThreads, code::ErrorCode, raw::text, sys};
+use super::{broker_threads::BrokerThreads, code::ErrorCode, raw::text, record::MessageRef, sys};
 use crate::kafka::tokens::ClusterTokenSource;
 
 const NAME: &CStr = c"zms";
+const OBSERVED_REPORTS: u8 = 2;
 
 /// Observes a client's connections. Each call runs on the thread of one broker, and delays only that broker.
 pub(crate) trait Interceptor: Send + Sync {
@@ -30,6 +31,13 @@ pub(crate) trait Interceptor: Send + Sync {
     /// A broker has responded. The client has not read the response yet, which may hold an error.
     fn on_response(&self, _response: &Response<'_>) {}
 
+    /// A produce request has a response, or has failed with a local `error`.
+    fn on_produce_end(&self, _error: ErrorCode) {}
+
+    /// The client is about to report the records of that request. It calls this for the first two, and not at
+    /// all for a request that it retries.
+    fn on_report(&self, _position: u8, _report: MessageRef<'_>) {}
+
     /// The client has logged a debug line, on any of its threads and possibly under its locks.
     fn on_debug(&self, _facility: &str, _text: &str) {}
 
@@ -43,6 +51,7 @@ pub(crate) trait Interceptor: Send + Sync {
 pub(crate) struct ApiKey(i16);
 
 impl ApiKey {
+    pub(super) const PRODUCE: Self = Self(0);
     pub(super) const METADATA: Self = Self(3);
     pub(crate) const JOIN_GROUP: Self = Self(11);
     pub(crate) const HEARTBEAT: Self = Self(12);
@@ -63,6 +72,8 @@ pub(crate) struct Response<'a> {
 thread_local! {
     /// The socket of this thread's last request. librdkafka does not pass it with the response.
     static SOCKET: Cell<Option<c_int>> = const { Cell::new(None) };
+    /// The number of records that this thread has reported for its last produce request.
+    static REPORTS: Cell<u8> = const { Cell::new(OBSERVED_REPORTS) };
 }
 
 impl Response<'_> {
@@ -143,6 +154,7 @@ unsafe extern "C" fn on_new(
         if !state(opaque).interceptors.is_empty() {
             sys::rd_kafka_interceptor_add_on_request_sent(client, NAME.as_ptr(), on_request, opaque);
             sys::rd_kafka_interceptor_add_on_response_received(client, NAME.as_ptr(), on_response, opaque);
+            sys::rd_kafka_interceptor_add_on_acknowledgement(client, NAME.as_ptr(), on_report, opaque);
         }
     }
     ErrorCode::NO_ERROR
@@ -229,6 +241,11 @@ unsafe extern "C" fn on_response(
     error: ErrorCode,
     opaque: *mut c_void,
 ) -> ErrorCode {
+    if ApiKey(api) == ApiKey::PRODUCE {
+        REPORTS.set(0);
+        // SAFETY: the client is alive.
+        unsafe { state(opaque) }.each(|interceptor| interceptor.on_produce_end(error));
+    }
     // librdkafka also reports the requests that have failed without a response. It reports a response once
     // more on the thread that parses it, which has no socket.
     if error == ErrorCode::NO_ERROR && !broker.is_null() && SOCKET.get().is_some() {
@@ -237,6 +254,22 @@ unsafe extern "C" fn on_response(
         let round_trip = Duration::from_micros(round_trip_us.try_into().unwrap_or(u64::MAX));
         let response = Response { api: ApiKey(api), version, round_trip, size, broker };
         state.each(|interceptor| interceptor.on_response(&response));
+    }
+    ErrorCode::NO_ERROR
+}
+
+unsafe extern "C" fn on_report(
+    _client: *mut sys::rd_kafka_t,
+    message: *mut sys::rd_kafka_message_t,
+    opaque: *mut c_void,
+) -> ErrorCode {
+    let position = REPORTS.get();
+    // SAFETY: the message is alive during the call.
+    let report = unsafe { MessageRef::new(message) };
+    if position < OBSERVED_REPORTS && report.ends_request() {
+        REPORTS.set(position + 1);
+        // SAFETY: the client is alive.
+        unsafe { state(opaque) }.each(|interceptor| interceptor.on_report(position, report));
     }
     ErrorCode::NO_ERROR
 }

@@ -36,6 +36,8 @@
 //!   can change on a running client. Test: `linger`.
 //! - `producer/inferred_acks.rs` checks inferred acknowledgements. Remove it when librdkafka infers none from
 //!   a broker that may not know the producer. Test: `sequence_gap` in the target `long`.
+//! - `ffi/transmissions.rs` checks the status of failed records. Remove it when librdkafka doubts every
+//!   record that it has transmitted. Test: `send_results`.
 //! - `ffi/acls.rs` cannot tell an empty list from a denial, so callers check the right first. That can go
 //!   when librdkafka reports the response's error. Test: `documented_acls` in the target `migrations`.
 //! - `admin/group_requests.rs` has a client with a `group.id`, and replaces it after an outage. Remove it
@@ -96,6 +98,7 @@ mod token;
 mod topic_handles;
 mod topic_id;
 mod transaction;
+mod transmissions;
 mod version;
 mod write_access;
 

@@ -27,6 +27,7 @@ use super::{
     request::Queue,
     sys,
     topic_handles::TopicHandles,
+    transmissions::Transmissions,
 };
 use crate::engine::{BlockRecords, RecordBlock};
 
@@ -115,12 +116,15 @@ pub(crate) struct NativeProducer<C: ClientContext> {
     client: Client<C>,
     /// Dropped after the client.
     blocks: Mutex<Blocks>,
+    transmissions: Arc<Transmissions>,
     /// librdkafka does not tell them without a request, and creates any partition that it is told to pause.
     partition_counts: Mutex<HashMap<TopicName, i32>>,
 }
 
 impl<C: ThrottleHandler + PartitionerContext> Open<C> for NativeProducer<C> {
     fn open(config: &ClientConfig, interceptors: &[Arc<dyn Interceptor>], context: C) -> KafkaResult<Self> {
+        let transmissions = Arc::new(Transmissions::new(retry_backoff(config)?));
+        let interceptors = &[interceptors, &[Arc::clone(&transmissions) as _]].concat();
         let native = native_config(config, interceptors, sys::RD_KAFKA_EVENT_DR)?;
         if context.partitioner().is_some() || context.rotation().is_some() {
             // SAFETY: the configuration is ours. `Client` drops its context after it has destroyed librdkafka's client.
@@ -137,6 +141,7 @@ impl<C: ThrottleHandler + PartitionerContext> Open<C> for NativeProducer<C> {
             queue: Queue::main(&client),
             client,
             blocks: Mutex::default(),
+            transmissions,
             partition_counts: Mutex::default(),
         })
     }
@@ -276,7 +281,7 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
                 let has_recalled = self.has_recalled();
                 let is_recalled =
                     |record: RecordId| has_recalled && self.blocks.lock().is_recalled(record.block());
-                read_reports(&event, into, |record| {
+                read_reports(&event, &self.transmissions, into, |record| {
                     is_recalled(record).then(|| recalled.push(record)).is_none()
                 });
                 self.kept_report.offer(event);
@@ -352,6 +357,12 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
     }
 }
 
+fn retry_backoff(config: &ClientConfig) -> KafkaResult<Duration> {
+    let native = config.create_native_config()?;
+    let read = |property| native.get(property).map(|ms| Duration::from_millis(ms.parse().unwrap_or(0)));
+    Ok(read("retry.backoff.ms")?.min(read("retry.backoff.max.ms")?))
+}
+
 fn partition_list(topics: impl IntoIterator<Item = (TopicName, Vec<i32>)>) -> TopicPartitionList {
     let mut list = TopicPartitionList::new();
     for (topic, partitions) in topics {
@@ -362,7 +373,12 @@ fn partition_list(topics: impl IntoIterator<Item = (TopicName, Vec<i32>)>) -> To
     list
 }
 
-fn read_reports(event: &Event, into: &mut Vec<DeliveryReport>, mut is_wanted: impl FnMut(RecordId) -> bool) {
+fn read_reports(
+    event: &Event,
+    transmissions: &Transmissions,
+    into: &mut Vec<DeliveryReport>,
+    mut is_wanted: impl FnMut(RecordId) -> bool,
+) {
     let first = into.len();
     while let Some(native) = event.next_message() {
         // SAFETY: the message belongs to the event, and `_private` is the documented place of its opaque value.
@@ -377,7 +393,7 @@ fn read_reports(event: &Event, into: &mut Vec<DeliveryReport>, mut is_wanted: im
         into.push(DeliveryReport {
             record,
             error: message.error(),
-            persistence: message.persistence(),
+            persistence: transmissions.persistence(message),
             partition: message.partition(),
             offset: message.offset(),
             timestamp_ms: message.timestamp_ms(),

@@ -57,6 +57,18 @@ impl<'a> MessageRef<'a> {
         }
     }
 
+    /// Returns the time since the record of a delivery report was produced.
+    pub(super) fn age(self) -> Option<Duration> {
+        // SAFETY: the message is live; the function only reads a field.
+        u64::try_from(unsafe { sys::rd_kafka_message_latency(self.message) }).ok().map(Duration::from_micros)
+    }
+
+    /// Returns `false` for the delivery report of a record that was in a queue, and not in a request.
+    pub(super) fn ends_request(self) -> bool {
+        // SAFETY: the message is live; the function only reads a field.
+        unsafe { sys::rd_kafka_message_broker_id(self.message) >= 0 }
+    }
+
     pub(crate) fn partition(self) -> i32 {
         // SAFETY: the message is live.
         unsafe { (*self.message).partition }

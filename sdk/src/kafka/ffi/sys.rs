@@ -209,6 +209,12 @@ unsafe extern "C" {
         callback: OnNew,
         ic_opaque: *mut c_void,
     ) -> ErrorCode;
+    pub(super) fn rd_kafka_interceptor_add_on_acknowledgement(
+        rk: *mut rd_kafka_t,
+        ic_name: *const c_char,
+        callback: unsafe extern "C" fn(*mut rd_kafka_t, *mut rd_kafka_message_t, *mut c_void) -> ErrorCode,
+        ic_opaque: *mut c_void,
+    ) -> ErrorCode;
     pub(super) fn rd_kafka_interceptor_add_on_destroy(
         rk: *mut rd_kafka_t,
         ic_name: *const c_char,
