@@ -27,15 +27,15 @@ pub enum ConnectError {
 
 crate::util::error::debug_as_display!(ConnectError);
 
-/// [`Zms::close`](super::Zms::close) timed out with work outstanding.
+/// [`Zms::close`](super::Zms::close) has ended with undelivered messages or running handlers.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "close timed out after {limit:?}: {undelivered} messages undelivered, {subscriptions} subscriptions still stopping"
+    "the close did not succeed within {limit:?}: {undelivered} messages undelivered, {subscriptions} subscriptions still stopping"
 )]
 pub struct CloseError {
     /// The timeout passed to `close`.
     pub limit: Duration,
-    /// The number of sends that were failed, or that still have no result.
+    /// The number of sends that failed during the close, or that still have no result.
     pub undelivered: usize,
     /// The number of subscriptions whose handlers were still running. Their messages will be redelivered.
     pub subscriptions: usize,

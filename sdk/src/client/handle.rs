@@ -36,6 +36,9 @@ use crate::{
     util::timeout::bounded,
 };
 
+/// The most time that a close keeps for leaving the registry.
+const LEAVE_TIME: Duration = Duration::from_secs(2);
+
 /// A connection to the registry and, through it, to every cluster.
 ///
 /// A process needs only one. Clones are cheap and share it.
@@ -198,14 +201,15 @@ impl Zms {
     /// Shuts the handle down within `timeout`.
     ///
     /// Subscriptions stop first: they finish their handlers, commit and leave their groups. Handlers can send, and dead
-    /// letters are published, until then. Next the producers reject new sends and flush. Finally the client leaves the
-    /// registry.
+    /// letters are published, until then. Next the producers reject new sends and flush. They still follow
+    /// migrations and failovers meanwhile. Finally the client leaves the registry.
     ///
     /// Every send has its result when this returns. Concurrent calls wait for the same shutdown, and the earliest deadline
     /// applies. If the future is dropped, the shutdown continues in the background.
     ///
     /// # Errors
-    /// [`CloseError`] if messages or handlers were outstanding at the deadline. The handle is closed regardless.
+    /// [`CloseError`] if a message has failed during the close, or a handler was running at the deadline. The
+    /// handle is closed regardless.
     pub async fn close(&self, timeout: Duration) -> Result<(), CloseError> {
         // A separate task completes the shutdown even if the caller is a handler that the shutdown cancels.
         match tokio::spawn(Arc::clone(&self.inner).close(timeout)).await {
@@ -334,10 +338,11 @@ impl Inner {
         let timeout = bounded(timeout);
         let deadline = Instant::now() + timeout;
         let left = || deadline.saturating_duration_since(Instant::now());
+        self.producers.begin_close();
         // Subscriptions get at most half of the time, which leaves some for the flush.
         let (subscriptions, ()) =
             tokio::join!(self.subscriptions.stop_all(timeout / 2), self.statistics.close(timeout / 4));
-        let undelivered = self.producers.close(left() * 3 / 4).await;
+        let undelivered = self.producers.close(left().saturating_sub((left() / 4).min(LEAVE_TIME))).await;
         self.router.close(left()).await;
         self.leave_registry(left()).await;
         if subscriptions + undelivered == 0 {

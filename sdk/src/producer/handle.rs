@@ -145,7 +145,7 @@ impl Producer {
     pub(crate) fn try_send_with(&self, message: Message, callback: impl FnOnce(SendResult) + Send + 'static) {
         self.topic.flush_staged();
         let permit = self.try_acquire(footprint(&message));
-        self.submit_with_callback(message, permit, callback);
+        self.submit_with_callback(message, permit, Reply::Internal(Box::new(callback)));
     }
 
     /// Waits until every message sent to the topic has its result and its callback has returned.

@@ -8,7 +8,7 @@ use std::{
 
 use tokio::{
     sync::{oneshot, watch},
-    time::{Instant, sleep_until, timeout_at},
+    time::{Instant, timeout_at},
 };
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
@@ -36,6 +36,9 @@ use crate::{
 
 /// How long after its deadline `close` returns, even if a client is still closing in the background.
 const CLOSE_OVERRUN: Duration = Duration::from_millis(2_500);
+/// The most time that a close leaves to the clients' own flush.
+const LAST_FLUSH: Duration = Duration::from_millis(500);
+const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Owns the topics of one handle, and the clients and send buffer that they share.
 ///
@@ -167,16 +170,21 @@ impl Producers {
         }
     }
 
-    /// Stops accepting messages, sends the held ones if their topics are released in time, flushes all clients in
-    /// parallel, and fails the rest. Returns the number of failed records. Every send has its result by then,
-    /// unless a client overruns the deadline; its remaining records then count as failed.
+    /// Makes [`close`](Self::close) report the sends that fail from now on.
+    pub(crate) fn begin_close(&self) {
+        self.failed_before_close.get_or_init(|| self.shared.counters.undelivered.value());
+    }
+
+    /// Stops accepting messages, follows the routes until every send has ended, and closes the clients. Sends
+    /// fail at the deadline. Returns the number of messages that have failed meanwhile, or that have no result
+    /// because a client overruns the deadline.
     ///
     /// Sends that wait for buffer memory fail at once. A second call waits for the same shutdown, and the earliest
     /// deadline applies. Dropping the future does not stop the shutdown. If the handle's runtime is gone, the shutdown
     /// runs on the caller's.
     pub(crate) async fn close(self: &Arc<Self>, timeout: Duration) -> usize {
         let deadline = Instant::now() + timeout;
-        self.failed_before_close.get_or_init(|| self.shared.counters.failed());
+        self.begin_close();
         self.close_deadline
             .send_modify(|earliest| *earliest = Some(earliest.map_or(deadline, |it| it.min(deadline))));
         let closing = async {
@@ -194,27 +202,26 @@ impl Producers {
     async fn shut_down(self: Arc<Self>) {
         let deadline = || self.close_deadline.borrow().unwrap_or_else(Instant::now);
         self.stop_accepting();
-        self.wait_for_held().await;
-        let aborted = self.abort_held();
-        let purged = self.shared.clients.close(deadline).await;
+        self.await_results().await;
+        self.abort_held();
+        self.shared.clients.close(deadline).await;
         // Callbacks of held messages and of replaced clients run on other threads.
         let _late = timeout_at(deadline() + CLOSE_GRACE, self.flush()).await;
-        self.closed.send_replace(Some(purged.map_or_else(|| self.undelivered(), |purged| aborted + purged)));
+        self.closed.send_replace(Some(self.undelivered()));
     }
 
-    /// Gives held records three quarters of the close timeout to be released. The rest is for flushing the clients.
-    async fn wait_for_held(&self) {
+    /// Waits until every send has ended, or until shortly before the deadline. No record lingers meanwhile.
+    async fn await_results(&self) {
         let start = Instant::now();
-        let mut deadline = self.close_deadline.subscribe();
-        let none_held = self.shared.wait_none_held();
-        tokio::pin!(none_held);
+        let mut _flushing = Vec::new();
         loop {
-            let end = deadline.borrow_and_update().unwrap_or(start);
-            tokio::select! {
-                () = &mut none_held => return,
-                () = sleep_until(end - end.saturating_duration_since(start) / 4) => return,
-                // Cannot fail: `self` owns the sender.
-                _ = deadline.changed() => {}
+            // A change of route may have opened further clients, and another call may have moved the deadline.
+            _flushing = self.shared.clients.flush_early(None);
+            let deadline = self.close_deadline.borrow().unwrap_or(start);
+            let end = deadline - (deadline.saturating_duration_since(start) / 4).min(LAST_FLUSH);
+            let next = end.min(Instant::now() + CLOSE_POLL_INTERVAL);
+            if timeout_at(next, self.flush()).await.is_ok() || next == end {
+                return;
             }
         }
     }
@@ -224,17 +231,18 @@ impl Producers {
         self.topics.close();
     }
 
-    fn abort_held(&self) -> usize {
-        self.topics.pipelines().iter().map(TopicPipeline::abort).sum()
+    fn abort_held(&self) {
+        self.topics.pipelines().iter().for_each(TopicPipeline::abort);
     }
 
-    /// Returns the number of records that have no result yet or have failed since closing began. It replaces the clients'
-    /// own counts if one is missing. A record that fails during the call may count twice.
+    /// Returns the number of records that have no result yet or have failed since closing began. A record that
+    /// fails during the call may count twice.
     fn undelivered(&self) -> usize {
         let counters = &self.shared.counters;
         let in_flight: usize = self.topics.pipelines().iter().map(|pipeline| pipeline.in_flight()).sum();
         let incomplete = in_flight + counters.held_now.load(Ordering::Acquire);
-        let failed = counters.failed().saturating_sub(self.failed_before_close.get().copied().unwrap_or(0));
+        let failed =
+            counters.undelivered.value().saturating_sub(self.failed_before_close.get().copied().unwrap_or(0));
         incomplete.saturating_add(usize::try_from(failed).unwrap_or(usize::MAX))
     }
 

@@ -77,6 +77,8 @@ async fn flush_and_close_return_after_the_callbacks_of_failed_sends() {
         assert_eq!(finished.swap(0, Ordering::SeqCst), 5);
     }
     send_five(&Message::new(vec![7; 6_000]).key("k")).await;
-    zms.close(CLOSE_TIMEOUT).await.unwrap();
+    // Some of them may have failed before the close.
+    let undelivered = zms.close(CLOSE_TIMEOUT).await.err().map_or(0, |error| error.undelivered);
+    assert!(undelivered <= 5);
     assert_eq!(finished.load(Ordering::SeqCst), 5);
 }

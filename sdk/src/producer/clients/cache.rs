@@ -152,12 +152,11 @@ impl ClientCache {
         }
     }
 
-    /// Closes all clients in parallel, and opens none from now on. Returns the number of records that they failed, or
-    /// `None` if a client has not reported its number.
+    /// Closes all clients in parallel, and opens none from now on.
     ///
     /// `deadline` is read only after [`shorten_close`](Self::shorten_close) can see the clients, so that no earlier
     /// deadline is missed. Runs on the caller's runtime, because the handle's may be gone.
-    pub(crate) async fn close(&self, deadline: impl Fn() -> Instant) -> Option<usize> {
+    pub(crate) async fn close(&self, deadline: impl Fn() -> Instant) {
         self.is_closed.store(true, Ordering::SeqCst);
         let clients = {
             let mut closing = self.closing.lock();
@@ -167,21 +166,15 @@ impl ClientCache {
         let timeout = deadline().saturating_duration_since(Instant::now());
         let close =
             |client: Arc<dyn ProducerClient>| tokio::task::spawn_blocking(move || client.close(timeout));
-        let mut counts = Vec::new();
         for closing in clients.into_iter().map(close).collect::<Vec<_>>() {
-            counts.push(match timeout_at(deadline() + CLOSE_GRACE, closing).await {
-                Ok(Ok(count)) => Some(count),
-                Ok(Err(error)) => {
-                    tracing::error!(%error, "closing a producer client failed");
-                    None
-                }
+            match timeout_at(deadline() + CLOSE_GRACE, closing).await {
+                Ok(Ok(_purged)) => {}
+                Ok(Err(error)) => tracing::error!(%error, "closing a producer client failed"),
                 Err(_) => {
-                    tracing::error!("a producer client overran its deadline and closes in the background");
-                    None
+                    tracing::error!("a producer client overran its deadline and closes in the background")
                 }
-            });
+            }
         }
-        counts.into_iter().sum()
     }
 
     /// Gives a close that is in progress a shorter timeout.

@@ -29,6 +29,8 @@ pub(crate) enum Reply {
     Future(oneshot::Sender<SendResult>),
     Callback(Box<dyn FnOnce(SendResult) + Send>),
     OneWay,
+    /// The callback of a dead letter or a retry. Its failure loses nothing, because it prevents a commit.
+    Internal(Box<dyn FnOnce(SendResult) + Send>),
 }
 
 impl Respond for Reply {
@@ -36,7 +38,7 @@ impl Respond for Reply {
         match self {
             // The caller may have dropped its future.
             Self::Future(caller) => drop(caller.send(result)),
-            Self::Callback(callback) => callback(result),
+            Self::Callback(callback) | Self::Internal(callback) => callback(result),
             Self::OneWay => {}
         }
     }
@@ -98,6 +100,9 @@ impl<R: Respond> Caller<R> {
 
 impl Caller {
     pub(super) fn fail(mut self, error: SendError, counters: &Counters) {
+        if !matches!(self.reply, Reply::Internal(_)) {
+            counters.undelivered.increment();
+        }
         let result = Err(error);
         catching_panics(counters, || {
             self.trace.end(&result, |error| error.outcome() == SendOutcome::Unknown);

@@ -30,8 +30,6 @@ pub(crate) struct ProducerShared {
     pub(crate) client_failed: Arc<Notify>,
     /// Notified when a client has fetched a topic's metadata for the first time.
     pub(crate) metadata_fetched: Arc<Notify>,
-    /// Notified when the last held record of the handle has left its queue.
-    none_held: Notify,
     pub(crate) is_closing: AtomicBool,
     pub(crate) runtime: Handle,
 }
@@ -48,21 +46,9 @@ impl ProducerShared {
             counters,
             client_failed: Arc::default(),
             metadata_fetched: Arc::default(),
-            none_held: Notify::new(),
             is_closing: AtomicBool::new(false),
             runtime: Handle::current(),
             config,
-        }
-    }
-
-    /// Waits until no topic holds a record.
-    pub(crate) async fn wait_none_held(&self) {
-        loop {
-            let notified = self.none_held.notified();
-            if self.counters.held_now.load(Ordering::Acquire) == 0 {
-                return;
-            }
-            notified.await;
         }
     }
 
@@ -79,8 +65,6 @@ impl ProducerShared {
 
     /// Records that `count` records have left a hold queue.
     pub(super) fn uncount_held(&self, count: usize) {
-        if count > 0 && self.counters.held_now.fetch_sub(count, Ordering::AcqRel) == count {
-            self.none_held.notify_waiters();
-        }
+        self.counters.held_now.fetch_sub(count, Ordering::AcqRel);
     }
 }

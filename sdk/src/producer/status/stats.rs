@@ -21,6 +21,8 @@ pub(crate) struct Counters {
     pub(crate) delivered: Counter,
     pub(crate) not_sent: Counter,
     pub(crate) unknown: Counter,
+    /// The messages of the application that have failed after their admission to the buffer.
+    pub(crate) undelivered: Counter,
     pub(crate) dropped_oneway: Counter,
     unrouted_oneway_logged: AtomicBool,
     pub(crate) callback_panics: Counter,
@@ -45,11 +47,6 @@ impl Counters {
         if !self.unrouted_oneway_logged.swap(true, Ordering::Relaxed) {
             tracing::warn!(topic, %reason, "a one-way message was dropped; further ones are only counted");
         }
-    }
-
-    /// Returns the number of sends that have ended without an acknowledgement.
-    pub(crate) fn failed(&self) -> u64 {
-        self.not_sent.value() + self.unknown.value()
     }
 
     /// Records how long a change of route has held a send.

@@ -70,16 +70,15 @@ async fn held_sends_go_out_if_their_route_opens_while_closing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_held_send_completes_when_its_client_fails_during_close() {
+async fn a_client_that_fails_during_a_close_is_replaced() {
     let (fixture, producer) = held_orders().await;
     let waits = start(&fixture, &producer, "1").await;
     let closing = fixture.spawn_close(Duration::from_secs(8));
     sleep(Duration::from_secs(1)).await;
     fixture.engine.cluster("a").refuse_next(FailureKind::Purged, "closing");
     fixture.adopt(route("orders", "a")).await;
-    closing.await.unwrap();
-    let error = within(Duration::from_secs(1), waits).await.unwrap().unwrap_err();
-    assert_eq!(assert_closed(error), message("1"));
+    assert_eq!(closing.await.unwrap(), 0);
+    assert_eq!(cluster_of(waits).await, "a");
     fixture.assert_everything_returned();
 }
 
@@ -174,4 +173,18 @@ async fn dropping_the_handle_flushes_in_the_background() {
     assert!(sent.await.unwrap().is_ok());
     assert!(matches!(producer.send(message("x")).await, Err(SendError::Closed { .. })));
     until(|| engine.cluster("a").closed() == 1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_close_reports_the_sends_that_fail_while_it_waits() {
+    let (fixture, producer) = orders_on_a().await;
+    let _sent = start_numbered(&fixture, &producer, 3).await;
+    let timed_out = Outcome::NotSent(failure(FailureKind::Unreachable, "timed out"));
+    fixture.engine.cluster("a").report_first(&timed_out);
+    let closing = fixture.spawn_close(Duration::from_secs(60));
+    until(|| producer.topic.is_held()).await;
+    fixture.engine.cluster("a").report_first(&timed_out);
+    assert_closed(producer.send(message("late")).await.unwrap_err());
+    fixture.engine.pump();
+    assert_eq!(within(Duration::from_secs(1), closing).await.unwrap(), 1);
 }

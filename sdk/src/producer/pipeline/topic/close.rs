@@ -44,11 +44,11 @@ impl TopicPipeline {
         self.gate.hold();
     }
 
-    /// Closes the pipeline and fails the held records. Returns their number.
-    pub(crate) fn abort(self: &Arc<Self>) -> usize {
+    /// Closes the pipeline and fails the held records.
+    pub(crate) fn abort(self: &Arc<Self>) {
         self.close();
         self.state.lock().close_state = CloseState::Closed;
-        self.fail_held(None)
+        self.fail_held(None);
     }
 
     /// Fails held records and new sends until the next release, because no client can be opened.
@@ -58,12 +58,10 @@ impl TopicPipeline {
         self.fail_held(Some(&reason));
     }
 
-    fn fail_held(&self, reason: Option<&HoldReason>) -> usize {
+    fn fail_held(&self, reason: Option<&HoldReason>) {
         let _completing = CompletionGuard::new(self);
         let records = self.state.lock().drain();
-        let count = records.len();
         self.fail_dequeued(records, reason);
-        count
     }
 
     pub(super) fn fail_dequeued(&self, mut records: Vec<PendingRecord>, reason: Option<&HoldReason>) {

@@ -92,7 +92,6 @@ impl TopicPipeline {
             let count = records.len();
             let bytes = records.iter().map(|record| record.context.permit.bytes()).sum();
             let has_client_failed = !self.send_dequeued(records);
-            // Not earlier: `close` waits for this count to reach zero, and then closes the clients.
             self.shared.uncount_held(count);
             if has_client_failed {
                 return;
@@ -152,7 +151,10 @@ impl TopicPipeline {
         }
         let reason = if state.failed_attempt.as_ref().is_some_and(|failure| failure.fails(&record)) {
             Some(state.reason.clone())
-        } else if state.close_state != CloseState::Open {
+        } else if !matches!(
+            (state.close_state, end),
+            (CloseState::Open, _) | (CloseState::Closing, QueueEnd::Front)
+        ) {
             None
         } else if matches!(state.reason, HoldReason::Unusable { .. }) {
             Some(state.reason.clone())

@@ -171,3 +171,16 @@ async fn retries_to_a_fenced_source_are_paced_during_a_registry_outage() {
     }
     assert_eq!(texts(&fixture.base).len(), 20);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_closing_producer_follows_a_failover() {
+    let fixture = MigrationFixture::on("a").await;
+    fixture.engine().cluster("a").dead.store(true, Ordering::SeqCst);
+    let stuck = start_numbered(&fixture.base, &fixture.producer, 3).await;
+    let closing = fixture.base.spawn_close(Duration::from_secs(20));
+    sleep(Duration::from_secs(18)).await;
+    fixture.cut_over(record_of("forced", "closing", 0), "b").await;
+    assert_eq!(closing.await.unwrap(), 0);
+    fixture.base.assert_delivered(stuck, "b").await;
+    assert_eq!(texts(&fixture.base), ["0", "1", "2"]);
+}
