@@ -37,6 +37,11 @@ pub enum FailureKind {
 }
 
 impl FailureKind {
+    /// Returns whether a cluster can refuse any record this way because its topic has left it.
+    pub(crate) fn is_refusal_of_topic(self) -> bool {
+        matches!(self, Self::Denied | Self::UnknownTopic)
+    }
+
     /// Returns whether the error persists until its cause is fixed. The client keeps retrying where it can.
     pub fn is_lasting(self) -> bool {
         matches!(self, Self::Denied | Self::Unsuited | Self::Fenced | Self::Fatal | Self::Undecodable)

@@ -1,8 +1,8 @@
 //! Reviews records that a cluster has rejected with a non-retriable error, and has certainly not persisted.
 //!
-//! Either the topic has migrated and is fenced on that cluster, or the cluster will never accept such a record. The
-//! registry tells which. The topic is held until then: a fenced topic rejects every record, and each rejection makes the
-//! idempotent client restart its sequence numbers for all of its topics.
+//! Either the topic has migrated and is fenced or deleted on that cluster, or the cluster will never accept
+//! such a record. The registry tells which. The topic is held until then: a fenced topic rejects every record,
+//! and each rejection makes the idempotent client restart its sequence numbers for all of its topics.
 //!
 //! The config fence rejects a record as too large, the ACL fence as denied. librdkafka caches a denial until its next
 //! metadata response, and meanwhile rejects sends itself, even if the fence has been lifted.

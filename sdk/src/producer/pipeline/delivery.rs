@@ -34,7 +34,7 @@ use super::{
     undelivered::{InFlightCount, UndeliveredRecord},
 };
 use crate::{
-    engine::{BlockRecords, Outcome, RecordBlock},
+    engine::{BlockRecords, EngineError, FailureKind, Outcome, RecordBlock},
     message::Receipt,
     producer::buffer::BufferPermit,
 };
@@ -110,7 +110,9 @@ impl InFlightBlock {
         let _completing = active.pipeline.upgrade().map(CompletionGuard::new);
 
         // The brokers may have rejected it because the topic has moved.
-        if let Outcome::Returned(error, _) = outcome {
+        if let Outcome::Returned(error, _)
+        | Outcome::NotSent(error @ EngineError { kind: FailureKind::UnknownTopic, .. }) = outcome
+        {
             let Some(unqueued) = failed.try_requeue(error) else { return };
             failed = unqueued;
         }

@@ -16,11 +16,11 @@ use super::{
     recalled::RecalledQueue,
     record::{PendingRecord, PreviousAttempt},
 };
-use crate::producer::buffer::BufferPermit;
+use crate::{engine::FailureKind, producer::buffer::BufferPermit};
 
 /// After a rejection is confirmed, records of at least that size fail without another check for this long.
 const CONFIRMED_REJECTION_TTL: Duration = Duration::from_secs(5);
-/// After a denial is confirmed, further denials fail without another check for this long.
+/// After a denial or a missing topic is confirmed, further ones fail without another check for this long.
 const CONFIRMED_DENIAL_TTL: Duration = Duration::from_secs(1);
 
 /// Decides what happens to the records that a cluster has rejected.
@@ -57,7 +57,7 @@ struct ConfirmedRejection {
     cluster: ClusterName,
     /// Size of the smallest rejected record.
     size: usize,
-    is_denial: bool,
+    kind: FailureKind,
     until: Instant,
 }
 
@@ -80,7 +80,8 @@ impl RetryQueue {
     /// Returns whether a confirmed rejection already explains why a record of `size` bytes was rejected.
     pub(super) fn is_confirmed(&self, attempt: &PreviousAttempt, size: usize) -> bool {
         self.confirmed.as_ref().is_some_and(|known| {
-            let is_alike = known.is_denial == attempt.is_denial() && (known.is_denial || size >= known.size);
+            let is_alike =
+                known.kind == attempt.error.kind && (known.kind.is_refusal_of_topic() || size >= known.size);
             known.cluster == attempt.cluster && is_alike && Instant::now() < known.until
         })
     }
@@ -91,19 +92,19 @@ impl RetryQueue {
             let previous = record.context.attempt.previous.as_deref();
             previous.is_some_and(|attempt| !attempt.is_in_doubt && attempt.cluster == *cluster)
         });
-        if let Some(size) = rejected.iter().map(|record| record.message.size()).min() {
-            let mut attempts =
-                rejected.iter().filter_map(|record| record.context.attempt.previous.as_deref());
-            let is_denial = attempts.any(PreviousAttempt::is_denial);
-            let ttl = if is_denial { CONFIRMED_DENIAL_TTL } else { CONFIRMED_REJECTION_TTL };
+        let causes = rejected
+            .iter()
+            .filter_map(|it| Some((it.context.attempt.previous.as_ref()?.error.kind, it.message.size())));
+        if let Some((kind, size)) = causes.min_by_key(|(kind, size)| (!kind.is_refusal_of_topic(), *size)) {
+            let ttl = if kind.is_refusal_of_topic() { CONFIRMED_DENIAL_TTL } else { CONFIRMED_REJECTION_TTL };
             let until = Instant::now() + ttl;
-            self.confirmed = Some(ConfirmedRejection { cluster: cluster.clone(), size, is_denial, until });
+            self.confirmed = Some(ConfirmedRejection { cluster: cluster.clone(), size, kind, until });
         }
         rejected
     }
 
     pub(super) fn forget_confirmed_denial(&mut self) {
-        self.confirmed.take_if(|known| known.is_denial);
+        self.confirmed.take_if(|known| known.kind.is_refusal_of_topic());
     }
 
     /// Marks the records that `cluster` has denied for one retry. Returns `false` if there are none, or if a retry has

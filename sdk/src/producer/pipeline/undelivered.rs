@@ -34,13 +34,15 @@ pub(super) struct UndeliveredRecord {
 }
 
 impl UndeliveredRecord {
-    /// Returns the error for a record that the client did not accept. A denied record is queued instead,
-    /// because the route may be out of date.
+    /// Returns the error for a record that the client did not accept. If an outdated route can explain the
+    /// refusal, the record is queued instead.
     pub(super) fn reject(self, error: EngineError) -> Option<(SendContext, SendError)> {
-        let failed = if error.kind == FailureKind::Denied { self.try_requeue(&error)? } else { self };
+        let failed = if error.kind.is_refusal_of_topic() { self.try_requeue(&error)? } else { self };
         let PendingRecord { message, context, .. } = failed.record;
         let active = &failed.count.active;
-        let error = if error.kind == FailureKind::TooLarge {
+        let error = if context.attempt.previous.as_ref().is_some_and(|attempt| attempt.is_in_doubt) {
+            active.unknown(message.partition, error)
+        } else if error.kind == FailureKind::TooLarge {
             SendError::TooLarge {
                 topic: active.topic.clone(),
                 cluster: Some(active.cluster().clone()),
@@ -66,7 +68,7 @@ impl UndeliveredRecord {
                 previous.take().is_some_and(|attempt| attempt.is_refreshed && attempt.cluster == cluster);
             let error = error.clone();
             *previous = Some(Box::new(PreviousAttempt { cluster, error, is_in_doubt: false, is_refreshed }));
-        } else if error.kind == FailureKind::Denied {
+        } else if error.kind.is_refusal_of_topic() {
             return Some(self);
         }
         if let Some(pipeline) = self.count.active.pipeline.upgrade() {
@@ -106,7 +108,8 @@ impl UndeliveredRecord {
 
 /// Adds the likely causes to a rejection by the cluster that the topic is routed to.
 pub(super) fn explain_rejection(route: &TopicRoute, error: &EngineError, size: usize) -> EngineError {
-    if matches!(error.kind, FailureKind::Other | FailureKind::Denied | FailureKind::Unsupported) {
+    if error.kind.is_refusal_of_topic() || matches!(error.kind, FailureKind::Other | FailureKind::Unsupported)
+    {
         // The size of this record is not the cause.
         return error.clone();
     }

@@ -184,3 +184,31 @@ async fn a_closing_producer_follows_a_failover() {
     fixture.base.assert_delivered(stuck, "b").await;
     assert_eq!(texts(&fixture.base), ["0", "1", "2"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn messages_for_a_deleted_source_reach_the_target_in_order() {
+    let fixture = MigrationFixture::on("a").await;
+    let source = fixture.engine().cluster("a");
+    let queued = fixture.start("0").await;
+    fixture.session.disconnect();
+    fixture.cut_over(record("closing", 1), "b").await;
+    source.refuse_next(FailureKind::UnknownTopic, "unknown topic");
+    let refused = fixture.start("1").await;
+    source.report_first(&Outcome::NotSent(failure(FailureKind::UnknownTopic, "unknown topic")));
+    fixture.session.reconnect();
+    fixture.sends_to("b").await;
+    fixture.base.assert_delivered([queued, refused], "b").await;
+    assert_eq!(texts(&fixture.base), ["0", "1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recalled_message_stays_in_doubt_if_the_client_of_the_target_refuses_it() {
+    for kind in [FailureKind::Denied, FailureKind::TooLarge, FailureKind::UnknownTopic] {
+        let fixture = MigrationFixture::on("a").await;
+        fixture.engine().cluster("a").dead.store(true, Ordering::SeqCst);
+        let stuck = fixture.start("1").await;
+        fixture.engine().cluster("b").refuse_next(kind, "refused");
+        fixture.cut_over(record_of("forced", "closing", 0), "b").await;
+        assert_eq!(stuck.await.unwrap().unwrap_err().outcome(), SendOutcome::Unknown, "{kind:?}");
+    }
+}
