@@ -119,7 +119,7 @@ async fn sends_to_a_removed_lazy_topic_fail_until_it_returns() {
 }
 
 #[test]
-fn first_message_fails_after_the_runtime_has_gone() {
+fn first_message_is_sent_after_the_runtime_has_gone() {
     let runtime =
         || tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let (outer, inner) = (runtime(), runtime());
@@ -131,5 +131,5 @@ fn first_message_fails_after_the_runtime_has_gone() {
     });
     inner.shutdown_background();
     let late = outer.block_on(within("an answer", lazy[0].send(Message::new("late"))));
-    assert!(matches!(late, Err(SendError::Closed { .. })), "{late:?}");
+    assert_eq!(late.unwrap().offset, Some(0));
 }

@@ -117,13 +117,11 @@ async fn unknown_topic_returns_every_message() {
 }
 
 #[test]
-fn blocking_send_fails_after_its_runtime_has_ended() {
+fn blocking_send_works_after_its_runtime_has_ended() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let (_sandbox, zms) = runtime.block_on(orders_on_a());
     drop(runtime);
-    let error = zms.send_blocking("orders", rich("late")).unwrap_err();
-    assert!(matches!(error, SendError::Unresolved { source: ResolveError::Closed, .. }), "{error}");
-    assert_eq!(error.into_message(), Some(rich("late")));
+    assert_eq!(zms.send_blocking("orders", rich("late")).unwrap().offset, Some(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -234,8 +232,7 @@ async fn sends_to_an_unknown_topic_time_out_concurrently() {
     zms.close(TIMEOUT).await.unwrap();
 }
 
-/// The second send must join after the lookup's first attempt has started. On one thread, tasks start in the order in which
-/// they were spawned, and the first send has spawned the lookup by the time it waits.
+/// The second send must join after the lookup's first attempt has started.
 #[tokio::test]
 async fn later_send_finds_a_topic_registered_after_an_earlier_one_timed_out() {
     let sandbox = Sandbox::start(["a"]).await.unwrap();
@@ -245,7 +242,8 @@ async fn later_send_finds_a_topic_registered_after_an_earlier_one_timed_out() {
         tokio::spawn(async move { zms.send("later", rich("x")).await })
     };
     let first = send();
-    eventually("the first waits", || zms.status().sends.waits.route.now == 1).await;
+    eventually("the entry has been read", || zms.status().troubles.iter().any(|it| it.contains("later")))
+        .await;
     let second = send();
     eventually("the second waits too", || zms.status().sends.waits.route.now == 2).await;
     assert!(first.await.unwrap().is_err());

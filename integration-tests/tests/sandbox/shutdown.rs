@@ -101,30 +101,28 @@ fn a_close_after_the_runtime_has_gone_ends_within_its_deadline() {
 }
 
 #[test]
-fn send_returns_after_the_runtime_has_gone() {
+fn a_handle_follows_a_migration_although_its_runtime_has_ended_or_is_not_driven() {
     let outer = runtime();
-    let sandbox = outer.block_on(orders_and_billing(4));
-    outer.block_on(sandbox.topic("other", 1, "a")).unwrap();
-    let inner = runtime();
-    let zms = inner.block_on(async {
-        // Longer than the offline grace period, after which the snapshot lookup needs the runtime.
-        let zms = sandbox.builder().resolve_timeout(Duration::from_secs(5)).connect().await.unwrap();
-        zms.send("orders", Message::new("first")).await.unwrap();
-        zms
-    });
-    inner.shutdown_background();
-    on_new_thread(move || {
-        outer.block_on(async {
-            zms.send("orders", Message::new("second")).await.unwrap();
-            let unresolved = zms.send("other", Message::new("third")).await;
-            assert!(matches!(unresolved, Err(SendError::Unresolved { .. })), "{unresolved:?}");
-            zms.send_oneway("orders", Message::new("fourth"));
-            zms.send_oneway("nowhere", Message::new("fifth"));
-            assert!(subscribe(&zms).await.is_err());
-        });
-        drop(zms);
-        drop(outer);
-    });
+    let sandbox = outer.block_on(zms_sdk::testing::Sandbox::start(["a", "b"])).unwrap();
+    outer.block_on(sandbox.topic("orders", 1, "a")).unwrap();
+    outer.block_on(sandbox.group("billing", "orders")).unwrap();
+    let undriven = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let handles = [&runtime(), &undriven].map(|it| it.block_on(sandbox.connect()).unwrap());
+    let subscription =
+        runtime().block_on(handles[0].subscribe("billing").handle_blocking(|_: Delivery| ())).unwrap();
+    let send_to = |cluster| {
+        for zms in handles.clone() {
+            let receipt = on_new_thread(move || zms.send_blocking("orders", Message::new("x")).unwrap());
+            assert_eq!(receipt.cluster.as_str(), cluster);
+        }
+    };
+    send_to("a");
+    outer.block_on(sandbox.migrate("orders", "b")).unwrap();
+    send_to("b");
+    await_that("all are handled", || subscription.inspect().counts.handled == 4);
+    for zms in handles {
+        outer.block_on(zms.close(TIMEOUT)).unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -186,4 +184,14 @@ async fn duration_max_is_a_valid_timeout() {
         .await;
     assert!(sends().await.iter().all(Result::is_ok));
     tokio::time::timeout(TIMEOUT, zms.close(FOREVER)).await.expect("the close did not end").unwrap();
+}
+
+#[test]
+fn a_subscription_fails_when_the_runtime_of_its_async_handler_ends() {
+    let outer = runtime();
+    let sandbox = outer.block_on(orders_and_billing(4));
+    let zms = outer.block_on(sandbox.connect()).unwrap();
+    let subscription = runtime().block_on(subscribe(&zms)).unwrap();
+    await_that("the handle reports it", || !zms.health().is_alive());
+    assert!(format!("{:?}", subscription.health()).contains("runtime of its handler has ended"));
 }

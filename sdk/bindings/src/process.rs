@@ -26,6 +26,7 @@ use crate::failure::{Failure, FailureKind};
 static IS_FORKED: AtomicBool = AtomicBool::new(false);
 static WATCH_FORKS: Once = Once::new();
 
+/// The SDK recognizes this runtime by the name of its threads, and starts no other.
 static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
     Builder::new_multi_thread()
         .worker_threads(2)

@@ -23,7 +23,7 @@ use crate::{
         metrics::publish,
         statistics::{ReportPublisher, ReportWriter, Statistics},
     },
-    util::timeout::bounded,
+    util::{runtime::on_own_runtime, timeout::bounded},
 };
 
 pub(super) const STATISTICS_INTERVAL: Duration = Duration::from_secs(10);
@@ -278,9 +278,16 @@ impl ZmsBuilder {
     /// [`offline_grace`](Self::offline_grace), then logs a warning and starts from the snapshot. The handle follows the
     /// registry as soon as it is available. Dropping the future cancels the attempt.
     ///
+    /// The handle's tasks run on threads of its own, so it keeps working after the caller's runtime has
+    /// ended. Async handlers run on the runtime that subscribes.
+    ///
     /// # Errors
     /// [`ConnectError`] if the options are invalid, or the registry is unreachable and there is no snapshot.
-    pub async fn connect(mut self) -> Result<Zms, ConnectError> {
+    pub async fn connect(self) -> Result<Zms, ConnectError> {
+        on_own_runtime(self.start()).await
+    }
+
+    async fn start(mut self) -> Result<Zms, ConnectError> {
         if let Some(environment_error) = self.environment_error {
             return Err(environment_error.into());
         }

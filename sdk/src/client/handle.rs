@@ -3,7 +3,7 @@
 use std::{fmt, panic::resume_unwind, path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::future::try_join_all;
-use tokio::{runtime::Handle, time::Instant};
+use tokio::time::Instant;
 use tracing::warn;
 use zms_core::{
     consumer::retry_topic,
@@ -33,7 +33,7 @@ use crate::{
     registry::port::SharedRegistry,
     routing::{GroupLease, ResolveError, Router, TopicShare},
     telemetry::statistics::Statistics,
-    util::timeout::bounded,
+    util::{runtime::background, timeout::bounded},
 };
 
 /// The most time that a close keeps for leaving the registry.
@@ -212,12 +212,8 @@ impl Zms {
     /// handle is closed regardless.
     pub async fn close(&self, timeout: Duration) -> Result<(), CloseError> {
         // A separate task completes the shutdown even if the caller is a handler that the shutdown cancels.
-        match tokio::spawn(Arc::clone(&self.inner).close(timeout)).await {
-            Ok(closed) => closed,
-            Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-            // The runtime is shutting down.
-            Err(_) => Ok(()),
-        }
+        let closing = background().spawn(Arc::clone(&self.inner).close(timeout));
+        closing.await.unwrap_or_else(|error| resume_unwind(error.into_panic()))
     }
 
     async fn bind(&self, group: &str, request: BindRequest) -> Result<GroupBinding, SubscribeError> {
@@ -288,11 +284,8 @@ impl Zms {
         broadcast: bool,
     ) -> GroupBinding {
         let peers = Some(lease.peers());
-        let registration = Some(RegistrationHandle {
-            writer: Arc::clone(&lease.writer),
-            runtime: Handle::current(),
-            broadcast,
-        });
+        let registration =
+            Some(RegistrationHandle { writer: Arc::clone(&lease.writer), runtime: background(), broadcast });
         GroupBinding { registration, peers, ..self.binding(group, guard, lease) }
     }
 

@@ -2,6 +2,7 @@
 
 use std::{
     fmt,
+    future::pending,
     num::NonZeroUsize,
     sync::{
         Arc,
@@ -71,6 +72,16 @@ impl Subscription {
             context.fail(fault);
             context.stop.request(StopDeadline::after(drop_limit));
         }
+    }
+
+    /// Stops the subscription if the runtime of its async handler ends, so that it gives up its partitions.
+    pub(super) fn stop_with(&self, runtime: &tokio::runtime::Handle) {
+        let group = self.control.group().clone();
+        let sentinel = runtime.spawn(self.stop_after(pending()));
+        crate::util::runtime::background().spawn(self.stop_after(async move {
+            let Err(_cancelled) = sentinel.await else { return pending().await };
+            Fault::WorkerLost { group, reason: "the Tokio runtime of its handler has ended".to_owned() }
+        }));
     }
 
     /// Waits for the first assignment, of every topic if the group has several.

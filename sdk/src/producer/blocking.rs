@@ -15,7 +15,6 @@ impl Producer {
     ///
     /// This is [`send`](Self::send) for synchronous code, such as the handlers of
     /// [`handle_blocking`](crate::Subscriber::handle_blocking). It has the same timeouts and waits in the same queue.
-    /// The handle's runtime must keep running on other threads.
     ///
     /// The call fails at once on a thread of an async runtime, and in a callback of [`send_with`](Self::send_with),
     /// whose thread would have to deliver the result. Threads of `spawn_blocking` cannot be told from other runtime

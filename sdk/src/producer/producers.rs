@@ -180,8 +180,7 @@ impl Producers {
     /// because a client overruns the deadline.
     ///
     /// Sends that wait for buffer memory fail at once. A second call waits for the same shutdown, and the earliest
-    /// deadline applies. Dropping the future does not stop the shutdown. If the handle's runtime is gone, the shutdown
-    /// runs on the caller's.
+    /// deadline applies. Dropping the future does not stop the shutdown.
     pub(crate) async fn close(self: &Arc<Self>, timeout: Duration) -> usize {
         let deadline = Instant::now() + timeout;
         self.begin_close();
@@ -190,8 +189,8 @@ impl Producers {
         let closing = async {
             if self.shared.is_closing.swap(true, Ordering::AcqRel) {
                 self.shared.clients.shorten_close(timeout);
-            } else if self.shared.runtime.spawn(self.clone().shut_down()).await.is_err() {
-                self.clone().shut_down().await;
+            } else {
+                self.shared.runtime.spawn(self.clone().shut_down());
             }
             let mut closed = self.closed.subscribe();
             closed.wait_for(Option::is_some).await.map_or(0, |failed| failed.unwrap_or(0))

@@ -74,9 +74,8 @@ impl FailureTopics {
     /// the subscription stops.
     pub(crate) fn watch(self, context: &Arc<SubscriptionContext>, is_member: bool) {
         let Some(registry) = context.registry.clone() else { return };
-        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         let context = Arc::clone(context);
-        runtime.spawn(async move {
+        crate::util::runtime::background().spawn(async move {
             let retries = async {
                 let Some(topic) = &self.retries else { return };
                 while (registry.keep_route)(topic.clone()).await != Some(true) {

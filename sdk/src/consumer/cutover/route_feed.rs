@@ -6,16 +6,17 @@
 use std::{collections::VecDeque, sync::Arc, task::Waker};
 
 use parking_lot::Mutex;
-use tokio::{runtime::Handle, sync::watch, task::JoinHandle};
+use tokio::{sync::watch, task::JoinHandle};
 use zms_core::routing::{
     cutover::{is_migrating, same_cluster},
     route::GroupRoute,
 };
 
+use crate::util::runtime::background;
+
 pub(crate) struct RouteFeed {
     queue: Arc<Mutex<RouteQueue>>,
-    /// `None` outside a runtime, where only the latest route is delivered.
-    task: Option<JoinHandle<()>>,
+    task: JoinHandle<()>,
 }
 
 struct RouteQueue {
@@ -35,7 +36,7 @@ impl RouteFeed {
                 waker.wake_by_ref();
             }
         };
-        Self { queue, task: Handle::try_current().ok().map(|runtime| runtime.spawn(collect)) }
+        Self { queue, task: background().spawn(collect) }
     }
 
     /// Takes the oldest pending route.
@@ -48,9 +49,7 @@ impl RouteFeed {
 
 impl Drop for RouteFeed {
     fn drop(&mut self) {
-        if let Some(task) = &self.task {
-            task.abort();
-        }
+        self.task.abort();
     }
 }
 

@@ -341,8 +341,8 @@ impl Subscriber {
     {
         let binding = self.pending.resolve(&mut self.options).await?;
         let runtime = runtime_of(&binding)?;
-        let runner = Tasks { runtime, handler: Arc::new(PerMessage(handler)) };
-        start(binding, self.options, BatchSize::One, Arc::new(runner))
+        let runner = Tasks { runtime: runtime.clone(), handler: Arc::new(PerMessage(handler)) };
+        start(binding, self.options, BatchSize::One, Arc::new(runner)).inspect(|it| it.stop_with(&runtime))
     }
 
     /// Like [`handle`](Self::handle), with a handler that takes the payload, decoded by [`Delivery::json`], and the
@@ -401,8 +401,8 @@ impl Subscriber {
         let binding = self.pending.resolve(&mut self.options).await?;
         let batch_size = batch_size_of(&binding, max)?;
         let runtime = runtime_of(&binding)?;
-        let runner = Tasks { runtime, handler: Arc::new(PerBatch(handler)) };
-        start(binding, self.options, batch_size, Arc::new(runner))
+        let runner = Tasks { runtime: runtime.clone(), handler: Arc::new(PerBatch(handler)) };
+        start(binding, self.options, batch_size, Arc::new(runner)).inspect(|it| it.stop_with(&runtime))
     }
 
     /// Like [`handle_batch`](Self::handle_batch), with a blocking handler. Each worker is a thread.

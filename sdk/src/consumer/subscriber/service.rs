@@ -47,6 +47,7 @@ impl Subscriber {
         let (service, failed) = SharedService::new(service);
         let runner = Tasks { runtime: runtime.clone(), handler: Arc::new(service) };
         let subscription = start(binding, self.options, BatchSize::One, Arc::new(runner))?;
+        subscription.stop_with(&runtime);
         runtime.spawn(subscription.stop_after(async {
             let Ok(reason) = failed.await else { return pending().await };
             Fault::Service { group, reason }

@@ -2,10 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{
-    Subscriber,
-    startup::{runtime_of, start},
-};
+use super::{Subscriber, startup::start};
 use crate::consumer::{
     status::error::{Fault, SubscribeError},
     subscription::Subscription,
@@ -55,7 +52,7 @@ impl Subscriber {
     /// See [`handle`](Self::handle).
     pub async fn stream(mut self) -> Result<(Subscription, DeliveryStream), SubscribeError> {
         let binding = self.pending.resolve(&mut self.options).await?;
-        let (runtime, group) = (runtime_of(&binding)?, binding.group.clone());
+        let group = binding.group.clone();
         let (shared, timeout) = (Arc::new(StreamShared::default()), self.options.timeout);
         let subscription = start(binding, self.options.for_stream(), BatchSize::One, shared.runner())?;
         let stream = DeliveryStream::new(Arc::clone(&shared), timeout);
@@ -65,7 +62,7 @@ impl Subscriber {
             tokio::time::sleep(SHUTDOWN_GRACE).await;
             Fault::StreamDropped { group }
         });
-        runtime.spawn(async move {
+        crate::util::runtime::background().spawn(async move {
             stopping.await;
             shared.end();
         });

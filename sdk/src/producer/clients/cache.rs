@@ -155,7 +155,7 @@ impl ClientCache {
     /// Closes all clients in parallel, and opens none from now on.
     ///
     /// `deadline` is read only after [`shorten_close`](Self::shorten_close) can see the clients, so that no earlier
-    /// deadline is missed. Runs on the caller's runtime, because the handle's may be gone.
+    /// deadline is missed.
     pub(crate) async fn close(&self, deadline: impl Fn() -> Instant) {
         self.is_closed.store(true, Ordering::SeqCst);
         let clients = {

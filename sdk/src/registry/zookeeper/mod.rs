@@ -36,7 +36,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use tokio::{runtime::Handle, sync::watch, time::timeout};
+use tokio::{sync::watch, time::timeout};
 use zms_core::metadata::ChangeId;
 
 pub use self::acl::NodeAcl;
@@ -54,6 +54,7 @@ use super::port::{
     AnonymousRights, BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Right, Session,
     SessionState,
 };
+use crate::util::runtime::background;
 
 /// A client of a `ZooKeeper` ensemble.
 ///
@@ -96,11 +97,9 @@ impl ZooKeeper {
     /// down. Use [`Registry::session`] to observe the connection.
     ///
     /// # Errors
-    /// Returns [`RegistryError::Invalid`] for invalid options, or outside a Tokio runtime.
+    /// Returns [`RegistryError::Invalid`] for invalid options.
     pub fn start(options: ZooKeeperOptions) -> Result<Self, RegistryError> {
         let options = options.checked()?;
-        let runtime =
-            Handle::try_current().map_err(|error| RegistryError::Invalid { reason: error.to_string() })?;
         let shared = Arc::new(SessionShared::default());
         let (stop, stopped) = watch::channel(false);
         let registry = Self {
@@ -110,7 +109,7 @@ impl ZooKeeper {
             shared: Arc::clone(&shared),
             stop,
         };
-        runtime.spawn(Supervisor::new(options, shared).run(stopped));
+        background().spawn(Supervisor::new(options, shared).run(stopped));
         Ok(registry)
     }
 
