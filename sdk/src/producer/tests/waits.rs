@@ -39,7 +39,8 @@ async fn a_memory_wait_is_counted_under_the_limit_that_blocks_it() {
     fill(&first, 2_000_000);
     let own = send(&first, "its own topic has its share");
     until(|| waits(&fixture).topic_share.now == 1).await;
-    fill(&second, 1_000_000);
+    fill(&second, 500_000);
+    fill(&third, 500_000);
     let others = send(&third, "its cluster has its share");
     until(|| waits(&fixture).cluster_share.now == 1).await;
     assert_eq!((waits(&fixture).topic_share.now, waits(&fixture).buffer.now), (1, 0));
@@ -60,8 +61,8 @@ async fn a_memory_wait_is_counted_under_the_limit_that_blocks_it() {
 async fn a_timed_out_wait_on_a_full_buffer_is_counted() {
     let fixture =
         Fixture::with(ProducerOptions::new().buffer(4_000_000).cluster_floor(0).cluster_ceiling(100));
-    for topic in ["first", "second"] {
-        fill(&fixture.producer(topic, "a").await, 2_000_000);
+    for (topic, cluster) in [("first", "a"), ("second", "c")] {
+        fill(&fixture.producer(topic, cluster).await, 2_000_000);
     }
     let third = fixture.producer("third", "b").await;
     let task = send(&third, "nobody's fault");

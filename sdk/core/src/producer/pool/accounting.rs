@@ -9,6 +9,9 @@ use super::{
 };
 use crate::metadata::name::ClusterName;
 
+/// This part of what a cluster may use is kept for its topics that use little.
+const RESERVE_DIVISOR: usize = 8;
+
 /// A state machine that applies the limits and fairness rules of the [module](super).
 ///
 /// Call [`open_topic`](Self::open_topic) for each topic, and [`acquire`](Self::acquire) for each record. On
@@ -157,9 +160,10 @@ impl<W> PoolAccounting<W> {
         let growth = cluster.growth(bytes);
         let is_next = self.waiting == 0
             || (topic.queue.is_empty()
-                && cluster.ready.is_empty()
+                && self.first_in_line(cluster).is_none()
                 && (growth == 0 || !self.has_pool_waiter()));
         let fits = topic.used + bytes <= self.limits.cap
+            && !self.exceeds_share(topic, bytes)
             && cluster.used + bytes <= self.limits.ceiling
             && (growth == 0 || self.can_commit(growth));
         if is_next && fits {
@@ -270,7 +274,11 @@ impl<W> PoolAccounting<W> {
             return Cause::Topic { used: topic.used, cap };
         }
         let cluster = &self.clusters[topic.cluster];
-        let first = cluster.ready.first().and_then(|(_, topic)| self.topics[*topic].queue.front());
+        if self.exceeds_share(topic, bytes) {
+let ceiling = self.limit_for(topic, bytes);
+            return Cause::Cluster { cluster: cluster.name.clone(), used: cluster.used, ceiling };
+        }
+        let first = self.first_in_line(cluster).and_then(|(_, topic)| self.topics[topic].queue.front());
         let bytes = first.map_or(bytes, |first| first.bytes);
         if cluster.used.saturating_add(bytes) > ceiling {
             return Cause::Cluster { cluster: cluster.name.clone(), used: cluster.used, ceiling };
@@ -318,6 +326,28 @@ impl<W> PoolAccounting<W> {
         }
     }
 
+    /// Returns the use of its cluster up to which a topic may take `bytes`. That leaves the other topics the
+    /// reserve, or as much as this one then uses.
+    fn limit_for(&self, topic: &TopicAccount<W>, bytes: usize) -> usize {
+        let Limits { total, ceiling, reserved, .. } = self.limits;
+        let limit = ceiling.min(total - (reserved - self.clusters[topic.cluster].floor));
+        limit - (limit / RESERVE_DIVISOR).min(topic.used.saturating_add(bytes))
+    }
+
+    fn exceeds_share(&self, topic: &TopicAccount<W>, bytes: usize) -> bool {
+        let cluster = &self.clusters[topic.cluster];
+        let is_shared = cluster.topics > 1 && cluster.name.is_some();
+        is_shared && topic.used > 0 && cluster.used.saturating_add(bytes) > self.limit_for(topic, bytes)
+    }
+
+    /// Returns the ticket and the topic of the cluster's oldest waiter that its own topic does not block.
+    fn first_in_line(&self, cluster: &ClusterAccount) -> Option<(u64, usize)> {
+        cluster.ready.iter().copied().find(|(_, topic)| {
+            let topic = &self.topics[*topic];
+            topic.queue.front().is_some_and(|first| !self.exceeds_share(topic, first.bytes))
+        })
+    }
+
     fn can_commit(&self, growth: usize) -> bool {
         self.committed.saturating_add(growth) <= self.limits.total
     }
@@ -350,7 +380,7 @@ impl<W> PoolAccounting<W> {
     /// served.
     fn has_pool_waiter(&self) -> bool {
         self.clusters.iter().any(|cluster| {
-            let first = cluster.ready.first().and_then(|(_, topic)| self.topics[*topic].queue.front());
+            let first = self.first_in_line(cluster).and_then(|(_, topic)| self.topics[topic].queue.front());
             first.is_some_and(|first| cluster.used.saturating_add(first.bytes) <= self.limits.ceiling)
         })
     }
@@ -429,7 +459,8 @@ impl<W> PoolAccounting<W> {
         let mut waits_for_pool = false;
         let mut after = None;
         loop {
-            let heads = self.clusters.iter().filter_map(|cluster| Some((*cluster.ready.first()?, cluster)));
+            let heads =
+                self.clusters.iter().filter_map(|cluster| Some((self.first_in_line(cluster)?, cluster)));
             let next = heads.filter(|(head, _)| Some(*head) > after).min_by_key(|(head, _)| *head);
             let ((ticket, topic), cluster) = next?;
             let bytes = self.topics[topic].queue.front().map_or(0, |first| first.bytes);

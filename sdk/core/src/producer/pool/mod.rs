@@ -10,6 +10,8 @@
 //!   all clusters, the greater of usage and floor never exceeds the total. So a request that fits in the unused part of
 //!   its cluster's floor, with no earlier request of that cluster waiting, never waits for another cluster. The memory
 //!   above the floors is shared first come, first served.
+//! - A topic that holds memory must leave the other topics of its cluster an eighth of what the cluster may
+//!   use, or as much as it would then hold itself if that is less. Until it can, it blocks only its own sends.
 //!
 //! # Fairness
 //! The wait queue is FIFO. A request never overtakes one of the same topic, or one of the same cluster that waits for the

@@ -148,8 +148,8 @@ fn a_cluster_within_its_floor_never_waits_for_the_messages_of_another() {
 #[test]
 fn a_cluster_at_its_ceiling_leaves_the_rest_to_others() {
     let mut pool = PoolAccounting::new(100, 10, shares(100, 0, 75));
-    let [a, a_too, b] = [1, 1, 2].map(|cluster| open_on(&mut pool, cluster));
-    let stuck = pool.acquire(a, 70).unwrap();
+    let [full, a, a_too, b] = [1, 1, 1, 2].map(|cluster| open_on(&mut pool, cluster));
+    let stuck = pool.acquire(full, 70).unwrap();
     assert_eq!(pool.acquire(a, 10), Err(TryAcquireError::Wait));
     pool.enqueue(a, 10, "a");
     assert_eq!(
@@ -160,6 +160,26 @@ fn a_cluster_at_its_ceiling_leaves_the_rest_to_others() {
     assert_eq!(pool.wait_cause(a, 10), Cause::Cluster { cluster: Some(name(1)), used: 70, ceiling: 75 });
     let _borrowed = pool.acquire(b, 30).unwrap();
     assert_eq!(names(pool.release(stuck)), ["a"]);
+}
+
+#[test]
+fn stuck_topics_leave_memory_for_another_topic_of_their_cluster() {
+    for (count, message) in [(2, 200_000), (10, 200_000), (500, 1_000)] {
+        let mut pool = PoolAccounting::new(32 << 20, 10, shares(50, 10, 75));
+        let mut stuck: Vec<_> = (0..count).map(|_| open_on(&mut pool, 1)).collect();
+        while !stuck.is_empty() {
+            let blocked: Vec<_> = stuck.extract_if(.., |it| pool.acquire(*it, message).is_err()).collect();
+            for topic in blocked {
+                pool.enqueue(topic, message, "stuck");
+            }
+        }
+        let healthy = open_on(&mut pool, 1);
+        for _ in 0..100 {
+            for charge in [(); 4].map(|()| pool.acquire(healthy, message).unwrap()) {
+                assert!(pool.release(charge).is_empty());
+            }
+        }
+    }
 }
 
 #[test]
@@ -331,6 +351,15 @@ impl Naive {
         self.shares.topic_cap.of(self.total).min(self.ceiling()).min(self.total - kept)
     }
 
+    fn crowds_out(&self, topic: usize, bytes: usize) -> bool {
+        let cluster = self.homes[topic];
+        let is_shared = cluster != 0 && self.homes.iter().filter(|it| **it == cluster).count() > 1;
+        let floors: usize = (0..4).filter(|it| *it != cluster).map(|it| self.floor(it)).sum();
+        let limit = self.ceiling().min(self.total - floors);
+        let leaves = |wanted| self.on(cluster) + bytes + wanted <= limit;
+        is_shared && self.of(topic) > 0 && !leaves(limit / 8) && !leaves(self.of(topic) + bytes)
+    }
+
     fn next(&self) -> Option<usize> {
         let (mut topics, mut clusters, mut pool) = (BTreeSet::new(), BTreeSet::new(), false);
         for (place, (_, topic, bytes)) in self.queue.iter().enumerate() {
@@ -338,7 +367,9 @@ impl Naive {
             if topics.contains(topic) {
                 continue;
             }
-            if self.of(*topic) + bytes > self.shares.topic_cap.of(self.total) {
+            if self.of(*topic) + bytes > self.shares.topic_cap.of(self.total)
+                || self.crowds_out(*topic, *bytes)
+            {
                 topics.insert(*topic);
                 continue;
             }
