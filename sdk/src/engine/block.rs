@@ -16,6 +16,25 @@ pub trait RecordBlock: Any + Send + Sync {
 
     /// Reports the outcomes of some records, by index. Each accepted record is reported once. Must not block.
     fn complete(self: Arc<Self>, outcomes: &[(usize, Outcome)]);
+
+    /// Reports a record that is certainly not stored, and that a client with smaller batches may deliver.
+    fn complete_oversized(self: Arc<Self>, report: (usize, Outcome), _batch: OversizedBatch) {
+        self.complete(&[report]);
+    }
+}
+
+/// A batch of several records that a broker has rejected for its size.
+#[derive(Debug, Clone, Copy)]
+pub struct OversizedBatch {
+    /// The size of its records, or `None` for a record that has only waited behind it.
+    pub(crate) bytes: Option<usize>,
+    /// The record's partition, if it has one and the client keeps its order.
+    pub(crate) partition: Option<i32>,
+}
+
+impl OversizedBatch {
+    /// A client with batches of at most this size reports none as oversized.
+    pub(crate) const MIN_SIZE: usize = 1 << 10;
 }
 
 /// A block that is still being filled.

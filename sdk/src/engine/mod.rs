@@ -31,7 +31,7 @@ pub(crate) mod topic_admin;
 
 pub use zms_core::consumer::{assignor::GroupDescription, commit_metadata::TopicId};
 
-pub(crate) use self::block::{BlockRecords, PackedRecords, RecordBlock, StagedBlock};
+pub(crate) use self::block::{BlockRecords, OversizedBatch, PackedRecords, RecordBlock, StagedBlock};
 #[doc(hidden)]
 pub use self::compat::{moving, port};
 #[cfg(all(test, feature = "testing"))]

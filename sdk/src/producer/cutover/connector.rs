@@ -11,10 +11,11 @@ use std::{
 
 use parking_lot::Mutex;
 use zms_core::{
-    metadata::{ClusterSpec, property::drop_refused},
+    metadata::{ClusterSpec, name::ClusterName, property::drop_refused},
     routing::route::TopicRoute,
 };
 
+use super::batch_limit::BatchLimit;
 use crate::{
     engine::FailureKind,
     producer::{
@@ -31,6 +32,7 @@ pub(crate) struct Connector {
     generation: AtomicUsize,
     /// Set while the topic uses its previous settings instead of those in the registry.
     rejection: Mutex<Option<ClientRejection>>,
+    batch_limit: Mutex<Option<BatchLimit>>,
 }
 
 /// The reason why a topic cannot use the client that its route describes.
@@ -49,7 +51,12 @@ impl ClientRejection {
 
 impl Connector {
     pub(super) fn new(pipeline: Arc<TopicPipeline>) -> Self {
-        Self { pipeline, generation: AtomicUsize::new(0), rejection: Mutex::default() }
+        Self {
+            pipeline,
+            generation: AtomicUsize::new(0),
+            rejection: Mutex::default(),
+            batch_limit: Mutex::default(),
+        }
     }
 
     /// Opens the client for a route, and probes it if it would replace other settings for the same cluster. Returns
@@ -145,6 +152,29 @@ impl Connector {
         self.rejection.lock().as_ref().map(|rejection| rejection.reason.clone())
     }
 
+    /// Gives the topic's next client smaller batches than the `rejected` one. Returns `false` if that has to
+    /// wait until the registry rules out a write fence.
+    pub(super) fn shrink_batches(
+        &self,
+        cluster: &ClusterName,
+        rejected: usize,
+        is_route_current: bool,
+    ) -> bool {
+        let mut limit = self.batch_limit.lock();
+        let lower = BatchLimit::below(limit.as_ref(), cluster, rejected);
+        let shrinks = is_route_current || lower.is_plausible();
+        if shrinks {
+            tracing::info!(topic = %self.pipeline.name, %cluster, bytes = lower.bytes, "lowering the batch size to fit the topic's max.message.bytes");
+            *limit = Some(lower);
+        }
+        shrinks
+    }
+
+    /// Returns `true` if the topic's next client has the configured batch size again.
+    pub(crate) fn expire_batch_limit(&self) -> bool {
+        self.batch_limit.lock().take_if(|limit| limit.is_expired()).is_some()
+    }
+
     /// Makes every client that the topic has used so far stale.
     pub(crate) fn mark_recreated(&self) {
         self.generation.fetch_add(1, Ordering::AcqRel);
@@ -188,9 +218,12 @@ impl Connector {
     fn key(
         &self,
         cluster: Arc<ClusterSpec>,
-        properties: Vec<(String, String)>,
+        mut properties: Vec<(String, String)>,
         limits: ClientLimits,
     ) -> ClientKey {
+        if let Some(limit) = &*self.batch_limit.lock() {
+            limit.apply(&cluster.name, &mut properties);
+        }
         let partitioner = self.pipeline.shared.config.options.partitioners.get(&self.pipeline.name).cloned();
         let generation = self.generation.load(Ordering::Acquire);
         ClientKey { cluster, properties, adapts_linger: limits.adapts_linger, generation, partitioner }

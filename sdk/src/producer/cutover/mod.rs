@@ -10,6 +10,7 @@
 //! - `connector` opens and validates the client for a route.
 
 mod added_partitions;
+mod batch_limit;
 mod connector;
 mod fence;
 mod rejected;

@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::{sleep, timeout};
 
-use super::route_swap::Cutover;
+use super::route_swap::{Cutover, CutoverState};
 use crate::producer::pipeline::{DenialRetry, HoldReason, TopicPipeline};
 
 /// How long to wait for the registry before new records are sent to the same cluster again. A registry outage must not
@@ -29,8 +29,9 @@ pub(super) async fn review(cutover: Arc<Cutover>) {
             Some(writer) => timeout(REFRESH_TIMEOUT, writer.refresh()).await.is_ok(),
             None => true,
         };
-        let state = cutover.state.lock().await;
+        let mut state = cutover.state.lock().await;
         match state.route.clone().filter(|_| is_fresh) {
+            _ if retry_oversized(&cutover, &mut state, is_fresh).await => {}
             Some(_) if retry_denied(pipeline).await => {}
             // The route is current, so a rejection by its cluster is final. All other records are sent again.
             Some(route) => {
@@ -49,6 +50,28 @@ pub(super) async fn review(cutover: Arc<Cutover>) {
         }
         sleep(REFRESH_INTERVAL).await;
     }
+}
+
+/// Sends the records of oversized batches again, through a client with smaller ones. Returns whether their
+/// outcome is still open.
+async fn retry_oversized(cutover: &Cutover, state: &mut CutoverState, is_route_current: bool) -> bool {
+    let pipeline = &cutover.pipeline;
+    let Some((route, rejected)) = state.route.clone().zip(pipeline.hold_for_oversized()) else {
+        return false;
+    };
+    if pipeline.binding().is_some_and(|binding| !binding.is_idle()) {
+        // The client has yet to return the records that wait behind them.
+        return is_route_current;
+    }
+    if !cutover.connector.shrink_batches(&route.cluster.name, rejected, is_route_current) {
+        return false;
+    }
+    if is_route_current {
+        pipeline.fail_rejected(&route);
+    }
+    pipeline.hold(HoldReason::Switching(route.cluster.name.clone()));
+    cutover.follow(state, route).await;
+    true
 }
 
 /// Sends the records that the current cluster has denied once more, with fresh metadata. Returns whether their outcome is

@@ -121,6 +121,14 @@ impl Cutover {
         }
     }
 
+    /// Replaces the client with one that has the current batch size, unless the topic is held.
+    pub(crate) async fn restore_batch_size(self: Arc<Self>) {
+        let mut state = self.state.lock().await;
+        if let Some(route) = state.route.clone().filter(|route| self.follows(route)) {
+            self.follow(&mut state, route).await;
+        }
+    }
+
     pub(crate) fn writer(&self) -> Option<Arc<dyn MigrationWriter>> {
         self.writer.lock().clone()
     }
@@ -149,7 +157,7 @@ impl Cutover {
     }
 
     /// Makes sends follow `route`.
-    async fn follow(&self, state: &mut CutoverState, route: Arc<TopicRoute>) {
+    pub(super) async fn follow(&self, state: &mut CutoverState, route: Arc<TopicRoute>) {
         if let Traffic::Held { reason } = &route.traffic {
             return self.pipeline.hold(HoldReason::Route(reason.clone()));
         }
@@ -178,7 +186,10 @@ impl Cutover {
             // Sends that wait for buffer memory no longer depend on the old cluster.
             pipeline.quota.assign_cluster(&cluster);
             state.abandoned.retain(|binding| !binding.is_idle());
-            if !next.route.keeps_order() {
+            let changes_only_batch_size = current.route == next.route
+                && !current.binding.lease.has_failed()
+                && !self.connector.is_stale(&current.binding);
+            if !next.route.keeps_order() && !changes_only_batch_size {
                 self.drain_or_abandon(state, &current, &next).await;
             } else if !self.drain_in_order(state).await {
                 // The topic stays held until the newer route is followed.

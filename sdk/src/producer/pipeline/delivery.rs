@@ -34,7 +34,7 @@ use super::{
     undelivered::{InFlightCount, UndeliveredRecord},
 };
 use crate::{
-    engine::{BlockRecords, EngineError, FailureKind, Outcome, RecordBlock},
+    engine::{BlockRecords, Outcome, OversizedBatch, RecordBlock},
     message::Receipt,
     producer::buffer::BufferPermit,
 };
@@ -81,7 +81,9 @@ impl InFlightBlock {
         let indices = &mut reports.iter().map(|(index, _)| *index);
         let taken = self.remove(|sends| (sends.take_callers(indices), without_history(&sends.attempt)));
         let Some((active, ((callers, count, permit), attempt))) = taken else { return };
-        let _completing = active.pipeline.upgrade().map(CompletionGuard::new);
+        let pipeline =
+            active.pipeline.upgrade().inspect(|it| it.note_acknowledged(attempt.sequence, reports));
+        let _completing = pipeline.map(CompletionGuard::new);
 
         // This precedes the fall of the in-flight count, so a task that sees the topic idle sees the offsets.
         for (_, outcome) in reports {
@@ -103,17 +105,20 @@ impl InFlightBlock {
     }
 
     /// Handles a record that was not acknowledged.
-    fn fail(&self, report: &Report) {
+    fn fail(&self, report: &Report, oversized: Option<OversizedBatch>) {
         let (index, outcome) = report;
         let Some(mut failed) = self.take(*index) else { return };
         let active = failed.count.active.clone();
         let _completing = active.pipeline.upgrade().map(CompletionGuard::new);
 
         // The brokers may have rejected it because the topic has moved.
-        if let Outcome::Returned(error, _)
-        | Outcome::NotSent(error @ EngineError { kind: FailureKind::UnknownTopic, .. }) = outcome
-        {
-            let Some(unqueued) = failed.try_requeue(error) else { return };
+        let rejection = match outcome {
+            Outcome::Returned(error, _) => Some(error),
+            Outcome::NotSent(error) => Some(error).filter(|error| error.kind.is_refusal_of_topic()),
+            Outcome::Delivered { .. } | Outcome::Unknown(_) => None,
+        };
+        if let Some(error) = rejection {
+            let Some(unqueued) = failed.try_requeue(error, oversized) else { return };
             failed = unqueued;
         }
         self.record_statistics(&active, &failed.record.context.attempt, slice::from_ref(report), 0);
@@ -215,8 +220,13 @@ impl RecordBlock for InFlightBlock {
             return self.acknowledge(reports);
         }
         for run in reports.chunk_by(|one, next| is_delivered(one) && is_delivered(next)) {
-            if is_delivered(&run[0]) { self.clone().acknowledge(run) } else { self.fail(&run[0]) }
+            if is_delivered(&run[0]) { self.clone().acknowledge(run) } else { self.fail(&run[0], None) }
         }
+    }
+
+    fn complete_oversized(self: Arc<Self>, report: Report, batch: OversizedBatch) {
+        let _scope = ReportScope::enter();
+        self.fail(&report, Some(batch));
     }
 }
 

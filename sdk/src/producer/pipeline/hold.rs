@@ -124,8 +124,8 @@ impl HoldState {
         {
             return Some(record);
         }
-        if attempt.is_denial() {
-            self.retries.denied_by = Some(attempt.cluster.clone());
+        if attempt.is_denial() || attempt.oversized.is_some() {
+            self.retries.refused_by = Some(attempt.cluster.clone());
         }
         if matches!(self.reason, HoldReason::Open | HoldReason::Switching(_) | HoldReason::ClientFailed) {
             self.set_reason(HoldReason::Rejected(attempt.cluster.clone()));
@@ -144,7 +144,7 @@ impl HoldState {
         if !matches!(self.reason, HoldReason::Rejected(_) | HoldReason::Open) {
             return DenialRetry::No;
         }
-        if self.retries.denied_by.as_ref() == Some(active.cluster()) && !active.binding.is_idle() {
+        if self.retries.refused_by.as_ref() == Some(active.cluster()) && !active.binding.is_idle() {
             return DenialRetry::Later;
         }
         if !self.retries.mark_denied_for_retry(active.cluster()) {

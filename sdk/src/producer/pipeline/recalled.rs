@@ -85,6 +85,7 @@ impl RecalledBlock {
             error: EngineError { kind: FailureKind::Unreachable, reason },
             is_in_doubt: true,
             is_refreshed: false,
+            oversized: None,
         }));
         Some(record)
     }

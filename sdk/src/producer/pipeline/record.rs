@@ -7,7 +7,7 @@ use zms_core::metadata::name::ClusterName;
 
 use super::reply::{Caller, Reply};
 use crate::{
-    engine::{EngineError, FailureKind},
+    engine::{EngineError, FailureKind, OversizedBatch},
     message::Message,
     producer::{buffer::BufferPermit, status::Counters},
     routing::ResolveError,
@@ -24,6 +24,10 @@ pub(crate) struct PendingRecord {
 impl PendingRecord {
     pub(crate) fn new(message: Message, context: SendContext) -> Self {
         Self { message, context, route_wait: None }
+    }
+
+    pub(super) fn oversized_batch(&self) -> Option<OversizedBatch> {
+        self.context.attempt.previous.as_ref()?.oversized
     }
 
     /// Returns whether the caller of an awaited send has given up before the first route.
@@ -78,6 +82,8 @@ pub(super) struct PreviousAttempt {
     pub(super) is_in_doubt: bool,
     /// Whether the client's metadata was refreshed after a denial. If so, the next denial comes from the brokers.
     pub(super) is_refreshed: bool,
+    /// Set if the record has come back only because of the size of a batch.
+    pub(super) oversized: Option<OversizedBatch>,
 }
 
 impl PreviousAttempt {

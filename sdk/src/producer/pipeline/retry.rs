@@ -4,7 +4,7 @@
 //! does not respond. A rejection may mean that the route is out of date, so the pipeline keeps the record and tells its
 //! [`RejectionListener`], which then either releases or fails it.
 
-use std::{mem, sync::Arc, time::Duration};
+use std::{collections::HashMap, mem, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 use zms_core::{
@@ -46,8 +46,10 @@ pub(crate) enum DenialRetry {
 pub(super) struct RetryQueue {
     pub(super) records: HoldQueue<PendingRecord>,
     pub(super) recalled: RecalledQueue,
-    /// The cluster that has denied a send since the last release began.
-    pub(super) denied_by: Option<ClusterName>,
+    /// The cluster that has denied a send, or rejected an oversized batch, since the last release began.
+    pub(super) refused_by: Option<ClusterName>,
+    /// The last record of each partition that was acknowledged while those of an oversized batch were queued.
+    pub(super) acknowledged: HashMap<i32, u64>,
     pub(super) is_under_review: bool,
     confirmed: Option<ConfirmedRejection>,
 }
@@ -82,7 +84,10 @@ impl RetryQueue {
         self.confirmed.as_ref().is_some_and(|known| {
             let is_alike =
                 known.kind == attempt.error.kind && (known.kind.is_refusal_of_topic() || size >= known.size);
-            known.cluster == attempt.cluster && is_alike && Instant::now() < known.until
+            known.cluster == attempt.cluster
+                && attempt.oversized.is_none()
+                && is_alike
+                && Instant::now() < known.until
         })
     }
 
@@ -90,7 +95,9 @@ impl RetryQueue {
     pub(super) fn confirm(&mut self, cluster: &ClusterName) -> Vec<PendingRecord> {
         let rejected = self.records.extract_if(|record| {
             let previous = record.context.attempt.previous.as_deref();
-            previous.is_some_and(|attempt| !attempt.is_in_doubt && attempt.cluster == *cluster)
+            previous.is_some_and(|attempt| {
+                !attempt.is_in_doubt && attempt.oversized.is_none() && attempt.cluster == *cluster
+            })
         });
         let causes = rejected
             .iter()
@@ -122,7 +129,7 @@ impl RetryQueue {
 
     /// Restores the send order. After a denial the client rejects new sends before it reports those in flight.
     pub(super) fn begin_release(&mut self) {
-        self.denied_by = None;
+        self.refused_by = None;
         let mut records = self.records.take_all();
         records.sort_by_key(|held| held.item.context.attempt.sequence);
         for Held { item, deadline } in records {

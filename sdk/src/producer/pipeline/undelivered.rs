@@ -10,7 +10,7 @@ use super::{
     route::ActiveRoute,
 };
 use crate::{
-    engine::{EngineError, FailureKind, Outcome},
+    engine::{EngineError, FailureKind, Outcome, OversizedBatch},
     producer::{options::ClientLimits, status::SendError},
 };
 
@@ -37,7 +37,7 @@ impl UndeliveredRecord {
     /// Returns the error for a record that the client did not accept. If an outdated route can explain the
     /// refusal, the record is queued instead.
     pub(super) fn reject(self, error: EngineError) -> Option<(SendContext, SendError)> {
-        let failed = if error.kind.is_refusal_of_topic() { self.try_requeue(&error)? } else { self };
+        let failed = if error.kind.is_refusal_of_topic() { self.try_requeue(&error, None)? } else { self };
         let PendingRecord { message, context, .. } = failed.record;
         let active = &failed.count.active;
         let error = if context.attempt.previous.as_ref().is_some_and(|attempt| attempt.is_in_doubt) {
@@ -59,7 +59,11 @@ impl UndeliveredRecord {
 
     /// Queues a rejected record for another attempt, and only then ends its in-flight count. Returns the
     /// record if it has to fail.
-    pub(super) fn try_requeue(mut self, error: &EngineError) -> Option<Self> {
+    pub(super) fn try_requeue(
+        mut self,
+        error: &EngineError,
+        oversized: Option<OversizedBatch>,
+    ) -> Option<Self> {
         let previous = &mut self.record.context.attempt.previous;
         // A record that another cluster may have persisted stays in doubt, whatever this cluster says.
         if previous.as_ref().is_none_or(|attempt| !attempt.is_in_doubt) {
@@ -67,9 +71,17 @@ impl UndeliveredRecord {
             let is_refreshed =
                 previous.take().is_some_and(|attempt| attempt.is_refreshed && attempt.cluster == cluster);
             let error = error.clone();
-            *previous = Some(Box::new(PreviousAttempt { cluster, error, is_in_doubt: false, is_refreshed }));
+            *previous = Some(Box::new(PreviousAttempt {
+                cluster,
+                error,
+                is_in_doubt: false,
+                is_refreshed,
+                oversized,
+            }));
         } else if error.kind.is_refusal_of_topic() {
             return Some(self);
+        } else if let Some(attempt) = previous {
+            attempt.oversized = oversized;
         }
         if let Some(pipeline) = self.count.active.pipeline.upgrade() {
             self.record = pipeline.requeue_rejected(self.record)?;

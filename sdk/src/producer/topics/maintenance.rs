@@ -37,6 +37,8 @@ pub(crate) async fn maintain(client_failed: Arc<Notify>, topics: Weak<TopicTable
         for cutover in topics.cutovers() {
             if cutover.has_client_failed() || (run % RETRY_EVERY == 0 && cutover.needs_retry()) {
                 shared.runtime.spawn(cutover.recover());
+            } else if !cutover.pipeline.is_held() && cutover.connector.expire_batch_limit() {
+                shared.runtime.spawn(cutover.restore_batch_size());
             }
         }
         drop(topics);

@@ -58,6 +58,9 @@ impl TopicPipeline {
 
     async fn send_held(self: &Arc<Self>, with_retries: bool) {
         let _completing = CompletionGuard::new(&**self);
+        if with_retries {
+            self.fail_overtaken();
+        }
         self.state.lock().retries.begin_release();
         let recalled = if with_retries { self.state.lock().retries.recalled.len() } else { 0 };
         let follows_large_resend = recalled > self.release_window();
@@ -79,7 +82,7 @@ impl TopicPipeline {
 
     async fn send_chunks(self: &Arc<Self>, with_retries: bool, follows_large_resend: bool) {
         let mut second_charges = Vec::new();
-        while !self.hold_if_denied() {
+        while !self.hold_if_rejected() {
             let Some(records) = self.dequeue_or_open(with_retries) else {
                 // The record may need more than the room that was waited for, or get it from the buffer.
                 sleep(RESERVE_PAUSE).await;
@@ -179,9 +182,12 @@ impl TopicPipeline {
     }
 
     /// Takes the next records to send out of the queues. Opens the topic if there are none. Returns `None`
-    /// if the next one has to wait for memory.
+    /// if the next one has to wait for memory or for a review.
     fn dequeue_or_open(&self, with_retries: bool) -> Option<Vec<PendingRecord>> {
         let mut state = self.state.lock();
+        if state.retries.refused_by.is_some() {
+            return None;
+        }
         let mut records =
             state.pop_chunk(with_retries, |bytes| self.shared.reserve.charge(&self.quota, bytes))?;
         if records.is_empty() {

@@ -4,6 +4,7 @@ mod close;
 mod first_route;
 mod held;
 mod metadata;
+mod oversized;
 mod rejected;
 
 use std::{
@@ -62,6 +63,8 @@ pub(crate) struct TopicPipeline {
     active: ArcSwapOption<ActiveRoute>,
     /// Set under the `state` lock.
     has_route: AtomicBool,
+    /// Whether records of oversized batches may be queued. Set under the `state` lock.
+    has_oversized: AtomicBool,
     /// Notified, while the topic is held, whenever records complete.
     progress: Notify,
     /// Never locked across an await or a call to a client.
@@ -88,6 +91,7 @@ impl TopicPipeline {
             gate: TopicGate::held(),
             active: ArcSwapOption::empty(),
             has_route: AtomicBool::new(false),
+            has_oversized: AtomicBool::new(false),
             progress: Notify::new(),
             state: Mutex::default(),
             listener,

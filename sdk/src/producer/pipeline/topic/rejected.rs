@@ -1,6 +1,9 @@
 //! Queues records that a cluster has rejected, or that were recalled from it, for another attempt.
 
-use std::{mem, sync::Arc};
+use std::{
+    mem,
+    sync::{Arc, atomic::Ordering},
+};
 
 use parking_lot::MutexGuard;
 use zms_core::routing::route::TopicRoute;
@@ -38,6 +41,7 @@ impl TopicPipeline {
         }
         let deadline = self.deadline(&record);
         let mut state = self.state.lock();
+        self.has_oversized.fetch_or(record.oversized_batch().is_some(), Ordering::Relaxed);
         if let Some(record) = state.push_rejected(record, deadline) {
             return Some(record);
         }
@@ -49,9 +53,10 @@ impl TopicPipeline {
     }
 
     /// Stops a release at its first denial, because the client would reject every further record at once.
-    pub(super) fn hold_if_denied(&self) -> bool {
+    /// An oversized batch stops it too, because the client would form another one.
+    pub(super) fn hold_if_rejected(&self) -> bool {
         let mut state = self.state.lock();
-        let Some(cluster) = state.retries.denied_by.clone() else { return false };
+        let Some(cluster) = state.retries.refused_by.clone() else { return false };
         state.set_reason(HoldReason::Rejected(cluster));
         self.start_review(state);
         true
