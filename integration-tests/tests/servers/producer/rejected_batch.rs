@@ -1,38 +1,66 @@
-//! The broker rejects a whole batch.
+//! The broker rejects a whole batch for its size.
 
-use zms_integration_tests::deployment::{
-    CLOSE_TIMEOUT,
-    cluster_lease::{ClusterLease, numbered, until_buffer_is_free},
+use std::time::Duration;
+
+use rdkafka::admin::{AdminOptions, AlterConfig, ResourceSpecifier};
+use tokio::task::block_in_place;
+use zms_integration_tests::{
+    deployment::{CLOSE_TIMEOUT, Deployment},
+    kafka::{admin, read_records},
+    services::{KafkaCluster, Shared},
+    wait::{eventually, eventually_async},
 };
-use zms_sdk::producer::FailureKind;
-use zms_sdk::producer::SendOutcome;
-use zms_sdk::{Message, SendError};
+use zms_sdk::{Message, SendError, producer::FailureKind};
+
+const PARTITIONS: i32 = 3;
+const BURST: i32 = 3000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_message_of_a_rejected_batch_fails_and_the_next_send_succeeds() {
-    let lease = ClusterLease::acquire().await;
-    let narrow = lease.topic(&[&[1]], &[("max.message.bytes", "5000")]).await;
-    let zms = lease.open(ClusterLease::long_timeouts().property("linger.ms", "1000")).await;
-    zms.producer(narrow.as_str()).await.unwrap();
-    let messages = (0..20).map(|number| numbered("k", number, 1_000).partition(0)).collect();
-    let results = zms.send_batch(narrow.as_str(), messages).await;
-    assert_eq!(results.len(), 20);
-    let mut delivered = 0;
-    for result in results {
-        match result {
-            Ok(_) => delivered += 1,
-            Err(error) => {
-                assert!(matches!(error, SendError::NotSent { kind: FailureKind::TooLarge, .. }), "{error}");
-                assert_eq!((error.outcome(), error.is_retryable()), (SendOutcome::NotSent, false));
-                assert!(error.to_string().contains(narrow.as_str()), "{error}");
-            }
+async fn batches_shrink_with_the_limit_of_their_topic_and_keep_its_order() {
+    let cluster =
+        block_in_place(|| KafkaCluster::builder().round_trip(Duration::from_millis(20)).start()).unwrap();
+    let deployment = Deployment::on(block_in_place(Shared::get).zookeeper(), &[("a", &cluster)]).await;
+    let narrow = deployment.topic("narrow", PARTITIONS).await;
+    let neighbour = deployment.topic("neighbour", PARTITIONS).await;
+    let probe = deployment.open("probe").await;
+    let zms = deployment.open("service").await;
+    let numbered = |number: i32| Message::new(format!("{number:1000}")).partition(number % PARTITIONS);
+    for (first, limit) in [(0, 200_000_usize), (BURST, 20_000)] {
+        let value = limit.to_string();
+        let change =
+            AlterConfig::new(ResourceSpecifier::Topic(narrow.as_str())).set("max.message.bytes", &value);
+        admin(&cluster).alter_configs([&change], &AdminOptions::new()).await.unwrap().remove(0).unwrap();
+        let oversized = || Message::new(vec![b'x'; limit]).partition(0);
+        eventually_async("the limit applies", async || {
+            probe.send(narrow.as_str(), oversized()).await.is_err()
+        })
+        .await;
+        let valid: Vec<_> = (first..first + BURST).map(numbered).collect();
+        let mut mixed = valid.clone();
+        mixed.insert(100, oversized());
+        let (mut results, others) =
+            tokio::join!(zms.send_batch(narrow.as_str(), mixed), zms.send_batch(neighbour.as_str(), valid));
+        let error = results.remove(100).unwrap_err();
+        assert!(matches!(error, SendError::NotSent { kind: FailureKind::TooLarge, .. }), "{error}");
+        for result in results.into_iter().chain(others) {
+            result.unwrap();
         }
     }
-    assert!(delivered < 20, "no batch was rejected");
-    zms.send(narrow.as_str(), Message::new("small").key("k").partition(0)).await.unwrap();
-    until_buffer_is_free(&zms).await;
-    let stats = zms.status().sends;
-    assert_eq!((stats.delivered, stats.not_sent, stats.replaced_clients), (delivered + 1, 20 - delivered, 0));
-    zms.close(CLOSE_TIMEOUT).await.unwrap();
-    assert_eq!(lease.stored(&narrow).await[&0].len() as u64, delivered + 1);
+    let size = zms.status().sends.pool.total;
+    eventually("the buffer is free", || zms.status().sends.free_bytes == size).await;
+    assert_eq!(zms.status().sends.replaced_clients, 0);
+    for handle in [zms, probe] {
+        handle.close(CLOSE_TIMEOUT).await.unwrap();
+    }
+    for topic in [narrow, neighbour] {
+        for partition in 0..PARTITIONS {
+            let records = block_in_place(|| read_records(&cluster, topic.as_str(), partition)).into_iter();
+            let stored =
+                records.filter_map(|it| String::from_utf8(it.payload?).ok()?.trim().parse::<i32>().ok());
+            assert!(
+                stored.eq((0..2 * BURST).filter(|it| it % PARTITIONS == partition)),
+                "{topic}/{partition}"
+            );
+        }
+    }
 }

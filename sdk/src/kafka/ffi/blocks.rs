@@ -1,7 +1,7 @@
 //! The blocks whose records a producer has not reported yet.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
 };
 
@@ -65,6 +65,14 @@ impl Blocks {
     /// Returns the blocks that have not been recalled, oldest first.
     pub(super) fn awaited(&self) -> Vec<Arc<dyn RecordBlock>> {
         self.entries.values().filter(|entry| !entry.is_recalled).map(|entry| entry.block.clone()).collect()
+    }
+
+    /// Returns the topics of the blocks that are neither deferred nor recalled.
+    pub(super) fn enqueued_topics(&self) -> HashSet<TopicName> {
+        let deferred: HashSet<_> = self.deferred.iter().flatten().collect();
+        let enqueued =
+            self.entries.iter().filter(|(number, it)| !it.is_recalled && !deferred.contains(number));
+        enqueued.map(|(_, entry)| entry.topic.clone()).collect()
     }
 
     pub(super) fn find_recalled(&mut self) {

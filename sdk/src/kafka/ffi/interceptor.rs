@@ -10,7 +10,10 @@ use std::{
     time::Duration,
 };
 
-use super::{broker_threads::BrokerThreads, code::ErrorCode, raw::text, record::MessageRef, sys};
+use super::{
+    broker_threads::BrokerThreads, code::ErrorCode, produce::RecordId, raw::text, record::MessageRef,
+    request::Queue, sys,
+};
 use crate::kafka::tokens::ClusterTokenSource;
 
 const NAME: &CStr = c"zms";
@@ -36,7 +39,7 @@ pub(crate) trait Interceptor: Send + Sync {
 
     /// The client is about to report the records of that request. It calls this for the first two, and not at
     /// all for a request that it retries.
-    fn on_report(&self, _position: u8, _report: MessageRef<'_>) {}
+    fn on_report(&self, _report: &EarlyReport<'_>) {}
 
     /// The client has logged a debug line, on any of its threads and possibly under its locks.
     fn on_debug(&self, _facility: &str, _text: &str) {}
@@ -67,6 +70,27 @@ pub(crate) struct Response<'a> {
     /// The number of bytes after the correlation id.
     pub(super) size: usize,
     broker: &'a CStr,
+}
+
+/// A delivery report that the broker's thread has not queued yet.
+pub(crate) struct EarlyReport<'a> {
+    /// The record's position in its request.
+    pub(crate) position: u8,
+    pub(crate) message: MessageRef<'a>,
+    client: *mut sys::rd_kafka_t,
+}
+
+impl EarlyReport<'_> {
+    pub(crate) fn record(&self) -> RecordId {
+        // SAFETY: the message is alive, and `_private` is the documented place of its opaque value.
+        RecordId::from_opaque(unsafe { (*self.message.as_ptr())._private })
+    }
+
+    /// Ends the current or the next wait for the client's events.
+    pub(crate) fn interrupt_poll(&self) {
+        // SAFETY: the client is alive, and the broker's thread holds no lock while it reports a response.
+        unsafe { sys::rd_kafka_queue_yield(Queue(sys::rd_kafka_queue_get_main(self.client)).0) };
+    }
 }
 
 thread_local! {
@@ -259,7 +283,7 @@ unsafe extern "C" fn on_response(
 }
 
 unsafe extern "C" fn on_report(
-    _client: *mut sys::rd_kafka_t,
+    client: *mut sys::rd_kafka_t,
     message: *mut sys::rd_kafka_message_t,
     opaque: *mut c_void,
 ) -> ErrorCode {
@@ -269,7 +293,8 @@ unsafe extern "C" fn on_report(
     if position < OBSERVED_REPORTS && report.ends_request() {
         REPORTS.set(position + 1);
         // SAFETY: the client is alive.
-        unsafe { state(opaque) }.each(|interceptor| interceptor.on_report(position, report));
+        unsafe { state(opaque) }
+            .each(|interceptor| interceptor.on_report(&EarlyReport { position, message: report, client }));
     }
     ErrorCode::NO_ERROR
 }

@@ -38,6 +38,8 @@
 //!   a broker that may not know the producer. Test: `sequence_gap` in the target `long`.
 //! - `ffi/transmissions.rs` checks the status of failed records. Remove it when librdkafka doubts every
 //!   record that it has transmitted. Test: `send_results`.
+//! - `producer/rewind.rs` returns the records behind an oversized batch. Remove it when librdkafka splits
+//!   such a batch. Test: `rejected_batch` in the target `servers`.
 //! - `ffi/acls.rs` cannot tell an empty list from a denial, so callers check the right first. That can go
 //!   when librdkafka reports the response's error. Test: `documented_acls` in the target `migrations`.
 //! - `admin/group_requests.rs` has a client with a `group.id`, and replaces it after an outage. Remove it
@@ -127,7 +129,7 @@ pub(super) use self::{
     group_offsets::{alter_group_offsets, fetch_group_offsets},
     groups::{describe_group, describe_protocol, is_member},
     handle::Client,
-    interceptor::{ApiKey, Interceptor, Response},
+    interceptor::{ApiKey, EarlyReport, Interceptor, Response},
     inventory::{group_names, inspect_group, protocol_types},
     list::{End, ListEntry, LogEnds, entries, position, request_log_ends, watermarks},
     metadata::{

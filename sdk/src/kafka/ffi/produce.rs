@@ -3,7 +3,14 @@
 //! librdkafka gets pointers into a block, and a [`RecordId`] as each record's opaque value. The producer keeps the block
 //! until librdkafka has reported or refused all of its records.
 
-use std::{collections::HashMap, ffi::c_void, ops::Range, ptr, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    ffi::c_void,
+    ops::Range,
+    ptr,
+    sync::Arc,
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use rdkafka::{
@@ -29,7 +36,7 @@ use super::{
     topic_handles::TopicHandles,
     transmissions::Transmissions,
 };
-use crate::engine::{BlockRecords, RecordBlock};
+use crate::engine::{BlockRecords, OversizedBatch, RecordBlock};
 
 /// Identifies a record among those that a client has: its block's number, and its index in the block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -71,6 +78,8 @@ pub(crate) struct DeliveryReport {
     pub(crate) continues_batch: bool,
     /// Set by the caller if the error is not this record's fault.
     pub(crate) retry_reason: Option<&'static str>,
+    /// Set by the caller if a smaller batch may succeed. Boxed because that is rare.
+    pub(crate) oversized: Option<Box<OversizedBatch>>,
 }
 
 impl DeliveryReport {
@@ -103,6 +112,7 @@ impl From<Rejected> for DeliveryReport {
             timestamp_ms: None,
             continues_batch: false,
             retry_reason: None,
+            oversized: None,
         }
     }
 }
@@ -176,7 +186,7 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
     /// refused meanwhile. Blocks until the brokers' threads have done it.
     pub(crate) fn purge_recalled(&self, into: &mut Vec<DeliveryReport>) {
         let mut blocks = self.blocks.lock();
-        if !blocks.has_only_recalled() {
+        if !blocks.has_only_recalled() || blocks.deferred.is_some() {
             return;
         }
         // librdkafka purges all topics, so new blocks wait outside of it.
@@ -185,6 +195,32 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
         let flags = sys::RD_KAFKA_PURGE_F_QUEUE | sys::RD_KAFKA_PURGE_F_INFLIGHT;
         // SAFETY: the client is alive. The call fails only for invalid flags or on a consumer.
         let _ = unsafe { sys::rd_kafka_purge(self.client.native_ptr(), flags) };
+        self.end_deferral(into, |_| false);
+    }
+
+    /// Fails the queued records and returns `true`, unless a request is in flight, which could be cut off.
+    pub(crate) fn purge_queued(&self) -> bool {
+        // SAFETY: the client is alive.
+        let purge = || unsafe { sys::rd_kafka_purge(self.client.native_ptr(), sys::RD_KAFKA_PURGE_F_QUEUE) };
+        self.transmissions.has_none_in_flight() && purge() == ErrorCode::NO_ERROR
+    }
+
+    /// Makes new blocks wait outside of librdkafka.
+    pub(crate) fn begin_deferral(&self) {
+        self.blocks.lock().deferred.get_or_insert_default();
+    }
+
+    /// Returns the topics of the records in librdkafka, without the recalled ones.
+    pub(crate) fn enqueued_topics(&self) -> HashSet<TopicName> {
+        self.blocks.lock().enqueued_topics()
+    }
+
+    /// Enqueues or purges the blocks that have waited, and appends the reports of the records that fail.
+    pub(crate) fn end_deferral(
+        &self,
+        into: &mut Vec<DeliveryReport>,
+        is_purged: impl Fn(&TopicName) -> bool,
+    ) {
         loop {
             let mut blocks = self.blocks.lock();
             let Some(numbers) = blocks.deferred.take().filter(|numbers| !numbers.is_empty()) else { return };
@@ -193,9 +229,12 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
             let deferred: Vec<_> = numbers.into_iter().filter_map(entry).collect();
             drop(blocks);
             for (number, topic, block) in deferred {
-                into.extend(
-                    self.enqueue(&topic, number, block.records()).into_iter().map(DeliveryReport::from),
-                );
+                let rejected = if is_purged(&topic) || block.is_recalled() {
+                    reject_all(number, block.records(), ErrorCode::PURGE_QUEUE)
+                } else {
+                    self.enqueue(&topic, number, block.records())
+                };
+                into.extend(rejected.into_iter().map(DeliveryReport::from));
             }
         }
     }
@@ -257,9 +296,7 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
             // each of them has been reported or rejected.
             unsafe { enqueue(self.client.native_ptr(), topic, rotation, (number, records)) }
         });
-        submitted.unwrap_or_else(|code| {
-            (0..records.len()).map(|index| (RecordId::new(number, index), code)).collect()
-        })
+        submitted.unwrap_or_else(|code| reject_all(number, records, code))
     }
 
     /// Waits for an event, then serves those that are ready, up to about `max` delivery reports. Appends the
@@ -357,6 +394,10 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
     }
 }
 
+fn reject_all(number: usize, records: &BlockRecords, code: ErrorCode) -> Vec<Rejected> {
+    (0..records.len()).map(|index| (RecordId::new(number, index), code)).collect()
+}
+
 fn retry_backoff(config: &ClientConfig) -> KafkaResult<Duration> {
     let native = config.create_native_config()?;
     let read = |property| native.get(property).map(|ms| Duration::from_millis(ms.parse().unwrap_or(0)));
@@ -399,6 +440,7 @@ fn read_reports(
             timestamp_ms: message.timestamp_ms(),
             continues_batch: into.len() > first,
             retry_reason: None,
+            oversized: None,
         });
     }
 }

@@ -17,7 +17,7 @@ use rdkafka::error::RDKafkaErrorCode as Code;
 
 use super::{
     code::ErrorCode,
-    interceptor::{ApiKey, Interceptor},
+    interceptor::{ApiKey, EarlyReport, Interceptor},
     record::{MessageRef, Persistence},
 };
 
@@ -60,6 +60,10 @@ impl Transmissions {
             Persistence::Never if self.is_in_doubt(report) => Persistence::Possible,
             reported => reported,
         }
+    }
+
+    pub(super) fn has_none_in_flight(&self) -> bool {
+        self.state.lock().in_flight.is_empty()
     }
 
     fn is_in_doubt(&self, report: MessageRef<'_>) -> bool {
@@ -129,8 +133,8 @@ impl Interceptor for Transmissions {
         LAST_ENDED.set(Some(now));
     }
 
-    fn on_report(&self, _position: u8, report: MessageRef<'_>) {
-        if is_definite(report) {
+    fn on_report(&self, report: &EarlyReport<'_>) {
+        if is_definite(report.message) {
             self.settle();
         }
     }

@@ -90,10 +90,20 @@ impl DeliveryReportHandler {
         }
         let mut outcomes = std::mem::take(&mut self.outcomes);
         native.release(reports, |block, reports| {
-            outcomes
-                .extend(reports.iter().map(|it| (it.record().index(), self.outcome(native, &*block, it))));
+            let complete = || {
+                for report in reports {
+                    let outcome = (report.record().index(), self.outcome(native, &*block, report));
+                    match &report.oversized {
+                        Some(batch) => Arc::clone(&block).complete_oversized(outcome, **batch),
+                        None => outcomes.push(outcome),
+                    }
+                }
+                if !outcomes.is_empty() {
+                    block.complete(&outcomes);
+                }
+            };
             // A panic must not keep the other reports from being served.
-            if catch_unwind(AssertUnwindSafe(|| block.complete(&outcomes))).is_err() {
+            if catch_unwind(AssertUnwindSafe(complete)).is_err() {
                 self.log.warn("completion panicked", "a delivery callback panicked");
             }
             outcomes.clear();
@@ -117,12 +127,17 @@ impl DeliveryReportHandler {
         if let Some(error) = native.client().context().partitioner_error(report.record()) {
             return Outcome::NotSent(error);
         }
-        let mut error = self.explain(code);
+        let mut error = if report.oversized.is_some() {
+            failure(FailureKind::Other, "the broker has rejected a batch of the topic as too large")
+        } else {
+            self.explain(code)
+        };
         if report.persistence != Persistence::Never {
             return Outcome::Unknown(error);
         }
         // The topic may be fenced here and live on another cluster.
-        let is_returned = matches!(error.kind, FailureKind::TooLarge | FailureKind::Denied);
+        let is_returned =
+            report.oversized.is_some() || matches!(error.kind, FailureKind::TooLarge | FailureKind::Denied);
         if let Some(reason) = report.retry_reason {
             error = failure(FailureKind::Other, format!("{reason}, so a retry may succeed: {error}"));
         }

@@ -10,6 +10,7 @@ mod linger_thread;
 mod poll_thread;
 mod recalled;
 mod rejected_batch;
+mod rewind;
 mod size_limit;
 mod stall;
 
@@ -32,6 +33,7 @@ use self::{
     linger_thread::LingerThread,
     poll_thread::{CloseSignal, PollThread},
     recalled::RecalledTopics,
+    rewind::Rewind,
     size_limit::SizeLimit,
     stall::StallGuard,
 };
@@ -48,8 +50,8 @@ use super::{
 };
 use crate::{
     engine::{
-        BlockRecords, Completion, EngineError, FailureKind, OpenError, Partitioner, ProducerClient,
-        ProducerSpec, RecordBlock, Refused, StagedBlock, Ticket, TopicInfo, TopicMetadata,
+        BlockRecords, Completion, EngineError, FailureKind, OpenError, OversizedBatch, Partitioner,
+        ProducerClient, ProducerSpec, RecordBlock, Refused, StagedBlock, Ticket, TopicInfo, TopicMetadata,
         admin_spec::admin_spec,
         staging::{MIN_LINGER, ReportRate, Staging},
         ticket_block::TicketBlock,
@@ -113,6 +115,10 @@ impl KafkaProducer {
         if let Some(check) = IdentityCheck::begin(&spec.cluster, &spec.properties, tokens)? {
             check.install(&mut settings, &monitor);
         }
+        let rewind = (size_limit.batch > OversizedBatch::MIN_SIZE).then(|| Rewind::new(is_idempotent));
+        if let Some(rewind) = &rewind {
+            settings.intercept(Arc::clone(&rewind.requests) as _);
+        }
         let native: Arc<Native> = Arc::new(settings.open(tokens, context)?);
         let close_signal = Arc::new(CloseSignal::default());
         let handler = DeliveryReportHandler {
@@ -133,6 +139,7 @@ impl KafkaProducer {
             linger_thread: Arc::clone(&linger_thread),
             rate: linger.map(|linger| ReportRate::new(linger, Instant::now())),
             stall,
+            rewind,
             recalled: RecalledTopics::default(),
         };
         let thread = spawn_detached("zms-producer", move || poll_thread.run())

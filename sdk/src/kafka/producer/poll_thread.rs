@@ -10,7 +10,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::{
     Native, delivery_reports::DeliveryReportHandler, inferred_acks::awaits_next_report,
-    linger_thread::LingerThread, recalled::RecalledTopics, stall::StallGuard,
+    linger_thread::LingerThread, recalled::RecalledTopics, rewind::Rewind, stall::StallGuard,
 };
 use crate::{
     engine::staging::{self, ReportRate, Staging},
@@ -84,6 +84,8 @@ pub(super) struct PollThread {
     pub(super) rate: Option<ReportRate>,
     /// `None` unless the producer is idempotent.
     pub(super) stall: Option<StallGuard>,
+    /// `None` if batches cannot become smaller, and during the final purge.
+    pub(super) rewind: Option<Rewind>,
     pub(super) recalled: RecalledTopics,
 }
 
@@ -148,7 +150,9 @@ impl PollThread {
     /// Returns the number of reports served.
     fn serve(&mut self, timeout: Duration, reports: &mut Vec<DeliveryReport>) -> usize {
         self.withhold_recalled(reports);
-        let next_update = self.stall.as_mut().and_then(|stall| stall.update(&self.native, &self.recalled));
+        // The stall guard must not resume what a rewind has paused.
+        let rewinding = self.rewind.as_mut().and_then(|it| it.update(&self.native, &self.recalled, reports));
+        let next_update = rewinding.or_else(|| self.stall.as_mut()?.update(&self.native, &self.recalled));
         self.poll(next_update.map_or(timeout, |it| it.min(timeout)), reports);
         let mut waiting_since = None;
         while awaits_next_report(&self.native, reports)
@@ -156,6 +160,9 @@ impl PollThread {
                 NEXT_REPORT_TIMEOUT.checked_sub(waiting_since.get_or_insert_with(Instant::now).elapsed())
         {
             self.poll(left, reports);
+        }
+        if let Some(rewind) = &self.rewind {
+            rewind.mark(&self.native, reports);
         }
         let count = reports.len();
         if let Some(stall) = &mut self.stall {
@@ -198,6 +205,10 @@ impl PollThread {
     /// Purges repeatedly, because a record may move from the queue into a request during a purge.
     fn purge(&mut self, reports: &mut Vec<DeliveryReport>) {
         self.handler.purge_cause = None;
+        if let Some(mut rewind) = self.rewind.take() {
+            self.native.purge();
+            rewind.end(&self.native, &self.recalled, reports);
+        }
         while self.outstanding() {
             self.native.purge();
             self.serve(CLOSE_SLICE, reports);

@@ -21,7 +21,7 @@ const TRACE_HEADERS: [&str; 2] = ["traceparent", "tracestate"];
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SizeLimit {
     pub(super) message: usize,
-    batch: usize,
+    pub(super) batch: usize,
 }
 
 impl SizeLimit {

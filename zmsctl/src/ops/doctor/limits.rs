@@ -31,7 +31,7 @@ pub(super) fn cluster(name: &str, brokers: &[BrokerSettings], client: u64) -> Ve
                 &subject,
                 format!("message.max.bytes of broker {broker} is {limit}, below the clients' limit of {client}"),
             )
-            .means("topics without their own limit reject messages that clients accept, and full batches of smaller ones")
+            .means("topics without their own limit reject messages that clients accept")
             .action(format!(
                 "raise the brokers' limit, or `zmsctl cluster set {name} --property message.max.bytes={limit}`"
             )),
