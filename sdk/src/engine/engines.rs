@@ -8,7 +8,7 @@ use zms_core::{
         BrokerKind, ChangeId, ClusterMeta, ClusterSpec,
         name::{ClusterName, TopicName},
     },
-    routing::resolve::{BROKER_KIND_PROPERTY, ClusterFault, resolve_cluster},
+    routing::resolve::{BROKER_KIND_PROPERTY, ClusterFault, PRODUCER_EXPIRATION_PROPERTY, resolve_cluster},
 };
 
 use super::{
@@ -239,6 +239,7 @@ impl<E: ?Sized> EngineTable<E> {
         };
         let mut cluster = cluster.clone();
         cluster.properties.remove(BROKER_KIND_PROPERTY);
+        cluster.properties.remove(PRODUCER_EXPIRATION_PROPERTY);
         Ok((engine, cluster))
     }
 }

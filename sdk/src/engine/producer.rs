@@ -249,6 +249,11 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
         Ok(())
     }
 
+    /// Tells the client how soon the brokers forget an idle producer. The SDK calls it before the first
+    /// record, if the registry has that time.
+    #[doc(hidden)]
+    fn set_producer_expiration(&self, _expiration: Duration) {}
+
     /// Blocking: fetches a topic's metadata, so that its first record does not wait for it.
     ///
     /// # Errors

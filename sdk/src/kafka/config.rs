@@ -3,7 +3,10 @@
 use std::{str::FromStr, sync::Arc};
 
 use rdkafka::{ClientConfig, config::RDKafkaLogLevel, error::KafkaError};
-use zms_core::metadata::{ClusterSpec, name::ClusterName, property::combination::FETCH_OVERHEAD};
+use zms_core::{
+    metadata::{ClusterSpec, name::ClusterName, property::combination::FETCH_OVERHEAD},
+    routing::resolve::PRODUCER_EXPIRATION_PROPERTY,
+};
 
 use super::{
     connection::ConnectionMonitor,
@@ -245,6 +248,7 @@ impl ClientSettings {
         for (property, value) in cluster.properties.iter().chain(own) {
             self.put_resolved(property, value)?;
         }
+        self.config.remove(PRODUCER_EXPIRATION_PROPERTY);
         self.default_reconnect();
         self.default_authorities(lacks_default_authorities);
         if self.config.get("debug").is_some() {

@@ -2,10 +2,15 @@
 
 use std::time::Duration;
 
-use zms_core::{metadata::path, migration::Record};
+use zms_core::{
+    metadata::{BrokerKind, path},
+    migration::Record,
+    routing::resolve::ASSUMED_PRODUCER_EXPIRATION,
+};
 use zms_sdk::{
     ClusterName,
     admin::{Admin, AdminError, ClusterMeta},
+    spi::BrokerSettings,
 };
 
 use super::placement::ensure_one_engine;
@@ -27,6 +32,47 @@ pub(crate) async fn stable_id(
         Ok(client.capabilities().stable_cluster_id.then_some(id))
     })
     .await
+}
+
+/// Returns the brokers' shortest producer expiration, if it is shorter than clients assume.
+pub(crate) fn short_producer_expiration(brokers: &[BrokerSettings]) -> Option<Duration> {
+    let of = |BrokerSettings { settings, .. }: &BrokerSettings| {
+        // Before Kafka 3.4, producers expire with transactional ids.
+        let ms =
+            settings.get("producer.id.expiration.ms").or(settings.get("transactional.id.expiration.ms"))?;
+        ms.parse().ok().map(Duration::from_millis)
+    };
+    brokers.iter().filter_map(of).min().filter(|it| *it < ASSUMED_PRODUCER_EXPIRATION)
+}
+
+/// Stores a Kafka cluster's [`short_producer_expiration`] in its entry. Returns a warning if it cannot be
+/// read, because a cluster may be registered before its brokers run.
+pub(crate) async fn record_producer_expiration(
+    admin: &Admin,
+    name: &ClusterName,
+) -> Result<Option<String>, AdminError> {
+    const TIMEOUT: Duration = Duration::from_secs(3);
+    let cluster = admin.cluster(name).await?;
+    if cluster.broker != BrokerKind::Kafka {
+        return Ok(None);
+    }
+    let read = async {
+        let client = open_cluster(admin, name, &cluster)?;
+        run_blocking(move || {
+            client.broker_settings(TIMEOUT).map_err(|it| CommandError::Other(it.to_string()))
+        })
+        .await
+    };
+    match read.await.map(|brokers| short_producer_expiration(&brokers)) {
+        Ok(found) if found == cluster.producer_expiration() => {}
+        Ok(found) => drop(admin.set_cluster(name, |it| it.set_producer_expiration(found)).await?),
+        Err(error) => {
+            return Ok(Some(format!(
+                "cannot read the producer expiration ({error}). Once that is resolved, run: zmsctl doctor --cluster {name}"
+            )));
+        }
+    }
+    Ok(None)
 }
 
 /// Fails if the cluster would join a pool with another kind of broker.

@@ -1,6 +1,6 @@
 //! The cluster entry, `/zms/cluster/<cluster>`.
 
-use std::{collections::BTreeMap, fmt};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 use bytes::Bytes;
 
@@ -16,6 +16,8 @@ const BOOTSTRAP: Key = Key { properties: "bootAddr", json: &["bootstrap"] };
 const BROKER: Key = Key { properties: "brokerType", json: &["broker"] };
 pub(super) const KAFKA_ID: Key = Key { properties: "clusterId", json: &["clusterId"] };
 pub(super) const PROPERTIES: Key = Key { properties: "properties.", json: &["properties"] };
+pub(super) const PRODUCER_EXPIRATION: Key =
+    Key { properties: "producerExpirationMs", json: &["producerExpirationMs"] };
 pub(super) const SERVER_IPS: Key = Key { properties: "serverIps", json: &["serverIps"] };
 
 pub(super) const KEYS: &[Key] = &[BOOTSTRAP, BROKER, KAFKA_ID, PROPERTIES];
@@ -174,6 +176,21 @@ impl ClusterMeta {
     /// Sets [`server_ips`](Self::server_ips). An empty address removes it.
     pub fn set_server_ips(&mut self, address: &str) {
         self.document.set_text(&SERVER_IPS, Some(address.trim()).filter(|text| !text.is_empty()));
+    }
+
+    /// Returns how soon the brokers forget an idle producer, if the entry has that. An invalid value counts
+    /// as zero, which is the safe choice.
+    #[doc(hidden)]
+    pub fn producer_expiration(&self) -> Option<Duration> {
+        let text = self.document.text(&PRODUCER_EXPIRATION).transpose()?;
+        Some(Duration::from_millis(text.ok().and_then(|text| text.parse().ok()).unwrap_or(0)))
+    }
+
+    /// Sets [`producer_expiration`](Self::producer_expiration).
+    #[doc(hidden)]
+    pub fn set_producer_expiration(&mut self, expiration: Option<Duration>) {
+        let text = expiration.map(|it| it.as_millis().to_string());
+        self.document.set_text(&PRODUCER_EXPIRATION, text.as_deref());
     }
 
     /// Returns the cluster's pool and its limits there.

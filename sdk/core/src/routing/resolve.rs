@@ -115,6 +115,14 @@ pub enum ClusterFault {
 /// removes it before an engine sees the spec.
 pub const BROKER_KIND_PROPERTY: &str = "zms.broker.kind";
 
+/// The property that carries [`ClusterMeta::producer_expiration`] in the same way.
+#[doc(hidden)]
+pub const PRODUCER_EXPIRATION_PROPERTY: &str = "zms.producer.expiration.ms";
+
+/// The producer expiration that clients assume if the entry has none. Kafka's default is a day.
+#[doc(hidden)]
+pub const ASSUMED_PRODUCER_EXPIRATION: std::time::Duration = std::time::Duration::from_secs(1200);
+
 /// Resolves the entry of a Kafka cluster; see [`resolve_cluster`].
 ///
 /// # Errors
@@ -157,6 +165,9 @@ pub fn resolve_cluster(
     }
     if meta.broker != BrokerKind::Kafka {
         properties.insert(BROKER_KIND_PROPERTY.to_owned(), meta.broker.to_string());
+    }
+    if let Some(expiration) = meta.producer_expiration() {
+        properties.insert(PRODUCER_EXPIRATION_PROPERTY.to_owned(), expiration.as_millis().to_string());
     }
     let spec = ClusterSpec {
         name: name.clone(),

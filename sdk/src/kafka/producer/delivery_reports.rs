@@ -3,7 +3,7 @@
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicUsize, Ordering},
     },
 };
@@ -37,6 +37,7 @@ pub(super) struct ProducerContext {
     pub(super) log: Arc<ClientLog>,
     /// Boxed because librdkafka keeps its address.
     pub(super) partitioner: Option<Box<NativePartitioner>>,
+    pub(super) producer_expiration: OnceLock<std::time::Duration>,
     pub(super) rotation: Option<BatchLimits>,
 }
 

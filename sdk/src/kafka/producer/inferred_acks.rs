@@ -8,14 +8,14 @@
 use std::{collections::HashMap, time::SystemTime};
 
 use rdkafka::util::millis_to_epoch;
-use zms_core::metadata::name::TopicName;
+use zms_core::{metadata::name::TopicName, routing::resolve::ASSUMED_PRODUCER_EXPIRATION};
 
 use super::Native;
 use crate::kafka::ffi::DeliveryReport;
 
-/// How long a broker is taken to know a producer after the timestamp of its last record. A producer may lack
-/// the right to read `producer.id.expiration.ms`, so this is far below that setting's default of a day.
-const KNOWN_FOR_MS: i64 = 600_000;
+/// The headers of dead letters and retries. The SDK commits their originals once they are acknowledged, and
+/// sends them again after a failure, so it accepts no inference for them.
+const RESENT_BY_SDK: [&[u8]; 2] = [b"__zms.dlq.", b"__zms.retry."];
 
 /// The last record of each partition for which a broker has given this client an offset.
 #[derive(Default)]
@@ -37,13 +37,31 @@ impl LastWrites {
                 && let Some(next_offset) = next_offset(native, last, later)
             {
                 let timestamps: Vec<_> = batch.iter().map(|report| report.timestamp_ms).collect();
-                if before.confirms(&timestamps, next_offset, millis_to_epoch(SystemTime::now())) {
-                    batch.iter_mut().for_each(DeliveryReport::confirm);
+                if before.confirms(&timestamps, next_offset, known_since_ms(native)) {
+                    batch
+                        .iter_mut()
+                        .filter(|it| !is_resent_by_sdk(native, it))
+                        .for_each(DeliveryReport::confirm);
                 }
             }
             reports = later;
         }
     }
+}
+
+/// A broker is taken to know the producers of later timestamps. Half of its expiration is kept as a margin
+/// for differences between the clocks.
+fn known_since_ms(native: &Native) -> i64 {
+    let stated = native.client().context().producer_expiration.get().copied();
+    let expiration = stated.map_or(ASSUMED_PRODUCER_EXPIRATION, |it| it.min(ASSUMED_PRODUCER_EXPIRATION));
+    millis_to_epoch(SystemTime::now() - expiration / 2)
+}
+
+fn is_resent_by_sdk(native: &Native, report: &DeliveryReport) -> bool {
+    native.block_of(report.record()).is_some_and(|block| {
+        let mut headers = block.records().get(report.record().index()).headers;
+        headers.any(|(name, _)| RESENT_BY_SDK.iter().any(|prefix| name.starts_with(prefix)))
+    })
 }
 
 struct LastWrite {
@@ -56,8 +74,8 @@ impl LastWrite {
     ///
     /// Recent timestamps show that the producer has not expired. The offsets reveal a topic that was
     /// recreated, but do not suffice alone, because other producers use them up too.
-    fn confirms(&self, timestamps: &[Option<i64>], next_offset: i64, now_ms: i64) -> bool {
-        let is_recent = |timestamp: &Option<i64>| timestamp.is_some_and(|at| at > now_ms - KNOWN_FOR_MS);
+    fn confirms(&self, timestamps: &[Option<i64>], next_offset: i64, known_since_ms: i64) -> bool {
+        let is_recent = |timestamp: &Option<i64>| timestamp.is_some_and(|at| at > known_since_ms);
         let has_room = usize::try_from(next_offset - self.offset).is_ok_and(|step| step > timestamps.len());
         has_room && is_recent(&self.timestamp_ms) && timestamps.iter().all(is_recent)
     }
@@ -94,9 +112,9 @@ mod tests {
 
     #[test]
     fn an_inferred_acknowledgement_needs_a_known_producer_and_unused_offsets() {
-        const NOW: i64 = 10 * KNOWN_FOR_MS;
-        let recent = Some(NOW - 30_000);
-        let old = Some(NOW - KNOWN_FOR_MS);
+        const KNOWN_SINCE: i64 = 600_000;
+        let recent = Some(KNOWN_SINCE + 1);
+        let old = Some(KNOWN_SINCE);
         for (case, before, inferred, next_offset, expected) in [
             ("the only producer", recent, [recent, recent], 103, true),
             ("one of several producers", recent, [recent, recent], 150, true),
@@ -107,7 +125,7 @@ mod tests {
             ("no timestamp", None, [recent, recent], 103, false),
         ] {
             let last = LastWrite { offset: 100, timestamp_ms: before };
-            assert_eq!(last.confirms(&inferred, next_offset, NOW), expected, "{case}");
+            assert_eq!(last.confirms(&inferred, next_offset, KNOWN_SINCE), expected, "{case}");
         }
     }
 }

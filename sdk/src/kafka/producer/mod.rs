@@ -17,7 +17,7 @@ mod stall;
 use std::{
     fmt, io,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     thread::{self, ThreadId},
@@ -109,6 +109,7 @@ impl KafkaProducer {
         let context = ProducerContext {
             rotation: linger.and_then(|linger| enable_rotation(&mut settings, linger, partitioner.is_some())),
             log: Arc::clone(&log),
+            producer_expiration: OnceLock::new(),
             partitioner: partitioner.map(NativePartitioner::new).map(Box::new),
         };
         let monitor = Arc::new(settings.monitor());
@@ -223,6 +224,12 @@ impl ProducerClient for KafkaProducer {
     fn adapt_linger(&self) -> io::Result<()> {
         let Some(native) = &*self.native.load() else { return Ok(()) };
         self.linger_thread.start(Arc::downgrade(native), Arc::clone(&self.counters))
+    }
+
+    fn set_producer_expiration(&self, expiration: Duration) {
+        if let Some(native) = &*self.native.load() {
+            native.client().context().producer_expiration.get_or_init(|| expiration);
+        }
     }
 
     fn recall(&self, wanted: &dyn Fn(&dyn Completion) -> bool) -> Vec<(Message, Ticket)> {

@@ -15,7 +15,10 @@ use tokio::{
     runtime::Handle,
     time::{Instant, timeout_at},
 };
-use zms_core::metadata::name::{ClusterName, TopicName};
+use zms_core::{
+    metadata::name::{ClusterName, TopicName},
+    routing::resolve::PRODUCER_EXPIRATION_PROPERTY,
+};
 
 use super::{
     early_flush::FlushGuard,
@@ -105,6 +108,9 @@ impl ClientCache {
                 Some(partitioner) => engine.open_producer_with_partitioner(&spec, partitioner)?,
                 None => engine.open_producer(&spec)?,
             };
+            if let Some(ms) = spec.cluster.properties.get(PRODUCER_EXPIRATION_PROPERTY) {
+                client.set_producer_expiration(Duration::from_millis(ms.parse().unwrap_or(0)));
+            }
             if adapts_linger && let Err(error) = client.adapt_linger() {
                 let cluster = &spec.cluster.name;
                 tracing::warn!(%cluster, %error, "cannot start a thread, so every message waits for linger.ms");

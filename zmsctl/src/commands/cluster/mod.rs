@@ -211,6 +211,7 @@ impl AddArgs {
                 Ok(Some(id)) => {
                     cluster =
                         admin.set_cluster(&self.name, |cluster| cluster.kafka_id = Some(id.clone())).await?;
+                    record_producer_expiration(admin, &self.name).await?;
                 }
                 Err(failure) if cluster.broker != BrokerKind::Kafka => {
                     note(&format!("warning: the cluster was added, but cannot be used from here: {failure}"));
@@ -220,6 +221,8 @@ impl AddArgs {
                     self.name
                 )),
             }
+        } else {
+            record_producer_expiration(admin, &self.name).await?;
         }
         Ok(View::One(json(self.name.as_str(), &cluster)))
     }
@@ -240,6 +243,9 @@ impl SetArgs {
             clusters::check_pool(admin, pool, &self.name, &admin.cluster(&self.name).await?).await?;
         }
         let cluster = admin.set_cluster(&self.name, change).await?;
+        if self.bootstrap.is_some() {
+            record_producer_expiration(admin, &self.name).await?;
+        }
         Ok(View::One(json(self.name.as_str(), &cluster)))
     }
 }
@@ -263,6 +269,13 @@ impl SettingArgs {
             });
         }
     }
+}
+
+async fn record_producer_expiration(admin: &Admin, name: &ClusterName) -> Result<(), CommandError> {
+    if let Some(warning) = clusters::record_producer_expiration(admin, name).await? {
+        note(&warning);
+    }
+    Ok(())
 }
 
 fn json(name: &str, cluster: &ClusterMeta) -> Value {

@@ -111,7 +111,11 @@ impl<'a> Comparison<'a, '_> {
                 ));
             }
         }
-        let after = finished(step.place, &path, &meta.encode(), &table.encoding, ClusterMeta::parse)?;
+        let mut after = finished(step.place, &path, &meta.encode(), &table.encoding, ClusterMeta::parse)?;
+        if before.is_some() {
+            // It was read from the brokers, so a file does not change it.
+            after.set_producer_expiration(meta.producer_expiration());
+        }
         if let Some(before) = before {
             if before.encode() == after.encode() {
                 return Ok(());

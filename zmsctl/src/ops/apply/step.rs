@@ -136,7 +136,15 @@ impl<'a> Step<'a> {
         }
         let Some(edit) = &self.edit else { return Ok(()) };
         match edit.write(&admin).await {
-            Ok(true) => Ok(()),
+            Ok(true) => match edit {
+                Edit::Cluster(name, Change { before, after })
+                    if before.as_ref().is_none_or(|it| it.bootstrap != after.bootstrap) =>
+                {
+                    // A file can be applied without its brokers. `doctor` reports what was not read.
+                    Ok(crate::ops::clusters::record_producer_expiration(&admin, name).await.map(drop)?)
+                }
+                _ => Ok(()),
+            },
             Ok(false) | Err(AdminError::Exists { .. }) => {
                 Err(CommandError::Exists("was changed concurrently; run this again".to_owned()).into())
             }

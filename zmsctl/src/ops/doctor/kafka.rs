@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_core::migration::ConfigFence;
+use zms_core::{metadata::name::shell_quoted, migration::ConfigFence};
 use zms_sdk::spi::Engines;
 use zms_sdk::{
     ClusterName, TopicName,
@@ -21,7 +21,7 @@ use super::{
     snapshot::{RegistrySnapshot, uses},
     topic,
 };
-use crate::{context::open_cluster, text::plural};
+use crate::{context::open_cluster, ops::clusters::short_producer_expiration, text::plural};
 
 /// The time allowed for checking all topics of one cluster.
 const TOPICS_TIMEOUT: Duration = Duration::from_secs(60);
@@ -142,19 +142,36 @@ impl ClusterCheck {
         let none = BTreeMap::new();
         // The registry check reports invalid producer settings.
         let message = producer::limits(&none, &self.meta.properties).map(|limits| limits.message);
-        match (client.broker_settings(timeout), message) {
-            (Ok(brokers), Ok(message)) => {
-                let mut findings = limits::cluster(&self.name, &brokers, message);
+        match client.broker_settings(timeout) {
+            Ok(brokers) => {
+                let mut findings =
+                    message.map(|it| limits::cluster(&self.name, &brokers, it)).unwrap_or_default();
+                findings.extend(self.unrecorded_expiration(&brokers));
                 findings.extend(self.topics(client, &brokers, timeout));
                 findings
             }
-            (Ok(brokers), Err(_)) => self.topics(client, &brokers, timeout),
-            (Err(error), _) => {
+            Err(error) => {
                 let mut findings = vec![unreadable_broker_configs(&self.name, &error)];
                 findings.extend(self.topics(client, &[], timeout));
                 findings
             }
         }
+    }
+
+    fn unrecorded_expiration(&self, brokers: &[BrokerSettings]) -> Option<Finding> {
+        let Self { name, meta, .. } = self;
+        let found = short_producer_expiration(brokers)?;
+        meta.producer_expiration().is_none_or(|stated| stated > found).then(|| {
+            Finding::error(
+                format!("cluster {name}"),
+                format!("forgets idle producers after {found:?}, which is sooner than its clients expect"),
+            )
+            .means("a send can succeed although its message was not stored")
+            .action(format!(
+                "`zmsctl cluster set {name} --bootstrap {}`, which records that time",
+                shell_quoted(&meta.bootstrap)
+            ))
+        })
     }
 
     /// Stops at the first timeout, so that a cluster that has just failed does not cost one for each topic.
@@ -275,7 +292,7 @@ fn missing_id(subject: &str, found: &str) -> Finding {
 
 fn unreadable_broker_configs(cluster: &str, error: &EngineError) -> Finding {
     Finding::note(format!("cluster {cluster}"), format!("cannot read its broker configs: {error}"))
-        .means("the brokers' size limits were not checked")
+        .means("the brokers' size limits and producer expiration were not checked")
         .action("grant this principal DescribeConfigs on the cluster, and run this again")
 }
 

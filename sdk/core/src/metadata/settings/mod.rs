@@ -26,7 +26,14 @@ pub(super) const MARKER: Key = Key { properties: "sdkSettingsSince", json: &["sd
 const ERASED_KEYS: [(&str, &[Key]); 3] = [
     (
         path::CLUSTERS,
-        &[cluster::KAFKA_ID, cluster::PROPERTIES, pool::POOL, pool::MAX_REPLICAS, pool::MAX_RATE],
+        &[
+            cluster::KAFKA_ID,
+            cluster::PROPERTIES,
+            cluster::PRODUCER_EXPIRATION,
+            pool::POOL,
+            pool::MAX_REPLICAS,
+            pool::MAX_RATE,
+        ],
     ),
     (path::TOPICS, &[topic::STANDBY, topic::STATISTICS, topic::PRODUCER]),
     (path::GROUPS, &[group::CONSUMER, group::RETRY_TOPIC, group::DEAD_LETTER_TOPIC]),
