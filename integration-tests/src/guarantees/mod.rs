@@ -21,6 +21,7 @@ mod no_redelivery;
 mod order;
 mod receipts;
 mod record;
+mod send_results;
 mod violations;
 
 #[cfg(test)]
@@ -37,6 +38,7 @@ use order::LaneOrder;
 use receipts::{FixedPartition, StoredInOrder};
 
 pub use record::Record;
+pub use send_results::{CheckedSends, Claim, Log, LogRecord, SendResults};
 pub use violations::Violations;
 pub use zms_core::verify::{Position, Stream};
 

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "a failure in a helper fails the test")]
 
 mod backlog;
+mod log;
 mod records;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ use crate::services::KafkaCluster;
 use crate::wait::TIMEOUT;
 
 pub use backlog::Backlog;
+pub use log::read_log;
 pub use records::{PlainRecord, read_payloads, read_records, read_topic, write_records};
 
 /// The timeout for one request of a plain client.
