@@ -54,12 +54,12 @@ final class Producer implements AutoCloseable {
                             client.cluster(), stored.partition(), stored.offset(), number, name, key);
                     statistics.recordLatency(start);
                 } else {
-                    journal.append("failed", start, "unknown", error);
+                    journal.append("failed", start, "unknown", number, name, key, error);
                 }
                 statistics.recordSend(error == null);
             });
         } catch (RuntimeException error) {
-            journal.append("failed", start, "not-sent", error);
+            journal.append("failed", start, "not-sent", number, name, key, error);
         }
     }
 

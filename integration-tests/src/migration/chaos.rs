@@ -91,7 +91,7 @@ impl ChaosRun {
         };
         let (shared, zookeeper) = tokio::task::spawn_blocking(servers).await.expect("the servers start");
         let deployment = Deployment::on(&zookeeper, &[("a", shared.a()), ("b", shared.b())]).await;
-        let workload = ProcessWorkload::new(program, &deployment, 8, 1).await;
+        let workload = ProcessWorkload::new(program, &deployment, 8, 1).await.with_log_check(&deployment);
         let consume = Role::Consume { group: workload.groups()[0].to_string(), handler_time: HANDLER_TIME };
 
         let steady_member = workload.start("steady-member", consume.clone()).await;

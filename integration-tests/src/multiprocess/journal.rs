@@ -64,6 +64,10 @@ pub enum Entry {
         span: Span,
         /// `not-sent`, or `unknown`.
         outcome: String,
+        /// The message's number within its stream.
+        number: u64,
+        /// The message's producer and key.
+        stream: Stream,
         /// The error.
         error: String,
     },
@@ -107,6 +111,8 @@ impl Entry {
             "failed" => Self::Failed {
                 span: fields.span()?,
                 outcome: fields.word()?.to_owned(),
+                number: fields.number()?,
+                stream: fields.stream()?,
                 error: fields.rest(),
             },
             "handled" => Self::Handled { span: fields.span()?, record: fields.record()? },
@@ -131,8 +137,8 @@ impl fmt::Display for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Acknowledged { span, record } => write!(f, "acknowledged {span} {}", RecordFields(record)),
-            Self::Failed { span, outcome, error } => {
-                write!(f, "failed {span} {outcome} {}", error.replace('\n', " "))
+            Self::Failed { span, outcome, number, stream: Stream { producer, key }, error } => {
+                write!(f, "failed {span} {outcome} {number} {producer} {key} {}", error.replace('\n', " "))
             }
             Self::Handled { span, record } => write!(f, "handled {span} {}", RecordFields(record)),
             Self::Committed { at, cluster, partition, offset, done } => {
@@ -177,9 +183,11 @@ impl<'a> Fields<'a> {
     fn record(&mut self) -> Option<Record> {
         let cluster = self.word()?.to_owned();
         let at = Position { cluster, partition: self.number()?, offset: self.number()? };
-        let number = self.number()?;
-        let stream = Stream { producer: self.word()?.to_owned(), key: self.word()?.to_owned() };
-        Some(Record { stream, number, at })
+        Some(Record { number: self.number()?, stream: self.stream()?, at })
+    }
+
+    fn stream(&mut self) -> Option<Stream> {
+        Some(Stream { producer: self.word()?.to_owned(), key: self.word()?.to_owned() })
     }
 
     fn numbers(self) -> Option<Vec<i64>> {
@@ -255,7 +263,13 @@ mod tests {
         let (at, span) = (now(), Span::since(Duration::from_micros(250)));
         for entry in [
             Entry::Acknowledged { span, record: record() },
-            Entry::Failed { span, outcome: "unknown".into(), error: "it did not answer".into() },
+            Entry::Failed {
+                span,
+                outcome: "unknown".into(),
+                number: 7,
+                stream: record().stream,
+                error: "it did not answer".into(),
+            },
             Entry::Handled { span, record: record() },
             Entry::Committed { at, cluster: "a".into(), partition: 3, offset: 12, done: Vec::new() },
             Entry::Committed { at, cluster: "a".into(), partition: 3, offset: 12, done: vec![14, 15] },

@@ -52,6 +52,12 @@ impl JournalSet {
         self.journals.push((scope, path.to_owned(), tail));
     }
 
+    /// Returns the paths of the journals that may have sends.
+    pub(super) fn of_topic(&self) -> Vec<PathBuf> {
+        let journals = self.journals.iter().filter(|(scope, ..)| *scope == JournalScope::Topic);
+        journals.map(|(_, path, _)| path.clone()).collect()
+    }
+
     /// Reads the lines appended since the last call.
     pub(super) fn poll(&mut self) {
         for (scope, _, tail) in &mut self.journals {

@@ -9,6 +9,7 @@ mod plain;
 mod process;
 mod report;
 mod role;
+mod sends;
 mod service;
 
 use std::path::{Path, PathBuf};
@@ -20,7 +21,7 @@ use parking_lot::{Mutex, MutexGuard};
 use zms_core::metadata::path;
 use zms_core::migration::{Phase, Record};
 use zms_sdk::spi::SharedRegistry;
-use zms_sdk::{GroupName, Subscriber, Subscription, TopicName, Zms};
+use zms_sdk::{ClusterName, GroupName, Subscriber, Subscription, TopicName, Zms};
 
 use journal::{Entry, Journal, now};
 use journal_set::{JournalScope, JournalSet};
@@ -28,7 +29,7 @@ use monitor::MigrationMonitor;
 
 use crate::deployment::Deployment;
 use crate::guarantees::Check;
-use crate::services::{Shared, run_directory};
+use crate::services::{KafkaCluster, Shared, run_directory};
 use crate::wait::{TIMEOUT, eventually, eventually_drained, eventually_some_within};
 
 pub use coordinator::MigrationTask;
@@ -36,6 +37,7 @@ pub use process::Process;
 pub(crate) use process::{ASSIGNED, READY};
 pub use report::{Failures, GroupReport, Pauses, WorkloadReport};
 pub use role::{ProcessSpec, Role};
+pub(crate) use sends::check_sends;
 pub use service::{Members, Service, Traffic};
 
 /// A topic, its groups, and the child processes that produce and consume it.
@@ -50,6 +52,8 @@ pub struct ProcessWorkload {
     journals: Mutex<JournalSet>,
     phases: Arc<Journal>,
     monitor: MigrationMonitor,
+    /// The clusters whose logs the final check reads.
+    compared_clusters: Option<Vec<(ClusterName, KafkaCluster)>>,
 }
 
 impl ProcessWorkload {
@@ -89,7 +93,15 @@ impl ProcessWorkload {
             journals: Mutex::new(journals),
             phases,
             monitor,
+            compared_clusters: None,
         }
+    }
+
+    /// Makes [`check`](Self::check) also compare the result of each send with the logs of the deployment's
+    /// clusters, whose brokers must all be running by then.
+    #[must_use]
+    pub fn with_log_check(self, deployment: &Deployment) -> Self {
+        Self { compared_clusters: Some(deployment.clusters().to_vec()), ..self }
     }
 
     /// Returns the topic.
@@ -267,7 +279,12 @@ impl ProcessWorkload {
     pub fn check(self, guarantees: &[Check]) -> WorkloadReport {
         drop(self.monitor);
         let journals = self.journals.into_inner();
-        let report = tokio::task::block_in_place(|| journals.check(guarantees));
+        let report = tokio::task::block_in_place(|| {
+            let paths = journals.of_topic();
+            let mut report = journals.check(guarantees);
+            report.sends = self.compared_clusters.map(|clusters| check_sends(&self.topic, &paths, &clusters));
+            report
+        });
         if report.verdict().is_ok() {
             let _ = std::fs::remove_dir_all(&self.directory);
         } else {

@@ -202,9 +202,13 @@ impl ProducerContext for Reports {
                 let at = Position { cluster, partition: message.partition(), offset: message.offset() };
                 Entry::Acknowledged { span, record: Record { stream, number, at } }
             }
-            Err((error, _)) => {
-                Entry::Failed { span, outcome: "unknown".to_owned(), error: error.to_string() }
-            }
+            Err((error, _)) => Entry::Failed {
+                span,
+                outcome: "unknown".to_owned(),
+                number,
+                stream,
+                error: error.to_string(),
+            },
         });
         self.in_flight.fetch_sub(1, Relaxed);
     }

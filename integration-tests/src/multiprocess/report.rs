@@ -7,6 +7,7 @@ use std::time::Duration;
 use zms_core::verify::Report;
 
 use super::journal::{Entry, Span};
+use crate::guarantees::CheckedSends;
 
 /// The results of all messages, and how long clients paused.
 #[derive(Debug, Default)]
@@ -24,6 +25,8 @@ pub struct WorkloadReport {
     pub groups: BTreeMap<String, GroupReport>,
     /// The migration phases, each with the time at which it was first seen.
     pub phases: Vec<(Duration, String)>,
+    /// The comparison of the sends' results with the brokers' logs, if the workload has made one.
+    pub sends: Option<Result<CheckedSends, String>>,
     last_call: BTreeMap<String, Duration>,
 }
 
@@ -74,7 +77,7 @@ impl WorkloadReport {
                 *self.acknowledged.entry(key).or_default() += 1;
                 self.record_pause(*span, |pauses| &mut pauses.send);
             }
-            Entry::Failed { span, outcome, error } if outcome == "unknown" => {
+            Entry::Failed { span, outcome, error, .. } if outcome == "unknown" => {
                 self.unknown.add(error, span.length());
             }
             Entry::Failed { span, error, .. } => self.failed.add(error, span.length()),
@@ -136,6 +139,7 @@ impl WorkloadReport {
             .groups
             .iter()
             .filter_map(|(group, of)| Some(format!("group {group}: {}", of.verdict.as_ref().err()?)))
+            .chain(self.sends.clone().and_then(Result::err))
             .collect();
         if violations.is_empty() { Ok(()) } else { Err(violations.join("\n")) }
     }
@@ -163,6 +167,9 @@ impl fmt::Display for WorkloadReport {
             self.longest().gap,
             self.baseline.gap,
         )?;
+        if let Some(Ok(checked)) = &self.sends {
+            write!(f, "; {checked}")?;
+        }
         for error in self.failed.examples.iter().chain(&self.unknown.examples) {
             write!(f, "\n  {error}")?;
         }

@@ -208,7 +208,7 @@ fn entry(result: Result<Receipt, SendError>, called: Duration, stream: Stream, n
                 SendOutcome::NotSent => "not-sent",
                 SendOutcome::Unknown => "unknown",
             };
-            Entry::Failed { span, outcome: outcome.to_owned(), error: error.to_string() }
+            Entry::Failed { span, outcome: outcome.to_owned(), number, stream, error: error.to_string() }
         }
     }
 }

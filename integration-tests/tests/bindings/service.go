@@ -54,9 +54,9 @@ func produce(ctx context.Context, client *zms.Client, topic, name string, journa
 			case err == nil:
 				fmt.Fprintln(journal, "acknowledged", began, now(), at.Cluster, at.Partition, at.Offset, number, name, key)
 			case errors.Is(err, zms.ErrNotSent):
-				fmt.Fprintln(journal, "failed", began, now(), "not-sent", err)
+				fmt.Fprintln(journal, "failed", began, now(), "not-sent", number, name, key, err)
 			default:
-				fmt.Fprintln(journal, "failed", began, now(), "unknown", err)
+				fmt.Fprintln(journal, "failed", began, now(), "unknown", number, name, key, err)
 			}
 		})
 	}

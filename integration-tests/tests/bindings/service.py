@@ -30,7 +30,8 @@ def note_result(began, number, key, at, error):
         offset = -1 if at.offset is None else at.offset
         note("acknowledged", began, at.cluster, at.partition, offset, number, name, key)
     else:
-        note("failed", began, "not-sent" if isinstance(error, zms.NotSentError) else "unknown", error)
+        outcome = "not-sent" if isinstance(error, zms.NotSentError) else "unknown"
+        note("failed", began, outcome, number, name, key, error)
 
 
 def note_call(began, it):

@@ -62,7 +62,7 @@ async fn produce(zms: &Zms, topic: &str, name: &str, journal: Arc<File>) -> Resu
             }
             Err(error) => {
                 let outcome = if error.outcome() == SendOutcome::NotSent { "not-sent" } else { "unknown" };
-                note(&journal, "failed", began, &format!("{outcome} {error}"));
+                note(&journal, "failed", began, &format!("{outcome} {identity} {error}"));
             }
         };
         producer.send_with(Message::new(format!("zms {number} {name}")).key(key), note_result).await;

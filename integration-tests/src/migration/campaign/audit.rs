@@ -1,6 +1,7 @@
 //! Follows the journals and migration records of some topics, and feeds them to the checkers.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -12,8 +13,9 @@ use super::site::{Site, Topic};
 use super::timeline::{Change, Effect, OPEN};
 use super::{ensure, fail};
 use crate::deployment::OffsetWatcher;
-use crate::multiprocess::Members;
+use crate::guarantees::CheckedSends;
 use crate::multiprocess::journal::{Entry, Journal, Span, Tail, now};
+use crate::multiprocess::{Members, check_sends};
 
 /// How long entries wait before they are checked. A paused process writes its last ones when it resumes, and the
 /// acknowledgement of a handled message may take a delivery timeout.
@@ -41,6 +43,8 @@ pub(super) struct TopicAudit {
     pub(super) topic: Topic,
     /// The journals, each with the name of its writer.
     tails: Vec<(String, Tail)>,
+    /// The paths of the producers' journals.
+    send_journals: Vec<PathBuf>,
     /// The entries that wait to be checked, by their end and the order of reading.
     pending: BTreeMap<(Duration, u64), Entry>,
     read: u64,
@@ -69,6 +73,7 @@ impl Audit {
         let audit = |topic: &Topic| TopicAudit {
             topic: topic.clone(),
             tails: Vec::new(),
+            send_journals: Vec::new(),
             pending: BTreeMap::new(),
             read: 0,
             checker: TopicChecker::new(topic.name.as_str()),
@@ -88,6 +93,8 @@ impl Audit {
             let names = [audit.topic.name.as_str(), audit.topic.group.as_str()];
             let tails = names.iter().filter_map(|name| Tail::open(&directory.join(name)).ok());
             audit.tails.extend(tails.map(|tail| (service.to_owned(), tail)));
+            let sends = directory.join(audit.topic.name.as_str());
+            audit.send_journals.extend(sends.exists().then_some(sends));
         }
     }
 
@@ -208,6 +215,20 @@ impl Audit {
         self.poll(site, Duration::ZERO);
         self.assert_none(TopicChecker::violations);
         self.totals()
+    }
+
+    /// Fails the campaign unless the logs of both clusters confirm the result of every send. The producers
+    /// must have exited.
+    pub(super) fn assert_true_results(&self, site: &Site) -> CheckedSends {
+        // A topic has one audit for each of its groups.
+        let topics: BTreeMap<_, _> =
+            self.topics.iter().map(|it| (&it.topic.name, &it.send_journals)).collect();
+        let mut checked = CheckedSends::default();
+        for (topic, journals) in topics {
+            checked += check_sends(topic, journals, site.deployment.clusters())
+                .unwrap_or_else(|reason| fail(reason));
+        }
+        checked
     }
 
     pub(super) fn totals(&self) -> Totals {

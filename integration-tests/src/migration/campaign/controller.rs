@@ -79,6 +79,7 @@ pub fn controller(programs: Programs) {
     });
     load.stop_producers(site);
     let totals = load.finish(site);
+    println!("{}", load.audit.assert_true_results(site));
     site.assert_running(&mut controllers[0]);
     site.assert_no_panics();
     println!(

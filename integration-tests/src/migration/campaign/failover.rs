@@ -172,6 +172,7 @@ fn run_on(site: &Site, count: u32) -> Vec<Run> {
         let measurement = measure(site, &mut load, &controller, source);
         let totals = load.finish(site);
         let drained_after = now().saturating_sub(measurement.killed);
+        site.log(&load.audit.assert_true_results(site).to_string());
         site.assert_running(&mut controller[0]);
         let sends = load.audit.topics.iter().flat_map(|topic| topic.acknowledgements.values());
         let longest_send = sends.map(|it| it.longest).max().unwrap_or_default();
