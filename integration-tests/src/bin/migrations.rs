@@ -92,6 +92,8 @@ enum Campaign {
     },
     /// Inject the faults that must not cause a failover, then kill the leading controller during one.
     Controller,
+    /// Keep topics unwritable beyond the delivery timeout, and compare each send's result with the logs.
+    Outage,
     /// Migrate, grow and fail over topics while servers, connections, clients and controllers fail at random.
     All {
         /// How long faults are injected. Start-up and recovery take a few more minutes.
@@ -224,6 +226,7 @@ async fn run_campaign(campaign: Campaign) -> Outcome {
             Box::new(move || campaign::failover(&programs, runs, brokers.into())),
         ),
         Campaign::Controller => ("controller".to_owned(), Box::new(move || campaign::controller(programs))),
+        Campaign::Outage => ("outage".to_owned(), Box::new(move || campaign::outage(programs))),
         Campaign::All { minutes, seed } => {
             let seed = seed.unwrap_or_else(random_seed);
             let length = Duration::from_secs(u64::from(minutes) * 60);

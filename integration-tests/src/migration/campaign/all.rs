@@ -18,7 +18,7 @@ use super::serve::await_protection;
 use super::site::{CLUSTERS, Programs, Site, Topic};
 use super::timeline::{Effect, OPEN, RECOVERY};
 use super::usage::Usage;
-use super::{PATIENCE, POLL, SetOnPanic, dead_letters, ensure, fail, join, try_until, until};
+use super::{PATIENCE, POLL, SetOnPanic, dead_letters, ensure, fail, join, outage, try_until, until};
 use crate::multiprocess::journal::now;
 use crate::multiprocess::{ASSIGNED, Members, Process, Service, Traffic};
 use crate::services::KafkaCluster;
@@ -33,6 +33,8 @@ const HANDLER_TIME: Duration = Duration::from_millis(2);
 const CONTROLLER_FLAGS: &[&str] = &["--cool-down", "0s", "--failback-after", "90s", "--every", "30s"];
 /// From this length on, a campaign has had time for every kind of fault, and for memory to settle.
 const LONG: Duration = Duration::from_secs(30 * 60);
+/// From this length on, the long outages follow the first one, so that no seed leaves them out.
+const WITH_LONG_OUTAGES: Duration = Duration::from_secs(5 * 60);
 /// The members have committed by then.
 const FIRST_OUTAGE_AFTER: Duration = Duration::from_secs(7);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -112,7 +114,7 @@ pub fn all(programs: Programs, length: Duration, seed: u64) {
     let controller = &fleets[2].processes[0].name().to_owned();
     let campaign =
         Campaign { site, clock: &clock, audit: &audit, topics: &topics, controller, turn: &RwLock::new(()) };
-    campaign.run(seed, &mut fleets, &mut usages);
+    campaign.run(seed, length, &mut fleets, &mut usages);
 
     let mut audit = audit.into_inner();
     fleets.iter_mut().flat_map(|fleet| &mut fleet.processes).for_each(|process| site.assert_running(process));
@@ -135,6 +137,7 @@ pub fn all(programs: Programs, length: Duration, seed: u64) {
 
     audit.poll(site, Duration::ZERO);
     print_report(site, &audit.totals(), &usages);
+    println!("{}", audit.assert_true_results(site));
     audit.finish(site);
     for topic in audit.topics[..topics.len()].iter().step_by(TOPICS_PER_CLUSTER) {
         let letters = dead_letters::check(site, topic).unwrap_or_else(|reason| fail(reason));
@@ -211,7 +214,7 @@ struct Campaign<'a> {
 
 impl Campaign<'_> {
     /// Runs each sequence of faults or operations on its own thread, and returns when all have ended.
-    fn run(self, seed: u64, fleets: &mut [Fleet; 3], usages: &mut [Usage; 3]) {
+    fn run(self, seed: u64, length: Duration, fleets: &mut [Fleet; 3], usages: &mut [Usage; 3]) {
         let Self { site, clock, audit, topics, turn, .. } = self;
         let random = &mut Rng::with_seed(seed);
         let first =
@@ -223,6 +226,12 @@ impl Campaign<'_> {
             let mut kafka = Schedule::new(random, ServerFault::OF_KAFKA);
             threads.push(clock.spawn(scope, move || {
                 self.first_outage(kafka.step(first), &members);
+                if length >= WITH_LONG_OUTAGES {
+                    for fault in ServerFault::LONG_OUTAGES {
+                        clock.sleep(RECOVERY);
+                        self.long_outage(kafka.step(fault));
+                    }
+                }
                 self.fail_servers(kafka);
             }));
             let registry = Schedule::new(random, ServerFault::OF_REGISTRY);
@@ -287,7 +296,9 @@ impl Campaign<'_> {
     fn fail_servers(self, mut schedule: Schedule<ServerFault>) {
         let mut step = schedule.next_step();
         while self.clock.sleep(step.after) {
-            if ServerFault::OUTAGES.contains(&step.kind) && !step.victim.is_multiple_of(3) {
+            if ServerFault::LONG_OUTAGES.contains(&step.kind) {
+                self.long_outage(step);
+            } else if ServerFault::OUTAGES.contains(&step.kind) && !step.victim.is_multiple_of(3) {
                 self.test_protection(step);
             } else {
                 let _shared = self.turn.read();
@@ -295,6 +306,14 @@ impl Campaign<'_> {
                     .inject(step.kind, step.cluster, step.victim, || _ = self.clock.sleep(step.duration));
             }
             step = schedule.next_step();
+        }
+    }
+
+    fn long_outage(self, step: Step<ServerFault>) {
+        let _shared = self.turn.read();
+        if !self.clock.is_over() {
+            outage::run(self.site, step.kind, step.cluster, step.victim)
+                .unwrap_or_else(|reason| fail(reason));
         }
     }
 

@@ -1,6 +1,7 @@
 //! Injects faults, and records their effects in the timeline.
 
 use std::thread;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use rustix::process::Signal;
@@ -17,6 +18,8 @@ use crate::proxy::Proxy;
 use crate::services::ZooKeeperServer;
 
 const CONTROLLABLE: &str = "the server is running";
+/// For this long, leaders append records that they cannot acknowledge, because a dead follower is in sync.
+const CRASH_TO_SHUTDOWN: Duration = Duration::from_secs(1);
 
 impl Site {
     /// Runs `fault`, with `effects` in force meanwhile.
@@ -34,6 +37,10 @@ impl Site {
         let place = if is_of_kafka { format!("cluster {}, ", CLUSTERS[cluster]) } else { String::new() };
         self.log(&format!("fault: {fault} ({place}server {})", victim % 3 + 1));
         let effects = match fault {
+            // The other two brokers take over well within the delivery timeout, so no send may fail.
+            ServerFault::KillBroker | ServerFault::StopBroker => {
+                vec![Effect::StaleMember { cluster: Some(CLUSTERS[cluster].to_owned()) }]
+            }
             _ if is_of_kafka => {
                 vec![
                     Effect::StaleMember { cluster: Some(CLUSTERS[cluster].to_owned()) },
@@ -67,7 +74,7 @@ impl Site {
         match fault {
             ServerFault::KillBroker => broker.kill(),
             ServerFault::StopBroker => broker.stop().expect(CONTROLLABLE),
-            ServerFault::PauseBroker => broker.pause().expect(CONTROLLABLE),
+            ServerFault::PauseBroker | ServerFault::FreezeBroker => broker.pause().expect(CONTROLLABLE),
             ServerFault::HangBrokerConnections => proxy().hang().expect("the proxy listens"),
             ServerFault::LoseBrokerReplies => proxy().lose_replies().expect("the proxy listens"),
             ServerFault::KillCluster => kafka.kill(),
@@ -76,6 +83,11 @@ impl Site {
             ServerFault::KillTwoBrokers => {
                 broker.kill();
                 kafka.broker((victim + 1) % kafka.brokers().len()).kill();
+            }
+            ServerFault::CrashInRollingRestart => {
+                broker.kill();
+                thread::sleep(CRASH_TO_SHUTDOWN);
+                kafka.broker((victim + 1) % kafka.brokers().len()).stop().expect(CONTROLLABLE);
             }
             ServerFault::ReplaceCluster => {
                 for (proxy, other) in self.broker_proxies(cluster).zip(self.cluster(1 - cluster).brokers()) {
@@ -100,10 +112,13 @@ impl Site {
             ServerFault::KillBroker
             | ServerFault::StopBroker
             | ServerFault::KillCluster
-            | ServerFault::KillTwoBrokers => {
+            | ServerFault::KillTwoBrokers
+            | ServerFault::CrashInRollingRestart => {
                 Self::restart(|| kafka.restart());
             }
-            ServerFault::PauseBroker | ServerFault::PauseCluster => kafka.resume().expect(CONTROLLABLE),
+            ServerFault::PauseBroker | ServerFault::FreezeBroker | ServerFault::PauseCluster => {
+                kafka.resume().expect(CONTROLLABLE);
+            }
             ServerFault::HangBrokerConnections | ServerFault::LoseBrokerReplies | ServerFault::CutCluster => {
                 self.broker_proxies(cluster).for_each(|proxy| Self::restart(|| proxy.restore()));
             }

@@ -11,6 +11,7 @@ mod dead_letters;
 mod failover;
 mod faults;
 mod operator;
+mod outage;
 mod plan;
 mod protection;
 mod serve;
@@ -27,6 +28,7 @@ use crate::wait::retry;
 pub use all::all;
 pub use controller::controller;
 pub use failover::failover;
+pub use outage::outage;
 pub use site::Programs;
 
 /// The timeout of a wait that includes a restart of brokers or the end of a migration, on a busy machine.

@@ -20,6 +20,10 @@ pub(super) enum ServerFault {
     KillTwoBrokers,
     /// The other cluster answers at the addresses, as a rebuilt one with another id would.
     ReplaceCluster,
+    /// One broker is killed, and the next one gets SIGTERM a second later.
+    CrashInRollingRestart,
+    /// One broker is paused for longer than the delivery timeout.
+    FreezeBroker,
     KillZooKeeper,
     PauseZooKeeper,
     KillQuorum,
@@ -48,7 +52,11 @@ impl ServerFault {
         Self::CutCluster,
         Self::KillTwoBrokers,
         Self::ReplaceCluster,
+        Self::CrashInRollingRestart,
+        Self::FreezeBroker,
     ];
+    /// These last until sends have timed out, whatever the duration of their step is.
+    pub(super) const LONG_OUTAGES: [Self; 2] = [Self::CrashInRollingRestart, Self::FreezeBroker];
     /// After these the cluster accepts no writes.
     pub(super) const OUTAGES: &[Self] = &[
         Self::KillCluster,
@@ -107,6 +115,8 @@ impl fmt::Display for ServerFault {
             Self::CutCluster => "cluster cut off",
             Self::KillTwoBrokers => "broker quorum lost",
             Self::ReplaceCluster => "cluster replaced by another",
+            Self::CrashInRollingRestart => "broker killed in a rolling restart",
+            Self::FreezeBroker => "broker frozen beyond the delivery timeout",
             Self::KillZooKeeper => "ZooKeeper server killed",
             Self::PauseZooKeeper => "ZooKeeper server paused",
             Self::KillQuorum => "ZooKeeper quorum lost",

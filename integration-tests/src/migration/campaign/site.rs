@@ -187,6 +187,17 @@ impl Site {
         self.set_standby([topic.name.as_str()].into_iter(), 1 - home);
     }
 
+    /// Registers an existing topic without a standby, and waits for the registry if that is down.
+    pub(super) fn register_topic(&self, topic: &TopicName, home: usize) {
+        let admin = self.deployment.admin();
+        let home = &self.deployment.clusters()[home].0;
+        until(PATIENCE, || match self.runtime.block_on(admin.add_topic(topic, Format::Json, home, |_| ())) {
+            Ok(_) => Ok(()),
+            // An attempt that has lost its connection may have succeeded.
+            Err(error) => ensure(self.runtime.block_on(admin.topic(topic)).is_ok(), || error.to_string()),
+        });
+    }
+
     /// Returns a topic with a further group, which is a broadcast group.
     pub(super) fn add_broadcast_group(&self, topic: &Topic) -> Topic {
         let group = GroupName::new(Shared::unique("broadcast")).expect("a group's name");

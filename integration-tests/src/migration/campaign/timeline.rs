@@ -64,7 +64,7 @@ pub(super) struct Timeline {
 }
 
 /// Returns `true` if `span` overlaps `window` or the recovery after it.
-fn touches(window: Span, span: Span) -> bool {
+pub(super) fn touches(window: Span, span: Span) -> bool {
     window.began <= span.ended && span.began <= window.ended + RECOVERY
 }
 
