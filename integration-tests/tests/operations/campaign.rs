@@ -17,7 +17,7 @@ use crate::{
     bystander::Bystander,
     ledger::Fate,
     site::{CLUSTERS, Site},
-    stream::{Reader, Stream},
+    stream::{Reader, Receipts, Stream},
 };
 
 /// A topic migrates again only after this many steps, by which its cooldown of a minute is nearly over.
@@ -98,7 +98,7 @@ impl<'a> Campaign<'a> {
     /// Every topic starts with messages, and every group with a dead letter.
     fn new_stream(&mut self, name: String, reader: Reader) -> Stream {
         let mut stream = Stream::create(self.site, name, reader, usize::from(self.one_in(4)));
-        stream.send(8, self.site.is_kafka);
+        stream.send(self.site, 8, self.site.is_kafka);
         if reader != Reader::Nobody {
             stream.settle(self.site);
         }
@@ -115,8 +115,13 @@ impl<'a> Campaign<'a> {
     }
 
     fn send(&mut self, index: usize) {
+        let receipts = self.send_unchecked(index);
+        self.streams[index].assert_stored(self.site, &receipts);
+    }
+
+    fn send_unchecked(&mut self, index: usize) -> Receipts {
         let is_old = self.random.bool() && self.site.is_kafka;
-        self.streams[index].send(self.random.u64(1..20), is_old);
+        self.streams[index].send_unchecked(self.random.u64(1..20), is_old)
     }
 
     fn stop_or_start(&mut self, index: usize) {
@@ -201,11 +206,13 @@ impl<'a> Campaign<'a> {
     /// command has ended before that.
     fn interrupt(&mut self, index: usize, line: &str, phases: &[&str]) -> bool {
         let mut command = self.site.start(line);
-        self.send(index);
+        // The migration could pass its phases while the log is read, so that waits until after the kill.
+        let receipts = self.send_unchecked(index);
         self.await_phase(index, &mut command, phases);
         let is_running = command.exit_status().is_none();
         self.site.log(&format!("    killed: {is_running}"));
         command.kill();
+        self.streams[index].assert_stored(self.site, &receipts);
         is_running
     }
 

@@ -1,16 +1,13 @@
 //! Two clusters that our registry shares with another team's.
 
-use std::{any::Any, collections::BTreeMap, sync::Arc, thread, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, thread, time::Duration};
 
-use rdkafka::{
-    ClientConfig, Message, Offset, TopicPartitionList,
-    consumer::{BaseConsumer, Consumer},
-    error::KafkaError,
-};
 use zms_integration_tests::{
     cli::{Background, Exited, Operator, block_on},
+    guarantees::Log,
+    kafka::read_log,
     services::{KafkaCluster, RocketMqCluster, RocketMqVersion, ZooKeeperServer},
-    wait::{TIMEOUT, await_some, retry},
+    wait::{TIMEOUT, retry},
 };
 use zms_sdk::{
     admin::Admin,
@@ -22,12 +19,15 @@ use crate::commands::{DRAWN, READ_ONLY};
 /// Everything else refers to a cluster by its index here.
 pub(crate) const CLUSTERS: [&str; 2] = ["a", "b"];
 
+/// Reads a topic on one cluster without the SDK. It owns the clusters.
+type LogReader = Arc<dyn Fn(&str, usize) -> Log + Send + Sync>;
+
 pub(crate) struct Servers {
     broker: &'static str,
     replication: usize,
     bootstraps: [String; 2],
     zookeeper: ZooKeeperServer,
-    _clusters: Box<dyn Any + Sync>,
+    log_reader: LogReader,
 }
 
 impl Servers {
@@ -42,27 +42,20 @@ impl Servers {
                 .property("auto.create.topics.enable", "false");
             builder.start().unwrap()
         });
-        Self::new("kafka", brokers, clusters.each_ref().map(KafkaCluster::bootstrap), Box::new(clusters))
+        let bootstraps = clusters.each_ref().map(KafkaCluster::bootstrap);
+        let read = move |topic: &str, at: usize| read_log(&clusters[at].direct_bootstrap(), topic);
+        Self::new("kafka", brokers, bootstraps, Arc::new(read))
     }
 
     pub(crate) fn rocketmq(version: RocketMqVersion) -> Self {
         let clusters = start_both(|| RocketMqCluster::builder(version).start().unwrap());
-        Self::new("rocketmq", 1, clusters.each_ref().map(RocketMqCluster::bootstrap), Box::new(clusters))
+        let bootstraps = clusters.each_ref().map(RocketMqCluster::bootstrap);
+        let read = move |topic: &str, at: usize| clusters[at].brokers()[0].read_log(topic);
+        Self::new("rocketmq", 1, bootstraps, Arc::new(read))
     }
 
-    fn new(
-        broker: &'static str,
-        replication: usize,
-        bootstraps: [String; 2],
-        clusters: Box<dyn Any + Sync>,
-    ) -> Self {
-        Self {
-            broker,
-            replication,
-            bootstraps,
-            zookeeper: ZooKeeperServer::start().unwrap(),
-            _clusters: clusters,
-        }
+    fn new(broker: &'static str, replication: usize, bootstraps: [String; 2], log_reader: LogReader) -> Self {
+        Self { broker, replication, bootstraps, zookeeper: ZooKeeperServer::start().unwrap(), log_reader }
     }
 }
 
@@ -76,12 +69,12 @@ pub(crate) struct Site {
     pub(crate) replication: usize,
     /// The `cluster add` of each cluster.
     pub(crate) registrations: [String; 2],
-    bootstraps: [String; 2],
+    log_reader: LogReader,
 }
 
 impl Site {
     pub(crate) fn on(servers: &Servers, seed: u64) -> Self {
-        let Servers { broker, replication, bootstraps, zookeeper, .. } = servers;
+        let Servers { broker, replication, bootstraps, zookeeper, log_reader } = servers;
         let [operator, other_team] = ["ours", "theirs"]
             .map(|chroot| Operator { registry: format!("{}/{chroot}{seed}", zookeeper.connect_string()) });
         let registrations = [0, 1].map(|at| {
@@ -110,7 +103,7 @@ impl Site {
             is_kafka,
             replication: *replication,
             registrations,
-            bootstraps: bootstraps.clone(),
+            log_reader: Arc::clone(log_reader),
         }
     }
 
@@ -161,31 +154,12 @@ impl Site {
 
     /// Reads the committed messages of a Kafka topic. An interrupted history copy leaves aborted ones too.
     pub(crate) fn offsets_by_number(&self, topic: &str, cluster: usize) -> BTreeMap<u64, i64> {
-        let reader: BaseConsumer = ClientConfig::new()
-            .set("bootstrap.servers", &self.bootstraps[cluster])
-            .set("group.id", "ledger")
-            .set("enable.auto.commit", "false")
-            .set("enable.partition.eof", "true")
-            .create()
-            .unwrap();
-        let mut unread: Vec<i32> = (0..).take(self.logs(topic, cluster).len()).collect();
-        let mut starts = TopicPartitionList::new();
-        for partition in &unread {
-            starts.add_partition_offset(topic, *partition, Offset::Beginning).unwrap();
-        }
-        reader.assign(&starts).unwrap();
-        let mut offsets = BTreeMap::new();
-        while !unread.is_empty() {
-            match await_some("the copy is read", || reader.poll(Duration::from_secs(1))) {
-                Err(KafkaError::PartitionEOF(ended)) => unread.retain(|partition| *partition != ended),
-                record => {
-                    let record = record.unwrap();
-                    let number = str::from_utf8(record.payload().unwrap()).unwrap().parse().unwrap();
-                    offsets.insert(number, record.offset());
-                }
-            }
-        }
-        offsets
+        let records = self.read_log(topic, cluster).unwrap();
+        records.iter().map(|record| (record.payload.parse().unwrap(), record.offset)).collect()
+    }
+
+    pub(crate) fn read_log(&self, topic: &str, cluster: usize) -> Log {
+        (self.log_reader)(topic, cluster)
     }
 
     pub(crate) fn cluster_of(&self, topic: &str) -> usize {

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use zms_integration_tests::{
     cli::{assert_found, block_on},
+    guarantees::{Claim, SendResults},
     recorder::number_of,
     wait::{TIMEOUT, retry},
 };
@@ -30,6 +31,15 @@ pub(crate) enum Reader {
     /// A group with the topic's name and a dead-letter topic.
     Group,
     GroupWithRetryTopic,
+}
+
+/// The receipts of one batch, which must be checked before a command may delete its records.
+#[must_use]
+#[derive(Default)]
+pub(crate) struct Receipts {
+    results: SendResults,
+    /// The clusters that the receipts name. On another one, the topic may be missing or another team's.
+    clusters: BTreeSet<usize>,
 }
 
 pub(crate) struct Stream {
@@ -70,7 +80,20 @@ impl Stream {
         }
     }
 
-    pub(crate) fn send(&mut self, count: u64, is_old: bool) {
+    /// Sends messages, and asserts that each is stored where its receipt says.
+    pub(crate) fn send(&mut self, site: &Site, count: u64, is_old: bool) {
+        if count > 0 {
+            let receipts = self.send_unchecked(count, is_old);
+            self.assert_stored(site, &receipts);
+        }
+    }
+
+    pub(crate) fn assert_stored(&self, site: &Site, receipts: &Receipts) {
+        let logs = receipts.clusters.iter().map(|at| (CLUSTERS[*at], site.read_log(&self.name, *at)));
+        receipts.results.check(logs).unwrap_or_else(|violation| panic!("{}: {violation}", self.name));
+    }
+
+    pub(crate) fn send_unchecked(&mut self, count: u64, is_old: bool) -> Receipts {
         println!("seed {}:   {} gets {count} messages, with old timestamps: {is_old}", self.seed, self.name);
         let numbers = self.last_number + 1..=self.last_number + count;
         self.last_number += count;
@@ -79,7 +102,9 @@ impl Stream {
             let message = Message::new(number.to_string()).key(number.to_string());
             if is_old { message.timestamp_ms(old) } else { message }
         });
+        let mut receipts = Receipts::default();
         for (number, sent) in numbers.zip(block_on(self.zms.send_batch(&self.name, messages.collect()))) {
+            receipts.results.add(number.to_string(), number.to_string(), Claim::of(&sent));
             let receipt = sent.unwrap();
             let entry = Entry {
                 fate: Fate::Unread,
@@ -87,8 +112,10 @@ impl Stream {
                 partition: receipt.partition.try_into().unwrap(),
                 offset: receipt.offset.unwrap(),
             };
+            receipts.clusters.insert(entry.cluster);
             self.ledger.lock().acknowledge(number, entry);
         }
+        receipts
     }
 
     pub(crate) fn is_running(&self) -> bool {
@@ -200,7 +227,7 @@ impl Stream {
     pub(crate) fn audit(&mut self, site: &Site, backlog: u64, is_old: bool) {
         self.settle(site);
         self.stop();
-        self.send(backlog, is_old);
+        self.send(site, backlog, is_old);
         let letters = self.ledger.lock().numbers(|it| it.fate == Fate::Letter).len();
         assert_eq!(self.figures(site), json!([backlog, 0, letters]), "the lag of {}", self.name);
         if !self.ledger.lock().numbers(|it| it.fate == Fate::Stranded).is_empty() {

@@ -1,5 +1,6 @@
 //! Real `RocketMQ` clusters.
 
+mod commit_log;
 mod namespace;
 mod server;
 mod version;

@@ -11,12 +11,14 @@ use std::{
 
 use serde_json::{Value, json};
 
-use super::RocketMqVersion;
+use super::{RocketMqVersion, commit_log};
+use crate::guarantees::Log;
 use crate::services::{
     error::{IoContext, ServiceError},
     port::{PortLease, loopback},
     process::{Jvm, Launch, Release, accepts},
 };
+use crate::wait::{TIMEOUT, retry};
 
 const CONFIG: &str = "server.properties";
 /// The servers ignore this key, and `restart_detached` reads it.
@@ -177,6 +179,17 @@ impl RocketMqServer {
     /// When the server does not respond.
     pub fn request(&self, code: i32, fields: &Value, body: &[u8]) -> Result<(Value, String), ServiceError> {
         request(self.port, code, fields, body).context(format_args!("send request {code}"))
+    }
+
+    /// Reads the records of a topic from this broker's files. Their partitions are the broker's queue ids.
+    ///
+    /// # Errors
+    /// When the commit log is missing or malformed.
+    pub fn read_log(&self, topic: &str) -> Log {
+        let directory = self.directory.join("store/commitlog");
+        // The broker may be in the middle of an append.
+        retry(TIMEOUT, Duration::from_millis(100), || commit_log::read(&directory, topic))
+            .map_err(|error| format!("{}: {error}", directory.display()))
     }
 
     /// Returns whether this name server has `broker` under the broker id 0.

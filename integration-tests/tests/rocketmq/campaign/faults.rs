@@ -4,6 +4,7 @@ use std::{thread, time::Duration};
 
 use serde_json::{Value, json};
 use zms_integration_tests::{
+    guarantees::{Log, LogRecord},
     services::{Replication, RocketMqCluster, RocketMqServer, RocketMqVersion},
     wait::await_that,
 };
@@ -11,6 +12,8 @@ use zms_integration_tests::{
 const ALL_TOPICS: i32 = 21;
 const STATISTICS: i32 = 28;
 const WIPE_WRITE_PERMISSION: i32 = 205;
+/// The topic's six partitions are the queues of the first broker, followed by those of the second.
+const QUEUES_PER_BROKER: i32 = 3;
 /// How long a fault lasts before its repair begins. It outlasts the age of a producer's route.
 const OUTAGE: Duration = Duration::from_secs(12);
 
@@ -49,10 +52,23 @@ impl Deployment {
     pub(super) fn start(version: RocketMqVersion) -> Self {
         let builder = RocketMqCluster::builder(version).brokers(2).name_servers(2).slaves(Replication::Sync);
         let builder = builder.setting("inSyncReplicas", "2").setting("slaveReadEnable", "true");
+        // An empty slave copies only its master's last file, and the final check needs the whole log.
+        let builder = builder.setting("mappedFileSizeCommitLog", "1073741824");
         Self {
             cluster: builder.setting("registerNameServerPeriod", "10000").start().unwrap(),
             is_swapped: [false; 2],
         }
+    }
+
+    /// Reads a topic from the current masters.
+    pub(super) fn read_log(&self, topic: &str) -> Log {
+        let mut records = Vec::new();
+        for (index, first) in [0, QUEUES_PER_BROKER].into_iter().enumerate() {
+            let masters = if self.is_swapped[index] { self.cluster.slaves() } else { self.cluster.brokers() };
+            let log = masters[index].read_log(topic)?;
+            records.extend(log.into_iter().map(|it| LogRecord { partition: first + it.partition, ..it }));
+        }
+        Ok(records)
     }
 
     /// Applies a fault to one of the two brokers or name servers, and repairs it.

@@ -7,7 +7,10 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use zms_integration_tests::wait::await_that;
+use zms_integration_tests::{
+    guarantees::{Claim, Log, SendResults},
+    wait::await_that,
+};
 use zms_sdk::{Delivery, Receipt, SendError, producer::SendOutcome};
 
 use crate::java::JavaConsumer;
@@ -22,7 +25,7 @@ pub(super) struct Ledger(Mutex<Events>);
 struct Events {
     acknowledged: BTreeMap<usize, Receipt>,
     not_sent: BTreeSet<usize>,
-    unknown: usize,
+    results: SendResults,
     /// The time of each message's first handler call, in Unix milliseconds.
     first_calls: BTreeMap<usize, u128>,
     /// The cluster, partition and offset from which the SDK member has received each message.
@@ -41,10 +44,11 @@ impl Events {
 impl Ledger {
     pub(super) fn sent(&self, number: usize, result: Result<Receipt, SendError>) {
         let mut events = self.0.lock();
+        events.results.add(format!("key-{}", number % KEYS), number.to_string(), Claim::of(&result));
         match result {
             Ok(receipt) => drop(events.acknowledged.insert(number, receipt)),
             Err(error) if error.outcome() == SendOutcome::NotSent => drop(events.not_sent.insert(number)),
-            Err(_) => events.unknown += 1,
+            Err(_) => {}
         }
     }
 
@@ -95,9 +99,10 @@ impl Ledger {
     }
 
     /// Returns a summary. A message may be handled again after a fault, so order applies to first calls.
-    pub(super) fn assert_guarantees(&self) -> String {
+    pub(super) fn assert_guarantees(&self, logs: [(&str, Log); 2]) -> String {
         assert_eq!(self.unhandled(), 0);
         let events = self.0.lock();
+        let checked = events.results.check(logs).unwrap_or_else(|violation| panic!("{violation}"));
         let mut partitions = BTreeMap::new();
         let mut previous = BTreeMap::new();
         for (number, receipt) in &events.acknowledged {
@@ -109,15 +114,13 @@ impl Ledger {
         for (number, places) in &events.places {
             assert_eq!(places.len(), 1, "message {number} was stored twice: {places:?}");
         }
+        // A handler may have received a record that was later erased with its master's log.
         for number in &events.not_sent {
             assert!(!events.first_calls.contains_key(number), "message {number} was reported as not sent");
         }
         assert!(events.java_calls > 0 && events.sdk_calls > 0);
         format!(
-            "{} acknowledged, {} unknown, {} not sent; {} calls in the SDK and {} in Java, of which {} were repeats",
-            events.acknowledged.len(),
-            events.unknown,
-            events.not_sent.len(),
+            "{checked}; {} calls in the SDK and {} in Java, of which {} were repeats",
             events.sdk_calls,
             events.java_calls,
             events.sdk_calls + events.java_calls - events.first_calls.len()

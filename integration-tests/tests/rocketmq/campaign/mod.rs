@@ -16,6 +16,7 @@ use std::{
 use tokio::{runtime::Runtime, sync::watch};
 use zms_integration_tests::{
     cli::block_on,
+    kafka::read_log,
     recorder::number_of,
     services::{RocketMqCluster, RocketMqVersion, Shared},
     wait::{TIMEOUT, await_that, eventually_within},
@@ -121,7 +122,9 @@ fn run(version: RocketMqVersion, mut random: fastrand::Rng, duration: Duration) 
         zms.close(TIMEOUT).await.unwrap();
     });
     ledger.stop(java);
-    println!("{version}: {}", ledger.assert_guarantees());
+    let on_kafka = read_log(&Shared::get().a().direct_bootstrap(), &site.name);
+    let logs = [("r", deployment.read_log(&site.name)), ("a", on_kafka)];
+    println!("{version}: {}", ledger.assert_guarantees(logs));
 }
 
 fn rejoin(cluster: &RocketMqCluster, site: &Site) -> JavaConsumer {
