@@ -51,7 +51,8 @@ pub(crate) async fn record_producer_expiration(
     admin: &Admin,
     name: &ClusterName,
 ) -> Result<Option<String>, AdminError> {
-    const TIMEOUT: Duration = Duration::from_secs(3);
+    const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+    const TIMEOUT: Duration = Duration::from_secs(10);
     let cluster = admin.cluster(name).await?;
     if cluster.broker != BrokerKind::Kafka {
         return Ok(None);
@@ -59,7 +60,8 @@ pub(crate) async fn record_producer_expiration(
     let read = async {
         let client = open_cluster(admin, name, &cluster)?;
         run_blocking(move || {
-            client.broker_settings(TIMEOUT).map_err(|it| CommandError::Other(it.to_string()))
+            let settings = client.cluster_id(CONNECT_TIMEOUT).and_then(|_| client.broker_settings(TIMEOUT));
+            settings.map_err(|it| CommandError::Other(it.to_string()))
         })
         .await
     };

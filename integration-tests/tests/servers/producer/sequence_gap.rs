@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::task::block_in_place;
 use zms_integration_tests::{
+    cli::Operator,
     deployment::{CLOSE_TIMEOUT, Deployment},
     kafka::read_records,
     services::{KafkaCluster, ZooKeeperServer},
@@ -24,9 +25,14 @@ struct Fixture {
 impl Fixture {
     /// Each message has a request of its own, and two of them are sent within a round trip.
     async fn start() -> Self {
+        Self::with_expiration("86400000").await
+    }
+
+    async fn with_expiration(ms: &str) -> Self {
         let builder = KafkaCluster::builder()
             .round_trip(Duration::from_millis(500))
             .property("producer.id.expiration.check.interval.ms", "10")
+            .property("producer.id.expiration.ms", ms)
             .property("log.retention.ms", "-1");
         let cluster = block_in_place(|| builder.start()).unwrap();
         let zookeeper = block_in_place(ZooKeeperServer::start).unwrap();
@@ -107,4 +113,56 @@ async fn a_dead_letter_that_the_broker_has_skipped_is_sent_again() {
     assert_eq!(stored, ["0", "1"]);
     assert_eq!(subscription.inspect().counts.dead_letter_failures, 1);
     fixture.zms.close(CLOSE_TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: ./dev test long"]
+async fn nothing_is_inferred_beyond_the_expiration_that_zmsctl_has_recorded() {
+    let fixture = Fixture::with_expiration("60000").await;
+    let operator = Operator { registry: fixture.deployment.connect_string().to_owned() };
+    block_in_place(|| {
+        let remedy = format!("cluster set a --bootstrap {}", fixture.cluster.bootstrap());
+        assert!(operator.run_line("doctor").stdout.contains("forgets idle producers after 60s"));
+        operator.run_line(&remedy).expect(0);
+        assert!(!operator.run_line("doctor").stdout.contains("forgets idle producers"));
+    });
+    let topic = fixture.deployment.topic("orders", 1).await;
+    let now_ms = rdkafka::util::current_time_millis();
+    fixture.zms.send(topic.as_str(), Message::new("0").timestamp_ms(now_ms - 120_000)).await.unwrap();
+    let other = fixture.deployment.open("other").await;
+    other.send(topic.as_str(), Message::new("x")).await.unwrap();
+    fixture.cluster.broker(0).reject_next_write(topic.as_str());
+    let results = fixture.zms.send_batch(topic.as_str(), ["1", "2"].map(Message::new).to_vec()).await;
+    assert_eq!(fixture.stored(&topic), ["0", "x", "2"]);
+    assert_eq!(results[0].as_ref().unwrap_err().outcome(), SendOutcome::Unknown);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: ./dev test long"]
+async fn nothing_is_inferred_for_a_dead_letter_or_a_retry() {
+    let fixture = Fixture::start().await;
+    let topic = fixture.deployment.topic("orders", 1).await;
+    fixture.zms.send(topic.as_str(), Message::new("0")).await.unwrap();
+    for header in ["__zms.dlq.error", "__zms.retry.due"] {
+        fixture.cluster.broker(0).store_and_fail_next_write(topic.as_str());
+        let results =
+            fixture.zms.send_batch(topic.as_str(), vec![Message::new("x").header(header, "1"); 2]).await;
+        assert_eq!(results[0].as_ref().unwrap_err().outcome(), SendOutcome::Unknown);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: ./dev test long"]
+async fn a_stored_message_whose_retry_comes_too_late_is_unknown() {
+    let fixture = Fixture::start().await;
+    let topic = fixture.deployment.topic("orders", 1).await;
+    let options = ProducerOptions::new()
+        .property("retry.backoff.ms", "300000")
+        .property("retry.backoff.max.ms", "300000");
+    let zms = fixture.deployment.builder("patient").producer(options).connect().await.unwrap();
+    zms.send(topic.as_str(), Message::new("0")).await.unwrap();
+    fixture.cluster.broker(0).store_and_fail_next_write(topic.as_str());
+    let error = zms.send(topic.as_str(), Message::new("1")).await.unwrap_err();
+    assert_eq!(fixture.stored(&topic), ["0", "1"]);
+    assert_eq!(error.outcome(), SendOutcome::Unknown);
 }

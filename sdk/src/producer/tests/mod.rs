@@ -10,6 +10,7 @@ mod migration;
 #[cfg(feature = "testing")]
 mod mock;
 mod options;
+mod oversized;
 mod replacement;
 mod send_methods;
 mod sending;
