@@ -26,6 +26,7 @@ const PULL_TIMEOUT: Duration = Duration::from_secs(25);
 /// Brokers return at most 32 records unless `maxTransferCountOnMessageInMemory` is raised.
 const PULL_RECORDS: i32 = 256;
 const SAMPLE_POLL: Duration = Duration::from_millis(100);
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection to a master, or to one of its slaves.
 #[derive(Clone)]
@@ -209,12 +210,15 @@ impl Broker {
         struct Statistics {
             table: BTreeMap<String, String>,
         }
+        let deadline = tokio::time::Instant::now() + SAMPLE_TIMEOUT;
         loop {
             let response = self.connection.request(Request::new(request::RUNTIME_INFO)).await?;
             match response.code {
                 response::SUCCESS => return Ok(json::parse::<Statistics>(&response.body)?.table),
                 // The broker fails this way until it has taken its first sample, a second after its start.
-                _ if response.remark().contains("NoSuchElementException") => {
+                _ if response.remark().contains("NoSuchElementException")
+                    && tokio::time::Instant::now() < deadline =>
+                {
                     tokio::time::sleep(SAMPLE_POLL).await;
                 }
                 _ => return Err(self.error(&response)),

@@ -90,14 +90,17 @@ impl Broker {
         offset: i64,
         part: impl Fn(&StoredRecord<'_>) -> T,
     ) -> Result<Option<T>, EngineError> {
-        loop {
-            let response = self.pull_one(pull, offset).await?;
-            return match response.code {
-                response::SUCCESS => Ok(Some(part(&StoredRecord::parse(&response.body)?.0))),
-                _ if response.remark().contains("OFFSET_RESET") => continue,
-                response::OFFSET_MOVED | response::PULL_AGAIN => Ok(None),
-                _ => Err(self.error(&response)),
-            };
+        let mut response = self.pull_one(pull, offset).await?;
+        // A broker reports a reset of the group's offset once, in place of the records.
+        if response.remark().contains("OFFSET_RESET") {
+            response = self.pull_one(pull, offset).await?;
+        }
+        match response.code {
+            response::SUCCESS => Ok(Some(part(&StoredRecord::parse(&response.body)?.0))),
+            response::OFFSET_MOVED | response::PULL_AGAIN if !response.remark().contains("OFFSET_RESET") => {
+                Ok(None)
+            }
+            _ => Err(self.error(&response)),
         }
     }
 }

@@ -64,8 +64,11 @@ struct Owner {
 impl Drop for Owner {
     fn drop(&mut self) {
         self.abandoned.await_responses(Duration::MAX);
+        // A consumer has closed itself by now if it can. After a fatal error, librdkafka's own attempt can
+        // wait for ever.
+        let flags = sys::RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE;
         // SAFETY: the client is ours. The call joins its threads, and the context is dropped after it.
-        unsafe { sys::rd_kafka_destroy(self.native.0.as_ptr()) }
+        unsafe { sys::rd_kafka_destroy_flags(self.native.0.as_ptr(), flags) }
     }
 }
 
