@@ -1,23 +1,28 @@
-//! A TCP proxy that injects network faults and delays, and counts the traffic.
+//! A TCP proxy that injects network faults and delays, changes Kafka's responses, and counts the traffic.
 
+mod field_finder;
 mod meter;
+mod rewriter;
+mod schema;
 mod traffic;
 
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use self::meter::Meter;
+use self::rewriter::{Rewriter, Rule};
 use crate::resources::local_ports;
 use crate::services::ServiceError;
 use crate::services::port::{PortLease, loopback};
 
+pub use rewriter::{Rewrite, RewritingProxy};
 pub use traffic::{ApiKey, Counts, Traffic};
 
 /// The number of reads that a delayed connection holds in each direction, as a TCP window would limit it.
@@ -43,11 +48,19 @@ enum Mode {
     Cut,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Protocol {
+    Unknown,
+    Kafka,
+    /// Only whole frames are forwarded.
+    RewrittenKafka,
+}
+
 #[derive(Debug)]
 struct Shared {
     server: SocketAddr,
     round_trip: Duration,
-    is_kafka: bool,
+    protocol: Protocol,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -61,6 +74,7 @@ struct State {
     /// The ids of the processes that get no response.
     refused: Vec<u32>,
     observer: Option<Observer>,
+    rules: Vec<Weak<Rule>>,
     traffic: Traffic,
 }
 
@@ -82,6 +96,7 @@ struct Connection {
     /// Whether bytes were discarded, which corrupts the stream.
     is_corrupt: bool,
     meter: Meter,
+    rewriter: Rewriter,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -105,7 +120,7 @@ impl Proxy {
     /// # Errors
     /// When no port is free.
     pub fn with_round_trip(target: u16, round_trip: Duration) -> Result<Self, ServiceError> {
-        Self::listen(target, round_trip, false)
+        Self::listen(target, round_trip, Protocol::Unknown)
     }
 
     /// Like [`with_round_trip`](Self::with_round_trip), and also counts Kafka's requests by API key.
@@ -113,10 +128,10 @@ impl Proxy {
     /// # Errors
     /// When no port is free.
     pub fn for_kafka(target: u16, round_trip: Duration) -> Result<Self, ServiceError> {
-        Self::listen(target, round_trip, true)
+        Self::listen(target, round_trip, Protocol::Kafka)
     }
 
-    fn listen(target: u16, round_trip: Duration, is_kafka: bool) -> Result<Self, ServiceError> {
+    fn listen(target: u16, round_trip: Duration, protocol: Protocol) -> Result<Self, ServiceError> {
         let state = State {
             target: loopback(target),
             mode: Mode::Cut,
@@ -124,12 +139,13 @@ impl Proxy {
             connections: HashMap::new(),
             refused: Vec::new(),
             observer: None,
+            rules: Vec::new(),
             traffic: Traffic::default(),
         };
         let shared = Arc::new(Shared {
             server: loopback(target),
             round_trip,
-            is_kafka,
+            protocol,
             state: Mutex::new(state),
             changed: Condvar::new(),
         });
@@ -312,8 +328,14 @@ impl Shared {
         let mut state = self.lock();
         let id = state.next_id;
         state.next_id += 1;
-        let meter = Meter::new(self.is_kafka);
-        let connection = Connection { client: client.try_clone()?, server: None, is_corrupt: false, meter };
+        let meter = Meter::new(self.protocol != Protocol::Unknown);
+        let connection = Connection {
+            client: client.try_clone()?,
+            server: None,
+            is_corrupt: false,
+            meter,
+            rewriter: Rewriter::default(),
+        };
         state.connections.insert(id, connection);
         Ok((id, client))
     }
@@ -384,7 +406,12 @@ impl Shared {
             if let Some(Observer(observe)) = observer {
                 observe(&mut buffer[..length]);
             }
-            if !self.discards(id, direction) {
+            if self.discards(id, direction) {
+                continue;
+            }
+            if self.protocol == Protocol::RewrittenKafka {
+                forward(&self.rewrite(id, direction, &buffer[..length]))?;
+            } else {
                 forward(&buffer[..length])?;
             }
         }
@@ -403,6 +430,12 @@ impl Shared {
         if let Some(connection) = state.connections.get_mut(&id) {
             connection.meter.count(bytes, direction, &mut state.traffic);
         }
+    }
+
+    fn rewrite(&self, id: u64, direction: Direction, bytes: &[u8]) -> Vec<u8> {
+        let state = &mut *self.lock();
+        let connection = state.connections.get_mut(&id);
+        connection.map(|it| it.rewriter.pass(bytes, direction, &state.rules)).unwrap_or_default()
     }
 
     fn discards(&self, id: u64, direction: Direction) -> bool {
