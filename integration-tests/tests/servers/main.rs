@@ -6,6 +6,7 @@
 mod cli;
 mod consumer;
 mod delivery;
+mod error_codes;
 mod errors;
 mod fenced_brokers;
 mod from_slow_targets;

@@ -1,0 +1,3 @@
+//! No error code in a broker's response aborts a service or the failover controller, or stops its clients.
+
+mod rebootstrap;
