@@ -28,7 +28,7 @@ pub trait RecordBlock: Any + Send + Sync {
 pub struct OversizedBatch {
     /// The size of its records, or `None` for a record that has only waited behind it.
     pub(crate) bytes: Option<usize>,
-    /// The record's partition, if it has one and the client keeps its order.
+    /// The record's partition, if the client keeps its order. Negative if none was chosen yet.
     pub(crate) partition: Option<i32>,
 }
 

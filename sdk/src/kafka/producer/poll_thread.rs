@@ -150,9 +150,7 @@ impl PollThread {
     /// Returns the number of reports served.
     fn serve(&mut self, timeout: Duration, reports: &mut Vec<DeliveryReport>) -> usize {
         self.withhold_recalled(reports);
-        // The stall guard must not resume what a rewind has paused.
-        let rewinding = self.rewind.as_mut().and_then(|it| it.update(&self.native, &self.recalled, reports));
-        let next_update = rewinding.or_else(|| self.stall.as_mut()?.update(&self.native, &self.recalled));
+        let next_update = self.update_pauses(reports);
         self.poll(next_update.map_or(timeout, |it| it.min(timeout)), reports);
         let mut waiting_since = None;
         while awaits_next_report(&self.native, reports)
@@ -171,6 +169,20 @@ impl PollThread {
         self.linger_thread.on_reports(reports);
         self.handler.complete(&self.native, reports);
         count
+    }
+
+    /// Returns the time until the next call, if that is due soon. The stall guard gives way to a rewind.
+    fn update_pauses(&mut self, reports: &mut Vec<DeliveryReport>) -> Option<Duration> {
+        let Self { native, rewind, stall, recalled, .. } = self;
+        if let Some(rewind) = rewind
+            && let Some(next) = rewind.update(native, recalled, reports)
+        {
+            if let Some(stall) = stall {
+                stall.resume(native, |topic| rewind.has_paused(topic) || recalled.contains(topic));
+            }
+            return Some(next);
+        }
+        stall.as_mut()?.update(native, recalled)
     }
 
     fn poll(&self, timeout: Duration, reports: &mut Vec<DeliveryReport>) {

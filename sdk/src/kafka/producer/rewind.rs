@@ -7,7 +7,10 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
     time::{Duration, Instant},
 };
 
@@ -34,6 +37,8 @@ const INTERVAL: Duration = Duration::from_millis(2);
 pub(super) struct PauseRequests {
     waiting: Mutex<Vec<(RecordId, i32)>>,
     served: Condvar,
+    /// Set while the poll thread waits for the brokers' threads, which must not wait for it then.
+    is_purging: AtomicBool,
 }
 
 impl Interceptor for PauseRequests {
@@ -43,7 +48,9 @@ impl Interceptor for PauseRequests {
             let mut waiting = self.waiting.lock();
             waiting.push(request);
             report.interrupt_poll();
-            self.served.wait_while_for(&mut waiting, |it| it.contains(&request), PAUSE_TIMEOUT);
+            if !self.is_purging.load(SeqCst) {
+                self.served.wait_while_for(&mut waiting, |it| it.contains(&request), PAUSE_TIMEOUT);
+            }
         }
     }
 }
@@ -75,7 +82,7 @@ impl Rewind {
             self.end(native, recalled, reports);
         } else if !topics.iter().all(|topic| self.paused.contains_key(topic)) {
             ffi::flush_slice(native.client(), INTERVAL);
-        } else if native.purge_queued() {
+        } else if self.purge(native) {
             // Its reports must be served before the end, to be told from those of another purge.
             self.deadline = Some(deadline.max(Instant::now() + TIMEOUT));
         }
@@ -112,10 +119,22 @@ impl Rewind {
                 _ => continue,
             };
             for report in batch {
-                let partition = Some(report.partition).filter(|it| self.keeps_order && *it >= 0);
+                let partition = self.keeps_order.then_some(report.partition);
                 report.oversized = Some(Box::new(OversizedBatch { bytes, partition }));
             }
         }
+    }
+
+    pub(super) fn has_paused(&self, topic: &TopicName) -> bool {
+        self.paused.contains_key(topic)
+    }
+
+    fn purge(&self, native: &Native) -> bool {
+        self.requests.is_purging.store(true, SeqCst);
+        let none_waits = self.requests.waiting.lock().is_empty();
+        let is_purged = none_waits && native.purge_queued();
+        self.requests.is_purging.store(false, SeqCst);
+        is_purged
     }
 
     fn pause(&mut self, native: &Native) {

@@ -70,6 +70,11 @@ impl StallGuard {
         self.reported.as_ref().map(|_| self.next_check.saturating_duration_since(now))
     }
 
+    /// Ends the pause of every topic except those that must `stay` paused.
+    pub(super) fn resume(&mut self, native: &Native, stay: impl Fn(&TopicName) -> bool) {
+        native.resume(self.paused.extract_if(|topic, _| !stay(topic)));
+    }
+
     /// Returns the time until the next check.
     fn pause(&mut self, native: &Native, now: Instant) -> Duration {
         let oldest = native.oldest_block();

@@ -38,8 +38,14 @@ impl BatchLimit {
         self.bytes >= MIN_PLAUSIBLE
     }
 
-    pub(super) fn is_expired(&self) -> bool {
-        self.since.elapsed() >= if self.is_plausible() { PLAUSIBLE_TTL } else { IMPLAUSIBLE_TTL }
+    /// Returns whether the size has been in use for its time, and starts that time again if so.
+    pub(super) fn take_expiry(&mut self) -> bool {
+        let is_expired =
+            self.since.elapsed() >= if self.is_plausible() { PLAUSIBLE_TTL } else { IMPLAUSIBLE_TTL };
+        if is_expired {
+            self.since = Instant::now();
+        }
+        is_expired
     }
 
     /// Lowers the batch size in the properties of a client for `cluster`.
@@ -60,7 +66,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn each_rejection_lowers_the_size_on_its_cluster_for_a_while() {
         let [a, b] = ["a", "b"].map(|name| ClusterName::new(name).unwrap());
-        let first = BatchLimit::below(None, &a, 70_000);
+        let mut first = BatchLimit::below(None, &a, 70_000);
         let sizes = [&a, &b].map(|cluster| BatchLimit::below(Some(&first), cluster, 900_000).bytes);
         assert_eq!(sizes, [16 << 10, 256 << 10]);
         for (cluster, configured, used) in
@@ -70,8 +76,8 @@ mod tests {
             first.apply(cluster, &mut properties);
             assert_eq!(properties, [(PROPERTY.to_owned(), used.to_owned())]);
         }
-        let fenced = BatchLimit::below(None, &a, 200);
+        let mut fenced = BatchLimit::below(None, &a, 200);
         tokio::time::advance(IMPLAUSIBLE_TTL).await;
-        assert!(fenced.is_expired() && !first.is_expired());
+        assert!(fenced.take_expiry() && !fenced.take_expiry() && !first.take_expiry());
     }
 }

@@ -69,7 +69,7 @@ impl Connector {
         let key = self.key(route.cluster.clone(), config.properties, config.limits);
         let is_edit = self
             .active_on(&route.cluster)
-            .is_some_and(|active| !active.binding.lease.key().same_settings(&key));
+            .is_some_and(|active| active.route != *route && !active.binding.lease.key().same_settings(&key));
         let lease = match self.lease(key).await {
             Ok(lease) => lease,
             Err(LeaseError::Closed) => return Ok(None),
@@ -170,9 +170,13 @@ impl Connector {
         shrinks
     }
 
-    /// Returns `true` if the topic's next client has the configured batch size again.
-    pub(crate) fn expire_batch_limit(&self) -> bool {
-        self.batch_limit.lock().take_if(|limit| limit.is_expired()).is_some()
+    /// Returns `true` whenever it is time to try the configured batch size again.
+    pub(crate) fn take_batch_limit_expiry(&self) -> bool {
+        self.batch_limit.lock().as_mut().is_some_and(BatchLimit::take_expiry)
+    }
+
+    pub(super) fn remove_batch_limit(&self) {
+        *self.batch_limit.lock() = None;
     }
 
     /// Makes every client that the topic has used so far stale.

@@ -121,11 +121,21 @@ impl Cutover {
         }
     }
 
-    /// Replaces the client with one that has the current batch size, unless the topic is held.
+    /// Returns to a client with the configured batch size, unless the topic is held or its sends are stuck.
     pub(crate) async fn restore_batch_size(self: Arc<Self>) {
         let mut state = self.state.lock().await;
-        if let Some(route) = state.route.clone().filter(|route| self.follows(route)) {
-            self.follow(&mut state, route).await;
+        let Some(active) = self.pipeline.active_owned() else { return };
+        if state.route.as_ref() != Some(&active.route) || self.pipeline.is_held() {
+            return;
+        }
+        let reason = HoldReason::Switching(active.cluster().clone());
+        self.pipeline.hold(reason.clone());
+        let is_drained = self.drain(&state, active.limits.linger).await == 0;
+        if self.pipeline.hold_reason() == reason {
+            if is_drained {
+                self.connector.remove_batch_limit();
+            }
+            self.follow(&mut state, active.route.clone()).await;
         }
     }
 
@@ -186,10 +196,7 @@ impl Cutover {
             // Sends that wait for buffer memory no longer depend on the old cluster.
             pipeline.quota.assign_cluster(&cluster);
             state.abandoned.retain(|binding| !binding.is_idle());
-            let changes_only_batch_size = current.route == next.route
-                && !current.binding.lease.has_failed()
-                && !self.connector.is_stale(&current.binding);
-            if !next.route.keeps_order() && !changes_only_batch_size {
+            if !next.route.keeps_order() {
                 self.drain_or_abandon(state, &current, &next).await;
             } else if !self.drain_in_order(state).await {
                 // The topic stays held until the newer route is followed.

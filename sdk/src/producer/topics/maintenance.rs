@@ -37,7 +37,7 @@ pub(crate) async fn maintain(client_failed: Arc<Notify>, topics: Weak<TopicTable
         for cutover in topics.cutovers() {
             if cutover.has_client_failed() || (run % RETRY_EVERY == 0 && cutover.needs_retry()) {
                 shared.runtime.spawn(cutover.recover());
-            } else if !cutover.pipeline.is_held() && cutover.connector.expire_batch_limit() {
+            } else if !cutover.pipeline.is_held() && cutover.connector.take_batch_limit_expiry() {
                 shared.runtime.spawn(cutover.restore_batch_size());
             }
         }

@@ -58,10 +58,10 @@ impl TopicPipeline {
 
     async fn send_held(self: &Arc<Self>, with_retries: bool) {
         let _completing = CompletionGuard::new(&**self);
+        self.state.lock().retries.begin_release();
         if with_retries {
             self.fail_overtaken();
         }
-        self.state.lock().retries.begin_release();
         let recalled = if with_retries { self.state.lock().retries.recalled.len() } else { 0 };
         let follows_large_resend = recalled > self.release_window();
         tokio::select! {

@@ -47,15 +47,26 @@ impl TopicPipeline {
         Some(smallest)
     }
 
-    /// Must be called before the queued records are sent again.
+    /// Must be called before the queued records are sent again. Stops their release while the result of a
+    /// later record is outstanding.
     pub(super) fn fail_overtaken(&self) {
+        let busy = self.binding().filter(|binding| !binding.is_idle());
         let mut state = self.state.lock();
-        if !self.has_oversized.swap(false, Ordering::Relaxed) {
+        if !self.has_oversized.load(Ordering::Relaxed) {
             return;
         }
+        if let Some(binding) = busy {
+            state.retries.refused_by = Some(binding.cluster().clone());
+            self.gate.hold();
+            return;
+        }
+        self.has_oversized.store(false, Ordering::Relaxed);
         let acknowledged = mem::take(&mut state.retries.acknowledged);
-        let last_after =
-            |record: &PendingRecord| acknowledged.get(&record.oversized_batch()?.partition?).copied();
+        let last_of_topic = acknowledged.values().max().copied();
+        let last_after = |record: &PendingRecord| match record.oversized_batch()?.partition? {
+            ..0 => last_of_topic,
+            partition => acknowledged.get(&partition).copied(),
+        };
         let overtaken =
             state.retries.records.extract_if(|it| last_after(it) > Some(it.context.attempt.sequence));
         drop(state);
