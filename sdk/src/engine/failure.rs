@@ -66,6 +66,13 @@ impl EngineError {
         Self { kind: FailureKind::Unsupported, reason }
     }
 
+    /// Returns whether the cluster refuses the whole topic. A missing partition has the same kind, but is the
+    /// fault of one message.
+    pub(crate) fn is_refusal_of_topic(&self) -> bool {
+        let is_of_partition = ["UnknownPartition", "partition "].iter().any(|it| self.reason.starts_with(it));
+        self.kind.is_refusal_of_topic() && !is_of_partition
+    }
+
     /// Whether the coordinator rejected a consumer that shares no assignor with the group's members.
     pub(crate) fn is_assignor_mismatch(&self) -> bool {
         self.kind == FailureKind::Unsuited && self.reason.starts_with("InconsistentGroupProtocol")

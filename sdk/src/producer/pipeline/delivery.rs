@@ -114,7 +114,7 @@ impl InFlightBlock {
         // The brokers may have rejected it because the topic has moved.
         let rejection = match outcome {
             Outcome::Returned(error, _) => Some(error),
-            Outcome::NotSent(error) => Some(error).filter(|error| error.kind.is_refusal_of_topic()),
+            Outcome::NotSent(error) => Some(error).filter(|error| error.is_refusal_of_topic()),
             Outcome::Delivered { .. } | Outcome::Unknown(_) => None,
         };
         if let Some(error) = rejection {

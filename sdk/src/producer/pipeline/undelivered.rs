@@ -37,7 +37,7 @@ impl UndeliveredRecord {
     /// Returns the error for a record that the client did not accept. If an outdated route can explain the
     /// refusal, the record is queued instead.
     pub(super) fn reject(self, error: EngineError) -> Option<(SendContext, SendError)> {
-        let failed = if error.kind.is_refusal_of_topic() { self.try_requeue(&error, None)? } else { self };
+        let failed = if error.is_refusal_of_topic() { self.try_requeue(&error, None)? } else { self };
         let PendingRecord { message, context, .. } = failed.record;
         let active = &failed.count.active;
         let error = if context.attempt.previous.as_ref().is_some_and(|attempt| attempt.is_in_doubt) {

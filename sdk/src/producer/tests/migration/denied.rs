@@ -26,3 +26,13 @@ async fn a_missing_permission_fails_after_one_retry() {
     assert_eq!(fixture.engine().cluster("a").refusals.lock().len(), 1);
     fixture.sends_to("a").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_partition_fails_without_the_registry_and_holds_no_other_send() {
+    let fixture = MigrationFixture::on("a").await;
+    fixture.session.disconnect();
+    fixture.engine().cluster("a").refuse_next(FailureKind::UnknownTopic, "partition 9 does not exist");
+    let error = fixture.producer.send(message("one").partition(9)).await.unwrap_err();
+    assert!(matches!(error, SendError::NotSent { kind: FailureKind::UnknownTopic, .. }), "{error}");
+    assert_eq!(fixture.base.producers.stats().returned, 0);
+}
