@@ -22,11 +22,16 @@ impl KafkaAdmin {
     /// Waits until every broker reports the topic, or until none does.
     pub(super) fn await_existence(&self, topic: &TopicName, exists: bool, timeout: Duration) {
         self.await_brokers(timeout, |broker, left| {
-            // A metadata request cannot be sent to a chosen broker.
+            // A metadata request cannot be sent to a chosen broker, so it is only the fallback.
             let resource = Resource::Topic(topic.as_str());
-            match ffi::describe_configs(self.client(), resource, Some(broker), left)?.response() {
+            let mut response =
+                ffi::describe_configs(self.client(), resource, Some(broker), left)?.response().map(drop);
+            if response.is_err_and(|code| kind_of(code) == FailureKind::Denied) {
+                response = ffi::topic_partitions(self.client(), topic.as_str(), left).map(drop);
+            }
+            match response {
                 Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => Ok(!exists),
-                response => response.map(|_| exists),
+                response => response.map(|()| exists),
             }
         });
     }

@@ -31,6 +31,8 @@ use crate::{
 const MIN_PATIENCE: Duration = Duration::from_millis(750);
 const SLOWER: u32 = 3;
 const MIN_REPEAT_INTERVAL: Duration = Duration::from_millis(50);
+/// The time that a broker and the client may need for each topic of a response.
+const TIME_PER_TOPIC: Duration = Duration::from_micros(200);
 const MAX_REQUESTS: usize = 16;
 
 impl KafkaAdmin {
@@ -79,7 +81,8 @@ impl KafkaAdmin {
             }
             responding == listed
         };
-        let interval = MIN_REPEAT_INTERVAL.max(round_trip * 2);
+        let work = TIME_PER_TOPIC * u32::try_from(topics.len()).unwrap_or(u32::MAX);
+        let interval = MIN_REPEAT_INTERVAL.max(round_trip * 2 + work);
         let placements = self
             .placements(topics, deadline, interval, || have_all_responded(Instant::now()))
             .map_err(from_code)?;
