@@ -39,7 +39,8 @@ async fn idle_groups_share_a_few_threads() {
         zms.send("orders", Message::new("paid")).await.unwrap();
         let has_handled = || subscriptions.iter().all(|it| it.inspect().counts.handled == sent);
         eventually("every group has handled the message", has_handled).await;
-        eventually("few threads remain", || (1..=8).contains(&threads("zms-"))).await;
+        // Two runtimes have two workers each, and blocking threads for the statistics and the snapshot.
+        eventually("few threads remain", || (1..=8 + 6).contains(&threads("zms-"))).await;
     }
     zms.close(TIMEOUT).await.unwrap();
     eventually("the poll threads have ended", || threads("zms-poll") == 0).await;

@@ -61,7 +61,7 @@ async fn each_message_of_a_failed_batch_has_a_result_and_the_next_send_succeeds(
         (BrokerError::PolicyViolation, FailureKind::Rejected),
         (BrokerError::TopicDenied, FailureKind::Denied),
     ] {
-        cluster.fail_requests(Api::Produce, &[error; 8]);
+        cluster.fail_requests(Api::Produce, &[error; 16]);
         let messages = (0..8).map(|n| Message::new(format!("{n}"))).collect();
         let results = within("results", producer.send_batch(messages)).await;
         cluster.heal_requests(Api::Produce);

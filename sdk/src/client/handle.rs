@@ -208,8 +208,8 @@ impl Zms {
     /// applies. If the future is dropped, the shutdown continues in the background.
     ///
     /// # Errors
-    /// [`CloseError`] if a message has failed during the close, or a handler was running at the deadline. The
-    /// handle is closed regardless.
+    /// [`CloseError`] if a message in the buffer has failed during the close, or a handler was running at the
+    /// deadline. The handle is closed regardless.
     pub async fn close(&self, timeout: Duration) -> Result<(), CloseError> {
         // A separate task completes the shutdown even if the caller is a handler that the shutdown cancels.
         let closing = background().spawn(Arc::clone(&self.inner).close(timeout));

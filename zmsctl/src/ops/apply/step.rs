@@ -140,8 +140,12 @@ impl<'a> Step<'a> {
                 Edit::Cluster(name, Change { before, after })
                     if before.as_ref().is_none_or(|it| it.bootstrap != after.bootstrap) =>
                 {
-                    // A file can be applied without its brokers. `doctor` reports what was not read.
-                    Ok(crate::ops::clusters::record_producer_expiration(&admin, name).await.map(drop)?)
+                    if let Some(warning) =
+                        crate::ops::clusters::record_producer_expiration(&admin, name).await?
+                    {
+                        tracing::warn!("{warning}");
+                    }
+                    Ok(())
                 }
                 _ => Ok(()),
             },
