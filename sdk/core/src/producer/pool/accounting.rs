@@ -275,7 +275,7 @@ impl<W> PoolAccounting<W> {
         }
         let cluster = &self.clusters[topic.cluster];
         if self.exceeds_share(topic, bytes) {
-let ceiling = self.limit_for(topic, bytes);
+            let ceiling = self.limit_for(topic, bytes);
             return Cause::Cluster { cluster: cluster.name.clone(), used: cluster.used, ceiling };
         }
         let first = self.first_in_line(cluster).and_then(|(_, topic)| self.topics[topic].queue.front());
