@@ -5,7 +5,7 @@ use zms_integration_tests::deployment::{
     cluster_lease::{ClusterLease, number_of, numbered},
 };
 use zms_sdk::producer::ProducerOptions;
-use zms_sdk::{TopicName, Zms};
+use zms_sdk::{SendError, TopicName, Zms};
 
 /// Sends 5 messages for each of 6 keys to an empty topic, and checks that each is stored once and in order.
 async fn assert_delivers(lease: &ClusterLease, zms: &Zms, topic: &TopicName) {
@@ -13,9 +13,11 @@ async fn assert_delivers(lease: &ClusterLease, zms: &Zms, topic: &TopicName) {
         (0..30).map(|number| numbered(&format!("key-{}", number % 6), number, 10)).collect();
     let results = zms.send_batch(topic.as_str(), messages.clone()).await;
     for (result, message) in results.into_iter().zip(messages) {
-        // Only messages that were assigned to a removed partition may fail.
+        // Only messages that were assigned to a removed partition may fail. They are in doubt if the client
+        // has already sent a request to that partition's leader.
         if let Err(error) = result {
-            assert!(error.is_retryable() && error.to_string().contains("no longer exists"), "{error}");
+            assert!(error.to_string().contains("no longer exists"), "{error}");
+            assert!(error.is_retryable() || matches!(error, SendError::Unknown { .. }), "{error}");
             zms.send(topic.as_str(), message).await.unwrap();
         }
     }

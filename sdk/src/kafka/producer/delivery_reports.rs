@@ -134,6 +134,9 @@ impl DeliveryReportHandler {
             self.explain(code)
         };
         if report.persistence != Persistence::Never {
+            if let Some(reason) = report.retry_reason {
+                error = failure(error.kind, format!("{reason}: {error}"));
+            }
             return Outcome::Unknown(error);
         }
         // The topic may be fenced here and live on another cluster.

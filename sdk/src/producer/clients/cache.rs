@@ -177,7 +177,7 @@ impl ClientCache {
                 Ok(Ok(_purged)) => {}
                 Ok(Err(error)) => tracing::error!(%error, "closing a producer client failed"),
                 Err(_) => {
-                    tracing::error!("a producer client overran its deadline and closes in the background")
+                    tracing::error!("a producer client overran its deadline and closes in the background");
                 }
             }
         }
