@@ -78,8 +78,12 @@ async fn leaderless_and_under_replicated_partitions_delay_only_their_own_topics(
         handle.close(CLOSE_TIMEOUT).await.unwrap();
     }
     let stored = lease.stored(&replicated).await.remove(&0).unwrap();
-    let numbers: Vec<_> = stored.iter().map(|record| number_of(&record.payload)).collect();
-    assert_eq!(numbers, (0..ORDERED).collect::<Vec<_>>(), "each once, in the order of the sends");
+    let mut numbers: Vec<_> = stored.iter().map(|record| number_of(&record.payload)).collect();
+    // The request that waited for the dead replica is stored but unconfirmed. If the partition recovers in
+    // the middle of five retries, librdkafka starts a new epoch, in which the broker stores it again.
+    numbers.dedup();
+    assert!(stored.len() - numbers.len() <= 1, "{} records are stored", stored.len());
+    assert_eq!(numbers, (0..ORDERED).collect::<Vec<_>>(), "in the order of the sends");
     let stored = lease.stored(&unreplicated).await.remove(&2).unwrap();
     assert_eq!(stored.len() as u64, STUCK, "each once");
 }
