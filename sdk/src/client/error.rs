@@ -30,7 +30,8 @@ crate::util::error::debug_as_display!(ConnectError);
 /// [`Zms::close`](super::Zms::close) has ended with undelivered messages or running handlers.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the close did not succeed within {limit:?}: {undelivered} messages undelivered, {subscriptions} subscriptions still stopping"
+    "the close ended with {undelivered} messages undelivered or unconfirmed, and {subscriptions} subscriptions \
+     still stopping (its limit was {limit:?}); the result of each send has its cause"
 )]
 pub struct CloseError {
     /// The timeout passed to `close`.

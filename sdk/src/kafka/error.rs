@@ -89,7 +89,7 @@ pub(super) const NO_RESPONSE: &str = "the brokers did not respond";
 fn describe(code: ErrorCode, text: &str) -> String {
     let original = if text.is_empty() { code.to_string() } else { format!("{code}: {text}") };
     match code.known() {
-        Some(Code::MessageTimedOut) => with_details("the brokers did not acknowledge it in time", &original),
+        Some(Code::MessageTimedOut) => with_details("its delivery timeout has expired", &original),
         Some(Code::Resolve) => with_details("a broker's host name cannot be resolved", &original),
         _ if kind_of(code) == FailureKind::Unreachable => with_details(NO_RESPONSE, &original),
         _ => original,

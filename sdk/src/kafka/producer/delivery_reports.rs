@@ -157,7 +157,7 @@ impl DeliveryReportHandler {
         }
         self.purge_cause.clone().unwrap_or_else(|| {
             self.counters.purged.fetch_add(1, Ordering::SeqCst);
-            from_code(code)
+            failure(FailureKind::Purged, "its producer client was closed before a broker acknowledged it")
         })
     }
 }

@@ -174,7 +174,7 @@ pub(super) async fn run(
     let survey = survey(shared, topic, coordinator, state).await;
     let is_checkable = !survey.refusals.iter().any(plan::prevents_checks);
     let mut preflight = Preflight {
-        checks: plan::results(topic, &survey),
+        checks: plan::results(topic, &options.mode, &survey),
         survey,
         fence: None,
         mode: Some(options.mode.clone()),

@@ -2,7 +2,7 @@
 
 use zms_core::{
     metadata::name::{TopicName, shell_quoted},
-    migration::{Blocker, Check, MigrationPlan, Warning},
+    migration::{Blocker, Check, MigrationPlan, Mode, Warning},
 };
 
 use super::{client_access, rights};
@@ -45,7 +45,7 @@ pub(super) fn name_missing_right(topic: &TopicName, refusal: &mut Blocker) {
     }
 }
 
-pub(super) fn results(topic: &TopicName, survey: &MigrationPlan) -> Vec<Check> {
+pub(super) fn results(topic: &TopicName, mode: &Mode, survey: &MigrationPlan) -> Vec<Check> {
     let refusals = survey.refusals.iter().map(|refusal| from_refusal(topic, refusal));
     let warnings = survey.warnings.iter().filter(|warning| match warning {
         // The `history` check covers compaction in more detail.
@@ -63,9 +63,13 @@ pub(super) fn results(topic: &TopicName, survey: &MigrationPlan) -> Vec<Check> {
         checks.push(Check::unknown(OTHERS, "the remaining checks did not run", remedy));
         return checks;
     }
+    let clusters = match mode {
+        Mode::Forced => "the target responds; a forced migration does not need the source to respond",
+        _ => "source and target respond, and are different clusters",
+    };
     for (name, detail) in [
         (CLIENTS, "every registered client takes part in migrations"),
-        (CLUSTERS, "source and target respond, and are different clusters"),
+        (CLUSTERS, clusters),
         (REGISTRY, "the topic and its groups are on one cluster, and no migration is in progress"),
     ] {
         if checks.iter().all(|check| check.name != name) {

@@ -126,10 +126,12 @@ pub(super) fn explain_rejection(route: &TopicRoute, error: &EngineError, size: u
         return error.clone();
     }
     let (topic, cluster) = (&route.topic, &route.cluster.name);
+    let batch =
+        if size < OversizedBatch::MIN_SIZE { " or its batch (see the topic's batchSize)" } else { "" };
     let reason = format!(
-        "{}; the topic is routed to {cluster}, so either the message of {size} bytes exceeds the topic's \
-         max.message.bytes there, or the topic is fenced by mistake: check with `zmsctl doctor` and `zmsctl topic show \
-         {topic}`",
+        "{}; the topic is routed to {cluster}, so either the message of {size} bytes{batch} exceeds the \
+         topic's max.message.bytes there, or the topic is fenced by mistake: check with `zmsctl doctor` and \
+         `zmsctl topic show {topic}`",
         error.reason
     );
     EngineError { kind: error.kind, reason }
