@@ -11,7 +11,7 @@ const REBOOTSTRAP_REQUIRED: ErrorCode = ErrorCode(129);
 fn connect(cluster: &MockCluster, query: &Arc<WriteAccessQuery>) -> AdminClient {
     let mut config = ffi::base_config();
     config.set("bootstrap.servers", cluster.bootstrap());
-    AdminClient::open(&config, &[query.clone()], DefaultClientContext).unwrap()
+    AdminClient::open(&config, &[Arc::clone(query) as _], DefaultClientContext).unwrap()
 }
 
 #[test]
