@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::{
     sync::mpsc,
     task::AbortHandle,
-    time::{Instant, sleep},
+    time::{Instant, sleep, sleep_until},
 };
 use zms_core::backoff::Backoff;
 
@@ -28,14 +28,14 @@ use crate::{
         error::{failure, is_missing_queue},
         io_thread::IoThread,
         names::READER_GROUP,
-        protocol::{code::response, frame::Frame},
+        protocol::{Malformed, code::response, frame::Frame},
     },
 };
 
 /// The most responses that a queue keeps, however small they are.
 const PREFETCH_CHUNKS: usize = 64;
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
-/// How often a sealed queue, or one whose files are being deleted, is tried.
+/// How often a queue is tried while it is sealed, or while its pulls return at once without progress.
 const BLOCKED_INTERVAL: Duration = Duration::from_millis(200);
 /// A migration lifts its seal for unread records within this time.
 const MAX_SEALED: Duration = Duration::from_secs(15);
@@ -147,6 +147,7 @@ impl Task {
         self.next = Start::At(offset);
         // The first pull on a connection does not wait, so that the log's range is known at once.
         let is_first = !self.checked.ptr_eq(&Arc::downgrade(&broker.connection));
+        let pulled_at = Instant::now();
         let response = if is_first || reserved.is_some() {
             broker.pull_one(pull, offset).await?
         } else {
@@ -169,7 +170,12 @@ impl Task {
         match response.code {
             response::SUCCESS | response::NO_NEW_MESSAGE | response::PULL_AGAIN => {
                 self.shared.progress.record_fetch(self.partition, &broker, &response.body);
-                self.accept(offset, &response, reserved).await
+                let has_advanced = self.accept(offset, &response, reserved).await?;
+                if !has_advanced && !is_first {
+                    // This adds no delay if the broker has held the pull.
+                    sleep_until(pulled_at + BLOCKED_INTERVAL).await;
+                }
+                Ok(())
             }
             response::OFFSET_MOVED => self.reposition(&broker, pull, offset, &response).await,
             // A reader without a group needs none of its own.
@@ -194,26 +200,29 @@ impl Task {
         (records, None)
     }
 
+    /// Returns whether the response leads beyond `offset`. Its records count whatever its code says.
     async fn accept(
         &mut self,
         offset: i64,
         response: &Frame,
         reserved: Option<Charge>,
-    ) -> Result<(), EngineError> {
+    ) -> Result<bool, EngineError> {
         let next = response.field::<i64>("nextBeginOffset")?;
+        let has_records = !response.body.is_empty();
+        if response.code == response::SUCCESS && !has_records {
+            return Err(Malformed("a successful pull has no records".to_owned()).into());
+        }
         let log = LogRange {
             low: response.field("minOffset")?,
             high: response.field::<i64>("maxOffset")?.max(next),
         };
         *self.log.lock() = Some(log);
-        if response.code == response::SUCCESS {
+        if has_records {
             self.store(offset..next, &response.body, reserved).await;
         } else if next > offset {
             self.skip(offset..next).await;
-        } else if response.code == response::PULL_AGAIN {
-            sleep(BLOCKED_INTERVAL).await;
         }
-        Ok(())
+        Ok(next > offset)
     }
 
     /// Continues inside the log. The broker's own suggestion varies by version.
