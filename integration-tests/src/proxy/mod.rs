@@ -1,8 +1,9 @@
-//! A TCP proxy that injects network faults and delays, changes Kafka's responses, and counts the traffic.
+//! A TCP proxy that injects network faults and delays, changes brokers' responses, and counts the traffic.
 
 mod field_finder;
 mod meter;
 mod rewriter;
+mod rocketmq;
 mod schema;
 mod traffic;
 
@@ -18,11 +19,13 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use self::meter::Meter;
 use self::rewriter::{Rewriter, Rule};
+use self::rocketmq::Editor;
 use crate::resources::local_ports;
 use crate::services::ServiceError;
 use crate::services::port::{PortLease, loopback};
 
 pub use rewriter::{Rewrite, RewritingProxy};
+pub use rocketmq::RocketMqFrame;
 pub use traffic::{ApiKey, Counts, Traffic};
 
 /// The number of reads that a delayed connection holds in each direction, as a TCP window would limit it.
@@ -54,6 +57,7 @@ enum Protocol {
     Kafka,
     /// Only whole frames are forwarded.
     RewrittenKafka,
+    RewrittenRocketMq,
 }
 
 #[derive(Debug)]
@@ -75,6 +79,8 @@ struct State {
     refused: Vec<u32>,
     observer: Option<Observer>,
     rules: Vec<Weak<Rule>>,
+    /// Each new connection gets a copy.
+    editor: Option<Editor>,
     traffic: Traffic,
 }
 
@@ -97,6 +103,7 @@ struct Connection {
     is_corrupt: bool,
     meter: Meter,
     rewriter: Rewriter,
+    editor: Option<Editor>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -140,6 +147,7 @@ impl Proxy {
             refused: Vec::new(),
             observer: None,
             rules: Vec::new(),
+            editor: None,
             traffic: Traffic::default(),
         };
         let shared = Arc::new(Shared {
@@ -328,13 +336,14 @@ impl Shared {
         let mut state = self.lock();
         let id = state.next_id;
         state.next_id += 1;
-        let meter = Meter::new(self.protocol != Protocol::Unknown);
+        let meter = Meter::new(matches!(self.protocol, Protocol::Kafka | Protocol::RewrittenKafka));
         let connection = Connection {
             client: client.try_clone()?,
             server: None,
             is_corrupt: false,
             meter,
             rewriter: Rewriter::default(),
+            editor: state.editor.clone(),
         };
         state.connections.insert(id, connection);
         Ok((id, client))
@@ -409,7 +418,7 @@ impl Shared {
             if self.discards(id, direction) {
                 continue;
             }
-            if self.protocol == Protocol::RewrittenKafka {
+            if matches!(self.protocol, Protocol::RewrittenKafka | Protocol::RewrittenRocketMq) {
                 forward(&self.rewrite(id, direction, &buffer[..length]))?;
             } else {
                 forward(&buffer[..length])?;
@@ -434,8 +443,11 @@ impl Shared {
 
     fn rewrite(&self, id: u64, direction: Direction, bytes: &[u8]) -> Vec<u8> {
         let state = &mut *self.lock();
-        let connection = state.connections.get_mut(&id);
-        connection.map(|it| it.rewriter.pass(bytes, direction, &state.rules)).unwrap_or_default()
+        match state.connections.get_mut(&id) {
+            Some(Connection { editor: Some(editor), .. }) => editor.pass(bytes, direction),
+            Some(connection) => connection.rewriter.pass(bytes, direction, &state.rules),
+            None => Vec::new(),
+        }
     }
 
     fn discards(&self, id: u64, direction: Direction) -> bool {

@@ -155,7 +155,7 @@ impl Rewriter {
 }
 
 /// Removes the first frame, including its length, if it is complete.
-fn take_frame(bytes: &mut Vec<u8>) -> Option<Vec<u8>> {
+pub(super) fn take_frame(bytes: &mut Vec<u8>) -> Option<Vec<u8>> {
     let end = 4 + u32::from_be_bytes(*bytes.first_chunk()?) as usize;
     let rest = (end <= bytes.len()).then(|| bytes.split_off(end))?;
     Some(std::mem::replace(bytes, rest))
