@@ -10,6 +10,7 @@ mod campaign;
 mod commands;
 mod conformance;
 mod elections;
+mod error_codes;
 mod failure_topics;
 mod faults;
 mod group_links;
