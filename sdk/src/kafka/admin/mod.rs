@@ -94,6 +94,8 @@ impl KafkaAdmin {
         let mut settings = ClientSettings::admin(cluster)?;
         if let Some(interceptor) = interceptor {
             settings.intercept(interceptor);
+            // A client that its query has stopped cannot be destroyed, but still closes idle connections.
+            settings.put("connections.max.idle.ms", "30000");
         }
         // librdkafka remembers each missing topic that a request has named. While it waits for them to appear,
         // it asks for all of them again whenever a request names another topic.
