@@ -79,7 +79,8 @@ impl Progress {
     ) -> Result<i64, EngineError> {
         match self.divergence(partition, broker, pull, offset).await? {
             Some(end) => Ok(end),
-            None => broker.end_of_copy(pull).await,
+            // The copy may have grown beyond the offset meanwhile.
+            None => Ok(broker.end_of_copy(pull).await?.min(offset)),
         }
     }
 
