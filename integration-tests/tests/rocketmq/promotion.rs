@@ -151,6 +151,7 @@ fn after_a_promotion_consumers_continue_where_the_slaves_copy_ended() {
         site.serve(async |zms| {
             site.fill(zms, 0, 105..108).await;
             let subscription = join(&handled, zms.subscribe(&stopped)).await;
+            eventually("the member has found the end of the copy", || handled.numbers().contains(&107)).await;
             // The log now passes the offset that the running member has reached.
             site.fill(zms, 0, 108..115).await;
             eventually("the last message is handled", || handled.numbers().contains(&114)).await;
