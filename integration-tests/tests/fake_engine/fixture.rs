@@ -12,6 +12,7 @@ use zms_core::{
     migration::{ActiveMigration, CutoverOffsets, GroupRecord, Record, Versioned},
     routing::route::{GroupRoute, Source},
 };
+use zms_integration_tests::wait::TIMEOUT;
 use zms_sdk::{
     Subscriber, Subscription,
     status::{Counts, PartitionView},
@@ -62,6 +63,17 @@ impl Fixture {
 
     pub(crate) fn switch_to(&self, cluster: &str) {
         self.change(|present| present.cluster = route(cluster).cluster);
+    }
+
+    /// Waits until a subscription has taken the current route from the channel, which keeps only the latest.
+    /// It does not sleep, so that the caller can change the route again before the member's next poll.
+    pub(crate) async fn route_received(&self) {
+        let received = async {
+            while Arc::strong_count(&self.route.borrow()) == 1 {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(TIMEOUT, received).await.expect("a subscription takes the route");
     }
 
     /// Publishes a migration from `a` to `b` in `phase`, with the group's current entry.

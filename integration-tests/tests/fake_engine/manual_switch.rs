@@ -238,7 +238,7 @@ async fn a_switch_reverted_between_two_polls_is_drained_while_producers_keep_sen
     sub.ready().await.unwrap();
     fixture.switch_to("b");
     b.fill(0, 5);
-    tokio::task::yield_now().await;
+    fixture.route_received().await;
     fixture.switch_to("a");
     let mut sent = 0;
     eventually("the member has drained b and returned", || {
@@ -263,7 +263,7 @@ async fn a_reverted_switch_ends_although_producers_stay_on_the_other_cluster() {
     sub.ready().await.unwrap();
     fixture.switch_to("b");
     b.fill(0, 5);
-    tokio::task::yield_now().await;
+    fixture.route_received().await;
     fixture.switch_to("a");
     eventually("the member has returned", || {
         b.fill(0, 1);
@@ -281,7 +281,7 @@ async fn a_reverted_switch_to_an_unreachable_cluster_is_reported_and_the_member_
     let sub = Recorder::new().subscribe(fixture.subscriber().unreachable_limit(Duration::from_millis(500)));
     sub.ready().await.unwrap();
     fixture.switch_to("b");
-    tokio::task::yield_now().await;
+    fixture.route_received().await;
     fixture.switch_to("a");
     eventually("b is abandoned", || counts(&sub).forced_switches == 1).await;
     a.fill(0, 5);

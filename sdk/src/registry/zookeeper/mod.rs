@@ -280,8 +280,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn starting_outside_a_runtime_is_refused() {
-        let started = ZooKeeper::start(ZooKeeperOptions::new("localhost"));
-        assert!(matches!(started, Err(RegistryError::Invalid { .. })), "{started:?}");
+    fn a_client_that_was_started_outside_a_runtime_connects() {
+        let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = server.local_addr().unwrap().to_string();
+        let _registry = ZooKeeper::start(ZooKeeperOptions::new(address)).unwrap();
+        let (sender, accepted) = std::sync::mpsc::channel();
+        std::thread::spawn(move || sender.send(server.accept().is_ok()));
+        assert_eq!(accepted.recv_timeout(Duration::from_secs(60)), Ok(true));
     }
 }
