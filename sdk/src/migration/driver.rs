@@ -27,7 +27,7 @@ use super::{
     options::{MigrationOptions, PreflightScope},
     pause_timer::PauseTimer,
     preflight::{PreflightGate, recheck_java_entries},
-    progress::{MigrationProgress, pauses_producers, warnings},
+    progress::{MigrationProgress, delays, pauses_producers, warnings},
     queries::{action_ended, look_up},
     reader::Reader,
     report::MigrationReport,
@@ -60,6 +60,8 @@ pub(super) struct Driver {
     gate: Option<PreflightGate>,
     pause_permit: Option<OwnedSemaphorePermit>,
     pause_timer: PauseTimer,
+    /// Until when the first read of a pause waits for its acknowledgements.
+    acks_due: Option<Instant>,
     group_timer: GroupTimer,
     consumers: ConsumerObserver,
     standbys: Standbys,
@@ -96,6 +98,7 @@ impl Driver {
             gate: None,
             pause_permit: None,
             pause_timer: PauseTimer::default(),
+            acks_due: None,
             group_timer: GroupTimer::default(),
             warnings: Vec::new(),
             standbys: Standbys::default(),
@@ -229,7 +232,8 @@ impl Driver {
     /// Reads the registry, retrying for as long as it is unavailable.
     async fn read(&mut self) -> Result<ObservedState, MigrationError> {
         loop {
-            let reader = Reader::new(&self.shared.registry, &self.shared.groups, Some(&self.wake));
+            let reader = Reader::new(&self.shared.registry, &self.shared.groups, Some(&self.wake))
+                .awaiting_acks(self.acks_due.take());
             match Box::pin(reader.read_with_ranges(&self.topic)).await {
                 Ok((mut state, ranges)) => {
                     self.coordinator.found_acked_ranges(ranges);
@@ -276,11 +280,13 @@ impl Driver {
             }
             self.recheck_target(state).await?;
         }
-        if after.is_some_and(|after| pauses_producers(state.migration(), &after)) {
+        if let Some(after) = after.filter(|after| pauses_producers(state.migration(), after)) {
             if self.pause_permit.is_none() && !self.acquire_pause_permit().await {
                 return Ok(());
             }
             self.pause_timer.start();
+            let limit = self.coordinator.pause_begins(&after, self.shared.now().monotonic);
+            self.acks_due = Some(Instant::now() + limit.min(POLL_INTERVAL));
         }
         if state.record == NodeState::Missing {
             self.create_parent().await?;
@@ -341,9 +347,9 @@ impl Driver {
         if !is_held && self.pause_timer.is_paused() {
             self.pause_permit = None;
         }
-        self.pause_timer.observe(record.map_or(0, |record| record.round), is_held);
+        self.pause_timer.observe(record.map_or(0, Record::attempts), is_held);
         self.grow_rounds =
-            record.filter(|record| record.mode.is_grow()).map_or(self.grow_rounds, |it| it.round);
+            record.filter(|record| record.mode.is_grow()).map_or(self.grow_rounds, Record::attempts);
     }
 
     async fn create_parent(&mut self) -> Result<(), MigrationError> {
@@ -405,7 +411,8 @@ impl Driver {
             None => poll,
         };
         let limit = self.java_poll_interval(state, blockers).map_or(limit, |interval| interval.min(limit));
-        self.wake.wait(limit).await;
+        let check = self.coordinator.check_ends_in(self.shared.now().monotonic);
+        self.wake.wait(check.map_or(limit, |left| left.min(limit))).await;
     }
 
     /// A Java group receives nothing until the coordinator switches it. The interval grows while that takes long.
@@ -434,6 +441,7 @@ impl Driver {
             progress = MigrationProgress { mode: Mode::grow(), waits_for: progress.waits_for, ..idle };
         }
         progress.warnings = [&self.warnings, of_copy].concat();
+        progress.warnings.extend(delays(state.migration()));
         self.progress.send_if_modified(|known| {
             let has_changed = *known != progress;
             *known = progress;

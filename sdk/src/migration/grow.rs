@@ -7,9 +7,7 @@ use tokio::sync::watch;
 use zms_core::{
     consumer::commit_metadata::StartTag,
     metadata::name::{ClusterName, TopicName},
-    migration::{
-        BrokerAction, Coordinator, GrowRequest, PartitionResponse, Record, Risk, SafetyOverrides, Task,
-    },
+    migration::{BrokerAction, Coordinator, GrowRequest, PartitionResponse, Risk, SafetyOverrides, Task},
 };
 
 use super::{
@@ -29,8 +27,7 @@ pub struct GrowOptions {
 impl GrowOptions {
     /// Creates the default options for an increase to `partitions` in all.
     pub fn to(partitions: usize) -> Self {
-        let hold_limit = Duration::from_millis(Record::DEFAULT_HOLD_LIMIT_MS);
-        Self { partitions, accepted_risks: Vec::new(), hold_limit }
+        Self { partitions, accepted_risks: Vec::new(), hold_limit: Duration::ZERO }
     }
 
     /// Accepts [`Risk::UnorderedClients`] or [`Risk::UncompactedKeys`]: the checks that would block because of it only warn.
@@ -40,7 +37,8 @@ impl GrowOptions {
         self
     }
 
-    /// Sets the longest time that clients pause while the coordinator waits for all of them. Defaults to 10 s.
+    /// Sets the longest time that clients pause while the coordinator waits for all of them. The default is
+    /// that of [`MigrationOptions::hold_limit`](super::MigrationOptions::hold_limit).
     #[must_use]
     pub fn hold_limit(mut self, limit: Duration) -> Self {
         self.hold_limit = limit;

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use zms_core::{
     consumer::commit_metadata::StartTag,
     metadata::name::ClusterName,
-    migration::{FenceKind, MigrationRequest, Mode, ObservedState, Record, Risk, SafetyOverrides},
+    migration::{FenceKind, MigrationRequest, Mode, ObservedState, Risk, SafetyOverrides},
 };
 
 /// Options for [`Migrator::start`](super::Migrator::start).
@@ -70,7 +70,7 @@ impl MigrationOptions {
             accepts_legacy: false,
             copies_history: false,
             accepted_risks: Vec::new(),
-            hold_limit: Duration::from_millis(Record::DEFAULT_HOLD_LIMIT_MS),
+            hold_limit: Duration::ZERO,
             overrides: SafetyOverrides::default(),
             checks: PreflightScope::All,
             precondition: None,
@@ -121,8 +121,11 @@ impl MigrationOptions {
         self
     }
 
-    /// Sets the longest pause of producers in one cutover attempt. Defaults to 10 s. The pause does not fail
-    /// a send whose delivery timeout is longer.
+    /// Sets the longest pause of producers in one cutover attempt. It is lowered to a third of the
+    /// shortest delivery timeout.
+    ///
+    /// By default, or with zero, an attempt waits for the producers for 0.6 s or twice their recent round trips,
+    /// and lasts 10 s at most.
     #[must_use]
     pub fn hold_limit(mut self, limit: Duration) -> Self {
         self.hold_limit = limit;

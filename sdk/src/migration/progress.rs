@@ -1,13 +1,16 @@
 //! The progress of a migration, for display and monitoring.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use serde::Serialize;
 use zms_core::{
     metadata::name::{ClusterName, GroupName, TopicName},
     migration::{
         self, AckPhase, Blocker, BrokerQuery, Client, GroupState, MigrationRequest, Mode, ObservedState,
-        Phase, Record, Round, Step, Versioned, Warning, registration::RegistrationData,
+        Phase, Record, Step, Versioned, Warning, registration::RegistrationData,
     },
 };
 
@@ -151,11 +154,16 @@ impl MigrationProgress {
             Step::Wait(blockers) | Step::Refused(blockers) => blockers.clone(),
             _ => Vec::new(),
         };
+        let mut clients = clients(state, record);
+        let awaited: BTreeSet<_> = waits_for.iter().filter_map(Blocker::awaited_client).collect();
+        for client in clients.iter_mut().filter(|client| awaited.contains(client.node.as_str())) {
+            client.answer = AckStatus::Awaited;
+        }
         Self {
             waits_for,
-            warnings: warnings(state, record).unwrap_or_default(),
+            warnings: warnings(state, record).into_iter().flatten().chain(delays(record)).collect(),
             groups: groups(state, record),
-            clients: clients(state, record),
+            clients,
             ..Self::of(topic, record)
         }
     }
@@ -178,10 +186,10 @@ impl MigrationProgress {
         let record = record.cloned().unwrap_or_default();
         Self {
             topic: topic.clone(),
+            round: record.attempts(),
             id: record.id,
             phase: record.phase,
             mode: record.mode,
-            round: record.round,
             from: record.from,
             to: record.to,
             left: record.tail,
@@ -203,6 +211,11 @@ pub(super) fn warnings(state: &ObservedState, record: Option<&Record>) -> Option
         return Some(vec![Warning::Downgraded]);
     }
     state.warnings_between(record.from.as_ref()?, record.to.as_ref()?)
+}
+
+/// Names the clients that have delayed a migration which has yet to cut over.
+pub(super) fn delays(record: Option<&Record>) -> Option<Warning> {
+    Warning::of_delays(record.filter(|record| matches!(record.phase, Phase::Prepare | Phase::Fence))?)
 }
 
 fn groups(state: &ObservedState, record: Option<&Record>) -> Vec<GroupProgress> {
@@ -287,5 +300,5 @@ fn answer(client: &RegistrationData, record: &Record, role: &ClientRole) -> AckS
 
 /// Returns `true` if the change from `before` to `after` pauses producers.
 pub(super) fn pauses_producers(before: Option<&Record>, after: &Record) -> bool {
-    after.phase == Phase::Fence && before.is_none_or(|before| Round::of(before) != Round::of(after))
+    after.phase == Phase::Fence && before.is_none_or(|before| before.phase != Phase::Fence)
 }

@@ -32,8 +32,10 @@ use crate::{
     settings::{self, ReadError},
 };
 
-const CONCURRENT_REQUESTS: usize = 32;
-/// How long a read waits for producers to acknowledge a fence.
+/// Paused producers wait one round trip for each such number of registrations. A `ZooKeeper` server throttles
+/// all its clients from 1,000 outstanding requests.
+const CONCURRENT_REQUESTS: usize = 256;
+/// How long a read waits for producers to acknowledge a fence, unless the driver sets a deadline.
 const ACK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The parse error of each unreadable znode, by path.
@@ -45,6 +47,7 @@ pub(super) struct Reader<'a> {
     groups: &'a Groups,
     /// If set, every read also sets a watch that wakes the driver.
     wake: Option<&'a ChangeSignal>,
+    acks_due: Option<Instant>,
 }
 
 impl<'a> Reader<'a> {
@@ -53,7 +56,11 @@ impl<'a> Reader<'a> {
         groups: &'a Groups,
         wake: Option<&'a ChangeSignal>,
     ) -> Self {
-        Self { registry, groups, wake }
+        Self { registry, groups, wake, acks_due: None }
+    }
+
+    pub(super) fn awaiting_acks(self, acks_due: Option<Instant>) -> Self {
+        Self { acks_due, ..self }
     }
 
     /// Reads the topic's state.
@@ -197,7 +204,8 @@ impl<'a> Reader<'a> {
             read.iter().filter(|(_, data)| is_late(data)).map(|(name, _)| name.clone()).collect()
         };
         let mut late = late_names(&producers);
-        let (deadline, mut has_changed) = (Instant::now() + ACK_TIMEOUT, false);
+        let deadline = self.acks_due.unwrap_or_else(|| Instant::now() + ACK_TIMEOUT);
+        let mut has_changed = false;
         while !late.is_empty() && Instant::now() < deadline && wake.wait(deadline - Instant::now()).await {
             has_changed = true;
             let again = self.named_registrations(parent, topic, late).await?;

@@ -5,7 +5,7 @@ use std::{fmt, time::Duration};
 use serde::{Serialize, ser::SerializeStruct};
 use zms_core::{
     metadata::name::{ClusterName, GroupName, TopicName},
-    migration::{CutoverOffsets, Mode, ObservedState, TaskOutcome},
+    migration::{CutoverOffsets, Mode, ObservedState, Record, TaskOutcome},
 };
 
 use super::{
@@ -77,7 +77,7 @@ impl MigrationReport {
         Self {
             topic: topic.clone(),
             // Fast mode counts a round without pausing producers.
-            rounds: record.filter(|record| record.mode != Mode::Fast).map_or(0, |record| record.round),
+            rounds: record.filter(|record| record.mode != Mode::Fast).map_or(0, Record::attempts),
             longest_hold: Duration::ZERO,
             took: Duration::ZERO,
             followed: Vec::new(),

@@ -39,8 +39,7 @@ pub struct GrowRequest {
 impl GrowRequest {
     /// Creates a request that accepts no risk and has the default hold limit.
     pub fn new(id: StartTag, partitions: usize) -> Self {
-        let hold_limit = Duration::from_millis(Record::DEFAULT_HOLD_LIMIT_MS);
-        Self { id, partitions, accepts_unordered: false, hold_limit }
+        Self { id, partitions, accepts_unordered: false, hold_limit: Duration::ZERO }
     }
 }
 

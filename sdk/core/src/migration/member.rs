@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::{
     ack::{Ack, AckPhase, Round, producers_ack},
+    attempts::CHECK_PROTO,
     coordinator::{Safeguard, without},
     group_record::{GroupRecord, GroupState},
-    growth::GROW_PROTO,
     phase::{Mode, Phase},
     producer::end_of_round,
     record::Record,
@@ -202,7 +202,7 @@ impl ConsumerParticipant {
     /// Returns the registration data for `session`.
     pub fn data(&self, session: u64) -> RegistrationData {
         let ack = self.acked.as_ref().filter(|(of, _)| *of == session).map(|(_, ack)| ack.clone());
-        RegistrationData { proto: GROW_PROTO, ack, ..RegistrationData::new(Role::Member) }
+        RegistrationData { proto: CHECK_PROTO, ack, ..RegistrationData::new(Role::Member) }
     }
 
     /// Returns the placement that the protocol prescribes. While it is held, it keeps the clusters that it had before.

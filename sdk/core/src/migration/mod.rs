@@ -38,6 +38,7 @@
 mod accepted_risks;
 mod ack;
 mod acked_ranges;
+mod attempts;
 mod barrier;
 mod check;
 mod codec;
@@ -73,6 +74,8 @@ pub use self::group_record::{GroupKind, GroupRecord, GroupState};
 pub use crate::consumer::start_offset::StartRule;
 pub use ack::{Ack, AckPhase, Round};
 pub use acked_ranges::AckedRanges;
+#[doc(hidden)]
+pub use attempts::CHECK_PROTO;
 pub use barrier::{Barrier, ConsumerBarriers};
 pub use check::{Check, CheckStatus, Risk};
 pub use codec::OtherFields;

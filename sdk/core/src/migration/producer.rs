@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{
-    Ack, AckPhase, AckedRanges, GROW_PROTO, Mode, Phase, ProducerRoute, Record, Round, TopicView, Versioned,
-    Write, WriteOp, Written, ack::producers_ack, producer_route,
+    Ack, AckPhase, AckedRanges, CHECK_PROTO, Mode, Phase, ProducerRoute, Record, Round, TopicView, Versioned,
+    Write, WriteOp, Written, ack::producers_ack, attempts::within_delivery_timeout, producer_route,
 };
 use crate::{
     metadata::{
@@ -13,6 +13,9 @@ use crate::{
     },
     migration::registration::{RegistrationData, Role},
 };
+
+/// A published age up to this is not corrected.
+const NOTABLE_AGE_MS: u64 = 50;
 
 /// An instruction to a producer's driver. Effects must be executed in order.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -96,6 +99,8 @@ pub struct ProducerParticipant {
     /// The round in which the producer has left the source.
     left: Option<Round>,
     expired: Option<Round>,
+    /// The readiness check whose answer waits for earlier sends.
+    withheld: Option<Round>,
     /// The forced migration for which [`ProducerEffect::TakeBack`] was issued.
     resent_for: Option<String>,
     acked: Option<PublishedAck>,
@@ -116,6 +121,7 @@ struct PublishedAck {
     session: u64,
     ack: Ack,
     slow: bool,
+    oldest_in_flight_ms: u64,
 }
 
 impl ProducerParticipant {
@@ -130,6 +136,7 @@ impl ProducerParticipant {
             quiet: None,
             left: None,
             expired: None,
+            withheld: None,
             resent_for: None,
             acked: None,
             max_acked: Vec::new(),
@@ -206,6 +213,28 @@ impl ProducerParticipant {
         self.updated_ack()
     }
 
+    /// Returns the round of a readiness check that `view` begins. Call it before [`adopt`](Self::adopt), and
+    /// call [`answer_check`](Self::answer_check) once the sends that are in flight now have ended.
+    #[doc(hidden)]
+    pub fn withhold_answer(&mut self, view: &TopicView) -> Option<Round> {
+        let round = Round::of(&view.record.as_ref().filter(|record| record.value.is_checking())?.value);
+        let is_new = self.record().is_none_or(|known| Round::of(&known.value) != round);
+        is_new.then(|| self.withheld.insert(round).clone())
+    }
+
+    /// Answers the readiness check of `round`. `age` is the age that the awaited sends have reached.
+    #[doc(hidden)]
+    pub fn answer_check(&mut self, round: &Round, age: Duration) -> Vec<ProducerEffect> {
+        self.withheld.take_if(|withheld| withheld == round);
+        self.oldest_in_flight(age)
+    }
+
+    /// Replaces the delivery timeout, which the topic's settings in the registry can change.
+    #[doc(hidden)]
+    pub fn set_delivery_timeout(&mut self, timeout: Duration) {
+        self.delivery_timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
+    }
+
     /// Reports that a write has finished, with any outcome.
     pub fn wrote(&mut self, _outcome: Written) -> Vec<ProducerEffect> {
         vec![ProducerEffect::ReadAgain]
@@ -215,7 +244,7 @@ impl ProducerParticipant {
     pub fn data(&self, session: u64) -> RegistrationData {
         let acked = self.acked.as_ref().filter(|acked| acked.session == session);
         RegistrationData {
-            proto: GROW_PROTO,
+            proto: CHECK_PROTO,
             role: Role::Producer,
             broadcast: false,
             ack: acked.map(|acked| acked.ack.clone()),
@@ -278,7 +307,7 @@ impl ProducerParticipant {
         let Some(view) = &self.view else { return };
         let instruction = match route_of(view) {
             ProducerRoute::To(cluster) => Instruction::Release(cluster),
-            ProducerRoute::Hold { reason } => hold_of(view, reason),
+            ProducerRoute::Hold { reason } => hold_of(view, reason, self.delivery_timeout_ms),
         };
         // Checked even if the route is unchanged: the source can die after the cutover with sends still in flight.
         effects.extend(self.take_back(&instruction));
@@ -332,11 +361,18 @@ impl ProducerParticipant {
     fn acknowledge(&mut self, effects: &mut Vec<ProducerEffect>) {
         let Some((session, ack)) = self.due_ack() else { return };
         let slow = self.is_slow();
-        let acked = PublishedAck { session, ack, slow };
-        if self.acked.as_ref() == Some(&acked) {
+        let oldest_in_flight_ms = self.oldest_in_flight_ms;
+        // Another producer's delivery timeout may have lowered the coordinator's hold limit, so an age that has
+        // fallen by half is published too.
+        let is_current = |acked: &PublishedAck| {
+            let has_recovered =
+                acked.oldest_in_flight_ms > NOTABLE_AGE_MS.max(oldest_in_flight_ms.saturating_mul(2));
+            acked.session == session && acked.ack == ack && acked.slow == slow && !has_recovered
+        };
+        if self.acked.as_ref().is_some_and(is_current) {
             return;
         }
-        self.acked = Some(acked);
+        self.acked = Some(PublishedAck { session, ack, slow, oldest_in_flight_ms });
         effects.push(ProducerEffect::Acknowledge);
     }
 
@@ -351,7 +387,11 @@ impl ProducerParticipant {
             AckPhase::Settle => self.left.as_ref() == Some(&round),
             AckPhase::Drain | AckPhase::Closing => false,
         };
-        is_met.then(|| (session, Ack::of(record, phase)))
+        let mut ack = Ack::of(record, phase);
+        if phase == AckPhase::Prepare && self.withheld == Some(round) {
+            ack.round.round = record.round.wrapping_sub(1);
+        }
+        is_met.then_some((session, ack))
     }
 
     /// Returns `true` if sends are so slow that a pause would probably exceed the hold limit.
@@ -380,13 +420,15 @@ fn route_of(view: &TopicView) -> ProducerRoute {
     producer_route(view.record.as_ref().map(|record| &record.value), &view.cluster)
 }
 
-fn hold_of(view: &TopicView, reason: String) -> Instruction {
+fn hold_of(view: &TopicView, reason: String, delivery_timeout_ms: u64) -> Instruction {
     let record = view.record.as_ref().map(|record| &record.value);
     let round = record.filter(|record| matches!(record.phase, Phase::Fence | Phase::Cut)).map(Round::of);
     let limit = record.filter(|record| record.phase == Phase::Fence);
     Instruction::Hold {
         round,
-        limit: limit.map(|record| Duration::from_millis(record.hold_limit_ms())),
+        limit: limit.map(|record| {
+            Duration::from_millis(within_delivery_timeout(record.hold_limit_ms(), delivery_timeout_ms))
+        }),
         reason,
     }
 }

@@ -67,7 +67,7 @@ pub struct Record {
     pub phase: Phase,
     /// The ordering guarantee.
     pub mode: Mode,
-    /// The number of cutover attempts.
+    /// The current round. Each has a readiness check, a cutover attempt, or both.
     pub round: u64,
     /// The source cluster.
     pub from: Option<ClusterName>,

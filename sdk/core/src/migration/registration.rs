@@ -60,6 +60,13 @@ impl RegistrationName {
         clean(part)
     }
 
+    /// Describes the client of any child name for operators, as in `billing-7 at 10.1.1.1`.
+    #[doc(hidden)]
+    pub fn describe(name: &str) -> String {
+        let Self { ip, instance, .. } = Self::parse(name);
+        if instance.is_empty() { ip } else { format!("{instance} at {ip}") }
+    }
+
     /// Parses any child name. Missing parts are empty, and surplus parts are attributed to the instance.
     pub fn parse(name: &str) -> Self {
         let parts: Vec<&str> = name.split(SEPARATOR).collect();

@@ -8,7 +8,7 @@ use zms_core::migration::{
     registration::{RegistrationData, Role},
 };
 
-use super::*;
+use super::{recovery::await_progress, *};
 use crate::{
     migration::{groups::Groups, reader::Reader, wake::ChangeSignal},
     registry::port::ChangeListener,
@@ -38,8 +38,11 @@ async fn read_while(producer: Producer) -> (Duration, Vec<(String, Option<AckPha
         deployment.overwrite(PRODUCER, data.to_json()).await;
     };
     session.register(PRODUCER, data.to_json().into()).await.unwrap();
-    let mut run = deployment.start(to_b());
+    let mut run = deployment.start(to_b().hold_limit(Duration::from_secs(10)));
     await_phase(&mut run, Phase::Prepare).await;
+    acknowledge(AckPhase::Prepare).await;
+    let is_checked = |blocker: &Blocker| matches!(blocker, Blocker::ProducerSilent { .. });
+    await_progress(&mut run, |progress| progress.waits_for.iter().any(is_checked)).await;
     acknowledge(AckPhase::Prepare).await;
     await_phase(&mut run, Phase::Fence).await;
     assert_eq!(run.stop().await.unwrap().phase, Phase::Fence);

@@ -108,7 +108,7 @@ async fn no_transaction_has_to_hold_all_groups() {
     }
 }
 
-async fn await_progress(run: &mut MigrationHandle, holds: impl Fn(&MigrationProgress) -> bool) {
+pub(super) async fn await_progress(run: &mut MigrationHandle, holds: impl Fn(&MigrationProgress) -> bool) {
     let reached = next_progress(run, holds);
     tokio::time::timeout(Duration::from_secs(60), reached).await.expect("the migration advances");
 }

@@ -14,7 +14,7 @@ use zookeeper_client::{Client, Error, EventType, OneshotWatcher, Stat};
 use crate::registry::listeners::Listeners;
 
 /// The limit on requests in flight, and on queued ones. Further callers wait.
-const MAX_REQUESTS: usize = 64;
+const MAX_REQUESTS: usize = 256;
 
 /// The handle through which callers set watches. All watches end with the connection.
 pub(super) struct Watches {

@@ -5,7 +5,7 @@ use std::{fmt, time::Duration};
 use super::{AclGrant, BrokerQuery};
 use crate::{
     metadata::name::{ClusterName, GroupName},
-    migration::Check,
+    migration::{Check, Record},
 };
 
 /// A condition that prevents a migration from starting or advancing.
@@ -259,7 +259,7 @@ pub enum Blocker {
         left: Duration,
     },
     /// A producer has not paused yet.
-    #[error("producer {client} still has sends in flight (cutover attempt {round})")]
+    #[error("producer {client} has not confirmed that it is paused (cutover attempt {round})")]
     ProducerNotQuiet {
         /// The producer's registration name.
         client: String,
@@ -530,6 +530,29 @@ pub enum Blocker {
         /// The new partition count.
         partitions: usize,
     },
+
+    /// A producer has not answered the readiness check that precedes a pause.
+    #[error("producer {client} has not answered the readiness check; nobody is paused until it does")]
+    #[non_exhaustive]
+    ProducerSilent {
+        /// The producer's registration name.
+        client: String,
+    },
+}
+
+impl Blocker {
+    /// Returns the registration name of the client that keeps a pause from beginning or succeeding.
+    #[doc(hidden)]
+    pub fn awaited_client(&self) -> Option<&str> {
+        match self {
+            Self::ProducerNotReady { client }
+            | Self::ProducerSilent { client }
+            | Self::SlowProducer { client, .. }
+            | Self::ProducerNotQuiet { client, .. }
+            | Self::MemberSilent { client, .. } => Some(client),
+            _ => None,
+        }
+    }
 }
 
 /// Formats a duration coarsely, such as `0.2 s` or `35 s`.
@@ -654,6 +677,21 @@ pub enum Warning {
         /// The difference and its cause.
         reason: &'static str,
     },
+    /// Some clients have delayed the cutover.
+    #[non_exhaustive]
+    Delayed {
+        /// The first few of their instances.
+        instances: Vec<String>,
+    },
+}
+
+impl Warning {
+    /// Returns the warning about the clients that have delayed the migration of `record`, if any has.
+    #[doc(hidden)]
+    pub fn of_delays(record: &Record) -> Option<Self> {
+        let instances = record.delayed_by(&record.id);
+        (!instances.is_empty()).then_some(Self::Delayed { instances })
+    }
 }
 
 impl fmt::Display for Warning {
@@ -661,6 +699,7 @@ impl fmt::Display for Warning {
         match self {
             Self::Check(check) => f.write_str(&check.detail),
             Self::CopyDeviates { reason } => f.write_str(reason),
+            Self::Delayed { instances } => write!(f, "the cutover was delayed by {}", instances.join(", ")),
             Self::Compacted => f.write_str(
                 "the topic is compacted: the newest message of a key that is not sent again stays on the source",
             ),

@@ -1,6 +1,6 @@
 //! The inputs of one coordinator step, and the helpers that all phases share.
 
-use std::{borrow::Borrow, time::Duration};
+use std::borrow::Borrow;
 
 use super::{
     Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit, CoordinatorConfig, GroupMembers,
@@ -211,10 +211,6 @@ impl<'a> StepContext<'a> {
 
     pub(super) fn incomplete(&self, what: &'static str) -> Step {
         wait(Blocker::Incomplete { phase: self.migration().phase.to_string(), what })
-    }
-
-    pub(super) fn hold_limit(&self) -> Duration {
-        Duration::from_millis(self.migration().hold_limit_ms())
     }
 
     pub(super) fn in_phase(&self, phase: Phase) -> Record {

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     metadata::name::ClusterName,
     migration::{
-        AckPhase, Barrier, GROW_PROTO, Growth, PartitionEnds, Phase, Record, registration::RegistrationData,
+        AckPhase, Barrier, GROW_PROTO, Growth, PartitionEnds, Phase, registration::RegistrationData,
     },
 };
 
@@ -98,9 +98,9 @@ impl StepContext<'_> {
         memory.attempt_failed(self.settings.back_off, self.now.monotonic);
         let mut blockers = self.state.unreadable_nodes();
         blockers.extend(self.unready_producers());
-        blockers.extend(self.awaited_members(|data| self.is_ready(data)));
+        blockers.extend(self.awaited_members(|data| self.is_of_round(data)));
         blockers.extend(self.unaccepted_clients());
-        wait_for_all(blockers)?;
+        self.await_clients(blockers, memory)?;
         // `cut` needs the first query, and `fence` the second.
         self.state.ask(vec![BrokerQuery::topic(self.from), BrokerQuery::ends(self.from)])?;
         self.partition_count()?;
@@ -108,13 +108,12 @@ impl StepContext<'_> {
         if let Some((failed, left)) = memory.back_off(self.now.monotonic) {
             return Ok(wait(Blocker::BackOff { failed, left }));
         }
+        self.require_recent_check(memory)?;
         self.await_baseline(memory)?;
         if let Some(refusal) = self.request_partitions(growth, true, memory)? {
             return Ok(self.abort_for(refusal, memory));
         }
-        let record = Record { round: self.migration().next_round(), ..self.in_phase(Phase::Fence) };
-        let purpose = self.purpose(&format!("pause clients, round {}", record.round));
-        Ok(self.commit(purpose, record, vec![self.check_topic()?]))
+        self.pause()
     }
 
     /// Stores the barrier once every client has paused.

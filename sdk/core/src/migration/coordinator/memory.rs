@@ -14,6 +14,9 @@ pub(super) struct Memory {
     pub(super) copy: super::copy::CopyMemory,
     /// The current cutover attempt, and when it was first observed.
     fence: Option<(Round, Duration)>,
+    /// The round of the last pause that this coordinator has tried to write, and when.
+    pub(super) pause_written: Option<(u64, Duration)>,
+    pub(super) readiness: super::readiness::ReadinessMemory,
     pub(super) fence_inputs: super::broker_fence_choice::FenceInputs,
     pub(super) grow: super::grow::GrowMemory,
     pub(super) writers: super::unknown_writers::WriterMemory,
@@ -60,8 +63,8 @@ impl Memory {
         match &self.fence {
             Some((seen, since)) if seen == round => *since,
             _ => {
-                self.fence = Some((round.clone(), now));
-                now
+                let written = self.pause_written.filter(|(written, _)| *written == round.round);
+                self.fence.insert((round.clone(), written.map_or(now, |(_, at)| at))).1
             }
         }
     }

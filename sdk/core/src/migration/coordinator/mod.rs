@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `idle` to `init` | `begin.rs` |
 //! | `init` | `init.rs` |
-//! | `prepare` | `prepare.rs`, `copy/` |
+//! | `prepare` | `prepare.rs`, `readiness.rs`, `copy/` |
 //! | `fence`, `cut`, `settle` | `pause_producers.rs`, `unknown_writers.rs` |
 //! | `drain` | `drain.rs`, `java_groups.rs` |
 //! | `closing` | `finish.rs`, `final_offsets.rs`, `seal.rs` |
@@ -35,6 +35,7 @@ mod memory;
 mod observed;
 mod pause_producers;
 mod prepare;
+mod readiness;
 mod recovery;
 mod refusal;
 mod safeguard;

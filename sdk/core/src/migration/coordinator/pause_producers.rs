@@ -18,10 +18,17 @@ impl StepContext<'_> {
     pub(super) fn fence(&self, memory: &mut Memory) -> Decision {
         let since = memory.attempt_started(&self.round(), self.now.monotonic);
 
-        let is_over = self.now.monotonic.saturating_sub(since) >= self.hold_limit();
+        let paused_for = self.now.monotonic.saturating_sub(since);
+        let is_over = paused_for >= self.hold_limit();
+        let are_acks_due = paused_for >= self.ack_limit(memory);
         match self.try_cutover(memory) {
             Ok(step) => Ok(step),
             Err(step) if !memory.recovery.blocking(&step).is_empty() => Err(step),
+            Err(Step::Wait(blockers)) if are_acks_due && blockers.iter().any(is_unpaused_client) => {
+                let record = self.in_phase(Phase::Prepare);
+                let noted = record.with_delays(blockers.iter().filter_map(Blocker::awaited_client));
+                Ok(self.commit(self.purpose("end the round"), noted.unwrap_or(record), Vec::new()))
+            }
             // Producers are never paused for longer than the hold limit, whatever the blocker.
             Err(Step::Wait(_)) if is_over => Ok(self.end_round()),
             // These blockers will not clear while producers are paused.
@@ -63,7 +70,7 @@ impl StepContext<'_> {
     /// had nothing in flight or lost its session. One that registered during the round has read the phase
     /// before its first send.
     pub(super) fn await_producer_acks(&self, phase: AckPhase) -> Decision<()> {
-        let round = self.migration().round;
+        let round = self.migration().attempts();
         let late = self.state.sdk_producers().filter(|(_, data)| !self.has_acknowledged(data, phase));
         let mut blockers: Vec<_> = late
             .map(|(client, _)| match phase {
@@ -166,6 +173,10 @@ impl StepContext<'_> {
         }
         drain_to
     }
+}
+
+fn is_unpaused_client(blocker: &Blocker) -> bool {
+    blocker.awaited_client().is_some() || matches!(blocker, Blocker::UnknownWriter { .. })
 }
 
 /// Returns `true` for a blocker that ends the cutover attempt at once, because it cannot clear during the pause.

@@ -25,11 +25,9 @@ impl StepContext<'_> {
         blockers.extend(self.group_conflicts(&[self.from]));
         blockers.extend(self.state.mixed_groups());
         blockers.extend(self.unready_clients());
-        if !blockers.is_empty() {
-            return Ok(Step::Wait(blockers));
-        }
+        self.await_clients(blockers, memory)?;
         self.state.ask(self.cutover_queries())?;
-        blockers.extend(self.cluster_blockers()?);
+        let mut blockers = self.cluster_blockers()?;
         blockers.extend(self.foreign_members()?);
         if self.migration().mode == Mode::Strict {
             self.require_fence(memory)?;
@@ -41,17 +39,13 @@ impl StepContext<'_> {
         if let Some((failed, left)) = memory.back_off(self.now.monotonic) {
             return Ok(wait(Blocker::BackOff { failed, left }));
         }
-        self.await_baseline(memory)?;
-        let round = self.migration().next_round();
         if self.migration().mode == Mode::Fast {
+            let round = self.migration().next_round();
             return self.fast_cutover(Record { round, ..self.in_phase(Phase::Settle) });
         }
-        let record = Record { round, ..self.in_phase(Phase::Fence) };
-        Ok(self.commit(
-            self.purpose(&format!("pause producers, round {round}")),
-            record,
-            vec![self.check_topic()?],
-        ))
+        self.require_recent_check(memory)?;
+        self.await_baseline(memory)?;
+        self.pause()
     }
 
     fn fast_cutover(&self, record: Record) -> Decision {
@@ -90,15 +84,20 @@ impl StepContext<'_> {
 
     pub(super) fn unready_producers(&self) -> Vec<Blocker> {
         let mut found = Vec::new();
+        let pauses = self.migration().mode != Mode::Fast;
+        let is_checking = self.migration().is_checking();
+        let limit_ms = self.hold_limit_ms();
         for (client, data) in self.state.sdk_producers() {
             if !self.is_ready(data) {
                 found.push(Blocker::ProducerNotReady { client: client.clone() });
-            } else if RegistrationData::is_slow(data.oldest_in_flight_ms, self.migration().hold_limit_ms()) {
+            } else if pauses && RegistrationData::is_slow(data.oldest_in_flight_ms, limit_ms) {
                 found.push(Blocker::SlowProducer {
                     client: client.clone(),
                     age: Duration::from_millis(data.oldest_in_flight_ms),
-                    limit: self.hold_limit(),
+                    limit: Duration::from_millis(limit_ms),
                 });
+            } else if is_checking && !self.is_of_round(data) {
+                found.push(Blocker::ProducerSilent { client: client.clone() });
             }
         }
         found

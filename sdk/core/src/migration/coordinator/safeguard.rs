@@ -129,6 +129,10 @@ pub(crate) enum Safeguard {
     OwnBroadcastDrain,
     /// A broadcast member finishes the source even if the migration has ended without waiting for it.
     DrainAfterEnd,
+    /// Clients acknowledge a new round before they are paused in it.
+    ReadinessCheck,
+    /// A readiness check leads to one pause at most.
+    OnePauseInRound,
     /// A failover needs a majority of the reporting producers.
     ProducersAgree,
     /// The standby has responded since the source stopped responding.

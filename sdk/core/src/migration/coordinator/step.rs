@@ -115,7 +115,8 @@ pub struct MigrationRequest {
     pub mode: Mode,
     /// Accept registered clients that do not support migrations.
     pub legacy: bool,
-    /// The longest time that producers are paused in one cutover attempt.
+    /// The longest time that producers are paused in one cutover attempt. Zero selects the default, which
+    /// follows their round trips.
     pub hold_limit: Duration,
 }
 

@@ -71,7 +71,7 @@ impl StepContext<'_> {
         if !(*mode == Mode::Ordered || mode.is_grow()) || self.accepts_writers() || quiet.is_zero() {
             return Ok(());
         }
-        let attempt = Round { round: self.migration().next_round(), ..self.round() };
+        let attempt = Round { round: self.migration().pause_round(), ..self.round() };
         let ends = self.ends_now()?;
         let known = memory.writers.baseline.take().filter(|known| known.attempt == attempt);
         let is_renewed = known.is_some();
