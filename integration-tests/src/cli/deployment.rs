@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::OnceLock};
 
 use rdkafka::admin::{AdminOptions, AlterConfig, ConfigSource, ResourceSpecifier};
-use serde_json::Value;
+use serde_json::{Value, json};
 use zms_sdk::{registry::ZooKeeper, spi::Registry};
 
 use super::Operator;
@@ -100,6 +100,19 @@ impl<'a> Deployment<'a> {
     /// Creates or replaces the registration of a client that is not running.
     pub fn register(&self, path: &str, data: &str) {
         block_on(self.registry().register(&self.expand(path), data.to_owned().into())).unwrap();
+    }
+
+    /// Has the producer that is registered at `path` answer every readiness check, until clients are paused.
+    pub fn answer_until_paused(&self, path: &str) {
+        await_that("clients are paused", || {
+            let record = self.node("/zms/migration/$T").unwrap_or_default();
+            let record: Value = serde_json::from_str(&record).unwrap_or_default();
+            if record["phase"] == "prepare" {
+                let ack = json!({ "id": record["id"], "round": record["round"], "phase": "prepare" });
+                self.register(path, &json!({ "proto": 3, "role": "producer", "ack": ack }).to_string());
+            }
+            record["phase"] == "fence"
+        });
     }
 
     /// Removes a registration that [`register`](Self::register) has made.

@@ -6,7 +6,7 @@ use rdkafka::{
     client::DefaultClientContext,
 };
 use zms_core::migration::{
-    Ack, AckPhase, PROTO, Phase, Record,
+    PROTO, Phase, Record,
     registration::{RegistrationData, Role},
 };
 use zms_integration_tests::{
@@ -64,7 +64,7 @@ trait RecoverySteps {
     fn parsed_record(&self) -> Option<Record>;
     fn await_phase(&self, phase: &Phase);
     /// Registers a producer that acknowledges nothing more, so that the migration waits for it.
-    fn block(&self, ack: Option<Ack>);
+    fn block(&self);
     /// The ACL that takes a right such as `Read group` away.
     fn denial(&self, right: &str) -> String;
     /// Starts a migration, revokes a right once the preflight checks have passed, and waits for the command's end.
@@ -88,8 +88,8 @@ impl RecoverySteps for Deployment<'_> {
         });
     }
 
-    fn block(&self, ack: Option<Ack>) {
-        let data = RegistrationData { proto: PROTO, ack, ..RegistrationData::new(Role::Producer) }.to_json();
+    fn block(&self) {
+        let data = RegistrationData { proto: PROTO, ..RegistrationData::new(Role::Producer) }.to_json();
         self.register(BLOCKER, &data);
     }
 
@@ -98,7 +98,7 @@ impl RecoverySteps for Deployment<'_> {
     }
 
     fn revoking(&self, right: &str, start: impl FnOnce() -> Background) -> Exited {
-        self.block(None);
+        self.block();
         let command = start();
         self.await_phase(&Phase::Prepare);
         Shared::authorized().acls().add(&self.denial(right));
@@ -272,12 +272,11 @@ fn a_pause_during_a_registry_outage_is_reported_as_not_measured() {
     for output in ["table", "json"] {
         let fixture = plain(Operator::new());
         let (Operator { registry }, proxy) = fixture.operator.via_proxy();
-        fixture.block(None);
+        fixture.block();
         let mut command = fixture.start(&format!("--zk {registry} --hold-limit 60s -o {output}"));
         let mut progress = command.stderr_lines();
         fixture.await_phase(&Phase::Prepare);
-        fixture.block(Some(Ack::of(&fixture.parsed_record().unwrap(), AckPhase::Prepare)));
-        fixture.await_phase(&Phase::Fence);
+        fixture.answer_until_paused(BLOCKER);
         proxy.cut();
         progress.await_containing("registry unavailable");
         fixture.unregister(BLOCKER);
@@ -315,7 +314,7 @@ fn consumers_find_partitions_added_before_and_during_a_migration() {
     operator.done(&["produce", name, "first"]);
     await_that("the consumer has joined", has_no_lag);
     add_partitions(&fixture, 3);
-    fixture.block(None);
+    fixture.block();
     let command = fixture.start("");
     await_that("the third partition is consumed in prepare", has_no_lag);
     add_partitions(&fixture, 4);
@@ -342,12 +341,11 @@ fn migrate_across_zookeeper_elections(version: ZooKeeperVersion) {
     let verify = ["verify", "--topic", name, "--group", name, "--count=1000000", "--rate=200", "-ojson"];
     let load = operator.background(&verify);
     await_that("records arrive", || messages_of(name) > 0);
-    fixture.block(None);
+    fixture.block();
     let command = fixture.start("--hold-limit 60s");
     fixture.await_phase(&Phase::Prepare);
     kill_leader().restart().unwrap();
-    fixture.block(Some(Ack::of(&fixture.parsed_record().unwrap(), AckPhase::Prepare)));
-    fixture.await_phase(&Phase::Fence);
+    fixture.answer_until_paused(BLOCKER);
     kill_leader();
     fixture.unregister(BLOCKER);
     command.wait().expect(0);

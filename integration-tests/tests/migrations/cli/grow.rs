@@ -222,8 +222,7 @@ fn a_killed_increase_is_resumed_and_the_topic_then_migrates() {
 
     fixture.register(SCRIPTED, r#"{"proto":3,"role":"producer"}"#);
     let mut killed = fixture.background(&format!("{GROW} --hold-limit 3s"));
-    acknowledge(&fixture, "prepare");
-    await_that("clients have paused", || record(&fixture)["round"].as_u64() > Some(0));
+    fixture.answer_until_paused(SCRIPTED);
     killed.signal(Signal::KILL);
     drop(killed);
     await_that("clients end the round", || record(&fixture)["phase"] == "prepare");
@@ -348,8 +347,7 @@ fn an_abort_and_a_refused_request_leave_the_topic_as_it_was() {
     aborted.wait().expect(31);
 
     let refused = fixture.background(&format!("{GROW} --hold-limit 60s"));
-    acknowledge(&fixture, "prepare");
-    await_that("clients pause", || record(&fixture)["phase"] == "fence");
+    fixture.answer_until_paused(SCRIPTED);
     cluster.acls().remove(&acl("Alter"));
     acknowledge(&fixture, "fence");
     assert_contains(&refused.wait().expect(31).stderr, &fixture.expand("Alter on topic $T"));

@@ -130,7 +130,7 @@ impl PausedCopy for Deployment<'_> {
         let data = serde_json::json!({ "proto": 1, "role": "producer", "ack": ack }).to_string();
         self.register("/zms/topic/$T/slow", &data);
         let running = self.resume(FAST);
-        await_that("producers are paused", || self.status()["phase"] == "fence");
+        self.answer_until_paused("/zms/topic/$T/slow");
         in_fence();
         self.unregister("/zms/topic/$T/slow");
         running

@@ -15,6 +15,7 @@ mod java;
 mod notice;
 mod recovery;
 mod resumption;
+mod sick_producers;
 mod unknown_writers;
 mod verification;
 

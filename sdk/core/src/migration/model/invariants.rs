@@ -31,6 +31,7 @@ impl State {
             self.record_violation("an entry changed its cluster without a check of the record's version");
         }
         self.check_record(before, write);
+        self.check_pause(before);
         if before.group_on() != self.group_on() {
             self.check_group_switch(before);
         }

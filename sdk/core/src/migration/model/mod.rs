@@ -18,6 +18,7 @@ mod members;
 mod nodes;
 mod placeholders;
 mod producers;
+mod readiness;
 mod refusals;
 mod scenario;
 mod seal;

@@ -71,6 +71,10 @@ pub(super) struct Producer {
     added: [usize; 2],
     /// The partition count that the record requires on the current cluster.
     required: usize,
+    /// The round in which it stopped running.
+    pub(super) frozen_in: Option<u64>,
+    /// The readiness check that it has yet to answer.
+    withheld: Option<Round>,
 }
 
 impl Producer {
@@ -98,6 +102,8 @@ impl Producer {
             stored_at: None,
             added: [0; 2],
             required: 0,
+            frozen_in: None,
+            withheld: None,
         }
     }
 
@@ -158,12 +164,19 @@ pub(super) enum Event {
     Writes,
     LosesSession,
     Leaves,
+    Freezes,
+    Thaws,
+    AnswersCheck,
 }
 
 impl Scenario {
     pub(super) fn producers_may(&self, state: &State, out: &mut Vec<(usize, Event)>) {
         for (who, producer) in state.producers.iter().enumerate() {
             let mut may = |event: Event| out.push((who, event));
+            if producer.frozen_in.is_some() {
+                may(Event::Thaws);
+                continue;
+            }
             match producer.status {
                 Status::Off if producer.registers_late && producer.route.is_none() => may(Event::ReadsEarly),
                 Status::Off | Status::Lost => may(Event::Registers),
@@ -211,6 +224,12 @@ impl Scenario {
             && producer.part.holds_for().is_some()
         {
             may(Event::LimitIsOver);
+        }
+        if state.budgets.freezes > 0 && state.is_in(&Phase::Prepare) {
+            may(Event::Freezes);
+        }
+        if producer.withheld.is_some() && is_idle {
+            may(Event::AnswersCheck);
         }
         if producer.is_unpublished {
             may(Event::Acknowledges);
@@ -275,6 +294,16 @@ impl Scenario {
                     producer.seen = (None, version);
                     producer.watches_since = version;
                 }
+            }
+            Event::Freezes => {
+                state.budgets.freezes -= 1;
+                state.producers[who].frozen_in = state.record().map(|record| record.value.round);
+            }
+            Event::Thaws => state.producers[who].frozen_in = None,
+            Event::AnswersCheck => {
+                let round = state.producers[who].withheld.take().expect("a check");
+                let effects = state.producers[who].part.answer_check(&round, Duration::ZERO);
+                self.producer_effects(state, who, effects);
             }
             Event::ReadsEarly => state.producers[who].route = Some(state.topic_on()),
             Event::Acknowledges => state.producers[who].publish(),
@@ -363,6 +392,11 @@ impl Scenario {
         let growth = record.as_ref().and_then(|record| record.value.last_growth_on(&on));
         producer.required = growth.map_or(0, |barrier| barrier.partitions);
         let view = TopicView { session: Some(producer.session), record, cluster: on };
+        if self.withholds_answers
+            && let Some(round) = producer.part.withhold_answer(&view)
+        {
+            producer.withheld = Some(round);
+        }
         let effects = producer.part.adopt(view);
         let collects = self.quiet != QuietPeriod::Zero && !is_in(self.producers_without_ranges, who);
         let source = producer.part.ranges_source().map(index).filter(|_| collects);

@@ -80,6 +80,8 @@ pub(super) struct Scenario {
     pub(super) reads_in_halves: bool,
     /// Producers update their registrations in a separate step.
     pub(super) acknowledges_later: bool,
+    /// Producers answer a readiness check only when their sends have ended.
+    pub(super) withholds_answers: bool,
     pub(super) members_read_in_halves: bool,
     pub(super) rebalances: bool,
     /// Consumers commit in a separate step.
@@ -144,6 +146,7 @@ impl Default for Scenario {
             lost_stop: false,
             reads_in_halves: false,
             acknowledges_later: false,
+            withholds_answers: false,
             members_read_in_halves: false,
             rebalances: false,
             commits_later: false,
@@ -204,10 +207,10 @@ pub(super) enum Action {
 impl Action {
     /// Returns `true` for faults and optional operator actions, on which liveness must not depend.
     pub(super) fn is_fault(&self) -> bool {
-        use producers::Event::{Leaves, LimitIsOver, LosesSession, TimesOut};
+        use producers::Event::{Freezes, Leaves, LimitIsOver, LosesSession, TimesOut};
         match self {
             Self::Producer(_, event) => {
-                matches!(event, Leaves | LimitIsOver | LosesSession | TimesOut(..))
+                matches!(event, Freezes | Leaves | LimitIsOver | LosesSession | TimesOut(..))
             }
             Self::Member(_, event) => {
                 use members::Event::{Crashes, LimitIsOver, LosesSession, Stops};

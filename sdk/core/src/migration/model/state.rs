@@ -54,6 +54,8 @@ pub(super) struct Budgets {
     pub(super) deletions: u8,
     pub(super) aborts: u8,
     pub(super) limits: u8,
+    /// A producer stops running in `prepare`, and keeps its session.
+    pub(super) freezes: u8,
     pub(super) losses: u8,
     pub(super) member_losses: u8,
     pub(super) timeouts: u8,

@@ -284,6 +284,8 @@ mutations! {
         Scenario { budgets: Budgets { aborts: 1, limits: 1, ..budgets(2) }, ..no_member() };
     an_acknowledgement_of_an_earlier_round_counts = AckOfRound, "the topic cut over",
         Scenario { acknowledges_later: true, budgets: Budgets { limits: 1, ..budgets(1) }, ..no_member() };
+    a_round_has_two_pauses = OnePauseInRound, "the topic cut over",
+        Scenario { acknowledges_later: true, budgets: Budgets { limits: 1, ..budgets(1) }, ..no_member() };
     members_without_a_start_repeat_the_targets_past = FixedStart, "an old message of the target",
         Scenario { old: [0, 2], ..no_producer() };
     a_start_at_the_end_skips_what_a_straggler_sent = OwnStart, "a start offset was stored above",
