@@ -9,7 +9,7 @@ use zms_core::{
     consumer::retry_topic,
     metadata::name::{GroupName, TopicName},
     migration::{
-        GROW_PROTO,
+        CHECK_PROTO,
         registration::{RegistrationData, Role},
     },
 };
@@ -259,7 +259,7 @@ impl Zms {
         let group = GroupName::new(group)?;
         let guard = Arc::new(self.inner.subscriptions.reserve(Some(&group))?);
         let registration =
-            RegistrationData { proto: GROW_PROTO, broadcast, ..RegistrationData::new(Role::Member) };
+            RegistrationData { proto: CHECK_PROTO, broadcast, ..RegistrationData::new(Role::Member) };
         let lease = self.inner.router.member(&group, registration.clone()).await?;
         let all = lease.topics();
         let mut leases = if all.len() > 1 {

@@ -13,7 +13,7 @@ use tokio::{
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
     migration::{
-        GROW_PROTO,
+        CHECK_PROTO,
         registration::{RegistrationData, Role},
     },
     routing::route::TopicRoute,
@@ -272,7 +272,7 @@ impl TopicSink for Producers {
     fn registration(&self) -> RegistrationData {
         let timeout = self.shared.config.delivery_timeout();
         RegistrationData {
-            proto: GROW_PROTO,
+            proto: CHECK_PROTO,
             delivery_timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
             ..RegistrationData::new(Role::Producer)
         }

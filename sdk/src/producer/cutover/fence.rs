@@ -35,6 +35,9 @@ use crate::{
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the age of the records in flight is reported while a migration is being prepared.
 const LATENCY_INTERVAL: Duration = Duration::from_millis(500);
+/// How often it is read at first while a readiness check waits for them.
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
+
 /// The time between two attempts to recall records from a dead cluster.
 const RECALL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a client sends without lingering when a pause begins or ends.
@@ -54,6 +57,7 @@ pub(super) struct MigrationState {
     /// A registry write, or the read that follows it. No other write starts until that read has ended.
     write_task: Option<Task>,
     latency_task: Option<Task>,
+    check_task: Option<Task>,
 }
 
 impl MigrationState {
@@ -67,6 +71,7 @@ impl MigrationState {
             departure_task: None,
             write_task: None,
             latency_task: None,
+            check_task: None,
         }
     }
 
@@ -131,9 +136,16 @@ pub(super) async fn on_route(cutover: &Arc<Cutover>, state: &mut CutoverState, r
         migration.latency_task.get_or_insert_with(|| Task::spawn(cutover, report_latency));
     } else {
         migration.latency_task = None;
+        migration.check_task = None;
     }
     let record = route.moving.as_ref().map(|moving| Arc::new(moving.record.clone()));
     let view = TopicView { session: route.session, record, cluster: route.cluster.name.clone() };
+    if let Some(active) = cutover.pipeline.active_owned() {
+        migration.participant.set_delivery_timeout(active.limits.delivery_timeout);
+    }
+    if let Some(round) = migration.participant.withhold_answer(&view) {
+        migration.check_task = Some(Task::spawn(cutover, |cutover| answer_check(cutover, round)));
+    }
     let effects = migration.participant.adopt(view);
     let source = migration.participant.ranges_source();
     if migration.ranges.as_ref().map(|ranges| &ranges.cluster) != source {
@@ -285,16 +297,42 @@ async fn expire_fence(cutover: Weak<Cutover>, round: Round, deadline: Instant) {
     }
 }
 
-/// Periodically reports how long the slowest cluster has gone without a delivery report. A fence would wait that long.
+/// Periodically reports the age of the oldest send. A fence would wait about that long.
 async fn report_latency(cutover: Weak<Cutover>) {
     loop {
         sleep(LATENCY_INTERVAL).await;
         let Some(cutover) = cutover.upgrade() else { return };
         let mut state = cutover.state.lock().await;
-        let (counters, now) = (&cutover.pipeline.shared.counters, Instant::now());
-        let age = bindings(&cutover, &state).map(|binding| binding.silent_for(counters, now)).max();
-        let effects = state.migration.participant.oldest_in_flight(age.unwrap_or_default());
+        let age = oldest_send(&cutover, &state);
+        let effects = state.migration.participant.oldest_in_flight(age);
         perform(&cutover, &mut state, effects).await;
+    }
+}
+
+fn oldest_send(cutover: &Cutover, state: &CutoverState) -> Duration {
+    let now = Instant::now();
+    let counters = &cutover.pipeline.shared.counters;
+    let ages = bindings(cutover, state).map(|it| it.ages.read(now).age.max(it.silent_for(counters, now)));
+    ages.max().unwrap_or_default()
+}
+
+/// Flushes the sends in flight as a fence would, but holds no new ones. Answers the check once they have ended.
+async fn answer_check(cutover: Weak<Cutover>, round: Round) {
+    let Some(cutover) = cutover.upgrade() else { return };
+    let began = Instant::now();
+    let mut age = Duration::ZERO;
+    let pipeline = &cutover.pipeline;
+    let _flush = pipeline.binding().map(|binding| binding.lease.flush_early(&pipeline.shared.runtime));
+    flush_now(pipeline);
+    loop {
+        let mut state = cutover.state.lock().await;
+        age = age.max(oldest_send(&cutover, &state));
+        if bindings(&cutover, &state).all(|it| it.ages.read(Instant::now()).ended_until >= Some(began)) {
+            let effects = state.migration.participant.answer_check(&round, age);
+            return perform(&cutover, &mut state, effects).await;
+        }
+        drop(state);
+        sleep((began.elapsed() / 8).clamp(CHECK_INTERVAL, LATENCY_INTERVAL)).await;
     }
 }
 

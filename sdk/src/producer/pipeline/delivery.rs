@@ -30,6 +30,7 @@ use super::{
     record::{Attempt, PendingRecord},
     report_scope::ReportScope,
     route::{ActiveRoute, ClientBinding},
+    send_ages::Generation,
     topic::CompletionGuard,
     undelivered::{InFlightCount, UndeliveredRecord},
 };
@@ -48,6 +49,7 @@ pub(super) struct InFlightBlock {
     records: BlockRecords,
     /// Whether the client had the topic's metadata when it got the block.
     had_metadata: bool,
+    generation: Generation,
     /// Never locked while a callback runs.
     state: Mutex<State>,
     /// An empty permit, through which the block's memory returns to the pool.
@@ -67,10 +69,11 @@ impl InFlightBlock {
     /// Prepares a block whose records the gate has counted for the client of `active`.
     pub(super) fn start(block: Block, active: &Arc<ActiveRoute>) -> Arc<Self> {
         let Block { records, mut sends } = block;
-        active.begin_in_flight(sends.count, sends.attempt.produced_at());
+        let generation = active.begin_in_flight(sends.count, sends.attempt.produced_at());
         Arc::new(Self {
             recycler: matches!(records, BlockRecords::Packed(_)).then(|| sends.permit.split(0)),
             records,
+            generation,
             had_metadata: active.binding.has_metadata(),
             state: Mutex::new(State::Sent { active: active.clone(), sends }),
         })
@@ -96,8 +99,9 @@ impl InFlightBlock {
             active.on_metadata();
         }
 
+        let generation = self.generation;
         drop((self, permit));
-        active.end_in_flight(count);
+        active.end_in_flight(generation, count);
         active.counters.delivered.add(count);
 
         let mut receipts = reports.iter().filter_map(|(_, outcome)| receipt(&active, outcome));
@@ -128,7 +132,10 @@ impl InFlightBlock {
     /// Copies a record out of the block, with its share of the memory. Returns `None` if it has left before.
     pub(super) fn take(&self, index: usize) -> Option<UndeliveredRecord> {
         let (active, record) = self.remove(|sends| sends.take_record(&self.records, index))?;
-        Some(UndeliveredRecord { record: record?, count: InFlightCount { active, records: 1 } })
+        Some(UndeliveredRecord {
+            record: record?,
+            count: InFlightCount { active, generation: self.generation, records: 1 },
+        })
     }
 
     /// Stops waiting for reports. The records stay in the block until [`take_recalled`](Self::take_recalled).
@@ -137,7 +144,7 @@ impl InFlightBlock {
         match mem::replace(&mut *state, State::Empty) {
             State::Sent { active, sends } => {
                 let attempt = without_history(&sends.attempt);
-                let count = InFlightCount { active, records: sends.count };
+                let count = InFlightCount { active, generation: self.generation, records: sends.count };
                 *state = State::Recalled(sends);
                 Some((attempt, count))
             }

@@ -16,6 +16,7 @@ mod reply;
 mod report_scope;
 mod retry;
 mod route;
+mod send_ages;
 mod shared;
 mod staging;
 mod topic;

@@ -21,6 +21,7 @@ use super::{
     delivery::InFlightBlock,
     failed::FailedSends,
     record::{Attempt, PendingRecord},
+    send_ages::{Generation, SendAges},
     topic::TopicPipeline,
     undelivered::InFlightCount,
 };
@@ -121,20 +122,22 @@ impl ActiveRoute {
     }
 
     /// Counts records on the client. The gate has counted them already.
-    pub(super) fn begin_in_flight(&self, count: usize, now: Instant) {
+    pub(super) fn begin_in_flight(&self, count: usize, now: Instant) -> Generation {
         if self.binding.in_flight.fetch_add(count, Ordering::AcqRel) == 0 {
             self.binding.activity.mark_busy(&self.counters.waits, now);
         }
+        self.binding.ages.begin(count)
     }
 
     /// Removes `count` records from the in-flight counts.
     ///
     /// The binding's count falls before the gate's. A record that still shows on its binding therefore shows in the gate
     /// too, and the gate's count minus the counts of old bindings is never too small.
-    pub(super) fn end_in_flight(&self, count: usize) {
+    pub(super) fn end_in_flight(&self, generation: Generation, count: usize) {
         if count == 0 {
             return;
         }
+        self.binding.ages.end(generation, count);
         self.binding.in_flight.fetch_sub(count, Ordering::AcqRel);
         if let Some(pipeline) = self.pipeline.upgrade() {
             pipeline.leave_gate(count);
@@ -162,6 +165,7 @@ impl ActiveRoute {
 pub(crate) struct ClientBinding {
     pub(crate) lease: ClientLease,
     in_flight: AtomicUsize,
+    pub(crate) ages: SendAges,
     /// Shared by the topic's bindings on the same cluster.
     pub(super) acked: Arc<AckedOffsets>,
     pub(super) activity: LastActivity,
@@ -178,6 +182,7 @@ impl ClientBinding {
             acked: pipeline.acked.for_new_client(lease.cluster()),
             lease,
             in_flight: AtomicUsize::new(0),
+            ages: SendAges::default(),
             activity: LastActivity::default(),
             has_metadata: AtomicBool::new(false),
             has_topic_id: AtomicBool::new(false),

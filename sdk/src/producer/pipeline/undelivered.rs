@@ -8,6 +8,7 @@ use zms_core::routing::route::TopicRoute;
 use super::{
     record::{PendingRecord, PreviousAttempt, SendContext},
     route::ActiveRoute,
+    send_ages::Generation,
 };
 use crate::{
     engine::{EngineError, FailureKind, Outcome, OversizedBatch},
@@ -17,12 +18,13 @@ use crate::{
 /// Counts records in their topic's gate and on their client until it is dropped.
 pub(super) struct InFlightCount {
     pub(super) active: Arc<ActiveRoute>,
+    pub(super) generation: Generation,
     pub(super) records: usize,
 }
 
 impl Drop for InFlightCount {
     fn drop(&mut self) {
-        self.active.end_in_flight(self.records);
+        self.active.end_in_flight(self.generation, self.records);
     }
 }
 
