@@ -61,8 +61,10 @@ pub(crate) struct MigrationFlags {
     #[arg(long)]
     legacy: bool,
     /// The longest pause of producers in one cutover attempt. After it they resume on the old cluster until the next attempt.
-    #[arg(long, default_value = "10s", value_parser = parse_duration, value_name = "DURATION")]
-    hold_limit: Duration,
+    /// It is lowered to a third of the shortest delivery timeout. By default an attempt waits for the clients for
+    /// 0.6 s or twice their recent round trips, and lasts 10 s at most.
+    #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
+    hold_limit: Option<Duration>,
     /// Copy the retained records to the new cluster before the cutover. Existing groups skip them; new groups read them.
     #[arg(long)]
     pub(crate) copy_history: bool,
@@ -175,7 +177,9 @@ impl MigrationFlags {
     }
 
     fn without_copy(&self, to: &ClusterName) -> MigrationOptions {
-        let options = MigrationOptions::to(to.clone()).mode(self.mode()).hold_limit(self.hold_limit);
+        let options = MigrationOptions::to(to.clone())
+            .mode(self.mode())
+            .hold_limit(self.hold_limit.unwrap_or_default());
         let options = self.risks.accepted().fold(options, MigrationOptions::accept);
         let options = match self.fence {
             Some(FenceArg::Config) => options.fence(FenceKind::Config),

@@ -16,7 +16,7 @@ use crate::{
 };
 
 const RUNNING: &[&str] = &["topic", "from", "to", "mode", "phase", "startedAt", "begunBy", "waitsFor"];
-const PAST: &[&str] = &["endedAt", "from", "to", "outcome", "id", "mode", "begunBy"];
+const PAST: &[&str] = &["endedAt", "from", "to", "outcome", "id", "mode", "begunBy", "delayedBy"];
 const CLIENTS: &[&str] = &["client", "role", "status"];
 
 /// Lists the running migrations.
@@ -86,7 +86,7 @@ pub(crate) async fn history(context: &Context, topic: &TopicName) -> Result<View
         let (mode, begun_by) = record.origin_of(&past.id).unzip();
         let row = json!({
             "endedAt": utc(past.ended_at_ms), "from": from, "to": to, "outcome": outcome, "id": past.id,
-            "mode": mode, "begunBy": begun_by,
+            "mode": mode, "begunBy": begun_by, "delayedBy": record.delayed_by(&past.id),
         });
         (past.ended_at_ms, row)
     };

@@ -50,8 +50,10 @@ pub(crate) struct GrowArgs {
     plan: bool,
     /// The longest time that clients pause while the command waits for all of them. After it they resume until the next
     /// attempt.
-    #[arg(long, default_value = "10s", value_parser = parse_duration, value_name = "DURATION")]
-    hold_limit: Duration,
+    /// It is lowered to a third of the shortest delivery timeout. By default an attempt waits for the clients for
+    /// 0.6 s or twice their recent round trips, and lasts 10 s at most.
+    #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
+    hold_limit: Option<Duration>,
     /// Add the partitions even if Java clients, older SDKs or plain Kafka clients use the topic. They may send or handle
     /// the messages of a key out of order.
     #[arg(long)]
@@ -105,7 +107,8 @@ impl GrowArgs {
             self.accept_unordered_clients.then_some(Risk::UnorderedClients),
             self.accept_uncompacted_keys.then_some(Risk::UncompactedKeys),
         ];
-        let options = GrowOptions::to(self.partitions as usize).hold_limit(self.hold_limit);
+        let options =
+            GrowOptions::to(self.partitions as usize).hold_limit(self.hold_limit.unwrap_or_default());
         risks.into_iter().flatten().fold(options, GrowOptions::accept)
     }
 

@@ -207,8 +207,17 @@ pub(crate) fn remedy(topic: &TopicName, blocker: &Blocker) -> Option<String> {
             "if this lasts a minute, check the log of that instance, or restart it".to_owned()
         }
         Blocker::SlowProducer { .. } => {
-            "check the brokers that it sends to, or start again with a longer --hold-limit".to_owned()
+            "stop that instance, or repair its connection to the brokers; the migration then continues"
+                .to_owned()
         }
+        Blocker::ProducerSilent { .. } => format!(
+            "if this lasts a minute, stop that instance, and the migration continues; to pause everyone for it \
+             instead, zmsctl migrate abort {topic} and start again with --hold-limit 10s"
+        ),
+        Blocker::BackOff { failed: 2.., .. } => format!(
+            "stop the instances that have delayed the cutover, and any unregistered producer; to pause everyone \
+             for longer instead, zmsctl migrate abort {topic} and start again with --hold-limit 10s"
+        ),
         Blocker::UnknownWriter { .. } => {
             format!(
                 "stop that producer, or zmsctl migrate abort {topic} and use --mode strict --accept-stranded-producers, after which its sends fail until it uses the new cluster"

@@ -103,7 +103,7 @@ pub(crate) fn recorded_options(record: &Record) -> Option<MigrationOptions> {
     let is_back = record.mode == Mode::Forced && record.closed.from;
     let options = MigrationOptions::to(record.to.clone()?)
         .mode(if is_back { Mode::Ordered } else { record.mode.clone() })
-        .hold_limit(Duration::from_millis(record.hold_limit_ms()));
+        .hold_limit(Duration::from_millis(record.requested_hold_limit_ms()));
     let accepted = RISKS.into_iter().filter(|risk| record.accepts(*risk));
     let options = accepted.fold(options, MigrationOptions::accept);
     let options = match record.chosen_fence(record.from.as_ref()?) {
