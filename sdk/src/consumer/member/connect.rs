@@ -100,6 +100,7 @@ impl Connecting {
         engine: &Arc<dyn Engine>,
         options: &Options,
         context: &SubscriptionContext,
+        adjust: impl FnOnce(&mut ConsumerSpec),
     ) -> Result<OpenedClient, String> {
         let route = &self.target.route;
         let mode_options = &options.mode;
@@ -134,6 +135,7 @@ impl Connecting {
             warn!(group = %route.group, %dropped, "the registry has a consumer setting that is not used");
         }
         let mut spec = consumer_spec(route, options, &mode)?;
+        adjust(&mut spec);
         if let Some(negotiation) = &self.negotiation {
             set_assignor(&mut spec, negotiation.assignor());
         }

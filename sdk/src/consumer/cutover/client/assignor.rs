@@ -128,7 +128,7 @@ impl ClientDriver {
         let Connected { mut member, assignor: check, inherited_offsets, .. } = connected;
         info!(group = %self.context.group, cluster = %member.target.cluster(),
               assignor = check.assignor().map(Assignor::name),
-              "rejoining with the assignor that other consumers of the group need");
+              "rejoining with the settings that the group needs");
         let mut not_before = Instant::now();
         if check.has_failed() {
             not_before += CHECK_INTERVAL;

@@ -3,6 +3,7 @@
 //! The driver replaces a client that has failed or needs other settings, but never chooses its cluster.
 
 mod assignor;
+mod new_member;
 mod settings;
 
 use std::{
@@ -15,6 +16,7 @@ use zms_core::routing::{cutover::ClientTarget, route::GroupRoute};
 
 use self::{
     assignor::{AssignorCheck, AssignorHints},
+    new_member::Join,
     settings::{PendingSettings, same_settings},
 };
 use super::probe::OffsetsReader;
@@ -65,6 +67,8 @@ pub(crate) struct ClientDriver {
     pending_settings: Option<PendingSettings>,
     assignor_hints: Arc<AssignorHints>,
     is_secondary: bool,
+    /// The brokers have refused a client with the short session of a new member.
+    needs_configured_session: bool,
     /// Set if the group has several topics.
     drain_guard: Option<DrainGuard>,
 }
@@ -81,6 +85,7 @@ pub(super) struct Connected {
     /// Why the client was opened without some of the group's settings.
     refused_settings: Option<String>,
     assignor: AssignorCheck,
+    join: Join,
     /// The start offsets that the client was opened with, for a successor with another assignor.
     inherited_offsets: Option<Vec<i64>>,
 }
@@ -134,6 +139,7 @@ impl ClientDriver {
             pending_settings: None,
             assignor_hints: Arc::new(AssignorHints::new(peers)),
             is_secondary: false,
+            needs_configured_session: false,
         }
     }
 
@@ -274,7 +280,13 @@ impl ClientDriver {
             seek.reject(&self.context.group);
         }
         let now = Instant::now();
+        let join = if self.needs_configured_session || self.options.mode.is_manual_assign() {
+            Join::AsConfigured
+        } else {
+            Join::choose(&connecting.target, self.context.shared.began.elapsed())
+        };
         if now < connecting.not_before
+            || join == Join::Later
             || !self.closing.has_capacity()
             || !self.choose_assignor(&mut connecting)
         {
@@ -291,17 +303,19 @@ impl ClientDriver {
                 return self.fail_open(connecting, format!("cannot start a worker thread: {error}"));
             }
         };
-        let opened = match connecting.open(&self.engine, &self.options, &self.context) {
-            Ok(opened) => opened,
-            Err(reason) => {
-                return self.fail_open(Connecting { pool: Some(Box::new(pool)), ..connecting }, reason);
-            }
-        };
+        let opened =
+            match connecting.open(&self.engine, &self.options, &self.context, |spec| join.apply(spec)) {
+                Ok(opened) => opened,
+                Err(reason) => {
+                    return self.fail_open(Connecting { pool: Some(Box::new(pool)), ..connecting }, reason);
+                }
+            };
         self.context.enter(Phase::Joining);
         ClientState::Connected(Box::new(Connected {
             refused_settings: describe_refused(&usable(&connecting.target.route, &self.options.properties).1),
             member: Member::new(connecting.target, connecting.switched, opened, pool, self.options.limits()),
             since: Instant::now(),
+            join,
             assignor: AssignorCheck::new(connecting.negotiation),
             inherited_offsets: connecting.inherited_offsets,
         }))
@@ -332,7 +346,14 @@ impl ClientDriver {
                 self.reopen_on_new_topic(connected.member)
             }
             Ok(()) => {
-                if self.check_assignor(&mut connected) {
+                let is_refused = connected.join == Join::WithShortSession
+                    && !connected.member.is_rejected()
+                    && connected
+                        .member
+                        .failure()
+                        .is_some_and(|(error, _)| error.kind == FailureKind::Unsuited);
+                self.needs_configured_session |= is_refused;
+                if is_refused || self.check_assignor(&mut connected) {
                     return ClientState::Connecting(self.rejoin(*connected));
                 }
                 if connected.member.assigned.has_assignment() && !connected.member.is_rejected() {
