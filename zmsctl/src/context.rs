@@ -73,6 +73,7 @@ pub(crate) struct Context {
     source: RegistrySource,
     timeout: Duration,
     output: Output,
+    is_cached: bool,
     registry: OnceCell<SharedRegistry>,
 }
 
@@ -86,18 +87,25 @@ enum RegistrySource {
 impl Context {
     pub(crate) fn new(registry: RegistryArgs, output: Output) -> Self {
         let timeout = registry.wait;
-        Self { source: RegistrySource::ZooKeeper(registry), timeout, output, registry: OnceCell::new() }
+        Self {
+            source: RegistrySource::ZooKeeper(registry),
+            timeout,
+            output,
+            is_cached: false,
+            registry: OnceCell::new(),
+        }
     }
 
     #[cfg(test)]
     pub(crate) fn memory(registry: &zms_sdk::testing::MemoryRegistry, output: Output) -> Self {
         let source = RegistrySource::Memory(registry.clone());
-        Self { source, timeout: Duration::from_secs(5), output, registry: OnceCell::new() }
+        Self { source, timeout: Duration::from_secs(5), output, is_cached: false, registry: OnceCell::new() }
     }
 
     /// Returns a context with the same options and a registry session of its own, which the caller must close.
-    pub(crate) fn with_own_session(&self) -> Self {
-        Self { source: self.source.clone(), registry: OnceCell::new(), ..*self }
+    /// It keeps each node that it reads until the node changes.
+    pub(crate) fn for_monitoring(&self) -> Self {
+        Self { source: self.source.clone(), is_cached: true, registry: OnceCell::new(), ..*self }
     }
 
     /// The timeout for one request, from `--wait`.
@@ -120,7 +128,11 @@ impl Context {
 
     /// Returns the connection to the registry, opening it on first use.
     pub(crate) async fn registry(&self) -> Result<SharedRegistry, CommandError> {
-        self.registry.get_or_try_init(|| self.connect()).await.cloned()
+        let connect = || async {
+            let registry = self.connect().await?;
+            Ok(registry.cached().filter(|_| self.is_cached).unwrap_or(registry))
+        };
+        self.registry.get_or_try_init(connect).await.cloned()
     }
 
     pub(crate) async fn admin(&self) -> Result<Admin, CommandError> {

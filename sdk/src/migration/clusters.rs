@@ -55,12 +55,12 @@ const MAX_FAILED_AGE: Duration = Duration::from_secs(30);
 pub(super) struct Clusters {
     pub(super) registry: SharedRegistry,
     pub(super) engines: Engines,
-    known: Mutex<HashMap<ClusterName, Known>>,
+    known: Arc<Mutex<HashMap<ClusterName, Known>>>,
     spec_reads: Mutex<HashMap<ClusterName, Arc<SpecReads>>>,
     /// Held while a client opens, so that concurrent queries share it.
-    opening: tokio::sync::Mutex<()>,
-    secrets: Secrets,
-    security: SecurityGuard,
+    opening: Arc<tokio::sync::Mutex<()>>,
+    secrets: Arc<Secrets>,
+    security: Arc<SecurityGuard>,
     query_permits: Mutex<HashMap<ClusterName, Arc<Semaphore>>>,
     actions: Semaphore,
     /// The clients serve a single dry run, which reads each cluster's entry only once.
@@ -88,16 +88,25 @@ impl Clusters {
     pub(super) fn new(registry: SharedRegistry, engines: Engines) -> Self {
         Self {
             registry,
-            secrets: Secrets::new(engines.secrets.clone()),
+            secrets: Arc::new(Secrets::new(engines.secrets.clone())),
             engines,
-            known: Mutex::default(),
+            known: Arc::default(),
             spec_reads: Mutex::default(),
-            opening: tokio::sync::Mutex::default(),
-            security: SecurityGuard::default(),
+            opening: Arc::default(),
+            security: Arc::default(),
             query_permits: Mutex::default(),
             actions: Semaphore::new(MAX_ACTIONS),
             is_dry_run: false,
         }
+    }
+
+    /// Uses the clients of `other`, which then stay connected for it too.
+    pub(super) fn share_clients(&mut self, other: &Self) {
+        self.engines = other.engines.clone();
+        self.known = Arc::clone(&other.known);
+        self.opening = Arc::clone(&other.opening);
+        self.secrets = Arc::clone(&other.secrets);
+        self.security = Arc::clone(&other.security);
     }
 
     /// Runs the queries concurrently. A failure becomes [`BrokerResponse::Unreadable`].

@@ -40,6 +40,14 @@ impl Shared {
         }
     }
 
+    /// Returns the state for periodic checks, which read the registry through its cache if it has one.
+    pub(super) fn cached(self: &Arc<Self>) -> Arc<Self> {
+        let Some(registry) = self.registry.cached() else { return Arc::clone(self) };
+        let mut cached = Self::new(registry, self.clusters.engines.clone(), self.settings.clone());
+        cached.clusters.share_clients(&self.clusters);
+        Arc::new(Self { begun: self.begun, ..cached })
+    }
+
     pub(super) fn now(&self) -> Now {
         Now { monotonic: self.begun.elapsed(), unix_ms: unix_ms() }
     }

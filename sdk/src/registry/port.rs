@@ -265,6 +265,14 @@ pub trait Registry: Send + Sync + fmt::Debug + 'static {
         Box::pin(async { Err(RegistryError::Invalid { reason: "this registry has no ACLs".to_owned() }) })
     }
 
+    /// Returns a handle of the same session that keeps what it reads until a watch fires, so that a repeated
+    /// read costs no request. A result can lag by the latency of that event, even behind the handle's own writes.
+    /// By default there is none.
+    #[doc(hidden)]
+    fn cached(&self) -> Option<SharedRegistry> {
+        None
+    }
+
     /// Adds a listener for watch events. It is removed when its last strong reference is dropped.
     fn listen(&self, listener: std::sync::Weak<dyn ChangeListener>);
 

@@ -1,4 +1,6 @@
 //! Keeps the facts of each topic's readiness fresh, in the background.
+//!
+//! These reads go through the registry's cache. The votes for a failover, and the migration itself, do not.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -61,7 +63,8 @@ pub(super) struct Checks {
 }
 
 impl Checks {
-    pub(super) fn new(migrator: Migrator) -> Self {
+    pub(super) fn new(mut migrator: Migrator) -> Self {
+        migrator.shared = migrator.shared.cached();
         Self {
             migrator,
             facts: BTreeMap::new(),

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, future::OptionFuture, stream};
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
     migration::failover::{
@@ -61,7 +61,10 @@ impl Monitor {
         leader: Leader,
         only: Option<&[TopicName]>,
     ) -> Result<Assessment, RegistryError> {
-        let registered = self.topics.read().await?;
+        // Reading the groups keeps them cached for a failover. An unreadable one fails the checks instead.
+        let groups = OptionFuture::from(only.is_none().then(|| self.migrator.shared.groups.read()));
+        let (registered, _) = tokio::join!(self.topics.read(), groups);
+        let registered = registered?;
         self.checks.update(&registered.watched);
         let mut round = Round::new(self, &registered, policy, leader);
         let mut topics: Vec<&Topic> = registered.watched.values().collect();

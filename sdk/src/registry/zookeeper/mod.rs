@@ -10,6 +10,7 @@
 //! together, so callers see one.
 
 mod acl;
+mod cache;
 mod capture;
 mod config_keys;
 mod connection;
@@ -44,15 +45,16 @@ pub(crate) use self::config_keys::KEYS;
 pub use self::options::ZooKeeperOptions;
 pub use self::tls::ZooKeeperTls;
 use self::{
+    cache::{Part, Response},
     ephemerals::Ephemerals,
     error::unavailable,
     request_size::RequestLimit,
-    requests::RequestSender,
+    requests::{RequestSender, node},
     supervisor::{SessionShared, Supervisor},
 };
 use super::port::{
     AnonymousRights, BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Right, Session,
-    SessionState,
+    SessionState, SharedRegistry,
 };
 use crate::util::runtime::background;
 
@@ -71,6 +73,7 @@ pub struct ZooKeeper {
     request_limit: RequestLimit,
     shared: Arc<SessionShared>,
     stop: watch::Sender<bool>,
+    is_cached: bool,
 }
 
 impl ZooKeeper {
@@ -108,6 +111,7 @@ impl ZooKeeper {
             request_limit: RequestLimit::default(),
             shared: Arc::clone(&shared),
             stop,
+            is_cached: false,
         };
         background().spawn(Supervisor::new(options, shared).run(stopped));
         Ok(registry)
@@ -137,6 +141,12 @@ impl ZooKeeper {
 
     fn sender(&self) -> Result<Arc<RequestSender>, RegistryError> {
         self.shared.sender.load_full().ok_or_else(|| self.not_connected())
+    }
+
+    async fn read_cached(&self, part: Part, path: &str) -> Result<Option<Arc<Response>>, RegistryError> {
+        // A caller that reads thousands of cached nodes must not keep its thread meanwhile.
+        tokio::task::coop::consume_budget().await;
+        Box::pin(self.with_timeout(self.sender()?.cached(part, path))).await
     }
 
     fn ephemerals(&self) -> Result<Arc<Ephemerals>, RegistryError> {
@@ -174,7 +184,15 @@ impl fmt::Debug for ZooKeeper {
 
 impl Registry for ZooKeeper {
     fn read<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, RegistryError>> {
-        Box::pin(async move { self.with_timeout(self.sender()?.read(path)).await })
+        Box::pin(async move {
+            if self.is_cached {
+                return Ok(self
+                    .read_cached(Part::Data, path)
+                    .await?
+                    .map(|it| node(it.data.clone(), &it.stat)));
+            }
+            self.with_timeout(self.sender()?.read(path)).await
+        })
     }
 
     fn watch<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, RegistryError>> {
@@ -182,7 +200,12 @@ impl Registry for ZooKeeper {
     }
 
     fn children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Vec<String>>, RegistryError>> {
-        Box::pin(async move { self.with_timeout(self.sender()?.children(path)).await })
+        Box::pin(async move {
+            if self.is_cached {
+                return Ok(self.read_cached(Part::Children, path).await?.map(|it| it.children.clone()));
+            }
+            self.with_timeout(self.sender()?.children(path)).await
+        })
     }
 
     fn create<'a>(&'a self, path: &'a str, data: Bytes) -> BoxFuture<'a, Result<(), RegistryError>> {
@@ -202,7 +225,12 @@ impl Registry for ZooKeeper {
     }
 
     fn created<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>> {
-        Box::pin(async move { self.with_timeout(self.sender()?.created(path)).await })
+        Box::pin(async move {
+            if self.is_cached {
+                return Ok(self.read_cached(Part::Data, path).await?.map(|it| ChangeId(it.stat.czxid)));
+            }
+            self.with_timeout(self.sender()?.created(path)).await
+        })
     }
 
     fn created_at_ms<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<u64>, RegistryError>> {
@@ -210,7 +238,15 @@ impl Registry for ZooKeeper {
     }
 
     fn has_had_children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<bool, RegistryError>> {
-        Box::pin(async move { self.with_timeout(self.sender()?.has_had_children(path)).await })
+        Box::pin(async move {
+            if self.is_cached {
+                return Ok(self
+                    .read_cached(Part::Children, path)
+                    .await?
+                    .is_some_and(|it| it.stat.cversion != 0));
+            }
+            self.with_timeout(self.sender()?.has_had_children(path)).await
+        })
     }
 
     fn set<'a>(
@@ -253,6 +289,17 @@ impl Registry for ZooKeeper {
         Box::pin(async move {
             self.with_timeout(acl::grant_anonymous(&self.sender()?.client, path, rights)).await
         })
+    }
+
+    fn cached(&self) -> Option<SharedRegistry> {
+        Some(Arc::new(Self {
+            servers: self.servers.clone(),
+            request_timeout: self.request_timeout,
+            request_limit: RequestLimit::default(),
+            shared: Arc::clone(&self.shared),
+            stop: self.stop.clone(),
+            is_cached: true,
+        }))
     }
 
     fn listen(&self, listener: Weak<dyn ChangeListener>) {

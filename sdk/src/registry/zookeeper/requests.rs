@@ -1,11 +1,14 @@
 //! The registry operations, implemented on one established connection.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use zms_core::metadata::ChangeId;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, Stat};
 
 use super::{
     acl::{self, NodeAcl},
+    cache::{Part, Response},
     detection::VersionDetector,
     error::{translate, translate_creation, translate_optional},
     multi::{self, MultiSender},
@@ -50,8 +53,17 @@ impl RequestSender {
         match self.watches.arm(&self.client, path).await.map_err(|error| translate(path, error))? {
             WatchedNode::Found(data, stat) => Ok(Some(node(data, &stat))),
             WatchedNode::Missing => Ok(None),
-            WatchedNode::Unread => self.read(path).await,
+            WatchedNode::Unread | WatchedNode::Cached(_) => self.read(path).await,
         }
+    }
+
+    pub(super) async fn cached(
+        &self,
+        part: Part,
+        path: &str,
+    ) -> Result<Option<Arc<Response>>, RegistryError> {
+        check_path(path)?;
+        translate_optional(path, self.watches.cached(&self.client, part, path).await)
     }
 
     pub(super) async fn children(&self, path: &str) -> Result<Option<Vec<String>>, RegistryError> {
@@ -208,6 +220,6 @@ impl RequestSender {
     }
 }
 
-fn node(data: Vec<u8>, stat: &Stat) -> Node {
-    Node { data: Bytes::from(data), version: stat.version, changed: ChangeId(stat.mzxid) }
+pub(super) fn node(data: impl Into<Bytes>, stat: &Stat) -> Node {
+    Node { data: data.into(), version: stat.version, changed: ChangeId(stat.mzxid) }
 }

@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use zookeeper_client::{Client, Error, EventType, OneshotWatcher, Stat};
 
-use crate::registry::listeners::Listeners;
+use super::cache::{Cache, Part, Response};
+use crate::registry::{listeners::Listeners, path::parent};
 
 /// The limit on requests in flight, and on queued ones. Further callers wait.
 const MAX_REQUESTS: usize = 256;
@@ -19,6 +20,7 @@ const MAX_REQUESTS: usize = 256;
 /// The handle through which callers set watches. All watches end with the connection.
 pub(super) struct Watches {
     armed: Armed,
+    cache: Arc<Cache>,
     requests: mpsc::Sender<WatchRequest>,
 }
 
@@ -28,12 +30,15 @@ pub(super) enum WatchedNode {
     Missing,
     /// The watch is armed, but the caller still has to read the node.
     Unread,
+    Cached(Arc<Response>),
 }
 
 struct WatchRequest {
     /// The task has no client of its own, which would keep the session open.
     client: Client,
     path: String,
+    /// Set if the watch serves the cache instead of the listeners.
+    part: Option<Part>,
     reply: oneshot::Sender<Result<WatchedNode, Error>>,
 }
 
@@ -42,8 +47,9 @@ impl Watches {
     pub(super) fn new(listeners: Arc<Listeners>) -> (Self, impl Future<Output = ()> + Send + 'static) {
         let (requests, queue) = mpsc::channel(MAX_REQUESTS);
         let armed = Armed::default();
-        let watch_task = watch_task(queue, armed.clone(), listeners);
-        (Self { armed, requests }, watch_task)
+        let cache = Arc::<Cache>::default();
+        let watch_task = watch_task(queue, armed.clone(), Arc::clone(&cache), listeners);
+        (Self { armed, cache, requests }, watch_task)
     }
 
     /// Sets a watch unless one on `path` is still pending. That includes a watch whose event is in transit: the event
@@ -52,15 +58,49 @@ impl Watches {
         if self.armed.lock().contains(path) {
             return Ok(WatchedNode::Unread);
         }
+        self.request(client, path, None).await
+    }
+
+    /// Reads a part of a node through the cache. Fails with [`Error::NoNode`] if the node does not exist.
+    pub(super) async fn cached(
+        &self,
+        client: &Client,
+        part: Part,
+        path: &str,
+    ) -> Result<Arc<Response>, Error> {
+        if let Some(response) = self.cache.get(client, part, path).await {
+            return Ok(response);
+        }
+        if self.cache.lacks(client, path).await {
+            return Err(Error::NoNode);
+        }
+        if let WatchedNode::Cached(response) = self.request(client, path, Some(part)).await? {
+            return Ok(response);
+        }
+        if let Some(parent) = parent(path) {
+            // Without the parent's children, the next call asks again.
+            let _ = Box::pin(self.cached(client, Part::Children, parent)).await;
+        }
+        Err(Error::NoNode)
+    }
+
+    async fn request(&self, client: &Client, path: &str, part: Option<Part>) -> Result<WatchedNode, Error> {
         let (reply, response) = oneshot::channel();
-        let request = WatchRequest { client: client.clone(), path: path.to_owned(), reply };
+        let request = WatchRequest { client: client.clone(), path: path.to_owned(), part, reply };
         self.requests.send(request).await.map_err(|_| Error::ConnectionLoss)?;
-        response.await.unwrap_or(Err(Error::ConnectionLoss))
+        match response.await.unwrap_or(Err(Error::ConnectionLoss)) {
+            Err(Error::NoNode) => Ok(WatchedNode::Missing),
+            response => response,
+        }
     }
 }
 
 impl WatchRequest {
     async fn send(&self) -> Result<(WatchedNode, OneshotWatcher), Error> {
+        if let Some(part) = self.part {
+            let (response, watcher) = part.watch(&self.client, &self.path).await?;
+            return Ok((WatchedNode::Cached(Arc::new(response)), watcher));
+        }
         match self.client.get_and_watch_data(&self.path).await {
             Ok((data, stat, watcher)) => Ok((WatchedNode::Found(data, stat), watcher)),
             Err(Error::NoNode) => {
@@ -77,7 +117,12 @@ impl WatchRequest {
 type Armed = Arc<Mutex<HashSet<String>>>;
 
 /// Arms watches and passes their events to the listeners. It disarms a path first, so that a listener can arm it again at once.
-async fn watch_task(mut queue: mpsc::Receiver<WatchRequest>, armed: Armed, listeners: Arc<Listeners>) {
+async fn watch_task(
+    mut queue: mpsc::Receiver<WatchRequest>,
+    armed: Armed,
+    cache: Arc<Cache>,
+    listeners: Arc<Listeners>,
+) {
     let mut watchers = FuturesUnordered::new();
     let mut in_flight = FuturesUnordered::new();
     let mut is_open = true;
@@ -88,18 +133,26 @@ async fn watch_task(mut queue: mpsc::Receiver<WatchRequest>, armed: Armed, liste
                 Some(request) => in_flight.push(async move { (request.send().await, request) }),
                 None => is_open = false,
             },
-            Some((response, WatchRequest { path, reply, .. })) = in_flight.next() => {
+            Some((response, WatchRequest { path, part, reply, .. })) = in_flight.next() => {
                 let node = response.map(|(node, watcher)| {
-                    armed.lock().insert(path.clone());
-                    watchers.push(async move { (path, watcher.changed().await) });
+                    if let (Some(part), WatchedNode::Cached(response)) = (part, &node) {
+                        cache.insert(part, &path, Arc::clone(response));
+                    } else {
+                        armed.lock().insert(path.clone());
+                    }
+                    watchers.push(async move { (path, part, watcher.changed().await) });
                     node
                 });
                 // The caller may have been cancelled.
                 let _ = reply.send(node);
             }
-            Some((path, event)) = watchers.next() => {
+            Some((path, part, event)) = watchers.next() => {
                 if event.event_type == EventType::Session {
                     return;
+                }
+                if let Some(part) = part {
+                    cache.remove(part, &path);
+                    continue;
                 }
                 // Concurrent callers leave several watchers on one path, which fire together.
                 let was_armed = armed.lock().remove(&path);

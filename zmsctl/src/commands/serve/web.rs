@@ -90,7 +90,7 @@ impl WebServer {
 
         let store = Arc::new(Store::new(context.registry_name()));
         let collectors =
-            Collectors::new(context.with_own_session(), store, controller, every, window.window, note);
+            Collectors::new(context.for_monitoring(), store, controller, every, window.window, note);
         let server = Self::spawn(listener, collectors.with_payloads(show_payloads), password)
             .map_err(|error| CommandError::Other(format!("cannot start the web server: {error}")))?;
 

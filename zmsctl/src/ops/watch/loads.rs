@@ -21,7 +21,7 @@ pub(crate) struct Loads {
 
 impl Loads {
     pub(crate) fn new(context: &Context) -> Self {
-        Self { context: context.with_own_session(), last: Mutex::default() }
+        Self { context: context.for_monitoring(), last: Mutex::default() }
     }
 
     /// Returns a cluster's load in percent.
