@@ -15,8 +15,8 @@ use rustls::{
 use zookeeper_client::{Client, Connector, Error, TlsOptions};
 
 use super::{
-    connection::ConnectError, credentials::invalid, error::unavailable, options::ZooKeeperOptions,
-    tls::ZooKeeperTls,
+    addresses::with_each_address, connection::ConnectError, credentials::invalid, error::unavailable,
+    options::ZooKeeperOptions, tls::ZooKeeperTls,
 };
 use crate::registry::port::RegistryError;
 
@@ -31,10 +31,21 @@ pub(super) async fn connect(
 ) -> Result<Client, ConnectError> {
     let servers = &options.connect;
     let connector = connector.with_tls(library_options(tls, servers).map_err(ConnectError::Failed)?);
-    let error = match connector.secure_connect(servers).await {
+    let error = match connector.clone().secure_connect(servers).await {
         Ok(client) => return Ok(client),
         Err(error) => error,
     };
+    // The library verifies a certificate for the host that it is given, so this needs the addresses in it.
+    let addresses = with_each_address(servers).await;
+    if matches!(error, Error::NoHosts | Error::Timeout)
+        && addresses != *servers
+        && library_options(tls, &addresses).is_ok()
+    {
+        match connector.secure_connect(&addresses).await {
+            Err(Error::NoHosts | Error::Timeout) => {}
+            result => return result.map_err(|error| ConnectError::new(options, error)),
+        }
+    }
     // The library also returns these errors if a server is listening but the handshake fails.
     if matches!(error, Error::NoHosts | Error::Timeout)
         && let Some(reason) = diagnose(tls.clone(), servers.clone()).await

@@ -10,6 +10,7 @@
 //! together, so callers see one.
 
 mod acl;
+mod addresses;
 mod cache;
 mod capture;
 mod config_keys;

@@ -6,6 +6,7 @@ use zookeeper_client::{Client, SessionInfo};
 
 use super::{
     acl::NodeAcl,
+    addresses::with_each_address,
     connection::ConnectError,
     credentials::{Credentials, Login, invalid},
     tls::ZooKeeperTls,
@@ -166,7 +167,10 @@ impl ZooKeeperOptions {
         if let Some(tls) = &credentials.tls {
             return super::handshake::connect(self, tls, connector).await;
         }
-        connector.connect(&self.connect).await.map_err(|error| ConnectError::new(self, error))
+        connector
+            .connect(&with_each_address(&self.connect).await)
+            .await
+            .map_err(|error| ConnectError::new(self, error))
     }
 }
 
