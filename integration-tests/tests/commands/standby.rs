@@ -7,7 +7,9 @@ use zms_integration_tests::{
     wait::await_that,
 };
 
-const REPORTING: &str =
+const REPORTING: &str = r#"{"proto":4,"role":"producer","probe":{"cluster":"a","reachable":true},"sends":"idle",
+    "standby":{"cluster":"b","result":"usable"}}"#;
+const RELEASED: &str =
     r#"{"proto":3,"role":"producer","probe":{"cluster":"a","reachable":true},"sends":"idle"}"#;
 
 /// Returns the reason why `topic show` does not call the topic protected.
@@ -91,6 +93,15 @@ fn a_topic_is_protected_only_while_everything_that_a_failover_needs_is_there() {
     await_obstacle("no controller runs");
     let _controller = deployment.background("serve --listen 127.0.0.1:0");
     await_that("the topic is protected", || obstacle(&deployment).is_none());
+
+    let too_old = "the client library of producer old is too old to try the standby";
+    deployment.register("/zms/topic/$T/old", RELEASED);
+    await_obstacle(too_old);
+    deployment.register("/zms/topic/$T/second", REPORTING);
+    let shown = deployment.run("topic show $T -o json --wait 60s").expect(0).json();
+    assert_eq!([&shown["failover"], &shown["failoverReason"]], ["protected", too_old]);
+    assert_contains(&deployment.run("doctor --topic $T -o json --wait 60s").stdout, too_old);
+    deployment.unregister("/zms/topic/$T/old");
 
     deployment.done("group add $T --topic $T");
     let created = deployment.run("topic create dlq.$T --cluster a --partitions 1 --register --wait 60s");

@@ -11,7 +11,7 @@ use std::{
 use tokio::{sync::Semaphore, task::JoinSet};
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
-    migration::failover::{Reporting, StandbyCheck},
+    migration::failover::{Reporting, StandbyAccess, StandbyCheck, Votes},
 };
 
 use super::topics::Topic;
@@ -34,6 +34,10 @@ pub(super) struct Clients {
     /// The cluster that the producers were counted for.
     cluster: ClusterName,
     producers: Reporting,
+    /// Whether they reach that cluster.
+    pub(super) votes: Votes,
+    standby: Option<ClusterName>,
+    pub(super) access: StandbyAccess,
     pub(super) dead_letter_topics: BTreeSet<TopicName>,
 }
 
@@ -114,15 +118,21 @@ impl Checks {
         let permits = Arc::clone(&self.read_permits);
         let name = topic.name.clone();
         let cluster = topic.cluster().clone();
+        let standby = topic.standby().cloned();
         self.tasks.spawn(async move {
             let _permit = permits.acquire().await;
             let read_at = migrator.shared.now().monotonic;
-            let read =
-                tokio::try_join!(migrator.producer_reports(&name), migrator.read_dead_letter_topics(&name));
-            let clients = read.ok().map(|(reports, dead_letter_topics)| Clients {
+            let read = tokio::try_join!(
+                migrator.client_reports(&name, standby.as_ref()),
+                migrator.read_dead_letter_topics(&name)
+            );
+            let clients = read.ok().map(|((reports, access), dead_letter_topics)| Clients {
                 read_at,
                 producers: Reporting::count(&cluster, &reports),
+                votes: Votes::on_outage(&cluster, true, &reports),
                 cluster,
+                standby,
+                access,
                 dead_letter_topics,
             });
             (name, Finished::Read(clients))
@@ -156,9 +166,12 @@ impl Checks {
         self.facts.get(topic)?.clients.as_ref()
     }
 
-    fn clients(&self, topic: &Topic) -> Option<&Clients> {
-        let is_valid =
-            |it: &&Clients| it.cluster == *topic.cluster() && self.age(it.read_at) <= self.scaled(VALIDITY);
+    pub(super) fn clients(&self, topic: &Topic) -> Option<&Clients> {
+        let is_valid = |it: &&Clients| {
+            it.cluster == *topic.cluster()
+                && it.standby.as_ref() == topic.standby()
+                && self.age(it.read_at) <= self.scaled(VALIDITY)
+        };
         self.last_clients(&topic.name).filter(is_valid)
     }
 

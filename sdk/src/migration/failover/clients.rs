@@ -1,4 +1,4 @@
-//! Reads what a topic's producers report for a failover, and which topics its groups send failures to.
+//! Reads what a topic's clients report for a failover, and which topics its groups send failures to.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,10 +8,10 @@ use std::{
 use futures_util::{StreamExt, TryStreamExt, stream};
 use zms_core::{
     metadata::{
-        name::{GroupName, TopicName},
+        name::{ClusterName, GroupName, TopicName},
         path,
     },
-    migration::failover::ClientReport,
+    migration::failover::{ClientReport, StandbyAccess},
 };
 
 use crate::{
@@ -58,11 +58,7 @@ impl Migrator {
 
     /// The cache finds the topic's groups, so the number of requests does not depend on the other groups.
     async fn read_failure_topics(&self, topic: &TopicName) -> Result<FailureTopics, RegistryError> {
-        let bindings = self.shared.groups.read().await?;
-        let groups = bindings.values().filter_map(|binding| match binding {
-            Binding::To(group, topics, _) if topics.contains(topic) => Some(group.clone()),
-            _ => None,
-        });
+        let groups = self.groups_of(topic).await?.into_iter();
         let reads: Vec<_> = groups.map(|group| self.links_of(group)).collect();
         let groups: Vec<_> = stream::iter(reads).buffered(CONCURRENT_GROUPS).try_collect().await?;
         let mut found = FailureTopics::default();
@@ -81,6 +77,15 @@ impl Migrator {
         Ok(found)
     }
 
+    async fn groups_of(&self, topic: &TopicName) -> Result<Vec<GroupName>, RegistryError> {
+        let bindings = self.shared.groups.read().await?;
+        let groups = bindings.values().filter_map(|binding| match binding {
+            Binding::To(group, topics, _) if topics.contains(topic) => Some(group.clone()),
+            _ => None,
+        });
+        Ok(groups.collect())
+    }
+
     /// Reads the entry again, because the cache lacks the keys that ZMS's console has erased.
     async fn links_of(&self, group: GroupName) -> Result<(GroupName, GroupLinks), RegistryError> {
         let admin = Admin::new(Arc::clone(&self.shared.registry));
@@ -93,12 +98,35 @@ impl Migrator {
         }
     }
 
-    /// Returns a report for each registered producer.
+    /// Returns a report for each registered producer, and what they say about `standby`.
     pub(super) async fn producer_reports(
         &self,
         topic: &TopicName,
-    ) -> Result<Vec<ClientReport>, RegistryError> {
+        standby: Option<&ClusterName>,
+    ) -> Result<(Vec<ClientReport>, StandbyAccess), RegistryError> {
         let registrations = self.reader().registrations(&path::topic(topic), topic).await?;
-        Ok(registrations.values().map(|data| ClientReport::parse(data)).collect())
+        let mut access = StandbyAccess::default();
+        if let Some(standby) = standby {
+            for (name, data) in &registrations {
+                access.add(standby, None, name, data);
+            }
+        }
+        Ok((registrations.values().map(|data| ClientReport::parse(data)).collect(), access))
+    }
+
+    /// Like [`producer_reports`](Self::producer_reports), with the members' trials of the standby too.
+    pub(super) async fn client_reports(
+        &self,
+        topic: &TopicName,
+        standby: Option<&ClusterName>,
+    ) -> Result<(Vec<ClientReport>, StandbyAccess), RegistryError> {
+        let (reports, mut access) = self.producer_reports(topic, standby).await?;
+        let Some(standby) = standby else { return Ok((reports, access)) };
+        for group in self.groups_of(topic).await? {
+            for (name, data) in self.reader().registrations(&path::group(&group), topic).await? {
+                access.add(standby, Some(&group), &name, &data);
+            }
+        }
+        Ok((reports, access))
     }
 }

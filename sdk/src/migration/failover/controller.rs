@@ -264,7 +264,8 @@ impl Rounds {
             let text = match decision {
                 Decision::Wait(Obstacle::SourceFailing(_) | Obstacle::WritesInterrupted(_)) => return None,
                 Decision::Wait(obstacle)
-                    if is_down(topic) || matches!(obstacle, Obstacle::SendsNotFailing(_)) =>
+                    if is_down(topic)
+                        || matches!(obstacle, Obstacle::SendsNotFailing(_) | Obstacle::NotReady(_)) =>
                 {
                     format!("does not fail over: {obstacle}")
                 }
@@ -284,7 +285,7 @@ impl Rounds {
     }
 
     fn topic_status(&self, topic: &Topic, decision: &Decision) -> Option<TopicStatus> {
-        let mut status = TopicStatus::new(topic, decision)?;
+        let mut status = self.monitor.status(topic, decision)?;
         if self.status.dry_run
             && matches!(decision, Decision::FailOver(_) | Decision::Force | Decision::FailBack(_))
         {

@@ -11,8 +11,8 @@ use futures_util::{StreamExt, TryStreamExt, future::OptionFuture, stream};
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
     migration::failover::{
-        ClusterState, Decision, FailoverPolicy, Leader, Obstacle, Readiness, Reporting, Sends,
-        TopicSituation, Votes, assess,
+        ClientReport, ClusterState, Decision, FailoverPolicy, Leader, Obstacle, Readiness, Reporting, Sends,
+        StandbyAccess, TopicSituation, Votes, assess,
     },
 };
 
@@ -20,6 +20,7 @@ use super::{
     checks::Checks,
     probe::Probes,
     standby::describe_failure_topic,
+    status::TopicStatus,
     topics::{Registered, Topic, Topics},
 };
 use crate::{engine::survey::WatchedTopics, migration::Migrator, registry::port::RegistryError};
@@ -89,6 +90,25 @@ impl Monitor {
         }
         Ok(Assessment { decisions, unreadable: registered.unreadable, is_complete })
     }
+
+    /// Returns the status for a decision, with what the topic's clients have reported.
+    pub(super) fn status(&self, topic: &Topic, decision: &Decision) -> Option<TopicStatus> {
+        let mut status = TopicStatus::new(topic, decision)?;
+        let Some(clients) = self.checks.clients(topic) else { return Some(status) };
+        if *decision == Decision::Protected {
+            status.reason = clients.access.describe();
+        } else if clients.votes.unreachable > clients.votes.reachable
+            && matches!(decision, Decision::Resume | Decision::Unprotected(_))
+            && let Some(source) = topic.failed_over_from()
+        {
+            let TopicStatus { name, cluster, .. } = &status;
+            status.reason = Some(format!(
+                "most producers cannot send to cluster {cluster}; to go back once the failover has ended on \
+                 {source}: zmsctl topic migrate {name} --to {source} --mode forced"
+            ));
+        }
+        Some(status)
+    }
 }
 
 /// Returns whether both clusters are up, and only the topic's readiness keeps it from being protected.
@@ -98,6 +118,12 @@ fn is_unready(decision: &Decision) -> bool {
         decision,
         Decision::Unprotected(Unchecked | NotReady(_) | FewReports(_) | NoLeader | OutdatedLeader)
     )
+}
+
+/// What the producers say about an outage and about the standby, read from the server in this round.
+struct Ballot {
+    votes: Votes,
+    access: StandbyAccess,
 }
 
 /// The facts of one round.
@@ -110,7 +136,7 @@ struct Round<'a> {
     parents: BTreeMap<&'a TopicName, Vec<&'a Topic>>,
     /// The clients of every watched topic have been read.
     has_all_clients: bool,
-    votes: BTreeMap<TopicName, Votes>,
+    votes: BTreeMap<TopicName, Ballot>,
 }
 
 impl<'a> Round<'a> {
@@ -169,24 +195,34 @@ impl<'a> Round<'a> {
         watched
     }
 
-    async fn count_votes(&self, topics: &[&Topic]) -> Result<BTreeMap<TopicName, Votes>, RegistryError> {
+    async fn count_votes(&self, topics: &[&Topic]) -> Result<BTreeMap<TopicName, Ballot>, RegistryError> {
         let undecided = topics.iter().filter(|topic| self.decide_with(topic, None) == Decision::CountVotes);
         let counts: Vec<_> = undecided.map(|topic| self.votes_of(topic)).collect();
         stream::iter(counts).buffer_unordered(CONCURRENT_COUNTS).try_collect().await
     }
 
-    async fn votes_of(&self, topic: &Topic) -> Result<(TopicName, Votes), RegistryError> {
+    async fn votes_of(&self, topic: &Topic) -> Result<(TopicName, Ballot), RegistryError> {
+        let read = |of| self.monitor.migrator.producer_reports(of, topic.standby());
+        let (mut reports, mut access) = read(&topic.name).await?;
         // The producers of a topic that has failed over no longer report on the cluster that it has left.
         if self.parents(topic).iter().any(|parent| parent.is_failing_over_from(topic.cluster())) {
-            return Ok((topic.name.clone(), Votes { reachable: 0, unreachable: 1 }));
+            return Ok((
+                topic.name.clone(),
+                Ballot { votes: Votes { reachable: 0, unreachable: 1 }, access },
+            ));
         }
-        let mut reports = Vec::new();
-        for witness in self.witnesses(topic) {
-            let counts_idle = !self.has_witnesses(witness);
-            let own = self.monitor.migrator.producer_reports(&witness.name).await?;
-            reports.extend(own.into_iter().filter(|report| counts_idle || report.sends != Some(Sends::Idle)));
+        let counts = |of, report: &ClientReport| !self.has_witnesses(of) || report.sends != Some(Sends::Idle);
+        reports.retain(|report| counts(topic, report));
+        for parent in self.parents_beside(topic) {
+            let (theirs, their_access) = read(&parent.name).await?;
+            reports.extend(theirs.into_iter().filter(|report| counts(parent, report)));
+            // The topic stays with a parent that cannot leave.
+            if their_access.fails_most_producers() {
+                access = their_access;
+            }
         }
-        Ok((topic.name.clone(), Votes::on_outage(topic.cluster(), self.responds(topic), &reports)))
+        let votes = Votes::on_outage(topic.cluster(), self.responds(topic), &reports);
+        Ok((topic.name.clone(), Ballot { votes, access }))
     }
 
     fn responds(&self, topic: &Topic) -> bool {
@@ -212,6 +248,10 @@ impl<'a> Round<'a> {
                 probes.read(cluster, |it| it.health_for(&topic.name, now.monotonic, self.policy.down_after));
             (cluster.clone(), health.unwrap_or_default())
         };
+        let ballot = self.votes.get(&topic.name);
+        let access = ballot.map(|it| &it.access).or_else(|| Some(&checks.clients(topic)?.access));
+        // The producers of a dead-letter topic are members, which need not prove the standby.
+        let access = access.filter(|access| access.fails_any() || !self.has_witnesses(topic));
         let situation = TopicSituation {
             now,
             policy: self.policy,
@@ -219,7 +259,7 @@ impl<'a> Round<'a> {
             clusters: &topic.clusters().map(health).collect(),
             record: topic.record(),
             entry: &topic.entry.value,
-            votes: self.votes.get(&topic.name).copied(),
+            votes: ballot.map(|ballot| ballot.votes),
         };
         let add = |sum: Reporting, witness: &Topic| {
             let Reporting { reporting, registered } = checks.producers(witness)?;
@@ -231,6 +271,7 @@ impl<'a> Round<'a> {
             standby: checks.standby(topic).cloned(),
             dead_letters,
             producers: witnesses.try_fold(Reporting::default(), add),
+            access: access.cloned().unwrap_or_default(),
             leader: self.leader,
         };
         assess(&situation, &readiness)
@@ -276,6 +317,10 @@ impl<'a> Round<'a> {
     fn is_final(&self, topic: &Topic, decision: &Decision) -> bool {
         let Monitor { probes, checks, .. } = self.monitor;
         let lacks_reports = matches!(decision, Decision::Unprotected(Obstacle::FewReports(_)));
+        let awaits_trials = matches!(decision, Decision::Unprotected(Obstacle::NotReady(reason))
+        if checks.clients(topic).map(|it| &it.access).is_some_and(|access| {
+            access.is_pending() && !access.fails_any() && access.describe().as_ref() == Some(reason)
+        }));
         // Any topic may turn out to send its dead letters to this one.
         let are_clients_read =
             if lacks_reports { self.has_all_clients } else { checks.last_clients(&topic.name).is_some() };
@@ -284,5 +329,6 @@ impl<'a> Round<'a> {
                 .clusters()
                 .all(|cluster| probes.read(cluster, |it| it.has_probed(&topic.name)) != Some(false))
             && are_clients_read
+            && !awaits_trials
     }
 }

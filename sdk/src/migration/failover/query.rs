@@ -37,7 +37,7 @@ impl Migrator {
                 let wanted = assessment.decisions.iter().filter(|(topic, _)| topics.contains(&topic.name));
                 let status = |(topic, decision): &(Topic, Decision)| {
                     let is_unattended = candidates.leader() == Leader::None && awaits_failover(decision);
-                    TopicStatus::new(topic, if is_unattended { &UNATTENDED } else { decision })
+                    monitor.status(topic, if is_unattended { &UNATTENDED } else { decision })
                 };
                 return Ok(wanted.filter_map(status).collect());
             }

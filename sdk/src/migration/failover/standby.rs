@@ -210,7 +210,7 @@ impl Migrator {
 
     /// Finds a topic whose registered producers cannot confirm an outage.
     async fn silent_producers(&self, topic: &TopicName) -> Result<Option<Check>, MigrationError> {
-        let reports = self.producer_reports(topic).await?;
+        let (reports, _) = self.producer_reports(topic, None).await?;
         let detail = "none of the registered producers reports on its cluster, so no outage can be confirmed";
         let remedy =
             "run a producer with this version of the SDK; Java clients and version 0.1.0 do not report";

@@ -60,6 +60,13 @@ impl Topic {
             .is_some_and(|record| record.mode == Mode::Forced && record.from.as_ref() == Some(cluster))
     }
 
+    /// Returns the cluster that the topic has left, if its last migration was forced.
+    pub(super) fn failed_over_from(&self) -> Option<&ClusterName> {
+        let record =
+            self.record().filter(|it| it.mode == Mode::Forced && it.to.as_ref() == Some(self.cluster()))?;
+        record.from.as_ref()
+    }
+
     fn running(&self) -> Option<&Record> {
         self.record().filter(|record| record.is_running())
     }

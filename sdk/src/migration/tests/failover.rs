@@ -3,7 +3,7 @@
 use tokio::time::{Instant, sleep, timeout};
 use zms_core::migration::{
     Record,
-    failover::{ClientReport, ProducerReport, Sends},
+    failover::{ClientReport, ProducerReport, Sends, TrialResult},
 };
 
 use super::*;
@@ -67,7 +67,8 @@ impl Deployment {
     async fn report(&self, about: &str, reachable: &[bool]) {
         for (index, &is_reachable) in reachable.iter().enumerate() {
             let probe = Some(ProducerReport { cluster: cluster(about), is_reachable });
-            let report = ClientReport { probe, sends: Some(Sends::Idle), ..ClientReport::default() };
+            let standby = Some((cluster(if about == "a" { "b" } else { "a" }), TrialResult::Usable));
+            let report = ClientReport { probe, standby, sends: Some(Sends::Idle), ..ClientReport::default() };
             let data = report.added_to(br#"{"proto":1,"role":"producer"}"#).unwrap();
             self.registry.register(&format!("/zms/topic/orders/p{index}"), data.into()).await.unwrap();
         }

@@ -7,7 +7,7 @@ use zms_core::{
 use zms_sdk::{
     ClusterName, TopicName,
     admin::AdminError,
-    migration::{Check, CheckStatus},
+    migration::{Check, CheckStatus, FailoverState},
 };
 
 use super::{finding::Finding, snapshot::RegistrySnapshot};
@@ -82,6 +82,15 @@ pub(super) async fn check(
     // The lack of a controller is reported once for all topics.
     let no_leader = Some(Obstacle::NoLeader.to_string());
     for status in failover::statuses(context, &unblocked).await?.iter().filter(|it| it.reason != no_leader) {
+        if let (FailoverState::Protected, Some(reason)) = (status.state, &status.reason) {
+            findings.push(
+                Finding::note(format!("topic {}", status.name), reason)
+                    .means("the topic fails over, but it is unknown whether these clients can follow")
+                    .action(
+                        "upgrade old clients, or check their network path and credentials for the standby",
+                    ),
+            );
+        }
         findings.extend(failover::lack_of_protection(status).map(|lack| {
             Finding::warning(format!("topic {}", status.name), lack)
                 .means("the topic may not fail over when its cluster goes down")

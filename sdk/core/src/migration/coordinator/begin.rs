@@ -189,7 +189,12 @@ impl StartContext<'_> {
     fn cooldown_left(&self) -> Option<Duration> {
         let last = self.state.migration()?.past.last()?;
         let ago = Duration::from_millis(self.now.unix_ms.saturating_sub(last.ended_at_ms));
-        let left = self.settings.rest.saturating_sub(ago.max(self.waited));
+        // Sends fail while a failover that nobody could follow is undone. That waits only until every request
+        // of the last coordinator has expired, as a rollback does.
+        let undoes_failover = self.is_forced() && self.state.migration()?.mode == Mode::Forced;
+        let rest =
+            if undoes_failover { self.settings.rest.min(BrokerAction::LIMIT) } else { self.settings.rest };
+        let left = rest.saturating_sub(ago.max(self.waited));
         (!left.is_zero()).then_some(left)
     }
 

@@ -145,6 +145,8 @@ pub(crate) enum Safeguard {
     LostWrites,
     /// A topic is protected only while its readiness is known.
     Readiness,
+    /// A topic does not fail over to a standby that most of its producers cannot use.
+    StandbyTrials,
 }
 
 /// Returns `true` if a test has disabled the rule, which never happens in this build.

@@ -150,7 +150,7 @@ pub struct CoordinatorConfig {
     /// a fence that rejects every record. Defaults to 30 s.
     pub linger: Duration,
     /// The cooldown between two migrations of a topic. It must outlast any broker request of the previous
-    /// coordinator. Defaults to 60 s.
+    /// coordinator. Defaults to 60 s. Between two forced migrations it is at most [`BrokerAction::LIMIT`].
     pub rest: Duration,
     /// The delay after the first failed cutover attempt. It doubles with each failure, up to 32 times this
     /// value. Defaults to 5 s.

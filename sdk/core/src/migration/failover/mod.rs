@@ -4,6 +4,7 @@
 //! and publish a [`ProducerReport`] in their registrations. [`decide`] combines both with the topic's entry and migration
 //! record, and returns the migration that should be running. It remembers nothing, so any controller can take over.
 
+mod access;
 mod decision;
 mod health;
 mod readiness;
@@ -19,7 +20,8 @@ pub use self::{
 // For the SDK's controller and clients.
 #[doc(hidden)]
 pub use self::{
+    access::StandbyAccess,
     readiness::{Leader, Readiness, Reporting, StandbyCheck, assess},
-    report::{ClientReport, Sends},
+    report::{ClientReport, Sends, TrialResult},
     writes::{Brokers, Placement, WriteHealth, Writes},
 };

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::{ClientReport, ClusterHealth, Decision, Obstacle, TopicSituation, decide, standby_of};
+use super::{
+    ClientReport, ClusterHealth, Decision, Obstacle, StandbyAccess, TopicSituation, decide, standby_of,
+};
 use crate::{
     metadata::name::ClusterName,
     migration::{Safeguard, without},
@@ -65,6 +67,8 @@ pub struct Readiness {
     pub dead_letters: Option<String>,
     /// The producers, or `None` if they have not been read recently.
     pub producers: Option<Reporting>,
+    /// The clients' trials of the standby, which are read together with the producers or the votes.
+    pub access: StandbyAccess,
     /// The controller that would act.
     pub leader: Leader,
 }
@@ -72,7 +76,11 @@ pub struct Readiness {
 /// Returns what a controller should do about a topic now. Unlike [`decide`], it returns
 /// [`Decision::Protected`] only if everything that a failover needs is known to be there.
 pub fn assess(situation: &TopicSituation<'_>, readiness: &Readiness) -> Decision {
+    let strands_producers = readiness.access.fails_most_producers() && !without(Safeguard::StandbyTrials);
     match decide(situation) {
+        Decision::FailOver(_) | Decision::Force if strands_producers => Decision::Wait(readiness.unproven()),
+        // A failback can wait, and any such client would keep it in `prepare`.
+        Decision::FailBack(_) if readiness.access.fails_any() => Decision::Unprotected(readiness.unproven()),
         Decision::Protected if !without(Safeguard::Readiness) => {
             readiness.obstacle(situation).map_or(Decision::Protected, Decision::Unprotected)
         }
@@ -87,6 +95,10 @@ pub fn assess(situation: &TopicSituation<'_>, readiness: &Readiness) -> Decision
 }
 
 impl Readiness {
+    fn unproven(&self) -> Obstacle {
+        Obstacle::NotReady(self.access.describe().unwrap_or_default())
+    }
+
     /// The reasons that need an operator come first.
     fn obstacle(&self, situation: &TopicSituation<'_>) -> Option<Obstacle> {
         let standby = standby_of(situation.entry, situation.record)?;
@@ -97,10 +109,11 @@ impl Readiness {
             return Some(Obstacle::NotReady(problem.clone()));
         }
         match self.leader {
+            _ if self.access.fails_any() => Some(self.unproven()),
             _ if producers.reporting * 2 <= producers.registered => Some(Obstacle::FewReports(producers)),
             Leader::None => Some(Obstacle::NoLeader),
             Leader::Outdated => Some(Obstacle::OutdatedLeader),
-            Leader::Current => None,
+            Leader::Current => self.access.lacks_proof().then(|| self.unproven()),
         }
     }
 }

@@ -12,6 +12,7 @@ const FIELD: &str = "probe";
 const SENDS: &str = "sends";
 const DEAD_LETTER_TOPIC: &str = "deadLetterTopic";
 const RETRY_TOPIC: &str = "retryTopic";
+const STANDBY: &str = "standby";
 const ENGINES: &str = "engines";
 
 /// Whether a producer can reach the cluster that it sends to. Only producers of topics with a standby report it.
@@ -60,6 +61,36 @@ impl Sends {
     }
 }
 
+/// The result of a client's trial of its topic's standby. Anyone may read a registration, so the error itself
+/// is only in the client's log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum TrialResult {
+    /// Every request has succeeded.
+    Usable,
+    /// A broker has not responded.
+    Unreachable,
+    /// The brokers have rejected the client's credentials, or it lacks a right.
+    Denied,
+    /// Anything else has failed.
+    Failed,
+}
+
+impl TrialResult {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Usable => "usable",
+            Self::Unreachable => "unreachable",
+            Self::Denied => "denied",
+            Self::Failed => "failed",
+        }
+    }
+
+    fn parse(text: &str) -> Self {
+        let known = [Self::Usable, Self::Unreachable, Self::Denied];
+        known.into_iter().find(|it| it.as_str() == text).unwrap_or(Self::Failed)
+    }
+}
+
 /// The fields of a registration that only failover controllers read. Version 0.1.1 writes only `probe`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct ClientReport {
@@ -73,6 +104,8 @@ pub struct ClientReport {
     pub retry_topic: Option<TopicName>,
     /// The kinds of broker other than Kafka that the client has an engine for.
     pub engines: Vec<String>,
+    /// The standby that the client has tried last, and the result.
+    pub standby: Option<(ClusterName, TrialResult)>,
 }
 
 impl ClientReport {
@@ -94,6 +127,12 @@ impl ClientReport {
                 fields.insert(field.to_owned(), topic.as_str().into());
             }
         }
+        if let Some((cluster, result)) = &self.standby {
+            fields.insert(
+                STANDBY.to_owned(),
+                object!({ "cluster": cluster.as_str(), "result": result.as_str() }),
+            );
+        }
         if !self.engines.is_empty() {
             fields.insert(ENGINES.to_owned(), self.engines.join(",").as_str().into());
         }
@@ -110,7 +149,12 @@ impl ClientReport {
             let cluster = ClusterName::new(report.get("cluster")?.as_str()?).ok()?;
             Some(ProducerReport { cluster, is_reachable: report.get("reachable")?.as_bool()? })
         };
+        let trial = |report: &Value| {
+            let cluster = ClusterName::new(report.get("cluster")?.as_str()?).ok()?;
+            Some((cluster, TrialResult::parse(report.get("result")?.as_str()?)))
+        };
         Self {
+            standby: fields.get(STANDBY).and_then(trial),
             probe: fields.get(FIELD).and_then(probe),
             sends: text(SENDS).and_then(Sends::parse),
             retry_topic: text(RETRY_TOPIC).and_then(|name| TopicName::new(name).ok()),

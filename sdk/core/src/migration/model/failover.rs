@@ -13,8 +13,8 @@ use crate::{
         FinishedMigration, Mode, Now, PastOutcome, Phase, Record, Safeguard,
         failover::{
             ClientReport, Decision, FailoverPolicy, Leader, Probe, ProbeOutcome, ProducerReport, Readiness,
-            Reporting, Sends, StandbyCheck, TopicSituation, Votes, WriteHealth, Writes, assess,
-            mark_as_controller,
+            Reporting, Sends, StandbyAccess, StandbyCheck, TopicSituation, TrialResult, Votes, WriteHealth,
+            Writes, assess, mark_as_controller,
         },
         take_away,
     },
@@ -52,6 +52,8 @@ enum Fault {
     SlowProbe,
     /// One of the three producers cannot reach `a`.
     ProducerCutOff,
+    /// The first producer, or the other two, cannot reach `b`.
+    NoRoute(usize),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -105,6 +107,8 @@ struct State {
     version: u8,
     /// The cluster that the producers report on, whether they can reach it, and their sends.
     reports: [Option<(usize, bool, Sends)>; 2],
+    /// Whether their last trial of the standby has failed.
+    failed_trials: [bool; 2],
     controllers: Vec<Controller>,
     failovers: u8,
     wrong: Option<&'static str>,
@@ -207,6 +211,7 @@ impl State {
         let is_throttled = self.cluster == A && self.has(Fault::Quota);
         let is_acknowledged = is_reachable && self.writes(self.cluster) == Writes::Accepted && !is_throttled;
         let sends = if is_acknowledged { Sends::Acknowledged } else { Sends::Unacknowledged };
+        self.failed_trials[producers] = self.cluster == A && self.has(Fault::NoRoute(producers));
         self.reports[producers] =
             (!self.has(Fault::OldProducers)).then_some((self.cluster, is_reachable, sends));
     }
@@ -217,6 +222,19 @@ impl State {
             sends: report.map(|(.., sends)| sends),
             ..ClientReport::default()
         })
+    }
+
+    fn access(&self) -> StandbyAccess {
+        let standby = name(1 - self.cluster);
+        let mut access = StandbyAccess::default();
+        // Parsing registrations in every state would slow the other scenarios down.
+        for producers in [0, 1, 1].into_iter().filter(|_| self.failed_trials != [false; 2]) {
+            let result =
+                if self.failed_trials[producers] { TrialResult::Unreachable } else { TrialResult::Usable };
+            let report = ClientReport { standby: Some((name(B), result)), ..ClientReport::default() };
+            access.add(&standby, None, "p", report.added_to(b"{}").unwrap().as_bytes());
+        }
+        access
     }
 
     fn record(&self) -> Option<Record> {
@@ -267,6 +285,7 @@ impl State {
             standby: Some(StandbyCheck { began: seconds(self.now), valid_for: seconds(1), problem }),
             dead_letters: None,
             producers: Some(Reporting::count(&entry.cluster, &reports)),
+            access: self.access(),
             leader: Leader::Current,
         };
         if assess(&situation, &readiness) == Decision::CountVotes {
@@ -288,6 +307,14 @@ impl State {
             (leaves_dead_cluster && !scenario.may_fail_over, "a harmless fault causes a failover"),
             (leaves_dead_cluster && controller.missed[self.cluster] < 3, "too few probes have failed"),
             (leaves_dead_cluster && !controller.outlived[1 - self.cluster], "the standby is dead"),
+            (
+                leaves_dead_cluster && self.cluster == A && self.failed_trials[1],
+                "most producers cannot follow",
+            ),
+            (
+                decision == Decision::Protected && self.failed_trials != [false; 2],
+                "a failed trial is ignored",
+            ),
             (starts && is_early, "a migration starts in the cool-down"),
             (matches!(decision, Decision::FailBack(_)) && !scenario.fails_back, "failback is not manual"),
             (decision == Decision::CountVotes, "the votes are counted twice"),
@@ -482,6 +509,8 @@ const UNREADY: Scenario = Scenario {
     checks_promise: true,
     ..SLOW_SOURCE
 };
+const NO_ROUTE: Scenario =
+    Scenario { faults: &[Fault::NoRoute(0), Fault::NoRoute(1), Fault::Cluster(A)], seconds: 5, ..BASE };
 const SITE_FAILURE: Scenario =
     Scenario { faults: &[Fault::Site, Fault::SlowProbe], may_fail_over: false, ..BASE };
 const SUSPENSION: Scenario = Scenario { faults: &[Fault::Cluster(A), Fault::ControllerSuspended], ..BASE };
@@ -513,6 +542,13 @@ fn check(scenario: Scenario) -> Option<String> {
 fn harmless_faults_cause_no_failover() {
     assert_eq!(check(HARMLESS), None);
     assert_eq!(check(SLOW_SOURCE), None);
+}
+
+#[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
+fn a_topic_fails_over_only_if_most_producers_can_follow() {
+    assert_eq!(check(NO_ROUTE), None);
+    assert_eq!(check(Scenario { lasting: &[Fault::NoRoute(0)], faults: &[Fault::Cluster(A)], ..BASE }), None);
 }
 
 #[test]
@@ -576,6 +612,7 @@ fn each_safeguard_is_necessary() {
         (Safeguard::ObservedOutage, SUSPENSION, "too few probes have failed"),
         (Safeguard::LostWrites, SLOW_SOURCE, "a harmless fault causes a failover"),
         (Safeguard::Readiness, UNREADY, "a protected topic does not fail over"),
+        (Safeguard::StandbyTrials, NO_ROUTE, "most producers cannot follow"),
         (Safeguard::CoolDown, AFTER_FAILOVER, "a migration starts in the cool-down"),
     ] {
         let found = check(Scenario { without: Some(safeguard), ..scenario });
