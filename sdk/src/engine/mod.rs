@@ -28,6 +28,7 @@ pub(crate) mod standby;
 pub(crate) mod survey;
 pub(crate) mod ticket_block;
 pub(crate) mod topic_admin;
+pub(crate) mod trial;
 
 pub use zms_core::consumer::{assignor::GroupDescription, commit_metadata::TopicId};
 

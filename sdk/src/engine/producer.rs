@@ -271,6 +271,12 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     /// Blocking: connects to the topic's partition leaders, so that its first records do not wait for that. Best effort.
     fn meet(&self, _topic: &TopicName, _timeout: Duration) {}
 
+    /// Blocking: checks that the leaders of the topic's partitions respond. The default fetches its metadata.
+    #[doc(hidden)]
+    fn check_leaders(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
+        self.warm(topic, timeout).map(drop)
+    }
+
     /// Blocking: checks that this client may write to the topic, as far as the brokers report that.
     ///
     /// # Errors

@@ -15,10 +15,7 @@ use crate::{
         options::offset_store::InMemoryOffsetStore,
         partition::{assigned::AssignedPartitions, start_offset::start_offsets, timer::Timer},
     },
-    engine::{
-        AssignmentListener, ConsumerClient, ConsumerControl, ConsumerSpec, Engine, EngineError, FailureKind,
-        Start,
-    },
+    engine::{ConsumerClient, ConsumerSpec, Engine, EngineError, FailureKind, trial::NoopListener},
     util::background::{BackgroundQuery, ResultSender},
 };
 
@@ -51,16 +48,6 @@ impl LookupClientFactory {
         )
         .map_err(|error| EngineError { kind: FailureKind::Other, reason: error.to_string() })
     }
-}
-
-struct NoopListener;
-
-impl AssignmentListener for NoopListener {
-    fn assigned(&self, _: &dyn ConsumerControl, _: &[i32]) -> Vec<(i32, Start)> {
-        Vec::new()
-    }
-
-    fn revoked(&self, _: &dyn ConsumerControl, _: &[i32], _: bool) {}
 }
 
 /// A lookup that runs until every unresolved partition has a start offset, or until it is dropped.

@@ -259,11 +259,15 @@ impl ProducerClient for KafkaProducer {
     }
 
     fn meet(&self, topic: &TopicName, timeout: Duration) {
-        let Some(native) = self.native.load_full() else { return };
-        let Ok(info) = self.warm(topic, timeout) else { return };
-        let all: Vec<_> = (0..info.partitions).collect();
-        // `ListOffsets` goes to each leader, which opens the connections. The response is not needed.
-        drop(known_log_ranges(native.client(), topic.as_str(), &all, timeout));
+        drop(self.check_leaders(topic, timeout));
+    }
+
+    fn check_leaders(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
+        let native = self.native.load_full().ok_or_else(closed)?;
+        let all: Vec<_> = (0..self.warm(topic, timeout)?.partitions).collect();
+        // `ListOffsets` goes to each leader, which opens the connections.
+        let (_, error) = known_log_ranges(native.client(), topic.as_str(), &all, timeout)?;
+        error.map_or(Ok(()), Err)
     }
 
     fn check_write_access(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
