@@ -3,7 +3,7 @@
 use std::{
     ops::Deref,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -26,6 +26,7 @@ use super::{
     registration::Registration,
     route::{Resolution, Route},
     snapshot::Nodes,
+    standby::StandbyClient,
     target::RouteTarget,
     task_state::TaskState,
     watch_index::EntryId,
@@ -43,6 +44,8 @@ pub(super) struct Entry {
     pub(super) pending_ack: Mutex<Option<(u64, String)>>,
     /// The client's latest report, which the registration may not have yet.
     pub(super) report: Mutex<Option<ClientReport>>,
+    /// Set if the client tries its topic's standby.
+    pub(super) standby_client: OnceLock<Arc<StandbyClient>>,
     /// Held while a route is pushed, so that the routes of one entry are adopted in order.
     pub(super) adoption: tokio::sync::Mutex<Adoption>,
     status: watch::Sender<EntryStatus>,
@@ -107,6 +110,7 @@ impl Entry {
             registration: tokio::sync::Mutex::new(registration),
             pending_ack: Mutex::default(),
             report: Mutex::default(),
+            standby_client: OnceLock::new(),
             adoption: tokio::sync::Mutex::default(),
             status: watch::Sender::default(),
             work: Mutex::default(),

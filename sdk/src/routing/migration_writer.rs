@@ -7,7 +7,11 @@ use zms_core::migration::{
     AckedRanges, Write, Written, failover::ClientReport, registration::RegistrationData,
 };
 
-use super::{entry::Entry, router::Router};
+use super::{
+    entry::Entry,
+    router::Router,
+    standby::{StandbyClient, TrialSignal},
+};
 use crate::registry::{
     port::{BoxFuture, RegistryError},
     write::{commit, written},
@@ -34,6 +38,9 @@ pub(crate) trait MigrationWriter: Send + Sync {
 
     /// Adds a report to the client's registration, in this and later sessions. The write runs in the background.
     fn report(&self, _report: ClientReport) {}
+
+    /// Tries the topic's standby from now on, whenever it has one. Only the first call has an effect.
+    fn try_standby(&self, _client: StandbyClient) {}
 
     /// Applies a write and then triggers a re-read, whatever the outcome.
     fn commit(&self, write: Write) -> BoxFuture<'_, Written>;
@@ -68,9 +75,19 @@ impl MigrationWriter for EntryWriter {
 
     fn report(&self, report: ClientReport) {
         let Some((router, entry)) = self.upgrade() else { return };
-        let previous = entry.report.lock().replace(report.clone());
-        if previous != Some(report) {
-            spawn_update(router, entry);
+        let mut known = entry.report.lock();
+        let report =
+            Some(ClientReport { standby: known.as_ref().and_then(|it| it.standby.clone()), ..report });
+        if *known != report {
+            *known = report;
+            spawn_update(router, Arc::clone(&entry));
+        }
+    }
+
+    fn try_standby(&self, client: StandbyClient) {
+        let Some((router, entry)) = self.upgrade() else { return };
+        if entry.target.registration().is_some() && entry.standby_client.set(Arc::new(client)).is_ok() {
+            router.trials.get_or_init(|| TrialSignal::start(&router)).wake.notify_one();
         }
     }
 
@@ -101,7 +118,7 @@ impl MigrationWriter for EntryWriter {
     }
 }
 
-fn spawn_update(router: Arc<Router>, entry: Arc<Entry>) {
+pub(super) fn spawn_update(router: Arc<Router>, entry: Arc<Entry>) {
     router.clone().runtime.spawn(async move {
         if let Err(error) = update_registration(&router, &entry).await {
             tracing::debug!(entry = %entry.target, %error, "cannot update the registration; retrying");

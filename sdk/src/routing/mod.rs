@@ -30,6 +30,7 @@ mod router;
 mod secrets;
 pub(crate) mod sink;
 mod snapshot;
+mod standby;
 mod target;
 mod task_state;
 #[cfg(test)]
@@ -47,3 +48,4 @@ pub(crate) use migration_writer::MigrationWriter;
 pub(crate) use peers::PeerReader;
 pub(crate) use router::Router;
 pub(crate) use secrets::Secrets;
+pub(crate) use standby::StandbyClient;

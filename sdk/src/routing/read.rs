@@ -14,7 +14,9 @@ use zms_core::{
         path,
         property::Dropped,
     },
-    migration::{ActiveMigration, CutoverOffsets, GroupRecord, History, Record, Versioned},
+    migration::{
+        ActiveMigration, CutoverOffsets, GroupRecord, History, Record, Versioned, failover::standby_of,
+    },
     routing::{
         resolve::{ClusterDescription, ClusterFault, Target, group_target, resolve_cluster, topic_target},
         route::{GroupRoute, Source, TopicRoute, Traffic},
@@ -27,9 +29,11 @@ use super::{
     route::Route,
     router::Router,
     snapshot::Nodes,
+    standby::Standby,
     target::RouteTarget,
 };
 use crate::{
+    engine::trial::TrialScope,
     registry::port::{BoxFuture, Node, RegistryError},
     settings::ReadError,
 };
@@ -84,6 +88,20 @@ pub(super) async fn read(
         Err(ReadAbort::Failed(error)) => return Err(error),
     };
     Ok(ReadResult { outcome, nodes: reader.nodes })
+}
+
+/// Reads the cluster that a topic would fail over to, and returns it with the paths that were read.
+pub(super) async fn read_standby(
+    topic: &TopicName,
+    context: ReadContext<'_>,
+) -> Result<(Option<Standby>, Vec<String>), RegistryError> {
+    let mut reader = RouteReader { context, nodes: Nodes::new(), specs: Vec::new(), prefetched: Vec::new() };
+    let standby = match reader.standby(topic).await {
+        Err(ReadAbort::Failed(error)) => return Err(error),
+        // A topic whose nodes are invalid does not fail over.
+        standby => standby.ok().flatten(),
+    };
+    Ok((standby, reader.nodes.keys().map(ToString::to_string).collect()))
 }
 
 /// The migration nodes to read with a topic. Cutover offsets are large, and only consumers need them.
@@ -194,6 +212,22 @@ impl RouteReader<'_> {
             changed: self.latest_change(),
             source: self.context.origin,
         }))))
+    }
+
+    async fn standby(&mut self, topic: &TopicName) -> Result<Option<Standby>, ReadAbort> {
+        let entry = self.parsed(&path::topic(topic), TopicMeta::parse).await?;
+        let Some(entry) = entry.filter(|entry| entry.value.standby.is_some()) else { return Ok(None) };
+        let migration = self.migration(topic).await?;
+        let record = record_of(migration.as_ref());
+        // The topic cannot fail over before that ends, and the cluster that it has left may be down.
+        let has_cut_over = record.is_some_and(|it| it.is_running() && !it.phase.is_before_the_flip());
+        let Some(name) = standby_of(&entry.value, record).filter(|_| !has_cut_over) else { return Ok(None) };
+        let spec = match self.cluster(name).await {
+            Err(ReadAbort::Refused(rejection)) => Err(rejection.fault.to_string()),
+            spec => Ok(spec?),
+        };
+        let scope = TrialScope::behind(record.and_then(|record| record.write_fence(name)).as_ref());
+        Ok(Some(Standby { name: name.clone(), spec, scope }))
     }
 
     /// Reads a group's entry as it applies to `topic`, or else to the group's first topic.

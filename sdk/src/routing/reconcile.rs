@@ -18,6 +18,7 @@ use super::{
     route::{Resolution, Route},
     router::Router,
     sink::TopicSink,
+    standby::Standby,
     target::RouteTarget,
 };
 use crate::{
@@ -65,7 +66,7 @@ impl Router {
             return Err(RegistryError::Unavailable { reason: "not connected".to_owned() });
         }
         let registered = self.register(entry, session.epoch).await?;
-        let reader = LiveNodes { router: self, entry: Some(entry) };
+        let reader = LiveNodes { router: self, entry: Some(entry), watches: true };
         let context = reader.context(session.epoch);
         let mut is_repeated = false;
         let ReadResult { outcome, nodes } = loop {
@@ -101,7 +102,7 @@ impl Router {
         if session.state != SessionState::Connected {
             return false;
         }
-        let reader = LiveNodes { router: self, entry: None };
+        let reader = LiveNodes { router: self, entry: None, watches: false };
         let context = reader.context(session.epoch);
         match read::read(&RouteTarget::topic(topic.clone(), sink), None, context).await {
             Ok(ReadResult { outcome: ReadOutcome::Route(_), nodes, .. }) => {
@@ -110,6 +111,16 @@ impl Router {
             }
             _ => false,
         }
+    }
+
+    /// Reads a topic's standby. Also returns the paths that were read, which are watched.
+    pub(super) async fn read_standby(
+        &self,
+        topic: &TopicName,
+    ) -> Result<(Option<Standby>, Vec<String>), RegistryError> {
+        let reader = LiveNodes { router: self, entry: None, watches: true };
+        let epoch = self.session.borrow().epoch;
+        read::read_standby(topic, reader.context(epoch)).await
     }
 
     async fn register(&self, entry: &Entry, epoch: u64) -> Result<RegistrationStatus, RegistryError> {
@@ -221,10 +232,11 @@ impl Router {
     }
 }
 
-/// Reads nodes from the registry. With an entry, each read sets a watch, which is indexed before it can fire.
+/// Reads nodes from the registry. The watch of an entry is indexed before it can fire.
 struct LiveNodes<'a> {
     router: &'a Router,
     entry: Option<&'a Entry>,
+    watches: bool,
 }
 
 impl LiveNodes<'_> {
@@ -241,10 +253,7 @@ impl NodeSource for LiveNodes<'_> {
             }
             let _permit = self.router.calls.acquire().await;
             let Router { registry, security, snapshot, .. } = self.router;
-            let node = match self.entry {
-                Some(_) => registry.watch(path).await?,
-                None => registry.read(path).await?,
-            };
+            let node = if self.watches { registry.watch(path).await? } else { registry.read(path).await? };
             let Some(node) = node else { return Ok(None) };
             // Boxed, so that the reads that wait for a permit stay small.
             let entry = Box::pin(security.restore(&**registry, path, node, snapshot.cluster(path))).await?;

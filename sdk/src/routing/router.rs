@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     fmt,
-    sync::{Arc, Weak},
+    sync::{Arc, OnceLock, Weak},
     time::{Duration, SystemTime},
 };
 
@@ -36,6 +36,7 @@ use super::{
     secrets::Secrets,
     sink::TopicSink,
     snapshot::{Snapshot, now_ms},
+    standby::TrialSignal,
     target::RouteTarget,
     watch_index::{EntryId, WatchIndex},
 };
@@ -62,6 +63,8 @@ pub(crate) struct Router {
     pub(super) secrets: Secrets,
     pub(super) security: SecurityGuard,
     pub(super) clusters: Interner<ClusterSpec>,
+    /// Set once a client tries its topic's standby.
+    pub(super) trials: OnceLock<Arc<TrialSignal>>,
     /// No registry or client code is called under this lock.
     table: Mutex<Table>,
     /// The start of the current outage, on the monotonic clock and the wall clock.
@@ -96,6 +99,7 @@ impl Router {
             secrets: Secrets::new(config.secrets.clone()),
             security: SecurityGuard::default(),
             clusters: Interner::default(),
+            trials: OnceLock::new(),
             table: Mutex::default(),
             down_since: Mutex::new((at_start.state != SessionState::Connected).then_some(unreachable_since)),
             stop: watch::Sender::new(false),

@@ -2,14 +2,15 @@
 
 use std::{num::NonZeroUsize, sync::Arc};
 
-use zms_core::migration::failover::ClientReport;
+use tokio::sync::watch;
+use zms_core::{migration::failover::ClientReport, routing::route::GroupRoute};
 
 use super::retry_reader::RetryReader;
 use crate::consumer::{
     control::{context::SubscriptionContext, failure_topics::FailureTopics},
     cutover::{ClientDriver, CloseGuard, CutoverDriver},
     group_binding::{GroupBinding, GroupClaim, SubscriptionControl},
-    options::{Options, ordering::Ordering},
+    options::{Options, client_spec::consumer_spec, mode::Mode, ordering::Ordering},
     partition::assigned::SubscriptionShared,
     scheduler::{self, Sleeper},
     status::error::SubscribeError,
@@ -20,7 +21,10 @@ use crate::consumer::{
         pool_sizer::PoolSizer, retry_store::RetryStore, runner::Runner,
     },
 };
-use crate::engine::prefetch_budget::PrefetchBudget;
+use crate::{
+    engine::{Engine, prefetch_budget::PrefetchBudget, trial::TrialSpec},
+    routing::StandbyClient,
+};
 
 pub(super) fn runtime_of(binding: &GroupBinding) -> Result<tokio::runtime::Handle, SubscribeError> {
     tokio::runtime::Handle::try_current()
@@ -119,6 +123,9 @@ fn prepare(
     if let Some(registration) = registration.as_ref().filter(|_| report != ClientReport::default()) {
         registration.writer.report(report);
     }
+    if let Some(registration) = &registration {
+        registration.writer.try_standby(standby_client(&engine, route.clone(), options.clone()));
+    }
     let sizer = PoolSizer::new(workers, limiter.is_adaptive(), options.stuck_after);
     let processor = OutcomeProcessor::new(
         options.retry.clone(),
@@ -151,6 +158,20 @@ fn prepare(
     let client = ClientDriver::new(Arc::clone(&context), engine, options, pool_config, peers);
     let driver = CutoverDriver::new(client, route, registration);
     Ok(PollLoop { driver, claim, close_guard: CloseGuard { context, running: 0 } })
+}
+
+fn standby_client(
+    engine: &Arc<dyn Engine>,
+    routes: watch::Receiver<Arc<GroupRoute>>,
+    options: Options,
+) -> StandbyClient {
+    // These may refer to the handle, which must not keep itself alive.
+    let options = Options { dead_letters: None, on_assignment: None, ..options };
+    let spec_on = move |cluster| {
+        let route = GroupRoute { cluster, ..GroupRoute::clone(&routes.borrow()) };
+        consumer_spec(&route, &options, &Mode::of(&options.mode, &route)?).map(TrialSpec::Consumer)
+    };
+    StandbyClient { engine: Arc::clone(engine), spec_on: Box::new(spec_on) }
 }
 
 /// The poll loop of one topic, before it starts. Dropping it stops the subscription.

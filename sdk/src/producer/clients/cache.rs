@@ -91,16 +91,20 @@ impl ClientCache {
         Ok(ClientLease { entry, client })
     }
 
+    pub(crate) fn spec(&self, key: &ClientKey) -> ProducerSpec {
+        ProducerSpec {
+            cluster: key.cluster.clone(),
+            client_id: self.client_id.clone(),
+            properties: key.properties.clone(),
+        }
+    }
+
     async fn open(&self, key: &ClientKey) -> Result<Arc<dyn ProducerClient>, LeaseError> {
         if self.is_closed.load(Ordering::SeqCst) {
             return Err(LeaseError::Closed);
         }
         let engine = self.engine.clone();
-        let spec = ProducerSpec {
-            cluster: key.cluster.clone(),
-            client_id: self.client_id.clone(),
-            properties: key.properties.clone(),
-        };
+        let spec = self.spec(key);
         let partitioner = key.partitioner.clone();
         let adapts_linger = key.adapts_linger;
         let open = move || -> Result<_, OpenError> {

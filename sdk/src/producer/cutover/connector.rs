@@ -17,7 +17,7 @@ use zms_core::{
 
 use super::batch_limit::BatchLimit;
 use crate::{
-    engine::FailureKind,
+    engine::{FailureKind, ProducerSpec},
     producer::{
         clients::{ClientKey, ClientLease, LeaseError},
         options::{ClientLimits, EffectiveConfig, ProducerConfigError, check_supported},
@@ -130,6 +130,17 @@ impl Connector {
         // A panic in these optional steps must not hold up the migration.
         access.await.unwrap_or(Ok(())).map_err(|error| error.reason)?;
         Ok(lease)
+    }
+
+    /// Returns the settings of the client that `route` would need on another cluster.
+    pub(crate) fn spec_on(
+        &self,
+        route: &TopicRoute,
+        cluster: Arc<ClusterSpec>,
+    ) -> Result<ProducerSpec, String> {
+        let route = TopicRoute { cluster, ..route.clone() };
+        let config = self.config_for(&route).map_err(|error| error.to_string())?;
+        Ok(self.pipeline.shared.clients.spec(&self.key(route.cluster, config.properties, config.limits)))
     }
 
     /// Probes a rejected client again, and lifts the rejection if it works now. Call this without the cutover's lock: a

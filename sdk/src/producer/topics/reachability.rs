@@ -19,12 +19,13 @@ use super::{
     table::TopicTable,
 };
 use crate::{
-    engine::FailureKind,
+    engine::{FailureKind, trial::TrialSpec},
     producer::{
         clients::ClientId,
+        cutover::Cutover,
         pipeline::{ActiveRoute, TopicPipeline},
     },
-    routing::MigrationWriter,
+    routing::{MigrationWriter, StandbyClient},
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -65,6 +66,9 @@ pub(crate) async fn report_reachability(topics: Weak<TopicTable>) {
             let Some(active) = pipeline.active_owned() else { continue };
             let client = active.binding.lease.id();
             let trend = trends.remove(&(pipeline.name.clone(), client));
+            if trend.is_none() {
+                writer.try_standby(standby_client(&cutover, &active));
+            }
             let trend = trend.unwrap_or_else(|| SendTrend::new(sample(&pipeline)));
             clients.entry(client).or_default().push(Reporter { pipeline, active, writer, trend });
         }
@@ -73,6 +77,19 @@ pub(crate) async fn report_reachability(topics: Weak<TopicTable>) {
             .map(|it| ((it.pipeline.name.clone(), it.active.binding.lease.id()), it.trend))
             .collect();
     }
+}
+
+fn standby_client(cutover: &Arc<Cutover>, active: &ActiveRoute) -> StandbyClient {
+    let engine = Arc::clone(&cutover.pipeline.shared.clients.engine);
+    let cutover = Arc::downgrade(cutover);
+    let first = Arc::clone(&active.route);
+    let spec_on = move |cluster| {
+        let cutover = cutover.upgrade().ok_or("the producer has closed")?;
+        let active = cutover.pipeline.active_owned();
+        let route = active.as_ref().map_or(&first, |active| &active.route);
+        cutover.connector.spec_on(route, cluster).map(TrialSpec::Producer)
+    };
+    StandbyClient { engine, spec_on: Box::new(spec_on) }
 }
 
 /// Reports for the topics of one client.
