@@ -272,13 +272,18 @@ impl Driver {
         options: Option<&MigrationOptions>,
     ) -> Result<(), MigrationError> {
         let after = write.stored_record(&self.topic);
-        let cuts_over =
-            |after: &Record| matches!(after.phase, Phase::Fence | Phase::Settle) && !after.mode.is_grow();
-        if after.as_ref().is_some_and(cuts_over) {
-            if self.join_java_groups(state).await {
-                return Ok(());
+        // A round that begins with a readiness check continues in `fence` without these requests.
+        let is_new_round = |after: &&Record| {
+            state.migration().is_some_and(|before| before.id == after.id && before.round != after.round)
+        };
+        if let Some(after) = after.as_ref().filter(is_new_round) {
+            if !after.mode.is_grow() {
+                if self.join_java_groups(state).await {
+                    return Ok(());
+                }
+                self.recheck_target(state).await?;
             }
-            self.recheck_target(state).await?;
+            self.coordinator.check_begins(self.shared.now().monotonic);
         }
         if let Some(after) = after.filter(|after| pauses_producers(state.migration(), after)) {
             if self.pause_permit.is_none() && !self.acquire_pause_permit().await {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use zms_sdk::{
     TopicName,
-    migration::{Blocker, MigrationProgress, Migrator, PastMigration, PastOutcome, Phase},
+    migration::{Blocker, MigrationProgress, Migrator, PastMigration, PastOutcome, Phase, Warning},
 };
 
 use crate::{
@@ -114,6 +114,9 @@ fn text(progress: &MigrationProgress) -> String {
     let mut text = progress::lines(progress).join("\n") + "\n";
     if progress.phase == Phase::Idle {
         return text + &format!("zmsctl migrate history {} lists its past migrations\n", progress.topic);
+    }
+    if let Some(delayed) = progress.warnings.iter().find(|it| matches!(it, Warning::Delayed { .. })) {
+        text = format!("{text}  warning: {}\n", sanitize(&delayed.to_string()));
     }
     let clients = progress.clients.iter().map(|client| {
         json!({ "client": client.node, "role": progress::role(&client.role), "status": progress::ack_status(client.answer) })

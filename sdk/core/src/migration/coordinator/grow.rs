@@ -108,7 +108,9 @@ impl StepContext<'_> {
         if let Some((failed, left)) = memory.back_off(self.now.monotonic) {
             return Ok(wait(Blocker::BackOff { failed, left }));
         }
-        self.require_recent_check(memory)?;
+        if !self.has_passed_check(memory) {
+            self.begin_check(memory)?;
+        }
         self.await_baseline(memory)?;
         if let Some(refusal) = self.request_partitions(growth, true, memory)? {
             return Ok(self.abort_for(refusal, memory));

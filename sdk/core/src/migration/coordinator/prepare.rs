@@ -8,6 +8,7 @@ use super::{
     begin::is_same_cluster,
     context::{Decision, StepContext, wait, wait_for_all},
     memory::Memory,
+    readiness::ReadinessMemory,
     without,
 };
 use crate::{
@@ -19,6 +20,8 @@ impl StepContext<'_> {
     pub(super) fn prepare(&self, memory: &mut Memory) -> Decision {
         memory.attempt_failed(self.settings.back_off, self.now.monotonic);
         if !self.groups_without_record().is_empty() {
+            // The queries before a check have not covered these groups.
+            memory.readiness = ReadinessMemory::default();
             return self.adopt_late_groups();
         }
         let mut blockers = self.state.unreadable_nodes();
@@ -26,6 +29,10 @@ impl StepContext<'_> {
         blockers.extend(self.state.mixed_groups());
         blockers.extend(self.unready_clients());
         self.await_clients(blockers, memory)?;
+        if self.has_passed_check(memory) {
+            self.await_baseline(memory)?;
+            return self.pause();
+        }
         self.state.ask(self.cutover_queries())?;
         let mut blockers = self.cluster_blockers()?;
         blockers.extend(self.foreign_members()?);
@@ -43,7 +50,7 @@ impl StepContext<'_> {
             let round = self.migration().next_round();
             return self.fast_cutover(Record { round, ..self.in_phase(Phase::Settle) });
         }
-        self.require_recent_check(memory)?;
+        self.begin_check(memory)?;
         self.await_baseline(memory)?;
         self.pause()
     }

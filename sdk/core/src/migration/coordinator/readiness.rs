@@ -48,7 +48,24 @@ struct ReadinessCheck {
     completed_at: Option<Duration>,
 }
 
+impl ReadinessCheck {
+    fn new(round: u64, began: Duration) -> Self {
+        Self { round, began, ..Self::default() }
+    }
+
+    /// Returns the time of the last answer, if none was late.
+    fn completed_within(&self, limit: Duration) -> Option<Duration> {
+        self.completed_at.filter(|_| self.awaited_at.saturating_sub(self.began) < limit)
+    }
+}
+
 impl Coordinator {
+    /// Reports that the driver is about to write the record that begins a readiness check.
+    #[doc(hidden)]
+    pub fn check_begins(&mut self, now: Duration) {
+        self.memory.readiness.check.iter_mut().for_each(|check| check.began = now);
+    }
+
     /// Reports that the driver is about to write `record`, which pauses clients. Returns the time that they
     /// have to acknowledge it.
     #[doc(hidden)]
@@ -130,9 +147,12 @@ impl StepContext<'_> {
         let Some(check) = memory.check.as_mut().filter(|_| self.migration().is_checking()) else { return };
         let now = self.now.monotonic;
         let round = self.migration().round;
-        if check.round != round {
+        if check.round == self.migration().next_round() {
+            // The write was not applied, so the answers are those of the previous check.
+            return;
+        } else if check.round != round {
             // Another coordinator has begun this check since the last step.
-            *check = ReadinessCheck { round, began: now, ..ReadinessCheck::default() };
+            *check = ReadinessCheck::new(round, now);
         }
         if self.pausing_clients().any(|data| self.is_of_round(data)) {
             check.quickest.get_or_insert(now.saturating_sub(check.began));
@@ -152,32 +172,33 @@ impl StepContext<'_> {
         }
     }
 
-    /// Succeeds if the clients, which have all answered, did so recently and in time. Otherwise begins a check.
-    pub(super) fn require_recent_check(&self, memory: &mut Memory) -> Decision<()> {
+    /// Returns whether the clients, which have all answered, did so recently and in time. The brokers were
+    /// queried just before that check, and repeating those queries would let its answers age.
+    pub(super) fn has_passed_check(&self, memory: &Memory) -> bool {
+        let ReadinessMemory { check, expired_checks, limit, .. } = &memory.readiness;
+        let validity = VALIDITY.saturating_mul(2_u32.saturating_pow(*expired_checks));
+        let completed_at = check.as_ref().and_then(|check| check.completed_within(*limit));
+        let age = completed_at.map(|at| self.now.monotonic.saturating_sub(at));
+        self.migration().is_checking()
+            && age.is_some_and(|age| age <= validity.saturating_add(self.settings.quiet))
+    }
+
+    /// Fails with the step that begins a check, unless there is no client to ask.
+    pub(super) fn begin_check(&self, memory: &mut Memory) -> Decision<()> {
         // The model shows the second safeguard with a coordinator that makes no check, like earlier versions.
         let is_skipped = without(Safeguard::ReadinessCheck) || without(Safeguard::AckOfRound);
-        if is_skipped || self.pausing_clients().next().is_none() {
+        // A check that has begun is repeated even then, so that the driver sees a new round.
+        let is_needless = self.pausing_clients().next().is_none() && !self.migration().is_checking();
+        if is_skipped || is_needless {
             return Ok(());
         }
-        let now = self.now.monotonic;
         let ReadinessMemory { check, expired_checks, limit, .. } = &mut memory.readiness;
-        if let Some(check) = check.as_ref().filter(|_| self.migration().is_checking())
-            && check.awaited_at.saturating_sub(check.began) < *limit
-        {
-            let age = now.saturating_sub(check.completed_at.unwrap_or(now));
-            let validity = VALIDITY.saturating_mul(2_u32.saturating_pow(*expired_checks));
-            if age <= validity.saturating_add(self.settings.quiet) {
-                return Ok(());
-            }
-            *expired_checks += 1;
-        }
         let record = self.migration().with_check();
-        *check = Some(ReadinessCheck { round: record.round, began: now, ..ReadinessCheck::default() });
-        Err(self.commit(
-            self.purpose(&format!("check the clients, round {}", record.round)),
-            record,
-            Vec::new(),
-        ))
+        let last = check.replace(ReadinessCheck::new(record.round, self.now.monotonic));
+        let had_passed = last.and_then(|last| last.completed_within(*limit)).is_some();
+        *expired_checks += u32::from(had_passed && self.migration().is_checking());
+        let purpose = self.purpose(&format!("check the clients, round {}", record.round));
+        Err(self.commit(purpose, record, Vec::new()))
     }
 
     /// Returns the step that enters `fence`.

@@ -236,6 +236,7 @@ mod tests {
             dead_letter_topic: TopicName::new("dlq.billing").ok(),
             retry_topic: TopicName::new("retry.billing").ok(),
             engines: vec!["rocketmq".to_owned(), "other".to_owned()],
+            standby: Some((ClusterName::new("b").unwrap(), TrialResult::Denied)),
         });
         for report in &reports {
             assert_eq!(ClientReport::parse(report.added_to(b"{}").unwrap().as_bytes()), *report);
