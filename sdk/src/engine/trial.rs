@@ -61,16 +61,21 @@ impl Trials {
             return Err(error.clone());
         }
         match spec {
-            TrialSpec::Producer(spec) => {
-                let client = self.producer(engine, &spec)?;
-                self.connect(spec.properties, client.ping(topic, TIMEOUT))?;
-                if scope != TrialScope::ConnectionOnly {
-                    client.check_leaders(topic, TIMEOUT)?;
+            TrialSpec::Producer(mut spec) => {
+                let properties = spec.properties.clone();
+                if scope == TrialScope::WithoutWrites {
+                    // The brokers give no producer id to a principal that may write to no topic.
+                    spec.properties.retain(|(name, _)| name != "enable.idempotence");
                 }
+                let client = self.producer(engine, &spec)?;
+                self.connect(properties, client.ping(topic, TIMEOUT))?;
                 if scope == TrialScope::Everything {
-                    client.check_write_access(topic, TIMEOUT)
-                } else {
+                    client.check_write_access(topic, TIMEOUT)?;
+                }
+                if scope == TrialScope::ConnectionOnly {
                     Ok(())
+                } else {
+                    client.check_leaders(topic, TIMEOUT)
                 }
             }
             TrialSpec::Consumer(spec) => {
