@@ -11,8 +11,8 @@ use futures_util::{StreamExt as _, stream};
 use zms_integration_tests::deployment::Deployment;
 use zms_integration_tests::migration::campaign::{self, Programs};
 use zms_integration_tests::migration::{
-    ChaosKind, FaultPlan, Load, Switch, drain, java_pause, migrate_back_and_forth, reopen_back_and_forth,
-    run_chaos,
+    ChaosKind, FaultPlan, Load, REGISTRY_ROUND_TRIP, Sickness, Switch, drain, java_pause,
+    migrate_back_and_forth, migrate_fleet, reopen_back_and_forth, run_chaos,
 };
 use zms_integration_tests::multiprocess::{Pauses, ProcessSpec};
 use zms_integration_tests::services::{KafkaCluster, KafkaVersion, Shared};
@@ -43,6 +43,9 @@ enum Task {
         /// Measure one Java producer and two Java consumers instead, and compare with a switch by ZMS's console.
         #[arg(long)]
         java: bool,
+        /// Measure 20 and 200 producers instead, 20 ms from the registry, and then 200 beside a sick one.
+        #[arg(long, conflicts_with = "java")]
+        fleet: bool,
     },
     /// Drain a cluster and measure how long it takes.
     Drain {
@@ -109,8 +112,9 @@ enum Campaign {
 async fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
         Task::Process { spec } => run_process(&spec).await,
-        Task::Migrate { runs, rate, java: true } => migrate_java(runs, rate).await,
-        Task::Migrate { runs, rate, java: false } => migrate(runs, rate).await,
+        Task::Migrate { runs, rate, java: true, .. } => migrate_java(runs, rate).await,
+        Task::Migrate { runs, rate, fleet: true, .. } => migrate_fleets(runs, rate).await,
+        Task::Migrate { runs, rate, .. } => migrate(runs, rate).await,
         Task::Drain { topics, busy } => drain_cluster(topics, busy).await,
         Task::Chaos { campaign: Some(campaign), .. } => run_campaign(campaign).await,
         Task::Chaos { campaign: None, kind, runs, seed, at_once } => {
@@ -163,6 +167,47 @@ async fn migrate(runs: usize, rate: u64) -> Outcome {
     }
     report.verdict()?;
     Ok(())
+}
+
+async fn migrate_fleets(runs: usize, rate: u64) -> Outcome {
+    let shared = tokio::task::spawn_blocking(Shared::get).await?;
+    let healthy = vec![None; WARM_UP + runs];
+    let few = measure_fleet("20 producers", [shared.a(), shared.b()], 20, rate, &healthy).await?;
+    let many = measure_fleet("200 producers", [shared.a(), shared.b()], 200, rate, &healthy).await?;
+    println!(
+        "20 producers pause for {:.1} round trips to the registry",
+        few.div_duration_f64(REGISTRY_ROUND_TRIP)
+    );
+    println!("200 producers pause {:.2} times as long", many.div_duration_f64(few));
+
+    // A producer is cut off at a broker's proxy.
+    let start = || [(); 2].map(|()| KafkaCluster::builder().proxied().start());
+    let [a, b] = tokio::task::spawn_blocking(start).await?;
+    let sick = Sickness::ALL.into_iter().cycle().take(runs).map(Some);
+    let sick: Vec<_> = [None; WARM_UP].into_iter().chain(sick).collect();
+    measure_fleet("200 producers and a sick one", [&a?, &b?], 200, rate, &sick).await.map(drop)
+}
+
+/// Prints the pauses of the healthy producers, and returns their median.
+async fn measure_fleet(
+    name: &str,
+    clusters: [&KafkaCluster; 2],
+    producers: u64,
+    rate: u64,
+    migrations: &[Option<Sickness>],
+) -> Result<Duration, Box<dyn Error>> {
+    let report = Box::pin(migrate_fleet(&program()?, clusters, producers, rate, migrations)).await;
+    let mut pauses: Vec<_> = report.migrations.iter().skip(WARM_UP).map(|each| each.send).collect();
+    println!("{name}:\n  send pause: {}\n  {report}", median_and_range(pauses.clone()));
+    for (pause, sickness) in pauses.iter().zip(migrations.iter().flatten()) {
+        println!("  {sickness:?}: {} ms", pause.as_millis());
+    }
+    report.verdict()?;
+    if report.failed.count + report.unknown.count > 0 {
+        return Err("a send of a healthy producer has failed".into());
+    }
+    pauses.sort_unstable();
+    Ok(pauses.get(pauses.len() / 2).copied().unwrap_or_default())
 }
 
 async fn migrate_java(runs: usize, rate: u64) -> Outcome {

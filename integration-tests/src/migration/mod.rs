@@ -5,6 +5,7 @@ pub mod campaign;
 mod chaos;
 mod drain;
 mod fault_plan;
+mod fleet;
 pub mod in_process;
 mod java_pause;
 mod round_trip;
@@ -12,6 +13,7 @@ mod round_trip;
 pub use chaos::{ChaosReport, run_chaos};
 pub use drain::{DrainReport, drain};
 pub use fault_plan::{ChaosKind, Fault, FaultPlan, FaultTarget, ScheduledFault};
+pub use fleet::{REGISTRY_ROUND_TRIP, Sickness, migrate_fleet};
 pub use java_pause::{JavaPause, Switch, java_pause};
 pub use round_trip::{Load, migrate_back_and_forth, reopen_back_and_forth, wait_for_exit};
 

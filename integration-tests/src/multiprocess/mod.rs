@@ -35,6 +35,7 @@ use crate::wait::{TIMEOUT, eventually, eventually_drained, eventually_some_withi
 pub use coordinator::MigrationTask;
 pub use process::Process;
 pub(crate) use process::{ASSIGNED, READY};
+pub(crate) use report::SICK;
 pub use report::{Failures, GroupReport, Pauses, WorkloadReport};
 pub use role::{ProcessSpec, Role};
 pub(crate) use sends::check_sends;

@@ -57,6 +57,8 @@ pub struct GroupReport {
     pub verdict: Result<(), String>,
 }
 
+/// Starts the name of a producer whose pauses and failures are its own fault, and are not counted.
+pub(crate) const SICK: &str = "sick-";
 const EXAMPLES: usize = 3;
 
 impl Failures {
@@ -75,8 +77,11 @@ impl WorkloadReport {
             Entry::Acknowledged { span, record } => {
                 let key = (record.stream.producer.clone(), record.at.cluster.clone());
                 *self.acknowledged.entry(key).or_default() += 1;
-                self.record_pause(*span, |pauses| &mut pauses.send);
+                if !record.stream.producer.starts_with(SICK) {
+                    self.record_pause(*span, |pauses| &mut pauses.send);
+                }
             }
+            Entry::Failed { stream, .. } if stream.producer.starts_with(SICK) => {}
             Entry::Failed { span, outcome, error, .. } if outcome == "unknown" => {
                 self.unknown.add(error, span.length());
             }

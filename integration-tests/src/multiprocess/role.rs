@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
+use tokio::task::JoinSet;
 use zms_core::verify::{Position, Stream, stamp};
 use zms_sdk::consumer::Ordering;
 use zms_sdk::producer::{ProducerOptions, SendOutcome};
@@ -53,6 +54,13 @@ pub enum Role {
         /// Messages per second.
         rate: u64,
     },
+    /// Stands for several producers with default settings, each with its own session and connections.
+    ProduceMany {
+        /// The number of producers.
+        instances: u64,
+        /// Messages per second of each, over two keys.
+        rate: u64,
+    },
     /// Consumes as a group member with four workers.
     Consume {
         /// The group.
@@ -89,7 +97,11 @@ impl Role {
             Self::Consume { group, .. } | Self::ConsumeUnevenly { group } | Self::PlainConsume { group } => {
                 Some(group)
             }
-            Self::Produce { .. } | Self::PlainProduce { .. } | Self::Coordinate(_) | Self::Service(_) => None,
+            Self::Produce { .. }
+            | Self::ProduceMany { .. }
+            | Self::PlainProduce { .. }
+            | Self::Coordinate(_)
+            | Self::Service(_) => None,
         }
     }
 }
@@ -114,10 +126,14 @@ impl ProcessSpec {
             return super::plain::run(self, stop).await;
         }
         let journal = Arc::new(Journal::open(&self.journal)?);
+        if let Role::ProduceMany { instances, rate } = self.role {
+            return self.produce_many(instances, rate, &journal, stop).await;
+        }
         let zms = self.connect().await?;
         match self.role {
             Role::Coordinate(_)
             | Role::Service(_)
+            | Role::ProduceMany { .. }
             | Role::PlainProduce { .. }
             | Role::PlainConsume { .. } => {}
             Role::Produce { rate } => {
@@ -138,6 +154,37 @@ impl ProcessSpec {
             }
         }
         zms.close(CLOSE_TIMEOUT).await?;
+        Ok(())
+    }
+
+    async fn produce_many(
+        &self,
+        instances: u64,
+        rate: u64,
+        journal: &Arc<Journal>,
+        stop: oneshot::Receiver<()>,
+    ) -> Result<(), Box<dyn Error>> {
+        let stride = u32::try_from(100 / rate)?.max(1);
+        let mut running = Vec::new();
+        let mut producers = JoinSet::new();
+        for number in 0..instances {
+            let name = format!("{}-{number}", self.name);
+            let zms =
+                Zms::builder().zookeeper(&self.connect).instance(&name).without_snapshot().connect().await?;
+            let sends = SendLoop::new(&name, zms.producer(&self.topic).await?, Arc::clone(journal));
+            let (runs, stopped) = oneshot::channel();
+            running.push(runs);
+            producers.spawn(async move {
+                sends.run(rate, 2, stride, stopped).await;
+                zms.close(CLOSE_TIMEOUT).await
+            });
+        }
+        print_line(READY);
+        let _ = stop.await;
+        drop(running);
+        for closed in producers.join_all().await {
+            closed?;
+        }
         Ok(())
     }
 
