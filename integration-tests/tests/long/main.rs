@@ -11,3 +11,6 @@ mod migration;
 mod producer;
 mod rebalances;
 mod recovery;
+mod sick_clients;
+#[cfg(target_os = "linux")]
+mod zookeeper_name;

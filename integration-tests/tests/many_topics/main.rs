@@ -6,5 +6,6 @@
 mod clients;
 mod pool;
 mod registrations;
+mod serve;
 #[cfg(target_os = "linux")]
 mod threads;

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use zms_integration_tests::{
     proxy::Proxy,
     services::{ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion},
-    wait::{TIMEOUT, eventually, eventually_some, within},
+    wait::{TIMEOUT, eventually, eventually_async, eventually_some, within},
 };
 use zms_sdk::{
     registry::{NodeAcl, ZooKeeper, ZooKeeperOptions},
@@ -68,6 +68,7 @@ on_oldest_and_newest!(
     a_registration_survives_a_reconnect_without_a_flap,
     a_new_session_registers_again_after_expiry,
     the_session_survives_a_server_restart,
+    cached_reads_follow_every_change_and_cost_no_request,
     protected_nodes_require_the_right_password,
     a_denied_multi_creates_nothing,
     the_server_holds_one_watch_for_a_path_until_the_client_closes,
@@ -178,6 +179,41 @@ async fn a_write_with_a_lost_response_can_be_read_back() {
     proxy.restore().unwrap();
     session(&client, |session| session.connection > 1 && session.state == SessionState::Connected).await;
     assert_eq!(client.read("/n").await.unwrap().unwrap().version, 1);
+}
+
+async fn cached_reads_follow_every_change_and_cost_no_request(version: ZooKeeperVersion) {
+    let Setup { server: _server, client, operator, proxy } = setup_on(version, LONG).await;
+    let cached = client.cached().unwrap();
+    let read = async |registry: &SharedRegistry| {
+        (registry.read("/top/topic/p").await.unwrap(), registry.children("/top/topic").await.unwrap())
+    };
+    let follows = async || {
+        let expected = read(&operator).await;
+        eventually_async("the cache has the change", async || read(&cached).await == expected).await;
+        eventually_async("a read sends nothing", async || {
+            let before = proxy.traffic();
+            read(&cached).await == expected && proxy.traffic() == before
+        })
+        .await;
+    };
+    operator.create("/top", "".into()).await.unwrap();
+    follows().await;
+    operator.create("/top/topic/p", "1".into()).await.unwrap();
+    follows().await;
+    operator.set("/top/topic/p", "2".into(), 0).await.unwrap();
+    follows().await;
+
+    proxy.cut();
+    session(&client, |session| session.state == SessionState::Disconnected).await;
+    assert!(matches!(cached.read("/top/topic/p").await, Err(RegistryError::Unavailable { .. })));
+    operator.delete("/top/topic/p", 1).await.unwrap();
+    proxy.restore().unwrap();
+    session(&client, |session| session.state == SessionState::Connected).await;
+    follows().await;
+    cached.read("/top/topic").await.unwrap();
+    operator.delete("/top/topic", 0).await.unwrap();
+    follows().await;
+    assert_eq!(client.session().borrow().connection, 2);
 }
 
 async fn the_session_survives_a_server_restart(version: ZooKeeperVersion) {
