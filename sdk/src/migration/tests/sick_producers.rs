@@ -47,7 +47,7 @@ impl Fleet {
     async fn die_after_check(&mut self) {
         self.acknowledge(AckPhase::Prepare).await;
         await_progress(&mut self.run, |it| it.phase == Phase::Prepare && it.round == 1).await;
-        sleep(Duration::from_secs(600)).await;
+        sleep(Duration::from_secs(20)).await;
     }
 
     /// Ends the sick producer's session, and checks that the history names it.
@@ -64,7 +64,7 @@ impl Fleet {
 #[tokio::test(start_paused = true)]
 async fn a_dead_producer_is_named_and_pauses_nobody() {
     let fleet = Fleet::in_check(to_b()).await;
-    sleep(Duration::from_secs(60)).await;
+    sleep(Duration::from_secs(20)).await;
     let status = fleet.deployment.migrator().status(&topic("orders")).await.unwrap().unwrap();
     assert_eq!((&status.phase, status.round), (&Phase::Prepare, 0));
     let late: Vec<_> = status.clients.iter().filter(|it| it.is_late()).collect();

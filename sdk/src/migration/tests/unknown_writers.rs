@@ -29,6 +29,8 @@ async fn pauses_for_the_quiet_period(acked: &[Range<i64>]) -> bool {
     let mut run = deployment.start(to_b());
     await_phase(&mut run, Phase::Prepare).await;
     acknowledge(Some(AckPhase::Prepare), &ranges).await;
+    next_progress(&mut run, |it| matches!(it.waits_for[..], [Blocker::ProducerSilent { .. }])).await;
+    acknowledge(Some(AckPhase::Prepare), &ranges).await;
     next_progress(&mut run, |it| matches!(it.waits_for[..], [Blocker::WatchingWrites { .. }])).await;
     deployment.change("a", |topic| topic.ends[0] = 14);
     // The run reports the phase only after it has waited for acknowledgements.

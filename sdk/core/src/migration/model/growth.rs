@@ -93,7 +93,7 @@ impl State {
                     self.record_violation(BELOW_ACKED);
                 }
             }
-            (Prepare, Fence) | (Fence, Prepare) | (Cut, Cut) => {}
+            (Prepare, Prepare | Fence) | (Fence, Prepare) | (Cut, Cut) => {}
             _ => self.record_violation("the phase transition is not in the protocol"),
         }
     }
