@@ -75,7 +75,7 @@ pub async fn migrate_fleet(
         match sickness {
             None => wait_for_exit(start.await).await,
             Some(sickness) => {
-                fleet.migrate_beside(&format!("{SICK}{number}"), *sickness, source, start).await
+                fleet.migrate_beside(&format!("{SICK}{number}"), *sickness, source, start).await;
             }
         }
         let record = fleet.workload.record().await.unwrap();

@@ -332,7 +332,7 @@ mod tests {
         let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = server.local_addr().unwrap().to_string();
         let _registry = ZooKeeper::start(ZooKeeperOptions::new(address)).unwrap();
-        let (sender, accepted) = std::sync::mpsc::channel();
+        let (sender, accepted) = std::sync::mpsc::sync_channel(1);
         std::thread::spawn(move || sender.send(server.accept().is_ok()));
         assert_eq!(accepted.recv_timeout(Duration::from_secs(60)), Ok(true));
     }

@@ -199,25 +199,6 @@ pub(crate) fn remedy(topic: &TopicName, blocker: &Blocker) -> Option<String> {
         Blocker::NotYet { cluster, .. } | Blocker::Failed { cluster, .. } => {
             format!("zmsctl doctor --cluster {cluster}")
         }
-        Blocker::ProducerNotReady { .. }
-        | Blocker::MemberNotReady { .. }
-        | Blocker::MemberSilent { .. }
-        | Blocker::ProducerNotQuiet { .. }
-        | Blocker::ProducerNotLeft { .. } => {
-            "if this lasts a minute, check the log of that instance, or restart it".to_owned()
-        }
-        Blocker::SlowProducer { .. } => {
-            "stop that instance, or repair its connection to the brokers; the migration then continues"
-                .to_owned()
-        }
-        Blocker::ProducerSilent { .. } => format!(
-            "if this lasts a minute, stop that instance, and the migration continues; to pause everyone for it \
-             instead, zmsctl migrate abort {topic} and start again with --hold-limit 10s"
-        ),
-        Blocker::BackOff { failed: 2.., .. } => format!(
-            "stop the instances that have delayed the cutover, and any unregistered producer; to pause everyone \
-             for longer instead, zmsctl migrate abort {topic} and start again with --hold-limit 10s"
-        ),
         Blocker::UnknownWriter { .. } => {
             format!(
                 "stop that producer, or zmsctl migrate abort {topic} and use --mode strict --accept-stranded-producers, after which its sends fail until it uses the new cluster"
@@ -268,6 +249,32 @@ pub(crate) fn remedy(topic: &TopicName, blocker: &Blocker) -> Option<String> {
             )
         }
         Blocker::ForeignMembers { .. } | Blocker::GroupBusy { .. } => "stop those consumers".to_owned(),
+        _ => return remedy_for_client(topic, blocker),
+    })
+}
+
+/// Returns the remedy for a client that is slow to acknowledge.
+fn remedy_for_client(topic: &TopicName, blocker: &Blocker) -> Option<String> {
+    Some(match blocker {
+        Blocker::ProducerNotReady { .. }
+        | Blocker::MemberNotReady { .. }
+        | Blocker::MemberSilent { .. }
+        | Blocker::ProducerNotQuiet { .. }
+        | Blocker::ProducerNotLeft { .. } => {
+            "if this lasts a minute, check the log of that instance, or restart it".to_owned()
+        }
+        Blocker::SlowProducer { .. } => {
+            "stop that instance, or repair its connection to the brokers; the migration then continues"
+                .to_owned()
+        }
+        Blocker::ProducerSilent { .. } => format!(
+            "if this lasts a minute, stop that instance, and the migration continues; to pause everyone for it \
+             instead, zmsctl migrate abort {topic} and start again with --hold-limit 10s"
+        ),
+        Blocker::BackOff { failed: 2.., .. } => format!(
+            "stop the instances that have delayed the cutover, and any unregistered producer; to pause everyone \
+             for longer instead, zmsctl migrate abort {topic} and start again with --hold-limit 10s"
+        ),
         _ => return None,
     })
 }
