@@ -53,9 +53,11 @@ impl ReadinessCheck {
         Self { round, began, ..Self::default() }
     }
 
-    /// Returns the time of the last answer, if none was late.
+    /// Returns the time of the last answer, if none was late. A coordinator that was busy, for example with a
+    /// history copy, finds the answers later than they were given.
     fn completed_within(&self, limit: Duration) -> Option<Duration> {
-        self.completed_at.filter(|_| self.awaited_at.saturating_sub(self.began) < limit)
+        let due = self.began.saturating_add(limit);
+        self.completed_at.filter(|_| self.awaited_at < due).map(|at| at.min(due))
     }
 }
 
