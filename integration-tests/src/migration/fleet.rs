@@ -99,7 +99,8 @@ impl Fleet {
         start: impl Future<Output = Process>,
     ) {
         let registry = self.deployment.registry();
-        // This registration stands for a client that is slow to connect, and keeps the migration in `prepare`.
+        // This registration stands for a client that is slow to connect, and keeps the migration in
+        // `prepare`.
         let late = format!("{}/late", path::topic(self.workload.topic()));
         registry.register(&late, r#"{"proto":1,"role":"producer"}"#.into()).await.unwrap();
         let mut sick = self.start(name, SICK_ROLE).await;

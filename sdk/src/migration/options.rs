@@ -124,8 +124,8 @@ impl MigrationOptions {
     /// Sets the longest pause of producers in one cutover attempt. It is lowered to a third of the
     /// shortest delivery timeout.
     ///
-    /// By default, or with zero, an attempt waits for the producers for 0.6 s or twice their recent round trips,
-    /// and lasts 10 s at most.
+    /// By default, or with zero, an attempt waits for the producers for 0.6 s or twice their recent round
+    /// trips, and lasts 10 s at most.
     #[must_use]
     pub fn hold_limit(mut self, limit: Duration) -> Self {
         self.hold_limit = limit;

@@ -266,8 +266,8 @@ pub trait Registry: Send + Sync + fmt::Debug + 'static {
     }
 
     /// Returns a handle of the same session that keeps what it reads until a watch fires, so that a repeated
-    /// read costs no request. A result can lag by the latency of that event, even behind the handle's own writes.
-    /// By default there is none.
+    /// read costs no request. A result can lag by the latency of that event, even behind the handle's own
+    /// writes. By default there is none.
     #[doc(hidden)]
     fn cached(&self) -> Option<SharedRegistry> {
         None

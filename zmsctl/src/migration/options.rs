@@ -61,8 +61,8 @@ pub(crate) struct MigrationFlags {
     #[arg(long)]
     legacy: bool,
     /// The longest pause of producers in one cutover attempt. After it they resume on the old cluster until the next attempt.
-    /// It is lowered to a third of the shortest delivery timeout. By default an attempt waits for the clients for
-    /// 0.6 s or twice their recent round trips, and lasts 10 s at most.
+    /// It is lowered to a third of the shortest delivery timeout. By default an attempt waits for the clients
+    /// for 0.6 s or twice their recent round trips, and lasts 10 s at most.
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     hold_limit: Option<Duration>,
     /// Copy the retained records to the new cluster before the cutover. Existing groups skip them; new groups read them.

@@ -11,8 +11,8 @@ const FIELD: &str = "attempts";
 const MAX_NAMES: usize = 5;
 const MAX_NAME_CHARS: usize = 80;
 
-/// The protocol version of clients that answer a readiness check only when their earlier sends have ended, and
-/// that try their topic's standby.
+/// The protocol version of clients that answer a readiness check only when their earlier sends have ended,
+/// and that try their topic's standby.
 pub const CHECK_PROTO: u32 = 4;
 
 /// The notes of one migration.
@@ -123,8 +123,8 @@ impl Record {
     }
 }
 
-/// Lowers a hold limit to a third of a delivery timeout, which is 0 if it is unknown. A strict cutover can hold
-/// a send for the limit in `fence`, again in `cut`, and for half of it in a rollback.
+/// Lowers a hold limit to a third of a delivery timeout, which is 0 if it is unknown. A strict cutover can
+/// hold a send for the limit in `fence`, again in `cut`, and for half of it in a rollback.
 pub(super) fn within_delivery_timeout(limit_ms: u64, delivery_timeout_ms: u64) -> u64 {
     if delivery_timeout_ms == 0 { limit_ms } else { limit_ms.min(delivery_timeout_ms.div_ceil(3)) }
 }

@@ -362,8 +362,8 @@ impl ProducerParticipant {
         let Some((session, ack)) = self.due_ack() else { return };
         let slow = self.is_slow();
         let oldest_in_flight_ms = self.oldest_in_flight_ms;
-        // Another producer's delivery timeout may have lowered the coordinator's hold limit, so an age that has
-        // fallen by half is published too.
+        // Another producer's delivery timeout may have lowered the coordinator's hold limit, so an age that
+        // has fallen by half is published too.
         let is_current = |acked: &PublishedAck| {
             let has_recovered =
                 acked.oldest_in_flight_ms > NOTABLE_AGE_MS.max(oldest_in_flight_ms.saturating_mul(2));

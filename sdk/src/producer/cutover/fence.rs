@@ -316,7 +316,8 @@ fn oldest_send(cutover: &Cutover, state: &CutoverState) -> Duration {
     ages.max().unwrap_or_default()
 }
 
-/// Flushes the sends in flight as a fence would, but holds no new ones. Answers the check once they have ended.
+/// Flushes the sends in flight as a fence would, but holds no new ones. Answers the check once they have
+/// ended.
 async fn answer_check(cutover: Weak<Cutover>, round: Round) {
     let Some(cutover) = cutover.upgrade() else { return };
     let began = Instant::now();

@@ -1,7 +1,7 @@
 //! Resolves a DNS name that stands for several servers.
 //!
-//! The client library gives all addresses of a name one timeout, and tries the second only after a TCP error. A
-//! first server that is silent, or has lost its quorum, would therefore hide the others.
+//! The client library gives all addresses of a name one timeout, and tries the second only after a TCP error.
+//! A first server that is silent, or has lost its quorum, would therefore hide the others.
 
 use std::{collections::BTreeSet, net::ToSocketAddrs, time::Duration};
 

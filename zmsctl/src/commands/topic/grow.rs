@@ -50,8 +50,8 @@ pub(crate) struct GrowArgs {
     plan: bool,
     /// The longest time that clients pause while the command waits for all of them. After it they resume until the next
     /// attempt.
-    /// It is lowered to a third of the shortest delivery timeout. By default an attempt waits for the clients for
-    /// 0.6 s or twice their recent round trips, and lasts 10 s at most.
+    /// It is lowered to a third of the shortest delivery timeout. By default an attempt waits for the clients
+    /// for 0.6 s or twice their recent round trips, and lasts 10 s at most.
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     hold_limit: Option<Duration>,
     /// Add the partitions even if Java clients, older SDKs or plain Kafka clients use the topic. They may send or handle

@@ -76,7 +76,8 @@ impl Coordinator {
         self.memory.readiness.limit
     }
 
-    /// Returns the time until the answers to a readiness check are late. The driver reads the state again then.
+    /// Returns the time until the answers to a readiness check are late. The driver reads the state again
+    /// then.
     #[doc(hidden)]
     pub fn check_ends_in(&self, now: Duration) -> Option<Duration> {
         let ReadinessMemory { check, limit, .. } = &self.memory.readiness;
