@@ -210,6 +210,7 @@ impl StepContext<'_> {
     fn cutover_attempt(&self, memory: &mut Memory) -> Decision<Result<Step, Vec<Blocker>>> {
         match self.await_transactions(self.from).and_then(|()| self.prepare(memory)) {
             Ok(Step::Wait(found)) | Err(Step::Wait(found)) => Ok(Err(found)),
+            Err(write @ Step::Commit(_)) => Ok(Ok(write)),
             step => step.map(Ok),
         }
     }
