@@ -23,7 +23,7 @@ pub const REGISTRY_ROUND_TRIP: Duration = Duration::from_millis(20);
 const PROCESSES: u64 = 4;
 const SICK_ROLE: Role = Role::Produce { rate: 5 };
 
-/// What happens to a producer after it has acknowledged `prepare`.
+/// The fault that a producer gets after it has acknowledged `prepare`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sickness {
     /// It gets SIGKILL.

@@ -91,7 +91,7 @@ impl TrialSignal {
     }
 }
 
-/// What the task knows about one entry.
+/// The standby of one entry, and the time of its next trial.
 struct Schedule {
     entry: Weak<Entry>,
     topic: TopicName,

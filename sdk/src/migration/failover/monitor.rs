@@ -120,7 +120,7 @@ fn is_unready(decision: &Decision) -> bool {
     )
 }
 
-/// What the producers say about an outage and about the standby, read from the server in this round.
+/// The producers' reports on an outage and on the standby, read from the server in this round.
 struct Ballot {
     votes: Votes,
     access: StandbyAccess,

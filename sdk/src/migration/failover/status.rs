@@ -77,7 +77,7 @@ pub struct TopicStatus {
     pub standby: Option<ClusterName>,
     /// Its state.
     pub state: FailoverState,
-    /// What keeps the topic in this state. For a protected topic, the clients that have not tried the
+    /// The reason for the topic's state. For a protected topic, the clients that have not tried the
     /// standby.
     pub reason: Option<String>,
 }
