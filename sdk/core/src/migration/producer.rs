@@ -106,6 +106,8 @@ pub struct ProducerParticipant {
     acked: Option<PublishedAck>,
     max_acked: Vec<i64>,
     acked_ranges: AckedRanges,
+    /// The ranges in the answer to a readiness check.
+    checked_ranges: AckedRanges,
     oldest_in_flight_ms: u64,
 }
 
@@ -141,6 +143,7 @@ impl ProducerParticipant {
             acked: None,
             max_acked: Vec::new(),
             acked_ranges: AckedRanges::default(),
+            checked_ranges: AckedRanges::default(),
             oldest_in_flight_ms: 0,
         }
     }
@@ -222,10 +225,13 @@ impl ProducerParticipant {
         is_new.then(|| self.withheld.insert(round).clone())
     }
 
-    /// Answers the readiness check of `round`. `age` is the age that the awaited sends have reached.
+    /// Answers the readiness check of `round`. `age` is the age that the awaited sends have reached. Once an
+    /// attempt has failed, the answer includes `ranges`, as in [`quiet_with`](Self::quiet_with).
     #[doc(hidden)]
-    pub fn answer_check(&mut self, round: &Round, age: Duration) -> Vec<ProducerEffect> {
+    pub fn answer_check(&mut self, round: &Round, age: Duration, ranges: AckedRanges) -> Vec<ProducerEffect> {
         self.withheld.take_if(|withheld| withheld == round);
+        let has_failed = self.record().is_some_and(|record| record.value.attempts() > 0);
+        self.checked_ranges = if has_failed { ranges } else { AckedRanges::default() };
         self.oldest_in_flight(age)
     }
 
@@ -254,10 +260,14 @@ impl ProducerParticipant {
         }
     }
 
-    /// Returns the ranges to store with the [`data`](Self::data) of `session`. Only an acknowledgement of `fence` has them.
+    /// Returns the ranges to store with the [`data`](Self::data) of `session`.
     pub fn acked_ranges(&self, session: u64) -> Option<&AckedRanges> {
         let acked = self.acked.as_ref().filter(|acked| acked.session == session)?;
-        (acked.ack.phase == AckPhase::Fence).then_some(&self.acked_ranges)
+        match acked.ack.phase {
+            AckPhase::Fence => Some(&self.acked_ranges),
+            AckPhase::Prepare if !self.checked_ranges.is_empty() => Some(&self.checked_ranges),
+            _ => None,
+        }
     }
 
     /// Returns the cluster whose acknowledged offsets the driver should collect for [`quiet_with`](Self::quiet_with).

@@ -329,7 +329,8 @@ async fn answer_check(cutover: Weak<Cutover>, round: Round) {
         let mut state = cutover.state.lock().await;
         age = age.max(oldest_send(&cutover, &state));
         if bindings(&cutover, &state).all(|it| it.ages.read(Instant::now()).ended_until >= Some(began)) {
-            let effects = state.migration.participant.answer_check(&round, age);
+            let ranges = state.migration.ranges.as_ref().map(RangeCollector::ranges).unwrap_or_default();
+            let effects = state.migration.participant.answer_check(&round, age, ranges);
             return perform(&cutover, &mut state, effects).await;
         }
         drop(state);

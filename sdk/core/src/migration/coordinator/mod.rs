@@ -41,6 +41,7 @@ mod refusal;
 mod safeguard;
 mod seal;
 mod step;
+mod suspected_writer;
 mod unknown_writers;
 mod unread;
 

@@ -188,6 +188,7 @@ impl StepContext<'_> {
 
     /// Fails with the step that begins a check, unless there is no client to ask.
     pub(super) fn begin_check(&self, memory: &mut Memory) -> Decision<()> {
+        self.watch_suspected_writer(memory)?;
         // The model shows the second safeguard with a coordinator that makes no check, like earlier versions.
         let is_skipped = without(Safeguard::ReadinessCheck) || without(Safeguard::AckOfRound);
         // A check that has begun is repeated even then, so that the driver sees a new round.

@@ -5,7 +5,7 @@
 //! producers report the offsets that were acknowledged to them. If those cover every offset from the baseline to the log end,
 //! nobody else has written. Otherwise the period starts again, with producers paused.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use rangemap::RangeSet;
 
@@ -13,6 +13,7 @@ use super::{
     Blocker, Coordinator, Safeguard, Step,
     context::{Decision, StepContext, wait},
     memory::Memory,
+    suspected_writer::SuspectedWriter,
     without,
 };
 use crate::migration::{AckPhase, AckedRanges, Mode, Risk, Round};
@@ -23,6 +24,7 @@ const MAX_DELAY: Duration = Duration::from_millis(500);
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct WriterMemory {
     baseline: Option<Baseline>,
+    pub(super) suspect: Option<SuspectedWriter>,
     /// The ranges in the observed state's registrations, by name.
     reported: BTreeMap<String, AckedRanges>,
 }
@@ -42,6 +44,18 @@ struct Baseline {
 }
 
 impl WriterMemory {
+    /// Returns whether the `producers` have together reported all of these offsets.
+    pub(super) fn were_acknowledged<'a>(
+        &self,
+        producers: impl Iterator<Item = &'a String>,
+        partition: usize,
+        offsets: &Range<i64>,
+    ) -> bool {
+        let reported = producers.filter_map(|name| self.reported.get(name));
+        let acked: RangeSet<i64> = reported.flat_map(|it| it.of_partition(partition)).collect();
+        acked.get(&offsets.start).is_some_and(|range| range.end >= offsets.end)
+    }
+
     /// Every step but a query consumes the observed state.
     pub(super) fn step_ended(&mut self, step: &Step) {
         if !matches!(step, Step::Look(_)) {
@@ -71,6 +85,7 @@ impl StepContext<'_> {
         if !(*mode == Mode::Ordered || mode.is_grow()) || self.accepts_writers() || quiet.is_zero() {
             return Ok(());
         }
+        self.judge_suspected_writer(memory)?;
         let attempt = Round { round: self.migration().pause_round(), ..self.round() };
         let ends = self.ends_now()?;
         let known = memory.writers.baseline.take().filter(|known| known.attempt == attempt);
@@ -95,7 +110,14 @@ impl StepContext<'_> {
         if self.accepts_writers() || self.is_accounted_for(&ends, &memory.writers) {
             return Ok(ends);
         }
-        self.stable_source_ends("fence", memory)
+        let ends = self.stable_source_ends("fence", memory);
+        if let Err(Step::Wait(blockers)) = &ends
+            && matches!(blockers[..], [Blocker::UnknownWriter { .. }])
+            && !self.settings.quiet.is_zero()
+        {
+            memory.writers.suspect = Some(SuspectedWriter::new(self.now.monotonic));
+        }
+        ends
     }
 
     /// Returns `true` if every record since the baseline was acknowledged to a producer that is now paused.
@@ -109,7 +131,7 @@ impl StepContext<'_> {
         }
         let paused =
             self.state.sdk_producers().filter(|(_, data)| self.has_acknowledged(data, AckPhase::Fence));
-        let reported: Vec<_> = paused.filter_map(|(name, _)| memory.reported.get(name)).collect();
+        let paused: Vec<_> = paused.map(|(name, _)| name).collect();
         let mut partitions = baseline.ends.iter().zip(self.with_acked_offsets(ends)).enumerate();
         partitions.all(|(partition, (&start, end))| {
             // A log that has shrunk was truncated or created again.
@@ -117,8 +139,7 @@ impl StepContext<'_> {
                 return end == start;
             }
             let start = if without(Safeguard::EveryOffsetAccounted) { end - 1 } else { start };
-            let acked: RangeSet<i64> = reported.iter().flat_map(|it| it.of_partition(partition)).collect();
-            acked.get(&start).is_some_and(|range| range.end >= end)
+            memory.were_acknowledged(paused.iter().copied(), partition, &(start..end))
         })
     }
 }

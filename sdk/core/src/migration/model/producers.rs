@@ -302,7 +302,9 @@ impl Scenario {
             Event::Thaws => state.producers[who].frozen_in = None,
             Event::AnswersCheck => {
                 let round = state.producers[who].withheld.take().expect("a check");
-                let effects = state.producers[who].part.answer_check(&round, Duration::ZERO);
+                let producer = &mut state.producers[who];
+                let ranges = producer.collected.clone().map(|(_, ranges)| ranges).unwrap_or_default();
+                let effects = producer.part.answer_check(&round, Duration::ZERO, ranges);
                 self.producer_effects(state, who, effects);
             }
             Event::ReadsEarly => state.producers[who].route = Some(state.topic_on()),

@@ -169,3 +169,14 @@ fn a_partition_increase_does_not_pause_for_the_quiet_period() {
     let scenario = Scenario { budgets, first_key: 1, messages: 2, ..timed(QuietPeriod::BeforeTheFence) };
     holds("grow", Scenario { begins_in: Phase::Idle, ..scenario });
 }
+
+#[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
+fn a_writer_that_has_failed_an_attempt_only_postpones_the_next() {
+    let scenario = Scenario {
+        budgets: Budgets { limits: 1, ..once() },
+        withholds_answers: true,
+        ..with_unregistered_producer()
+    };
+    is_safe("suspected writer", scenario);
+}
