@@ -7,10 +7,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use rdkafka::producer::{FutureProducer, FutureRecord};
 use rustix::process::Signal;
+use zms_core::migration::{Phase, Record};
 use zms_integration_tests::{
     cli::{Background, Deployment, Operator, Repeating, Server, assert_contains},
-    kafka::read_topic,
+    kafka::{client, read_topic},
     migration::{Sickness, migrate_fleet},
     proxy::Proxy,
     services::{KafkaCluster, Shared},
@@ -74,6 +76,32 @@ fn a_migration_names_a_producer_that_is_cut_off_and_ends_when_that_is_stopped() 
     sick.kill();
     assert_contains(&migration.wait().expect(0).stdout, "delayed by         zmsctl at");
     assert_contains(&deployment.done("migrate history $T"), "zmsctl at");
+}
+
+#[test]
+fn a_producer_that_has_lost_the_registry_causes_one_pause_and_is_then_awaited_without_any() {
+    let deployment = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    let _healthy = producer(&deployment);
+    deployment.register("/zms/topic/$T/lost", r#"{"proto":4,"role":"producer"}"#);
+    let migration = deployment.start("");
+    deployment.await_status(|status| status["phase"] == "prepare");
+    // To the coordinator, a producer whose session has expired is like one without the SDK.
+    let lost: FutureProducer = client(deployment.source()).create().unwrap();
+    let topic = deployment.topic.clone();
+    let traffic = Repeating::every(Duration::from_millis(5), move || {
+        lost.send_result(FutureRecord::to(&topic).key("lost").payload("1")).unwrap();
+    });
+    deployment.unregister("/zms/topic/$T/lost");
+    let record = || {
+        Record::parse("record", deployment.node("/zms/migration/$T").unwrap().as_bytes()).unwrap().unwrap()
+    };
+    await_that("an attempt has failed", || record().attempts() > 0 && record().phase == Phase::Prepare);
+    let failed = record();
+    await_that("three further checks have begun", || record().round >= failed.round + 3);
+    assert_eq!(record().attempts(), failed.attempts());
+
+    drop(traffic);
+    assert_contains(&migration.wait().expect(0).stderr, "stop that producer");
 }
 
 /// Restarts a member every 1.4 s during `prepare`, and returns how long that phase lasts afterwards.
@@ -177,6 +205,24 @@ fn a_trial_uses_the_credentials_of_the_client_and_leaves_no_connection() {
     standby.acls().add(&deployment.expand("allow $U Write topic $T"));
     await_result("usable");
     await_that("the trial's client has closed", || standby.broker(0).proxy().unwrap().connections() == 0);
+}
+
+#[test]
+fn a_standby_behind_the_acl_fence_passes_the_trial() {
+    let former = KafkaCluster::builder().authorizer().start().unwrap();
+    let deployment = Deployment::between(Operator::new(), &former, Shared::get().b());
+    for resource in ["topic *", "group *", "cluster kafka-cluster"] {
+        former.acls().add(&deployment.expand(&format!("allow $U All {resource}")));
+    }
+    deployment.operator.add_cluster_as(deployment.user(), "a", &former);
+    deployment.done(&format!("cluster add b --bootstrap {}", deployment.target().bootstrap()));
+    deployment.create(&former, "--cluster a --register");
+    deployment.done("group add $T --topic $T");
+    let _member = deployment.consume(&deployment.topic);
+    let _producer = producer(&deployment);
+    deployment.migrate("--fence acl").expect(0);
+    deployment.done("topic set $T --standby a");
+    await_state(&Server::start(&deployment.operator), "protected", "");
 }
 
 #[test]

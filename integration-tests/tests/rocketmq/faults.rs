@@ -77,6 +77,13 @@ fn assert_fails_over(site: &Site, (broker, standby): (&str, &str), kill: impl Fn
     let _controller = operator.background(&["serve", "--listen", "127.0.0.1:0", "--wait", "60s"]);
     site.serve(async |zms| {
         site.send(zms, 0..100).await;
+        eventually("the producer has proved the standby", || {
+            let shown = tokio::task::block_in_place(|| {
+                operator.json(&["topic", "show", name, "-o", "json", "--wait", "60s"])
+            });
+            shown["failover"] == "protected"
+        })
+        .await;
         kill();
         // This one may be written to the connection before the client sees it close.
         if let Err(error) = zms.send(name, numbered(1000)).await {
