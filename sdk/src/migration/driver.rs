@@ -29,7 +29,7 @@ use super::{
     preflight::{PreflightGate, recheck_java_entries},
     progress::{MigrationProgress, delays, pauses_producers, warnings},
     queries::{action_ended, look_up},
-    reader::Reader,
+    reader::{Pause, Reader},
     report::MigrationReport,
     shared::Shared,
     standby::{Standbys, waiting_java_groups},
@@ -60,8 +60,8 @@ pub(super) struct Driver {
     gate: Option<PreflightGate>,
     pause_permit: Option<OwnedSemaphorePermit>,
     pause_timer: PauseTimer,
-    /// Until when the first read of a pause waits for its acknowledgements.
-    acks_due: Option<Instant>,
+    /// Set until the first read of a pause.
+    new_pause: Option<Box<Pause>>,
     group_timer: GroupTimer,
     consumers: ConsumerObserver,
     standbys: Standbys,
@@ -98,7 +98,7 @@ impl Driver {
             gate: None,
             pause_permit: None,
             pause_timer: PauseTimer::default(),
-            acks_due: None,
+            new_pause: None,
             group_timer: GroupTimer::default(),
             warnings: Vec::new(),
             standbys: Standbys::default(),
@@ -232,8 +232,9 @@ impl Driver {
     /// Reads the registry, retrying for as long as it is unavailable.
     async fn read(&mut self) -> Result<ObservedState, MigrationError> {
         loop {
+            let pause = self.new_pause.take();
             let reader = Reader::new(&self.shared.registry, &self.shared.groups, Some(&self.wake))
-                .awaiting_acks(self.acks_due.take());
+                .during(pause.as_deref());
             match Box::pin(reader.read_with_ranges(&self.topic)).await {
                 Ok((mut state, ranges)) => {
                     self.coordinator.found_acked_ranges(ranges);
@@ -291,7 +292,8 @@ impl Driver {
             }
             self.pause_timer.start();
             let limit = self.coordinator.pause_begins(&after, self.shared.now().monotonic);
-            self.acks_due = Some(Instant::now() + limit.min(POLL_INTERVAL));
+            let acks_due = Instant::now() + limit.min(POLL_INTERVAL);
+            self.new_pause = Some(Box::new(Pause { acks_due, before: state.clone() }));
         }
         if state.record == NodeState::Missing {
             self.create_parent().await?;

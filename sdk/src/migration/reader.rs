@@ -47,7 +47,15 @@ pub(super) struct Reader<'a> {
     groups: &'a Groups,
     /// If set, every read also sets a watch that wakes the driver.
     wake: Option<&'a ChangeSignal>,
-    acks_due: Option<Instant>,
+    pause: Option<&'a Pause>,
+}
+
+/// A pause that the driver has just begun. Producers wait for each round trip of the next read.
+pub(super) struct Pause {
+    /// Until when the read waits for acknowledgements.
+    pub(super) acks_due: Instant,
+    /// The state before the pause. Its nodes are read again without waiting for the lists that name them.
+    pub(super) before: ObservedState,
 }
 
 impl<'a> Reader<'a> {
@@ -56,11 +64,24 @@ impl<'a> Reader<'a> {
         groups: &'a Groups,
         wake: Option<&'a ChangeSignal>,
     ) -> Self {
-        Self { registry, groups, wake, acks_due: None }
+        Self { registry, groups, wake, pause: None }
     }
 
-    pub(super) fn awaiting_acks(self, acks_due: Option<Instant>) -> Self {
-        Self { acks_due, ..self }
+    pub(super) fn during(self, pause: Option<&'a Pause>) -> Self {
+        Self { pause, ..self }
+    }
+
+    /// Returns the names that a list had before the pause.
+    fn expected<K: Clone + 'a, V: 'a>(
+        &self,
+        list: impl FnOnce(&'a ObservedState) -> Option<&'a BTreeMap<K, V>>,
+    ) -> Vec<K> {
+        self.pause
+            .and_then(|pause| list(&pause.before))
+            .into_iter()
+            .flat_map(BTreeMap::keys)
+            .cloned()
+            .collect()
     }
 
     /// Reads the topic's state.
@@ -87,8 +108,9 @@ impl<'a> Reader<'a> {
             self.read_groups(topic, unreadable),
         )?;
         let members = concurrently(groups.keys().cloned().collect(), |group| async move {
-            let clients = self.clients(&path::group(&group), topic).await?;
-            Ok(Some((group, clients)))
+            let expected = self.expected(|state| state.members.get(&group));
+            let clients = self.listed_registrations(&path::group(&group), topic, expected).await?;
+            Ok(Some((group, parse_clients(clients))))
         });
         let (producers, members) = try_join!(self.producers(topic, record.content()), members)?;
         let ranges = producers.iter().map(|(name, data)| (name.clone(), parse_acked_ranges(data))).collect();
@@ -112,18 +134,22 @@ impl<'a> Reader<'a> {
         topic: &TopicName,
         unreadable: &Unreadable,
     ) -> Result<BTreeMap<GroupName, NodeState<GroupRecord>>, RegistryError> {
-        concurrently(self.groups_with_record(topic).await?, |group| async move {
-            let path = path::migration_group(topic, &group);
-            Ok(Some((group, self.read_entry(path, GroupRecord::parse, unreadable).await?)))
-        })
+        listed(
+            self.groups_with_record(topic),
+            self.expected(|state| Some(&state.parts)),
+            |group| async move {
+                let path = path::migration_group(topic, &group);
+                Ok(Some((group, self.read_entry(path, GroupRecord::parse, unreadable).await?)))
+            },
+        )
         .await
     }
 
-    async fn read_groups(
+    async fn groups_of(
         &self,
         topic: &TopicName,
         unreadable: &Unreadable,
-    ) -> Result<BTreeMap<GroupName, Versioned<GroupMeta>>, RegistryError> {
+    ) -> Result<Vec<GroupName>, RegistryError> {
         let mut groups = Vec::new();
         for binding in self.groups.read().await?.values() {
             match binding {
@@ -137,14 +163,26 @@ impl<'a> Reader<'a> {
                 Binding::To(..) | Binding::Empty => {}
             }
         }
-        concurrently(groups, |group| async move {
-            let node = self.read_entry(path::group(&group), GroupMeta::parse_entry, unreadable).await?;
-            // The coordinator sees and switches only this topic of a group that has several.
-            let view = node
-                .content()
-                .and_then(|node| Some(Versioned::new(node.value.for_topic(topic)?, node.version)));
-            Ok(view.map(|view| (group, view)))
-        })
+        Ok(groups)
+    }
+
+    async fn read_groups(
+        &self,
+        topic: &TopicName,
+        unreadable: &Unreadable,
+    ) -> Result<BTreeMap<GroupName, Versioned<GroupMeta>>, RegistryError> {
+        listed(
+            self.groups_of(topic, unreadable),
+            self.expected(|state| Some(&state.groups)),
+            |group| async move {
+                let node = self.read_entry(path::group(&group), GroupMeta::parse_entry, unreadable).await?;
+                // The coordinator sees and switches only this topic of a group that has several.
+                let view = node
+                    .content()
+                    .and_then(|node| Some(Versioned::new(node.value.for_topic(topic)?, node.version)));
+                Ok(view.map(|view| (group, view)))
+            },
+        )
         .await
     }
 
@@ -193,7 +231,8 @@ impl<'a> Reader<'a> {
         record: Option<&Versioned<Record>>,
     ) -> Result<BTreeMap<String, Bytes>, RegistryError> {
         let parent = &path::topic(topic);
-        let mut producers = self.registrations(parent, topic).await?;
+        let expected = self.expected(|state| Some(&state.producers));
+        let mut producers = self.listed_registrations(parent, topic, expected).await?;
         let fence = record.map(|record| &record.value).filter(|record| record.phase == Phase::Fence);
         let Some((wake, fence)) = self.wake.zip(fence) else { return Ok(producers) };
         let is_late = |data: &Bytes| {
@@ -204,7 +243,7 @@ impl<'a> Reader<'a> {
             read.iter().filter(|(_, data)| is_late(data)).map(|(name, _)| name.clone()).collect()
         };
         let mut late = late_names(&producers);
-        let deadline = self.acks_due.unwrap_or_else(|| Instant::now() + ACK_TIMEOUT);
+        let deadline = self.pause.map_or_else(|| Instant::now() + ACK_TIMEOUT, |pause| pause.acks_due);
         let mut has_changed = false;
         while !late.is_empty() && Instant::now() < deadline && wake.wait(deadline - Instant::now()).await {
             has_changed = true;
@@ -229,8 +268,17 @@ impl<'a> Reader<'a> {
         parent: &str,
         topic: &TopicName,
     ) -> Result<BTreeMap<String, Bytes>, RegistryError> {
-        self.named_registrations(parent, topic, self.registry.children(parent).await?.unwrap_or_default())
-            .await
+        self.listed_registrations(parent, topic, Vec::new()).await
+    }
+
+    async fn listed_registrations(
+        &self,
+        parent: &str,
+        topic: &TopicName,
+        expected: Vec<String>,
+    ) -> Result<BTreeMap<String, Bytes>, RegistryError> {
+        let names = async { Ok(self.registry.children(parent).await?.unwrap_or_default()) };
+        listed(names, expected, |name| self.registration(parent, topic, name)).await
     }
 
     async fn named_registrations(
@@ -239,12 +287,18 @@ impl<'a> Reader<'a> {
         topic: &TopicName,
         names: Vec<String>,
     ) -> Result<BTreeMap<String, Bytes>, RegistryError> {
-        concurrently(names, |name| async move {
-            let node = self.node(&format!("{parent}/{name}")).await?;
-            let node = node.filter(|node| LiveClient::new(name.clone(), &node.data).is_for_topic(topic));
-            Ok(node.map(|node| (name, node.data)))
-        })
-        .await
+        concurrently(names, |name| self.registration(parent, topic, name)).await
+    }
+
+    async fn registration(
+        &self,
+        parent: &str,
+        topic: &TopicName,
+        name: String,
+    ) -> Result<Option<(String, Bytes)>, RegistryError> {
+        let node = self.node(&format!("{parent}/{name}")).await?;
+        let node = node.filter(|node| LiveClient::new(name.clone(), &node.data).is_for_topic(topic));
+        Ok(node.map(|node| (name, node.data)))
     }
 
     async fn node(&self, path: &str) -> Result<Option<Node>, RegistryError> {
@@ -260,6 +314,22 @@ impl<'a> Reader<'a> {
 
 fn parse_clients(registrations: BTreeMap<String, Bytes>) -> BTreeMap<String, Client> {
     registrations.into_iter().map(|(name, data)| (name, RegistrationData::parse(&data))).collect()
+}
+
+/// Reads a value for each key of `list`. The `expected` keys are read at the same time as the list.
+async fn listed<K: Ord, V, F>(
+    list: impl Future<Output = Result<Vec<K>, RegistryError>>,
+    expected: Vec<K>,
+    mut read: impl FnMut(K) -> F,
+) -> Result<BTreeMap<K, V>, RegistryError>
+where
+    F: Future<Output = Result<Option<(K, V)>, RegistryError>>,
+{
+    let (keys, mut values) = try_join!(list, concurrently(expected, &mut read))?;
+    let mut keys = BTreeSet::from_iter(keys);
+    values.retain(|key, _| keys.remove(key));
+    values.extend(concurrently(Vec::from_iter(keys), read).await?);
+    Ok(values)
 }
 
 /// Reads a value for each key, and leaves out the keys that have none.
