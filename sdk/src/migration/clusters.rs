@@ -50,6 +50,9 @@ const MAX_IDENTITY_AGE: Duration = Duration::from_secs(60);
 /// The maximum age of a client that has had no response, because it may be attached to another cluster.
 const MAX_FAILED_AGE: Duration = Duration::from_secs(30);
 
+/// The maximum age of a cluster's entry during a pause. The readiness check has just read it.
+const MAX_PAUSED_ENTRY_AGE: Duration = Duration::from_secs(3);
+
 /// Caches a client for each cluster in the registry, and runs its blocking calls off the async threads.
 #[derive(Debug)]
 pub(super) struct Clusters {
@@ -63,6 +66,8 @@ pub(super) struct Clusters {
     security: Arc<SecurityGuard>,
     query_permits: Mutex<HashMap<ClusterName, Arc<Semaphore>>>,
     actions: Semaphore,
+    /// Until when producers are expected to wait for queries.
+    pub(super) paused_until: Mutex<Option<Instant>>,
     /// The clients serve a single dry run, which reads each cluster's entry only once.
     pub(super) is_dry_run: bool,
 }
@@ -71,6 +76,8 @@ pub(super) struct Clusters {
 #[derive(Debug, Default)]
 struct SpecReads {
     begun: AtomicU64,
+    /// When the last read ended.
+    read_at: Mutex<Option<Instant>>,
     /// The result of the last read that has ended, with the number of reads before it.
     last: tokio::sync::Mutex<Option<(u64, Result<ClusterSpec, String>)>>,
 }
@@ -96,6 +103,7 @@ impl Clusters {
             security: Arc::default(),
             query_permits: Mutex::default(),
             actions: Semaphore::new(MAX_ACTIONS),
+            paused_until: Mutex::default(),
             is_dry_run: false,
         }
     }
@@ -234,19 +242,24 @@ impl Clusters {
         copier.ok_or_else(|| CopyError::Refused("this engine cannot copy history".to_owned()))
     }
 
-    /// Concurrent callers share a read of the registry, but only one that began after their call.
+    /// Concurrent callers share a read of the registry, but only one that began after their call. Paused
+    /// producers do not wait for a read if there was a recent one.
     pub(super) async fn spec(&self, cluster: &ClusterName) -> Result<ClusterSpec, String> {
         let reads = Arc::clone(self.spec_reads.lock().entry(cluster.clone()).or_default());
         let begun_before = reads.begun.load(SeqCst);
         let mut last = reads.last.lock().await;
+        let is_paused = self.paused_until.lock().is_some_and(|until| Instant::now() < until);
+        let is_recent = reads.read_at.lock().is_some_and(|at| at.elapsed() < MAX_PAUSED_ENTRY_AGE);
+        let may_reuse = self.is_dry_run || (is_paused && is_recent);
         if let Some((number, spec)) = &*last
-            && (*number >= begun_before || (self.is_dry_run && spec.is_ok()))
+            && (*number >= begun_before || (may_reuse && spec.is_ok()))
         {
             return spec.clone();
         }
         let number = reads.begun.fetch_add(1, SeqCst);
         let spec = self.read_spec(cluster).await;
         *last = Some((number, spec.clone()));
+        *reads.read_at.lock() = Some(Instant::now());
         spec
     }
 

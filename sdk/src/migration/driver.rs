@@ -293,6 +293,7 @@ impl Driver {
             self.pause_timer.start();
             let limit = self.coordinator.pause_begins(&after, self.shared.now().monotonic);
             let acks_due = Instant::now() + limit.min(POLL_INTERVAL);
+            *self.shared.clusters.paused_until.lock() = Some(acks_due);
             self.new_pause = Some(Box::new(Pause { acks_due, before: state.clone() }));
         }
         if state.record == NodeState::Missing {
