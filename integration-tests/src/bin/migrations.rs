@@ -16,8 +16,10 @@ use zms_integration_tests::migration::{
 };
 use zms_integration_tests::multiprocess::{Pauses, ProcessSpec};
 use zms_integration_tests::services::{KafkaCluster, KafkaVersion, Shared};
-use zms_sdk::admin::Format;
-use zms_sdk::migration::{CoordinatorConfig, Mode};
+use zms_sdk::{
+    admin::Format,
+    migration::{CoordinatorConfig, Mode},
+};
 
 type Outcome = Result<(), Box<dyn Error>>;
 
@@ -37,8 +39,9 @@ enum Task {
         /// Number of migrations, after one in each direction that warms the servers up. Every second one goes back.
         #[arg(long, default_value_t = 10)]
         runs: usize,
-        /// Messages per second, from four producers. Two groups of two members consume them.
-        #[arg(long, default_value_t = 1_000)]
+        /// Messages per second, from four producers. Two groups of two members consume them. A fleet sends 200
+        /// by default, because each of its messages is a request, and 1,000 of those saturate two cores.
+        #[arg(long, default_value_t = 1_000, default_value_if("fleet", "true", "200"))]
         rate: u64,
         /// Measure one Java producer and two Java consumers instead, and compare with a switch by ZMS's console.
         #[arg(long)]

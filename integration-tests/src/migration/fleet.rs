@@ -5,17 +5,22 @@
 use std::path::Path;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use rustix::process::Signal;
-use zms_core::metadata::path;
-use zms_core::migration::{PastOutcome, Phase, registration::RegistrationData};
+use zms_core::{
+    metadata::path,
+    migration::{PastOutcome, Phase, registration::RegistrationData},
+};
 
 use super::{finish, wait_for_exit};
-use crate::deployment::Deployment;
-use crate::guarantees::Check;
-use crate::multiprocess::{MigrationTask, Process, ProcessWorkload, Role, SICK, WorkloadReport};
-use crate::proxy::Proxy;
-use crate::services::{KafkaCluster, Shared};
-use crate::wait::eventually_async;
+use crate::{
+    deployment::Deployment,
+    guarantees::Check,
+    multiprocess::{MigrationTask, Process, ProcessWorkload, Role, SICK, WorkloadReport},
+    proxy::Proxy,
+    services::{KafkaCluster, Shared},
+    wait::eventually_async,
+};
 
 /// The round trip from every client and coordinator to `ZooKeeper`.
 pub const REGISTRY_ROUND_TRIP: Duration = Duration::from_millis(20);
@@ -63,11 +68,11 @@ pub async fn migrate_fleet(
     let fleet = Fleet { connect: deployment.connect_string_via(&distance), deployment, workload };
     let group = fleet.workload.groups()[0].to_string();
     let member = fleet.start("member", Role::Consume { group, handler_time: Duration::ZERO }).await;
-    let mut healthy = Vec::new();
-    for number in 0..PROCESSES {
+    let start = async |number| {
         let role = Role::ProduceMany { instances: producers / PROCESSES, rate: rate.div_ceil(producers) };
-        healthy.push(fleet.start(&format!("producer-{number}"), role).await);
-    }
+        fleet.start(&format!("producer-{number}"), role).await
+    };
+    let healthy = join_all((0..PROCESSES).map(&start)).await;
     fleet.workload.until_handled(rate, "a").await;
     for (number, sickness) in migrations.iter().enumerate() {
         let (source, to) = if number % 2 == 0 { (a, "b") } else { (b, "a") };
