@@ -156,6 +156,14 @@ pub enum ReadAccess {
 }
 
 impl BrokerGroup {
+    /// Returns the committed offsets on a topic, by the index of their partition.
+    pub(crate) fn positions(&self, topic: &str) -> BTreeMap<usize, i64> {
+        let offsets = self.offsets.get(topic).into_iter().flatten();
+        offsets
+            .filter_map(|(partition, commit)| Some((usize::try_from(*partition).ok()?, commit.offset)))
+            .collect()
+    }
+
     /// Returns the members that consume `topic`. A member without an assignment counts if the group is rebalancing and
     /// has offsets on the topic.
     pub fn members_on(&self, topic: &str) -> Vec<&BrokerMember> {

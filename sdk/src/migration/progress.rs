@@ -246,9 +246,13 @@ fn behind(state: &ObservedState, record: &Record, group: &GroupName) -> Option<u
     };
     let asked = BrokerQuery::committed(cluster, group);
     let migration::BrokerResponse::Committed(commits) = state.facts.get(&asked)? else { return None };
+    let ends = match state.facts.get(&BrokerQuery::ends(cluster)) {
+        Some(migration::BrokerResponse::Ends(ends)) => &ends[..],
+        _ => &[],
+    };
     let left = offsets.iter().enumerate().map(|(partition, mark)| {
         let position = commits.get(partition).and_then(Option::as_ref).map_or(0, |commit| commit.offset);
-        position..*mark
+        ends.get(partition).map_or(position, |ends| ends.unread(Some(position)).start)..*mark
     });
     Some(count_offsets(left))
 }

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, str::FromStr, sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
+use zms_core::consumer::start_offset::unread_offsets;
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
     consumer::ConsumeFrom,
@@ -47,7 +48,7 @@ impl ResetTarget {
             Self::From(ConsumeFrom::Timestamp(_)) => base?,
             Self::From(_) => log.high,
             Self::Offset(offset) => offset,
-            Self::Shift(shift) => base?.clamp(log.low, log.high).saturating_add(shift),
+            Self::Shift(shift) => unread_offsets(Some(base?), log.low..log.high).start.saturating_add(shift),
         };
         Some(offset.clamp(log.low, log.high))
     }
@@ -128,6 +129,7 @@ impl OffsetReset {
         let committed: BTreeMap<i32, i64> = committed.iter().map(|at| (at.partition, at.offset)).collect();
         let plan = self.plan(target, partitions, &committed, warn)?;
         let row = |(partition, reset, log): &(i32, i64, LogRange)| {
+            let unread = unread_offsets(committed.get(partition).copied(), log.low..log.high);
             json!({
                 "topic": self.topic.as_str(),
                 "partition": partition,
@@ -135,7 +137,7 @@ impl OffsetReset {
                 "reset": reset,
                 "end": log.high,
                 "lag": log.high - reset,
-                "skipped": (reset - committed.get(partition).map_or(log.low, |at| log.low.max(*at))).max(0),
+                "skipped": (reset - unread.start).max(0),
                 "dryRun": dry_run,
             })
         };

@@ -204,3 +204,22 @@ fn the_removal_of_a_cluster_states_the_records_of_a_topic_without_a_group() {
     let removed = fixture.run("cluster remove a --wait 60s").expect(0);
     assert_contains(&removed.stderr, &fixture.expand("topic $T has 2 records that nobody has read on a"));
 }
+
+#[test]
+fn an_offset_beyond_the_log_end_leaves_the_whole_log_unread_for_every_command() {
+    let fixture = deployment("");
+    fixture.done("produce $T old --partition 0 --count 8");
+    fixture.done("group add $T --topic $T");
+    for group in ["$T", "$T-plain"] {
+        commit_on_a(&fixture, group, 9);
+    }
+    assert_contains(&fixture.done("group lag $T"), "total lag 8");
+    assert_contains(&fixture.done("group reset-offsets $T --to latest --plan"), "skips 8 unread records");
+    let migrate = format!("topic migrate $T --to b --accept-stranded-consumers {QUICK}");
+    check(&fixture.run(&format!("{migrate} --plan -o json")).json(), "warn", "8 unread records");
+    fixture.done("consume $T --max 8");
+
+    fixture.done(&migrate);
+    let refused = fixture.run(&format!("{RETIRE} --plan -o json")).expect(5).json();
+    assert_eq!(refused[0]["losses"], losses("unread", Some(&fixture.expand("$T-plain")), 8));
+}

@@ -1,6 +1,6 @@
 //! Finds stopped consumers with unread records, which either hold up the migration or stay behind.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, ops::Range};
 
 use futures_util::future::{join, join_all};
 use zms_core::{
@@ -69,16 +69,22 @@ async fn stopped_group(context: &Context<'_>, group: &GroupName, ends: &[Partiti
         }
         _ => HashMap::new(),
     };
-    let mut unread = 0;
-    for (partition, (commit, ends)) in commits.iter().zip(ends).enumerate() {
+    let positions = commits.iter().zip(ends).enumerate().map(|(partition, (commit, ends))| {
         let start = starts.get(&partition).map_or(0, |offset| offset.unwrap_or(ends.stable));
-        let from = commit.as_ref().map_or(start, |commit| commit.offset).max(ends.start);
+        (partition, commit.as_ref().map_or(start, |commit| commit.offset))
+    });
+    let ranges = match context.unread(source, ends, &positions.collect()).await {
+        Ok(ranges) => ranges,
+        Err(reason) => {
+            return Some(unreadable(NAME, &format!("the backlog of group {group}"), source, &reason));
+        }
+    };
+    let mut unread = 0;
+    for (partition, Range { start: from, end: to }) in ranges {
         // The range may hold only transaction markers.
-        let remainder = BrokerQuery::Remainder { cluster: source.clone(), partition, from, to: ends.stable };
-        if from < ends.stable
-            && (unread > 0 || context.ask(remainder).await != BrokerResponse::Remainder(false))
-        {
-            unread += ends.stable - from;
+        let remainder = BrokerQuery::Remainder { cluster: source.clone(), partition, from, to };
+        if unread > 0 || context.ask(remainder).await != BrokerResponse::Remainder(false) {
+            unread += to - from;
         }
     }
     let (state, fix) =
@@ -125,13 +131,10 @@ async fn reader(context: &Context<'_>, name: &str, ends: &[PartitionEnds]) -> Op
 async fn has_unread(context: &Context<'_>, name: &str, ends: &[PartitionEnds]) -> Result<bool, String> {
     // During a cluster drain, the scan's offsets can be hours old.
     let group = context.clusters.group(context.source, name).await.map_err(|error| error.reason)?;
-    for (partition, commit) in group.offsets.get(context.topic.as_str()).into_iter().flatten() {
-        let partition = usize::try_from(*partition).unwrap_or(usize::MAX);
-        let Some(ends) = ends.get(partition).filter(|ends| commit.offset.max(ends.start) < ends.stable)
-        else {
-            continue;
-        };
-        let (from, to) = (commit.offset.max(ends.start), ends.stable);
+    let positions = group.positions(context.topic.as_str());
+    for (partition, Range { start: from, end: to }) in
+        context.unread(context.source, ends, &positions).await?
+    {
         match context
             .ask(BrokerQuery::Remainder { cluster: context.source.clone(), partition, from, to })
             .await

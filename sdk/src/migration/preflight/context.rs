@@ -1,6 +1,6 @@
 //! The input of every check.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
 use tokio::sync::OnceCell;
 use zms_core::{
@@ -126,6 +126,32 @@ impl Context<'_> {
             return self.read_ends(cluster).await;
         }
         self.source_log.ends.get_or_init(|| self.read_ends(cluster)).await.clone()
+    }
+
+    /// Returns the offsets that a group at `positions` has yet to read in each partition, without those of
+    /// open transactions. `ends` may be older than the positions.
+    pub(super) async fn unread(
+        &self,
+        cluster: &ClusterName,
+        ends: &[PartitionEnds],
+        positions: &BTreeMap<usize, i64>,
+    ) -> Result<BTreeMap<usize, Range<i64>>, String> {
+        let is_beyond =
+            |(partition, offset): (&usize, &i64)| ends.get(*partition).is_some_and(|it| *offset > it.high);
+        let ends = if positions.iter().any(is_beyond) {
+            match self.clusters.answer(self.topic, BrokerQuery::ends(cluster)).await {
+                BrokerResponse::Ends(ends) => ends,
+                BrokerResponse::Unreadable(reason) => return Err(reason),
+                _ => return Err("the topic has no end offsets".to_owned()),
+            }
+        } else {
+            ends.to_vec()
+        };
+        let unread = positions.iter().filter_map(|(&partition, &offset)| {
+            let ends = ends.get(partition)?;
+            Some((partition, ends.unread(Some(offset)).start..ends.stable))
+        });
+        Ok(unread.filter(|(_, range)| !range.is_empty()).collect())
     }
 
     /// Returns [`written_within`](Self::written_within) for [`RECENT`], and reads it only once.

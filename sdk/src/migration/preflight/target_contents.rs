@@ -67,8 +67,8 @@ async fn check_group(context: &Context<'_>, group: &GroupName, ends: &[Partition
     }
     let commits = found.offsets.get(context.topic.as_str())?;
     let unread = (0..).zip(ends).filter_map(|(partition, ends)| {
-        let offset = commits.get(&partition)?.offset;
-        Some(ends.high - if (ends.start..=ends.high).contains(&offset) { offset } else { ends.start })
+        let unread = ends.unread(Some(commits.get(&partition)?.offset));
+        Some(unread.end - unread.start)
     });
     let unread: i64 = unread.sum();
     let detail = format!(

@@ -301,7 +301,8 @@ impl<'a> Group<'a> {
             return true;
         };
         for (partition, (commit, ends)) in commits.iter().zip(ends).enumerate() {
-            let (from, to) = (commit.as_ref().map_or(ends.start, |commit| commit.offset), ends.stable);
+            let from = ends.unread(commit.as_ref().map(|commit| commit.offset)).start;
+            let to = ends.stable;
             let unread = BrokerQuery::Remainder { cluster: migration.target.clone(), partition, from, to };
             if includes(partition)
                 && from < to

@@ -45,8 +45,8 @@ async fn check_group(
         return Some(unknown(migration));
     };
     for (partition, (ends, commit)) in ends.iter().zip(commits).enumerate() {
-        let consumed = commit.map(|commit| commit.offset).max(drained_to.get(partition).copied());
-        let from = consumed.unwrap_or(0).max(ends.start);
+        let uncommitted = ends.unread(commit.map(|commit| commit.offset));
+        let from = uncommitted.start.max(ends.unread(drained_to.get(partition).copied()).start);
         let unread = BrokerQuery::Remainder { cluster: source.clone(), partition, from, to: ends.high };
         if from < ends.high && migration.ask(unread).await != BrokerResponse::Remainder(false) {
             let detail = format!("records have reached {source} since group {group} left it");

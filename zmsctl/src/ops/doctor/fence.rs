@@ -4,7 +4,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
-use zms_core::migration::{ConfigFence, History, Record};
+use zms_core::{
+    consumer::start_offset::unread_offsets,
+    migration::{ConfigFence, History, Record},
+};
 use zms_sdk::{
     ClusterName, TopicName,
     migration::Migrator,
@@ -178,8 +181,7 @@ impl FormerTopic {
         let mut records = 0;
         for (index, (partition, log)) in (0..).zip(client.log_ranges(topic, timeout)?).enumerate() {
             // A shorter log belongs to a topic that was created again.
-            let start =
-                self.ends.get(index).copied().filter(|end| *end <= log.high).unwrap_or(0).max(log.low);
+            let start = unread_offsets(self.ends.get(index).copied(), log.low..log.high).start;
             // Transaction markers pass a fence. If the range cannot be fetched, its offsets count.
             if start < log.high
                 && client.has_messages(topic, (partition, start..log.high), timeout).unwrap_or(true)

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use zms_core::{
+    consumer::start_offset::unread_offsets,
     metadata::{name::shell_quoted, path},
     migration::GroupState,
 };
@@ -166,8 +167,16 @@ impl Search<'_> {
             if self.users.is_group_of(&topic.name, name) {
                 continue;
             }
-            let unread = (0..).zip(&self.ranges).filter_map(|(partition, range)| {
-                Some((partition, offsets.get(&partition)?.offset.max(range.low)..range.high))
+            let is_beyond = |(partition, log): (i32, &LogRange)| {
+                offsets.get(&partition).is_some_and(|it| it.offset > log.high)
+            };
+            // A running group may have committed since the copy was read.
+            let is_outdated = (0..).zip(&self.copy.logs).any(is_beyond);
+            let newer = if is_outdated { TopicCopy::read(topic, cluster).await? } else { None };
+            let logs = &newer.as_ref().unwrap_or(self.copy).logs;
+            let unread = (0..).zip(logs).zip(&self.ranges).filter_map(|((partition, log), removed)| {
+                let unread = unread_offsets(Some(offsets.get(&partition)?.offset), log.low..log.high);
+                Some((partition, unread.start..removed.high))
             });
             let count = self.copy.count(unread.collect()).await;
             let remedy = "let the group read them, or delete it with the cluster's own tools";

@@ -6,6 +6,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
+use zms_core::consumer::start_offset::unread_offsets;
 use zms_sdk::{
     ClusterName, TopicName,
     spi::{GroupMember, LogRange},
@@ -54,9 +55,8 @@ impl Part {
         own.max(self.start.floor.get(index).copied())
     }
 
-    /// Deleted records do not count. Without a position, the whole log does.
     pub(super) fn unread(&self, partition: i32, log: LogRange) -> Range<i64> {
-        self.position(partition).unwrap_or(log.low).max(log.low).min(log.high)..log.high
+        unread_offsets(self.position(partition), log.low..log.high)
     }
 
     fn partition_lag(&self, partition: i32, log: LogRange) -> Lag {
@@ -113,8 +113,8 @@ mod tests {
     #[test]
     fn lag_counts_retained_records_after_the_committed_offset() {
         let part = part(Start::default());
-        assert_eq!((part.lag(), part.offsets.committed_sum()), (Lag::exact(17), 16));
-        assert_eq!(lags(&part), [7, 6, 0, 4], "lagging, partly deleted, recreated log, no commit");
+        assert_eq!((part.lag(), part.offsets.committed_sum()), (Lag::exact(25), 16));
+        assert_eq!(lags(&part), [7, 6, 8, 4], "lagging, partly deleted, recreated log, no commit");
         let rows: Vec<_> = part.rows().collect();
         assert_eq!((&rows[1]["member"], &rows[1]["clientId"]), (&json!("m-1"), &json!("billing")));
         assert!(rows[2]["member"].is_null() && rows[3]["committed"].is_null());
@@ -122,8 +122,8 @@ mod tests {
 
     #[test]
     fn the_offsets_of_a_migration_apply_where_the_committed_ones_are_older_or_missing() {
-        assert_eq!(lags(&part(Start { floor: vec![3, 9, 0, 6], ..Start::default() })), [7, 1, 0, 1]);
-        assert_eq!(lags(&part(Start { fallback: vec![Some(6); 4], ..Start::default() })), [7, 6, 0, 1]);
-        assert_eq!(part(Start { may_skip: true, ..Start::default() }).lag().to_string(), "at most 17");
+        assert_eq!(lags(&part(Start { floor: vec![3, 9, 0, 6], ..Start::default() })), [7, 1, 8, 1]);
+        assert_eq!(lags(&part(Start { fallback: vec![Some(6); 4], ..Start::default() })), [7, 6, 8, 1]);
+        assert_eq!(part(Start { may_skip: true, ..Start::default() }).lag().to_string(), "at most 25");
     }
 }

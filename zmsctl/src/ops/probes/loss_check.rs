@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep};
+use zms_core::consumer::start_offset::unread_offsets;
 use zms_sdk::{ClusterName, Subscription, admin::Admin, spi::ClusterAdmin};
 
 use super::{POLL_INTERVAL, Probes, RunState, tracker::ConsumedOffsets};
@@ -69,7 +70,7 @@ impl<'a> LossCheck<'a> {
             // Messages below the log start offset will never be delivered.
             for (partition, log) in (0..).zip(client.log_ranges(&topic, timeout).map_err(unavailable)?) {
                 let consumed = consumed.entry(partition).or_insert(log.low);
-                *consumed = log.low.max(*consumed);
+                *consumed = unread_offsets(Some(*consumed), log.low..log.high).start;
             }
             Ok(consumed)
         })

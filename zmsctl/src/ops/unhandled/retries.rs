@@ -5,7 +5,11 @@ use std::{
     sync::Arc,
 };
 
-use zms_core::{consumer::retry_topic::DUE_HEADER, metadata::path, migration::CutoverOffsets};
+use zms_core::{
+    consumer::{retry_topic::DUE_HEADER, start_offset::unread_offsets},
+    metadata::path,
+    migration::CutoverOffsets,
+};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
     admin::{AdminError, GroupMeta, Link, LinkSource},
@@ -219,8 +223,7 @@ async fn waiting_offsets(
     let ranges = (0..).zip(&logs).enumerate().map(|(index, (partition, log))| {
         // A reader commits only the partitions that it has read, so its other offsets say nothing.
         let start = committed.get(&partition).copied().or(migrated.start(index, log.high, false));
-        // Like a consumer, fall back to the log start if the offset is out of range.
-        let low = start.filter(|start| (log.low..=log.high).contains(start)).unwrap_or(log.low);
+        let low = unread_offsets(start, log.low..log.high).start;
         LogRange { low, high: log.high }
     });
     Ok(ranges.collect())

@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, future::join_all, stream};
-use zms_core::metadata::name::shell_quoted;
+use zms_core::{consumer::start_offset::unread_offsets, metadata::name::shell_quoted};
 use zms_sdk::{
     ClusterName, GroupName,
     admin::{ClusterMeta, GrayRelease, GroupMeta, TopicMeta},
@@ -164,8 +164,7 @@ impl Unread {
         for (index, (partition, log)) in (0..).zip(&offsets.logs).enumerate() {
             let committed = offsets.committed.get(&partition).copied();
             let start = committed.or(migrated.start(index, log.high, !offsets.committed.is_empty()));
-            // Like a consumer, fall back to the log start if the offset is out of range.
-            let start = start.filter(|start| (log.low..=log.high).contains(start)).unwrap_or(log.low);
+            let start = unread_offsets(start, log.low..log.high).start;
             if committed.is_none() {
                 start_offsets.entry(start).or_default().push(partition);
             }

@@ -2,13 +2,14 @@
 //!
 //! [`StartQuery::decide`] serves group members, broadcast instances and standalone readers, at assignment and when
 //! their offset goes out of range. When in doubt it chooses the log start: handling a record twice is better than
-//! skipping it.
+//! skipping it. [`unread_offsets`] tells an operator's tools which records follow from that decision.
 
 mod rule;
+mod unread;
 
 use std::ops::Range;
 
-pub use self::rule::StartRule;
+pub use self::{rule::StartRule, unread::unread_offsets};
 use crate::{
     consumer::commit_metadata::{CommitContext, CommitMetadata, DoneSet, GroupStart, StartTag, TopicId},
     metadata::ConsumeFrom,

@@ -6,6 +6,7 @@ use super::{
     memory::Memory,
 };
 use crate::{
+    consumer::start_offset::unread_offsets,
     metadata::name::{ClusterName, GroupName},
     migration::{AckPhase, member::covers},
 };
@@ -104,8 +105,10 @@ impl StepContext<'_> {
         let start = self.state.ends(cluster)?.get(partition).map_or(0, |ends| ends.start);
         let from =
             if position.is_some() { position } else { self.initial_offset(group, cluster, partition)? };
-        let Some(from) = from else { return Ok(true) };
-        let from = from.max(start);
+        if from.is_none_or(|from| from >= mark) {
+            return Ok(true);
+        }
+        let from = unread_offsets(from, start..mark).start;
         if from >= mark {
             return Ok(true);
         }

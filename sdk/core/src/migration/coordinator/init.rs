@@ -109,7 +109,7 @@ impl<'a> StepContext<'a> {
             let commit =
                 committed.get(partition).and_then(Option::as_ref).filter(|commit| self.is_valid(commit));
             match commit {
-                Some(commit) if !without(Safeguard::OwnStart) => reset_if_out_of_range(commit.offset, ends),
+                Some(commit) if !without(Safeguard::OwnStart) => ends.unread(Some(commit.offset)).start,
                 _ => ends.high,
             }
         };
@@ -167,10 +167,4 @@ impl<'a> StepContext<'a> {
         }
         Ok(found)
     }
-}
-
-/// Resets an offset that is out of range to the log start. Retention may have passed it, or the topic may
-/// have been recreated.
-fn reset_if_out_of_range(offset: i64, ends: &PartitionEnds) -> i64 {
-    if offset < ends.start || offset > ends.high { ends.start } else { offset }
 }

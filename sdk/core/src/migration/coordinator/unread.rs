@@ -2,19 +2,33 @@
 //!
 //! The result is never above the offset that [`StartQuery::decide`](crate::consumer::start_offset::StartQuery::decide) chooses.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use super::{
-    BrokerQuery, Coordinator, ObservedState,
+    BrokerQuery, Coordinator, ObservedState, PartitionEnds,
     context::{Decision, StepContext},
 };
-use crate::metadata::{
-    ConsumeFrom,
-    name::{ClusterName, GroupName},
+use crate::{
+    consumer::start_offset::unread_offsets,
+    metadata::{
+        ConsumeFrom,
+        name::{ClusterName, GroupName},
+    },
 };
 
 /// For each timestamp and partition of the source, an offset below which every record is older. Appends keep this true.
 pub(super) type TimeOffsets = BTreeMap<(i64, usize), i64>;
+
+impl PartitionEnds {
+    /// Returns the [`unread_offsets`] of this partition.
+    #[doc(hidden)]
+    pub fn unread(&self, position: Option<i64>) -> Range<i64> {
+        unread_offsets(position, self.start..self.high)
+    }
+}
 
 impl Coordinator {
     /// Returns the timestamps to look up on the source together with `queries`, for
@@ -68,8 +82,7 @@ impl StepContext<'_> {
         if offset <= Some(cutover_offset) || cluster != self.from || self.is_running(group) {
             return Ok(offset);
         }
-        let overrun = self.state.ends(cluster)?.get(partition).filter(|ends| offset > Some(ends.high));
-        Ok(overrun.map(|ends| ends.start).or(offset))
+        Ok(self.state.ends(cluster)?.get(partition).map(|ends| ends.unread(offset).start).or(offset))
     }
 
     /// Returns where the group starts a partition on which it has no offset; `None` for the log end.
