@@ -15,7 +15,8 @@ use zms_sdk::{
 
 use super::{
     inventory::{
-        Cluster, Inventory, Removal, Topic, TopicCopy, expiry,
+        Cluster, Inventory, Removal, Topic, TopicCopy,
+        config_effect::Effect,
         loss::{self, Loss},
     },
     unread::clusters_of,
@@ -59,6 +60,7 @@ pub(crate) struct Change {
     /// The write fence of a standby uses this config, so the change goes to the value that reopening
     /// restores.
     is_deferred: bool,
+    effect: Effect,
 }
 
 impl Alteration {
@@ -140,11 +142,11 @@ impl Alteration {
         part.add(inventory, (topic, Arc::clone(brokers)), settings, false).await?;
         if !part.risks.is_empty() {
             part.warnings.push(format!(
-                "the copy on {cluster} keeps its retention and cleanup policy, because {}",
+                "the copy on {cluster} keeps its retention and other configs that remove records, because {}",
                 part.risks.join("; ")
             ));
             for ClusterChanges { changes, .. } in &mut part.clusters {
-                changes.retain(|change| !expiry::CONFIGS.contains(&change.name.as_str()));
+                changes.retain(|change| change.effect == Effect::Harmless);
             }
         }
         Ok(part)
@@ -201,14 +203,24 @@ impl Alteration {
         for change in changes.iter_mut().filter(|change| change.to.is_none()) {
             change.default = cluster.topic_defaults().await.ok().and_then(|mut all| all.remove(&change.name));
         }
+        let is_compacted = config.settings.get("cleanup.policy").is_none_or(|it| it.contains("compact"));
+        for change in &mut *changes {
+            let to = change.to.as_deref().or(change.default.as_deref());
+            change.effect = Effect::of(&change.name, change.from.as_deref(), to, is_compacted);
+        }
+        let causes = changes.iter().filter(|it| it.effect != Effect::Harmless);
+        let causes = causes.map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");
         match expiring(inventory, (topic, cluster), config, changes).await {
             Ok(losses) if losses.is_empty() => {}
             Ok(losses) => {
-                self.risks.push(format!("the brokers of {name} may then delete {}", loss::listed(&losses)));
+                self.risks.push(format!(
+                    "{causes}: the brokers of {name} may then delete {}",
+                    loss::listed(&losses)
+                ));
                 self.losses.extend(losses);
             }
             Err(problem) => {
-                self.risks.push(format!("unhandled records on {name} may then expire: {problem}"));
+                self.risks.push(format!("{causes}: unhandled records on {name} may then expire: {problem}"));
             }
         }
         Ok(())
@@ -275,19 +287,31 @@ async fn expiring(
     config: &TopicConfig,
     changes: &[Change],
 ) -> Result<Vec<Loss>, Problem> {
-    let changes: Vec<_> = changes.iter().filter(|it| expiry::CONFIGS.contains(&it.name.as_str())).collect();
-    if changes.is_empty() {
+    if changes.iter().all(|it| it.effect == Effect::Harmless) {
         return Ok(Vec::new());
     }
     let Some(copy) = TopicCopy::read(topic, cluster).await?.filter(|copy| copy.records() > 0) else {
         return Ok(Vec::new());
     };
+    let with = |effect| changes.iter().filter(move |it| it.effect == effect);
+    if with(Effect::AnyRecord).next().is_some() {
+        return inventory.losses(&copy, Removal::Below(&copy.ends())).await;
+    }
     let mut after = config.settings.clone();
-    for Change { name, to, default, .. } in changes {
+    for Change { name, to, default, .. } in with(Effect::Retention) {
         let unknown = || Problem::refused(format!("the brokers' default for {name} cannot be read"));
         after.insert(name.clone(), to.clone().or_else(|| default.clone()).ok_or_else(unknown)?);
     }
-    inventory.losses(&copy, Removal::Below(&copy.expiring(&config.settings, &after).await?)).await
+    let expired = copy.expiring(&config.settings, &after).await?;
+    let mut losses = inventory.losses(&copy, Removal::Below(&expired)).await?;
+    if with(Effect::EarlierCompaction).next().is_some() {
+        // Compaction can affect every reader's backlog, but only retention removes the latest value of a key.
+        let is_latest_value = |loss: &Loss| loss.kind == loss::Kind::Uncopied;
+        let of_whole_log = inventory.losses(&copy, Removal::Below(&copy.ends())).await?;
+        losses.retain(is_latest_value);
+        losses.extend(of_whole_log.into_iter().filter(|loss| !is_latest_value(loss)));
+    }
+    Ok(losses)
 }
 
 /// Returns the topic's record and its version. A migration reads and changes the configs, so none may run.
@@ -327,6 +351,7 @@ pub(crate) fn changes(
                 to: to.clone(),
                 default: None,
                 is_deferred,
+                effect: Effect::AnyRecord,
             });
         }
     }

@@ -223,3 +223,24 @@ fn an_offset_beyond_the_log_end_leaves_the_whole_log_unread_for_every_command() 
     let refused = fixture.run(&format!("{RETIRE} --plan -o json")).expect(5).json();
     assert_eq!(refused[0]["losses"], losses("unread", Some(&fixture.expand("$T-plain")), 8));
 }
+
+#[test]
+fn every_config_that_can_remove_unread_records_needs_the_override() {
+    let fixture = deployment("--config cleanup.policy=compact --config min.compaction.lag.ms=7d");
+    fixture.done("group add $T --topic $T");
+    fixture.done("produce $T old --key k --count 3");
+    let alter = |change: &str| fixture.run(&format!("topic alter $T {change}"));
+    for change in [
+        "--config min.compaction.lag.ms=0",
+        "--unset-config min.compaction.lag.ms",
+        "--config delete.retention.ms=1",
+        "--config segment.ms=1s",
+        "--config unclean.leader.election.enable=true",
+    ] {
+        assert_contains(&alter(change).expect(5).stderr, "3 unread records");
+    }
+    alter("--config min.compaction.lag.ms=8d --config compression.type=zstd").expect(0);
+
+    fixture.done("consume $T --max 3");
+    alter("--config min.compaction.lag.ms=0").expect(0);
+}

@@ -5,6 +5,7 @@
 //! that cannot be read is an error.
 
 mod cluster;
+pub(crate) mod config_effect;
 mod copy;
 pub(crate) mod expiry;
 pub(crate) mod former;
