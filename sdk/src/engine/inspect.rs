@@ -13,6 +13,11 @@ use super::failure::EngineError;
 pub trait Inspector {
     fn topics(&self, timeout: Duration) -> Result<Listing, EngineError>;
 
+    /// Returns whether the brokers keep their own state in a topic of this name.
+    fn is_internal(&self, topic: &TopicName, timeout: Duration) -> Result<bool, EngineError> {
+        Ok(self.topics(timeout)?.internal.contains(topic.as_str()))
+    }
+
     fn groups(&self, timeout: Duration) -> Result<Listing, EngineError>;
 
     /// Returns the protocol type of each group that is not a consumer group, such as `connect`. It may be empty.

@@ -210,6 +210,12 @@ impl Alteration {
         }
         let causes = changes.iter().filter(|it| it.effect != Effect::Harmless);
         let causes = causes.map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ");
+        if !causes.is_empty() && cluster.brokers.is_internal(&topic.name).await? {
+            return Err(Problem::refused(format!(
+                "the brokers of {name} use {} themselves; change {causes} with Kafka's own tools",
+                topic.name
+            )));
+        }
         match expiring(inventory, (topic, cluster), config, changes).await {
             Ok(losses) if losses.is_empty() => {}
             Ok(losses) => {

@@ -121,6 +121,15 @@ impl Brokers {
         self.request("cannot list the topics", |it| it.inspector.topics(it.timeout)).await
     }
 
+    /// Returns whether the brokers keep their own state in the topic.
+    pub(crate) async fn is_internal(&self, topic: &TopicName) -> Result<bool, Problem> {
+        let topic = topic.clone();
+        self.request("cannot list the brokers' own topics", move |it| {
+            it.inspector.is_internal(&topic, it.timeout)
+        })
+        .await
+    }
+
     pub(crate) async fn topic(&self, topic: &TopicName) -> Result<Option<TopicInfo>, Problem> {
         let topic = topic.clone();
         self.request("cannot describe the topic", move |it| it.admin.topic(&topic, it.timeout)).await

@@ -213,7 +213,7 @@ fn an_offset_beyond_the_log_end_leaves_the_whole_log_unread_for_every_command() 
     for group in ["$T", "$T-plain"] {
         commit_on_a(&fixture, group, 9);
     }
-    assert_contains(&fixture.done("group lag $T"), "total lag 8");
+    assert_eq!(fixture.run("group lag $T -o json").expect(0).json()[0]["lag"], 8);
     assert_contains(&fixture.done("group reset-offsets $T --to latest --plan"), "skips 8 unread records");
     let migrate = format!("topic migrate $T --to b --accept-stranded-consumers {QUICK}");
     check(&fixture.run(&format!("{migrate} --plan -o json")).json(), "warn", "8 unread records");
@@ -243,4 +243,20 @@ fn every_config_that_can_remove_unread_records_needs_the_override() {
 
     fixture.done("consume $T --max 3");
     alter("--config min.compaction.lag.ms=0").expect(0);
+}
+
+#[test]
+fn a_topic_that_the_brokers_use_is_neither_deleted_nor_moved_nor_shortened() {
+    let fixture = deployment("");
+    commit_on_a(&fixture, "$T", 0);
+    fixture.done("topic add __consumer_offsets --cluster a");
+    for command in [
+        "delete",
+        "migrate --to b",
+        "grow --partitions 99",
+        "alter --config cleanup.policy=delete --accept-loss",
+    ] {
+        let refused = fixture.run(&format!("topic {command} __consumer_offsets --plan")).expect(5);
+        assert_contains(&(refused.stdout + &refused.stderr), "use __consumer_offsets themselves");
+    }
 }

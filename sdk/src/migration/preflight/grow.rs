@@ -85,8 +85,14 @@ pub(in crate::migration) async fn run(
         context.if_inspectable(async { vec![producers(context).await] }),
     )
     .await;
-    let checks =
-        [vec![request, compaction(context)], registered_clients(context).await, producers, consumers];
+    let internal = context.if_inspectable(super::internal_topic::checks(context)).await;
+    let checks = [
+        internal,
+        vec![request, compaction(context)],
+        registered_clients(context).await,
+        producers,
+        consumers,
+    ];
     for check in checks.concat() {
         preflight.push(check, options);
     }

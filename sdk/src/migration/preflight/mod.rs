@@ -9,6 +9,7 @@ mod engines;
 mod fence;
 pub(super) mod grow;
 mod history;
+mod internal_topic;
 mod java;
 mod java_entries;
 mod linked;
@@ -64,6 +65,7 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
     let fence = fence::checks(context).await;
     let checks: Vec<BoxFuture<'_, Vec<Check>>> = vec![
         Box::pin(linked::checks(context)),
+        Box::pin(context.if_inspectable(internal_topic::checks(context))),
         Box::pin(engines::checks(context)),
         Box::pin(java_entries::checks(context)),
         Box::pin(context.if_inspectable(rights::checks(context))),

@@ -148,6 +148,11 @@ impl Inspector for RocketMqAdmin {
         })
     }
 
+    fn is_internal(&self, topic: &TopicName, timeout: Duration) -> Result<bool, EngineError> {
+        self.io
+            .wait(timeout, async { Ok(is_system_topic(topic.as_str(), &self.cluster.live_brokers().await?)) })
+    }
+
     fn groups(&self, timeout: Duration) -> Result<Listing, EngineError> {
         self.io.wait(timeout, async {
             let mut all = try_join_all(self.cluster.all_brokers().await?.iter().map(Broker::group_names))

@@ -10,13 +10,9 @@ use super::{
 };
 use crate::{
     error::CommandError,
-    ops::{CONCURRENCY, problem::Problem},
+    ops::{CONCURRENCY, inventory::internal_names::has_internal_name, problem::Problem},
 };
 
-/// The prefixes of the topics that Kafka and the services around it keep their own state in.
-const INTERNAL_PREFIXES: [&str; 3] = ["__", "_schemas", "_confluent"];
-/// The default names of the topics in which Kafka Connect keeps its state.
-const INTERNAL_NAMES: [&str; 3] = ["connect-configs", "connect-offsets", "connect-status"];
 const INTERNAL: &str = "an internal topic";
 
 impl Import<'_> {
@@ -79,12 +75,4 @@ impl Import<'_> {
             left_out(format!("registered on cluster {}", entry.cluster))
         }
     }
-}
-
-fn has_internal_name(name: &str) -> bool {
-    let is_mirror_makers =
-        (name.starts_with("mm2-") && name.ends_with(".internal")) || name.ends_with(".checkpoints.internal");
-    is_mirror_makers
-        || INTERNAL_NAMES.contains(&name)
-        || INTERNAL_PREFIXES.iter().any(|it| name.starts_with(it))
 }

@@ -9,6 +9,7 @@ pub(crate) mod config_effect;
 mod copy;
 pub(crate) mod expiry;
 pub(crate) mod former;
+pub(crate) mod internal_names;
 pub(crate) mod loss;
 mod registry;
 mod unhandled;

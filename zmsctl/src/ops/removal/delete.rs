@@ -22,7 +22,7 @@ use crate::{
     context::Context,
     error::CommandError,
     ops::{
-        inventory::{Inventory, Removal, Topic, TopicCopy, loss::Loss},
+        inventory::{Inventory, Removal, Topic, TopicCopy, internal_names::has_internal_name, loss::Loss},
         links::Role,
         migration::nodes::has_content,
         problem::Problem,
@@ -82,6 +82,10 @@ impl Deletion {
             }
         }
         deletion.copies.reverse();
+        if has_internal_name(name.as_str()) {
+            let detail = "the name suggests that a broker or a service keeps its state here, without a group";
+            deletion.checks.push(Check::warn(CONSUMERS, detail, "make sure that nothing needs the topic"));
+        }
         Ok(deletion)
     }
 

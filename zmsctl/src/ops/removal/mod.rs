@@ -37,6 +37,18 @@ async fn check_deletable(copy: &TopicCopy) -> Option<Check> {
         return Some(Check::block(NAME, detail, "turn on delete.topic.enable"));
     }
     let topic = copy.topic.name.clone();
+    match copy.cluster.brokers.is_internal(&topic).await {
+        Ok(false) => {}
+        Ok(true) => {
+            let detail = format!("the brokers of {} use {topic} themselves", copy.cluster.name());
+            return Some(Check::block(
+                NAME,
+                detail,
+                format!("remove only its entry: zmsctl topic remove {topic}"),
+            ));
+        }
+        Err(problem) => return Some(unknown(NAME, &problem)),
+    }
     let shared = copy.cluster.brokers.request("cannot read the topic's route", move |it| {
         it.topic_admin()?.shared_with(&topic, it.timeout)
     });

@@ -56,6 +56,10 @@ impl Inspector for KafkaAdmin {
         })
     }
 
+    fn is_internal(&self, topic: &TopicName, _timeout: Duration) -> Result<bool, EngineError> {
+        Ok(INTERNAL_TOPICS.contains(&topic.as_str()))
+    }
+
     fn groups(&self, timeout: Duration) -> Result<Listing, EngineError> {
         let names =
             self.request(timeout, |client, left| ffi::group_names(client, left).map_err(from_code))?;
