@@ -67,6 +67,8 @@ mod drain;
 mod driver;
 mod error;
 mod failover;
+#[doc(hidden)]
+pub mod failure_topics;
 mod group_timer;
 mod groups;
 mod grow;

@@ -5,15 +5,13 @@ use std::{num::NonZeroU64, time::Duration};
 use clap::{Args, ValueEnum};
 use zms_sdk::{
     ClusterName,
-    migration::{CoordinatorConfig, FenceKind, MigrationOptions, Migrator, Mode, Risk, SafetyOverrides},
+    migration::{
+        CoordinatorConfig, FenceKind, MigrationOptions, Migrator, Mode, Risk, SafetyOverrides,
+        failure_topics::{Action, Covered, FailureTopic, Stage},
+    },
 };
 
-use crate::{
-    context::Context,
-    error::CommandError,
-    ops::migration::failure_topics::{Action, Covered, FailureTopic, Stage},
-    time::parse_duration,
-};
+use crate::{context::Context, error::CommandError, time::parse_duration};
 
 #[derive(Debug, Clone, Copy, Default, ValueEnum)]
 enum ModeArg {

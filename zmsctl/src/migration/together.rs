@@ -8,14 +8,14 @@ use zms_sdk::{
     ClusterName, TopicName,
     migration::{
         ClusterDrain, DrainProgress, MigrationError, MigrationOutcome, Migrator, TopicDrain, TopicPlan,
-        TopicState,
+        TopicState, failure_topics::Selection,
     },
 };
 
 use super::{
     drain_display::TopicCounts,
     drain_monitor::{REFRESH_INTERVAL, RESULTS, Watcher, row},
-    failure_topics::Runs,
+    failure_topics::{Runs, inspection},
     monitor::{INTERRUPTED, PAUSED, STOP_TIMEOUT, not_started, pauses_producers},
     options::MigrationArgs,
     plan::Plan,
@@ -23,7 +23,6 @@ use super::{
 use crate::{
     context::{Context, Output},
     error::CommandError,
-    ops::migration::failure_topics::Selection,
     output::view::{View, table},
     signal::Interrupt,
     text::plural,
@@ -75,8 +74,8 @@ impl<'a> Together<'a> {
     pub(crate) async fn plan(&self, migrator: &Migrator) -> Result<View, CommandError> {
         let to = &self.options.to;
         let clusters = self.clusters().await?;
-        let mut plans = self.selection.plans(migrator, self.options).await?;
-        let obstacle = self.selection.obstacle(&plans, self.options);
+        let mut plans = inspection::plans(&self.selection, migrator, self.options).await?;
+        let obstacle = inspection::obstacle(&self.selection, &plans, self.options);
         for (plan, preflight) in migrator.preflight_together(&self.named, &self.options.to_options()).await? {
             let TopicPlan { topic, resumes, .. } = plan;
             let current = clusters.get(&topic).unwrap_or(to);
@@ -133,11 +132,11 @@ impl<'a> Together<'a> {
     /// Returns the state of each topic if a retry or dead-letter topic keeps them all from starting.
     async fn refusal(&self, migrator: &Migrator) -> Result<Option<DrainProgress>, CommandError> {
         let clusters = self.clusters().await?;
-        if !self.selection.holds_parents(self.options) {
+        if !inspection::holds_parents(&self.selection, self.options) {
             return Ok(None);
         }
-        let plans = self.selection.plans(migrator, self.options).await?;
-        if self.selection.obstacle(&plans, self.options).is_none() {
+        let plans = inspection::plans(&self.selection, migrator, self.options).await?;
+        if inspection::obstacle(&self.selection, &plans, self.options).is_none() {
             return Ok(None);
         }
         let named = clusters.into_iter().filter(|(_, cluster)| *cluster != self.options.to);

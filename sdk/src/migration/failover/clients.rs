@@ -57,7 +57,10 @@ impl Migrator {
     }
 
     /// The cache finds the topic's groups, so the number of requests does not depend on the other groups.
-    async fn read_failure_topics(&self, topic: &TopicName) -> Result<FailureTopics, RegistryError> {
+    pub(in crate::migration) async fn read_failure_topics(
+        &self,
+        topic: &TopicName,
+    ) -> Result<FailureTopics, RegistryError> {
         let groups = self.groups_of(topic).await?.into_iter();
         let reads: Vec<_> = groups.map(|group| self.links_of(group)).collect();
         let groups: Vec<_> = stream::iter(reads).buffered(CONCURRENT_GROUPS).try_collect().await?;

@@ -7,23 +7,23 @@ use serde_json::json;
 use zms_core::metadata::name::shell_quoted;
 use zms_sdk::{
     GroupName, TopicName,
-    migration::{Migrator, SafetyOverrides},
+    migration::{
+        Migrator, SafetyOverrides,
+        failure_topics::{Covered, Selection},
+    },
 };
 
 use crate::{
     context::{Context, Output},
     error::CommandError,
     migration::{
-        failure_topics::Runs,
+        failure_topics::{Runs, announce_staying},
         fence,
         monitor::{Expected, monitor_all},
         options::{self, TimingArgs},
         report,
     },
-    ops::migration::{
-        continuation::{self, Abort, Resumption},
-        failure_topics::{Covered, Selection},
-    },
+    ops::migration::continuation::{self, Abort, Resumption},
     output::{print::note, view::View},
     signal::Interrupt,
     text::sanitize,
@@ -72,11 +72,11 @@ impl RunArgs {
         let overrides = SafetyOverrides { source_is_dead, accept_stragglers, skip };
         let run = async {
             let migrator = self.migrator(context).await?;
-            let selection = Selection::of_last_migration(context, &migrator, &self.topic).await?;
+            let selection = Selection::of_last_migration(&migrator, &self.topic).await?;
             let resumption =
                 Resumption::plan(context, &migrator, &self.topic, &selection, &overrides, &without_offsets)
                     .await?;
-            selection.announce_staying(context.output());
+            announce_staying(&selection, context.output());
             self.announce_retries(&selection, &overrides.skip, context.output());
             let others = Runs::begin(context, &migrator, selection, |it| resumption.action(it)).await?;
             Ok((migrator.resume_without_offsets(&self.topic, overrides, without_offsets), others))
@@ -95,7 +95,7 @@ impl RunArgs {
         let topic = &self.topic;
         let run = async {
             let migrator = self.migrator(context).await?;
-            let selection = Selection::of_last_migration(context, &migrator, topic).await?;
+            let selection = Selection::of_last_migration(&migrator, topic).await?;
             let abort = Abort::plan(topic, &selection)?;
             for covered in abort.ahead(&selection).filter(|_| context.output() == Output::Table) {
                 note(&format!("{}, and stays there", covered.describe()));

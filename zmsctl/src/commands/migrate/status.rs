@@ -3,13 +3,17 @@
 use serde_json::{Value, json};
 use zms_sdk::{
     TopicName,
-    migration::{Blocker, MigrationProgress, Migrator, PastMigration, PastOutcome, Phase, Warning},
+    migration::{
+        Blocker, MigrationProgress, Migrator, PastMigration, PastOutcome, Phase, Warning,
+        failure_topics::Selection,
+    },
 };
 
 use crate::{
     context::{Context, Output},
     error::CommandError,
-    ops::migration::{failure_topics::Selection, messages::rollback_command, progress},
+    migration::failure_topics::inspection,
+    ops::migration::{messages::rollback_command, progress},
     output::view::{View, table},
     text::{first_few, plural, sanitize},
     time::utc,
@@ -52,8 +56,8 @@ fn short_blockers(progress: &MigrationProgress) -> String {
 pub(crate) async fn one(context: &Context, topic: &TopicName) -> Result<View, CommandError> {
     let migrator = context.migrator().await?;
     let view = own(context, &migrator, topic).await?;
-    let selection = Selection::of_last_migration(context, &migrator, topic).await?;
-    selection.add_to_status(&migrator, topic, view).await
+    let selection = Selection::of_last_migration(&migrator, topic).await?;
+    inspection::add_to_status(&selection, &migrator, topic, view).await
 }
 
 async fn own(context: &Context, migrator: &Migrator, topic: &TopicName) -> Result<View, CommandError> {

@@ -3,13 +3,16 @@
 use std::time::Duration;
 
 use serde_json::json;
-use zms_sdk::{TopicName, migration::CheckStatus};
+use zms_sdk::{
+    TopicName,
+    migration::{CheckStatus, failure_topics::Selection},
+};
 
 use crate::{
     context::Context,
     error::CommandError,
-    migration::verify::failure,
-    ops::migration::{checklist::Checklist, failure_topics::Selection},
+    migration::{failure_topics::inspection, verify::failure},
+    ops::migration::checklist::Checklist,
     output::view::View,
 };
 
@@ -25,8 +28,8 @@ pub(crate) async fn run(
             "{topic} has no completed migration to verify; do: zmsctl migrate status {topic}"
         ))
     })?;
-    let selection = Selection::of_last_migration(context, &migrator, topic).await?;
-    checks.extend(selection.verify(&migrator, topic).await?);
+    let selection = Selection::of_last_migration(&migrator, topic).await?;
+    checks.extend(inspection::verify(&selection, &migrator, topic).await?);
     let failure =
         checks.iter().any(|check| check.status == CheckStatus::Block).then(|| failure(topic, &checks));
     let checklist = Checklist(checks);

@@ -7,20 +7,22 @@ use zms_core::migration::Record;
 use zms_sdk::{
     TopicName,
     admin::AdminError,
-    migration::{MigrationError, MigrationHandle, Migrator, Phase, Preflight, SafetyOverrides},
+    migration::{
+        MigrationError, MigrationHandle, Migrator, Phase, Preflight, SafetyOverrides,
+        failure_topics::Selection,
+    },
 };
 
 use crate::{
     context::{Context, Output},
     error::CommandError,
     migration::{
-        failure_topics::Runs,
+        failure_topics::{Runs, announce_staying, inspection},
         monitor::{Expected, monitor_all, not_started, refused},
         options::{MigrationArgs, TimingArgs},
         plan::Plan,
         together::Together,
     },
-    ops::migration::failure_topics::Selection,
     output::{print::note, view::View},
     signal::Interrupt,
 };
@@ -88,8 +90,8 @@ impl MigrateArgs {
     async fn select(&self, context: &Context) -> Result<(Migrator, Selection), CommandError> {
         context.admin().await?.cluster(&self.options.to).await?;
         let migrator = self.timing.migrator(context).await?.copy_rate(self.options.flags.copy_rate);
-        let selection = Selection::for_target(context, &migrator, &self.names(), &self.options.to).await?;
-        selection.announce_staying(context.output());
+        let selection = Selection::for_target(&migrator, &self.names(), &self.options.to).await?;
+        announce_staying(&selection, context.output());
         Ok((migrator, selection))
     }
 
@@ -113,11 +115,11 @@ impl MigrateArgs {
             }
             None => plan.preflight = migrator.preflight(&self.name, &self.options.to_options()).await?,
         }
-        let others = selection.plans(&migrator, &self.options).await?;
-        if let Some(check) = selection.obstacle(&others, &self.options) {
+        let others = inspection::plans(&selection, &migrator, &self.options).await?;
+        if let Some(check) = inspection::obstacle(&selection, &others, &self.options) {
             plan.refuse(check);
         }
-        Ok(selection.add_to_plan(&others, plan.view()))
+        Ok(inspection::add_to_plan(&selection, &others, plan.view()))
     }
 
     async fn start_or_resume(
@@ -128,9 +130,9 @@ impl MigrateArgs {
     ) -> Result<(MigrationHandle, Runs), CommandError> {
         let is_table = context.output() == Output::Table;
         let resumed = self.to_resume(context, &selection).await?;
-        if selection.holds_parents(&self.options) {
-            let plans = selection.plans(migrator, &self.options).await?;
-            if let Some(check) = selection.obstacle(&plans, &self.options) {
+        if inspection::holds_parents(&selection, &self.options) {
+            let plans = inspection::plans(&selection, migrator, &self.options).await?;
+            if let Some(check) = inspection::obstacle(&selection, &plans, &self.options) {
                 let blocked = plans.iter().filter(|plan| !plan.can_begin());
                 let reasons = blocked.map(|plan| {
                     refused(&plan.topic, MigrationError::Refused(plan.preflight.survey.refusals.clone()))

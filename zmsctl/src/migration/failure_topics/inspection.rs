@@ -4,28 +4,16 @@ use std::fmt::Write as _;
 
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
-use zms_sdk::{
-    TopicName,
-    migration::{Check, CheckStatus, Migrator, Mode, Preflight},
-};
+use zms_sdk::{migration::{failure_topics::{Stage, Selection, Covered}, Check, CheckStatus, Migrator, Mode, Preflight}, TopicName};
 
-use super::KEY;
-use crate::{
-    error::CommandError,
-    migration::{options::MigrationArgs, plan::Plan},
-    ops::migration::{
-        failure_topics::{Covered, Selection, Stage},
-        progress,
-    },
-    output::view::View,
-};
+use super::{KEY, kind, label};
+use crate::{error::CommandError, migration::{options::MigrationArgs, plan::Plan}, ops::migration::progress, output::view::View};
 
 const CHECK: &str = "failure-topics";
 
-impl Selection {
-    /// Returns a plan for each of the [unfinished](Self::unfinished) topics, in their order.
+    /// Returns a plan for each of the [unfinished](Selection::unfinished) topics, in their order.
     pub(crate) async fn plans(
-        &self,
+        selection: &Selection,
         migrator: &Migrator,
         args: &MigrationArgs,
     ) -> Result<Vec<Plan>, CommandError> {
@@ -47,57 +35,57 @@ impl Selection {
             }
             Ok(plan)
         };
-        try_join_all(self.unfinished().map(&plan)).await
+        try_join_all(selection.unfinished().map(&plan)).await
     }
 
     /// Returns whether a blocked topic keeps its parents from starting. During an outage, nothing may delay
     /// them.
-    pub(crate) fn holds_parents(&self, args: &MigrationArgs) -> bool {
-        self.is_new() && args.mode() != Mode::Forced
+    pub(crate) fn holds_parents(selection: &Selection, args: &MigrationArgs) -> bool {
+        selection.is_new() && args.mode() != Mode::Forced
     }
 
     /// Returns the check that refuses the parents, if one of the `plans` is blocked and holds them.
-    pub(crate) fn obstacle(&self, plans: &[Plan], args: &MigrationArgs) -> Option<Check> {
-        let names = blocked(plans).filter(|_| self.holds_parents(args))?;
+    pub(crate) fn obstacle(selection: &Selection, plans: &[Plan], args: &MigrationArgs) -> Option<Check> {
+        let names = blocked(plans).filter(|_| holds_parents(selection, args))?;
         let detail = format!("{names} must migrate with it, and cannot start");
         Some(Check::block(CHECK, detail, format!("resolve the blocking checks of {names}")))
     }
 
     /// Adds the `plans` to that of the parent.
-    pub(crate) fn add_to_plan(&self, plans: &[Plan], mut view: View) -> View {
+    pub(crate) fn add_to_plan(selection: &Selection, plans: &[Plan], mut view: View) -> View {
         let View::Report { value, text, failure } = &mut view else { return view };
         let mut rows = Vec::new();
-        for (Covered { topic, .. }, plan) in self.unfinished().zip(plans) {
+        for (Covered { topic, .. }, plan) in selection.unfinished().zip(plans) {
             let _ = write!(
                 text,
                 "\nThe {} of group {} migrates too:\n{}",
-                topic.kind(),
+                kind(topic),
                 topic.group,
                 plan.text()
             );
-            rows.push(topic.label(plan.value()));
+            rows.push(label(topic, plan.value()));
         }
         if let Some(names) = blocked(plans) {
             failure.get_or_insert(CommandError::Refused(format!(
                 "{names} cannot be migrated; see the blocking checks"
             )));
         }
-        self.add_rows(value, rows);
+        add_rows(selection, value, rows);
         view
     }
 
     /// Adds the state of each topic to the parent's status.
     pub(crate) async fn add_to_status(
-        &self,
+        selection: &Selection,
         migrator: &Migrator,
         parent: &TopicName,
         mut view: View,
     ) -> Result<View, CommandError> {
         let View::Report { value, text, .. } = &mut view else { return Ok(view) };
         let mut rows = Vec::new();
-        for covered in &self.covered {
+        for covered in selection: &Selection.covered {
             let Covered { topic, cluster, stage, .. } = covered;
-            let _ = writeln!(text, "{} of group {}: {}", topic.kind(), topic.group, covered.describe());
+            let _ = writeln!(text, "{} of group {}: {}", kind(topic), topic.group, covered.describe());
             let mut row = json!({ "phase": "idle" });
             if matches!(stage, Stage::Running(_))
                 && let Some(status) = migrator.status(&topic.name).await?
@@ -109,21 +97,21 @@ impl Selection {
             }
             row["cluster"] = json!(cluster.as_str());
             row["finished"] = json!(matches!(stage, Stage::OnTarget));
-            rows.push(topic.label(row));
+            rows.push(label(topic, row));
         }
-        for (_, reason) in &self.staying {
+        for (_, reason) in selection: &Selection.staying {
             let _ = writeln!(text, "{reason}");
         }
-        if !self.record.is_running() && self.unfinished().next().is_some() {
+        if !selection.record.is_running() && selection.unfinished().next().is_some() {
             let _ = writeln!(text, "The migration is unfinished; do: zmsctl migrate resume {parent}");
         }
-        self.add_rows(value, rows);
+        add_rows(selection, value, rows);
         Ok(view)
     }
 
     /// Verifies the topics that have migrated. One that is unfinished blocks.
     pub(crate) async fn verify(
-        &self,
+        selection: &Selection,
         migrator: &Migrator,
         parent: &TopicName,
     ) -> Result<Vec<Check>, CommandError> {
@@ -139,18 +127,17 @@ impl Selection {
             }
             Ok(if checks.is_empty() { vec![Check::pass(CHECK, covered.describe())] } else { checks })
         };
-        Ok(try_join_all(self.covered.iter().map(&verify)).await?.concat())
+        Ok(try_join_all(selection.covered.iter().map(&verify)).await?.concat())
     }
 
     /// Lists `rows` and the topics that stay. The report of a topic without such topics gets no further key.
-    pub(super) fn add_rows(&self, value: &mut Value, mut rows: Vec<Value>) {
-        let staying = self.staying.iter().filter(|(topic, _)| topic.is_taken_along());
-        rows.extend(staying.map(|(topic, reason)| topic.label(json!({ "stays": reason }))));
+    pub(super) fn add_rows(selection: &Selection, value: &mut Value, mut rows: Vec<Value>) {
+        let staying = selection.staying.iter().filter(|(topic, _)| topic.is_taken_along());
+        rows.extend(staying.map(|(topic, reason)| label(topic, json!({ "stays": reason }))));
         if !rows.is_empty() {
             value[KEY] = rows.into();
         }
     }
-}
 
 fn blocked(plans: &[Plan]) -> Option<String> {
     let names: Vec<_> =

@@ -14,6 +14,7 @@ use zms_sdk::{
     migration::{
         Blocker, DrainProgress, MigrationError, MigrationHandle, MigrationOptions, MigrationOutcome,
         MigrationProgress, Migrator, Phase, SafetyOverrides, TopicDrain, TopicState,
+        failure_topics::{Action, Covered, Position, Selection, Stage},
     },
 };
 
@@ -27,10 +28,7 @@ use crate::{
         monitor::{INTERRUPTED, PAUSED, STOP_TIMEOUT, pauses_producers, refused},
         verify::UNVERIFIED,
     },
-    ops::migration::{
-        checklist::Checklist,
-        failure_topics::{Action, Covered, Position, Selection, Stage},
-    },
+    ops::migration::checklist::Checklist,
     output::{print::note, view::View},
     signal::Interrupt,
     text::sanitize,
@@ -205,7 +203,7 @@ impl Runs {
         let all = DrainProgress { topics: self.topics.iter().map(Run::row).collect() };
         let mut lines = String::new();
         for run in &self.topics {
-            let _ = writeln!(lines, "  {:18} {}", run.covered.topic.kind(), run.describe());
+            let _ = writeln!(lines, "  {:18} {}", super::kind(&run.covered.topic), run.describe());
         }
         let own = View::Report { value: json!(all), text: lines, failure: None };
         if let View::Report { value: own, text: lines, .. } =
@@ -213,8 +211,11 @@ impl Runs {
         {
             text.push_str(&lines);
             let rows = own["topics"].as_array().into_iter().flatten().zip(&self.topics);
-            self.selection
-                .add_rows(value, rows.map(|(row, run)| run.covered.topic.label(row.clone())).collect());
+            super::inspection::add_rows(
+                &self.selection,
+                value,
+                rows.map(|(row, run)| super::label(&run.covered.topic, row.clone())).collect(),
+            );
         }
         *failure = match failure.take() {
             Some(error) => Some(self.add_to_error(parent, error)),

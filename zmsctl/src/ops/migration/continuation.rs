@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use zms_core::migration::Record;
 use zms_sdk::{
     GroupName, TopicName,
-    migration::{Migrator, Mode, Phase, SafetyOverrides},
+    migration::{
+        Migrator, Mode, Phase, SafetyOverrides,
+        failure_topics::{Action, Covered, Selection, Stage, has_same_route, recorded_options},
+    },
 };
 
-use super::failure_topics::{Action, Covered, Selection, Stage, has_same_route, recorded_options};
 use crate::{context::Context, error::CommandError};
 
 /// The operator's statements, as far as they apply to the failure topics.

@@ -2,7 +2,6 @@
 
 pub(crate) mod checklist;
 pub(crate) mod continuation;
-pub(crate) mod failure_topics;
 pub(crate) mod messages;
 pub(crate) mod nodes;
 pub(crate) mod progress;

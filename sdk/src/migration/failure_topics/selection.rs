@@ -1,37 +1,36 @@
 //! Decides which retry and dead-letter topics belong to the migration of their groups' topics.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use tokio::sync::OnceCell;
-use zms_core::{metadata::name::shell_quoted, migration::Record};
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{Admin, AdminError, Entry, GroupMeta, Link, LinkSource},
-    migration::{Migrator, Phase},
+use zms_core::{
+    metadata::name::{ClusterName, GroupName, TopicName, shell_quoted},
+    migration::{Phase, Record},
 };
 
 use super::{Covered, FailureTopic, Stage};
 use crate::{
-    context::{Context, Output},
-    error::CommandError,
-    text::sanitize,
+    admin::{Admin, AdminError, Entry, GroupMeta, Link, LinkSource},
+    migration::Migrator,
+    registry::port::RegistryError,
 };
 
 /// The retry and dead-letter topics of some parent topics.
 #[derive(Debug, Default)]
-pub(crate) struct Selection {
-    pub(crate) covered: Vec<Covered>,
+pub struct Selection {
+    pub covered: Vec<Covered>,
     /// The topics that stay on another cluster, each with a sentence that says why.
-    pub(crate) staying: Vec<(FailureTopic, String)>,
+    pub staying: Vec<(FailureTopic, String)>,
     /// Some parent has yet to cut over.
     awaits_cutover: bool,
     has_running_parent: bool,
     /// The parent's record, if there is only one parent.
-    pub(crate) record: Record,
+    pub record: Record,
 }
 
 /// Where a topic is, and where it is going.
-pub(crate) struct Position {
+#[derive(Debug)]
+pub struct Position {
     cluster: ClusterName,
     record: Record,
 }
@@ -42,7 +41,6 @@ struct Selector<'a> {
     parents: &'a [TopicName],
     /// The requested target, or `None` for a command that starts no migration of the parent.
     requested: Option<&'a ClusterName>,
-    output: Output,
     /// Read only to find the groups that share a dead-letter topic.
     groups: OnceCell<Vec<Entry<GroupMeta>>>,
 }
@@ -55,57 +53,48 @@ enum Verdict {
 
 impl Selection {
     /// Selects for the migration of `parents` to `to`, which may have started.
-    pub(crate) async fn for_target(
-        context: &Context,
+    pub async fn for_target(
         migrator: &Migrator,
         parents: &[TopicName],
         to: &ClusterName,
-    ) -> Result<Self, CommandError> {
-        Selector::new(context, parents, Some(to)).await?.select(migrator).await
+    ) -> Result<Self, AdminError> {
+        Selector::new(migrator, parents, Some(to)).select(migrator).await
     }
 
     /// Selects for the running or last migration of `parent`.
-    pub(crate) async fn of_last_migration(
-        context: &Context,
-        migrator: &Migrator,
-        parent: &TopicName,
-    ) -> Result<Self, CommandError> {
-        Selector::new(context, std::slice::from_ref(parent), None).await?.select(migrator).await
+    pub async fn of_last_migration(migrator: &Migrator, parent: &TopicName) -> Result<Self, AdminError> {
+        Selector::new(migrator, std::slice::from_ref(parent), None).select(migrator).await
     }
 
     /// Returns whether only a running member names a retry topic. Version 0.1.2 reports such a migration like
     /// one of several named topics, and scripts rely on that.
-    pub(crate) fn has_members_retry_topic(&self) -> bool {
+    pub fn has_members_retry_topic(&self) -> bool {
         self.covered.iter().any(|it| it.topic.is_retries && it.topic.source == LinkSource::Member)
     }
 
     /// Returns whether some parent has yet to start, and none is migrating.
-    pub(crate) fn is_new(&self) -> bool {
+    pub fn is_new(&self) -> bool {
         self.awaits_cutover && !self.has_running_parent
     }
 
     /// Returns whether the migrations of the parents have ended on the target.
-    pub(crate) fn are_parents_on_target(&self) -> bool {
+    pub fn are_parents_on_target(&self) -> bool {
         !self.awaits_cutover && !self.has_running_parent
     }
 
     /// Returns the topics that are not known to be on the target.
-    pub(crate) fn unfinished(&self) -> impl Iterator<Item = &Covered> {
+    pub fn unfinished(&self) -> impl Iterator<Item = &Covered> {
         self.covered.iter().filter(|it| !matches!(it.stage, Stage::OnTarget))
     }
 }
 
 impl<'a> Selector<'a> {
-    async fn new(
-        context: &Context,
-        parents: &'a [TopicName],
-        requested: Option<&'a ClusterName>,
-    ) -> Result<Self, CommandError> {
-        let admin = context.admin().await?;
-        Ok(Self { admin, parents, requested, output: context.output(), groups: OnceCell::new() })
+    fn new(migrator: &Migrator, parents: &'a [TopicName], requested: Option<&'a ClusterName>) -> Self {
+        let admin = Admin::new(Arc::clone(&migrator.shared.registry));
+        Self { admin, parents, requested, groups: OnceCell::new() }
     }
 
-    async fn select(&self, migrator: &Migrator) -> Result<Selection, CommandError> {
+    async fn select(&self, migrator: &Migrator) -> Result<Selection, AdminError> {
         let mut selection = Selection::default();
         let mut covered = BTreeMap::<TopicName, Covered>::new();
         let mut staying = BTreeMap::new();
@@ -132,7 +121,7 @@ impl<'a> Selector<'a> {
                             covered.insert(topic.name.clone(), it);
                         }
                         Verdict::Stays(reason) => {
-                            staying.entry(topic.name.clone()).or_insert((topic.clone(), sanitize(&reason)));
+                            staying.entry(topic.name.clone()).or_insert((topic.clone(), reason));
                         }
                         Verdict::Unconcerned => {}
                     }
@@ -154,10 +143,10 @@ impl<'a> Selector<'a> {
         self.requested.or(parent.record.to.as_ref().filter(|to| parent.destination() == *to))
     }
 
-    async fn judge(&self, topic: &FailureTopic, parent: &Position) -> Result<Verdict, CommandError> {
+    async fn judge(&self, topic: &FailureTopic, parent: &Position) -> Result<Verdict, AdminError> {
         let name = &topic.name;
         let is_taken = topic.is_taken_along();
-        let is_explained = self.requested.is_some() && self.output == Output::Table;
+        let is_explained = self.requested.is_some();
         if !is_taken && !is_explained && parent.record.to.is_none() {
             return Ok(Verdict::Unconcerned);
         }
@@ -213,7 +202,7 @@ impl<'a> Selector<'a> {
         position: &Position,
         parent: &Position,
         to: &ClusterName,
-    ) -> Result<Option<String>, CommandError> {
+    ) -> Result<Option<String>, AdminError> {
         if !topic.is_taken_along() {
             let group = shell_quoted(&topic.group);
             let option = if topic.is_retries {
@@ -242,7 +231,7 @@ impl<'a> Selector<'a> {
         &self,
         topic: &FailureTopic,
         to: Option<&ClusterName>,
-    ) -> Result<Option<(String, TopicName)>, CommandError> {
+    ) -> Result<Option<(String, TopicName)>, AdminError> {
         let mut users = Vec::new();
         if topic.is_retries {
             users.push((topic.group.to_string(), self.admin.group_entry(&topic.group).await?.topic_names()));
@@ -272,7 +261,7 @@ impl<'a> Selector<'a> {
 }
 
 impl Position {
-    pub(crate) async fn read(admin: &Admin, topic: &TopicName) -> Result<Self, AdminError> {
+    pub async fn read(admin: &Admin, topic: &TopicName) -> Result<Self, AdminError> {
         let record = admin.migration(topic).await?.unwrap_or_default();
         Ok(Self { cluster: admin.topic(topic).await?.cluster, record })
     }
@@ -282,7 +271,7 @@ impl Position {
     }
 
     /// Returns the cluster that the topic is on once its migration has ended.
-    pub(crate) fn destination(&self) -> &ClusterName {
+    pub fn destination(&self) -> &ClusterName {
         let target = self.record.kept().or(self.record.to.as_ref());
         target.filter(|_| self.is_migrating()).unwrap_or(&self.cluster)
     }
@@ -292,11 +281,11 @@ impl Position {
     }
 }
 
-pub(crate) fn has_same_route(one: &Record, other: &Record) -> bool {
+pub fn has_same_route(one: &Record, other: &Record) -> bool {
     one.from == other.from && one.to == other.to
 }
 
-async fn failure_topics(migrator: &Migrator, parent: &TopicName) -> Result<Vec<FailureTopic>, CommandError> {
+async fn failure_topics(migrator: &Migrator, parent: &TopicName) -> Result<Vec<FailureTopic>, RegistryError> {
     let new = |group: &GroupName, link: Link, is_retries| FailureTopic {
         name: link.topic,
         group: group.clone(),
@@ -304,7 +293,7 @@ async fn failure_topics(migrator: &Migrator, parent: &TopicName) -> Result<Vec<F
         source: link.source,
     };
     let mut found = Vec::new();
-    for (group, links) in migrator.failure_topics(parent).await?.groups {
+    for (group, links) in migrator.read_failure_topics(parent).await?.groups {
         found.extend(links.retries.map(|link| new(&group, link, true)));
         found.extend(links.dead_letters.into_iter().map(|link| new(&group, link, false)));
     }

@@ -8,15 +8,17 @@ mod selection;
 
 use std::time::Duration;
 
-use zms_core::migration::Record;
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{LinkSource, MetaError},
-    migration::{FenceKind, MigrationOptions, Mode, Risk, SafetyOverrides},
+use zms_core::{
+    metadata::{
+        MetaError,
+        name::{ClusterName, GroupName, TopicName},
+    },
+    migration::{FenceKind, Mode, Record, Risk, SafetyOverrides},
 };
 
-pub(crate) use self::selection::{Position, Selection, has_same_route};
-use crate::text::sanitize;
+pub use self::selection::{Position, Selection, has_same_route};
+use super::MigrationOptions;
+use crate::admin::LinkSource;
 
 /// The risks that a migration record stores.
 const RISKS: [Risk; 9] = [
@@ -33,27 +35,27 @@ const RISKS: [Risk; 9] = [
 
 /// A retry or dead-letter topic of a group.
 #[derive(Debug, Clone)]
-pub(crate) struct FailureTopic {
-    pub(crate) name: TopicName,
-    pub(crate) group: GroupName,
-    pub(crate) is_retries: bool,
+pub struct FailureTopic {
+    pub name: TopicName,
+    pub group: GroupName,
+    pub is_retries: bool,
     source: LinkSource,
 }
 
 /// A topic that a command covers.
 #[derive(Debug, Clone)]
-pub(crate) struct Covered {
-    pub(crate) topic: FailureTopic,
+pub struct Covered {
+    pub topic: FailureTopic,
     /// The cluster in its entry.
-    pub(crate) cluster: ClusterName,
-    pub(crate) stage: Stage,
+    pub cluster: ClusterName,
+    pub stage: Stage,
     /// The topics that must still cut over before it starts.
-    pub(crate) awaited: Vec<TopicName>,
+    pub awaited: Vec<TopicName>,
 }
 
 /// How far the migration of a [`Covered`] topic is.
 #[derive(Debug, Clone)]
-pub(crate) enum Stage {
+pub enum Stage {
     NotStarted,
     Running(Box<Record>),
     OnTarget,
@@ -61,7 +63,8 @@ pub(crate) enum Stage {
 }
 
 /// A command's action on one topic.
-pub(crate) enum Action {
+#[derive(Debug, Clone)]
+pub enum Action {
     /// Starts a migration to this cluster once the parents have cut over.
     Start(ClusterName, Box<MigrationOptions>),
     /// Resumes the migration, or verifies one that has ended. The groups switch without start offsets.
@@ -70,7 +73,7 @@ pub(crate) enum Action {
 }
 
 impl Covered {
-    pub(crate) fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         let name = &self.topic.name;
         match &self.stage {
             Stage::NotStarted => {
@@ -78,7 +81,7 @@ impl Covered {
             }
             Stage::Running(record) => format!("the migration of {name} is in phase {}", record.phase),
             Stage::OnTarget => format!("{name} is on {}", self.cluster),
-            Stage::Unreadable(error) => sanitize(&format!("the state of {name} is unknown: {error}")),
+            Stage::Unreadable(error) => format!("the state of {name} is unknown: {error}"),
         }
     }
 }
@@ -86,19 +89,19 @@ impl Covered {
 impl FailureTopic {
     /// Returns whether a migration takes the topic along. Scripts for version 0.1.2 migrate a dead-letter
     /// topic with a command of its own, so only an entry's link counts for one.
-    pub(crate) fn is_taken_along(&self) -> bool {
+    pub fn is_taken_along(&self) -> bool {
         self.source == LinkSource::Entry || (self.is_retries && self.source == LinkSource::Member)
     }
 
     /// Completes the options that the topic shares with its parent. The members move the waiting retries
     /// themselves, and no new group ever reads a retry topic, so its history is not copied.
-    pub(crate) fn options(&self, shared: MigrationOptions, copies_history: bool) -> MigrationOptions {
+    pub fn options(&self, shared: MigrationOptions, copies_history: bool) -> MigrationOptions {
         if copies_history && !self.is_retries { shared.copy_history() } else { shared }
     }
 }
 
 /// Returns the options that started the migration of `record`, apart from the history copy.
-pub(crate) fn recorded_options(record: &Record) -> Option<MigrationOptions> {
+pub fn recorded_options(record: &Record) -> Option<MigrationOptions> {
     // A source that has confirmed its fence is back.
     let is_back = record.mode == Mode::Forced && record.closed.from;
     let options = MigrationOptions::to(record.to.clone()?)
