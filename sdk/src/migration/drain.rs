@@ -224,13 +224,17 @@ async fn drain(
                         preflights.lock().push((topic, blocked));
                         return publish(TopicState::Failed(refused));
                     }
-                    Ok(_) => migrator.start_in(&topic, each.clone(), Arc::clone(batch)),
+                    Ok(_) => migrator.run_alone(
+                        &topic,
+                        super::action::Action::Start(Box::new(each.clone())),
+                        Arc::clone(batch),
+                    ),
                     Err(error) => return publish(TopicState::Failed(error)),
                 },
                 TopicAction::Resume(_) => migrator.resume(&topic, SafetyOverrides::default()),
                 TopicAction::Unreadable { error: reason, .. } => return publish(TopicState::Failed(reason)),
             };
-            if let Some(preflight) = run.checked().await {
+            if let Some(preflight) = run.changed().await.and(run.preflight()) {
                 preflights.lock().push((topic, preflight));
             }
             let state = match follow(run, slot, &publish).await {

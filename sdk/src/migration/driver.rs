@@ -112,8 +112,8 @@ impl Driver {
     }
 
     /// Makes the run start with the preflight checks.
-    pub(super) fn gated(self, gate: PreflightGate) -> Self {
-        Self { gate: Some(gate), ..self }
+    pub(super) fn gated(self, gate: Option<PreflightGate>) -> Self {
+        Self { gate, ..self }
     }
 
     /// Runs the task, then verifies the result of a migration to another cluster.
@@ -304,6 +304,9 @@ impl Driver {
         let mut complete = write.clone().guarded(&self.topic, state);
         if let Some(options) = options {
             complete = complete.accepting(&self.topic, |risk| options.accepts(risk));
+            if options.is_taken_along {
+                complete = complete.taken_along(&self.topic);
+            }
         }
         let result = commit(&*self.shared.registry, complete).await;
         self.coordinator.wrote(written(&result));

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use tokio::sync::watch;
 use zms_core::{
     consumer::commit_metadata::StartTag,
     metadata::name::{ClusterName, TopicName},
@@ -89,7 +88,11 @@ impl Migrator {
         if !preflight.can_begin() {
             return Err(MigrationError::Refused(preflight.survey.refusals));
         }
-        Ok(self.run(topic, self.growing(topic, options)).with_preflight(watch::channel(Some(preflight)).1))
+        let coordinator = self.growing(topic, options);
+        Ok(MigrationHandle::spawn(self, topic, |migrator, topic, updates| {
+            updates.preflight.send_replace(Some(preflight));
+            async move { migrator.drive(&topic, coordinator, None, &updates).await }
+        }))
     }
 
     fn growing(&self, topic: &TopicName, options: &GrowOptions) -> Coordinator {

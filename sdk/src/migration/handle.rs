@@ -4,8 +4,8 @@ use tokio::{sync::watch, task::JoinHandle};
 use zms_core::metadata::name::TopicName;
 
 use super::{
-    driver::Driver, error::MigrationError, migrator::Migrator, preflight::Preflight,
-    progress::MigrationProgress, report::MigrationReport,
+    error::MigrationError, migrator::Migrator, preflight::Preflight, progress::MigrationProgress,
+    report::MigrationReport,
 };
 
 /// A handle to a migration that runs as a task on the current tokio runtime.
@@ -19,33 +19,46 @@ pub struct MigrationHandle {
     migrator: Migrator,
     topic: TopicName,
     progress: watch::Receiver<MigrationProgress>,
-    preflight: Option<watch::Receiver<Option<Preflight>>>,
+    preflight: watch::Receiver<Option<Preflight>>,
+    pub(super) cutover: watch::Receiver<bool>,
     task: JoinHandle<Result<MigrationReport, MigrationError>>,
 }
 
+/// The channels through which a run reports to its handle.
+pub(super) struct Updates {
+    pub(super) progress: watch::Sender<MigrationProgress>,
+    pub(super) preflight: watch::Sender<Option<Preflight>>,
+    /// Becomes `true` at the cutover.
+    pub(super) cutover: watch::Sender<bool>,
+}
+
 impl MigrationHandle {
-    pub(super) fn begin(
+    pub(super) fn spawn<F>(
         migrator: &Migrator,
         topic: &TopicName,
-        driver: impl FnOnce(watch::Sender<MigrationProgress>) -> Driver,
-    ) -> Self {
-        let (sender, progress) = watch::channel(MigrationProgress::of(topic, None));
-        let task = tokio::spawn(driver(sender).run_verified(migrator.clone()));
-        Self { migrator: migrator.clone(), topic: topic.clone(), progress, preflight: None, task }
-    }
-
-    pub(super) fn with_preflight(mut self, results: watch::Receiver<Option<Preflight>>) -> Self {
-        self.preflight = Some(results);
-        self
+        run: impl FnOnce(Migrator, TopicName, Updates) -> F,
+    ) -> Self
+    where
+        F: Future<Output = Result<MigrationReport, MigrationError>> + Send + 'static,
+    {
+        let updates = Updates {
+            progress: watch::Sender::new(MigrationProgress::of(topic, None)),
+            preflight: watch::Sender::new(None),
+            cutover: watch::Sender::new(false),
+        };
+        Self {
+            migrator: migrator.clone(),
+            topic: topic.clone(),
+            progress: updates.progress.subscribe(),
+            preflight: updates.preflight.subscribe(),
+            cutover: updates.cutover.subscribe(),
+            task: tokio::spawn(run(migrator.clone(), topic.clone(), updates)),
+        }
     }
 
     /// Returns the results of the preflight checks once they have run. A run that resumes or aborts has none.
     pub fn preflight(&self) -> Option<Preflight> {
-        self.preflight.as_ref()?.borrow().clone()
-    }
-
-    pub(super) async fn checked(&mut self) -> Option<Preflight> {
-        self.preflight.as_mut()?.wait_for(Option::is_some).await.ok()?.clone()
+        self.preflight.borrow().clone()
     }
 
     pub(super) fn is_finished(&self) -> bool {

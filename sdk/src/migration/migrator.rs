@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc, time::Duration};
 
-use tokio::sync::watch;
 use zms_core::{
     metadata::{
         BrokerKind,
@@ -16,14 +15,14 @@ use zms_core::{
 };
 
 use super::{
+    action::Action,
     drain::{self, ClusterDrain, DrainOptions, Selection, TopicPlan},
-    driver::Driver,
     error::MigrationError,
     handle::MigrationHandle,
     history::{self, PastMigration},
     inventory::{self, Inventory},
     options::MigrationOptions,
-    preflight::{self, DrainCache, Preflight, PreflightGate},
+    preflight::{self, DrainCache, Preflight},
     progress::MigrationProgress,
     queries,
     reader::Reader,
@@ -131,25 +130,7 @@ impl Migrator {
 
     /// Starts a migration and runs it to its end. [`MigrationHandle::end`] reports a refusal.
     pub fn start(&self, topic: &TopicName, options: MigrationOptions) -> MigrationHandle {
-        self.start_in(topic, options, Arc::default())
-    }
-
-    pub(super) fn start_in(
-        &self,
-        topic: &TopicName,
-        options: MigrationOptions,
-        batch: Arc<DrainCache>,
-    ) -> MigrationHandle {
-        let task = Task::Move(options.to_request());
-        let coordinator = self
-            .coordinator(topic, task, options.overrides.clone())
-            .choosing_fence(options.fence)
-            .copy_history(options.copies_history);
-        let (results, preflight) = watch::channel(None);
-        let gate = PreflightGate { options, batch, results };
-        let driver =
-            |progress| Driver::new(Arc::clone(&self.shared), topic, coordinator, progress).gated(gate);
-        MigrationHandle::begin(self, topic, driver).with_preflight(preflight)
+        self.run_alone(topic, Action::Start(Box::new(options)), Arc::default())
     }
 
     /// Resumes the topic's running migration, whichever process started it. `overrides` apply to this run only.
@@ -165,12 +146,12 @@ impl Migrator {
         overrides: SafetyOverrides,
         groups: Vec<GroupName>,
     ) -> MigrationHandle {
-        self.run(topic, self.coordinator(topic, Task::Resume, overrides).without_offsets(groups))
+        self.run_alone(topic, Action::Resume(overrides, groups), Arc::default())
     }
 
     /// Aborts the topic's running migration. This is refused after the cutover; migrate the topic back instead.
     pub fn abort(&self, topic: &TopicName) -> MigrationHandle {
-        self.run(topic, self.coordinator(topic, Task::Abort, SafetyOverrides::default()))
+        self.run_alone(topic, Action::Abort, Arc::default())
     }
 
     /// Returns the progress of the topic's current or latest migration, or `None` if it was never migrated.
@@ -313,12 +294,6 @@ impl Migrator {
     /// [`MigrationError::Registry`]. Broker failures are in [`Inventory::unknown`].
     pub async fn inventory(&self, cluster: &ClusterName) -> Result<Inventory, MigrationError> {
         inventory::read(self, cluster).await
-    }
-
-    pub(super) fn run(&self, topic: &TopicName, coordinator: Coordinator) -> MigrationHandle {
-        MigrationHandle::begin(self, topic, |progress| {
-            Driver::new(Arc::clone(&self.shared), topic, coordinator, progress)
-        })
     }
 
     pub(super) fn coordinator(

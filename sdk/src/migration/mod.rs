@@ -60,6 +60,7 @@
 //!
 //! `docs/migration.md` explains the phases, and what to do when a migration stalls.
 
+mod action;
 mod clusters;
 mod copy;
 mod dead_letters;

@@ -18,6 +18,8 @@ pub struct MigrationOptions {
     pub(super) accepts_legacy: bool,
     accepted_risks: Vec<Risk>,
     pub(super) copies_history: bool,
+    /// The topic is a retry or dead-letter topic that follows the topic of its group.
+    pub(super) is_taken_along: bool,
     hold_limit: Duration,
     pub(super) overrides: SafetyOverrides,
     pub(super) checks: PreflightScope,
@@ -69,6 +71,7 @@ impl MigrationOptions {
             fence: None,
             accepts_legacy: false,
             copies_history: false,
+            is_taken_along: false,
             accepted_risks: Vec::new(),
             hold_limit: Duration::ZERO,
             overrides: SafetyOverrides::default(),

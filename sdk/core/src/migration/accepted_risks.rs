@@ -1,4 +1,5 @@
-//! Stores the risks that an operator accepted at the start of a migration, for every coordinator that resumes it.
+//! Stores how a migration was requested, for every coordinator that resumes it: the risks that the operator
+//! has accepted, and whether another topic has taken this one along.
 
 use super::{Record, Risk, Write, WriteOp};
 use crate::metadata::{
@@ -8,6 +9,7 @@ use crate::metadata::{
 };
 
 const FIELD: &str = "accepted";
+const TAKEN_ALONG: &str = "takenAlong";
 const NAMES: [(Risk, &str); 9] = [
     (Risk::StrandedConsumers, "strandedConsumers"),
     (Risk::StrandedProducers, "strandedProducers"),
@@ -32,6 +34,12 @@ impl Record {
         self.accepted_risks().is_some()
     }
 
+    /// Whether this migration was started because the topic is a retry or dead-letter topic of another one.
+    #[doc(hidden)]
+    pub fn was_taken_along(&self) -> bool {
+        self.others.get(TAKEN_ALONG).is_some_and(|id| id.as_str() == Some(&self.id))
+    }
+
     fn accepted_risks(&self) -> Option<Vec<Value>> {
         let field = self.others.get(FIELD)?;
         let risks = field.get("risks")?.as_array()?;
@@ -42,15 +50,26 @@ impl Record {
 impl Write {
     /// Adds the accepted risks to the record that this write stores, for [`Record::accepts`].
     #[must_use]
-    pub fn accepting(mut self, topic: &TopicName, accepts: impl Fn(Risk) -> bool) -> Self {
+    pub fn accepting(self, topic: &TopicName, accepts: impl Fn(Risk) -> bool) -> Self {
+        let risks: Vec<_> = NAMES.iter().filter(|(risk, _)| accepts(*risk)).map(|(_, name)| *name).collect();
+        self.with_field(topic, FIELD, |id| object!({ "id": id, "risks": risks }))
+    }
+
+    /// Marks the record that this write stores, for [`Record::was_taken_along`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn taken_along(self, topic: &TopicName) -> Self {
+        self.with_field(topic, TAKEN_ALONG, |id| id.into())
+    }
+
+    /// The value names the migration, because an older release keeps an unknown field in the next one.
+    fn with_field(mut self, topic: &TopicName, name: &str, value: impl FnOnce(&str) -> Value) -> Self {
         let path = path::migration(topic);
         let op = self.ops.iter_mut().find(|op| op.path() == path);
         if let Some(WriteOp::Create { data, .. } | WriteOp::Set { data, .. }) = op
             && let Ok(Some(mut record)) = Record::parse(&path, data)
         {
-            let risks: Vec<_> =
-                NAMES.iter().filter(|(risk, _)| accepts(*risk)).map(|(_, name)| *name).collect();
-            record.others.set(FIELD, Some(object!({ "id": record.id.as_str(), "risks": risks })));
+            record.others.set(name, Some(value(&record.id)));
             *data = record.encode();
         }
         self

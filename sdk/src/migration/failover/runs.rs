@@ -1,6 +1,6 @@
 //! Keeps one coordinator running for each topic whose decision needs one.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 use zms_core::{
@@ -12,6 +12,7 @@ use super::{status::Events, topics::Topic};
 use crate::{
     migration::{
         MigrationHandle, MigrationOptions, MigrationOutcome, Migrator,
+        action::Action,
         options::{Precondition, PreflightScope},
         text::first_few,
     },
@@ -162,11 +163,11 @@ impl Runs {
             record_version: topic.record_version,
             deadline: Instant::now() + DECISION_TIMEOUT,
         };
-        let start =
-            |options: MigrationOptions| self.migrator.start(&topic.name, options.only_if(precondition));
+        // The controller decides about each retry and dead-letter topic by its own standby.
+        let run = |action| self.migrator.run_alone(&topic.name, action, Arc::default());
+        let start = |options: MigrationOptions| run(Action::Start(Box::new(options.only_if(precondition))));
         let resume = |source_is_dead| {
-            self.migrator
-                .resume(&topic.name, SafetyOverrides { source_is_dead, ..SafetyOverrides::default() })
+            run(Action::Resume(SafetyOverrides { source_is_dead, ..SafetyOverrides::default() }, Vec::new()))
         };
         Some(match decision {
             Decision::FailOver(to) => {

@@ -20,6 +20,9 @@ pub use self::selection::{Position, Selection, has_same_route};
 use super::MigrationOptions;
 use crate::admin::LinkSource;
 
+/// The name of the checks about these topics.
+pub const CHECK: &str = "failure-topics";
+
 /// The risks that a migration record stores.
 const RISKS: [Risk; 9] = [
     Risk::StrandedConsumers,

@@ -32,7 +32,7 @@ pub struct Selection {
 #[derive(Debug)]
 pub struct Position {
     cluster: ClusterName,
-    record: Record,
+    pub(in crate::migration) record: Record,
 }
 
 /// The inputs of the decision about each topic.

@@ -144,7 +144,7 @@ impl Preflight {
         self.survey.refusals.is_empty()
     }
 
-    fn push(&mut self, mut check: Check, options: &MigrationOptions) {
+    pub(super) fn push(&mut self, mut check: Check, options: &MigrationOptions) {
         if check.status == CheckStatus::Block && check.risk.is_some_and(|risk| options.accepts(risk)) {
             check.status = CheckStatus::Warn;
         }
