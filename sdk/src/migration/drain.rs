@@ -1,43 +1,32 @@
-//! Migrates several topics: all topics of a cluster, or named ones.
+//! Finds and checks the topics of a drain: all topics of a cluster, or named ones.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
-use futures_util::{
-    StreamExt, TryStreamExt,
-    stream::{self, FuturesUnordered},
-};
-use parking_lot::Mutex;
-use serde::Serialize;
-use tokio::{
-    sync::{Semaphore, SemaphorePermit, watch},
-    task::JoinHandle,
-};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::sync::watch;
 use zms_core::{
     metadata::{
         name::{ClusterName, TopicName},
         path,
     },
-    migration::{Blocker, Check, MigrationPlan, Mode, Phase, Record, SafetyOverrides},
+    migration::{Blocker, Check, MigrationPlan, Mode, Record},
     stats::statistics::is_internal,
 };
 
 use super::{
+    action::Action,
     error::MigrationError,
-    handle::MigrationHandle,
-    json,
+    failure_topics::{self, Stage},
     migrator::Migrator,
     options::MigrationOptions,
     preflight::{DrainCache, Preflight, preflight_linked},
     progress::MigrationProgress,
-    report::MigrationReport,
+    scheduler::{CONCURRENCY, ClusterDrain, DrainProgress, Job, TopicDrain, TopicState, held_by},
 };
 use crate::admin::{Admin, AdminError, Entry, TopicMeta};
-
-/// The default number of topics that are between their start and their cutover.
-const CONCURRENCY: usize = 50;
 
 /// Options for [`Migrator::drain_cluster`].
 #[derive(Debug, Clone)]
@@ -61,40 +50,6 @@ impl DrainOptions {
     }
 }
 
-/// The progress of a cluster drain.
-#[derive(Debug, Clone, Default, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct DrainProgress {
-    /// The topics that were on the cluster at the start, sorted by name, followed by those that left it
-    /// earlier and fail verification.
-    pub topics: Vec<TopicDrain>,
-}
-
-/// The progress of one topic in a cluster drain.
-#[derive(Debug, Clone, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct TopicDrain {
-    /// The topic.
-    #[serde(serialize_with = "json::text")]
-    pub topic: TopicName,
-    /// Its state.
-    pub state: TopicState,
-}
-
-/// The state of one topic in a cluster drain.
-#[derive(Debug, Clone, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub enum TopicState {
-    /// The migration has not started.
-    Waiting,
-    /// The migration is in progress.
-    Moving(Box<MigrationProgress>),
-    /// The migration has ended.
-    Ended(Box<MigrationReport>),
-    /// The migration failed, or its verification did ([`MigrationError::Unverified`]). The other topics continue.
-    Failed(#[serde(serialize_with = "json::text")] MigrationError),
-}
-
 /// The dry run of one topic in a cluster drain.
 #[derive(Debug, Clone)]
 pub struct TopicPlan {
@@ -104,19 +59,6 @@ pub struct TopicPlan {
     pub resumes: Option<Box<MigrationProgress>>,
     /// The dry run of the new migration.
     pub survey: MigrationPlan,
-}
-
-/// A handle to a running cluster drain.
-///
-/// Dropping it stops all of its migrations in their current phases. Start the drain again to resume them.
-#[derive(Debug)]
-#[must_use = "dropping the handle stops the drain"]
-pub struct ClusterDrain {
-    /// Limits the concurrency. Closed once no more topics are to start.
-    slots: Arc<Semaphore>,
-    progress: watch::Receiver<DrainProgress>,
-    preflights: Arc<Preflights>,
-    task: JoinHandle<Result<(), MigrationError>>,
 }
 
 /// The topics to migrate.
@@ -152,106 +94,115 @@ impl Selection {
     }
 }
 
-/// At most one entry for each topic.
-type Preflights = Mutex<Vec<(TopicName, Preflight)>>;
-
 impl ClusterDrain {
-    pub(super) fn begin(migrator: Migrator, from: Selection, options: DrainOptions) -> Self {
-        let (sender, progress) = watch::channel(DrainProgress::default());
-        let slots = Arc::new(Semaphore::new(options.concurrency));
-        let preflights = Arc::<Preflights>::default();
-        let (own, results) = (Arc::clone(&slots), Arc::clone(&preflights));
-        let run = async move { drain(&migrator, &from, &options.each, &own, &sender, &results).await };
-        Self { slots, progress, preflights, task: tokio::spawn(run) }
-    }
-
-    /// Returns the preflight results of the topics that were checked since the last call.
-    pub fn take_preflights(&self) -> Vec<(TopicName, Preflight)> {
-        std::mem::take(&mut self.preflights.lock())
-    }
-
-    /// Stops starting topics, which stay [`TopicState::Waiting`]. The drain ends when the running migrations have.
-    pub fn begin_no_more(&self) {
-        self.slots.close();
-    }
-
-    /// Waits for the progress to change. Returns `None` once the drain has ended. Cancel safe.
-    pub async fn changed(&mut self) -> Option<DrainProgress> {
-        self.progress.changed().await.ok()?;
-        Some(self.progress.borrow_and_update().clone())
-    }
-
-    /// Waits until every started topic is [`TopicState::Ended`] or [`TopicState::Failed`].
-    ///
-    /// # Errors
-    /// Fails if the cluster's topics cannot be listed.
-    pub async fn end(mut self) -> Result<DrainProgress, MigrationError> {
-        let ended = (&mut self.task).await;
-        ended.unwrap_or_else(|error| Err(MigrationError::BrokeOff(error.to_string())))?;
-        Ok(self.progress.borrow().clone())
-    }
-}
-
-impl Drop for ClusterDrain {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
-async fn drain(
-    migrator: &Migrator,
-    from: &Selection,
-    each: &MigrationOptions,
-    slots: &Semaphore,
-    progress: &watch::Sender<DrainProgress>,
-    preflights: &Preflights,
-) -> Result<(), MigrationError> {
-    let topics = topics_of(migrator, from, each).await?;
-    let batch = &Arc::new(batch_of(migrator, from, each, &topics).await?);
-    let waiting = topics.iter().map(|it| TopicDrain { topic: it.0.clone(), state: TopicState::Waiting });
-    progress.send_replace(DrainProgress { topics: waiting.collect() });
-    let mut all: FuturesUnordered<_> = topics
-        .into_iter()
-        .enumerate()
-        .map(|(place, (topic, action))| async move {
-            let publish = |state| progress.send_modify(|progress| progress.topics[place].state = state);
-            let Ok(slot) = slots.acquire().await else { return };
-            let each = &from.options_for(&topic, each);
-            let mut run = match action {
-                TopicAction::Move => match preflight_linked(migrator, &topic, each, batch).await {
-                    Ok(Some(blocked)) if !blocked.can_begin() => {
-                        let refused = MigrationError::Refused(blocked.survey.refusals.clone());
-                        preflights.lock().push((topic, blocked));
-                        return publish(TopicState::Failed(refused));
-                    }
-                    Ok(_) => migrator.run_alone(
-                        &topic,
-                        super::action::Action::Start(Box::new(each.clone())),
-                        Arc::clone(batch),
-                    ),
-                    Err(error) => return publish(TopicState::Failed(error)),
-                },
-                TopicAction::Resume(_) => migrator.resume(&topic, SafetyOverrides::default()),
-                TopicAction::Unreadable { error: reason, .. } => return publish(TopicState::Failed(reason)),
-            };
-            if let Some(preflight) = run.changed().await.and(run.preflight()) {
-                preflights.lock().push((topic, preflight));
+    pub(super) fn begin(migrator: &Migrator, from: Selection, options: DrainOptions) -> Self {
+        Self::spawn(migrator, options.concurrency, |mut scheduler| async move {
+            let each = &options.each;
+            let Work { jobs, batch, arrived } = Work::read(&scheduler.migrator, &from, each).await?;
+            scheduler.run(jobs, batch).await;
+            if scheduler.is_stopping() {
+                return Ok(());
             }
-            let state = match follow(run, slot, &publish).await {
-                Ok(report) => TopicState::Ended(Box::new(report)),
-                Err(error) => TopicState::Failed(error),
-            };
-            publish(state);
+            add_unverified(&scheduler.migrator, &from, &arrived, each, &scheduler.progress).await
         })
-        .collect();
-    while all.next().await.is_some() {}
-    if slots.is_closed() { Ok(()) } else { add_unverified(migrator, from, each, progress).await }
+    }
+}
+
+/// The jobs of a drain, for its run and its dry run.
+struct Work {
+    /// The selected topics, followed by the retry and dead-letter topics that they take along.
+    jobs: Vec<Job>,
+    batch: DrainCache,
+    /// The retry and dead-letter topics that are on the target already.
+    arrived: Vec<TopicName>,
+}
+
+impl Work {
+    async fn read(
+        migrator: &Migrator,
+        from: &Selection,
+        each: &MigrationOptions,
+    ) -> Result<Self, MigrationError> {
+        let jobs = jobs_of(migrator, from, each).await?;
+        let batch = DrainCache::of(jobs.iter().map(|job| &job.topic));
+        let mut work = Self { jobs, batch, arrived: Vec::new() };
+        match from {
+            Selection::Topics(named) => work.take_along(migrator, named, each).await?,
+            Selection::Cluster(_) => work.order(migrator, from, each).await?,
+            Selection::Targets(_) => {
+                work.order(migrator, from, each).await?;
+                // A planner names whole families, but of an interrupted one only the topics that have started.
+                let resumed = work.jobs.iter().filter(|job| matches!(job.action, Ok(Action::Resume(..))));
+                for topic in resumed.map(|job| job.topic.clone()).collect::<Vec<_>>() {
+                    let options = from.options_for(&topic, each);
+                    work.take_along(migrator, &[topic], &options).await?;
+                }
+            }
+        }
+        Ok(work)
+    }
+
+    /// Adds the retry and dead-letter topics of `parents` that have no job yet.
+    async fn take_along(
+        &mut self,
+        migrator: &Migrator,
+        parents: &[TopicName],
+        options: &MigrationOptions,
+    ) -> Result<(), MigrationError> {
+        let selection = failure_topics::Selection::for_target(migrator, parents, &options.to).await;
+        for covered in selection.map_err(listing_failed)?.covered {
+            if matches!(covered.stage, Stage::OnTarget) {
+                self.arrived.push(covered.topic.name);
+            } else if self.jobs.iter().all(|job| job.topic != covered.topic.name) {
+                self.jobs.push(covered.job(covered.following(options)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the selected retry and dead-letter topics follow their parents.
+    async fn order(
+        &mut self,
+        migrator: &Migrator,
+        from: &Selection,
+        each: &MigrationOptions,
+    ) -> Result<(), MigrationError> {
+        let reads: Vec<_> =
+            self.jobs.iter().map(|job| failure_topics::of_parent(migrator, &job.topic)).collect();
+        let found: Vec<_> = stream::iter(reads).buffered(CONCURRENCY).try_collect().await?;
+        let places: BTreeMap<_, _> = self.jobs.iter().map(|job| job.topic.clone()).zip(0_usize..).collect();
+        for (parent, topics) in found.into_iter().enumerate() {
+            let parent = self.jobs[parent].topic.clone();
+            for topic in topics.iter().filter(|topic| topic.is_taken_along()) {
+                let Some(&place) = places.get(&topic.name) else { continue };
+                // Two groups may send their failures to each other's topics.
+                let is_cycle = self.waits_for(&places, &parent, &topic.name);
+                let job = &mut self.jobs[place];
+                if let Ok(Action::Start(options)) = &mut job.action
+                    && options.to == from.options_for(&parent, each).to
+                    && !is_cycle
+                {
+                    **options = topic.options(options);
+                    job.parents.push(parent.clone());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn waits_for(&self, places: &BTreeMap<TopicName, usize>, topic: &TopicName, other: &TopicName) -> bool {
+        self.jobs[places[topic]]
+            .parents
+            .iter()
+            .any(|parent| parent == other || self.waits_for(places, parent, other))
+    }
 }
 
 /// Adds the topics that migrated before this drain and fail verification, so that repeating a drain does not hide them.
 async fn add_unverified(
     migrator: &Migrator,
     from: &Selection,
+    arrived: &[TopicName],
     options: &MigrationOptions,
     progress: &watch::Sender<DrainProgress>,
 ) -> Result<(), MigrationError> {
@@ -261,7 +212,7 @@ async fn add_unverified(
     let verify = |topic: TopicName| async move {
         let source = match from {
             Selection::Cluster(from) => Some(from),
-            _ if from.includes(&topic, None) => None,
+            _ if from.includes(&topic, None) || arrived.contains(&topic) => None,
             _ => return,
         };
         if let Err(error) = migrator.verify_earlier(&topic, source, &from.options_for(&topic, options)).await
@@ -275,87 +226,62 @@ async fn add_unverified(
     Ok(())
 }
 
-/// Returns the dry run of [`drain`].
+/// Returns the dry run of a drain.
 pub(super) async fn plan(
     migrator: &Migrator,
     from: &Selection,
     each: &MigrationOptions,
 ) -> Result<Vec<(TopicPlan, Preflight)>, MigrationError> {
     let migrator = &migrator.for_dry_run();
-    let topics = topics_of(migrator, from, each).await?;
-    let batch = &batch_of(migrator, from, each, &topics).await?;
-    let plan = |(topic, action)| async move {
-        let each = &from.options_for(&topic, each);
-        let (resumes, preflight) = match action {
-            TopicAction::Move => match preflight_linked(migrator, &topic, each, batch).await? {
-                Some(preflight) => (None, preflight),
-                None => (None, migrator.preflight_in(&topic, each, batch).await?),
-            },
-            TopicAction::Resume(progress) => (Some(progress), Preflight::default()),
-            TopicAction::Unreadable { path, error } => {
-                let refusal = Blocker::Unreadable { path, reason: error.to_string() };
-                let checks = vec![Check::block("registry", refusal.to_string(), "zmsctl doctor")];
-                let survey = MigrationPlan { refusals: vec![refusal], ..MigrationPlan::default() };
-                (None, Preflight { checks, survey, ..Preflight::default() })
+    let Work { jobs, batch, .. } = Work::read(migrator, from, each).await?;
+    let plans: Vec<_> = jobs.iter().map(|job| plan_job(migrator, job, &batch)).collect();
+    let mut plans: Vec<_> = stream::iter(plans).buffered(CONCURRENCY).try_collect().await?;
+    let mut blocked: BTreeSet<_> =
+        jobs.iter().zip(&plans).filter(|(_, (_, it))| !it.can_begin()).map(|(job, _)| &job.topic).collect();
+    while let Some(parent) = blocked.pop_first() {
+        for (job, (plan, preflight)) in jobs.iter().zip(&mut plans) {
+            if job.parents.contains(parent) && batch.contains(&job.topic) && preflight.can_begin() {
+                preflight.push(held_by(&job.topic, parent), each);
+                plan.survey = preflight.survey.clone();
+                blocked.insert(&job.topic);
             }
-        };
-        Ok((TopicPlan { topic, resumes, survey: preflight.survey.clone() }, preflight))
-    };
-    stream::iter(topics).map(plan).buffered(CONCURRENCY).try_collect().await
-}
-
-/// Runs one migration to its end, and releases `slot` at the cutover.
-async fn follow(
-    mut run: MigrationHandle,
-    slot: SemaphorePermit<'_>,
-    publish: &impl Fn(TopicState),
-) -> Result<MigrationReport, MigrationError> {
-    let mut slot = Some(slot);
-    while let Some(progress) = run.changed().await {
-        if matches!(progress.phase, Phase::Drain | Phase::Closing) {
-            slot = None;
         }
-        publish(TopicState::Moving(Box::new(progress)));
     }
-    drop(slot);
-    run.end().await
+    // A planner gets only the topics that it has named.
+    plans.retain(|(plan, _)| matches!(from, Selection::Topics(_)) || batch.contains(&plan.topic));
+    Ok(plans)
 }
 
-/// The action that a drain takes for a topic.
-enum TopicAction {
-    Move,
-    /// An earlier drain has started the migration.
-    Resume(Box<MigrationProgress>),
-    /// The topic may be on the cluster, but this znode is unreadable.
-    Unreadable {
-        path: String,
-        error: MigrationError,
-    },
-}
-
-/// Creates the state that the migrations share. A retry or dead-letter topic that the operator has not named
-/// starts only if the topics of its groups can.
-async fn batch_of(
+pub(super) async fn plan_job(
     migrator: &Migrator,
-    from: &Selection,
-    each: &MigrationOptions,
-    topics: &[(TopicName, TopicAction)],
-) -> Result<DrainCache, MigrationError> {
-    let mut batch = DrainCache::of(topics.iter().map(|(topic, _)| topic));
-    if matches!(from, Selection::Topics(_)) {
-        return Ok(batch);
-    }
-    let admin = Admin::new(Arc::clone(&migrator.shared.registry));
-    let target = |topic: &TopicName| from.options_for(topic, each).to;
-    for entry in admin.group_entries().await.map_err(listing_failed)? {
-        let Ok(Some(group)) = entry.meta else { continue };
-        for failures in group.retry_topic.iter().chain(&group.dead_letter_topic) {
-            for parent in group.topic_names().iter().filter(|parent| target(parent) == target(failures)) {
-                batch.add_parent(failures, parent);
-            }
+    job: &Job,
+    batch: &DrainCache,
+) -> Result<(TopicPlan, Preflight), MigrationError> {
+    let topic = &job.topic;
+    let mut resumes = None;
+    let preflight = match &job.action {
+        Ok(Action::Start(options)) => match preflight_linked(migrator, topic, options, batch).await? {
+            Some(preflight) => preflight,
+            None => Box::pin(migrator.preflight_in(topic, options, batch)).await?,
+        },
+        Ok(_) => {
+            let record = migrator.record(topic).await?.map(|record| record.value);
+            resumes = Some(Box::new(MigrationProgress::of(topic, record.as_ref())));
+            Preflight::default()
         }
-    }
-    Ok(batch)
+        Err(error) => {
+            let path = if migrator.record(topic).await.is_ok() {
+                path::topic(topic)
+            } else {
+                path::migration(topic)
+            };
+            let refusal = Blocker::Unreadable { path, reason: error.to_string() };
+            let checks = vec![Check::block("registry", refusal.to_string(), "zmsctl doctor")];
+            let survey = MigrationPlan { refusals: vec![refusal], ..MigrationPlan::default() };
+            Preflight { checks, survey, ..Preflight::default() }
+        }
+    };
+    Ok((TopicPlan { topic: topic.clone(), resumes, survey: preflight.survey.clone() }, preflight))
 }
 
 /// Reads the entries of the named topics, or else all entries.
@@ -375,7 +301,7 @@ async fn entries_of(migrator: &Migrator, from: &Selection) -> Result<Vec<Entry<T
     stream::iter(named).map(read).buffered(CONCURRENCY).try_collect().await
 }
 
-fn listing_failed(error: AdminError) -> MigrationError {
+pub(super) fn listing_failed(error: AdminError) -> MigrationError {
     match error {
         AdminError::Registry(error) => MigrationError::Registry(error),
         error => MigrationError::BrokeOff(error.to_string()),
@@ -383,20 +309,21 @@ fn listing_failed(error: AdminError) -> MigrationError {
 }
 
 /// Returns the selected topics, including those that are already migrating to the same target.
-async fn topics_of(
+async fn jobs_of(
     migrator: &Migrator,
     from: &Selection,
     each: &MigrationOptions,
-) -> Result<Vec<(TopicName, TopicAction)>, MigrationError> {
+) -> Result<Vec<Job>, MigrationError> {
     let topics = entries_of(migrator, from).await.map_err(listing_failed)?;
     let mut found = Vec::new();
+    let start = |topic: &TopicName| Ok(Action::Start(Box::new(from.options_for(topic, each))));
     if let Selection::Topics(named) = from {
         // The coordinator refuses a topic that is not in the registry.
         let is_registered = |topic: &TopicName| {
             topics.iter().any(|entry| entry.name == topic.as_str() && !matches!(entry.meta, Ok(None)))
         };
         let missing: BTreeSet<_> = named.iter().filter(|topic| !is_registered(topic)).collect();
-        found.extend(missing.into_iter().map(|topic| (topic.clone(), TopicAction::Move)));
+        found.extend(missing.into_iter().map(|topic| (topic.clone(), start(topic))));
     }
     let mut candidates = Vec::new();
     for entry in topics {
@@ -420,15 +347,15 @@ async fn topics_of(
         let action = match (record, meta) {
             // The coordinator refuses it, and names the migration in progress.
             (Ok(Some(record)), _)
-                if leaves(&record.value) && record.value.history_copy().is_some() != each.copies_history =>
+                if leaves(&record.value)
+                    && record.value.history_copy().is_some() != each.copies_history
+                    && !record.value.was_taken_along() =>
             {
-                TopicAction::Move
+                start(&topic)
             }
-            (Ok(Some(record)), _) if leaves(&record.value) => {
-                TopicAction::Resume(Box::new(MigrationProgress::of(&topic, Some(&record.value))))
-            }
+            (Ok(Some(record)), _) if leaves(&record.value) => Ok(Action::resume()),
             (Err(MigrationError::Registry(error)), _) => return Err(error.into()),
-            (_, Err(error)) => TopicAction::Unreadable { path: path::topic(&topic), error: error.into() },
+            (_, Err(error)) => Err(error.into()),
             (Ok(record), Ok(Some(meta)))
                 if is_named
                     && meta.cluster == each.to
@@ -436,13 +363,11 @@ async fn topics_of(
             {
                 continue;
             }
-            (Err(error), Ok(Some(meta))) if from.includes(&topic, Some(&meta.cluster)) => {
-                TopicAction::Unreadable { path: path::migration(&topic), error }
-            }
-            (Ok(_), Ok(Some(meta))) if from.includes(&topic, Some(&meta.cluster)) => TopicAction::Move,
+            (Err(error), Ok(Some(meta))) if from.includes(&topic, Some(&meta.cluster)) => Err(error),
+            (Ok(_), Ok(Some(meta))) if from.includes(&topic, Some(&meta.cluster)) => start(&topic),
             _ => continue,
         };
         found.push((topic, action));
     }
-    Ok(found)
+    Ok(found.into_iter().map(|(topic, action)| Job { topic, action, parents: Vec::new() }).collect())
 }

@@ -16,7 +16,7 @@ use zms_core::{
 
 use super::{
     action::Action,
-    drain::{self, ClusterDrain, DrainOptions, Selection, TopicPlan},
+    drain::{self, DrainOptions, Selection, TopicPlan},
     error::MigrationError,
     handle::MigrationHandle,
     history::{self, PastMigration},
@@ -26,6 +26,7 @@ use super::{
     progress::MigrationProgress,
     queries,
     reader::Reader,
+    scheduler::ClusterDrain,
     shared::Shared,
     verify,
 };
@@ -214,7 +215,7 @@ impl Migrator {
 
     /// Migrates every topic of a cluster to another cluster, several at a time.
     pub fn drain_cluster(&self, from: &ClusterName, options: DrainOptions) -> ClusterDrain {
-        ClusterDrain::begin(self.clone(), Selection::Cluster(from.clone()), options)
+        ClusterDrain::begin(self, Selection::Cluster(from.clone()), options)
     }
 
     /// Migrates the named topics like [`drain_cluster`](Self::drain_cluster), and resumes those that are already migrating
@@ -223,7 +224,7 @@ impl Migrator {
     /// Topics that share a group must migrate in one call: [`start`](Self::start) refuses one of them alone. None of them
     /// starts unless all pass their preflight checks.
     pub fn start_together(&self, topics: &[TopicName], options: MigrationOptions) -> ClusterDrain {
-        ClusterDrain::begin(self.clone(), Selection::Topics(topics.to_vec()), DrainOptions::new(options))
+        ClusterDrain::begin(self, Selection::Topics(topics.to_vec()), DrainOptions::new(options))
     }
 
     /// Returns the dry run of [`start_together`](Self::start_together), with the results of each topic's checks. Writes
@@ -247,7 +248,7 @@ impl Migrator {
         targets: BTreeMap<TopicName, ClusterName>,
         options: DrainOptions,
     ) -> ClusterDrain {
-        ClusterDrain::begin(self.clone(), Selection::Targets(targets), options)
+        ClusterDrain::begin(self, Selection::Targets(targets), options)
     }
 
     /// Returns the dry run of [`start_each`](Self::start_each). Writes nothing. Cancel safe.

@@ -89,6 +89,7 @@ mod queries;
 mod reader;
 mod reopen;
 mod report;
+mod scheduler;
 mod shared;
 mod standby;
 mod target;
@@ -109,7 +110,7 @@ pub use zms_core::migration::{
 pub use zms_core::migration::{Acl, GroupState, TopicAccess};
 
 pub use self::{
-    drain::{ClusterDrain, DrainOptions, DrainProgress, TopicDrain, TopicPlan, TopicState},
+    drain::{DrainOptions, TopicPlan},
     error::MigrationError,
     failover::{
         ClusterStatus, Controller, ControllerEvent, ControllerOptions, ControllerStatus, FailoverState,
@@ -125,6 +126,7 @@ pub use self::{
     progress::{AckStatus, ClientProgress, ClientRole, CopyProgress, GroupProgress, MigrationProgress},
     reopen::ReopenOutcome,
     report::{GroupCutover, MigrationOutcome, MigrationReport},
+    scheduler::{ClusterDrain, DrainProgress, TopicDrain, TopicState},
 };
 
 // For `zmsctl`.

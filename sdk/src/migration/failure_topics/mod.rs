@@ -16,8 +16,10 @@ use zms_core::{
     migration::{FenceKind, Mode, Record, Risk, SafetyOverrides},
 };
 
-pub use self::selection::{Position, Selection, has_same_route};
-use super::MigrationOptions;
+pub(super) use self::selection::{Position, of_parent};
+pub use self::selection::{Selection, has_same_route};
+pub use super::action::Action;
+use super::{MigrationOptions, scheduler::Job};
 use crate::admin::LinkSource;
 
 /// The name of the checks about these topics.
@@ -65,17 +67,51 @@ pub enum Stage {
     Unreadable(MetaError),
 }
 
-/// A command's action on one topic.
-#[derive(Debug, Clone)]
-pub enum Action {
-    /// Starts a migration to this cluster once the parents have cut over.
-    Start(ClusterName, Box<MigrationOptions>),
-    /// Resumes the migration, or verifies one that has ended. The groups switch without start offsets.
-    Resume(SafetyOverrides, Vec<GroupName>),
-    Abort,
-}
-
 impl Covered {
+    /// Returns the action that makes the topic follow a parent which is started with `options`.
+    pub fn following(&self, options: &MigrationOptions) -> Action {
+        match self.stage {
+            Stage::NotStarted => Action::Start(Box::new(self.topic.options(options))),
+            _ => Action::resume(),
+        }
+    }
+
+    /// Returns the action that makes the topic follow a resumed parent, whose record is `record`.
+    pub fn resuming(
+        &self,
+        record: &Record,
+        overrides: &SafetyOverrides,
+        without_offsets: &[GroupName],
+    ) -> Option<Action> {
+        let overrides = match &self.stage {
+            Stage::NotStarted => {
+                let mut options = recorded_options(record)?;
+                options.copies_history = record.history_copy().is_some() && !overrides.source_is_dead;
+                let options = if overrides.source_is_dead { options.mode(Mode::Forced) } else { options };
+                return Some(Action::Start(Box::new(
+                    self.topic.options(&options).permits(overrides.clone()),
+                )));
+            }
+            // The operator's statements about the source do not apply to another cluster.
+            Stage::Running(other) if other.from != record.from => {
+                SafetyOverrides { skip: overrides.skip.clone(), ..SafetyOverrides::default() }
+            }
+            _ => overrides.clone(),
+        };
+        Some(Action::Resume(overrides, without_offsets.to_vec()))
+    }
+
+    pub(super) fn job(&self, action: Action) -> Job {
+        let mut job = Job { topic: self.topic.name.clone(), action: Ok(action), parents: Vec::new() };
+        match &self.stage {
+            // A running migration may have paused its producers, so it never waits.
+            Stage::Running(_) => {}
+            Stage::Unreadable(error) => job.action = Err(error.clone().into()),
+            Stage::NotStarted | Stage::OnTarget => job.parents.clone_from(&self.awaited),
+        }
+        job
+    }
+
     pub fn describe(&self) -> String {
         let name = &self.topic.name;
         match &self.stage {
@@ -96,15 +132,18 @@ impl FailureTopic {
         self.source == LinkSource::Entry || (self.is_retries && self.source == LinkSource::Member)
     }
 
-    /// Completes the options that the topic shares with its parent. The members move the waiting retries
+    /// Derives the topic's options from those of its parent. The members move the waiting retries
     /// themselves, and no new group ever reads a retry topic, so its history is not copied.
-    pub fn options(&self, shared: MigrationOptions, copies_history: bool) -> MigrationOptions {
-        if copies_history && !self.is_retries { shared.copy_history() } else { shared }
+    pub(super) fn options(&self, of_parent: &MigrationOptions) -> MigrationOptions {
+        let mut options = of_parent.clone();
+        options.copies_history &= !self.is_retries;
+        options.is_taken_along = true;
+        options
     }
 }
 
 /// Returns the options that started the migration of `record`, apart from the history copy.
-pub fn recorded_options(record: &Record) -> Option<MigrationOptions> {
+fn recorded_options(record: &Record) -> Option<MigrationOptions> {
     // A source that has confirmed its fence is back.
     let is_back = record.mode == Mode::Forced && record.closed.from;
     let options = MigrationOptions::to(record.to.clone()?)

@@ -29,8 +29,7 @@ pub struct Selection {
 }
 
 /// Where a topic is, and where it is going.
-#[derive(Debug)]
-pub struct Position {
+pub(in crate::migration) struct Position {
     cluster: ClusterName,
     pub(in crate::migration) record: Record,
 }
@@ -110,7 +109,7 @@ impl<'a> Selector<'a> {
             }
             let has_cut_over = self.target(&parent).is_some_and(|to| parent.has_cut_over_to(to));
             selection.awaits_cutover |= !has_cut_over;
-            for topic in failure_topics(migrator, name).await? {
+            for topic in of_parent(migrator, name).await? {
                 if self.parents.contains(&topic.name) {
                     continue;
                 }
@@ -261,7 +260,7 @@ impl<'a> Selector<'a> {
 }
 
 impl Position {
-    pub async fn read(admin: &Admin, topic: &TopicName) -> Result<Self, AdminError> {
+    pub(in crate::migration) async fn read(admin: &Admin, topic: &TopicName) -> Result<Self, AdminError> {
         let record = admin.migration(topic).await?.unwrap_or_default();
         Ok(Self { cluster: admin.topic(topic).await?.cluster, record })
     }
@@ -271,7 +270,7 @@ impl Position {
     }
 
     /// Returns the cluster that the topic is on once its migration has ended.
-    pub fn destination(&self) -> &ClusterName {
+    pub(in crate::migration) fn destination(&self) -> &ClusterName {
         let target = self.record.kept().or(self.record.to.as_ref());
         target.filter(|_| self.is_migrating()).unwrap_or(&self.cluster)
     }
@@ -285,7 +284,11 @@ pub fn has_same_route(one: &Record, other: &Record) -> bool {
     one.from == other.from && one.to == other.to
 }
 
-async fn failure_topics(migrator: &Migrator, parent: &TopicName) -> Result<Vec<FailureTopic>, RegistryError> {
+/// Returns the retry and dead-letter topics of all groups of `parent`.
+pub(in crate::migration) async fn of_parent(
+    migrator: &Migrator,
+    parent: &TopicName,
+) -> Result<Vec<FailureTopic>, RegistryError> {
     let new = |group: &GroupName, link: Link, is_retries| FailureTopic {
         name: link.topic,
         group: group.clone(),

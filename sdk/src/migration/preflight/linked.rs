@@ -74,23 +74,16 @@ fn command(topics: &BTreeSet<TopicName>, options: &MigrationOptions) -> String {
 }
 
 /// Checks a topic of `batch` and the topics that are linked to it, each once, so that none starts unless all can. Returns
-/// `None` if it has no linked topic in the batch. A retry or dead-letter topic depends on its parents in the
-/// same way, but they do not depend on it.
+/// `None` if it has no linked topic in the batch.
 pub(in crate::migration) async fn preflight_linked(
     migrator: &Migrator,
     topic: &TopicName,
     options: &MigrationOptions,
     batch: &DrainCache,
 ) -> Result<Option<Preflight>, MigrationError> {
-    let Linked { mut topics, .. } = linked(&migrator.shared, topic, &options.to).await?;
-    for parent in batch.parents.get(topic).into_iter().flatten() {
-        if needs_migration(&migrator.shared, parent, &options.to).await? {
-            topics.extend(linked(&migrator.shared, parent, &options.to).await?.topics);
-        }
-    }
+    let Linked { topics, .. } = linked(&migrator.shared, topic, &options.to).await?;
     let together: Vec<_> = topics.iter().filter_map(|topic| batch.topics.get_key_value(topic)).collect();
-    // A parent keeps the results from before its start, because later ones would report its own migration.
-    if together.len() < 2 && !batch.all_parents.contains(topic) {
+    if together.len() < 2 || !batch.contains(topic) {
         return Ok(None);
     }
     let results = try_join_all(together.into_iter().map(|(topic, result)| async move {

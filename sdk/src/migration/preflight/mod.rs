@@ -23,10 +23,7 @@ mod target_contents;
 mod target_owner;
 mod transactions;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::future::{BoxFuture, join_all, join3};
 use tokio::sync::{OnceCell, watch};
@@ -104,10 +101,6 @@ pub(super) struct DrainCache {
     groups: ScanCache,
     /// The topics of the drain. A linked one keeps its results here.
     topics: BTreeMap<TopicName, OnceCell<Preflight>>,
-    /// For each retry or dead-letter topic of the drain, the topics whose groups send to it.
-    parents: BTreeMap<TopicName, BTreeSet<TopicName>>,
-    /// The values of `parents`.
-    all_parents: BTreeSet<TopicName>,
 }
 
 impl DrainCache {
@@ -115,12 +108,8 @@ impl DrainCache {
         Self { topics: topics.map(|topic| (topic.clone(), OnceCell::new())).collect(), ..Self::default() }
     }
 
-    /// Keeps `failures` from starting unless `parent` can, if both are in the drain.
-    pub(super) fn add_parent(&mut self, failures: &TopicName, parent: &TopicName) {
-        if self.topics.contains_key(failures) && self.topics.contains_key(parent) {
-            self.parents.entry(failures.clone()).or_default().insert(parent.clone());
-            self.all_parents.insert(parent.clone());
-        }
+    pub(super) fn contains(&self, topic: &TopicName) -> bool {
+        self.topics.contains_key(topic)
     }
 }
 

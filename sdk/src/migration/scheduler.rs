@@ -1,0 +1,271 @@
+//! Runs the migrations of several topics. A retry or dead-letter topic starts when its parents have cut over.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use futures_util::{StreamExt, future::join, stream::FuturesUnordered};
+use parking_lot::Mutex;
+use serde::Serialize;
+use tokio::{
+    sync::{Semaphore, SemaphorePermit, watch},
+    task::JoinHandle,
+};
+use zms_core::{
+    metadata::name::TopicName,
+    migration::{Blocker, Check, Phase},
+};
+
+use super::{
+    MigrationError, MigrationProgress, MigrationReport, Migrator, Preflight,
+    action::Action,
+    json,
+    preflight::{DrainCache, preflight_linked},
+};
+
+/// The default number of topics that are between their start and their cutover.
+pub(super) const CONCURRENCY: usize = 50;
+
+/// The progress of a cluster drain.
+#[derive(Debug, Clone, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct DrainProgress {
+    /// The topics that were on the cluster at the start, sorted by name, followed by those that left it
+    /// earlier and fail verification.
+    pub topics: Vec<TopicDrain>,
+}
+
+/// The progress of one topic in a cluster drain.
+#[derive(Debug, Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TopicDrain {
+    /// The topic.
+    #[serde(serialize_with = "json::text")]
+    pub topic: TopicName,
+    /// Its state.
+    pub state: TopicState,
+}
+
+/// The state of one topic in a cluster drain.
+#[derive(Debug, Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum TopicState {
+    /// The migration has not started.
+    Waiting,
+    /// The migration is in progress.
+    Moving(Box<MigrationProgress>),
+    /// The migration has ended.
+    Ended(Box<MigrationReport>),
+    /// The migration failed, or its verification did ([`MigrationError::Unverified`]). The other topics continue.
+    Failed(#[serde(serialize_with = "json::text")] MigrationError),
+}
+
+/// A handle to a running cluster drain.
+///
+/// Dropping it stops all of its migrations in their current phases. Start the drain again to resume them.
+#[derive(Debug)]
+#[must_use = "dropping the handle stops the drain"]
+pub struct ClusterDrain {
+    migrator: Migrator,
+    /// Limits the concurrency. Closed once no more topics are to start.
+    slots: Arc<Semaphore>,
+    progress: watch::Receiver<DrainProgress>,
+    preflights: Arc<Preflights>,
+    task: JoinHandle<Result<(), MigrationError>>,
+}
+
+/// At most one entry for each topic.
+type Preflights = Mutex<Vec<(TopicName, Preflight)>>;
+
+impl ClusterDrain {
+    pub(super) fn spawn<F>(migrator: &Migrator, concurrency: usize, run: impl FnOnce(Scheduler) -> F) -> Self
+    where
+        F: Future<Output = Result<(), MigrationError>> + Send + 'static,
+    {
+        let scheduler = Scheduler {
+            migrator: migrator.clone(),
+            progress: watch::Sender::default(),
+            cutovers: BTreeMap::new(),
+            slots: Arc::new(Semaphore::new(concurrency)),
+            queue: tokio::sync::Mutex::default(),
+            preflights: Arc::default(),
+        };
+        Self {
+            migrator: migrator.clone(),
+            slots: Arc::clone(&scheduler.slots),
+            progress: scheduler.progress.subscribe(),
+            preflights: Arc::clone(&scheduler.preflights),
+            task: tokio::spawn(run(scheduler)),
+        }
+    }
+
+    /// Returns whether one of the migrations has paused its producers.
+    #[doc(hidden)]
+    pub fn pauses_producers(&self) -> bool {
+        self.progress.borrow().topics.iter().any(|topic| {
+            matches!(&topic.state, TopicState::Moving(progress) if matches!(progress.phase, Phase::Fence | Phase::Cut))
+        })
+    }
+
+    /// Stops all migrations, and reads the phases in which they stay.
+    #[doc(hidden)]
+    pub async fn stop(mut self) -> Result<DrainProgress, MigrationError> {
+        self.task.abort();
+        let _ended = (&mut self.task).await;
+        let mut progress = self.progress.borrow().clone();
+        for TopicDrain { topic, state } in &mut progress.topics {
+            if let TopicState::Moving(progress) = state {
+                progress.phase =
+                    self.migrator.record(topic).await?.map_or(Phase::Idle, |record| record.value.phase);
+            }
+        }
+        Ok(progress)
+    }
+
+    /// Returns the preflight results of the topics that were checked since the last call.
+    pub fn take_preflights(&self) -> Vec<(TopicName, Preflight)> {
+        std::mem::take(&mut self.preflights.lock())
+    }
+
+    /// Stops starting topics, which stay [`TopicState::Waiting`]. The drain ends when the running migrations
+    /// have, and those of their retry and dead-letter topics.
+    pub fn begin_no_more(&self) {
+        self.slots.close();
+    }
+
+    /// Waits for the progress to change. Returns `None` once the drain has ended. Cancel safe.
+    pub async fn changed(&mut self) -> Option<DrainProgress> {
+        self.progress.changed().await.ok()?;
+        Some(self.progress.borrow_and_update().clone())
+    }
+
+    /// Waits until every started topic is [`TopicState::Ended`] or [`TopicState::Failed`].
+    ///
+    /// # Errors
+    /// Fails if the cluster's topics cannot be listed.
+    pub async fn end(mut self) -> Result<DrainProgress, MigrationError> {
+        let ended = (&mut self.task).await;
+        ended.unwrap_or_else(|error| Err(MigrationError::BrokeOff(error.to_string())))?;
+        Ok(self.progress.borrow().clone())
+    }
+}
+
+impl Drop for ClusterDrain {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+/// The work on one topic.
+pub(super) struct Job {
+    pub(super) topic: TopicName,
+    /// The error of a topic whose state cannot be read.
+    pub(super) action: Result<Action, MigrationError>,
+    /// The topics that must cut over first.
+    pub(super) parents: Vec<TopicName>,
+}
+
+/// The task's side of a [`ClusterDrain`].
+pub(super) struct Scheduler {
+    pub(super) migrator: Migrator,
+    pub(super) progress: watch::Sender<DrainProgress>,
+    /// Each becomes `true` at a topic's cutover, or closes without one. A caller that runs a parent itself
+    /// adds that parent.
+    pub(super) cutovers: BTreeMap<TopicName, watch::Receiver<bool>>,
+    slots: Arc<Semaphore>,
+    /// Lets one topic without parents wait for a slot at a time, so that the others follow their parents soon.
+    queue: tokio::sync::Mutex<()>,
+    preflights: Arc<Preflights>,
+}
+
+impl Scheduler {
+    /// Runs the jobs to their ends. `batch` has the topics that the caller has asked for.
+    pub(super) async fn run(&mut self, jobs: Vec<Job>, batch: DrainCache) {
+        let waiting =
+            jobs.iter().map(|job| TopicDrain { topic: job.topic.clone(), state: TopicState::Waiting });
+        self.progress.send_replace(DrainProgress { topics: waiting.collect() });
+        let jobs: Vec<_> = jobs.into_iter().map(|job| (job, watch::Sender::new(false))).collect();
+        self.cutovers.extend(jobs.iter().map(|(job, cutover)| (job.topic.clone(), cutover.subscribe())));
+        let batch = &Arc::new(batch);
+        let this = &*self;
+        let mut runs = FuturesUnordered::new();
+        for (place, (job, cutover)) in jobs.into_iter().enumerate() {
+            runs.push(async move {
+                let publish =
+                    |state| this.progress.send_modify(|progress| progress.topics[place].state = state);
+                publish(this.run_job(job, cutover, batch, &publish).await.unwrap_or_else(TopicState::Failed));
+            });
+        }
+        while runs.next().await.is_some() {}
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.slots.is_closed()
+    }
+
+    async fn run_job(
+        &self,
+        job: Job,
+        cutover: watch::Sender<bool>,
+        batch: &Arc<DrainCache>,
+        publish: &impl Fn(TopicState),
+    ) -> Result<TopicState, MigrationError> {
+        let topic = &job.topic;
+        let action = job.action?;
+        for parent in &job.parents {
+            let Some(mut signal) = self.cutovers.get(parent).cloned() else { continue };
+            if signal.wait_for(|is_cut_over| *is_cut_over).await.is_err() {
+                let refusal = MigrationError::Refused(vec![Blocker::Check(Box::new(held_by(topic, parent)))]);
+                return if batch.contains(topic) && !self.is_stopping() {
+                    Err(refusal)
+                } else {
+                    Ok(TopicState::Waiting)
+                };
+            }
+        }
+        let mut slot = self.slot(job.parents.is_empty()).await;
+        // A drain that is stopping still moves the topics whose parents it has moved.
+        if slot.is_none() && job.parents.is_empty() {
+            return Ok(TopicState::Waiting);
+        }
+        if let Action::Start(options) = &action
+            && let Some(preflight) = preflight_linked(&self.migrator, topic, options, batch).await?
+            && !preflight.can_begin()
+        {
+            let refusal = MigrationError::Refused(preflight.survey.refusals.clone());
+            self.preflights.lock().push((topic.clone(), preflight));
+            return Err(refusal);
+        }
+        let mut run = self.migrator.run_alone(topic, action, Arc::clone(batch));
+        let mut signal = run.cutover.clone();
+        let announce =
+            async { cutover.send_replace(signal.wait_for(|is_cut_over| *is_cut_over).await.is_ok()) };
+        let follow = async {
+            let mut is_checked = false;
+            loop {
+                let progress = run.changed().await;
+                if !is_checked && let Some(preflight) = run.preflight() {
+                    self.preflights.lock().push((topic.clone(), preflight));
+                    is_checked = true;
+                }
+                let Some(progress) = progress else { break };
+                if matches!(progress.phase, Phase::Drain | Phase::Closing) {
+                    slot = None;
+                }
+                publish(TopicState::Moving(Box::new(progress)));
+            }
+        };
+        join(announce, follow).await;
+        Ok(TopicState::Ended(Box::new(run.end().await?)))
+    }
+
+    /// Returns `None` once no more topics are to start.
+    async fn slot(&self, must_queue: bool) -> Option<SemaphorePermit<'_>> {
+        let _turn = if must_queue { Some(self.queue.lock().await) } else { None };
+        self.slots.acquire().await.ok()
+    }
+}
+
+/// Returns the check that keeps a topic beside a parent which does not migrate.
+pub(super) fn held_by(topic: &TopicName, parent: &TopicName) -> Check {
+    let detail = format!("{topic} must migrate together with {parent}, which does not move");
+    Check::block("linked-topics", detail, format!("resolve the blocking checks of {parent}"))
+}
