@@ -105,7 +105,24 @@ impl Migrator {
         topic: &TopicName,
         options: &MigrationOptions,
     ) -> Result<Preflight, MigrationError> {
-        self.preflight_in(topic, options, &DrainCache::default()).await
+        let mut preflight = Box::pin(self.preflight_alone(topic, options)).await?;
+        for check in Box::pin(self.check_followers(topic, options)).await? {
+            preflight.push(check, options);
+        }
+        Ok(preflight)
+    }
+
+    /// Like [`preflight`](Self::preflight), for a caller that checks the retry and dead-letter topics itself.
+    #[doc(hidden)]
+    pub async fn preflight_alone(
+        &self,
+        topic: &TopicName,
+        options: &MigrationOptions,
+    ) -> Result<Preflight, MigrationError> {
+        match self.preflight_of_join(topic, options).await {
+            Some(preflight) => Ok(preflight),
+            None => self.preflight_in(topic, options, &DrainCache::default()).await,
+        }
     }
 
     /// Returns a migrator with clients of its own, which serve only one dry run.
@@ -130,11 +147,16 @@ impl Migrator {
     }
 
     /// Starts a migration and runs it to its end. [`MigrationHandle::end`] reports a refusal.
+    ///
+    /// The retry and dead-letter topics of the topic's groups start at its cutover, and the run waits for
+    /// them. If one of them is refused, it stays on its cluster, and the preflight checks, the last progress
+    /// and the log have a warning. Starting such a topic again for the same target succeeds.
     pub fn start(&self, topic: &TopicName, options: MigrationOptions) -> MigrationHandle {
-        self.run_alone(topic, Action::Start(Box::new(options)), Arc::default())
+        self.run_with_followers(topic, Action::Start(Box::new(options)))
     }
 
-    /// Resumes the topic's running migration, whichever process started it. `overrides` apply to this run only.
+    /// Resumes the topic's running migration, whichever process started it, and moves its retry and
+    /// dead-letter topics like [`start`](Self::start). `overrides` apply to this run only.
     pub fn resume(&self, topic: &TopicName, overrides: SafetyOverrides) -> MigrationHandle {
         self.resume_without_offsets(topic, overrides, Vec::new())
     }
@@ -147,7 +169,7 @@ impl Migrator {
         overrides: SafetyOverrides,
         groups: Vec<GroupName>,
     ) -> MigrationHandle {
-        self.run_alone(topic, Action::Resume(overrides, groups), Arc::default())
+        self.run_with_followers(topic, Action::Resume(overrides, groups))
     }
 
     /// Aborts the topic's running migration. This is refused after the cutover; migrate the topic back instead.
@@ -219,7 +241,8 @@ impl Migrator {
     }
 
     /// Migrates the named topics like [`drain_cluster`](Self::drain_cluster), and resumes those that are already migrating
-    /// to the target. Topics that are on the target are left out.
+    /// to the target. Topics that are on the target are left out. The retry and dead-letter topics of their
+    /// groups follow them, and come last in the progress.
     ///
     /// Topics that share a group must migrate in one call: [`start`](Self::start) refuses one of them alone. None of them
     /// starts unless all pass their preflight checks.

@@ -130,8 +130,8 @@ impl Sandbox {
         Ok(())
     }
 
-    /// Migrates a topic and its groups like `zmsctl topic migrate`, and waits until that completes. No message is lost,
-    /// duplicated or reordered, and no send fails.
+    /// Migrates a topic, its groups and their retry and dead-letter topics like `zmsctl topic migrate`, and
+    /// waits until that completes. No message is lost, duplicated or reordered, and no send fails.
     ///
     /// This runs the real protocol, except that the mock cannot fence the source topic: a client that ignores the migration
     /// could keep writing there. Use [`migrator`](Self::migrator) for other modes and for progress.
@@ -145,7 +145,7 @@ impl Sandbox {
     }
 
     /// Like [`migrate`](Self::migrate), for topics that share a group and must therefore migrate together. Returns a
-    /// report for each topic that was not on `to` yet, sorted by name.
+    /// report for each named topic that was not on `to` yet, sorted by name.
     ///
     /// # Errors
     /// See [`migrate`](Self::migrate).
@@ -158,13 +158,15 @@ impl Sandbox {
         let topics = topics.iter().copied().map(TopicName::new).collect::<Result<Vec<_>, _>>()?;
         let ended =
             self.migrator.start_together(&topics, MigrationOptions::to(ClusterName::new(to)?)).end().await?;
-        let reports = ended.topics.into_iter().map(|TopicDrain { topic, state }| match state {
-            TopicState::Ended(report) => Ok(*report),
-            TopicState::Failed(error) => Err(error),
-            TopicState::Waiting | TopicState::Moving(_) => {
-                Err(MigrationError::BrokeOff(format!("the migration of {topic} has not ended")))
-            }
-        });
+        let reports = ended.topics.into_iter().filter(|it| topics.contains(&it.topic)).map(
+            |TopicDrain { topic, state }| match state {
+                TopicState::Ended(report) => Ok(*report),
+                TopicState::Failed(error) => Err(error),
+                TopicState::Waiting | TopicState::Moving(_) => {
+                    Err(MigrationError::BrokeOff(format!("the migration of {topic} has not ended")))
+                }
+            },
+        );
         Ok(reports.collect::<Result<_, _>>()?)
     }
 

@@ -3,6 +3,7 @@
 mod fallback;
 mod keys;
 mod links;
+mod migration;
 mod options;
 mod waiting;
 

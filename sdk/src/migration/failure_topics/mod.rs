@@ -4,6 +4,7 @@
 //! leaves them all on the source. Nothing records that they are due: every command derives that from the
 //! groups' entries and the migration records, so it does not matter when an earlier command was killed.
 
+mod followers;
 mod selection;
 
 use std::time::Duration;
@@ -126,9 +127,14 @@ impl Covered {
 }
 
 impl FailureTopic {
-    /// Returns whether a migration takes the topic along. Scripts for version 0.1.2 migrate a dead-letter
-    /// topic with a command of its own, so only an entry's link counts for one.
+    /// Returns whether a migration takes the topic along. A default name alone may be an application's.
     pub fn is_taken_along(&self) -> bool {
+        self.source != LinkSource::Name
+    }
+
+    /// Returns whether a command fails if the topic cannot follow. Scripts for version 0.1.2 migrate a
+    /// dead-letter topic with a command of its own, so only an entry's link counts for one.
+    pub fn is_required(&self) -> bool {
         self.source == LinkSource::Entry || (self.is_retries && self.source == LinkSource::Member)
     }
 

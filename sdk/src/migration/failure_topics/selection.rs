@@ -11,6 +11,7 @@ use zms_core::{
 use super::{Covered, FailureTopic, Stage};
 use crate::{
     admin::{Admin, AdminError, Entry, GroupMeta, Link, LinkSource},
+    consumer::DEAD_LETTER_PREFIX,
     migration::Migrator,
     registry::port::RegistryError,
 };
@@ -69,6 +70,11 @@ impl Selection {
     /// one of several named topics, and scripts rely on that.
     pub fn has_members_retry_topic(&self) -> bool {
         self.covered.iter().any(|it| it.topic.is_retries && it.topic.source == LinkSource::Member)
+    }
+
+    /// Returns whether `topic` is covered, but not [required](FailureTopic::is_required).
+    pub fn is_optional(&self, topic: &TopicName) -> bool {
+        self.covered.iter().any(|it| it.topic.name == *topic && !it.topic.is_required())
     }
 
     /// Returns whether some parent has yet to start, and none is migrating.
@@ -144,14 +150,15 @@ impl<'a> Selector<'a> {
 
     async fn judge(&self, topic: &FailureTopic, parent: &Position) -> Result<Verdict, AdminError> {
         let name = &topic.name;
-        let is_taken = topic.is_taken_along();
+        let is_current = self.requested.is_some() || parent.record.is_running();
+        let is_taken = topic.is_required() || (topic.is_taken_along() && is_current);
         let is_explained = self.requested.is_some();
         if !is_taken && !is_explained && parent.record.to.is_none() {
             return Ok(Verdict::Unconcerned);
         }
         let target = self.target(parent);
         let position = match Position::read(&self.admin, name).await {
-            Err(AdminError::Unreadable(error)) if is_taken => {
+            Err(AdminError::Unreadable(error)) if topic.is_required() => {
                 return Ok(Verdict::Covered(parent.cluster.clone(), Stage::Unreadable(error)));
             }
             Err(AdminError::Missing { .. }) if is_taken && target.is_some() => {
@@ -225,6 +232,25 @@ impl<'a> Selector<'a> {
         Ok(user.map(|(group, other)| format!("group {group} also uses it for {other}, which does not move")))
     }
 
+    async fn sends_letters_to(
+        &self,
+        name: &str,
+        group: &GroupMeta,
+        topic: &FailureTopic,
+    ) -> Result<bool, AdminError> {
+        if name == topic.group.as_str() || group.dead_letter_topic.as_ref() == Some(&topic.name) {
+            return Ok(true);
+        }
+        // Reading the members of all groups is slow, so it is done only for a name that members may share.
+        let is_default = topic.name.as_str().strip_prefix(DEAD_LETTER_PREFIX) == Some(topic.group.as_str());
+        let name = GroupName::new(name).ok().filter(|_| topic.source == LinkSource::Member && !is_default);
+        let Some(name) = name else { return Ok(false) };
+        match self.admin.group_links(&name, group).await {
+            Err(AdminError::Missing { .. }) => Ok(false),
+            links => Ok(links?.dead_letters.iter().any(|link| link.topic == topic.name)),
+        }
+    }
+
     /// Finds a group that sends to `topic`, and a topic of that group which does not go to `to`.
     async fn staying_user(
         &self,
@@ -234,10 +260,10 @@ impl<'a> Selector<'a> {
         let mut users = Vec::new();
         if topic.is_retries {
             users.push((topic.group.to_string(), self.admin.group_entry(&topic.group).await?.topic_names()));
-        } else if topic.source == LinkSource::Entry {
+        } else if topic.is_taken_along() {
             for entry in self.groups.get_or_try_init(|| self.admin.group_entries()).await? {
                 if let Ok(Some(group)) = &entry.meta
-                    && group.dead_letter_topic.as_ref() == Some(&topic.name)
+                    && self.sends_letters_to(&entry.name, group, topic).await?
                 {
                     users.push((entry.name.clone(), group.topic_names()));
                 }
@@ -301,6 +327,6 @@ pub(in crate::migration) async fn of_parent(
         found.extend(links.dead_letters.into_iter().map(|link| new(&group, link, false)));
     }
     // If several groups name a topic, the strongest link decides.
-    found.sort_by_key(|topic| !topic.is_taken_along());
+    found.sort_by_key(|topic| (!topic.is_required(), !topic.is_taken_along()));
     Ok(found)
 }

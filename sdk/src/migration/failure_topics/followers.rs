@@ -1,0 +1,222 @@
+//! Checks and runs the migration of one topic together with those of its retry and dead-letter topics.
+
+use std::{slice, sync::Arc, time::Duration};
+
+use futures_util::future::{join, try_join_all};
+use tokio::sync::watch;
+use zms_core::{
+    metadata::name::TopicName,
+    migration::{Blocker, Check, Warning},
+};
+
+use super::{Action, CHECK, Covered, Selection};
+use crate::{
+    admin::AdminError,
+    migration::{
+        ClusterDrain, DrainProgress, MigrationError, MigrationHandle, MigrationOptions, MigrationOutcome,
+        MigrationProgress, MigrationReport, Migrator, Preflight, TopicDrain, TopicPlan, TopicState,
+        drain::{listing_failed, plan_job},
+        handle::Updates,
+        preflight::DrainCache,
+        scheduler::CONCURRENCY,
+    },
+    registry::port::RegistryError,
+};
+
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Selection {
+    /// Returns the dry run of each [unfinished](Self::unfinished) topic, in their order.
+    pub async fn preflight(
+        &self,
+        migrator: &Migrator,
+        options: &MigrationOptions,
+    ) -> Result<Vec<(TopicPlan, Preflight)>, MigrationError> {
+        let jobs: Vec<_> = self.unfinished().map(|it| it.job(it.following(options))).collect();
+        let batch = DrainCache::default();
+        try_join_all(jobs.iter().map(|job| plan_job(migrator, job, &batch)).collect::<Vec<_>>()).await
+    }
+
+    /// Runs `action` on the parent, and the result of `action_for` on each covered topic. The caller gets a
+    /// handle for the parent alone, and one for the others.
+    pub fn run(
+        &self,
+        migrator: &Migrator,
+        parent: &TopicName,
+        action: Action,
+        action_for: impl Fn(&Covered) -> Option<Action>,
+    ) -> (MigrationHandle, ClusterDrain) {
+        let run = migrator.run_alone(parent, action, Arc::default());
+        let others = self.schedule(migrator, parent, run.cutover.clone(), action_for);
+        (run, others)
+    }
+
+    fn schedule(
+        &self,
+        migrator: &Migrator,
+        parent: &TopicName,
+        cutover: watch::Receiver<bool>,
+        action_for: impl Fn(&Covered) -> Option<Action>,
+    ) -> ClusterDrain {
+        let jobs = self.covered.iter().filter_map(|it| Some(it.job(action_for(it)?))).collect();
+        let parent = parent.clone();
+        ClusterDrain::spawn(migrator, CONCURRENCY, |mut scheduler| async move {
+            scheduler.cutovers.insert(parent, cutover);
+            scheduler.run(jobs, DrainCache::default()).await;
+            Ok(())
+        })
+    }
+
+    fn staying_checks(&self) -> Vec<Check> {
+        self.staying.iter().map(|(topic, reason)| stays(&topic.name, reason.clone())).collect()
+    }
+}
+
+impl Migrator {
+    /// Returns a check for each retry and dead-letter topic that is not on the target.
+    pub(in crate::migration) async fn check_followers(
+        &self,
+        topic: &TopicName,
+        options: &MigrationOptions,
+    ) -> Result<Vec<Check>, MigrationError> {
+        let selection =
+            Selection::for_target(self, slice::from_ref(topic), &options.to).await.map_err(listing_failed)?;
+        let mut checks = selection.staying_checks();
+        for (TopicPlan { topic, survey, .. }, _) in selection.preflight(self, options).await? {
+            checks.push(if survey.refusals.is_empty() {
+                Check::pass(CHECK, format!("{topic} migrates too"))
+            } else {
+                stays(&topic, format!("{topic} cannot follow: {}", MigrationError::Refused(survey.refusals)))
+            });
+        }
+        Ok(checks)
+    }
+
+    /// Runs `action` in a task that also moves the topic's retry and dead-letter topics.
+    pub(in crate::migration) fn run_with_followers(
+        &self,
+        topic: &TopicName,
+        action: Action,
+    ) -> MigrationHandle {
+        MigrationHandle::spawn(self, topic, |migrator, topic, updates| async move {
+            migrator.perform_with_followers(&topic, action, updates).await
+        })
+    }
+
+    async fn perform_with_followers(
+        &self,
+        topic: &TopicName,
+        action: Action,
+        updates: Updates,
+    ) -> Result<MigrationReport, MigrationError> {
+        let progress = updates.progress.clone();
+        let cutover = updates.cutover.subscribe();
+        let start = || Box::pin(self.start_followers(topic, &action, cutover.clone()));
+        let at_cutover = async {
+            cutover.clone().wait_for(|is_cut_over| *is_cut_over).await.ok()?;
+            Some(start().await)
+        };
+        let (result, started) =
+            join(self.perform(topic, action.clone(), Arc::default(), updates), at_cutover).await;
+        let (others, mut checks) = match (started, &result) {
+            (Some(started), _) => started?,
+            // An earlier run may have stopped between the end of this migration and that of the others.
+            (None, Ok(report)) if report.ending == MigrationOutcome::NothingToDo => start().await?,
+            (None, _) => return result,
+        };
+        if !matches!(result, Ok(_) | Err(MigrationError::Unverified { .. })) {
+            stop_after_pause(others).await;
+            return result;
+        }
+        let mut failure = None;
+        for TopicDrain { topic, state } in follow(others, &progress).await?.topics {
+            let reason = match state {
+                TopicState::Ended(report) if matches!(report.ending, MigrationOutcome::Aborted(_)) => {
+                    report.to_string()
+                }
+                // A program that moves the topics one by one may have other options for this one.
+                TopicState::Failed(error) if self.was_not_started(&topic, &error).await => error.to_string(),
+                TopicState::Failed(error) => {
+                    failure.get_or_insert(error);
+                    continue;
+                }
+                _ => continue,
+            };
+            checks.push(stays(&topic, format!("{topic} has not followed: {reason}")));
+        }
+        for check in checks {
+            tracing::warn!(%topic, "{}", check.detail);
+            progress.send_modify(|progress| progress.warnings.push(Warning::Check(Box::new(check))));
+        }
+        result.and_then(|report| failure.map_or(Ok(report), Err))
+    }
+
+    async fn was_not_started(&self, topic: &TopicName, error: &MigrationError) -> bool {
+        match error {
+            MigrationError::Unreadable(_) => true,
+            MigrationError::Refused(_) => self.record(topic).await.is_ok_and(|record| {
+                record.is_none_or(|record| !record.value.is_running() || !record.value.was_taken_along())
+            }),
+            _ => false,
+        }
+    }
+
+    /// Also returns a warning for each topic that stays. Like a coordinator, it waits for the registry.
+    async fn start_followers(
+        &self,
+        topic: &TopicName,
+        action: &Action,
+        cutover: watch::Receiver<bool>,
+    ) -> Result<(ClusterDrain, Vec<Check>), MigrationError> {
+        let mut selection = loop {
+            let selection = match action {
+                Action::Start(options) => {
+                    Selection::for_target(self, slice::from_ref(topic), &options.to).await
+                }
+                _ => Selection::of_last_migration(self, topic).await,
+            };
+            match selection {
+                Err(AdminError::Registry(RegistryError::Unavailable { .. })) => {
+                    tokio::time::sleep(RETRY_INTERVAL).await
+                }
+                selection => break selection.map_err(listing_failed)?,
+            }
+        };
+        selection.covered = selection.unfinished().cloned().collect();
+        let others = selection.schedule(self, topic, cutover, |covered| match action {
+            Action::Start(options) => Some(covered.following(options)),
+            Action::Resume(overrides, groups) => covered.resuming(&selection.record, overrides, groups),
+            Action::Abort => None,
+        });
+        Ok((others, selection.staying_checks()))
+    }
+}
+
+async fn stop_after_pause(mut others: ClusterDrain) {
+    while others.pauses_producers() && others.changed().await.is_some() {}
+}
+
+/// Waits for the other topics, and shows their blockers in the parent's progress.
+async fn follow(
+    mut others: ClusterDrain,
+    parent: &watch::Sender<MigrationProgress>,
+) -> Result<DrainProgress, MigrationError> {
+    while let Some(progress) = others.changed().await {
+        let mut blockers = Vec::new();
+        for TopicDrain { topic, state } in progress.topics {
+            let TopicState::Moving(progress) = state else { continue };
+            let check = |blocker| {
+                Check::block(CHECK, format!("{topic}: {blocker}"), format!("zmsctl migrate status {topic}"))
+            };
+            blockers.extend(progress.waits_for.iter().map(|it| Blocker::Check(Box::new(check(it)))));
+        }
+        parent.send_if_modified(|parent| {
+            std::mem::replace(&mut parent.waits_for, blockers) != parent.waits_for
+        });
+    }
+    others.end().await
+}
+
+fn stays(topic: &TopicName, detail: String) -> Check {
+    Check::warn(CHECK, detail, format!("migrate {topic} before you switch its cluster off"))
+}
