@@ -117,7 +117,6 @@ async fn follow(
             others.stop().await;
             return Err(stop(run, &last_running).await);
         }
-        others.observe(&progress);
         if checklist_is_due && let Some(preflight) = run.preflight() {
             display.print(&Checklist::new(topic, &preflight).text_for(subject(&run.progress())));
             warned = preflight.survey.warnings;
@@ -130,7 +129,7 @@ async fn follow(
                 warned.push(warning.clone());
             }
         }
-        for line in others.update().await {
+        for line in others.update() {
             display.print(&line);
         }
     }
@@ -141,14 +140,10 @@ async fn follow(
     let view = if run.progress().mode.is_grow() { report::of_growth } else { report::view };
     let report = match run.end().await {
         Err(MigrationError::Unverified { report, failures, .. }) => {
-            others.release(topic);
             return Ok(super::verify::unverified(&report, failures));
         }
         ended => ended.map_err(|error| refused(topic, error))?,
     };
-    if matches!(report.ending, MigrationOutcome::Moved(_)) {
-        others.release(topic);
-    }
     let is_expected = match report.ending {
         MigrationOutcome::Moved(_) => expected != Expected::Aborted,
         MigrationOutcome::Aborted(None) => expected != Expected::Migrated,

@@ -5,13 +5,10 @@ use std::{num::NonZeroU64, time::Duration};
 use clap::{Args, ValueEnum};
 use zms_sdk::{
     ClusterName,
-    migration::{
-        CoordinatorConfig, FenceKind, MigrationOptions, Migrator, Mode, Risk, SafetyOverrides,
-        failure_topics::{Action, Covered, FailureTopic, Stage},
-    },
+    migration::{CoordinatorConfig, FenceKind, MigrationOptions, Migrator, Mode, Risk},
 };
 
-use crate::{context::Context, error::CommandError, time::parse_duration};
+use crate::{context::Context, error::CommandError, ops::migration::request::Request, time::parse_duration};
 
 #[derive(Debug, Clone, Copy, Default, ValueEnum)]
 enum ModeArg {
@@ -129,23 +126,17 @@ impl MigrationArgs {
         self.flags.mode()
     }
 
+    pub(crate) fn to_request(&self) -> Request {
+        Request {
+            to: self.to.clone(),
+            mode: self.mode(),
+            copies_history: self.flags.copy_history,
+            options: self.to_options(),
+        }
+    }
+
     pub(crate) fn to_options(&self) -> MigrationOptions {
         self.flags.to_options(&self.to)
-    }
-
-    /// Returns the options for a topic that migrates with the named ones.
-    pub(super) fn to_options_for(&self, topic: &FailureTopic) -> MigrationOptions {
-        topic.options(self.flags.without_copy(&self.to), self.flags.copy_history)
-    }
-
-    /// Returns what the command does with such a topic.
-    pub(crate) fn action(&self, covered: &Covered) -> Action {
-        match covered.stage {
-            Stage::NotStarted => {
-                Action::Start(self.to.clone(), Box::new(self.to_options_for(&covered.topic)))
-            }
-            _ => Action::Resume(SafetyOverrides::default(), Vec::new()),
-        }
     }
 }
 
@@ -170,11 +161,6 @@ impl MigrationFlags {
     }
 
     pub(crate) fn to_options(&self, to: &ClusterName) -> MigrationOptions {
-        let options = self.without_copy(to);
-        if self.copy_history { options.copy_history() } else { options }
-    }
-
-    fn without_copy(&self, to: &ClusterName) -> MigrationOptions {
         let options = MigrationOptions::to(to.clone())
             .mode(self.mode())
             .hold_limit(self.hold_limit.unwrap_or_default());
@@ -184,6 +170,7 @@ impl MigrationFlags {
             Some(FenceArg::Acl) => options.fence(FenceKind::Acl),
             None => options,
         };
+        let options = if self.copy_history { options.copy_history() } else { options };
         if self.legacy { options.accept_legacy() } else { options }
     }
 }

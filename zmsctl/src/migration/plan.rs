@@ -5,7 +5,7 @@ use std::fmt::Display;
 use serde_json::{Value, json};
 use zms_sdk::{
     ClusterName, TopicName,
-    migration::{Blocker, Check, Mode, Phase, Preflight},
+    migration::{Blocker, Check, Mode, Phase, Preflight, TopicPlan},
 };
 
 use crate::{
@@ -13,6 +13,7 @@ use crate::{
     ops::migration::{
         checklist::Checklist,
         messages::{describe_phase, phases, remedy},
+        request::Request,
     },
     output::view::View,
     text::sanitize,
@@ -30,6 +31,25 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
+    /// Converts the library's dry run of a topic that is on `cluster`.
+    pub(crate) fn of(
+        (plan, preflight): (TopicPlan, Preflight),
+        cluster: &ClusterName,
+        request: &Request,
+    ) -> Self {
+        let (from, mode, resumes) = match plan.resumes {
+            Some(progress) => (progress.from, progress.mode, Some(progress.phase)),
+            None => (None, request.mode.clone(), None),
+        };
+        let from = from.unwrap_or_else(|| cluster.clone());
+        Self { topic: plan.topic, from, to: request.to.clone(), mode, resumes, preflight }
+    }
+
+    /// Returns the topics of `plans` that cannot start.
+    pub(crate) fn blocked(plans: &[Self]) -> impl Iterator<Item = &TopicName> {
+        plans.iter().filter(|plan| !plan.can_begin()).map(|plan| &plan.topic)
+    }
+
     pub(crate) fn can_begin(&self) -> bool {
         self.preflight.can_begin()
     }

@@ -7,22 +7,21 @@ use tokio::time::timeout;
 use zms_sdk::{
     ClusterName, TopicName,
     migration::{
-        ClusterDrain, DrainProgress, MigrationError, MigrationOutcome, Migrator, TopicDrain, TopicPlan,
-        TopicState, failure_topics::Selection,
+        ClusterDrain, DrainProgress, MigrationError, Migrator, TopicDrain, TopicState,
+        failure_topics::Selection,
     },
 };
 
 use super::{
     drain_display::TopicCounts,
     drain_monitor::{REFRESH_INTERVAL, RESULTS, Watcher, row},
-    failure_topics::{Runs, inspection},
-    monitor::{INTERRUPTED, PAUSED, STOP_TIMEOUT, not_started, pauses_producers},
-    options::MigrationArgs,
+    monitor::{INTERRUPTED, PAUSED, STOP_TIMEOUT, not_started},
     plan::Plan,
 };
 use crate::{
     context::{Context, Output},
     error::CommandError,
+    ops::migration::request::{Request, is_left_behind},
     output::view::{View, table},
     signal::Interrupt,
     text::plural,
@@ -35,7 +34,7 @@ pub(crate) struct Together<'a> {
     /// The named topics and their retry and dead-letter topics, sorted.
     all: Vec<TopicName>,
     selection: Selection,
-    options: &'a MigrationArgs,
+    request: Request,
 }
 
 impl<'a> Together<'a> {
@@ -43,12 +42,12 @@ impl<'a> Together<'a> {
         context: &'a Context,
         named: Vec<TopicName>,
         selection: Selection,
-        options: &'a MigrationArgs,
+        request: Request,
     ) -> Self {
         let mut all: Vec<_> =
             selection.covered.iter().map(|it| &it.topic.name).chain(&named).cloned().collect();
         all.sort();
-        Self { context, named, all, selection, options }
+        Self { context, named, all, selection, request }
     }
 
     /// Returns the cluster of each named topic. Fails unless all are registered, so that a misspelled name
@@ -64,35 +63,31 @@ impl<'a> Together<'a> {
 
     /// Returns the topics that are not `listed`, because they are on the target.
     fn already_there(&self, is_listed: impl Fn(&TopicName) -> bool) -> Vec<&str> {
-        self.all.iter().filter(|name| !is_listed(name)).map(TopicName::as_str).collect()
+        let is_behind = |name: &TopicName| self.selection.unfinished().any(|it| it.topic.name == *name);
+        self.all.iter().filter(|name| !is_listed(name) && !is_behind(name)).map(TopicName::as_str).collect()
     }
 
     fn describe_already_there(&self, topics: &[&str]) -> Option<String> {
-        (!topics.is_empty()).then(|| format!("already on {}: {}", self.options.to, topics.join(", ")))
+        (!topics.is_empty()).then(|| format!("already on {}: {}", self.request.to, topics.join(", ")))
     }
 
     pub(crate) async fn plan(&self, migrator: &Migrator) -> Result<View, CommandError> {
-        let to = &self.options.to;
-        let clusters = self.clusters().await?;
-        let mut plans = inspection::plans(&self.selection, migrator, self.options).await?;
-        let obstacle = inspection::obstacle(&self.selection, &plans, self.options);
-        for (plan, preflight) in migrator.preflight_together(&self.named, &self.options.to_options()).await? {
-            let TopicPlan { topic, resumes, .. } = plan;
-            let current = clusters.get(&topic).unwrap_or(to);
-            let (from, mode, resumes) = match resumes {
-                Some(progress) => (progress.from, progress.mode, Some(progress.phase)),
-                None => (None, self.options.mode(), None),
-            };
-            let from = from.unwrap_or_else(|| current.clone());
-            let mut plan = Plan { topic, from, to: to.clone(), mode, resumes, preflight };
-            if let Some(check) = &obstacle {
+        let to = &self.request.to;
+        let mut clusters = self.clusters().await?;
+        clusters.extend(self.selection.covered.iter().map(|it| (&it.topic.name, it.cluster.clone())));
+        let mut plans = Vec::new();
+        for plan in migrator.preflight_together(&self.named, &self.request.options).await? {
+            let cluster = clusters.get(&plan.0.topic).unwrap_or(to).clone();
+            plans.push(Plan::of(plan, &cluster, &self.request));
+        }
+        if let Some(check) = self.request.obstacle(&self.selection, Plan::blocked(&plans)) {
+            for plan in plans.iter_mut().filter(|plan| self.named.contains(&plan.topic)) {
                 plan.refuse(check.clone());
             }
-            plans.push(plan);
         }
         plans.sort_by(|one, other| one.topic.cmp(&other.topic));
-        let blocked: Vec<_> =
-            plans.iter().filter(|plan| !plan.can_begin()).map(|plan| plan.topic.as_str()).collect();
+        let blocked = Plan::blocked(&plans).filter(|topic| !self.selection.is_optional(topic));
+        let blocked: Vec<_> = blocked.map(TopicName::as_str).collect();
         let failure = (!blocked.is_empty()).then(|| {
             CommandError::Refused(format!(
                 "{} cannot be migrated to {to}; see the blocking checks",
@@ -107,7 +102,7 @@ impl<'a> Together<'a> {
     }
 
     pub(crate) async fn migrate(
-        mut self,
+        self,
         migrator: &Migrator,
         mut interrupt: Interrupt,
     ) -> Result<View, CommandError> {
@@ -115,54 +110,47 @@ impl<'a> Together<'a> {
         if let Some(refusal) = refusal.unwrap_or_else(|| Err(not_started(&self.named[0])))? {
             return Ok(self.report(refusal, false).await);
         }
-        let selection = std::mem::take(&mut self.selection);
-        let mut others =
-            Runs::begin(self.context, migrator, selection, |it| Some(self.options.action(it))).await?;
-        let drain = migrator.start_together(&self.named, self.options.to_options());
-        let ended = self.follow(drain, &mut others, &mut interrupt).await;
-        if ended.is_err() {
-            others.begin_stopping();
+        let drain = migrator.start_together(&self.named, self.request.options.clone());
+        let (mut ended, was_interrupted) = self.follow(drain, &mut interrupt).await?;
+        for covered in &self.selection.covered {
+            // The display has shown the refusal of such a topic.
+            ended
+                .topics
+                .retain(|it| it.topic != covered.topic.name || !is_left_behind(&covered.topic, &it.state));
         }
-        others.finish(&mut interrupt).await;
-        let mut ended = ended.map_err(|error| others.add_to_error(&self.named[0], error))?;
-        ended.topics.extend(others.progress().topics);
-        Ok(self.report(ended, others.is_stopping()).await)
+        Ok(self.report(ended, was_interrupted).await)
     }
 
     /// Returns the state of each topic if a retry or dead-letter topic keeps them all from starting.
     async fn refusal(&self, migrator: &Migrator) -> Result<Option<DrainProgress>, CommandError> {
         let clusters = self.clusters().await?;
-        if !inspection::holds_parents(&self.selection, self.options) {
+        let Some((_, plans)) = self.request.refusal(migrator, &self.selection).await? else {
             return Ok(None);
-        }
-        let plans = inspection::plans(&self.selection, migrator, self.options).await?;
-        if inspection::obstacle(&self.selection, &plans, self.options).is_none() {
-            return Ok(None);
-        }
-        let named = clusters.into_iter().filter(|(_, cluster)| *cluster != self.options.to);
+        };
+        let named = clusters.into_iter().filter(|(_, cluster)| *cluster != self.request.to);
         let named = named.map(|(topic, _)| TopicDrain { topic: topic.clone(), state: TopicState::Waiting });
         let others = plans.into_iter().map(|plan| {
-            let state = if plan.can_begin() {
+            let state = if plan.survey.refusals.is_empty() {
                 TopicState::Waiting
             } else {
-                TopicState::Failed(MigrationError::Refused(plan.preflight.survey.refusals))
+                TopicState::Failed(MigrationError::Refused(plan.survey.refusals))
             };
             TopicDrain { topic: plan.topic, state }
         });
         Ok(Some(DrainProgress { topics: named.chain(others).collect() }))
     }
 
-    /// Displays all migrations until those of the named topics have ended or are interrupted.
+    /// Displays all migrations until they have ended or are interrupted. Also returns whether they were.
     async fn follow(
         &self,
         mut drain: ClusterDrain,
-        others: &mut Runs,
         interrupt: &mut Interrupt,
-    ) -> Result<DrainProgress, CommandError> {
+    ) -> Result<(DrainProgress, bool), CommandError> {
         let output = self.context.output();
         let mut watcher = Watcher::new(output, output == Output::Table);
         // None until the topics are listed.
         let mut progress = None;
+        let mut is_stopping = false;
         loop {
             tokio::select! {
                 // Progress is polled first, so that the report includes every migration that has started.
@@ -171,61 +159,32 @@ impl<'a> Together<'a> {
                     Ok(Some(changed)) => progress = Some(changed),
                     Ok(None) => {
                         watcher.show(&drain, progress.as_ref());
-                        return Ok(drain.end().await?);
+                        return Ok((drain.end().await?, is_stopping));
                     }
                     Err(_elapsed) => {}
                 },
-                () = others.changed() => {}
                 () = interrupt.received() => {
-                    if others.begin_stopping() {
+                    if std::mem::replace(&mut is_stopping, true) {
                         break;
                     }
                     drain.begin_no_more();
-                    if has_paused_producers(progress.as_ref()) || others.pauses_producers() {
+                    if drain.pauses_producers() {
                         watcher.display.print(PAUSED);
                     }
                 }
             }
-            if others.is_stopping() && !has_paused_producers(progress.as_ref()) && !others.pauses_producers()
-            {
+            if is_stopping && !drain.pauses_producers() {
                 break;
             }
-            for TopicDrain { topic, state } in progress.iter().flat_map(|progress| &progress.topics) {
-                match state {
-                    TopicState::Moving(progress) => others.observe(progress),
-                    TopicState::Ended(report) if matches!(report.ending, MigrationOutcome::Moved(_)) => {
-                        others.release(topic);
-                    }
-                    TopicState::Failed(MigrationError::Unverified { .. }) => others.release(topic),
-                    _ => {}
-                }
-            }
             watcher.show(&drain, progress.as_ref());
-            for line in others.update().await {
-                watcher.display.print(&line);
-            }
         }
-        drop(drain);
-        others.stop().await;
-        let mut progress = progress.ok_or_else(|| not_started(&self.named[0]))?;
+        let seen = progress.ok_or_else(|| not_started(&self.named[0]))?;
         // Without an answer, the report has the phases that were last seen.
-        let _ = timeout(STOP_TIMEOUT, self.read_phases(&mut progress)).await;
-        Ok(progress)
-    }
-
-    /// A coordinator may have advanced since its last progress.
-    async fn read_phases(&self, progress: &mut DrainProgress) -> Result<(), CommandError> {
-        let admin = self.context.admin().await?;
-        for TopicDrain { topic, state } in &mut progress.topics {
-            if let TopicState::Moving(progress) = state {
-                progress.phase = admin.migration(topic).await?.unwrap_or_default().phase;
-            }
-        }
-        Ok(())
+        Ok((timeout(STOP_TIMEOUT, drain.stop()).await.ok().and_then(Result::ok).unwrap_or(seen), true))
     }
 
     async fn report(&self, mut ended: DrainProgress, was_interrupted: bool) -> View {
-        let to = &self.options.to;
+        let to = &self.request.to;
         ended.topics.sort_by(|one, other| one.topic.cmp(&other.topic));
         let there = self.already_there(|name| ended.topics.iter().any(|listed| listed.topic == *name));
         let counts = TopicCounts::of(&ended);
@@ -252,9 +211,4 @@ impl<'a> Together<'a> {
         };
         super::fence::add_to_drain_report(self.context, &ended, View::Report { value, text, failure }).await
     }
-}
-
-fn has_paused_producers(progress: Option<&DrainProgress>) -> bool {
-    let mut topics = progress.into_iter().flat_map(|progress| &progress.topics);
-    topics.any(|topic| matches!(&topic.state, TopicState::Moving(progress) if pauses_producers(progress)))
 }

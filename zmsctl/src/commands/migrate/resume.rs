@@ -9,7 +9,7 @@ use zms_sdk::{
     GroupName, TopicName,
     migration::{
         Migrator, SafetyOverrides,
-        failure_topics::{Covered, Selection},
+        failure_topics::{Action, Covered, Selection},
     },
 };
 
@@ -78,8 +78,8 @@ impl RunArgs {
                     .await?;
             announce_staying(&selection, context.output());
             self.announce_retries(&selection, &overrides.skip, context.output());
-            let others = Runs::begin(context, &migrator, selection, |it| resumption.action(it)).await?;
-            Ok((migrator.resume_without_offsets(&self.topic, overrides, without_offsets), others))
+            let own = (&self.topic, Action::Resume(overrides, without_offsets));
+            Ok(Runs::begin(context.output(), &migrator, own, selection, |it| resumption.action(it)))
         };
         let monitored =
             monitor_all(&self.topic, run, Interrupt::install()?, Expected::Migrated, context.output());
@@ -100,8 +100,9 @@ impl RunArgs {
             for covered in abort.ahead(&selection).filter(|_| context.output() == Output::Table) {
                 note(&format!("{}, and stays there", covered.describe()));
             }
-            let others = Runs::begin(context, &migrator, selection, |it| abort.action(it)).await?;
-            Ok((migrator.abort(topic), others))
+            Ok(Runs::begin(context.output(), &migrator, (topic, Action::Abort), selection, |it| {
+                abort.action(it)
+            }))
         };
         let monitored = monitor_all(topic, run, Interrupt::install()?, Expected::Aborted, context.output());
         let (view, others) = Box::pin(monitored).await?;

@@ -3,13 +3,11 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use zms_core::migration::Record;
 use zms_sdk::{
     TopicName,
-    admin::AdminError,
     migration::{
-        MigrationError, MigrationHandle, Migrator, Phase, Preflight, SafetyOverrides,
-        failure_topics::Selection,
+        MigrationError, MigrationHandle, Migrator, Preflight,
+        failure_topics::{Action, Selection},
     },
 };
 
@@ -67,7 +65,7 @@ impl MigrateArgs {
         let selected = interrupt.cancellable(self.select(context)).await;
         let (migrator, selection) = selected.unwrap_or_else(|| Err(not_started(&self.name)))?;
         if self.is_together(&selection) {
-            let together = Together::new(context, self.names(), selection, &self.options);
+            let together = Together::new(context, self.names(), selection, self.options.to_request());
             return Box::pin(together.migrate(&migrator, interrupt)).await;
         }
         let run = Box::pin(self.start_or_resume(context, &migrator, selection));
@@ -98,7 +96,9 @@ impl MigrateArgs {
     async fn plan(self, context: &Context) -> Result<View, CommandError> {
         let (migrator, selection) = self.select(context).await?;
         if self.is_together(&selection) {
-            return Together::new(context, self.names(), selection, &self.options).plan(&migrator).await;
+            return Together::new(context, self.names(), selection, self.options.to_request())
+                .plan(&migrator)
+                .await;
         }
         let mut plan = Plan {
             topic: self.name.clone(),
@@ -108,15 +108,19 @@ impl MigrateArgs {
             resumes: None,
             preflight: Preflight::default(),
         };
-        match self.to_resume(context, &selection).await? {
+        let request = self.options.to_request();
+        match request.migration_to_resume(&context.admin().await?, &self.name, &selection).await? {
             Some(record) => {
                 plan.from = record.from.unwrap_or(plan.from);
                 plan.resumes = Some(record.phase);
             }
-            None => plan.preflight = migrator.preflight(&self.name, &self.options.to_options()).await?,
+            None => plan.preflight = migrator.preflight_alone(&self.name, &request.options).await?,
         }
-        let others = inspection::plans(&selection, &migrator, &self.options).await?;
-        if let Some(check) = inspection::obstacle(&selection, &others, &self.options) {
+        let others =
+            selection.preflight(&migrator, &request.options).await?.into_iter().zip(selection.unfinished());
+        let others: Vec<_> =
+            others.map(|(plan, covered)| Plan::of(plan, &covered.cluster, &request)).collect();
+        if let Some(check) = request.obstacle(&selection, Plan::blocked(&others)) {
             plan.refuse(check);
         }
         Ok(inspection::add_to_plan(&selection, &others, plan.view()))
@@ -128,74 +132,30 @@ impl MigrateArgs {
         migrator: &Migrator,
         selection: Selection,
     ) -> Result<(MigrationHandle, Runs), CommandError> {
-        let is_table = context.output() == Output::Table;
-        let resumed = self.to_resume(context, &selection).await?;
-        if inspection::holds_parents(&selection, &self.options) {
-            let plans = inspection::plans(&selection, migrator, &self.options).await?;
-            if let Some(check) = inspection::obstacle(&selection, &plans, &self.options) {
-                let blocked = plans.iter().filter(|plan| !plan.can_begin());
-                let reasons = blocked.map(|plan| {
-                    refused(&plan.topic, MigrationError::Refused(plan.preflight.survey.refusals.clone()))
-                        .to_string()
-                });
-                let reasons: Vec<_> = reasons.collect();
-                return Err(CommandError::Refused(format!(
-                    "{}: {}\n  {}",
-                    self.name,
-                    check.detail,
-                    reasons.join("\n  ")
-                )));
-            }
+        let request = self.options.to_request();
+        let resumed = request.migration_to_resume(&context.admin().await?, &self.name, &selection).await?;
+        if let Some((check, plans)) = request.refusal(migrator, &selection).await? {
+            let blocked = plans.into_iter().filter(|plan| !plan.survey.refusals.is_empty());
+            let reasons = blocked
+                .map(|plan| refused(&plan.topic, MigrationError::Refused(plan.survey.refusals)).to_string());
+            let reasons = reasons.collect::<Vec<_>>().join("\n  ");
+            return Err(CommandError::Refused(format!("{}: {}\n  {reasons}", self.name, check.detail)));
         }
-        let others = Runs::begin(context, migrator, selection, |it| Some(self.options.action(it))).await?;
-        let Some(record) = resumed else {
-            return Ok((migrator.start(&self.name, self.options.to_options()), others));
-        };
-        if is_table && record.is_running() {
+        if let Some(record) =
+            resumed.as_ref().filter(|it| it.is_running() && context.output() == Output::Table)
+        {
             note(&format!(
                 "resuming the migration in phase {}, with its original --fence, --hold-limit and --legacy",
                 record.phase
             ));
         }
-        Ok((migrator.resume(&self.name, SafetyOverrides::default()), others))
-    }
-
-    /// Returns the topic's migration if it is unfinished, or if it has ended before those of the `selection`.
-    async fn to_resume(
-        &self,
-        context: &Context,
-        selection: &Selection,
-    ) -> Result<Option<Record>, CommandError> {
-        if selection.are_parents_on_target() && selection.unfinished().next().is_some() {
-            return Ok(Some(selection.record.clone()));
-        }
-        self.unfinished(context).await
-    }
-
-    /// Returns the topic's unfinished migration if it has the requested target and mode.
-    async fn unfinished(&self, context: &Context) -> Result<Option<Record>, CommandError> {
-        let record = match context.admin().await?.migration(&self.name).await {
-            // The coordinator refuses these, with advice.
-            Err(AdminError::Missing { .. } | AdminError::Unreadable(_)) => None,
-            record => record?,
+        let action = if resumed.is_some() {
+            Action::resume()
+        } else {
+            Action::Start(Box::new(request.options.clone()))
         };
-        let record = record.filter(|record| {
-            let is_aborted = record.phase == Phase::Closing && record.tail == record.to;
-            let is_requested =
-                record.to.as_ref() == Some(&self.options.to) && record.mode == self.options.mode();
-            record.is_running() && !matches!(record.phase, Phase::Unknown(_)) && is_requested && !is_aborted
-        });
-        if record
-            .as_ref()
-            .is_some_and(|record| record.history_copy().is_some() != self.options.flags.copy_history)
-        {
-            let (topic, started) =
-                (&self.name, if self.options.flags.copy_history { "without" } else { "with" });
-            return Err(CommandError::Refused(format!(
-                "{topic}: the migration in progress was started {started} --copy-history; do: zmsctl migrate resume {topic}, \
-                 or before the cutover zmsctl migrate abort {topic}"
-            )));
-        }
-        Ok(record)
+        Ok(Runs::begin(context.output(), migrator, (&self.name, action), selection, |it| {
+            Some(it.following(&request.options))
+        }))
     }
 }

@@ -1,14 +1,14 @@
-//! Runs and shows the migrations of the [retry and dead-letter topics](zms_sdk::migration::failure_topics)
+//! Shows the migrations of the [retry and dead-letter topics](zms_sdk::migration::failure_topics)
 //! of a topic's groups.
 //!
 //! - [`inspection`] adds them to the commands that change nothing.
-//! - [`runs`] runs their migrations.
+//! - [`runs`] displays their migrations.
 
 pub(crate) mod inspection;
 mod runs;
 
-use zms_sdk::migration::failure_topics::{Selection, FailureTopic};
 use serde_json::{Value, json};
+use zms_sdk::migration::failure_topics::{FailureTopic, Selection};
 
 pub(crate) use self::runs::Runs;
 use crate::{context::Output, output::print::note};

@@ -1,20 +1,18 @@
-//! Runs the migrations of retry and dead-letter topics beside that of their parent.
+//! Displays the migrations of retry and dead-letter topics beside that of their parent.
 
 use std::{
     collections::{BTreeMap, HashSet},
     fmt::Write as _,
 };
 
-use futures_util::future::{join_all, select_all};
 use serde_json::json;
 use tokio::time::timeout;
 use zms_sdk::{
     TopicName,
-    admin::Admin,
     migration::{
-        Blocker, DrainProgress, MigrationError, MigrationHandle, MigrationOptions, MigrationOutcome,
-        MigrationProgress, Migrator, Phase, SafetyOverrides, TopicDrain, TopicState,
-        failure_topics::{Action, Covered, Position, Selection, Stage},
+        ClusterDrain, DrainProgress, MigrationError, MigrationHandle, MigrationOutcome, Migrator, Phase,
+        TopicDrain, TopicState,
+        failure_topics::{Action, Covered, Selection, Stage},
     },
 };
 
@@ -28,7 +26,7 @@ use crate::{
         monitor::{INTERRUPTED, PAUSED, STOP_TIMEOUT, pauses_producers, refused},
         verify::UNVERIFIED,
     },
-    ops::migration::checklist::Checklist,
+    ops::migration::{checklist::Checklist, request::is_left_behind},
     output::{print::note, view::View},
     signal::Interrupt,
     text::sanitize,
@@ -37,8 +35,10 @@ use crate::{
 /// The migrations of one command. Dropping it stops them in their phases.
 #[derive(Default)]
 pub(crate) struct Runs {
+    /// `None` once all have ended or were stopped.
+    drain: Option<ClusterDrain>,
+    has_ended: bool,
     topics: Vec<Run>,
-    /// Has only the topics that stay.
     selection: Selection,
     output: Output,
     printed: BTreeMap<TopicName, String>,
@@ -50,64 +50,26 @@ pub(crate) struct Runs {
 struct Run {
     covered: Covered,
     action: Action,
-    migrator: Migrator,
-    admin: Admin,
-    handle: Option<MigrationHandle>,
-    /// The handle has a result, which `update` has yet to take.
-    has_result: bool,
     state: TopicState,
 }
 
 impl Runs {
-    /// Begins the action of each topic that waits for no parent. A topic without an action is left out.
-    pub(crate) async fn begin(
-        context: &Context,
+    /// Calls [`Selection::run`]. A topic without an action is left out.
+    pub(crate) fn begin(
+        output: Output,
         migrator: &Migrator,
-        mut selection: Selection,
-        action: impl Fn(&Covered) -> Option<Action>,
-    ) -> Result<Self, CommandError> {
-        let admin = context.admin().await?;
-        let mut runs = Vec::new();
-        for covered in std::mem::take(&mut selection.covered) {
-            let Some(action) = action(&covered) else { continue };
-            let state = match &covered.stage {
-                Stage::Unreadable(error) => TopicState::Failed(error.clone().into()),
-                _ => TopicState::Waiting,
-            };
-            let mut run = Run {
-                covered,
-                action,
-                migrator: migrator.clone(),
-                admin: admin.clone(),
-                handle: None,
-                has_result: false,
-                state,
-            };
-            run.begin_if_due();
-            runs.push(run);
-        }
-        Ok(Self { topics: runs, selection, output: context.output(), ..Self::default() })
+        (parent, action): (&TopicName, Action),
+        selection: Selection,
+        action_for: impl Fn(&Covered) -> Option<Action>,
+    ) -> (MigrationHandle, Self) {
+        let (run, drain) = selection.run(migrator, parent, action, &action_for);
+        let topics = selection.covered.iter().filter_map(|covered| {
+            Some(Run { covered: covered.clone(), action: action_for(covered)?, state: TopicState::Waiting })
+        });
+        (run, Self { drain: Some(drain), topics: topics.collect(), selection, output, ..Self::default() })
     }
 
-    /// Starts the migrations that have only waited for `parent`, if its `progress` shows the cutover.
-    pub(crate) fn observe(&mut self, parent: &MigrationProgress) {
-        if parent.phase == Phase::Drain || (parent.phase == Phase::Closing && parent.left != parent.to) {
-            self.release(&parent.topic);
-        }
-    }
-
-    /// Starts the migrations that have only waited for the cutover of `parent`.
-    pub(crate) fn release(&mut self, parent: &TopicName) {
-        if self.is_stopping {
-            return;
-        }
-        for run in &mut self.topics {
-            run.covered.awaited.retain(|awaited| awaited != parent);
-            run.begin_if_due();
-        }
-    }
-
-    /// Starts no further migration. Returns whether that was already the case.
+    /// Notes that the command is to stop. Returns whether that was already the case.
     pub(crate) fn begin_stopping(&mut self) -> bool {
         std::mem::replace(&mut self.is_stopping, true)
     }
@@ -117,29 +79,33 @@ impl Runs {
     }
 
     pub(crate) fn pauses_producers(&self) -> bool {
-        self.topics.iter().filter_map(|run| run.handle.as_ref()).any(|it| pauses_producers(&it.progress()))
+        self.drain.as_ref().is_some_and(ClusterDrain::pauses_producers)
     }
 
     /// Completes when [`Self::update`] has something to do. Cancel safe.
     pub(crate) async fn changed(&mut self) {
-        let running = self.topics.iter_mut().filter(|run| run.handle.is_some());
-        let changes: Vec<_> = running.map(|run| Box::pin(run.changed())).collect();
-        if changes.is_empty() {
-            return std::future::pending().await;
+        let Some(drain) = &mut self.drain else { return std::future::pending().await };
+        match drain.changed().await {
+            Some(progress) => self.set_states(progress),
+            None => self.has_ended = true,
         }
-        select_all(changes).await;
     }
 
-    /// Takes the results that have arrived, and returns the lines to print.
-    pub(crate) async fn update(&mut self) -> Vec<String> {
-        let mut notes = Vec::new();
-        for run in &mut self.topics {
-            let name = &run.covered.topic.name;
-            let preflight = run.handle.as_ref().and_then(MigrationHandle::preflight);
-            // With JSON output, every line of stderr is an object.
-            let preflight = preflight.filter(|_| self.output == Output::Table);
-            notes.extend(preflight.map(|preflight| Checklist::new(name, &preflight).brief(name)));
-            run.take_result().await;
+    fn set_states(&mut self, progress: DrainProgress) {
+        for (run, topic) in self.topics.iter_mut().zip(progress.topics) {
+            run.state = topic.state;
+        }
+    }
+
+    /// Returns the lines to print.
+    pub(crate) fn update(&mut self) -> Vec<String> {
+        let preflights = self.drain.iter().flat_map(ClusterDrain::take_preflights);
+        // With JSON output, every line of stderr is an object.
+        let preflights = preflights.filter(|_| self.output == Output::Table);
+        let mut notes: Vec<_> =
+            preflights.map(|(name, preflight)| Checklist::new(&name, &preflight).brief(&name)).collect();
+        if self.has_ended {
+            self.drain = None;
         }
         let progress = self.progress();
         notes.extend(warnings(&progress, self.output));
@@ -150,7 +116,7 @@ impl Runs {
 
     /// Displays the migrations until they have ended, or until the operator stops them.
     pub(crate) async fn finish(&mut self, interrupt: &mut Interrupt) {
-        while self.topics.iter().any(|run| run.handle.is_some()) {
+        while self.drain.is_some() {
             if self.is_stopping && !self.pauses_producers() {
                 break;
             }
@@ -162,7 +128,7 @@ impl Runs {
                     note(PAUSED);
                 }
             }
-            for line in self.update().await {
+            for line in self.update() {
                 note(&line);
             }
         }
@@ -171,17 +137,15 @@ impl Runs {
 
     /// Stops the coordinators, and reads the phases in which they have left their migrations.
     pub(crate) async fn stop(&mut self) {
-        let stop = async |run: &mut Run| {
-            let Some(handle) = run.handle.take() else { return };
-            let seen = handle.progress();
-            let now = timeout(STOP_TIMEOUT, handle.stop()).await.ok().and_then(Result::ok);
-            run.state = TopicState::Moving(Box::new(now.unwrap_or(seen)));
-        };
-        join_all(self.topics.iter_mut().map(&stop)).await;
+        if let Some(drain) = self.drain.take()
+            && let Ok(Ok(progress)) = timeout(STOP_TIMEOUT, drain.stop()).await
+        {
+            self.set_states(progress);
+        }
     }
 
     /// Returns the state of each topic, except those that were on the target before.
-    pub(crate) fn progress(&self) -> DrainProgress {
+    fn progress(&self) -> DrainProgress {
         DrainProgress {
             topics: self.topics.iter().filter(|run| !run.was_on_target()).map(Run::row).collect(),
         }
@@ -248,56 +212,7 @@ impl Runs {
 
 impl Run {
     fn has_begun(&self) -> bool {
-        self.handle.is_some() || !matches!(self.state, TopicState::Waiting)
-    }
-
-    fn begin_if_due(&mut self) {
-        let name = &self.covered.topic.name;
-        self.handle = Some(match &self.action {
-            _ if self.has_begun() => return,
-            // A running migration may have paused its producers, so it never waits.
-            _ if !self.covered.awaited.is_empty() && !matches!(self.covered.stage, Stage::Running(_)) => {
-                return;
-            }
-            Action::Start(_, options) => self.migrator.start(name, MigrationOptions::clone(options)),
-            Action::Resume(overrides, groups) => {
-                self.migrator.resume_without_offsets(name, overrides.clone(), groups.clone())
-            }
-            Action::Abort => self.migrator.abort(name),
-        });
-    }
-
-    async fn changed(&mut self) {
-        let Some(handle) = &mut self.handle else { return };
-        match handle.changed().await {
-            Some(progress) => self.state = TopicState::Moving(Box::new(progress)),
-            None => self.has_result = true,
-        }
-    }
-
-    async fn take_result(&mut self) {
-        let has_result = std::mem::take(&mut self.has_result);
-        let Some(handle) = self.handle.take_if(|_| has_result) else { return };
-        self.state = match handle.end().await {
-            Ok(report) => TopicState::Ended(Box::new(report)),
-            Err(error) if self.was_started_elsewhere(&error).await => {
-                self.action = Action::Resume(SafetyOverrides::default(), Vec::new());
-                TopicState::Waiting
-            }
-            Err(error) => TopicState::Failed(error),
-        };
-        self.begin_if_due();
-    }
-
-    /// Two commands that run the parent's migration both see its cutover, and only one can start this topic.
-    async fn was_started_elsewhere(&self, error: &MigrationError) -> bool {
-        let (Action::Start(to, _), MigrationError::Refused(blockers)) = (&self.action, error) else {
-            return false;
-        };
-        let is_taken =
-            |it: &Blocker| matches!(it, Blocker::AnotherMove { .. } | Blocker::AlreadyThere { .. });
-        let position = Position::read(&self.admin, &self.covered.topic.name);
-        blockers.iter().any(is_taken) && position.await.is_ok_and(|it| it.destination() == to)
+        !matches!(self.state, TopicState::Waiting)
     }
 
     /// Returns whether the topic needed no migration, and has not failed its verification.
@@ -310,6 +225,9 @@ impl Run {
     }
 
     fn has_succeeded(&self) -> bool {
+        if is_left_behind(&self.covered.topic, &self.state) {
+            return true;
+        }
         let TopicState::Ended(report) = &self.state else { return self.was_on_target() };
         match report.ending {
             MigrationOutcome::Moved(_) => !matches!(self.action, Action::Abort),

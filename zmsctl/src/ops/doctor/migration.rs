@@ -98,7 +98,7 @@ async fn preflight(
     let options = MigrationOptions::to(target.clone());
     let mut results = Vec::new();
     if let Some(topic) = &args.topic {
-        results.push((topic.clone(), migrator.preflight(topic, &options).await?));
+        results.push((topic.clone(), migrator.preflight_alone(topic, &options).await?));
     } else {
         for source in clusters.iter().filter(|source| *source != target) {
             let plans = migrator.preflight_drain(source, &options).await?;

@@ -6,8 +6,8 @@ use zms_core::migration::Record;
 use zms_sdk::{
     GroupName, TopicName,
     migration::{
-        Migrator, Mode, Phase, SafetyOverrides,
-        failure_topics::{Action, Covered, Selection, Stage, has_same_route, recorded_options},
+        Migrator, Phase, SafetyOverrides,
+        failure_topics::{Action, Covered, Selection, Stage, has_same_route},
     },
 };
 
@@ -62,22 +62,7 @@ impl Resumption {
     }
 
     pub(crate) fn action(&self, covered: &Covered) -> Option<Action> {
-        let Self { record, overrides, without_offsets } = self;
-        match &covered.stage {
-            Stage::NotStarted => {
-                let copies_history = record.history_copy().is_some() && !overrides.source_is_dead;
-                let options = covered.topic.options(recorded_options(record)?, copies_history);
-                let options = if overrides.source_is_dead { options.mode(Mode::Forced) } else { options };
-                Some(Action::Start(record.to.clone()?, Box::new(options.permits(overrides.clone()))))
-            }
-            // The operator's statements about the source do not apply to another cluster.
-            Stage::Running(other) if other.from != record.from => {
-                let overrides =
-                    SafetyOverrides { skip: overrides.skip.clone(), ..SafetyOverrides::default() };
-                Some(Action::Resume(overrides, without_offsets.clone()))
-            }
-            _ => Some(Action::Resume(overrides.clone(), without_offsets.clone())),
-        }
+        covered.resuming(&self.record, &self.overrides, &self.without_offsets)
     }
 }
 

@@ -5,3 +5,4 @@ pub(crate) mod continuation;
 pub(crate) mod messages;
 pub(crate) mod nodes;
 pub(crate) mod progress;
+pub(crate) mod request;

@@ -1,0 +1,97 @@
+//! Decides whether `topic migrate` starts a migration, resumes one, or refuses because of a failure topic.
+
+use zms_core::migration::Record;
+use zms_sdk::{
+    ClusterName, TopicName,
+    admin::{Admin, AdminError},
+    migration::{
+        Blocker, Check, MigrationError, MigrationOptions, Migrator, Mode, Phase, TopicPlan, TopicState,
+        failure_topics::{CHECK, FailureTopic, Selection},
+    },
+};
+
+use crate::error::CommandError;
+
+/// The migration that an operator asks for.
+pub(crate) struct Request {
+    pub(crate) to: ClusterName,
+    pub(crate) mode: Mode,
+    pub(crate) copies_history: bool,
+    pub(crate) options: MigrationOptions,
+}
+
+impl Request {
+    /// Returns the topic's migration if it is unfinished, or if it has ended before those of the `selection`.
+    pub(crate) async fn migration_to_resume(
+        &self,
+        admin: &Admin,
+        topic: &TopicName,
+        selection: &Selection,
+    ) -> Result<Option<Record>, CommandError> {
+        if selection.are_parents_on_target() && selection.unfinished().next().is_some() {
+            return Ok(Some(selection.record.clone()));
+        }
+        let record = match admin.migration(topic).await {
+            // The coordinator refuses these, with advice.
+            Err(AdminError::Missing { .. } | AdminError::Unreadable(_)) => None,
+            record => record?,
+        };
+        let record = record.filter(|record| {
+            let is_aborted = record.phase == Phase::Closing && record.tail == record.to;
+            let is_requested = record.to.as_ref() == Some(&self.to) && record.mode == self.mode;
+            record.is_running() && !matches!(record.phase, Phase::Unknown(_)) && is_requested && !is_aborted
+        });
+        if record.as_ref().is_some_and(|record| record.history_copy().is_some() != self.copies_history) {
+            let started = if self.copies_history { "without" } else { "with" };
+            return Err(CommandError::Refused(format!(
+                "{topic}: the migration in progress was started {started} --copy-history; do: zmsctl migrate \
+                 resume {topic}, or before the cutover zmsctl migrate abort {topic}"
+            )));
+        }
+        Ok(record)
+    }
+
+    /// Returns the check that refuses the parents, if one of the `blocked` topics must follow them.
+    pub(crate) fn obstacle<'a>(
+        &self,
+        selection: &Selection,
+        blocked: impl Iterator<Item = &'a TopicName>,
+    ) -> Option<Check> {
+        let is_required = |name: &&TopicName| {
+            selection.covered.iter().any(|it| it.topic.name == **name && it.topic.is_required())
+        };
+        let names = blocked.filter(is_required).map(TopicName::as_str).collect::<Vec<_>>().join(", ");
+        let detail = format!("{names} must migrate with it, and cannot start");
+        (self.holds_parents(selection) && !names.is_empty())
+            .then(|| Check::block(CHECK, detail, format!("resolve the blocking checks of {names}")))
+    }
+
+    /// Checks the failure topics. If there is an [obstacle](Self::obstacle), returns it with their plans.
+    pub(crate) async fn refusal(
+        &self,
+        migrator: &Migrator,
+        selection: &Selection,
+    ) -> Result<Option<(Check, Vec<TopicPlan>)>, CommandError> {
+        if !self.holds_parents(selection) {
+            return Ok(None);
+        }
+        let plans = selection.preflight(migrator, &self.options).await?;
+        let blocked =
+            plans.iter().filter(|(_, preflight)| !preflight.can_begin()).map(|(plan, _)| &plan.topic);
+        Ok(self
+            .obstacle(selection, blocked)
+            .map(|check| (check, plans.into_iter().map(|(plan, _)| plan).collect())))
+    }
+
+    /// During an outage, nothing may delay the parents.
+    fn holds_parents(&self, selection: &Selection) -> bool {
+        selection.is_new() && self.mode != Mode::Forced
+    }
+}
+
+/// Returns whether a topic that the command does not require was refused before its start.
+pub(crate) fn is_left_behind(topic: &FailureTopic, state: &TopicState) -> bool {
+    let has_started = |it: &Blocker| matches!(it, Blocker::Stopped(_) | Blocker::SourceUnconfirmed { .. });
+    !topic.is_required()
+        && matches!(state, TopicState::Failed(MigrationError::Refused(blockers)) if !blockers.iter().any(has_started))
+}
