@@ -13,7 +13,6 @@ use zms_sdk::{
     },
 };
 
-use super::drain_to_pool::Spread;
 use crate::{
     context::{Context, Output},
     error::CommandError,
@@ -23,8 +22,12 @@ use crate::{
         options::{MigrationFlags, TimingArgs},
         plan::Plan,
     },
-    ops::migration::checklist::{Checklist, without_repeated_outages},
+    ops::{
+        migration::checklist::{Checklist, without_repeated_outages},
+        placement::{LoadRow, spread::Spread},
+    },
     output::{
+        placement,
         print::note,
         view::{View, table},
         warnings,
@@ -84,7 +87,7 @@ impl DrainArgs {
                 return Ok(migrator.drain_cluster(&self.name, options));
             };
             if context.output() == Output::Table {
-                note(spread.loads.trim_end());
+                note(describe_loads(&spread.loads).trim_end());
             }
             unplaced = spread.unplaced;
             Ok(migrator.start_each(spread.targets, options))
@@ -113,7 +116,8 @@ impl DrainArgs {
     /// Returns `None` for a drain to one cluster.
     async fn spread(&self, context: &Context, migrator: &Migrator) -> Result<Option<Spread>, CommandError> {
         let Some(pool) = &self.to_pool else { return Ok(None) };
-        Spread::plan(context, migrator, (&self.name, pool), &self.options).await.map(Some)
+        self.options.refuse_forced("--to-pool")?;
+        Spread::plan(context, migrator, (&self.name, pool), |to| self.options.to_options(to)).await.map(Some)
     }
 
     /// Forced mode does not query the source.
@@ -174,7 +178,7 @@ impl DrainArgs {
                 let plans = plans.map(|(plan, preflight)| (&targets[&plan.topic], plan, preflight));
                 let plans = plans.map(|(to, plan, preflight)| self.plan(plan, preflight, to));
                 let staying = unplaced.into_iter().map(|(topic, reason)| self.refusal(topic, reason));
-                (plans.chain(staying).collect(), Some(loads))
+                (plans.chain(staying).collect(), Some(describe_loads(&loads)))
             }
         };
         let inventory = self.inventory(migrator).await?;
@@ -268,6 +272,10 @@ impl DrainArgs {
                 .or(unverified),
         }
     }
+}
+
+fn describe_loads([before, after]: &[Vec<LoadRow>; 2]) -> String {
+    format!("Before:\n{}After:\n{}", placement::loads(before), placement::loads(after))
 }
 
 fn unregistered(inventory: &Inventory) -> Value {

@@ -1,7 +1,6 @@
 //! `zmsctl cluster`.
 
 mod drain;
-mod drain_to_pool;
 mod import;
 
 use std::time::Duration;

@@ -7,7 +7,7 @@ use serde_json::json;
 use zms_core::metadata::PoolSettings;
 use zms_sdk::{
     ClusterName, TopicName,
-    migration::{DrainOptions, DrainProgress, MigrationOutcome, Migrator, TopicState},
+    migration::{DrainOptions, DrainProgress, Migrator},
 };
 
 use super::{proposal::Proposal, unknown_loads};
@@ -23,11 +23,11 @@ use crate::{
         inventory::Inventory,
         placement::{
             PoolLoad,
-            rebalance::{FormerCopies, Rebalance},
+            rebalance::{FormerCopies, Rebalance, may_retire_after, split_retirements},
         },
         removal::{
             reason,
-            retire::{Overrides, Retirement, retire_all},
+            retire::{Overrides, retire_all},
         },
     },
     output::{placement::loads, print::note, removal::Report, view::View},
@@ -107,11 +107,7 @@ impl RebalanceArgs {
                 .obtain(&format!("delete the former copies of {}", plural(copies as u64, "topic")))
                 .await?;
         }
-        // Another migration replaces the record that proves a history copy, so such a topic's copies go
-        // first.
-        let moves_again =
-            |it: &Retirement| routes.get(&it.topic).is_some_and(|(from, _)| *from != it.cluster);
-        let (early, mut late): (Vec<_>, Vec<_>) = to_retire.into_iter().partition(moves_again);
+        let (early, mut late) = split_retirements(to_retire, &routes);
         let mut retired = Vec::new();
         if !early.is_empty() {
             retired = retire_all(context, &early, self.overrides()).await?;
@@ -124,7 +120,7 @@ impl RebalanceArgs {
         let (mut text, mut failure) = drain_monitor::outcome(&ended, "on their new clusters");
         let mut value = proposal.value;
         value["topics"] = json!(ended.topics);
-        late.retain(|it| !has_failed(&it.topic, &ended) && !drain_monitor::was_interrupted(&ended));
+        late.retain(|it| may_retire_after(&it.topic, &ended));
         if copies > 0 {
             retired.extend(retire_all(context, &late, self.overrides()).await?);
             let report = Report::of(&retired, early.len() + late.len());
@@ -169,11 +165,7 @@ impl RebalanceArgs {
     async fn plan(&self, context: &Context, migrator: &Migrator) -> Result<Rebalance, CommandError> {
         let inventory = &Inventory::for_dry_run(context).await?;
         let load = PoolLoad::read(context, &inventory.admin, &self.name, None).await?;
-        if let Some((cluster, problem)) = load.members.iter().find_map(|it| Some((&it.name, it.problem()?))) {
-            return Err(CommandError::Unavailable(format!(
-                "{problem}; fix that, or take the cluster out of the pool: zmsctl cluster set {cluster} --no-pool"
-            )));
-        }
+        Rebalance::check_loads(&load)?;
         self.check_patterns(&load)?;
         let includes = |topic: &TopicName| !self.excludes(topic);
         let max_moves = self.max_moves.unwrap_or(usize::MAX);
@@ -199,10 +191,4 @@ impl RebalanceArgs {
         drain_monitor::watch_quietly(async { Ok(migrator.start_each(targets, options)) }, context.output())
             .await
     }
-}
-
-/// Returns whether the topic's migration has failed or was not verified.
-fn has_failed(topic: &TopicName, ended: &DrainProgress) -> bool {
-    let has_moved = |state: &TopicState| matches!(state, TopicState::Ended(report) if matches!(report.ending, MigrationOutcome::Moved(_)));
-    ended.topics.iter().any(|it| it.topic == *topic && !has_moved(&it.state))
 }

@@ -59,12 +59,7 @@ impl DeleteArgs {
         if obstacle(&deletion.checks).is_some() {
             return Ok(deletion.preview(topic));
         }
-        if !deletion.has_same_records(&shown) {
-            return Err(CommandError::Refused(format!(
-                "nothing was deleted, because {topic} has received records or changed meanwhile"
-            )));
-        }
-        deletion.carry_out(context).await?;
+        deletion.carry_out(context, &shown).await?;
         let copies = deletion.rows();
         let text = format!("Deleted {topic}, with these copies:\n{}", table(COLUMNS, &copies));
         Ok(View::Report {

@@ -9,6 +9,7 @@ mod model;
 pub(crate) mod moves;
 pub(crate) mod rebalance;
 mod rows;
+pub(crate) mod spread;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,7 +7,9 @@ use futures_util::{StreamExt, stream};
 use zms_core::{placement::Assignment, stats::statistics::is_internal};
 use zms_sdk::{
     ClusterName, TopicName,
-    migration::{Check, CheckStatus, MigrationOptions, Migrator},
+    migration::{
+        Check, CheckStatus, DrainProgress, MigrationOptions, MigrationOutcome, Migrator, TopicState,
+    },
 };
 
 use super::{PoolLoad, moves::CheckedMoves};
@@ -53,6 +55,16 @@ pub(crate) struct FormerCopies {
 }
 
 impl Rebalance {
+    /// Fails unless the load of every cluster is known.
+    pub(crate) fn check_loads(load: &PoolLoad) -> Result<(), CommandError> {
+        match load.members.iter().find_map(|it| Some((&it.name, it.problem()?))) {
+            None => Ok(()),
+            Some((cluster, problem)) => Err(CommandError::Unavailable(format!(
+                "{problem}; fix that, or take the cluster out of the pool: zmsctl cluster set {cluster} --no-pool"
+            ))),
+        }
+    }
+
     pub(crate) async fn plan(
         inventory: &Inventory<'_>,
         migrator: &Migrator,
@@ -148,4 +160,22 @@ impl Rebalance {
         self.copies = Some(copies);
         Ok(())
     }
+}
+
+/// Returns the copies to retire before the migrations, and those to retire afterwards. Another migration
+/// replaces the record that proves a history copy, so the older copies of a topic that moves go first.
+pub(crate) fn split_retirements(
+    copies: Vec<Retirement>,
+    routes: &BTreeMap<TopicName, (ClusterName, ClusterName)>,
+) -> (Vec<Retirement>, Vec<Retirement>) {
+    copies.into_iter().partition(|it| routes.get(&it.topic).is_some_and(|(from, _)| *from != it.cluster))
+}
+
+/// Returns `false` if the rebalance was interrupted, or if the topic's migration has failed or is unverified.
+pub(crate) fn may_retire_after(topic: &TopicName, ended: &DrainProgress) -> bool {
+    ended.topics.iter().all(|it| match &it.state {
+        TopicState::Waiting | TopicState::Moving(_) => false,
+        TopicState::Ended(report) if matches!(report.ending, MigrationOutcome::Moved(_)) => true,
+        TopicState::Ended(_) | TopicState::Failed(_) => it.topic != *topic,
+    })
 }

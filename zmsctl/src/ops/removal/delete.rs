@@ -141,12 +141,19 @@ impl Deletion {
     }
 
     /// Returns whether both examinations have found the same copies with the same records.
-    pub(crate) fn has_same_records(&self, other: &Self) -> bool {
+    fn has_same_records(&self, other: &Self) -> bool {
         let ends = |(copy, _): &(TopicCopy, _)| (copy.cluster.name().clone(), copy.ends());
         self.copies.iter().map(ends).eq(other.copies.iter().map(ends))
     }
 
-    pub(crate) async fn carry_out(&self, context: &Context) -> Result<(), Problem> {
+    /// Deletes the topic, unless it differs from the one that the operator has `confirmed`.
+    pub(crate) async fn carry_out(&self, context: &Context, confirmed: &Self) -> Result<(), Problem> {
+        if !self.has_same_records(confirmed) {
+            return Err(Problem::refused(format!(
+                "nothing was deleted, because {} has received records or changed meanwhile",
+                self.topic.name
+            )));
+        }
         let admin = context.admin().await?;
         lock::hold(&self.basis, admin.registry(), &self.topic.name, self.delete(context, &admin)).await
     }

@@ -5,27 +5,25 @@ use std::collections::BTreeMap;
 use zms_core::placement::{Assignment, Obstacle};
 use zms_sdk::{
     ClusterName, TopicName,
-    migration::{Check, CheckStatus, Migrator},
+    migration::{Check, CheckStatus, MigrationOptions, Migrator},
 };
 
 use crate::{
     context::Context,
     error::CommandError,
-    migration::options::MigrationFlags,
-    ops::placement::{PoolLoad, moves::CheckedMoves},
-    output::placement::loads,
+    ops::placement::{LoadRow, PoolLoad, moves::CheckedMoves},
 };
 
 const NAME: &str = "placement";
 
 /// The topics of a cluster, spread over a pool.
-pub(super) struct Spread {
+pub(crate) struct Spread {
     /// Includes the migrations that have started, and those that have ended and are only verified again.
-    pub(super) targets: BTreeMap<TopicName, ClusterName>,
+    pub(crate) targets: BTreeMap<TopicName, ClusterName>,
     /// The topics that no cluster takes, with the reason.
-    pub(super) unplaced: BTreeMap<TopicName, Check>,
-    /// The loads before and after, as text.
-    pub(super) loads: String,
+    pub(crate) unplaced: BTreeMap<TopicName, Check>,
+    /// The loads of the pool before and after the drain.
+    pub(crate) loads: [Vec<LoadRow>; 2],
 }
 
 impl Spread {
@@ -33,9 +31,8 @@ impl Spread {
         context: &Context,
         migrator: &Migrator,
         (from, pool): (&ClusterName, &str),
-        flags: &MigrationFlags,
+        options_for: impl Fn(&ClusterName) -> MigrationOptions,
     ) -> Result<Self, CommandError> {
-        flags.refuse_forced("--to-pool")?;
         let admin = context.admin().await?;
         let mut load = PoolLoad::read(context, &admin, pool, Some(from)).await?;
         let source = load.index_of(from).unwrap_or_default();
@@ -46,14 +43,13 @@ impl Spread {
         let checked = CheckedMoves::plan(
             &mut load,
             migrator,
-            |to| flags.to_options(to),
+            options_for,
             |check| check.status == CheckStatus::Block,
             |assignment| assignment.drain(source),
         )
         .await?;
         let after = checked.assignment(&load);
-        let loads =
-            format!("Before:\n{}After:\n{}", loads(&load.rows()), loads(&load.rows_after(&after, |_| 0)));
+        let loads = [load.rows(), load.rows_after(&after, |_| 0)];
         let CheckedMoves { mut targets, mut blocked, .. } = checked;
         let running = load.running.iter().filter(|(_, (source, _))| source == from);
         targets.extend(running.map(|(topic, (_, to))| (topic.clone(), to.clone())));
