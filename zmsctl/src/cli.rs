@@ -9,7 +9,8 @@ use crate::{
         settings, top, topic, verify, watch,
     },
     context::{Context, Output, RegistryArgs},
-    error::{CommandError, EXIT_CODES},
+    error::CommandError,
+    exit::EXIT_CODES,
     output::view::View,
 };
 

@@ -1,4 +1,4 @@
-//! Command errors and their exit codes.
+//! Command errors, and the exit code of each.
 
 use zms_sdk::{
     ClusterName, ConnectError, NameError, NotReady, ResolveError, SubscribeError,
@@ -8,32 +8,7 @@ use zms_sdk::{
     spi::{EngineError, RegistryError},
 };
 
-/// The table of exit codes, as `zmsctl --help` shows it.
-pub(crate) const EXIT_CODES: &str = "\
-Exit codes:
-  0   success
-  1   any other error
-  2   invalid command line
-  3   not found
-  4   already exists, or was changed concurrently
-  5   refused: in use or on the wrong cluster (see --force), being migrated, or rejected by the cluster
-  6   the registry is unreachable; a write may have taken effect
-  7   a registry entry cannot be parsed
-  8   a request to a cluster timed out
-  9   produce, dlq replay, verify: messages were not acknowledged; produce, dlq replay: interrupted before all were sent
-  10  verify: messages were lost
-  11  verify: messages were duplicated
-  12  verify: messages were reordered
-  13  verify: several of 10, 11 and 12
-  14  verify: timed out or interrupted before all messages were consumed
-  20  doctor: found at least one error
-  21  config check, apply: the file is invalid
-  22  watch --once: a rule is firing
-  23  apply --plan --exit-code: the file differs from the registry
-  30  topic migrate, migrate: interrupted; the migration can be resumed
-  31  topic migrate, migrate: the topic did not end up on the requested cluster
-  32  any command that migrates several topics: not all topics are on their target cluster
-  33  any command that migrates: migrated, but the target rejects writes or a consumer has not followed";
+use crate::exit::Exit;
 
 /// The error of a command. [`Self::code`] maps it to the exit code.
 #[derive(Debug, thiserror::Error)]
@@ -72,28 +47,30 @@ pub(crate) enum CommandError {
     NotAcknowledged(String),
     /// A result with its own exit code, such as the verdict of a check.
     #[error("{message}")]
-    WithCode { message: String, code: u8 },
+    WithCode { message: String, code: Exit },
     #[error("{0}")]
     Other(String),
 }
 
 impl CommandError {
     /// The exit code, as `zmsctl --help` documents it.
-    pub(crate) fn code(&self) -> u8 {
+    pub(crate) fn code(&self) -> Exit {
         match self {
-            Self::Usage(_) | Self::Subscribe(SubscribeError::Name(_)) => 2,
-            Self::Missing(_) => 3,
-            Self::Exists(_) => 4,
-            Self::Refused(_) | Self::NotReady(_) | Self::Subscribe(SubscribeError::Option { .. }) => 5,
-            Self::Unreadable(_) => 7,
-            Self::Unavailable(_) => 8,
-            Self::NotAcknowledged(_) => 9,
+            Self::Usage(_) | Self::Subscribe(SubscribeError::Name(_)) => Exit::Usage,
+            Self::Missing(_) => Exit::NotFound,
+            Self::Exists(_) => Exit::Conflict,
+            Self::Refused(_) | Self::NotReady(_) | Self::Subscribe(SubscribeError::Option { .. }) => {
+                Exit::Refused
+            }
+            Self::Unreadable(_) => Exit::Unreadable,
+            Self::Unavailable(_) => Exit::ClusterTimeout,
+            Self::NotAcknowledged(_) => Exit::NotAcknowledged,
             Self::Admin(error) => admin_code(error),
             Self::Resolve(error) | Self::Subscribe(SubscribeError::Unresolved(error)) => resolve_code(error),
             Self::Connect(ConnectError::Registry(error)) => registry_code(error),
             Self::Cluster { error, .. } => cluster_code(error.kind),
             Self::WithCode { code, .. } => *code,
-            Self::Connect(_) | Self::Subscribe(_) | Self::Other(_) => 1,
+            Self::Connect(_) | Self::Subscribe(_) | Self::Other(_) => Exit::Other,
         }
     }
 }
@@ -115,48 +92,48 @@ impl From<MigrationError> for CommandError {
     }
 }
 
-fn admin_code(error: &AdminError) -> u8 {
+fn admin_code(error: &AdminError) -> Exit {
     match error {
-        AdminError::Invalid { .. } | AdminError::Secret { .. } => 2,
-        AdminError::Missing { .. } => 3,
-        AdminError::Exists { .. } | AdminError::Contended { .. } => 4,
+        AdminError::Invalid { .. } | AdminError::Secret { .. } => Exit::Usage,
+        AdminError::Missing { .. } => Exit::NotFound,
+        AdminError::Exists { .. } | AdminError::Contended { .. } => Exit::Conflict,
         AdminError::InUse { .. }
         | AdminError::Misplaced { .. }
         | AdminError::Moving { .. }
         | AdminError::Downgraded { .. }
-        | AdminError::BreaksJava { .. } => 5,
-        AdminError::Unreadable(_) => 7,
+        | AdminError::BreaksJava { .. } => Exit::Refused,
+        AdminError::Unreadable(_) => Exit::Unreadable,
         AdminError::Registry(error) => registry_code(error),
-        _ => 1,
+        _ => Exit::Other,
     }
 }
 
-fn registry_code(error: &RegistryError) -> u8 {
+fn registry_code(error: &RegistryError) -> Exit {
     match error {
-        RegistryError::Invalid { .. } => 2,
-        RegistryError::Denied { .. } | RegistryError::Unauthenticated { .. } => 5,
-        RegistryError::Unavailable { .. } => 6,
-        _ => 1,
+        RegistryError::Invalid { .. } => Exit::Usage,
+        RegistryError::Denied { .. } | RegistryError::Unauthenticated { .. } => Exit::Refused,
+        RegistryError::Unavailable { .. } => Exit::RegistryUnreachable,
+        _ => Exit::Other,
     }
 }
 
-fn resolve_code(error: &ResolveError) -> u8 {
+fn resolve_code(error: &ResolveError) -> Exit {
     match error {
-        ResolveError::Name(_) => 2,
+        ResolveError::Name(_) => Exit::Usage,
         ResolveError::UnknownTopic { .. }
         | ResolveError::UnknownGroup { .. }
-        | ResolveError::UnknownCluster { .. } => 3,
-        ResolveError::UnsupportedBroker { .. } => 5,
-        ResolveError::RegistryUnavailable { .. } => 6,
-        ResolveError::Unreadable { .. } => 7,
-        _ => 1,
+        | ResolveError::UnknownCluster { .. } => Exit::NotFound,
+        ResolveError::UnsupportedBroker { .. } => Exit::Refused,
+        ResolveError::RegistryUnavailable { .. } => Exit::RegistryUnreachable,
+        ResolveError::Unreadable { .. } => Exit::Unreadable,
+        _ => Exit::Other,
     }
 }
 
-fn cluster_code(kind: FailureKind) -> u8 {
+fn cluster_code(kind: FailureKind) -> Exit {
     match kind {
-        FailureKind::Unreachable => 8,
-        FailureKind::UnknownTopic => 3,
-        _ => 5,
+        FailureKind::Unreachable => Exit::ClusterTimeout,
+        FailureKind::UnknownTopic => Exit::NotFound,
+        _ => Exit::Refused,
     }
 }

@@ -17,6 +17,7 @@ mod commands;
 mod compatibility;
 mod context;
 mod error;
+mod exit;
 mod java_entries;
 mod listing;
 mod migration;
@@ -69,7 +70,9 @@ fn main() -> ExitCode {
         Err(error) => {
             print::note(&match output {
                 Output::Table => format!("error: {error}"),
-                Output::Json => json!({ "error": error.to_string(), "code": error.code() }).to_string(),
+                Output::Json => {
+                    json!({ "error": error.to_string(), "code": u8::from(error.code()) }).to_string()
+                }
             });
             error.code().into()
         }

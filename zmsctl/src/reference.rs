@@ -6,7 +6,7 @@ use clap::{Arg, Command, CommandFactory};
 use zms_core::metadata::property::{Scope, names};
 use zms_integration_tests::documents::assert_current;
 
-use crate::{cli::Cli, error::EXIT_CODES};
+use crate::{cli::Cli, exit::EXIT_CODES};
 
 const WIDTH: usize = 110;
 

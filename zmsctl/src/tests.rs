@@ -34,7 +34,7 @@ impl Operator {
     }
 
     fn code(&self, line: &str) -> u8 {
-        self.run(line).and_then(View::outcome).expect_err(line).code()
+        self.run(line).and_then(View::outcome).expect_err(line).code().into()
     }
 
     fn data(&self, path: &str) -> String {
@@ -232,7 +232,7 @@ fn invalid_client_settings_are_refused() {
         ("zmsctl cluster set a --bootstrap nonsense", "nonsense is not host:port"),
     ] {
         let failure = operator.run(line).unwrap_err();
-        assert_eq!(failure.code(), 2, "{line}: {failure}");
+        assert_eq!(u8::from(failure.code()), 2, "{line}: {failure}");
         assert!(failure.to_string().contains(words), "{line}: {failure}");
     }
     assert_eq!(operator.data("/zms/topic/orders"), r#"{"schema":1,"cluster":"a"}"#);
@@ -245,7 +245,7 @@ fn switching_a_topic_in_use_recommends_a_migration() {
     let operator = populated();
     operator.json("zmsctl group add audit --topic orders");
     let failure = operator.run("zmsctl topic set orders --cluster b").unwrap_err();
-    assert_eq!(failure.code(), 5);
+    assert_eq!(u8::from(failure.code()), 5);
     let words = failure.to_string();
     let expected = "to migrate it: `zmsctl topic migrate orders --to b`; to switch it manually: add --force, then \
                     `zmsctl group set audit --cluster b`, `zmsctl group set billing --cluster b`";

@@ -11,12 +11,10 @@ use zms_sdk::{
 
 use crate::{
     error::CommandError,
+    exit::Exit,
     output::{print::note, view::View},
     text::plural,
 };
-
-/// The exit code for an invalid file.
-const INVALID: u8 = 21;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -44,7 +42,7 @@ impl Command {
         }
         let invalid = || CommandError::WithCode {
             message: format!("{} in {file_name}", plural(faults.len() as u64, "error")),
-            code: INVALID,
+            code: Exit::InvalidFile,
         };
         View::Report {
             value: json!({ "file": file_name, "ok": faults.is_empty(), "faults": faults }),

@@ -7,6 +7,7 @@ use zms_sdk::{ClusterName, TopicName};
 use crate::{
     context::{Context, Output},
     error::CommandError,
+    exit::Exit,
     ops::doctor::{
         Request, Scope,
         finding::{self, Finding, Severity},
@@ -63,7 +64,9 @@ impl DoctorArgs {
         let request = Request { cluster: self.cluster, topic: self.topic, to: self.to };
         match request.examine(context).await {
             Ok((scope, findings)) => Ok(report(&scope, &findings, context.output())),
-            Err(failure) if failure.code() == 6 => Ok(no_registry(failure, context.output())),
+            Err(failure) if failure.code() == Exit::RegistryUnreachable => {
+                Ok(no_registry(failure, context.output()))
+            }
             Err(failure) => Err(failure),
         }
     }
@@ -95,7 +98,7 @@ fn report(scope: &Scope, findings: &[Finding], output: Output) -> View {
     let text = format!("{}{found}; checked {checked}\n", finding::list(findings));
     let failure = (errors > 0).then(|| CommandError::WithCode {
         message: format!("doctor found {}", plural(errors, "error")),
-        code: 20,
+        code: Exit::DoctorErrors,
     });
     View::Report { value, text, failure }
 }

@@ -17,7 +17,9 @@ use super::{
     display::{TICK, style},
     report,
 };
-use crate::{context::Output, error::CommandError, ops::migration::progress, output::print::note};
+use crate::{
+    context::Output, error::CommandError, exit::Exit, ops::migration::progress, output::print::note,
+};
 
 /// The number of topics in each state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -63,11 +65,11 @@ impl TopicCounts {
     pub(crate) fn failure(self, summary: &str) -> Option<CommandError> {
         if self.moved + self.unverified < self.all {
             let message = format!("{summary}; fix the cause, and run the same command again");
-            return Some(CommandError::WithCode { message, code: super::drain_monitor::INCOMPLETE });
+            return Some(CommandError::WithCode { message, code: Exit::Incomplete });
         }
         (self.unverified > 0).then(|| CommandError::WithCode {
             message: format!("{summary}, but {} failed verification", self.unverified),
-            code: super::verify::UNVERIFIED,
+            code: Exit::Unverified,
         })
     }
 

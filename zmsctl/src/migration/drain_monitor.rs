@@ -15,6 +15,7 @@ use super::{
 use crate::{
     context::Output,
     error::CommandError,
+    exit::Exit,
     ops::migration::checklist::Checklist,
     output::view::table,
     signal::Interrupt,
@@ -22,9 +23,6 @@ use crate::{
 };
 
 pub(crate) const RESULTS: &[&str] = &["topic", "state", "detail"];
-
-/// The exit code if a topic was not migrated.
-pub(crate) const INCOMPLETE: u8 = 32;
 
 /// How often the display is refreshed while nothing changes.
 pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
@@ -126,7 +124,7 @@ impl Watcher {
 fn not_started() -> CommandError {
     CommandError::WithCode {
         message: "interrupted before the start; nothing has changed".to_owned(),
-        code: INCOMPLETE,
+        code: Exit::Incomplete,
     }
 }
 

@@ -16,6 +16,7 @@ use super::{
 use crate::{
     context::Output,
     error::CommandError,
+    exit::Exit,
     ops::migration::{
         checklist::Checklist,
         messages::{remedy, stopped},
@@ -29,8 +30,6 @@ use crate::{
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for reading the migration's state after an interrupt.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The exit code after Ctrl-C.
-pub(super) const INTERRUPTED: u8 = 30;
 /// The response to the first Ctrl-C while a migration pauses producers.
 pub(super) const PAUSED: &str =
     "producers are paused: stopping as soon as they resume; press Ctrl-C again to stop now";
@@ -172,7 +171,7 @@ async fn stop(run: MigrationHandle, seen: &MigrationProgress) -> CommandError {
             topic = seen.topic
         ),
     };
-    CommandError::WithCode { message, code: INTERRUPTED }
+    CommandError::WithCode { message, code: Exit::Interrupted }
 }
 
 /// The error for an interrupt before anything was written to the registry.
@@ -181,7 +180,7 @@ pub(crate) fn not_started(topic: &TopicName) -> CommandError {
         "interrupted before the start; nothing has changed\n  \
          check: zmsctl migrate status {topic}"
     );
-    CommandError::WithCode { message, code: INTERRUPTED }
+    CommandError::WithCode { message, code: Exit::Interrupted }
 }
 
 /// Adds the remedies to the error of a refused migration.

@@ -7,6 +7,7 @@ use zms_sdk::migration::{MigrationOutcome, MigrationReport};
 
 use crate::{
     error::CommandError,
+    exit::Exit,
     output::view::View,
     text::{plural, sanitize},
 };
@@ -15,7 +16,8 @@ const LATE_MESSAGES: &str = "late messages";
 
 /// Returns the report, which is a failure unless the outcome is the expected one.
 pub(crate) fn view(report: &MigrationReport, is_expected: bool) -> View {
-    let failure = (!is_expected).then(|| CommandError::WithCode { message: summary(report), code: 31 });
+    let failure =
+        (!is_expected).then(|| CommandError::WithCode { message: summary(report), code: Exit::NotOnTarget });
     View::Report { value: json!(report), text: text(report), failure }
 }
 
@@ -131,6 +133,7 @@ pub(super) fn of_growth(report: &MigrationReport, is_expected: bool) -> View {
         "holdMeasured": all["holdMeasured"],
         "took": all["took"],
     });
-    let failure = (!is_expected).then_some(CommandError::WithCode { message: summary, code: 31 });
+    let failure =
+        (!is_expected).then_some(CommandError::WithCode { message: summary, code: Exit::NotOnTarget });
     View::Report { value, text: lines.join("\n") + "\n", failure }
 }

@@ -15,12 +15,13 @@ use zms_sdk::{
 use super::{
     drain_display::TopicCounts,
     drain_monitor::{REFRESH_INTERVAL, RESULTS, Watcher, row},
-    monitor::{INTERRUPTED, PAUSED, STOP_TIMEOUT, not_started},
+    monitor::{PAUSED, STOP_TIMEOUT, not_started},
     plan::Plan,
 };
 use crate::{
     context::{Context, Output},
     error::CommandError,
+    exit::Exit,
     ops::migration::request::{Request, is_left_behind},
     output::view::{View, table},
     signal::Interrupt,
@@ -205,7 +206,7 @@ impl<'a> Together<'a> {
         let failure = match counts.failure(&message) {
             Some(_) if was_interrupted => Some(CommandError::WithCode {
                 message: format!("interrupted; {message}, and the same command resumes the others"),
-                code: INTERRUPTED,
+                code: Exit::Interrupted,
             }),
             failure => failure,
         };

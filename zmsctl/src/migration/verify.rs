@@ -7,10 +7,9 @@ use zms_sdk::{
 };
 
 use super::report;
-use crate::{error::CommandError, ops::migration::checklist::Checklist, output::view::View, text::sanitize};
-
-/// The exit code when a topic has migrated, but its target rejects writes or a consumer has not followed.
-pub(crate) const UNVERIFIED: u8 = 33;
+use crate::{
+    error::CommandError, exit::Exit, ops::migration::checklist::Checklist, output::view::View, text::sanitize,
+};
 
 pub(crate) fn unverified(report: &MigrationReport, failures: Vec<Check>) -> View {
     let failure = Some(failure(&report.topic, &failures));
@@ -26,5 +25,5 @@ pub(crate) fn failure(topic: &TopicName, checks: &[Check]) -> CommandError {
         lines.extend(check.remedy.iter().map(|remedy| format!("    do: {}", sanitize(remedy))));
     }
     lines.push(format!("  check again: zmsctl migrate verify {topic}"));
-    CommandError::WithCode { message: lines.join("\n"), code: UNVERIFIED }
+    CommandError::WithCode { message: lines.join("\n"), code: Exit::Unverified }
 }

@@ -10,16 +10,16 @@ use std::{
 
 use zms_sdk::{admin::AdminError, spi::RegistryError};
 
-use crate::error::CommandError;
+use crate::{error::CommandError, exit::Exit};
 
 /// The key under which a row holds its error.
 pub(crate) const PROBLEM: &str = "problem";
 
 /// The message and exit code of a [`CommandError`], which several entries can share.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Problem {
     pub(crate) message: String,
-    pub(crate) code: u8,
+    pub(crate) code: Exit,
 }
 
 impl Problem {
@@ -28,7 +28,7 @@ impl Problem {
     }
 
     pub(crate) fn is_timeout(&self) -> bool {
-        matches!(self.code, 6 | 8)
+        matches!(self.code, Exit::RegistryUnreachable | Exit::ClusterTimeout)
     }
 }
 

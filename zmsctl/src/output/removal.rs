@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::view::list;
 use crate::{
     error::CommandError,
+    exit::Exit,
     ops::{
         inventory::{TopicCopy, loss::Loss},
         problem::PROBLEM,
@@ -61,7 +62,10 @@ impl Report {
         } else {
             format!("{} of {all} could not be retired; see the table", total - retired)
         };
-        let code = results.iter().find_map(|it| it.result.as_ref().err()).map_or(1, |problem| problem.code);
+        let code = results
+            .iter()
+            .find_map(|it| it.result.as_ref().err())
+            .map_or(Exit::Other, |problem| problem.code);
         let failure = (retired < total).then_some(CommandError::WithCode { message, code });
         Self { text, value: rows.into(), failure }
     }

@@ -16,9 +16,10 @@ use zms_sdk::{
 use crate::{
     context::{Context, Output},
     error::CommandError,
+    exit::Exit,
     migration::{
         drain_display::TopicCounts,
-        drain_monitor::{INCOMPLETE, RESULTS, row, was_interrupted, watch},
+        drain_monitor::{RESULTS, row, was_interrupted, watch},
         options::{MigrationFlags, TimingArgs},
         plan::Plan,
     },
@@ -238,7 +239,7 @@ impl DrainArgs {
         let message = format!("{moved} of {} are on {to}", plural(counts.all, "topic"));
         let unverified = (counts.unverified > 0).then(|| CommandError::WithCode {
             message: format!("{message}, but {} failed verification", counts.unverified),
-            code: crate::migration::verify::UNVERIFIED,
+            code: Exit::Unverified,
         });
         let rows: Vec<_> = ended.topics.iter().map(row).collect();
         let value = json!({
@@ -268,7 +269,7 @@ impl DrainArgs {
             value,
             text,
             failure: failure
-                .map(|message| CommandError::WithCode { message, code: INCOMPLETE })
+                .map(|message| CommandError::WithCode { message, code: Exit::Incomplete })
                 .or(unverified),
         }
     }

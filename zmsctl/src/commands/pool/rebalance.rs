@@ -15,8 +15,9 @@ use crate::{
     args::removal::{AutoCreationArgs, Confirmation},
     context::{Context, Output},
     error::CommandError,
+    exit::Exit,
     migration::{
-        drain_monitor::{self, INCOMPLETE},
+        drain_monitor,
         options::{MigrationFlags, TimingArgs},
     },
     ops::{
@@ -131,7 +132,7 @@ impl RebalanceArgs {
         let rows = PoolLoad::read(context, &context.admin().await?, &self.name, None).await?.rows();
         let _ = write!(text, "Now:\n{}", loads(&rows));
         let shortfall =
-            proposal.shortfall.map(|message| CommandError::WithCode { message, code: INCOMPLETE });
+            proposal.shortfall.map(|message| CommandError::WithCode { message, code: Exit::Incomplete });
         let failure = failure.or(shortfall).or(unknown_loads(&rows));
         value["now"] = json!(rows);
         Ok(View::Report { value, text, failure })

@@ -3,6 +3,7 @@
 use crate::{
     context::Context,
     error::CommandError,
+    exit::Exit,
     ops::export::{Exported, export},
     output::{print::note, view::View},
 };
@@ -27,7 +28,7 @@ pub(crate) async fn run(context: &Context) -> Result<View, CommandError> {
             "the export is complete except for entries that cannot be parsed, which `apply` cannot restore: {}",
             unreadable.join("; ")
         ),
-        code: CommandError::Unreadable(unreadable.len()).code(),
+        code: Exit::Unreadable,
     });
     Ok(View::Report { value, text, failure })
 }

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::{
     error::CommandError,
+    exit::Exit,
     ops::probes::{Probes, tracker::Summary},
     output::view::{View, fields},
     text::{plural, sanitize},
@@ -57,13 +58,18 @@ impl Verdict {
         let messages = |number, what: &str| format!("{} {what}", plural(number, "message"));
         match self {
             Self::Clean => None,
-            Self::Loss => found(messages(summary.lost, "lost"), 10),
-            Self::Duplicates => found(messages(duplicates(summary), "handled twice"), 11),
-            Self::Reordering => found(messages(summary.report.reordered.count, "handled out of order"), 12),
+            Self::Loss => found(messages(summary.lost, "lost"), Exit::Lost),
+            Self::Duplicates => found(messages(duplicates(summary), "handled twice"), Exit::Duplicated),
+            Self::Reordering => {
+                found(messages(summary.report.reordered.count, "handled out of order"), Exit::Reordered)
+            }
             Self::Several => {
                 let (duplicates, reordered) = (duplicates(summary), summary.report.reordered.count);
                 let lost = messages(summary.lost, "lost");
-                found(format!("{lost}, {duplicates} handled twice, {reordered} out of order"), 13)
+                found(
+                    format!("{lost}, {duplicates} handled twice, {reordered} out of order"),
+                    Exit::SeveralFaults,
+                )
             }
             Self::Unfinished if summary.sent < wanted => {
                 let (sent, unfinished) = (summary.sent, summary.unfinished);
@@ -71,10 +77,10 @@ impl Verdict {
                     format!(
                         "interrupted; {sent} of {wanted} messages sent, {unfinished} of them not handled"
                     ),
-                    14,
+                    Exit::NotConsumed,
                 )
             }
-            Self::Unfinished => found(messages(summary.unfinished, "not handled in time"), 14),
+            Self::Unfinished => found(messages(summary.unfinished, "not handled in time"), Exit::NotConsumed),
             Self::NotAcknowledged => {
                 let reason = summary.first_failure.as_deref().unwrap_or("no reason given");
                 let failed = plural(summary.not_sent + summary.unknown, "message");
@@ -131,7 +137,7 @@ mod tests {
     fn code(change: impl FnOnce(&mut Summary)) -> Option<u8> {
         let mut summary = Summary { sent: 1, ..Summary::default() };
         change(&mut summary);
-        Verdict::of(&summary, 1).failure(&summary, 1).map(|failure| failure.code())
+        Verdict::of(&summary, 1).failure(&summary, 1).map(|failure| failure.code().into())
     }
 
     #[test]

@@ -16,6 +16,7 @@ use crate::{
     args::WindowArgs,
     context::{Context, Output},
     error::CommandError,
+    exit::Exit,
     ops::{
         lag::Bound,
         metrics::Sampler,
@@ -64,8 +65,6 @@ Examples:
   zmsctl watch --once --rule 'lag(billing) > 0'      # exit code 22 if it fires
 ";
 
-/// The exit code of `--once` if a rule fires.
-const FIRING: u8 = 22;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
@@ -159,7 +158,10 @@ impl WatchArgs {
         if firing == 0 {
             return Ok(());
         }
-        Err(CommandError::WithCode { message: format!("{firing} of {rules} rules are firing"), code: FIRING })
+        Err(CommandError::WithCode {
+            message: format!("{firing} of {rules} rules are firing"),
+            code: Exit::RuleFiring,
+        })
     }
 
     /// A signal is the normal way to stop, except with `--once`.

@@ -19,12 +19,11 @@ use zms_sdk::{
 use crate::{
     context::{Context, Output},
     error::CommandError,
+    exit::Exit,
     migration::{
         drain_display::{changes, warnings},
-        drain_monitor::INCOMPLETE,
         fence,
-        monitor::{INTERRUPTED, PAUSED, STOP_TIMEOUT, pauses_producers, refused},
-        verify::UNVERIFIED,
+        monitor::{PAUSED, STOP_TIMEOUT, pauses_producers, refused},
     },
     ops::migration::{checklist::Checklist, request::is_left_behind},
     output::{print::note, view::View},
@@ -190,15 +189,15 @@ impl Runs {
         view
     }
 
-    fn code(&self) -> u8 {
+    fn code(&self) -> Exit {
         let is_unverified =
             |run: &Run| matches!(run.state, TopicState::Failed(MigrationError::Unverified { .. }));
         if self.is_stopping {
-            INTERRUPTED
+            Exit::Interrupted
         } else if self.topics.iter().all(|run| run.has_succeeded() || is_unverified(run)) {
-            UNVERIFIED
+            Exit::Unverified
         } else {
-            INCOMPLETE
+            Exit::Incomplete
         }
     }
 

@@ -18,6 +18,7 @@ use super::{
 use crate::{
     context::Context,
     error::CommandError,
+    exit::Exit,
     ops::{
         CONCURRENCY,
         dry_run::DryRun,
@@ -51,7 +52,7 @@ impl<'a> Plan<'a> {
             let mut step = Step::new(place);
             if registry.read(path).await.map_err(AdminError::from)?.is_none() {
                 let message = "could not be parsed when it was exported; add it again by hand".to_owned();
-                step.problem = Some(Problem { message, code: CommandError::Unreadable(1).code() });
+                step.problem = Some(Problem { message, code: Exit::Unreadable });
             }
             steps.push(step);
         }

@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 
 use super::{ClientStats, Kind, Observation, OffsetRate};
-use crate::error::CommandError;
+use crate::{error::CommandError, exit::Exit};
 
 /// Offsets that exceed a topic's reported rate by this factor reveal producers that neither register nor report.
 const UNREPORTED: f64 = 1.05;
@@ -12,7 +12,7 @@ const UNREPORTED: f64 = 1.05;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Unknown {
     pub(crate) reason: String,
-    code: u8,
+    code: Exit,
 }
 
 impl From<CommandError> for Unknown {

@@ -24,7 +24,7 @@ use self::{
     loss_check::LossCheck,
     tracker::{ProbeTracker, Progress, Summary},
 };
-use crate::{context::Context, error::CommandError, ops::LEAVE_UNREAD, signal::Interrupt};
+use crate::{context::Context, error::CommandError, exit::Exit, ops::LEAVE_UNREAD, signal::Interrupt};
 
 /// The maximum number of sends in flight.
 const MAX_IN_FLIGHT: usize = 1_000;
@@ -233,7 +233,7 @@ impl Probes {
 }
 
 fn unfinished(message: String) -> CommandError {
-    CommandError::WithCode { message, code: 14 }
+    CommandError::WithCode { message, code: Exit::NotConsumed }
 }
 
 /// The state that the handler, the send callbacks and the command share.

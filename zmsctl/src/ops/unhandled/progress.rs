@@ -14,7 +14,7 @@ use zms_sdk::{
 };
 
 use super::letter::LetterId;
-use crate::{error::CommandError, time::now_ms};
+use crate::{error::CommandError, exit::Exit, time::now_ms};
 
 /// The most ids in one node, and in one call of [`Progress::record`].
 pub(crate) const PAGE_SIZE: usize = 512;
@@ -206,7 +206,7 @@ async fn read_page(
     });
     let page = page.ok_or_else(|| CommandError::WithCode {
         message: format!("{path} is damaged or was written by a later version, so it is unknown which letters were replayed"),
-        code: 7,
+        code: Exit::Unreadable,
     })?;
     Ok(Some((number, page)))
 }
@@ -240,7 +240,7 @@ mod tests {
             progress.record(&ids(numbers)).await.unwrap();
             assert!(!before.is_current().await.unwrap());
         }
-        assert_eq!(lock(&second).await.err().unwrap().code(), 5);
+        assert_eq!(lock(&second).await.err().unwrap().code(), Exit::Refused);
         first.close().await;
         second.close().await;
         let progress = lock(&registry).await.unwrap();
@@ -263,6 +263,6 @@ mod tests {
     async fn an_unreadable_page_is_an_error() {
         let registry = MemoryRegistry::new();
         registry.create(&page_path(PATH, 0), r#"{"schema":2,"writtenAt":1,"ids":[]}"#.into()).await.unwrap();
-        assert_eq!(lock(&registry).await.err().unwrap().code(), 7);
+        assert_eq!(lock(&registry).await.err().unwrap().code(), Exit::Unreadable);
     }
 }

@@ -18,6 +18,7 @@ use crate::{
     args::{NewEntryArgs, removal::LossArgs},
     context::{Context, run_blocking},
     error::CommandError,
+    exit::Exit,
     ops::{
         apply::{plan::Plan, pools},
         file::RegistryFile,
@@ -132,7 +133,7 @@ impl ApplyArgs {
                     .and_then(|file| check_size(file.metadata()?.len()).and_then(|()| read_limited(file)))
             };
             let message = |error| format!("cannot read {}: {error}", path.display());
-            read.map_err(|error| CommandError::WithCode { message: message(error), code: report::INVALID })
+            read.map_err(|error| CommandError::WithCode { message: message(error), code: Exit::InvalidFile })
         })
         .await
     }

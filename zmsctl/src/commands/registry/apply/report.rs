@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use crate::{
     error::CommandError,
+    exit::Exit,
     ops::{
         alteration::Alteration,
         apply::step::{Difference, Edit, Step},
@@ -17,11 +18,6 @@ use crate::{
     text::{plural, sanitize},
 };
 
-/// The exit code for an invalid file.
-pub(super) const INVALID: u8 = 21;
-/// The exit code of `--exit-code` for a plan that has changes.
-const DRIFT: u8 = 23;
-
 pub(crate) fn invalid(file: &str, mut faults: Vec<Fault>) -> View {
     faults.sort();
     let faults: Vec<_> =
@@ -30,7 +26,7 @@ pub(crate) fn invalid(file: &str, mut faults: Vec<Fault>) -> View {
     View::Report {
         text: faults.iter().map(|fault| sanitize(fault) + "\n").collect(),
         value: json!({ "file": file, "ok": false, "faults": faults }),
-        failure: Some(CommandError::WithCode { message, code: INVALID }),
+        failure: Some(CommandError::WithCode { message, code: Exit::InvalidFile }),
     }
 }
 
@@ -99,7 +95,7 @@ pub(super) fn fail_on_drift(view: &mut View, file: &str, steps: &[Step<'_>]) {
     let changes = steps.iter().filter(|step| action(step) != "none").count();
     if changes > 0 {
         let message = format!("{file} differs from the registry in {changes} of its {} entries", steps.len());
-        *failure = Some(CommandError::WithCode { message, code: DRIFT });
+        *failure = Some(CommandError::WithCode { message, code: Exit::FileDiffers });
     } else if let Some(problem) = steps.iter().find_map(|step| step.unread.as_ref()) {
         let message = format!("not every copy was compared with {file}: {problem}");
         *failure = Some(CommandError::WithCode { message, code: problem.code });

@@ -42,7 +42,7 @@ impl Operator {
         let cli = Cli::try_parse_from(["zmsctl"].into_iter().chain(line.split_whitespace())).unwrap();
         let view = Box::pin(cli.command.run(&Context::memory(&self.0, cli.output))).await.unwrap();
         let (text, json) = (view.render(Output::Table), view.render(Output::Json).parse().unwrap());
-        Exited { code: view.outcome().map_or_else(|error| error.code(), |()| 0), text, json }
+        Exited { code: view.outcome().map_or_else(|error| error.code().into(), |()| 0), text, json }
     }
 
     async fn export(&self) -> String {
@@ -295,7 +295,8 @@ async fn edits_and_migrations_between_the_plan_and_the_writes_are_detected() {
     operator.run("topic set orders --producer linger=9").await.expect(0);
     operator.put("/zms/migration/moving", RUNNING).await;
     plan.carry_out(&Context::memory(&operator.0, Output::Table), |_, _| ()).await;
-    let codes: Vec<_> = plan.steps.iter().map(|step| step.problem.as_ref().map(|it| it.code)).collect();
+    let codes: Vec<_> =
+        plan.steps.iter().map(|step| step.problem.as_ref().map(|it| u8::from(it.code))).collect();
     assert_eq!(codes, [Some(4), Some(5), Some(4), None]);
     let topics = operator.run("topic list --no-broker-checks").await.json;
     let lingers: Value =
