@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::Value;
 use tokio::sync::watch;
 use zms_sdk::{
-    migration::{Controller, ControllerOptions, FailoverPolicy},
+    migration::{Controller, ControllerOptions, ControllerStatus, FailoverPolicy},
     spi::SharedRegistry,
 };
 
@@ -34,7 +33,7 @@ impl ControllerArgs {
     pub(crate) async fn run(
         &self,
         registry: SharedRegistry,
-        published: watch::Sender<Value>,
+        published: watch::Sender<Option<ControllerStatus>>,
     ) -> CommandError {
         let mut policy = FailoverPolicy::default();
         (policy.down_after, policy.cool_down) = (self.down_after, self.cool_down);
@@ -48,8 +47,7 @@ impl ControllerArgs {
         let controller = Controller::start(registry, options);
         let mut status = controller.status();
         while status.changed().await.is_ok() {
-            let value = serde_json::to_value(&*status.borrow_and_update());
-            published.send_replace(value.unwrap_or_default());
+            published.send_replace(Some(status.borrow_and_update().clone()));
         }
         CommandError::Other("the failover controller has stopped unexpectedly".to_owned())
     }

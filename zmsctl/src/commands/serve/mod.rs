@@ -9,7 +9,6 @@ mod http;
 mod web;
 
 use clap::Args;
-use serde_json::Value;
 use tokio::sync::watch;
 
 use self::{
@@ -47,7 +46,7 @@ impl ServeArgs {
         let password = self.web.password().await?;
         let registry = context.registry().await?;
         let mut interrupt = Interrupt::install()?;
-        let (status, controller_status) = watch::channel(Value::Null);
+        let (status, controller_status) = watch::channel(None);
         let server = WebServer::start(context, &self.web, password, controller_status)?;
         let result = tokio::select! {
             () = interrupt.received() => Ok(View::Printed),

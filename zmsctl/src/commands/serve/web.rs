@@ -13,13 +13,14 @@ use std::{
 };
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::{
     net::TcpListener,
     runtime::{self, Runtime},
     sync::{oneshot, watch},
     time::timeout,
 };
+use zms_sdk::migration::ControllerStatus;
 
 use super::http::{self, Password};
 use crate::{
@@ -80,7 +81,7 @@ impl WebServer {
         context: &Context,
         args: &WebArgs,
         password: Option<Password>,
-        controller: watch::Receiver<Value>,
+        controller: watch::Receiver<Option<ControllerStatus>>,
     ) -> Result<Self, CommandError> {
         let WebArgs { listen, every, window, show_payloads, .. } = *args;
         let cannot_listen =

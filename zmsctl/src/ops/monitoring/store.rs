@@ -8,12 +8,13 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use zms_core::migration::PastOutcome;
 use zms_sdk::{
     ClusterName, TopicName,
+    migration::{ControllerStatus, FailoverState},
     spi::{Session, SessionState},
 };
 
@@ -177,7 +178,7 @@ pub(crate) struct Cluster {
     pub(crate) error: Option<String>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum ClusterState {
     Up,
@@ -229,10 +230,27 @@ impl GroupFailures {
 /// The failover controller's status.
 #[derive(Debug, Default)]
 pub(crate) struct Controller {
-    /// The status without its topics, or null.
-    pub(crate) summary: Value,
-    /// For each topic with a standby, the fields that its row gains.
-    pub(crate) topics: BTreeMap<String, Value>,
+    /// The status without its topics. It is `None` until the controller has reported.
+    pub(crate) status: Option<ControllerStatus>,
+    /// The topics that have a standby.
+    pub(crate) topics: BTreeMap<String, FailoverRow>,
+}
+
+/// The fields that the controller adds to a topic's row.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct FailoverRow {
+    pub(crate) cluster: String,
+    pub(crate) standby: Option<String>,
+    pub(crate) failover: FailoverState,
+    pub(crate) failover_reason: Option<String>,
+}
+
+impl FailoverRow {
+    /// Returns the state as JSON spells it.
+    pub(crate) fn state_name(&self) -> String {
+        serde_json::json!(self.failover).as_str().unwrap_or_default().to_owned()
+    }
 }
 
 /// The last successful result of one collector.

@@ -113,9 +113,10 @@ fn topics(store: &Store, query: &Query) -> Selection {
         (store.traffic.get(), store.migrations.get(), store.controller.lock().clone());
     let phases: HashMap<_, _> =
         migrations.iter().map(|row| (&row.topic, json!({ "migration": row.phase }))).collect();
+    let standbys: HashMap<_, _> = controller.topics.iter().map(|(topic, row)| (topic, json!(row))).collect();
     let rows = traffic.topics.with_json().map(|(row, json)| {
         // The controller's `cluster` comes first, so that it agrees with `standby`.
-        Row([controller.topics.get(&row.topic), phases.get(&row.topic), Some(json)])
+        Row([standbys.get(&row.topic), phases.get(&row.topic), Some(json)])
     });
     (traffic.topics.len(), query.select(rows))
 }
@@ -156,9 +157,13 @@ pub(super) fn status(store: &Store) -> Value {
         value["placement"] = json!(pools.iter().find(|row| row.cluster == cluster.name));
         value
     });
+    let mut status = json!(controller.status);
+    if let Some(fields) = status.as_object_mut() {
+        fields.shift_remove("topics");
+    }
     let mut failover = BTreeMap::<_, usize>::new();
-    for state in controller.topics.values().filter_map(|topic| topic["failover"].as_str()) {
-        *failover.entry(state).or_default() += 1;
+    for topic in controller.topics.values() {
+        *failover.entry(topic.state_name()).or_default() += 1;
     }
     let found = |severity| findings.iter().filter(|it| it.finding.severity == severity).count();
     let unhandled = store.unhandled.get();
@@ -184,7 +189,7 @@ pub(super) fn status(store: &Store) -> Value {
         },
         "problems": traffic.problems,
         "failover": failover,
-        "controller": controller.summary,
+        "controller": status,
     })
 }
 

@@ -39,7 +39,7 @@ fn readiness(store: &Store) -> Result<(), &'static str> {
         return Err("ZooKeeper is not connected");
     }
     let controller = Arc::clone(&store.controller.lock());
-    if controller.summary.is_null() || !controller.summary["registryError"].is_null() {
+    if controller.status.as_ref().is_none_or(|status| status.registry_error.is_some()) {
         return Err("the failover controller has not read the registry");
     }
     Ok(())

@@ -154,16 +154,24 @@ fn unhandled(out: &mut Exposition, groups: &BTreeMap<String, GroupFailures>) {
 }
 
 fn failover(out: &mut Exposition, controller: &Controller) {
-    let Some(is_leader) = controller.summary["isLeader"].as_bool() else { return };
+    let Some(status) = &controller.status else { return };
     out.gauge("controller_leader", "1 if this process is the elected failover controller.")
-        .sample(&[], is_leader);
-    if !controller.summary["registryError"].is_null() {
+        .sample(&[], status.is_leader);
+    if status.registry_error.is_some() {
         return;
     }
     let mut gauge = out.gauge("topic_failover", "1 for each topic that has a standby, with its state.");
-    for (topic, fields) in &controller.topics {
-        let [cluster, standby, state] = ["cluster", "standby", "failover"].map(|key| text(&fields[key]));
-        gauge.sample(&[("topic", topic), ("cluster", cluster), ("standby", standby), ("state", state)], 1);
+    for (topic, row) in &controller.topics {
+        let standby = row.standby.as_deref().unwrap_or_default();
+        gauge.sample(
+            &[
+                ("topic", topic),
+                ("cluster", &row.cluster),
+                ("standby", standby),
+                ("state", &row.state_name()),
+            ],
+            1,
+        );
     }
 }
 
@@ -210,15 +218,15 @@ impl Gauge<'_> {
 mod tests {
     use std::{sync::Arc, time::Duration};
 
-    use serde_json::json;
     use zms_integration_tests::documents::assert_current;
+    use zms_sdk::migration::{ControllerStatus, FailoverState};
     use zms_sdk::{spi::Registry, testing::MemoryRegistry};
 
     use super::*;
     use crate::ops::{
         lag::Bound,
         metrics::rows::{GroupRow, TopicRow},
-        monitoring::store::{Cluster, MigrationRow, Traffic},
+        monitoring::store::{Cluster, FailoverRow, MigrationRow, Traffic},
         placement::LoadRow,
     };
 
@@ -261,7 +269,7 @@ mod tests {
             vec![LoadRow { pool: Some("main".to_owned()), load: Some(1.0), ..LoadRow::default() }],
             next_in,
         );
-        *store.controller.lock() = Arc::new(json!({ "isLeader": true, "topics": [{ "name": "t" }] }).into());
+        *store.controller.lock() = leading_controller();
 
         let mut page =
             "# Metrics of zmsctl serve\n\nAll are gauges. An unknown or stale value has no sample.\n\n\
@@ -278,6 +286,18 @@ mod tests {
         assert_current("docs/reference/serve-metrics.md", &page);
     }
 
+    fn leading_controller() -> Arc<Controller> {
+        let mut status = ControllerStatus::default();
+        status.is_leader = true;
+        let row = FailoverRow {
+            cluster: "a".to_owned(),
+            standby: Some("b".to_owned()),
+            failover: FailoverState::Protected,
+            failover_reason: None,
+        };
+        Arc::new(Controller { status: Some(status), topics: [("orders".to_owned(), row)].into() })
+    }
+
     #[test]
     fn a_label_cannot_end_its_value_or_its_line() {
         let mut out = Exposition::default();
@@ -290,9 +310,7 @@ mod tests {
     fn the_controller_has_metrics_once_it_has_a_status() {
         let store = Store::default();
         assert!(!render(&store).contains("controller_leader"));
-        let topic =
-            json!({ "name": "orders", "cluster": "a", "standby": "b", "state": "protected", "reason": null });
-        *store.controller.lock() = Arc::new(json!({ "isLeader": true, "topics": [topic] }).into());
+        *store.controller.lock() = leading_controller();
         let metrics = render(&store);
         assert!(metrics.contains("\nzmsctl_controller_leader 1\n"), "{metrics}");
         let sample = r#"zmsctl_topic_failover{topic="orders",cluster="a",standby="b",state="protected"} 1"#;

@@ -5,11 +5,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use serde_json::{Value, json};
 use tokio::time::sleep;
+use zms_sdk::migration::ControllerStatus;
 
 use super::Collectors;
-use crate::ops::monitoring::store::Controller;
+use crate::ops::monitoring::store::{Controller, FailoverRow};
 
 /// The shortest time between two copies.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -19,7 +19,7 @@ impl Collectors {
         let mut status = self.controller.clone();
         loop {
             let copy = status.borrow_and_update().clone();
-            let controller = Arc::new(Controller::from(copy));
+            let controller = Arc::new(copy.map(Controller::from).unwrap_or_default());
             let _old = std::mem::replace(&mut *self.store.controller.lock(), controller);
             *self.store.controller_seen.lock() = Some(Instant::now());
             sleep(PAUSE.min(self.every)).await;
@@ -30,18 +30,17 @@ impl Collectors {
     }
 }
 
-impl From<Value> for Controller {
-    fn from(mut summary: Value) -> Self {
-        let topics = summary.as_object_mut().and_then(|status| status.shift_remove("topics"));
-        let topics = topics.iter().filter_map(Value::as_array).flatten().filter_map(|topic| {
-            let fields = json!({
-                "cluster": topic["cluster"],
-                "standby": topic["standby"],
-                "failover": topic["state"],
-                "failoverReason": topic["reason"],
-            });
-            Some((topic["name"].as_str()?.to_owned(), fields))
+impl From<ControllerStatus> for Controller {
+    fn from(mut status: ControllerStatus) -> Self {
+        let topics = std::mem::take(&mut status.topics).into_iter().map(|topic| {
+            let row = FailoverRow {
+                cluster: topic.cluster.to_string(),
+                standby: topic.standby.as_ref().map(ToString::to_string),
+                failover: topic.state,
+                failover_reason: topic.reason,
+            };
+            (topic.name.to_string(), row)
         });
-        Self { topics: topics.collect(), summary }
+        Self { topics: topics.collect(), status: Some(status) }
     }
 }

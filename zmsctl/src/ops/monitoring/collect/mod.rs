@@ -20,13 +20,12 @@ use std::{
 
 use futures_util::FutureExt;
 use parking_lot::Mutex;
-use serde_json::Value;
 use tokio::{
     join,
     sync::watch,
     time::{Instant, sleep, timeout},
 };
-use zms_sdk::{admin::Admin, spi::SharedRegistry};
+use zms_sdk::{admin::Admin, migration::ControllerStatus, spi::SharedRegistry};
 
 use super::store::{Source, Store};
 use crate::{
@@ -79,7 +78,7 @@ impl Job {
 pub(crate) struct Collectors {
     context: Context,
     store: Arc<Store>,
-    controller: watch::Receiver<Value>,
+    controller: watch::Receiver<Option<ControllerStatus>>,
     every: Duration,
     window: Option<Duration>,
     note: fn(&str),
@@ -94,7 +93,7 @@ impl Collectors {
     pub(crate) fn new(
         context: Context,
         store: Arc<Store>,
-        controller: watch::Receiver<Value>,
+        controller: watch::Receiver<Option<ControllerStatus>>,
         every: Duration,
         window: Option<Duration>,
         note: fn(&str),
@@ -214,7 +213,7 @@ mod tests {
     #[tokio::test]
     async fn collection_continues_after_a_panic() {
         let context = Context::memory(&MemoryRegistry::new(), Output::Json);
-        let (every, controller) = (Duration::from_millis(1), watch::channel(Value::Null).1);
+        let (every, controller) = (Duration::from_millis(1), watch::channel(None).1);
         let collectors = Collectors::new(context, Arc::default(), controller, every, None, |_| ());
         let (source, mut round) = (Source::default(), 0);
         let repeat = collectors.repeat(&source, Schedule::TRAFFIC, async || {
