@@ -11,7 +11,10 @@ use zms_sdk::{ClusterName, admin::Entry};
 use crate::{
     context::Context,
     error::CommandError,
-    ops::metrics::{Brokers, Target, Unknown},
+    ops::{
+        metrics::{OffsetReader, Target},
+        problem::Problem,
+    },
     output::print::note,
     pattern,
     text::first_few,
@@ -53,13 +56,13 @@ impl ListArgs {
         context: &Context,
         what: &str,
         targets: &[Target],
-        read: impl AsyncFnOnce(&Brokers) -> Vec<Result<T, Unknown>>,
+        read: impl AsyncFnOnce(&OffsetReader) -> Vec<Result<T, Problem>>,
     ) -> Result<HashMap<String, T>, CommandError> {
         let mut counts = HashMap::new();
         if self.no_broker_checks {
             return Ok(counts);
         }
-        let brokers = Brokers::new(context.admin().await?, context.timeout());
+        let brokers = OffsetReader::new(context.admin().await?, context.timeout());
         let mut unknown = BTreeMap::<_, (String, Vec<&str>)>::new();
         for (target, count) in targets.iter().zip(read(&brokers).await) {
             match count {
@@ -68,7 +71,7 @@ impl ListArgs {
                     *sum = *sum + count;
                 }
                 Err(error) => {
-                    let (_, names) = unknown.entry(target.cluster()).or_insert((error.reason, Vec::new()));
+                    let (_, names) = unknown.entry(target.cluster()).or_insert((error.message, Vec::new()));
                     names.push(target.name());
                 }
             }

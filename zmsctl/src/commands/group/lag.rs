@@ -9,7 +9,7 @@ use crate::{
     error::CommandError,
     ops::{
         lag::{Lag, TopicLag},
-        metrics::Brokers,
+        metrics::OffsetReader,
         offsets::broadcast_notice,
         unhandled::{Counter, Unhandled},
     },
@@ -32,7 +32,8 @@ pub(crate) async fn run(
     if group.broadcast {
         note(&broadcast_notice(&name));
     }
-    let lags = Brokers::new(admin.clone(), timeout).group_lags((&name, &group), cluster.as_ref()).await?;
+    let lags =
+        OffsetReader::new(admin.clone(), timeout).group_lags((&name, &group), cluster.as_ref()).await?;
     for (view, lag) in group.per_topic().iter().zip(&lags) {
         lag.warnings().for_each(|warning| note(&warning));
         let clusters: Vec<_> = lag.parts.iter().map(|part| part.cluster.as_str()).collect();

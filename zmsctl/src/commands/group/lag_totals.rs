@@ -19,7 +19,7 @@ use crate::{
     error::CommandError,
     ops::{
         lag::Lag,
-        metrics::Brokers,
+        metrics::OffsetReader,
         problem::PROBLEM,
         unhandled::{self, Counter, Figure, Unhandled},
     },
@@ -57,7 +57,7 @@ pub(crate) async fn run(
     groups: Vec<Entry<GroupMeta>>,
     cluster: Option<&ClusterName>,
 ) -> Result<View, CommandError> {
-    let brokers = Brokers::new(context.admin().await?, context.timeout());
+    let brokers = OffsetReader::new(context.admin().await?, context.timeout());
     let readable = unhandled::readable(&groups);
     let mut counter = Counter::new(context).await?.hurried();
     let rows = stream::iter(groups).map(|entry| row(&brokers, entry, cluster)).buffered(CONCURRENT_GROUPS);
@@ -107,7 +107,7 @@ fn add_cells(unhandled: &Unhandled, line: &mut Value) {
 }
 
 async fn row(
-    brokers: &Brokers,
+    brokers: &OffsetReader,
     entry: Entry<GroupMeta>,
     cluster: Option<&ClusterName>,
 ) -> (Value, Option<CommandError>) {

@@ -11,7 +11,7 @@ use crate::{
     ops::{
         CONCURRENCY,
         lag::{Bound, Lag},
-        metrics::{Brokers, Target},
+        metrics::{OffsetReader, Target},
     },
     output::view::View,
 };
@@ -57,7 +57,7 @@ impl GroupListArgs {
             Some(Target::group(&admin, GroupName::new(&entry.name).ok()?, group))
         });
         let targets: Vec<_> = stream::iter(groups.collect::<Vec<_>>()).buffered(CONCURRENCY).concat().await;
-        let read = async |brokers: &Brokers| {
+        let read = async |brokers: &OffsetReader| {
             brokers.lags(&targets).await.into_iter().map(|lag| Ok(lag?.total())).collect()
         };
         let lags = self.list.count(context, "lags", &targets, read).await?;

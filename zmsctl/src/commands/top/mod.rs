@@ -27,7 +27,7 @@ use crate::{
     args::WindowArgs,
     context::{Context, Output},
     error::CommandError,
-    ops::metrics::{Brokers, Sampler, StatsReader, collector::Snapshot, rows::Rows},
+    ops::metrics::{OffsetReader, Sampler, StatsReader, collector::Snapshot, rows::Rows},
     output::{
         print::{self, note},
         view::{View, list},
@@ -81,7 +81,7 @@ pub(crate) struct TopArgs {
 impl TopArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let admin = context.admin().await?;
-        let brokers = Arc::new(Brokers::new(admin.clone(), context.timeout()));
+        let brokers = Arc::new(OffsetReader::new(admin.clone(), context.timeout()));
         let reader = StatsReader::open(context, &admin, note).await?;
         reader.caught_up(context.timeout(), note).await;
         let mut sampler = Sampler::new(context.registry().await?, brokers, self.window.window);

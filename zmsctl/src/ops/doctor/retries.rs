@@ -39,7 +39,7 @@ pub(super) async fn check(
         let retries = found.retries;
         if let Some(failure) = retries.waiting.failure().or(retries.overdue_ms.failure()) {
             let cluster = snapshot.topic(topic.as_str()).map_or(&group.entry.cluster, |entry| &entry.cluster);
-            findings.push(unknown(group, &failure.reason).without_reading(cluster.as_str()));
+            findings.push(unknown(group, &failure.message).without_reading(cluster.as_str()));
         }
         if retries.waiting.value().is_some_and(|waiting| waiting > 0) {
             let finding = waiting(admin, group, topic, &retries).await;

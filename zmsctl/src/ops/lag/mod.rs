@@ -1,7 +1,7 @@
 //! Computes a group's lag, which is the number of messages that it has yet to handle on all clusters.
 //!
 //! [`Scope`] says where they can be, and [`Part`] counts them on one cluster. Commands, the page, the metrics
-//! and `watch` all read both through [`Brokers::lags`](super::metrics::Brokers::lags) or its sampler.
+//! and `watch` all read both through [`OffsetReader::lags`](super::metrics::OffsetReader::lags) or its sampler.
 
 mod gaps;
 mod part;
@@ -12,12 +12,13 @@ use std::{fmt, ops::Add};
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::ops::problem::Problem;
+
 pub(crate) use self::{
     gaps::Gaps,
     part::Part,
     scope::{Scope, Start},
 };
-use super::metrics::Unknown;
 
 /// A number of messages. The default is exactly 0.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -99,7 +100,7 @@ impl fmt::Display for Lag {
 pub(crate) struct TopicLag {
     pub(crate) parts: Vec<Part>,
     /// The reasons why other parts are missing.
-    pub(crate) failures: Vec<Unknown>,
+    pub(crate) failures: Vec<Problem>,
 }
 
 impl TopicLag {
@@ -120,7 +121,7 @@ impl TopicLag {
 
     pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
         let missing =
-            self.failures.iter().map(|failure| format!("the lag is incomplete: {}", failure.reason));
+            self.failures.iter().map(|failure| format!("the lag is incomplete: {}", failure.message));
         let members = self.parts.iter().filter_map(|part| part.members.as_ref().err());
         missing.chain(members.map(|error| format!("cannot list the group's members: {error}")))
     }

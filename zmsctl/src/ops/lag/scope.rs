@@ -14,7 +14,7 @@ use zms_sdk::{
 
 use crate::{
     error::CommandError,
-    ops::{metrics::Unknown, unread::clusters_of},
+    ops::{problem::Problem, unread::clusters_of},
 };
 
 /// The place where a group's unhandled messages begin on one cluster, apart from its committed offsets.
@@ -33,7 +33,7 @@ pub(crate) struct Start {
 pub(crate) struct Scope {
     pub(crate) starts: BTreeMap<ClusterName, Start>,
     /// The reason why there may be more.
-    pub(crate) failure: Option<Unknown>,
+    pub(crate) failure: Option<Problem>,
 }
 
 impl Scope {

@@ -13,7 +13,7 @@ use crate::{
     context::Context,
     error::CommandError,
     ops::{
-        metrics::Brokers,
+        metrics::OffsetReader,
         unhandled::{dead_letters::unsearched, hosts::Hosts, log_reader::ClusterLog, survey::Survey},
     },
 };
@@ -51,7 +51,7 @@ impl Search {
         let is_skipped =
             |name: &ClusterName| self.skip_cluster.contains(name) || hosts.copy_target() == Some(name);
         let timeout = |name: &ClusterName| (!is_skipped(name)).then_some(context.timeout());
-        let brokers = Brokers::new(admin.clone(), context.timeout());
+        let brokers = OffsetReader::new(admin.clone(), context.timeout());
         let survey = Survey::take(context, &brokers, std::slice::from_ref(&topic), timeout).await?;
         for (name, warning) in survey.unregistered(&topic, &hosts) {
             if !is_skipped(&name) {

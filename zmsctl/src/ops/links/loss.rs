@@ -175,7 +175,7 @@ pub(crate) fn amount(role: Role, figure: &Figure) -> String {
         (Role::DeadLetters, false) => "unreplayed dead letters",
     };
     match figure.failure().filter(|_| figure.value().is_none()) {
-        Some(failure) => format!("an unknown number of {noun} ({})", failure.reason),
+        Some(failure) => format!("an unknown number of {noun} ({})", failure.message),
         None => format!("{figure} {noun}"),
     }
 }

@@ -7,16 +7,10 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::report::{ClientKey, Report};
-
-/// The subject of a report.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Kind {
-    /// Reported by producers.
-    Topic,
-    /// Reported by consumers.
-    Group,
-}
+use super::{
+    Kind,
+    report::{ClientKey, Report},
+};
 
 /// The statistics of one client, or the aggregate of all clients of a topic or group.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]

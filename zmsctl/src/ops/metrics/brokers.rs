@@ -19,7 +19,7 @@ use zms_sdk::{
 };
 
 use super::{
-    Target, Unknown,
+    Target,
     rate::{Offsets, Sample},
 };
 use crate::{
@@ -28,6 +28,7 @@ use crate::{
     ops::{
         lag::{Gaps, Lag, Part, Start, TopicLag},
         offsets::{GroupOffsets, broadcast_notice},
+        problem::Problem,
     },
 };
 
@@ -35,7 +36,7 @@ use crate::{
 const CONCURRENT_GROUPS: usize = 8;
 
 /// Offsets, with the time at which they were read, and a group's lag there.
-type Reading = Result<(Instant, Offsets, Option<Part>), Unknown>;
+type Reading = Result<(Instant, Offsets, Option<Part>), Problem>;
 
 /// A group's progress on all of its topics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,25 +50,25 @@ pub(crate) struct GroupProgress {
 pub(super) struct Readings {
     pub(super) sample: Sample,
     /// The reason why the sample lacks one of the target's clusters.
-    pub(super) failure: Option<Unknown>,
+    pub(super) failure: Option<Problem>,
     /// It fails if the cluster in the entry cannot be read.
-    pub(super) lag: Result<TopicLag, Unknown>,
+    pub(super) lag: Result<TopicLag, Problem>,
 }
 
 /// Queries topics and groups, with one client for each cluster.
-pub(crate) struct Brokers {
+pub(crate) struct OffsetReader {
     admin: Admin,
     timeout: Duration,
     clients: Mutex<HashMap<ClusterName, CachedClient>>,
     /// Clusters that samples leave out, with the reason.
-    skipped: parking_lot::Mutex<HashMap<ClusterName, Unknown>>,
+    skipped: parking_lot::Mutex<HashMap<ClusterName, Problem>>,
     gaps: Arc<Gaps>,
 }
 
 /// A client, with the entry that it was opened for.
 type CachedClient = (ClusterMeta, Arc<dyn ClusterAdmin>);
 
-impl Brokers {
+impl OffsetReader {
     /// `timeout` applies to each request.
     pub(crate) fn new(admin: Admin, timeout: Duration) -> Self {
         Self {
@@ -80,7 +81,7 @@ impl Brokers {
     }
 
     /// Leaves these clusters out of samples, so that one that is known to be down does not delay the others.
-    pub(crate) fn skip(&self, clusters: HashMap<ClusterName, Unknown>) {
+    pub(crate) fn skip(&self, clusters: HashMap<ClusterName, Problem>) {
         *self.skipped.lock() = clusters;
     }
 
@@ -115,12 +116,12 @@ impl Brokers {
     }
 
     /// Returns the lag of each target, which must be a group's.
-    pub(crate) async fn lags(&self, targets: &[Target]) -> Vec<Result<TopicLag, Unknown>> {
+    pub(crate) async fn lags(&self, targets: &[Target]) -> Vec<Result<TopicLag, Problem>> {
         self.sample(targets).await.into_iter().map(|readings| readings.lag).collect()
     }
 
     /// Returns the partition count of each target, which must be a topic's, on the cluster in its entry.
-    pub(crate) async fn partition_counts(&self, targets: &[Target]) -> Vec<Result<usize, Unknown>> {
+    pub(crate) async fn partition_counts(&self, targets: &[Target]) -> Vec<Result<usize, Problem>> {
         let counts =
             targets.iter().zip(self.sample(targets).await).map(|(target, readings)| {
                 match readings.sample.clusters.get(&target.cluster) {
@@ -191,7 +192,7 @@ impl Brokers {
                         index,
                         run_blocking(move || reader.group(&group, &topic, start))
                             .await
-                            .map_err(Unknown::from),
+                            .map_err(Problem::from),
                     )
                 });
             } else {
@@ -207,11 +208,11 @@ impl Brokers {
     pub(crate) async fn client_unless_skipped(
         &self,
         cluster: &ClusterName,
-    ) -> Result<Arc<dyn ClusterAdmin>, Unknown> {
+    ) -> Result<Arc<dyn ClusterAdmin>, Problem> {
         let skipped = self.skipped.lock().get(cluster).cloned();
         match skipped {
             Some(reason) => Err(reason),
-            None => self.client(cluster).await.map_err(Unknown::from),
+            None => self.client(cluster).await.map_err(Problem::from),
         }
     }
 
@@ -277,7 +278,7 @@ impl ClusterReader {
         let (client, names, timeout) = (Arc::clone(&self.client), topics.clone(), self.timeout);
         let results = match run_blocking(move || Ok(client.end_offsets(&names, timeout)))
             .await
-            .map_err(Unknown::from)
+            .map_err(Problem::from)
         {
             Ok(results) => results,
             Err(unknown) => return topics.iter().map(|_| Err(unknown.clone())).collect(),

@@ -7,7 +7,10 @@ use zms_sdk::{GroupName, TopicName};
 
 use crate::{
     error::CommandError,
-    ops::metrics::{Kind, Observation, Sampler, Target, Unknown},
+    ops::{
+        metrics::{Kind, Observation, Sampler, Target},
+        problem::Problem,
+    },
 };
 
 /// Registry requests in flight at a time.
@@ -54,7 +57,7 @@ impl Snapshot {
             Ok(snapshot) => *self = snapshot,
             Err(error) => {
                 self.error = Some(format!("lag is unavailable: {error}"));
-                let unknown = Observation::unknown(Unknown::from(error));
+                let unknown = Observation::unknown(Problem::from(error));
                 for observation in self.observations.values_mut() {
                     *observation = Observation { cluster: observation.cluster.take(), ..unknown.clone() };
                 }

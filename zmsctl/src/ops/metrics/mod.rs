@@ -12,10 +12,10 @@ mod sampler;
 mod summary;
 mod target;
 
-pub(crate) use self::aggregator::{ClientStats, Kind, StatsAggregator};
+pub(crate) use self::aggregator::{ClientStats, StatsAggregator};
 pub(crate) use self::rate::OffsetRate;
 pub(crate) use self::reader::StatsReader;
-pub(crate) use brokers::{Brokers, GroupProgress};
+pub(crate) use brokers::{GroupProgress, OffsetReader};
 pub(crate) use sampler::{Observation, Sampler};
-pub(crate) use summary::{Rate, Summary, Unknown};
-pub(crate) use target::Target;
+pub(crate) use summary::{Rate, Summary};
+pub(crate) use target::{Kind, Target};

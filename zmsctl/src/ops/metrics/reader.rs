@@ -12,12 +12,13 @@ use zms_sdk::{
 };
 
 use super::{
-    ClientStats, Kind, Unknown,
+    ClientStats, Kind,
     read_state::{CatchUp, ReadState},
 };
 use crate::{
     context::{Context, connect_cluster, run_blocking},
     error::CommandError,
+    ops::problem::Problem,
     time::now_ms,
 };
 
@@ -113,7 +114,7 @@ impl StatsReader {
     }
 
     /// Returns the reason for each kind whose reports may be missing.
-    pub(crate) fn problems(&self) -> BTreeMap<Kind, Unknown> {
+    pub(crate) fn problems(&self) -> BTreeMap<Kind, Problem> {
         TOPICS.into_iter().filter_map(|(_, kind)| Some((kind, self.check(kind).err()?.into()))).collect()
     }
 

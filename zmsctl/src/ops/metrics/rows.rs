@@ -8,7 +8,8 @@ use tokio::time::Instant;
 use super::collector::Snapshot;
 use crate::ops::{
     lag::Bound,
-    metrics::{ClientStats, Kind, Summary, Unknown},
+    metrics::{ClientStats, Kind, Summary},
+    problem::Problem,
 };
 
 /// The topics and groups that are registered or reported.
@@ -64,11 +65,11 @@ impl Rows {
     pub(crate) fn new(
         snapshot: &Snapshot,
         stats: &BTreeMap<(Kind, String), ClientStats>,
-        problems: &BTreeMap<Kind, Unknown>,
+        problems: &BTreeMap<Kind, Problem>,
         filter: &str,
     ) -> Self {
         let mut tables = Self::default();
-        tables.problems.extend(snapshot.error.iter().chain(problems.values().map(|it| &it.reason)).cloned());
+        tables.problems.extend(snapshot.error.iter().chain(problems.values().map(|it| &it.message)).cloned());
         tables.problems.dedup();
         let keys: BTreeSet<_> = snapshot.observations.keys().chain(stats.keys()).collect();
         for key @ (kind, name) in keys.into_iter().filter(|(_, name)| name.contains(filter)) {
@@ -81,7 +82,7 @@ impl Rows {
             if let (Some(cluster), Some(Err(unknown)), None) =
                 (&cluster, observed.map(|it| &it.rate), &snapshot.error)
             {
-                tables.offset_problems.entry(cluster.clone()).or_insert_with(|| unknown.reason.clone());
+                tables.offset_problems.entry(cluster.clone()).or_insert_with(|| unknown.message.clone());
             }
             let figures = Figures::new(cluster, summary, &reports.unwrap_or_default());
             match kind {

@@ -11,11 +11,14 @@ use zms_sdk::{
 };
 
 use super::{
-    Brokers, Kind, OffsetRate, Target, Unknown,
+    Kind, OffsetRate, OffsetReader, Target,
     brokers::Readings,
     rate::{Offsets, RateMeter, Sample},
 };
-use crate::{error::CommandError, ops::lag::Lag};
+use crate::{
+    error::CommandError,
+    ops::{lag::Lag, problem::Problem},
+};
 
 /// Registry requests in flight at a time.
 const PIPELINED: usize = 64;
@@ -28,11 +31,11 @@ pub(crate) struct Observation {
     /// The instances that consume without committing to the group.
     pub(crate) broadcasters: usize,
     pub(crate) lag: Option<Lag>,
-    pub(crate) rate: Result<OffsetRate, Unknown>,
+    pub(crate) rate: Result<OffsetRate, Problem>,
 }
 
 impl Observation {
-    pub(crate) fn unknown(reason: Unknown) -> Self {
+    pub(crate) fn unknown(reason: Problem) -> Self {
         Self { cluster: None, instances: None, broadcasters: 0, lag: None, rate: Err(reason) }
     }
 
@@ -57,13 +60,17 @@ impl Observation {
 
 pub(crate) struct Sampler {
     registry: SharedRegistry,
-    brokers: Arc<Brokers>,
+    brokers: Arc<OffsetReader>,
     window: Option<Duration>,
     meters: BTreeMap<((Kind, String), TopicName), RateMeter>,
 }
 
 impl Sampler {
-    pub(crate) fn new(registry: SharedRegistry, brokers: Arc<Brokers>, window: Option<Duration>) -> Self {
+    pub(crate) fn new(
+        registry: SharedRegistry,
+        brokers: Arc<OffsetReader>,
+        window: Option<Duration>,
+    ) -> Self {
         Self { registry, brokers, window, meters: BTreeMap::new() }
     }
 
@@ -111,7 +118,7 @@ impl Sampler {
     }
 
     /// Prefers the brokers' members to registrations: a plain consumer has none, and a dead Java consumer keeps its own.
-    async fn count(&self, target: &Target, sample: &Sample) -> Result<Count, Unknown> {
+    async fn count(&self, target: &Target, sample: &Sample) -> Result<Count, Problem> {
         let members = members(target, sample);
         let Some(group) = &target.group else {
             let nodes = self.registry.children(&path::topic(&target.topic)).await.map_err(AdminError::from);
@@ -149,7 +156,7 @@ fn rate(
     target: &Target,
     sample: Sample,
     window: Option<Duration>,
-) -> Result<OffsetRate, Unknown> {
+) -> Result<OffsetRate, Problem> {
     let lacks_commits = sample.clusters.values().all(|offsets| {
         matches!(offsets, Offsets::Group { offsets, members: Some(1..) } if offsets.committed.is_empty() && offsets.logs.iter().any(|log| log.low < log.high))
     });

@@ -3,29 +3,10 @@
 use tokio::time::Instant;
 
 use super::{ClientStats, Kind, Observation, OffsetRate};
-use crate::{error::CommandError, exit::Exit};
+use crate::{error::CommandError, ops::problem::Problem};
 
 /// Offsets that exceed a topic's reported rate by this factor reveal producers that neither register nor report.
 const UNREPORTED: f64 = 1.05;
-
-/// The reason why a value is unknown. Unlike a [`CommandError`], many rows can share it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Unknown {
-    pub(crate) reason: String,
-    code: Exit,
-}
-
-impl From<CommandError> for Unknown {
-    fn from(failure: CommandError) -> Self {
-        Self { reason: failure.to_string(), code: failure.code() }
-    }
-}
-
-impl From<Unknown> for CommandError {
-    fn from(Unknown { reason, code }: Unknown) -> Self {
-        Self::WithCode { message: reason, code }
-    }
-}
 
 /// Messages or failures per second.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -40,8 +21,8 @@ pub(crate) struct Rate {
 #[derive(Debug)]
 pub(crate) struct Summary {
     pub(crate) instances: Option<usize>,
-    pub(crate) rate: Result<Rate, Unknown>,
-    pub(crate) failures: Result<Rate, Unknown>,
+    pub(crate) rate: Result<Rate, Problem>,
+    pub(crate) failures: Result<Rate, Problem>,
     /// The rate needs another sample of offsets, at this time.
     pub(crate) pending: Option<Instant>,
 }
@@ -51,7 +32,7 @@ impl Summary {
     pub(crate) fn new(
         kind: Kind,
         observed: Option<&Observation>,
-        reports: &Result<ClientStats, Unknown>,
+        reports: &Result<ClientStats, Problem>,
     ) -> Self {
         let stats = reports.as_ref().copied().unwrap_or_default();
         let reported = |per_second, is_partial| {
@@ -111,7 +92,7 @@ impl Summary {
 mod tests {
     use super::*;
 
-    fn outage() -> Unknown {
+    fn outage() -> Problem {
         CommandError::Unavailable("timed out".to_owned()).into()
     }
 

@@ -9,11 +9,19 @@ use zms_sdk::{
     admin::{Admin, GroupMeta, TopicMeta},
 };
 
-use super::Kind;
 use crate::{
     error::CommandError,
     ops::{lag::Scope, unread::clusters_of},
 };
+
+/// The subject of a measurement or a report.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum Kind {
+    /// Reported by producers.
+    Topic,
+    /// Reported by consumers.
+    Group,
+}
 
 /// A topic or group to measure.
 #[derive(Debug)]

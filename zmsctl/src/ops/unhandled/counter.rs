@@ -21,7 +21,7 @@ use super::{
 use crate::{
     context::Context,
     error::CommandError,
-    ops::metrics::{Brokers, Unknown},
+    ops::{metrics::OffsetReader, problem::Problem},
 };
 
 /// Groups whose links are read from the registry at a time.
@@ -32,7 +32,7 @@ const CONCURRENT_TOPICS: usize = 8;
 /// A group without such topics costs no request to a cluster. On Kafka, the topics that have never had a
 /// record share one batch of requests.
 pub(crate) struct Counter {
-    brokers: Brokers,
+    brokers: OffsetReader,
     is_hurried: bool,
     retry_topics: HashMap<GroupName, RetryTopic>,
     dead_letter_topics: HashMap<TopicName, DeadLetterTopic>,
@@ -41,7 +41,7 @@ pub(crate) struct Counter {
 impl Counter {
     pub(crate) async fn new(context: &Context) -> Result<Self, CommandError> {
         Ok(Self {
-            brokers: Brokers::new(context.admin().await?, context.timeout()),
+            brokers: OffsetReader::new(context.admin().await?, context.timeout()),
             is_hurried: false,
             retry_topics: HashMap::new(),
             dead_letter_topics: HashMap::new(),
@@ -55,7 +55,7 @@ impl Counter {
     }
 
     /// Treats these clusters as unreachable for the given reasons, without waiting for them.
-    pub(crate) fn skip(&self, clusters: HashMap<ClusterName, Unknown>) {
+    pub(crate) fn skip(&self, clusters: HashMap<ClusterName, Problem>) {
         self.brokers.skip(clusters);
     }
 
@@ -169,7 +169,7 @@ async fn links(context: &Context, name: &GroupName, group: &GroupMeta) -> Result
     Ok(if is_reader { GroupLinks::default() } else { links })
 }
 
-fn unknown(failure: Unknown) -> Unhandled {
+fn unknown(failure: Problem) -> Unhandled {
     let dead_letters = Figure::unknown(failure.clone());
     Unhandled { retries: Retries::unknown(failure), dead_letters, ..Unhandled::default() }
 }

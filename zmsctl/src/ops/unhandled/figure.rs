@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::ops::metrics::Unknown;
+use crate::ops::problem::Problem;
 
 /// A count or an age. It is exact, a lower bound or unknown. The default is exactly 0.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub(crate) struct Figure {
     /// There were more records than one count reads.
     is_truncated: bool,
     /// The first failure that hid some records.
-    failure: Option<Unknown>,
+    failure: Option<Problem>,
 }
 
 impl Figure {
@@ -20,7 +20,7 @@ impl Figure {
         Self { found, ..Self::default() }
     }
 
-    pub(super) fn unknown(failure: impl Into<Unknown>) -> Self {
+    pub(super) fn unknown(failure: impl Into<Problem>) -> Self {
         Self { failure: Some(failure.into()), ..Self::default() }
     }
 
@@ -45,7 +45,7 @@ impl Figure {
     }
 
     /// Returns the reason why some or all of the records could not be read.
-    pub(crate) fn failure(&self) -> Option<&Unknown> {
+    pub(crate) fn failure(&self) -> Option<&Problem> {
         self.failure.as_ref()
     }
 

@@ -27,7 +27,7 @@ impl Unhandled {
     /// Returns the reason for each failed read, and then the warnings.
     pub(crate) fn problems(&self) -> Vec<String> {
         let figures = [&self.retries.waiting, &self.retries.overdue_ms, &self.dead_letters];
-        let failures = figures.into_iter().filter_map(|figure| Some(&figure.failure()?.reason));
+        let failures = figures.into_iter().filter_map(|figure| Some(&figure.failure()?.message));
         let mut problems: Vec<_> = failures.chain(&self.warnings).cloned().collect();
         problems.dedup();
         problems

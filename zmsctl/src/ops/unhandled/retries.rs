@@ -26,8 +26,8 @@ use crate::{
     context::{Context, run_blocking},
     error::CommandError,
     ops::{
-        metrics::Unknown,
         offsets::GroupOffsets,
+        problem::Problem,
         unread::{
             clusters_of,
             migrated::{MigratedEnds, read_migrated_ends},
@@ -54,7 +54,7 @@ pub(crate) struct Retries {
 }
 
 impl Retries {
-    pub(super) fn unknown(failure: Unknown) -> Self {
+    pub(super) fn unknown(failure: Problem) -> Self {
         let figure = Figure::unknown(failure);
         Self { waiting: figure.clone(), overdue_ms: figure, ..Self::default() }
     }
@@ -143,7 +143,7 @@ impl RetryTopic {
                 }
                 Err(failure) => {
                     warnings
-                        .push(format!("{}; any retries that were left there are missing", failure.reason));
+                        .push(format!("{}; any retries that were left there are missing", failure.message));
                     continue;
                 }
             };

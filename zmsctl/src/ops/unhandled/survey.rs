@@ -18,12 +18,12 @@ use super::{hosts::Hosts, log_reader::ClusterLog};
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
-    ops::metrics::{Brokers, Unknown},
+    ops::{metrics::OffsetReader, problem::Problem},
 };
 
 /// The clusters on which some topics exist.
 pub(crate) struct Survey {
-    clusters: BTreeMap<ClusterName, Result<Searched, Unknown>>,
+    clusters: BTreeMap<ClusterName, Result<Searched, Problem>>,
 }
 
 /// A cluster that has answered.
@@ -49,7 +49,7 @@ impl Survey {
     /// Leaves out the clusters for which `timeout` returns `None`.
     pub(crate) async fn take(
         context: &Context,
-        brokers: &Brokers,
+        brokers: &OffsetReader,
         topics: &[TopicName],
         timeout: impl Fn(&ClusterName) -> Option<Duration>,
     ) -> Result<Self, CommandError> {
@@ -60,17 +60,17 @@ impl Survey {
             let timeout = timeout(&name)?;
             Some(async move {
                 let searched = search(context, brokers, &name, topics.to_vec(), timeout).await;
-                (name, searched.map_err(Unknown::from))
+                (name, searched.map_err(Problem::from))
             })
         });
         Ok(Self { clusters: join_all(searches).await.into_iter().collect() })
     }
 
     /// Returns the copy of `topic` on each cluster that has one, or the reason why that is unknown.
-    pub(crate) fn copies(&self, topic: &TopicName) -> Vec<(ClusterName, Result<TopicCopy, Unknown>)> {
+    pub(crate) fn copies(&self, topic: &TopicName) -> Vec<(ClusterName, Result<TopicCopy, Problem>)> {
         let copies = self.clusters.iter().filter_map(|(name, searched)| {
             let copy = match searched {
-                Ok(searched) => searched.copy(topic)?.map_err(Unknown::from),
+                Ok(searched) => searched.copy(topic)?.map_err(Problem::from),
                 Err(failure) => Err(failure.clone()),
             };
             Some((name.clone(), copy))
@@ -154,7 +154,7 @@ impl TopicCopy {
 
 async fn search(
     context: &Context,
-    brokers: &Brokers,
+    brokers: &OffsetReader,
     name: &ClusterName,
     topics: Vec<TopicName>,
     timeout: Duration,

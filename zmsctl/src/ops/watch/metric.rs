@@ -13,7 +13,8 @@ use crate::{
     error::CommandError,
     ops::{
         lag::{Bound, Lag},
-        metrics::{ClientStats, GroupProgress, Kind, Observation, Rate, Sampler, Summary, Target, Unknown},
+        metrics::{ClientStats, GroupProgress, Kind, Observation, Rate, Sampler, Summary, Target},
+        problem::Problem,
     },
 };
 
@@ -76,7 +77,7 @@ impl MetricReader {
     fn rate(
         &mut self,
         rule: &Rule,
-        rate: Result<Rate, Unknown>,
+        rate: Result<Rate, Problem>,
         pending: Option<Instant>,
     ) -> Result<Measurement, CommandError> {
         const PARTIAL: &str = "only some of its clients report failures";
@@ -108,7 +109,7 @@ impl MetricReader {
             Err(CommandError::Admin(AdminError::Missing { .. })) => None,
             Err(failure) => Some(Observation::unknown(failure.into())),
         };
-        Summary::new(kind, observed.as_ref(), &self.stats(kind, name).map_err(Unknown::from))
+        Summary::new(kind, observed.as_ref(), &self.stats(kind, name).map_err(Problem::from))
     }
 
     async fn progress(&self, rule: &Rule) -> Result<GroupProgress, CommandError> {

@@ -15,14 +15,14 @@ use crate::{
     context::Context,
     error::CommandError,
     ops::{
-        metrics::{Brokers, StatsReader, Target},
+        metrics::{OffsetReader, StatsReader, Target},
         offsets::broadcast_notice,
     },
     pattern::has_wildcard,
 };
 
 pub(crate) struct Sources {
-    pub(crate) brokers: Arc<Brokers>,
+    pub(crate) brokers: Arc<OffsetReader>,
     /// Opened only if a rule needs client statistics.
     pub(super) reader: Option<StatsReader>,
     pub(super) loads: Loads,
@@ -64,7 +64,7 @@ impl Sources {
         }
         Ok(Self {
             note,
-            brokers: Arc::new(Brokers::new(admin, context.timeout())),
+            brokers: Arc::new(OffsetReader::new(admin, context.timeout())),
             reader,
             loads: Loads::new(context),
         })

@@ -12,7 +12,7 @@ use crate::{
     ops::{
         lag::TopicLag,
         letters::recent::RecentLetters,
-        metrics::Brokers,
+        metrics::OffsetReader,
         monitoring::{
             details::Detail,
             store::{ClusterState, Source},
@@ -59,7 +59,7 @@ impl Collectors {
         if group.broadcast {
             return Ok(json!({ "partitions": [], "problems": [broadcast_notice(name)] }));
         }
-        let brokers = Brokers::new(admin, self.context.timeout());
+        let brokers = OffsetReader::new(admin, self.context.timeout());
         let mut down = self.clusters_in(&[ClusterState::Down]);
         down.retain(|cluster, _| !group.topic_clusters().contains(&cluster));
         brokers.skip(down);

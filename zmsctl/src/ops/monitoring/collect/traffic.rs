@@ -13,7 +13,7 @@ use crate::{
     error::CommandError,
     ops::{
         metrics::{
-            Brokers, Kind, Sampler, StatsReader, Unknown,
+            Kind, OffsetReader, Sampler, StatsReader,
             collector::Snapshot,
             rows::{GroupRow, Rows, TopicRow},
         },
@@ -24,6 +24,7 @@ use crate::{
                 Totals, Traffic,
             },
         },
+        problem::Problem,
     },
     time::now_ms,
 };
@@ -45,12 +46,15 @@ impl Collectors {
         self.repeat(&self.store.traffic, Schedule::TRAFFIC, round).await;
     }
 
-    async fn traffic(&self, sampler: &mut Option<(Sampler, Arc<Brokers>)>) -> Result<Traffic, CommandError> {
+    async fn traffic(
+        &self,
+        sampler: &mut Option<(Sampler, Arc<OffsetReader>)>,
+    ) -> Result<Traffic, CommandError> {
         let (registry, admin) = (self.registry().await?, self.admin().await?);
         // The first sample does not wait for a second probe, because the page is empty until then.
         let skipped: &[_] = if sampler.is_none() { &[Down, Failing] } else { &[Down] };
         let (sampler, brokers) = sampler.get_or_insert_with(|| {
-            let brokers = Arc::new(Brokers::new(admin, self.context.timeout()));
+            let brokers = Arc::new(OffsetReader::new(admin, self.context.timeout()));
             (Sampler::new(registry, Arc::clone(&brokers), self.window), brokers)
         });
         brokers.skip(self.clusters_in(skipped));
@@ -73,7 +77,7 @@ impl Collectors {
         Ok(Traffic { topics: topics.into(), groups: groups.into(), totals, problems })
     }
 
-    pub(super) fn clusters_in(&self, states: &[ClusterState]) -> HashMap<ClusterName, Unknown> {
+    pub(super) fn clusters_in(&self, states: &[ClusterState]) -> HashMap<ClusterName, Problem> {
         let clusters = self.store.clusters.get();
         let down = clusters.iter().filter(|cluster| states.contains(&cluster.state)).filter_map(|cluster| {
             let reason = format!("cluster {} does not answer, so its offsets are unknown", cluster.name);
