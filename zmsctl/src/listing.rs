@@ -12,7 +12,7 @@ use crate::{
     context::Context,
     error::CommandError,
     ops::{
-        metrics::{OffsetReader, Target},
+        backlog::{offset_reader::OffsetReader, target::Target},
         problem::Problem,
     },
     output::print::note,

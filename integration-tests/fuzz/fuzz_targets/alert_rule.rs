@@ -1,11 +1,11 @@
 //! Parses the input as a rule of `zmsctl watch`, and evaluates it.
 #![no_main]
 
-#[path = "../../../zmsctl/src/ops/watch/alert.rs"]
+#[path = "../../../zmsctl/src/ops/monitoring/alerts/alert.rs"]
 mod alert;
 #[path = "../../../zmsctl/src/pattern.rs"]
 mod pattern;
-#[path = "../../../zmsctl/src/ops/watch/rule.rs"]
+#[path = "../../../zmsctl/src/ops/monitoring/alerts/rule.rs"]
 mod rule;
 #[expect(dead_code, reason = "rules need only `sanitize`")]
 #[path = "../../../zmsctl/src/text/mod.rs"]
@@ -16,11 +16,13 @@ mod time;
 
 // This stands in for the module of zmsctl that `rule` imports.
 mod ops {
-    pub(crate) mod metrics {
-        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub(crate) enum Kind {
-            Topic,
-            Group,
+    pub(crate) mod backlog {
+        pub(crate) mod target {
+            #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+            pub(crate) enum Kind {
+                Topic,
+                Group,
+            }
         }
     }
 }

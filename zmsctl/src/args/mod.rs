@@ -10,7 +10,7 @@ use zms_sdk::{
     admin::{Admin, AdminError, Format, GrayRelease, Safety},
 };
 
-use crate::{ops::configs, output::print::note, time::parse_duration};
+use crate::{ops::brokers::configs, output::print::note, time::parse_duration};
 
 /// The format of a registry entry.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]

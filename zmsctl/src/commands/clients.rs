@@ -6,7 +6,7 @@ use zms_sdk::{GroupName, TopicName, admin::Admin};
 
 use crate::{
     error::CommandError,
-    ops::clients::{TAKES_PART, rows},
+    ops::registry::clients::{TAKES_PART, rows},
     output::{print::note, view::View},
     text::plural,
 };

@@ -13,10 +13,10 @@ use crate::{
     context::Context,
     error::CommandError,
     ops::{
-        failover::dead_letter_warnings,
-        group_creation::{command, on_cluster},
-        links::{Role, loss::Losses, setup::GroupChange},
-        unread::{Query, TopicChange, clusters_of, search},
+        backlog::stranded::{Query, TopicChange, clusters_of, search},
+        brokers::group_creation::{command, on_cluster},
+        failure_topics::links::{Role, loss::Losses, setup::GroupChange},
+        migration::failover::dead_letter_warnings,
     },
     text::sanitize,
 };

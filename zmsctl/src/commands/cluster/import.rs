@@ -15,7 +15,7 @@ use crate::{
     context::Context,
     error::CommandError,
     java_entries,
-    ops::import::{
+    ops::edits::import::{
         import,
         report::{Outcome, Outcomes, Report},
     },

@@ -19,7 +19,7 @@ use crate::{
     context::Context,
     error::CommandError,
     java_entries,
-    ops::{clusters, links::loss::Losses},
+    ops::{edits::clusters, failure_topics::links::loss::Losses},
     output::{print::note, view::View, warnings},
 };
 

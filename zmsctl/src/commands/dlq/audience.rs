@@ -8,7 +8,7 @@ use zms_sdk::{GroupName, TopicName};
 use crate::{
     context::{Context, Output},
     error::CommandError,
-    ops::letters::audience::{self, Audience},
+    ops::failure_topics::letters::audience::{self, Audience},
     output::print::note,
     text::plural,
 };

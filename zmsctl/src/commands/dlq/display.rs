@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use zms_sdk::{Message, TopicName};
 
 use crate::{
-    ops::unhandled::letter::{Letter, Origin},
+    ops::backlog::failures::letter::{Letter, Origin},
     output::message::{content_json, content_text},
     text::sanitize,
     time::utc,

@@ -3,7 +3,9 @@
 use clap::Args;
 
 use super::{audience, selection::SelectionArgs, source_args::SourceArgs};
-use crate::{context::Context, error::CommandError, ops::unhandled::progress::Progress, output::view::View};
+use crate::{
+    context::Context, error::CommandError, ops::backlog::failures::progress::Progress, output::view::View,
+};
 
 pub(super) const ABOUT: &str = "\
 Prints the oldest letter first, from every cluster that has the dead-letter topic. The origin is the topic and

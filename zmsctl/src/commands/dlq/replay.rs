@@ -10,11 +10,11 @@ use crate::{
     context::{Context, Output},
     error::CommandError,
     ops::{
-        letters::{
+        backlog::failures::progress::Progress,
+        failure_topics::letters::{
             replay::{Event, Replay, check_destination, has_default_partitioner},
             source::Source,
         },
-        unhandled::progress::Progress,
     },
     output::{
         message::{location, receipt_json},

@@ -10,13 +10,13 @@ use crate::{
     context::Output,
     error::CommandError,
     ops::{
-        letters::{
-            selection::{Scan, Selection},
-            source::Source,
-        },
-        unhandled::{
+        backlog::failures::{
             letter::{Letter, LetterId, PREFIX},
             progress::Progress,
+        },
+        failure_topics::letters::{
+            selection::{Scan, Selection},
+            source::Source,
         },
     },
     output::print::{self, StdoutError, note},

@@ -6,7 +6,7 @@ use zms_sdk::{ClusterName, GroupName, TopicName};
 use crate::{
     context::Context,
     error::CommandError,
-    ops::letters::source::{Search, Source},
+    ops::failure_topics::letters::source::{Search, Source},
     output::print::note,
 };
 

@@ -6,7 +6,7 @@ use zms_sdk::{
 };
 
 use crate::{
-    ops::java::{Difference, affects_group, group_settings, is_on_kafka, of_group},
+    ops::registry::java::{Difference, affects_group, group_settings, is_on_kafka, of_group},
     output::print::note,
 };
 

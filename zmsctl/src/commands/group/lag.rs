@@ -7,11 +7,11 @@ use zms_sdk::{ClusterName, GroupName};
 use crate::{
     context::Context,
     error::CommandError,
-    ops::{
+    ops::backlog::{
+        failures::{Counter, Unhandled},
         lag::{Lag, TopicLag},
-        metrics::OffsetReader,
+        offset_reader::OffsetReader,
         offsets::broadcast_notice,
-        unhandled::{Counter, Unhandled},
     },
     output::{
         print::note,

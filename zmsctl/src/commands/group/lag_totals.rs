@@ -18,10 +18,12 @@ use crate::{
     context::Context,
     error::CommandError,
     ops::{
-        lag::Lag,
-        metrics::OffsetReader,
+        backlog::{
+            failures::{self, Counter, Figure, Unhandled},
+            lag::Lag,
+            offset_reader::OffsetReader,
+        },
         problem::PROBLEM,
-        unhandled::{self, Counter, Figure, Unhandled},
     },
     output::{
         print::note,
@@ -58,7 +60,7 @@ pub(crate) async fn run(
     cluster: Option<&ClusterName>,
 ) -> Result<View, CommandError> {
     let brokers = OffsetReader::new(context.admin().await?, context.timeout());
-    let readable = unhandled::readable(&groups);
+    let readable = failures::readable(&groups);
     let mut counter = Counter::new(context).await?.hurried();
     let rows = stream::iter(groups).map(|entry| row(&brokers, entry, cluster)).buffered(CONCURRENT_GROUPS);
     let ((mut rows, failures), figures): ((Vec<_>, Vec<_>), _) =

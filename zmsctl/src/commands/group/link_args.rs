@@ -9,7 +9,7 @@ use zms_sdk::{
 use crate::{
     context::Context,
     error::CommandError,
-    ops::links::{
+    ops::failure_topics::links::{
         LinkChoice, Role,
         inspection::Inspection,
         setup::{GroupChange, SetUp},

@@ -10,8 +10,11 @@ use crate::{
     listing::ListArgs,
     ops::{
         CONCURRENCY,
-        lag::{Bound, Lag},
-        metrics::{OffsetReader, Target},
+        backlog::{
+            lag::{Bound, Lag},
+            offset_reader::OffsetReader,
+            target::Target,
+        },
     },
     output::view::View,
 };

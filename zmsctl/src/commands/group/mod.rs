@@ -22,9 +22,9 @@ use crate::{
     error::CommandError,
     java_entries,
     ops::{
-        description::gray_release_json,
-        group_edit::{self, Addition, GroupEdit, common_cluster},
-        links::{loss::Losses, topics_of},
+        brokers::description::gray_release_json,
+        edits::group_edit::{self, Addition, GroupEdit, common_cluster},
+        failure_topics::links::{loss::Losses, topics_of},
     },
     output::{print::note, view::View, warnings},
     time,

@@ -10,10 +10,9 @@ use crate::{
     context::{Context, connect_cluster, run_blocking},
     error::CommandError,
     ops::{
-        links::{Role, loss::amount},
-        offsets::broadcast_notice,
-        reset::{OffsetReset, ResetTarget},
-        unhandled,
+        backlog::{failures, offsets::broadcast_notice},
+        edits::reset::{OffsetReset, ResetTarget},
+        failure_topics::links::{Role, loss::amount},
     },
     output::{
         print::note,
@@ -125,7 +124,7 @@ impl ResetArgs {
         let Some(link) = context.admin().await?.group_links(name, group).await?.retries else {
             return Ok(());
         };
-        let waiting = Box::pin(unhandled::of_group(context, name, group)).await?.retries.waiting;
+        let waiting = Box::pin(failures::of_group(context, name, group)).await?.retries.waiting;
         if !waiting.is_zero() {
             note(&format!(
                 "warning: group {name} also has {}, which a reset does not affect; to discard them: zmsctl group \
@@ -140,7 +139,7 @@ impl ResetArgs {
     /// Returns the entry as it applies to each topic to reset.
     fn selected(&self, group: &GroupMeta) -> Result<Vec<GroupMeta>, CommandError> {
         let name = &self.name;
-        let topics = crate::ops::links::topics_of(group);
+        let topics = crate::ops::failure_topics::links::topics_of(group);
         let names_a_position = !self.partitions.is_empty() || matches!(self.to, Some(ResetTarget::Offset(_)));
         match &self.topic {
             Some(topic) => group.for_topic(topic).map(|view| vec![view]).ok_or_else(|| {

@@ -4,7 +4,7 @@ use crate::{
     context::Context,
     error::CommandError,
     exit::Exit,
-    ops::export::{Exported, export},
+    ops::registry_file::export::{Exported, export},
     output::{print::note, view::View},
 };
 

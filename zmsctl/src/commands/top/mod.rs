@@ -27,7 +27,10 @@ use crate::{
     args::WindowArgs,
     context::{Context, Output},
     error::CommandError,
-    ops::metrics::{OffsetReader, Sampler, StatsReader, collector::Snapshot, rows::Rows},
+    ops::{
+        backlog::offset_reader::OffsetReader,
+        monitoring::traffic::{Sampler, StatsReader, collector::Snapshot, rows::Rows},
+    },
     output::{
         print::{self, note},
         view::{View, list},

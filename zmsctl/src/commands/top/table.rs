@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::ops::{lag::Lag, metrics::rows::Rows};
+use crate::ops::{backlog::lag::Lag, monitoring::traffic::rows::Rows};
 
 pub(super) const TOPIC_COLUMNS: &[&str] =
     &["topic", "cluster", "instances", "rate", "source", "failures", "p50Ms", "p99Ms", "maxMs"];
@@ -103,7 +103,10 @@ fn name(row: &Value) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ops::metrics::{ClientStats, Kind, Observation, OffsetRate, collector::Snapshot};
+    use crate::ops::{
+        backlog::{rate::OffsetRate, target::Kind},
+        monitoring::traffic::{ClientStats, Observation, collector::Snapshot},
+    };
 
     fn tables(filter: &str) -> Tables {
         let observed = |kind, name: &str, instances, lag| {

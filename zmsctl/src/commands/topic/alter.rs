@@ -11,8 +11,8 @@ use crate::{
     context::Context,
     error::CommandError,
     ops::{
-        alteration::{Alteration, Change},
-        configs,
+        brokers::configs,
+        edits::alteration::{Alteration, Change},
         inventory::Inventory,
     },
     output::{

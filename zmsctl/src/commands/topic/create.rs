@@ -15,7 +15,7 @@ use crate::{
     context::Context,
     error::CommandError,
     java_entries,
-    ops::{placement::PoolLoad, topic_creation::create},
+    ops::{edits::topic_creation::create, placement::PoolLoad},
     output::{
         print::note,
         view::{View, fields},

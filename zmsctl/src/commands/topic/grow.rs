@@ -18,11 +18,11 @@ use crate::{
         options::migrator,
     },
     ops::{
+        edits::standby,
         migration::{
             checklist::Checklist,
             messages::{describe_phase, phases},
         },
-        standby,
     },
     output::{print::note, view::View},
     signal::Interrupt,

@@ -6,7 +6,7 @@ use crate::{
     context::Context,
     error::CommandError,
     listing::ListArgs,
-    ops::{failover::show_effective_standby, metrics::Target},
+    ops::{backlog::target::Target, migration::failover::show_effective_standby},
     output::view::View,
 };
 

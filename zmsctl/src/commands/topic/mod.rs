@@ -29,11 +29,13 @@ use crate::{
     java_entries,
     listing::ListArgs,
     ops::{
-        description::gray_release_json,
-        links::loss::Losses,
-        ownership,
+        brokers::description::gray_release_json,
+        edits::{
+            ownership,
+            topic_edit::{self, TopicEdit, UnswitchedGroup, unswitched_groups},
+        },
+        failure_topics::links::loss::Losses,
         problem::PROBLEM,
-        topic_edit::{self, TopicEdit, UnswitchedGroup, unswitched_groups},
     },
     output::{
         print::note,

@@ -7,7 +7,7 @@ use zms_sdk::{ClusterName, GroupName, TopicName, admin::Admin};
 
 use crate::{
     context::{Context, has_engine},
-    ops::{brokers::Brokers, links::Role, problem::Problem},
+    ops::{brokers::Brokers, failure_topics::links::Role, problem::Problem},
     output::print::note,
 };
 

@@ -8,8 +8,8 @@ use crate::{
     context::Context,
     error::CommandError,
     ops::{
-        description::{Description, Partition, Setting},
-        failover,
+        brokers::description::{Description, Partition, Setting},
+        migration::failover,
     },
     output::{
         print::note,

@@ -8,8 +8,9 @@ use crate::{
     context::Context,
     error::CommandError,
     ops::{
-        failover, placement,
-        standby::{self, Preparation},
+        edits::standby::{self, Preparation},
+        migration::failover,
+        placement,
     },
     output::print::note,
     text::sanitize,

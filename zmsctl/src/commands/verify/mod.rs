@@ -12,7 +12,7 @@ use self::progress::ProgressLine;
 use crate::{
     context::Context,
     error::CommandError,
-    ops::probes::{Probes, RunState},
+    ops::monitoring::probes::{Probes, RunState},
     output::{print::note, view::View},
     time::parse_duration,
 };

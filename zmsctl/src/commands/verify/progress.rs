@@ -7,7 +7,7 @@ use std::{
 
 use tokio::{task::JoinHandle, time::interval};
 
-use crate::ops::probes::{POLL_INTERVAL, RunState};
+use crate::ops::monitoring::probes::{POLL_INTERVAL, RunState};
 
 /// Updates a line on stderr until it is dropped. Does nothing unless stderr is a terminal.
 pub(super) struct ProgressLine {

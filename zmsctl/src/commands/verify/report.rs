@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::{
     error::CommandError,
     exit::Exit,
-    ops::probes::{Probes, tracker::Summary},
+    ops::monitoring::probes::{Probes, tracker::Summary},
     output::view::{View, fields},
     text::{plural, sanitize},
 };

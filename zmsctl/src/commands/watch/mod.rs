@@ -18,14 +18,16 @@ use crate::{
     error::CommandError,
     exit::Exit,
     ops::{
-        lag::Bound,
-        metrics::Sampler,
-        watch::{
-            alert::{AlertState, Transition},
-            metric::{Measurement, MetricReader},
-            rule::{Rule, Value},
-            sources::Sources,
-            wildcard::WildcardRule,
+        backlog::lag::Bound,
+        monitoring::{
+            alerts::{
+                alert::{AlertState, Transition},
+                metric::{Measurement, MetricReader},
+                rule::{Rule, Value},
+                sources::Sources,
+                wildcard::WildcardRule,
+            },
+            traffic::Sampler,
         },
     },
     output::{

@@ -14,7 +14,7 @@ use crate::{
     context::Context,
     ops::{
         CONCURRENCY,
-        alteration::{Settings, changes, is_same_config, read_config},
+        edits::alteration::{Settings, changes, is_same_config, read_config},
         inventory::{Inventory, Topic},
         problem::Problem,
     },

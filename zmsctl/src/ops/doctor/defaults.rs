@@ -9,7 +9,7 @@ use super::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::{
     context::Context,
     ops::{
-        configs,
+        brokers::configs,
         inventory::{Inventory, expiry},
     },
 };

@@ -6,7 +6,7 @@ use zms_sdk::{
 };
 
 use super::{finding::Finding, snapshot::RegistrySnapshot};
-use crate::ops::java::{self, Difference};
+use crate::ops::registry::java::{self, Difference};
 
 pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot) -> Vec<Finding> {
     let mut findings = Vec::new();

@@ -7,12 +7,11 @@ use std::{
 };
 
 use zms_core::{metadata::name::shell_quoted, migration::ConfigFence};
-use zms_sdk::spi::Engines;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, ClusterMeta},
     producer::{self, FailureKind},
-    spi::{BrokerSettings, ClusterAdmin, EngineError, TopicInfo},
+    spi::{BrokerSettings, ClusterAdmin, EngineError, Engines, TopicInfo},
 };
 
 use super::{
@@ -21,7 +20,7 @@ use super::{
     snapshot::{RegistrySnapshot, uses},
     topic,
 };
-use crate::{context::open_cluster, ops::clusters::short_producer_expiration, text::plural};
+use crate::{context::open_cluster, ops::edits::clusters::short_producer_expiration, text::plural};
 
 /// The time allowed for checking all topics of one cluster.
 const TOPICS_TIMEOUT: Duration = Duration::from_secs(60);

@@ -12,7 +12,7 @@ use crate::{
     context::Context,
     ops::{
         CONCURRENCY,
-        links::{
+        failure_topics::links::{
             LinkChoice, Role,
             inspection::{Content, Description, Fault, Inspection},
             reader_fault,

@@ -24,7 +24,7 @@ use super::{assignor, finding::Finding, snapshot::RegistrySnapshot, topic::parti
 use crate::{
     context::{open_cluster, run_blocking},
     error::CommandError,
-    ops::{group_creation, unread::clusters_of},
+    ops::{backlog::stranded::clusters_of, brokers::group_creation},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

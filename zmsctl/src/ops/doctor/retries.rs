@@ -12,8 +12,8 @@ use super::{finding::Finding, links::LinkedGroup, snapshot::RegistrySnapshot};
 use crate::{
     context::Context,
     ops::{
-        links::{Role, loss::amount, setup::registered},
-        unhandled::{Counter, Retries},
+        backlog::failures::{Counter, Retries},
+        failure_topics::links::{Role, loss::amount, setup::registered},
     },
     time,
 };

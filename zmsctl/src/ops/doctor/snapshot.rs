@@ -10,7 +10,7 @@ use zms_sdk::{
 };
 
 use super::{Request, finding::Finding};
-use crate::{error::CommandError, ops::links::Role};
+use crate::{error::CommandError, ops::failure_topics::links::Role};
 
 /// Entries by name. An empty node is `Ok(None)`.
 pub(super) type Entries<M> = BTreeMap<String, Result<Option<M>, MetaError>>;

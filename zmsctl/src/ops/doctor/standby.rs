@@ -11,7 +11,7 @@ use zms_sdk::{
 };
 
 use super::{finding::Finding, snapshot::RegistrySnapshot};
-use crate::{context::Context, error::CommandError, ops::failover, text::plural};
+use crate::{context::Context, error::CommandError, ops::migration::failover, text::plural};
 
 const NO_FAILOVER: &str = "the topic does not fail over when its cluster goes down";
 

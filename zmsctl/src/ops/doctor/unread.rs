@@ -7,7 +7,7 @@ use zms_sdk::{ClusterName, GroupName};
 use super::{Request, finding::Finding, snapshot::RegistrySnapshot};
 use crate::{
     context::Context,
-    ops::unread::{Query, clusters_of, search},
+    ops::backlog::stranded::{Query, clusters_of, search},
 };
 
 /// Filters by `args` because the snapshot's scope holds only the clusters that routes name.

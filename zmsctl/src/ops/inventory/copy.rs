@@ -8,7 +8,7 @@ use super::{Cluster, Topic};
 use crate::{
     context::{Context, connect_cluster},
     error::CommandError,
-    ops::{problem::Problem, unhandled::log_reader::ClusterLog},
+    ops::{backlog::failures::log_reader::ClusterLog, problem::Problem},
     time::now_ms,
 };
 

@@ -4,7 +4,7 @@ use std::{collections::HashSet, fmt};
 
 use serde::Serialize;
 
-use crate::{ops::unhandled::letter::LetterId, text::plural};
+use crate::{ops::backlog::failures::letter::LetterId, text::plural};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -11,8 +11,8 @@ pub(crate) mod expiry;
 pub(crate) mod former;
 pub(crate) mod internal_names;
 pub(crate) mod loss;
+mod loss_search;
 mod registry;
-mod unhandled;
 mod usage;
 
 use std::{
@@ -35,7 +35,7 @@ use super::{
 };
 use crate::{context::Context, error::CommandError};
 
-pub(crate) use self::{cluster::Cluster, copy::TopicCopy, registry::Topic, unhandled::Removal};
+pub(crate) use self::{cluster::Cluster, copy::TopicCopy, loss_search::Removal, registry::Topic};
 
 pub(crate) struct Inventory<'a> {
     pub(crate) context: &'a Context,

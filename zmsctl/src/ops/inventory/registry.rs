@@ -15,10 +15,12 @@ use crate::{
     context::Context,
     error::CommandError,
     ops::{
-        group_links::{self, LinkedGroup},
-        migration::nodes::has_left,
+        backlog::stranded::clusters_of,
         problem::Problem,
-        unread::clusters_of,
+        registry::{
+            group_links::{self, LinkedGroup},
+            migration_nodes::has_left,
+        },
     },
 };
 

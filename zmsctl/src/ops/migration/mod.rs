@@ -2,7 +2,7 @@
 
 pub(crate) mod checklist;
 pub(crate) mod continuation;
+pub(crate) mod failover;
 pub(crate) mod messages;
-pub(crate) mod nodes;
 pub(crate) mod progress;
 pub(crate) mod request;

@@ -21,11 +21,11 @@ use zms_sdk::{
 use super::{details::Details, history::History};
 use crate::{
     ops::{
-        clients::ClientRow,
+        backlog::failures::Unhandled,
         doctor::finding::Merged,
-        metrics::rows::{GroupRow, TopicRow},
+        monitoring::traffic::rows::{GroupRow, TopicRow},
         placement::LoadRow,
-        unhandled::Unhandled,
+        registry::clients::ClientRow,
     },
     time::now_ms,
 };

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zms_core::consumer::retry_topic;
 use zms_sdk::{TopicName, admin::LinkSource};
 
-use crate::ops::group_links::LinkedGroup;
+use crate::ops::registry::group_links::LinkedGroup;
 
 /// Topics that groups link, with the retry and dead-letter topics that only those groups use.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -31,7 +31,10 @@ pub(crate) use self::{
 use crate::{
     context::Context,
     error::CommandError,
-    ops::{group_links, problem::Problem, snapshot::Snapshot},
+    ops::{
+        problem::Problem,
+        registry::{group_links, snapshot::Snapshot},
+    },
 };
 
 /// Some clusters with their topics. `members` and `units` have the indices of the `model`.

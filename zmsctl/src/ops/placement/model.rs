@@ -12,7 +12,10 @@ use super::{
     Member, PoolLoad, UnitTopics,
     families::{dependencies, families},
 };
-use crate::ops::{group_links::LinkedGroup, snapshot::Snapshot, unread::clusters_of};
+use crate::ops::{
+    backlog::stranded::clusters_of,
+    registry::{group_links::LinkedGroup, snapshot::Snapshot},
+};
 
 /// The registry's records of one topic.
 struct Topic<'a> {

@@ -5,7 +5,7 @@ use zms_core::placement::{Assignment, Usage};
 use zms_sdk::{ClusterName, admin::Admin};
 
 use super::{Member, PoolLoad, model, pools, settings_of};
-use crate::{context::Context, error::CommandError, ops::snapshot::Snapshot};
+use crate::{context::Context, error::CommandError, ops::registry::snapshot::Snapshot};
 
 /// One cluster of a pool. The figures are `None` if its load is unknown.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]

@@ -22,10 +22,10 @@ use crate::{
     context::Context,
     error::CommandError,
     ops::{
+        failure_topics::links::Role,
         inventory::{Inventory, Removal, Topic, TopicCopy, internal_names::has_internal_name, loss::Loss},
-        links::Role,
-        migration::nodes::has_content,
         problem::Problem,
+        registry::migration_nodes::has_content,
     },
     text::first_few,
 };

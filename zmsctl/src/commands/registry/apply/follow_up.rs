@@ -10,12 +10,12 @@ use crate::{
     error::CommandError,
     java_entries,
     ops::{
-        apply::{
+        backlog::stranded::{TopicChange, clusters_of},
+        failure_topics::links::setup::GroupChange,
+        registry_file::apply::{
             plan::Plan,
             step::{Change, Edit},
         },
-        links::setup::GroupChange,
-        unread::{TopicChange, clusters_of},
     },
     output::warnings,
 };

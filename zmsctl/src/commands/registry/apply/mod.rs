@@ -20,9 +20,11 @@ use crate::{
     error::CommandError,
     exit::Exit,
     ops::{
-        apply::{plan::Plan, pools},
-        file::RegistryFile,
         inventory::Inventory,
+        registry_file::{
+            apply::{plan::Plan, pools},
+            file::RegistryFile,
+        },
     },
     output::view::View,
 };

@@ -8,11 +8,13 @@ use crate::{
     error::CommandError,
     exit::Exit,
     ops::{
-        alteration::Alteration,
-        apply::step::{Difference, Edit, Step},
-        configs,
-        file::{Fault, Place, write},
+        brokers::configs,
+        edits::alteration::Alteration,
         problem::PROBLEM,
+        registry_file::{
+            apply::step::{Difference, Edit, Step},
+            file::{Fault, Place, write},
+        },
     },
     output::view::View,
     text::{plural, sanitize},

@@ -13,13 +13,13 @@ use zms_sdk::{GroupName, TopicName};
 use super::table::{Query, Row};
 use crate::{
     ops::{
+        backlog::failures::Figure,
         doctor::finding::Severity,
         monitoring::{
             details::Detail,
             history::Subject,
             store::{Freshness, Rows, Store},
         },
-        unhandled::Figure,
     },
     time::now_ms,
 };

@@ -7,10 +7,12 @@ use std::{collections::BTreeMap, fmt::Write as _};
 use serde_json::Value;
 
 use crate::ops::{
+    backlog::failures::Unhandled,
     doctor::finding::Severity,
-    metrics::rows::Figures,
-    monitoring::store::{ClusterState, Controller, GroupFailures, Store},
-    unhandled::Unhandled,
+    monitoring::{
+        store::{ClusterState, Controller, GroupFailures, Store},
+        traffic::rows::Figures,
+    },
 };
 
 pub(super) const TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -224,9 +226,11 @@ mod tests {
 
     use super::*;
     use crate::ops::{
-        lag::Bound,
-        metrics::rows::{GroupRow, TopicRow},
-        monitoring::store::{Cluster, FailoverRow, MigrationRow, Traffic},
+        backlog::lag::Bound,
+        monitoring::{
+            store::{Cluster, FailoverRow, MigrationRow, Traffic},
+            traffic::rows::{GroupRow, TopicRow},
+        },
         placement::LoadRow,
     };
 

@@ -6,8 +6,8 @@ use super::{Collectors, Schedule};
 use crate::{
     error::CommandError,
     ops::{
-        clients::{self, ClientRow},
         monitoring::store::Rows,
+        registry::clients::{self, ClientRow},
     },
 };
 

@@ -10,14 +10,12 @@ use super::{Collectors, Schedule};
 use crate::{
     error::CommandError,
     ops::{
-        lag::TopicLag,
-        letters::recent::RecentLetters,
-        metrics::OffsetReader,
+        backlog::{lag::TopicLag, offset_reader::OffsetReader, offsets::broadcast_notice},
+        failure_topics::letters::recent::RecentLetters,
         monitoring::{
             details::Detail,
             store::{ClusterState, Source},
         },
-        offsets::broadcast_notice,
     },
 };
 

@@ -31,7 +31,7 @@ use super::store::{Source, Store};
 use crate::{
     context::Context,
     error::CommandError,
-    ops::{doctor, metrics::StatsReader, placement},
+    ops::{doctor, monitoring::traffic::StatsReader, placement},
 };
 
 /// How often a source is read, in multiples of `--every`.

@@ -9,7 +9,7 @@ use super::Collectors;
 use crate::{
     error::CommandError,
     ops::{
-        description::Description,
+        brokers::description::Description,
         inventory::{Inventory, TopicCopy},
         monitoring::store::{ClusterState, FinishedRow},
         problem::Problem,

@@ -12,16 +12,17 @@ use super::{Collectors, Schedule, catch_panic};
 use crate::{
     error::CommandError,
     ops::{
-        metrics::{
-            Kind, OffsetReader, Sampler, StatsReader,
-            collector::Snapshot,
-            rows::{GroupRow, Rows, TopicRow},
-        },
+        backlog::{offset_reader::OffsetReader, target::Kind},
         monitoring::{
             history::{Sample, Subject},
             store::{
                 ClusterState::{self, Down, Failing},
                 Totals, Traffic,
+            },
+            traffic::{
+                Sampler, StatsReader,
+                collector::Snapshot,
+                rows::{GroupRow, Rows, TopicRow},
             },
         },
         problem::Problem,
@@ -159,7 +160,7 @@ fn samples(traffic: &Traffic) -> impl Iterator<Item = Sample<'_>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ops::metrics::rows::Figures;
+    use crate::ops::monitoring::traffic::rows::Figures;
 
     #[test]
     fn a_total_is_unknown_only_if_all_of_its_values_are() {

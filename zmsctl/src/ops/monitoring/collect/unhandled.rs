@@ -6,11 +6,11 @@ use super::{Collectors, Schedule};
 use crate::{
     error::CommandError,
     ops::{
+        backlog::failures::{self, Counter},
         monitoring::store::{
             ClusterState::{Down, Failing},
             GroupFailures,
         },
-        unhandled::{self, Counter},
     },
 };
 
@@ -27,7 +27,7 @@ impl Collectors {
         &self,
         counter: &mut Option<Counter>,
     ) -> Result<BTreeMap<String, GroupFailures>, CommandError> {
-        let groups = unhandled::readable(&self.admin().await?.group_entries().await?);
+        let groups = failures::readable(&self.admin().await?.group_entries().await?);
         // The first count does not wait for a second probe.
         let skipped: &[_] = if counter.is_none() { &[Down, Failing] } else { &[Down] };
         let counter = match counter {

@@ -14,13 +14,13 @@ use crate::{
     error::CommandError,
     ops::{
         CONCURRENCY,
+        backlog::stranded::clusters_of,
         inventory::{
             Cluster, Inventory, Removal, Topic, TopicCopy,
             loss::{self, Kind, Loss},
         },
         problem::Problem,
         removal::{AUTO_CREATION, DISABLE_AUTO_CREATION, check_consumers, check_deletable, lock, unknown},
-        unread::clusters_of,
     },
     text::first_few,
 };

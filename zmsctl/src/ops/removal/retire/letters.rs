@@ -12,12 +12,12 @@ use crate::{
     context::run_blocking,
     error::CommandError,
     ops::{
-        inventory::{Inventory, TopicCopy, loss::Loss},
-        problem::Problem,
-        unhandled::{
+        backlog::failures::{
             letter::{Letter, message_of},
             log_reader::LogReader,
         },
+        inventory::{Inventory, TopicCopy, loss::Loss},
+        problem::Problem,
     },
 };
 
