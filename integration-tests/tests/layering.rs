@@ -64,11 +64,18 @@ const CORE: Rules = Rules {
 };
 
 const ZMSCTL: Rules = Rules {
-    layers: &[Layers {
-        parent: "",
-        children: "suggest cli commands migration listing java_entries args output ops context signal pattern time \
+    layers: &[
+        Layers {
+            parent: "",
+            children: "suggest cli commands migration listing java_entries args output ops context signal pattern time \
                    text error exit",
-    }],
+        },
+        Layers {
+            parent: "ops",
+            children: "monitoring doctor registry_file edits placement removal failure_topics migration inventory \
+                   backlog brokers registry problem",
+        },
+    ],
     restricted: &[],
     separate: &["commands"],
     without_crate: &[("ops", "clap")],
@@ -118,6 +125,8 @@ impl Layers {
         match (self.child(from), self.child(to)) {
             // Every top-level module needs a layer, so that a new one cannot escape the check.
             (Some(from), _) if self.parent.is_empty() && rank(from).is_none() => false,
+            // A constant of the parent depends on no layer.
+            (_, Some(to)) if to == to.to_uppercase() && to != "*" => true,
             (Some(from), Some(to)) => rank(from) <= rank(to),
             _ => true,
         }
@@ -278,4 +287,13 @@ fn a_command_imports_no_other_and_an_operation_neither_parses_nor_prints() {
         "ops imports output::print",
     ];
     assert_eq!(checker.violations, expected);
+}
+
+#[test]
+fn every_module_of_ops_has_a_layer() {
+    let layers: Vec<_> = ZMSCTL.layers[1].children.split_whitespace().chain(["mod"]).collect();
+    for entry in fs::read_dir("../zmsctl/src/ops").unwrap() {
+        let path = entry.unwrap().path();
+        assert!(layers.contains(&path.file_stem().unwrap().to_str().unwrap()), "{}", path.display());
+    }
 }
