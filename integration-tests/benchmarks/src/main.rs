@@ -5,7 +5,6 @@
 
 mod allocations;
 mod backlog;
-mod chart;
 mod child;
 mod cluster;
 mod copy;
@@ -70,8 +69,6 @@ enum Command {
     RocketmqInstance(rocketmq::instance::InstanceArgs),
     /// Measure startup, memory, threads and rerouting time with many topics.
     Scale(scale::ScaleArgs),
-    /// Draw the results of `--json` as an SVG chart of the SDK's ratios to rdkafka.
-    Chart(chart::ChartArgs),
     /// Run one service instance for `scale`.
     #[command(hide = true)]
     Instance {
@@ -153,7 +150,6 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Some(Command::Rocketmq(arguments)) => rocketmq::run(&arguments),
         Some(Command::RocketmqInstance(arguments)) => rocketmq::instance::serve(&arguments),
         Some(Command::Scale(arguments)) => scale::run(&arguments),
-        Some(Command::Chart(arguments)) => chart::run(&arguments),
         Some(Command::Instance { registry, size }) => scale::serve(&registry, &size),
         Some(Command::Measure { job }) => {
             let job = Job::from_json(&job)?;
