@@ -32,9 +32,9 @@ type Ranges = Vec<(i32, Range<i64>)>;
 
 /// Advances partitions over gaps below the cutover offsets, and logs records that block a migration.
 ///
-/// Compaction and transactions leave offsets without a record. If only those remain below the cutover offset, no handled
-/// record takes the committed offset there. librdkafka can report the end of a partition, but before 2.13.2 it then loses
-/// records after a rebalance. The log is therefore read separately, and only for idle partitions.
+/// Compaction and transactions leave offsets without a record. If only those remain below the cutover offset,
+/// no handled record takes the committed offset there. An engine reports only records, so the monitor reads
+/// the log separately, and only for idle partitions.
 #[derive(Default)]
 pub(super) struct DrainLagMonitor {
     /// The unconsumed ranges of idle partitions, and since when they are unchanged.

@@ -135,9 +135,9 @@ pub(crate) fn request_log_ends(
     if end == End::Stable {
         options.read_committed();
     }
-    // If some leaders are unknown, the call first looks them up on this thread. If metadata arrives meanwhile,
-    // librdkafka's main thread continues the same lookup and frees memory that this thread still writes to. This affects
-    // librdkafka up to 2.15.
+    // If some leaders are unknown, the call first looks them up on this thread. If metadata arrives
+    // meanwhile, librdkafka's main thread continues the same lookup and frees memory that this thread still
+    // writes to.
     with_main_thread_paused(client, timeout, || {
         // SAFETY: all four are alive; the call copies list and options and answers with an event on `queue`. The main
         // thread, the only one that handles these lookups, is paused.

@@ -14,8 +14,8 @@
 //!   unknown code. Test: `unknown_codes`.
 //! - `ffi/handle.rs` owns the client. Remove it when rdkafka releases the main queue, and the configuration
 //!   of a client that it fails to create. Test: `./dev memcheck`.
-//! - `ffi/main_thread.rs` pauses the main thread during `ListOffsets`, which races with it up to 2.15. Remove
-//!   it when every supported version has a fix. Test:
+//! - `ffi/main_thread.rs` pauses the main thread during `ListOffsets`, which races with it. Remove it when
+//!   that call no longer looks up the leaders on the caller's thread. Test:
 //!   `concurrent_offset_requests_with_unknown_leaders_are_safe`.
 //! - `ffi/broker_threads.rs` restores the bootstrap servers. Remove it when librdkafka keeps them. Test:
 //!   `every_kind_of_client_survives_a_metadata_response_without_brokers`.
