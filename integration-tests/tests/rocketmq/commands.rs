@@ -155,3 +155,16 @@ fn requests_are_signed_with_the_access_key() {
         }
     });
 }
+
+#[test]
+fn a_topic_that_the_brokers_use_is_not_deleted() {
+    on_each_version(|version| {
+        let site = Site::on(shared(version));
+        for topic in ["SELF_TEST_TOPIC", "DefaultCluster"] {
+            site.operator.done(&["topic", "add", topic, "--cluster", "r"]);
+            let refused =
+                site.operator.run_line(&format!("topic delete {topic} --plan --wait 60s")).expect(5);
+            assert_contains(&refused.stdout, &format!("use {topic} themselves"));
+        }
+    });
+}
