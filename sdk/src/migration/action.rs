@@ -3,8 +3,11 @@
 use std::sync::Arc;
 
 use zms_core::{
-    metadata::name::{GroupName, TopicName},
-    migration::{Check, Coordinator, Mode, Phase, Record, SafetyOverrides, Task},
+    consumer::retry_topic,
+    metadata::name::{ClusterName, GroupName, TopicName},
+    migration::{
+        BrokerQuery, BrokerResponse, Check, Coordinator, Mode, Phase, Record, Risk, SafetyOverrides, Task,
+    },
 };
 
 use super::{
@@ -107,20 +110,28 @@ impl Migrator {
     ) -> Result<MigrationReport, MigrationError> {
         let mut joined = self.preflight_of_join(topic, options).await;
         if joined.is_none() {
+            let request = options.to_request();
+            let id = request.id.clone();
             let coordinator = self
-                .coordinator(topic, Task::Move(options.to_request()), options.overrides.clone())
+                .coordinator(topic, Task::Move(request), options.overrides.clone())
                 .choosing_fence(options.fence)
                 .copy_history(options.copies_history);
             let gate = PreflightGate { options: options.clone(), batch, results: updates.preflight.clone() };
             let result = self.drive(topic, coordinator, Some(gate), updates).await;
-            if matches!(result, Err(MigrationError::Refused(_))) {
+            if matches!(result, Err(MigrationError::Refused(_)))
+                && self.migration_to_join(topic, options).await.is_some_and(|it| it.id != id.as_str())
+            {
                 joined = self.preflight_of_join(topic, options).await;
             }
             if joined.is_none() {
                 return result;
             }
         }
+        let refusals: Vec<_> = joined.iter().flat_map(|it| it.survey.refusals.clone()).collect();
         updates.preflight.send_replace(joined);
+        if !refusals.is_empty() {
+            return Err(MigrationError::Refused(refusals));
+        }
         let coordinator = self.coordinator(topic, Task::Resume, options.overrides.clone());
         let mut report = self.drive(topic, coordinator, None, updates).await?;
         if report.ending == MigrationOutcome::NothingToDo
@@ -139,15 +150,25 @@ impl Migrator {
     ) -> Option<Preflight> {
         let record = self.migration_to_join(topic, options).await?;
         let detail = format!("{topic} already follows the topic of its group to {}", options.to);
-        let check = if options.copies_history && record.history_copy().is_none() {
+        let is_uncopied = options.copies_history
+            && !options.is_taken_along
+            && record.history_copy().is_none()
+            && retry_topic::group_of(topic.as_str()).is_none();
+        let check = if is_uncopied && self.may_have_records(topic, record.from.as_ref()?).await {
             let remedy = "`zmsctl dlq` finds the letters on the source, and `zmsctl topic retire` moves them";
-            Check::warn(CHECK, format!("{detail}, without its history"), remedy)
+            Check::block(CHECK, format!("{detail}, without its history"), remedy)
+                .unless_accepted(Risk::HistoryLoss)
         } else {
             Check::pass(CHECK, detail)
         };
         let mut preflight = Preflight { mode: Some(record.mode), ..Preflight::default() };
         preflight.push(check, options);
         Some(preflight)
+    }
+
+    async fn may_have_records(&self, topic: &TopicName, cluster: &ClusterName) -> bool {
+        let ends = self.shared.clusters.answer(topic, BrokerQuery::ends(cluster)).await;
+        !matches!(ends, BrokerResponse::Ends(ends) if ends.iter().all(|it| it.start >= it.high))
     }
 
     /// Returns the migration that takes a retry or dead-letter topic to the requested cluster, or has done so.

@@ -24,7 +24,9 @@ use super::{
     options::MigrationOptions,
     preflight::{DrainCache, Preflight, preflight_linked},
     progress::MigrationProgress,
-    scheduler::{CONCURRENCY, ClusterDrain, DrainProgress, Job, TopicDrain, TopicState, held_by},
+    scheduler::{
+        CONCURRENCY, ClusterDrain, DrainProgress, Job, TopicDrain, TopicState, held_by, was_left_behind,
+    },
 };
 use crate::admin::{Admin, AdminError, Entry, TopicMeta};
 
@@ -99,7 +101,12 @@ impl ClusterDrain {
         Self::spawn(migrator, options.concurrency, |mut scheduler| async move {
             let each = &options.each;
             let Work { jobs, batch, arrived } = Work::read(&scheduler.migrator, &from, each).await?;
+            let optional: Vec<_> =
+                jobs.iter().filter(|job| job.is_optional()).map(|job| job.topic.clone()).collect();
             scheduler.run(jobs, batch).await;
+            scheduler.progress.send_modify(|progress| {
+                progress.topics.retain(|it| !optional.contains(&it.topic) || !was_left_behind(&it.state));
+            });
             if scheduler.is_stopping() {
                 return Ok(());
             }
@@ -183,6 +190,7 @@ impl Work {
                     && !is_cycle
                 {
                     **options = topic.options(options);
+                    options.is_optional = false;
                     job.parents.push(parent.clone());
                 }
             }
@@ -247,6 +255,8 @@ pub(super) async fn plan(
             }
         }
     }
+    let is_optional = |topic: &TopicName| jobs.iter().any(|job| job.is_optional() && job.topic == *topic);
+    plans.retain(|(plan, preflight)| preflight.can_begin() || !is_optional(&plan.topic));
     // A planner gets only the topics that it has named.
     plans.retain(|(plan, _)| matches!(from, Selection::Topics(_)) || batch.contains(&plan.topic));
     Ok(plans)

@@ -1,11 +1,16 @@
 //! The handle to a running migration.
 
-use tokio::{sync::watch, task::JoinHandle};
-use zms_core::metadata::name::TopicName;
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use tokio::{sync::watch, task::JoinHandle, time::timeout};
+use zms_core::{metadata::name::TopicName, migration::Record};
 
 use super::{
     error::MigrationError, migrator::Migrator, preflight::Preflight, progress::MigrationProgress,
-    report::MigrationReport,
+    report::MigrationReport, scheduler::DrainProgress,
 };
 
 /// A handle to a migration that runs as a task on the current tokio runtime.
@@ -21,8 +26,12 @@ pub struct MigrationHandle {
     progress: watch::Receiver<MigrationProgress>,
     preflight: watch::Receiver<Option<Preflight>>,
     pub(super) cutover: watch::Receiver<bool>,
+    followers: Followers,
     task: JoinHandle<Result<MigrationReport, MigrationError>>,
 }
+
+/// The progress of the retry and dead-letter topics, once they have started.
+type Followers = Arc<OnceLock<watch::Receiver<DrainProgress>>>;
 
 /// The channels through which a run reports to its handle.
 pub(super) struct Updates {
@@ -30,6 +39,7 @@ pub(super) struct Updates {
     pub(super) preflight: watch::Sender<Option<Preflight>>,
     /// Becomes `true` at the cutover.
     pub(super) cutover: watch::Sender<bool>,
+    pub(super) followers: Followers,
 }
 
 impl MigrationHandle {
@@ -45,6 +55,7 @@ impl MigrationHandle {
             progress: watch::Sender::new(MigrationProgress::of(topic, None)),
             preflight: watch::Sender::new(None),
             cutover: watch::Sender::new(false),
+            followers: Followers::default(),
         };
         Self {
             migrator: migrator.clone(),
@@ -52,6 +63,7 @@ impl MigrationHandle {
             progress: updates.progress.subscribe(),
             preflight: updates.preflight.subscribe(),
             cutover: updates.cutover.subscribe(),
+            followers: Arc::clone(&updates.followers),
             task: tokio::spawn(run(migrator.clone(), topic.clone(), updates)),
         }
     }
@@ -88,11 +100,16 @@ impl MigrationHandle {
     }
 
     /// Stops the run, and returns the phase, mode and clusters that it left in the registry, without groups
-    /// and clients. The run is stopped even if this fails.
+    /// and clients. The run is stopped even if this fails. If a retry or dead-letter topic has paused its
+    /// producers, the call first waits up to 10 s for that pause to end.
     ///
     /// # Errors
     /// [`MigrationError::Registry`], [`MigrationError::Unreadable`].
     pub async fn stop(mut self) -> Result<MigrationProgress, MigrationError> {
+        if let Some(mut followers) = self.followers.get().cloned() {
+            let limit = Duration::from_millis(Record::DEFAULT_HOLD_LIMIT_MS);
+            drop(timeout(limit, followers.wait_for(|it| !it.pauses_producers())).await);
+        }
         self.task.abort();
         // Wait for the task, so that its last write is ordered before the read.
         let _ended = (&mut self.task).await;

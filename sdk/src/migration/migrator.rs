@@ -149,8 +149,8 @@ impl Migrator {
     /// Starts a migration and runs it to its end. [`MigrationHandle::end`] reports a refusal.
     ///
     /// The retry and dead-letter topics of the topic's groups start at its cutover, and the run waits for
-    /// them. If one of them is refused, it stays on its cluster, and the preflight checks, the last progress
-    /// and the log have a warning. Starting such a topic again for the same target succeeds.
+    /// them. If one of them is refused, it stays on its cluster, and [`preflight`](Self::preflight), the last
+    /// progress and the log have a warning. Starting such a topic again for the same target succeeds.
     pub fn start(&self, topic: &TopicName, options: MigrationOptions) -> MigrationHandle {
         self.run_with_followers(topic, Action::Start(Box::new(options)))
     }

@@ -11,6 +11,7 @@ use zms_core::{
 
 /// Options for [`Migrator::start`](super::Migrator::start).
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an option of its own")]
 pub struct MigrationOptions {
     pub(super) to: ClusterName,
     pub(super) mode: Mode,
@@ -20,6 +21,8 @@ pub struct MigrationOptions {
     pub(super) copies_history: bool,
     /// The topic is a retry or dead-letter topic that follows the topic of its group.
     pub(super) is_taken_along: bool,
+    /// The caller has not asked for this topic, and does not fail if it stays.
+    pub(super) is_optional: bool,
     hold_limit: Duration,
     pub(super) overrides: SafetyOverrides,
     pub(super) checks: PreflightScope,
@@ -72,6 +75,7 @@ impl MigrationOptions {
             accepts_legacy: false,
             copies_history: false,
             is_taken_along: false,
+            is_optional: false,
             accepted_risks: Vec::new(),
             hold_limit: Duration::ZERO,
             overrides: SafetyOverrides::default(),

@@ -24,6 +24,8 @@ use super::{
 /// The default number of topics that are between their start and their cutover.
 pub(super) const CONCURRENCY: usize = 50;
 
+const LEFT_BEHIND: &str = "left-behind";
+
 /// The progress of a cluster drain.
 #[derive(Debug, Clone, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -31,6 +33,13 @@ pub struct DrainProgress {
     /// The topics that were on the cluster at the start, sorted by name, followed by those that left it
     /// earlier and fail verification.
     pub topics: Vec<TopicDrain>,
+}
+
+impl DrainProgress {
+    pub(super) fn pauses_producers(&self) -> bool {
+        let is_paused = |progress: &MigrationProgress| matches!(progress.phase, Phase::Fence | Phase::Cut);
+        self.topics.iter().any(|topic| matches!(&topic.state, TopicState::Moving(it) if is_paused(it)))
+    }
 }
 
 /// The progress of one topic in a cluster drain.
@@ -67,10 +76,14 @@ pub struct ClusterDrain {
     migrator: Migrator,
     /// Limits the concurrency. Closed once no more topics are to start.
     slots: Arc<Semaphore>,
-    progress: watch::Receiver<DrainProgress>,
+    pub(super) progress: watch::Receiver<DrainProgress>,
+    coordinators: Arc<Coordinators>,
     preflights: Arc<Preflights>,
     task: JoinHandle<Result<(), MigrationError>>,
 }
+
+/// A channel of each coordinator, which closes when its task has ended.
+type Coordinators = Mutex<Vec<watch::Receiver<bool>>>;
 
 /// At most one entry for each topic.
 type Preflights = Mutex<Vec<(TopicName, Preflight)>>;
@@ -87,12 +100,14 @@ impl ClusterDrain {
             slots: Arc::new(Semaphore::new(concurrency)),
             queue: tokio::sync::Mutex::default(),
             preflights: Arc::default(),
+            coordinators: Arc::default(),
         };
         Self {
             migrator: migrator.clone(),
             slots: Arc::clone(&scheduler.slots),
             progress: scheduler.progress.subscribe(),
             preflights: Arc::clone(&scheduler.preflights),
+            coordinators: Arc::clone(&scheduler.coordinators),
             task: tokio::spawn(run(scheduler)),
         }
     }
@@ -100,9 +115,7 @@ impl ClusterDrain {
     /// Returns whether one of the migrations has paused its producers.
     #[doc(hidden)]
     pub fn pauses_producers(&self) -> bool {
-        self.progress.borrow().topics.iter().any(|topic| {
-            matches!(&topic.state, TopicState::Moving(progress) if matches!(progress.phase, Phase::Fence | Phase::Cut))
-        })
+        self.progress.borrow().pauses_producers()
     }
 
     /// Stops all migrations, and reads the phases in which they stay.
@@ -110,6 +123,11 @@ impl ClusterDrain {
     pub async fn stop(mut self) -> Result<DrainProgress, MigrationError> {
         self.task.abort();
         let _ended = (&mut self.task).await;
+        // Their last writes must precede the reads.
+        let coordinators = std::mem::take(&mut *self.coordinators.lock());
+        for mut coordinator in coordinators {
+            while coordinator.changed().await.is_ok() {}
+        }
         let mut progress = self.progress.borrow().clone();
         for TopicDrain { topic, state } in &mut progress.topics {
             if let TopicState::Moving(progress) = state {
@@ -163,6 +181,12 @@ pub(super) struct Job {
     pub(super) parents: Vec<TopicName>,
 }
 
+impl Job {
+    pub(super) fn is_optional(&self) -> bool {
+        matches!(&self.action, Ok(Action::Start(options)) if options.is_optional)
+    }
+}
+
 /// The task's side of a [`ClusterDrain`].
 pub(super) struct Scheduler {
     pub(super) migrator: Migrator,
@@ -173,6 +197,7 @@ pub(super) struct Scheduler {
     slots: Arc<Semaphore>,
     /// Lets one topic without parents wait for a slot at a time, so that the others follow their parents soon.
     queue: tokio::sync::Mutex<()>,
+    coordinators: Arc<Coordinators>,
     preflights: Arc<Preflights>,
 }
 
@@ -221,9 +246,12 @@ impl Scheduler {
                 };
             }
         }
-        let mut slot = self.slot(job.parents.is_empty()).await;
+        let is_follower = !batch.contains(topic);
+        let is_start = matches!(action, Action::Start(_));
+        // A follower that is already running may have paused its producers.
+        let mut slot = if is_follower && !is_start { None } else { self.slot(job.parents.is_empty()).await };
         // A drain that is stopping still moves the topics whose parents it has moved.
-        if slot.is_none() && job.parents.is_empty() {
+        if slot.is_none() && !is_follower && job.parents.is_empty() {
             return Ok(TopicState::Waiting);
         }
         if let Action::Start(options) = &action
@@ -236,6 +264,7 @@ impl Scheduler {
         }
         let mut run = self.migrator.run_alone(topic, action, Arc::clone(batch));
         let mut signal = run.cutover.clone();
+        self.coordinators.lock().push(signal.clone());
         let announce =
             async { cutover.send_replace(signal.wait_for(|is_cut_over| *is_cut_over).await.is_ok()) };
         let follow = async {
@@ -254,7 +283,29 @@ impl Scheduler {
             }
         };
         join(announce, follow).await;
-        Ok(TopicState::Ended(Box::new(run.end().await?)))
+        match run.end().await {
+            Err(MigrationError::Refused(mut blockers))
+                if is_follower && is_start && self.is_unmoved(topic).await =>
+            {
+                let reason = MigrationError::Refused(blockers.clone());
+                tracing::warn!(%topic, %reason, "the topic does not follow the topic of its group");
+                let check = Check::block(
+                    LEFT_BEHIND,
+                    "it stays on its cluster",
+                    "migrate it before you switch that off",
+                );
+                blockers.push(Blocker::Check(Box::new(check)));
+                Err(MigrationError::Refused(blockers))
+            }
+            result => Ok(TopicState::Ended(Box::new(result?))),
+        }
+    }
+
+    /// A coordinator also refuses to continue a migration that it has started.
+    async fn is_unmoved(&self, topic: &TopicName) -> bool {
+        let record = self.migrator.record(topic).await;
+        record
+            .is_ok_and(|record| record.is_none_or(|it| !it.value.is_running() || !it.value.was_taken_along()))
     }
 
     /// Returns `None` once no more topics are to start.
@@ -262,6 +313,12 @@ impl Scheduler {
         let _turn = if must_queue { Some(self.queue.lock().await) } else { None };
         self.slots.acquire().await.ok()
     }
+}
+
+/// Returns whether a retry or dead-letter topic was refused before its start, and still works where it was.
+pub fn was_left_behind(state: &TopicState) -> bool {
+    let TopicState::Failed(MigrationError::Refused(blockers)) = state else { return false };
+    matches!(blockers.last(), Some(Blocker::Check(check)) if check.name == LEFT_BEHIND)
 }
 
 /// Returns the check that keeps a topic beside a parent which does not migrate.

@@ -15,7 +15,10 @@ use super::{
 use crate::{
     admin::{Admin, AdminError, Format, GroupMeta, Safety},
     client::{ConnectError, Zms, ZmsBuilder},
-    migration::{MigrationError, MigrationOptions, MigrationReport, Migrator, TopicDrain, TopicState},
+    migration::{
+        MigrationError, MigrationOptions, MigrationReport, Migrator, TopicDrain, TopicState,
+        failure_topics::was_left_behind,
+    },
     registry::MemoryRegistry,
 };
 
@@ -158,15 +161,18 @@ impl Sandbox {
         let topics = topics.iter().copied().map(TopicName::new).collect::<Result<Vec<_>, _>>()?;
         let ended =
             self.migrator.start_together(&topics, MigrationOptions::to(ClusterName::new(to)?)).end().await?;
-        let reports = ended.topics.into_iter().filter(|it| topics.contains(&it.topic)).map(
-            |TopicDrain { topic, state }| match state {
-                TopicState::Ended(report) => Ok(*report),
-                TopicState::Failed(error) => Err(error),
-                TopicState::Waiting | TopicState::Moving(_) => {
-                    Err(MigrationError::BrokeOff(format!("the migration of {topic} has not ended")))
-                }
-            },
-        );
+        let (named, others): (Vec<_>, Vec<_>) =
+            ended.topics.into_iter().partition(|it| topics.contains(&it.topic));
+        let failed = others
+            .into_iter()
+            .filter(|it| matches!(it.state, TopicState::Failed(_)) && !was_left_behind(&it.state));
+        let reports = named.into_iter().chain(failed).map(|TopicDrain { topic, state }| match state {
+            TopicState::Ended(report) => Ok(*report),
+            TopicState::Failed(error) => Err(error),
+            TopicState::Waiting | TopicState::Moving(_) => {
+                Err(MigrationError::BrokeOff(format!("the migration of {topic} has not ended")))
+            }
+        });
         Ok(reports.collect::<Result<_, _>>()?)
     }
 

@@ -22,7 +22,7 @@ use crate::{
     context::{Context, Output},
     error::CommandError,
     exit::Exit,
-    ops::migration::request::{Request, is_left_behind},
+    ops::migration::request::Request,
     output::view::{View, table},
     signal::Interrupt,
     text::plural,
@@ -87,8 +87,7 @@ impl<'a> Together<'a> {
             }
         }
         plans.sort_by(|one, other| one.topic.cmp(&other.topic));
-        let blocked = Plan::blocked(&plans).filter(|topic| !self.selection.is_optional(topic));
-        let blocked: Vec<_> = blocked.map(TopicName::as_str).collect();
+        let blocked: Vec<_> = Plan::blocked(&plans).map(TopicName::as_str).collect();
         let failure = (!blocked.is_empty()).then(|| {
             CommandError::Refused(format!(
                 "{} cannot be migrated to {to}; see the blocking checks",
@@ -112,13 +111,7 @@ impl<'a> Together<'a> {
             return Ok(self.report(refusal, false).await);
         }
         let drain = migrator.start_together(&self.named, self.request.options.clone());
-        let (mut ended, was_interrupted) = self.follow(drain, &mut interrupt).await?;
-        for covered in &self.selection.covered {
-            // The display has shown the refusal of such a topic.
-            ended
-                .topics
-                .retain(|it| it.topic != covered.topic.name || !is_left_behind(&covered.topic, &it.state));
-        }
+        let (ended, was_interrupted) = self.follow(drain, &mut interrupt).await?;
         Ok(self.report(ended, was_interrupted).await)
     }
 
@@ -204,7 +197,7 @@ impl<'a> Together<'a> {
             "alreadyThere": there,
         });
         let failure = match counts.failure(&message) {
-            Some(_) if was_interrupted => Some(CommandError::WithCode {
+            _ if was_interrupted => Some(CommandError::WithCode {
                 message: format!("interrupted; {message}, and the same command resumes the others"),
                 code: Exit::Interrupted,
             }),

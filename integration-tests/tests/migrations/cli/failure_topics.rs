@@ -1,11 +1,16 @@
 //! A topic migrates with the retry and dead-letter topics of its groups, although no member runs.
 
+use std::sync::Arc;
+
 use serde_json::{Value, json};
 use zms_integration_tests::{
     cli::{Deployment, QUICK, assert_contains, check},
+    kafka::read_records,
+    recorder::Recorder,
     services::Shared,
-    wait::await_that,
+    wait::{await_that, block_on},
 };
+use zms_sdk::{RetryPolicy, Zms, consumer::Exhausted};
 
 /// A producer that never acknowledges a migration, which therefore stays in `prepare`.
 const SILENT: &str = r#"{"proto":3,"role":"producer"}"#;
@@ -141,4 +146,44 @@ fn a_deployment_without_links_in_its_entries_keeps_its_output() {
     deployment.register(&format!("/zms/consumergroup/$T/{NODE}"), &member);
     let topics: Value = plan().as_array().unwrap().iter().map(|plan| plan["topic"].clone()).collect();
     assert_eq!(topics, json!(["$T", "retry.$T"].map(|it| deployment.expand(it))));
+}
+
+#[test]
+fn a_script_that_copies_the_dead_letters_afterwards_still_gets_them() {
+    for has_letters in [false, true] {
+        let deployment = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+        deployment.done("group add $T --topic $T");
+        deployment.done("topic create dlq.$T --cluster a --partitions 1 --register");
+        if has_letters {
+            deployment.done("produce dlq.$T letter");
+        }
+        let zms = block_on(
+            Zms::builder().registry(Arc::new(deployment.operator.connect())).without_snapshot().connect(),
+        )
+        .unwrap();
+        let subscriber =
+            zms.subscribe(&deployment.topic).retry(RetryPolicy::new().then(Exhausted::DeadLetter));
+        let member = block_on(Recorder::new().attach(subscriber));
+        block_on(member.ready()).unwrap();
+
+        deployment.migrate("").expect(0);
+        let shown = deployment.run("topic show dlq.$T -o json").expect(0).json();
+        assert_eq!(shown["cluster"], if has_letters { "a" } else { "b" });
+        deployment.done(&format!("topic migrate dlq.$T --to b --copy-history {QUICK}"));
+        let copied = read_records(deployment.target(), &deployment.expand("dlq.$T"), 0);
+        assert_eq!(copied.len(), usize::from(has_letters));
+    }
+}
+
+#[test]
+fn a_copy_that_is_requested_too_late_is_refused() {
+    let deployment = linked();
+    deployment.done("produce failed.$T letter");
+    deployment.migrate("").expect(0);
+    let again = format!("topic migrate failed.$T --to b {QUICK}");
+    deployment.done(&again);
+    assert_contains(
+        &deployment.run(&format!("{again} --copy-history")).expect(5).stderr,
+        "without its history",
+    );
 }

@@ -9,7 +9,7 @@ use zms_core::{
     migration::{Blocker, Check, Warning},
 };
 
-use super::{Action, CHECK, Covered, Selection};
+use super::{Action, CHECK, Covered, Selection, was_left_behind};
 use crate::{
     admin::AdminError,
     migration::{
@@ -111,7 +111,12 @@ impl Migrator {
     ) -> Result<MigrationReport, MigrationError> {
         let progress = updates.progress.clone();
         let cutover = updates.cutover.subscribe();
-        let start = || Box::pin(self.start_followers(topic, &action, cutover.clone()));
+        let followers = Arc::clone(&updates.followers);
+        let start = || async {
+            let started = Box::pin(self.start_followers(topic, &action, cutover.clone())).await?;
+            followers.get_or_init(|| started.0.progress.clone());
+            Ok::<_, MigrationError>(started)
+        };
         let at_cutover = async {
             cutover.clone().wait_for(|is_cut_over| *is_cut_over).await.ok()?;
             Some(start().await)
@@ -130,12 +135,17 @@ impl Migrator {
         }
         let mut failure = None;
         for TopicDrain { topic, state } in follow(others, &progress).await?.topics {
+            let is_left_behind = was_left_behind(&state);
             let reason = match state {
                 TopicState::Ended(report) if matches!(report.ending, MigrationOutcome::Aborted(_)) => {
                     report.to_string()
                 }
                 // A program that moves the topics one by one may have other options for this one.
-                TopicState::Failed(error) if self.was_not_started(&topic, &error).await => error.to_string(),
+                TopicState::Failed(error)
+                    if is_left_behind || matches!(error, MigrationError::Unreadable(_)) =>
+                {
+                    error.to_string()
+                }
                 TopicState::Failed(error) => {
                     failure.get_or_insert(error);
                     continue;
@@ -149,16 +159,6 @@ impl Migrator {
             progress.send_modify(|progress| progress.warnings.push(Warning::Check(Box::new(check))));
         }
         result.and_then(|report| failure.map_or(Ok(report), Err))
-    }
-
-    async fn was_not_started(&self, topic: &TopicName, error: &MigrationError) -> bool {
-        match error {
-            MigrationError::Unreadable(_) => true,
-            MigrationError::Refused(_) => self.record(topic).await.is_ok_and(|record| {
-                record.is_none_or(|record| !record.value.is_running() || !record.value.was_taken_along())
-            }),
-            _ => false,
-        }
     }
 
     /// Also returns a warning for each topic that stays. Like a coordinator, it waits for the registry.
@@ -177,7 +177,7 @@ impl Migrator {
             };
             match selection {
                 Err(AdminError::Registry(RegistryError::Unavailable { .. })) => {
-                    tokio::time::sleep(RETRY_INTERVAL).await
+                    tokio::time::sleep(RETRY_INTERVAL).await;
                 }
                 selection => break selection.map_err(listing_failed)?,
             }

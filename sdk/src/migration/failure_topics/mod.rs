@@ -7,7 +7,7 @@
 mod followers;
 mod selection;
 
-use std::time::Duration;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use zms_core::{
     metadata::{
@@ -19,8 +19,8 @@ use zms_core::{
 
 pub(super) use self::selection::{Position, of_parent};
 pub use self::selection::{Selection, has_same_route};
-pub use super::action::Action;
 use super::{MigrationOptions, scheduler::Job};
+pub use super::{action::Action, scheduler::was_left_behind};
 use crate::admin::LinkSource;
 
 /// The name of the checks about these topics.
@@ -46,6 +46,7 @@ pub struct FailureTopic {
     pub group: GroupName,
     pub is_retries: bool,
     source: LinkSource,
+    parent_groups: Arc<BTreeSet<GroupName>>,
 }
 
 /// A topic that a command covers.
@@ -90,7 +91,7 @@ impl Covered {
                 options.copies_history = record.history_copy().is_some() && !overrides.source_is_dead;
                 let options = if overrides.source_is_dead { options.mode(Mode::Forced) } else { options };
                 return Some(Action::Start(Box::new(
-                    self.topic.options(&options).permits(overrides.clone()),
+                    self.topic.options(&options.permits(overrides.clone())),
                 )));
             }
             // The operator's statements about the source do not apply to another cluster.
@@ -99,7 +100,8 @@ impl Covered {
             }
             _ => overrides.clone(),
         };
-        Some(Action::Resume(overrides, without_offsets.to_vec()))
+        let skip = self.topic.own_groups(&overrides.skip);
+        Some(Action::Resume(SafetyOverrides { skip, ..overrides }, self.topic.own_groups(without_offsets)))
     }
 
     pub(super) fn job(&self, action: Action) -> Job {
@@ -138,12 +140,19 @@ impl FailureTopic {
         self.source == LinkSource::Entry || (self.is_retries && self.source == LinkSource::Member)
     }
 
+    /// An override for a group of the parent does not give up that group's backlog in this topic.
+    fn own_groups(&self, groups: &[GroupName]) -> Vec<GroupName> {
+        groups.iter().filter(|group| !self.parent_groups.contains(*group)).cloned().collect()
+    }
+
     /// Derives the topic's options from those of its parent. The members move the waiting retries
     /// themselves, and no new group ever reads a retry topic, so its history is not copied.
     pub(super) fn options(&self, of_parent: &MigrationOptions) -> MigrationOptions {
         let mut options = of_parent.clone();
         options.copies_history &= !self.is_retries;
         options.is_taken_along = true;
+        options.is_optional = !self.is_required();
+        options.overrides.skip = self.own_groups(&options.overrides.skip);
         options
     }
 }

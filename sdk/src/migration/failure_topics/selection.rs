@@ -315,14 +315,17 @@ pub(in crate::migration) async fn of_parent(
     migrator: &Migrator,
     parent: &TopicName,
 ) -> Result<Vec<FailureTopic>, RegistryError> {
+    let groups = migrator.read_failure_topics(parent).await?.groups;
+    let parent_groups = Arc::new(groups.keys().cloned().collect());
     let new = |group: &GroupName, link: Link, is_retries| FailureTopic {
         name: link.topic,
         group: group.clone(),
         is_retries,
         source: link.source,
+        parent_groups: Arc::clone(&parent_groups),
     };
     let mut found = Vec::new();
-    for (group, links) in migrator.read_failure_topics(parent).await?.groups {
+    for (group, links) in groups {
         found.extend(links.retries.map(|link| new(&group, link, true)));
         found.extend(links.dead_letters.into_iter().map(|link| new(&group, link, false)));
     }

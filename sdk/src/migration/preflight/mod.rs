@@ -14,6 +14,7 @@ mod java;
 mod java_entries;
 mod linked;
 mod members;
+mod optional_follower;
 mod plan;
 mod producers;
 mod replicas;
@@ -62,6 +63,7 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
     let fence = fence::checks(context).await;
     let checks: Vec<BoxFuture<'_, Vec<Check>>> = vec![
         Box::pin(linked::checks(context)),
+        Box::pin(optional_follower::checks(context)),
         Box::pin(context.if_inspectable(internal_topic::checks(context))),
         Box::pin(engines::checks(context)),
         Box::pin(java_entries::checks(context)),

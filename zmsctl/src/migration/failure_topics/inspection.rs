@@ -20,7 +20,8 @@ pub(crate) fn add_to_plan(selection: &Selection, plans: &[Plan], mut view: View)
     let View::Report { value, text, failure } = &mut view else { return view };
     let mut rows = Vec::new();
     for (Covered { topic, .. }, plan) in selection.unfinished().zip(plans) {
-        let _ = write!(text, "\nThe {} of group {} migrates too:\n{}", kind(topic), topic.group, plan.text());
+        let verb = if plan.can_begin() || topic.is_required() { "migrates too" } else { "stays behind" };
+        let _ = write!(text, "\nThe {} of group {} {verb}:\n{}", kind(topic), topic.group, plan.text());
         rows.push(label(topic, plan.value()));
     }
     let blocked = Plan::blocked(plans).filter(|topic| !selection.is_optional(topic));

@@ -25,7 +25,7 @@ use crate::{
         fence,
         monitor::{PAUSED, STOP_TIMEOUT, pauses_producers, refused},
     },
-    ops::migration::{checklist::Checklist, request::is_left_behind},
+    ops::migration::{checklist::Checklist, request::has_succeeded},
     output::{print::note, view::View},
     signal::Interrupt,
     text::sanitize,
@@ -224,15 +224,7 @@ impl Run {
     }
 
     fn has_succeeded(&self) -> bool {
-        if is_left_behind(&self.covered.topic, &self.state) {
-            return true;
-        }
-        let TopicState::Ended(report) = &self.state else { return self.was_on_target() };
-        match report.ending {
-            MigrationOutcome::Moved(_) => !matches!(self.action, Action::Abort),
-            MigrationOutcome::Aborted(_) => matches!(self.action, Action::Abort),
-            MigrationOutcome::NothingToDo => true,
-        }
+        has_succeeded(&self.covered, &self.action, &self.state)
     }
 
     fn row(&self) -> TopicDrain {

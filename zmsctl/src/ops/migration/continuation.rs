@@ -13,7 +13,7 @@ use zms_sdk::{
 
 use crate::{context::Context, error::CommandError};
 
-/// The operator's statements, as far as they apply to the failure topics.
+/// The operator's statements about a migration that is resumed.
 pub(crate) struct Resumption {
     record: Record,
     overrides: SafetyOverrides,
@@ -50,14 +50,11 @@ impl Resumption {
         without_offsets: &[GroupName],
     ) -> Result<Self, CommandError> {
         let named = [&overrides.skip[..], without_offsets].concat();
-        let own = check_groups(context, migrator, topic, selection, &named).await?;
-        // A group of the topic itself keeps its backlog in any other topic that it reads.
-        let of_others =
-            |groups: &[GroupName]| groups.iter().filter(|it| !own.contains(it)).cloned().collect();
+        check_groups(context, migrator, topic, selection, &named).await?;
         Ok(Self {
             record: selection.record.clone(),
-            overrides: SafetyOverrides { skip: of_others(&overrides.skip), ..overrides.clone() },
-            without_offsets: of_others(without_offsets),
+            overrides: overrides.clone(),
+            without_offsets: without_offsets.to_vec(),
         })
     }
 
@@ -100,27 +97,26 @@ impl Abort {
 }
 
 /// Fails unless all `groups` belong to one of the migrations. A misspelled name would otherwise have no
-/// effect. Returns those of the topic itself.
+/// effect.
 async fn check_groups(
     context: &Context,
     migrator: &Migrator,
     topic: &TopicName,
     selection: &Selection,
     groups: &[GroupName],
-) -> Result<Vec<GroupName>, CommandError> {
+) -> Result<(), CommandError> {
     if groups.is_empty() {
-        return Ok(Vec::new());
+        return Ok(());
     }
     let own = migrator.status(topic).await?.map(|progress| progress.groups);
-    let own: Vec<_> = own.unwrap_or_default().into_iter().map(|group| group.name).collect();
-    let mut known: BTreeSet<_> = own.iter().map(ToString::to_string).collect();
+    let mut known: BTreeSet<_> = own.iter().flatten().map(|group| group.name.to_string()).collect();
     for covered in &selection.covered {
         if groups.iter().any(|group| !known.contains(group.as_str())) {
             known.extend(context.groups_of(&covered.topic.name).await?);
         }
     }
     match groups.iter().find(|group| !known.contains(group.as_str())) {
-        None => Ok(own),
+        None => Ok(()),
         Some(group) => Err(CommandError::Missing(format!(
             "group {group} does not consume {topic}; its groups are: {}",
             Vec::from_iter(known).join(", ")

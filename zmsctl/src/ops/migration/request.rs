@@ -5,8 +5,8 @@ use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, AdminError},
     migration::{
-        Blocker, Check, MigrationError, MigrationOptions, Migrator, Mode, Phase, TopicPlan, TopicState,
-        failure_topics::{CHECK, FailureTopic, Selection},
+        Check, MigrationOptions, MigrationOutcome, Migrator, Mode, Phase, TopicPlan, TopicState,
+        failure_topics::{Action, CHECK, Covered, Selection, Stage, was_left_behind},
     },
 };
 
@@ -89,9 +89,17 @@ impl Request {
     }
 }
 
-/// Returns whether a topic that the command does not require was refused before its start.
-pub(crate) fn is_left_behind(topic: &FailureTopic, state: &TopicState) -> bool {
-    let has_started = |it: &Blocker| matches!(it, Blocker::Stopped(_) | Blocker::SourceUnconfirmed { .. });
-    !topic.is_required()
-        && matches!(state, TopicState::Failed(MigrationError::Refused(blockers)) if !blockers.iter().any(has_started))
+/// Returns whether `action` has had the intended result for a retry or dead-letter topic.
+pub(crate) fn has_succeeded(covered: &Covered, action: &Action, state: &TopicState) -> bool {
+    let is_abort = matches!(action, Action::Abort);
+    match state {
+        TopicState::Waiting => matches!(covered.stage, Stage::OnTarget),
+        TopicState::Moving(_) => false,
+        TopicState::Failed(_) => !covered.topic.is_required() && was_left_behind(state),
+        TopicState::Ended(report) => match report.ending {
+            MigrationOutcome::Moved(_) => !is_abort,
+            MigrationOutcome::Aborted(_) => is_abort,
+            MigrationOutcome::NothingToDo => true,
+        },
+    }
 }
