@@ -10,7 +10,7 @@ use serde_json::json;
 use zms_core::consumer::retry_topic;
 use zms_sdk::{
     GroupName, TopicName,
-    migration::{CopyProgress, DrainProgress, MigrationError, MigrationOutcome, Phase, TopicState, Warning},
+    migration::{DrainProgress, Phase, TopicState, Warning},
 };
 
 use super::{
@@ -18,71 +18,13 @@ use super::{
     report,
 };
 use crate::{
-    context::Output, error::CommandError, exit::Exit, ops::migration::progress, output::print::note,
+    context::Output,
+    ops::migration::{
+        drain_result::{TopicCounts, copy_of},
+        progress,
+    },
+    output::print::note,
 };
-
-/// The number of topics in each state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct TopicCounts {
-    pub(crate) all: u64,
-    pub(crate) moved: u64,
-    /// Migrated, but failed verification.
-    pub(crate) unverified: u64,
-    failed: u64,
-    /// Cut over, while the source is being fenced and its late messages consumed.
-    closing: u64,
-    running: u64,
-    /// Offsets of the history copies in progress.
-    copied: u64,
-    to_copy: u64,
-}
-
-impl TopicCounts {
-    pub(crate) fn of(progress: &DrainProgress) -> Self {
-        let mut counts = Self { all: progress.topics.len() as u64, ..Self::default() };
-        for topic in &progress.topics {
-            if let Some(copy) = copy_of(&topic.state) {
-                counts.copied += copy.copied;
-                counts.to_copy += copy.total;
-            }
-            let count = match &topic.state {
-                TopicState::Waiting => continue,
-                TopicState::Moving(progress) if progress.phase == Phase::Closing => &mut counts.closing,
-                TopicState::Moving(_) => &mut counts.running,
-                TopicState::Ended(report) if matches!(report.ending, MigrationOutcome::Moved(_)) => {
-                    &mut counts.moved
-                }
-                TopicState::Failed(MigrationError::Unverified { .. }) => &mut counts.unverified,
-                TopicState::Ended(_) | TopicState::Failed(_) => &mut counts.failed,
-            };
-            *count += 1;
-        }
-        counts
-    }
-
-    /// Returns the error unless every topic has migrated and is verified. `summary` counts those that have
-    /// migrated.
-    pub(crate) fn failure(self, summary: &str) -> Option<CommandError> {
-        if self.moved + self.unverified < self.all {
-            let message = format!("{summary}; fix the cause, and run the same command again");
-            return Some(CommandError::WithCode { message, code: Exit::Incomplete });
-        }
-        (self.unverified > 0).then(|| CommandError::WithCode {
-            message: format!("{summary}, but {} failed verification", self.unverified),
-            code: Exit::Unverified,
-        })
-    }
-
-    fn text(self) -> String {
-        let Self { all, moved, unverified, failed, closing, running, copied, to_copy } = self;
-        let history =
-            if to_copy > 0 { format!("; {}", progress::copied(copied, to_copy)) } else { String::new() };
-        let failed = failed + unverified;
-        format!(
-            "{moved} of {all} migrated, {closing} closing, {running} in progress, {failed} failed{history}"
-        )
-    }
-}
 
 /// Writes progress to stderr: one bar on a terminal, and otherwise a line for each change of each topic.
 pub(super) enum DrainDisplay {
@@ -162,10 +104,6 @@ pub(crate) fn warnings(progress: &DrainProgress, output: Output) -> Vec<String> 
 /// Returns the group whose retries `reader` reads, if `topic` is a retry topic.
 fn retry_owner(topic: &TopicName, reader: &str) -> Option<GroupName> {
     retry_topic::group_of(reader).filter(|_| topic.as_str() == reader)
-}
-
-fn copy_of(state: &TopicState) -> Option<CopyProgress> {
-    if let TopicState::Moving(progress) = state { progress.copy() } else { None }
 }
 
 /// Returns a line for each topic whose state is not the one that was last `printed`.

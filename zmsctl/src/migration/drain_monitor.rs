@@ -9,14 +9,14 @@ use zms_sdk::migration::{
 };
 
 use super::{
-    drain_display::{DrainDisplay, TopicCounts, warnings},
+    drain_display::{DrainDisplay, warnings},
     report,
 };
 use crate::{
     context::Output,
     error::CommandError,
     exit::Exit,
-    ops::migration::checklist::Checklist,
+    ops::migration::{checklist::Checklist, drain_result::TopicCounts},
     output::view::table,
     signal::Interrupt,
     text::{plural, sanitize},

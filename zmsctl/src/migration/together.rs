@@ -13,7 +13,6 @@ use zms_sdk::{
 };
 
 use super::{
-    drain_display::TopicCounts,
     drain_monitor::{REFRESH_INTERVAL, RESULTS, Watcher, row},
     monitor::{PAUSED, STOP_TIMEOUT, not_started},
     plan::Plan,
@@ -22,7 +21,7 @@ use crate::{
     context::{Context, Output},
     error::CommandError,
     exit::Exit,
-    ops::migration::request::Request,
+    ops::migration::{drain_result::TopicCounts, request::Request},
     output::view::{View, table},
     signal::Interrupt,
     text::plural,

@@ -16,15 +16,16 @@ use zms_sdk::{
 use crate::{
     context::{Context, Output},
     error::CommandError,
-    exit::Exit,
     migration::{
-        drain_display::TopicCounts,
         drain_monitor::{RESULTS, row, was_interrupted, watch},
         options::{MigrationFlags, TimingArgs},
         plan::Plan,
     },
     ops::{
-        migration::checklist::{Checklist, without_repeated_outages},
+        migration::{
+            checklist::{Checklist, without_repeated_outages},
+            drain_result::{TopicCounts, remainder_failure},
+        },
         placement::{LoadRow, spread::Spread},
     },
     output::{
@@ -34,7 +35,7 @@ use crate::{
         warnings,
     },
     signal::Interrupt,
-    text::{first_few, plural, sanitize},
+    text::{plural, sanitize},
 };
 
 pub(crate) const EXAMPLES: &str = "\
@@ -93,7 +94,7 @@ impl DrainArgs {
             unplaced = spread.unplaced;
             Ok(migrator.start_each(spread.targets, options))
         };
-        let mut ended = watch(drain, Interrupt::install()?, context.output()).await?;
+        let mut ended = Box::pin(watch(drain, Interrupt::install()?, context.output())).await?;
         ended.topics.extend(unplaced.into_iter().map(|(topic, reason)| {
             let refusal = MigrationError::Refused(vec![Blocker::Check(Box::new(reason))]);
             TopicDrain { topic, state: TopicState::Failed(refusal) }
@@ -237,10 +238,6 @@ impl DrainArgs {
         let to = self.to.as_ref().map_or_else(pool, ClusterName::to_string);
         let moved = counts.moved + counts.unverified;
         let message = format!("{moved} of {} are on {to}", plural(counts.all, "topic"));
-        let unverified = (counts.unverified > 0).then(|| CommandError::WithCode {
-            message: format!("{message}, but {} failed verification", counts.unverified),
-            code: Exit::Unverified,
-        });
         let rows: Vec<_> = ended.topics.iter().map(row).collect();
         let value = json!({
             "from": from.as_str(),
@@ -253,25 +250,9 @@ impl DrainArgs {
         });
         let lines = [self.remainder(inventory), vec![message.clone()]].concat();
         let text = table(RESULTS, &rows) + &lines.join("\n") + "\n";
-        let failure = match inventory.filter(|_| !self.accept_unregistered_topics) {
-            _ if moved < counts.all => Some(message),
-            _ if unverified.is_some() => None,
-            Some(inventory) if !inventory.has_all_topics() => Some(format!(
-                "{message}, but {from} did not list all its topics; fix the cause and run this again, or add --accept-unregistered-topics"
-            )),
-            Some(Inventory { unregistered_topics: topics, .. }) if !topics.is_empty() => {
-                let names: Vec<_> = topics.iter().map(String::as_str).collect();
-                Some(format!("{from} is not empty: it has unregistered topics ({})", first_few(&names)))
-            }
-            _ => None,
-        };
-        View::Report {
-            value,
-            text,
-            failure: failure
-                .map(|message| CommandError::WithCode { message, code: Exit::Incomplete })
-                .or(unverified),
-        }
+        let inventory = inventory.filter(|_| !self.accept_unregistered_topics);
+        let failure = counts.failure(&message).or_else(|| remainder_failure(from, inventory?, &message));
+        View::Report { value, text, failure }
     }
 }
 

@@ -147,27 +147,13 @@ impl RebalanceArgs {
         self.exclude.iter().any(|pattern| pattern.matches(topic.as_str()))
     }
 
-    /// With `--retire`, a misspelt pattern would delete the copies that it was meant to keep.
-    fn check_patterns(&self, load: &PoolLoad) -> Result<(), CommandError> {
-        let former = load.former_copies.iter().map(|(_, topic)| topic);
-        let topics = load.units.iter().flat_map(|unit| &unit.topics).chain(load.running.keys()).chain(former);
-        for pattern in
-            self.exclude.iter().filter(|it| !topics.clone().any(|topic| it.matches(topic.as_str())))
-        {
-            let message = format!("--exclude '{pattern}' matches no topic of pool {}", self.name);
-            if self.retire {
-                return Err(CommandError::Refused(format!("{message}; nothing was changed")));
-            }
-            note(&format!("warning: {message}"));
-        }
-        Ok(())
-    }
-
     async fn plan(&self, context: &Context, migrator: &Migrator) -> Result<Rebalance, CommandError> {
         let inventory = &Inventory::for_dry_run(context).await?;
         let load = PoolLoad::read(context, &inventory.admin, &self.name, None).await?;
         Rebalance::check_loads(&load)?;
-        self.check_patterns(&load)?;
+        for warning in Rebalance::check_exclusions(&load, &self.exclude, self.retire)? {
+            note(&format!("warning: {warning}"));
+        }
         let includes = |topic: &TopicName| !self.excludes(topic);
         let max_moves = self.max_moves.unwrap_or(usize::MAX);
         let mut plan =

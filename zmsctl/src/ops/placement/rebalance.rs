@@ -65,6 +65,25 @@ impl Rebalance {
         }
     }
 
+    /// Returns a warning for each pattern that matches no topic. If the rebalance `retires` copies, such a
+    /// pattern is an error, because a misspelt one would delete the copies that it was meant to keep.
+    pub(crate) fn check_exclusions(
+        load: &PoolLoad,
+        patterns: &[glob::Pattern],
+        retires: bool,
+    ) -> Result<Vec<String>, CommandError> {
+        let former = load.former_copies.iter().map(|(_, topic)| topic);
+        let topics = load.units.iter().flat_map(|unit| &unit.topics).chain(load.running.keys()).chain(former);
+        let unused = patterns.iter().filter(|it| !topics.clone().any(|topic| it.matches(topic.as_str())));
+        let warnings: Vec<_> = unused
+            .map(|pattern| format!("--exclude '{pattern}' matches no topic of pool {}", load.name))
+            .collect();
+        match warnings.first() {
+            Some(first) if retires => Err(CommandError::Refused(format!("{first}; nothing was changed"))),
+            _ => Ok(warnings),
+        }
+    }
+
     pub(crate) async fn plan(
         inventory: &Inventory<'_>,
         migrator: &Migrator,
