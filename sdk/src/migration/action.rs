@@ -138,6 +138,7 @@ impl Migrator {
             && self.migration_to_join(topic, options).await.is_some()
         {
             report.ending = MigrationOutcome::Moved(options.to.clone());
+            report.rounds = 0;
         }
         Ok(report)
     }

@@ -106,6 +106,9 @@ impl Plan {
 
     pub(crate) fn text(&self) -> String {
         let Self { topic, from, to, mode, .. } = self;
+        if from == to && self.resumes.is_none() && self.can_begin() && !mode.is_grow() {
+            return format!("{topic} is already on {to}, and would only be verified again.\n");
+        }
         let mut lines =
             vec![format!("{topic}  {from} -> {to}  {mode}; nothing was changed"), "Steps:".to_owned()];
         lines.extend(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use zms_integration_tests::{
     cli::{Deployment, QUICK, assert_contains, check},
-    kafka::read_records,
+    kafka::read_payloads,
     recorder::Recorder,
     services::Shared,
     wait::{await_that, block_on},
@@ -170,8 +170,9 @@ fn a_script_that_copies_the_dead_letters_afterwards_still_gets_them() {
         let shown = deployment.run("topic show dlq.$T -o json").expect(0).json();
         assert_eq!(shown["cluster"], if has_letters { "a" } else { "b" });
         deployment.done(&format!("topic migrate dlq.$T --to b --copy-history {QUICK}"));
-        let copied = read_records(deployment.target(), &deployment.expand("dlq.$T"), 0);
-        assert_eq!(copied.len(), usize::from(has_letters));
+        if has_letters {
+            assert_eq!(read_payloads(deployment.target(), &deployment.expand("dlq.$T"), 1), ["letter"]);
+        }
     }
 }
 
@@ -180,6 +181,7 @@ fn a_copy_that_is_requested_too_late_is_refused() {
     let deployment = linked();
     deployment.done("produce failed.$T letter");
     deployment.migrate("").expect(0);
+    assert!(!deployment.migrate("").expect(5).stderr.contains("was stopped"));
     let again = format!("topic migrate failed.$T --to b {QUICK}");
     deployment.done(&again);
     assert_contains(

@@ -211,7 +211,7 @@ impl Runs {
 
 impl Run {
     fn has_begun(&self) -> bool {
-        !matches!(self.state, TopicState::Waiting)
+        !matches!(self.state, TopicState::Waiting) && !matches!(self.covered.stage, Stage::OnTarget)
     }
 
     /// Returns whether the topic needed no migration, and has not failed its verification.

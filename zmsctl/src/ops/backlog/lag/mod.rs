@@ -123,7 +123,9 @@ impl TopicLag {
         let missing =
             self.failures.iter().map(|failure| format!("the lag is incomplete: {}", failure.message));
         let members = self.parts.iter().filter_map(|part| part.members.as_ref().err());
-        missing.chain(members.map(|error| format!("cannot list the group's members: {error}")))
+        missing
+            .chain(members.map(|error| format!("cannot list the group's members: {error}")))
+            .chain(self.parts.iter().filter_map(Part::warning))
     }
 }
 

@@ -68,6 +68,16 @@ impl Part {
         Lag { count: unread.end - unread.start, bound: is_upper.then_some(Bound::AtMost) }
     }
 
+    /// Explains a lag that comes from an offset beyond the log end.
+    pub(super) fn warning(&self) -> Option<String> {
+        let (partition, _) =
+            self.logs().find(|(partition, log)| self.position(*partition) > Some(log.high))?;
+        Some(format!(
+            "the offset of partition {partition} on {} is beyond the log end, so the group will read the whole log",
+            self.cluster
+        ))
+    }
+
     pub(super) fn rows(&self) -> impl Iterator<Item = Value> {
         self.logs().map(|(partition, log)| {
             let member = self.members.iter().flatten().find(|member| member.partitions.contains(&partition));
@@ -115,6 +125,7 @@ mod tests {
         let part = part(Start::default());
         assert_eq!((part.lag(), part.offsets.committed_sum()), (Lag::exact(25), 16));
         assert_eq!(lags(&part), [7, 6, 8, 4], "lagging, partly deleted, recreated log, no commit");
+        assert!(part.warning().unwrap().contains("partition 2 on a is beyond"));
         let rows: Vec<_> = part.rows().collect();
         assert_eq!((&rows[1]["member"], &rows[1]["clientId"]), (&json!("m-1"), &json!("billing")));
         assert!(rows[2]["member"].is_null() && rows[3]["committed"].is_null());
