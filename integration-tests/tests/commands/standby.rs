@@ -4,7 +4,7 @@ use serde_json::Value;
 use zms_integration_tests::{
     cli::{Deployment, assert_contains},
     services::Shared,
-    wait::await_that,
+    wait::{await_some, await_that},
 };
 
 const REPORTING: &str = r#"{"proto":4,"role":"producer","probe":{"cluster":"a","reachable":true},"sends":"idle",
@@ -14,7 +14,11 @@ const RELEASED: &str =
 
 /// Returns the reason why `topic show` does not call the topic protected.
 fn obstacle(deployment: &Deployment<'_>) -> Option<String> {
-    let shown = deployment.run("topic show $T -o json --wait 60s").expect(0).json();
+    // A topic is `waiting` after a single probe that a busy broker has not answered in time.
+    let shown = await_some("the topic's cluster answers its probes", || {
+        let shown = deployment.run("topic show $T -o json --wait 60s").expect(0).json();
+        (shown["failover"] != "waiting").then_some(shown)
+    });
     let reason = shown["failoverReason"].as_str().map(str::to_owned);
     assert_eq!(shown["failover"], if reason.is_some() { "unprotected" } else { "protected" });
     reason
