@@ -34,7 +34,11 @@ fn a_topic_keeps_the_partitions_of_a_dead_broker_when_all_name_servers_are_repla
         // The other name server knows the brokers, whether or not they have registered with the new one.
         first.erase().unwrap();
         first.restart().unwrap();
-        operator.done(&["produce", name, "--partition", "0", "paid", "--count", "3"]);
+        // A lookup does not wait long for a name server that is still slow after its start.
+        await_that("a lookup writes the copy", || {
+            operator.done(&["produce", name, "--partition", "0", "paid", "--count", "3"]);
+            !stored_queues(first, name).is_null()
+        });
         assert_eq!(stored_queues(first, name), all, "clients of version 0.1.1 find the layout");
 
         first.erase().unwrap();
