@@ -173,8 +173,11 @@ fn a_topic_does_not_fail_over_while_its_producer_cannot_reach_the_standby() {
     let server = Server::start(&deployment.operator);
     await_state(&server, "unprotected", &deployment.expand("of group $T, producer zmsctl at"));
     await_state(&server, "unprotected", "cannot reach the standby");
-    assert_contains(&deployment.done("topic show $T"), "cannot reach the standby");
-    assert_contains(&deployment.run("doctor --topic $T -o json").stdout, "cannot reach the standby");
+    assert_contains(&deployment.done("topic show $T --wait 60s"), "cannot reach the standby");
+    assert_contains(
+        &deployment.run("doctor --topic $T -o json --wait 60s").stdout,
+        "cannot reach the standby",
+    );
 
     source.kill();
     await_state(&server, "waiting", "cannot reach the standby");
