@@ -17,8 +17,9 @@ use zms_sdk::{
     registry::{ZooKeeper, ZooKeeperOptions},
 };
 
-use super::HistorySteps as _;
-use super::{COMPACT, FAST, Record, assert_fails_with, deployment, live::Service, producer};
+use super::{
+    COMPACT, FAST, HistorySteps as _, Record, assert_fails_with, deployment, live::Service, producer,
+};
 
 /// A migration without the waits of `zmsctl`.
 pub(super) trait MigrateAtOnce {
@@ -28,7 +29,8 @@ pub(super) trait MigrateAtOnce {
 
 impl MigrateAtOnce for Deployment<'_> {
     fn migrate_at_once(&self, options: MigrationOptions) {
-        block_on(async {
+        // The load of another test can saturate the shared runtime.
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
             let registry = ZooKeeper::connect(ZooKeeperOptions::new(&self.operator.registry)).await.unwrap();
             let second = Duration::from_secs(1);
             let settings = CoordinatorConfig {

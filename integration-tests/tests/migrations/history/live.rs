@@ -12,13 +12,15 @@ use zms_integration_tests::{
     cli::{Deployment, block_on},
     deployment::{LoadProducer, Pace, Workload},
     guarantees::Check,
-    wait::{TIMEOUT, await_that, eventually_drained, within},
+    wait::{TIMEOUT, eventually_drained, within},
 };
 use zms_sdk::{Delivery, Message, Subscriber, Subscription, Zms, ZmsBuilder};
 
-use super::HistorySteps as _;
-use super::faults::MigrateAtOnce as _;
-use super::{COMPACT, FAST, Record, deployment, faults::to, producer};
+use super::{
+    COMPACT, FAST, HistorySteps as _, Record, deployment,
+    faults::{MigrateAtOnce as _, to},
+    producer,
+};
 
 /// Live messages overwrite this many of the topic's keys. Must be even, so that a key keeps its partition.
 const LIVE_KEYS: usize = 1000;
@@ -84,7 +86,9 @@ impl Service {
     fn await_traffic(&self) {
         let count = self.producer.as_ref().unwrap().sent().started + 10;
         for (_, workload) in &self.consumers {
-            await_that("a consumer catches up", || workload.handled().count() >= count);
+            block_on(eventually_drained("a consumer catches up", || {
+                count.saturating_sub(workload.handled().count())
+            }));
         }
     }
 
