@@ -8,7 +8,7 @@ use zms_integration_tests::{
     cli::{Background, Deployment, QUICK, REQUEST_TIMEOUT, block_on, check, client},
     java::{Event, RunningService, ZmsConsole, ZmsService},
     services::{KafkaCluster, KafkaVersion, Shared},
-    wait::await_that,
+    wait::{await_some, await_that},
 };
 use zms_sdk::{kafka::KafkaEngine, spi::MigrationEngine};
 
@@ -144,11 +144,20 @@ fn leaders_reveal_unreplicated_records(version: KafkaVersion) {
     };
     let (brokers, topic) =
         (KafkaEngine::new().open_for_moves(&spec).unwrap(), fixture.topic.parse().unwrap());
-    let is_replicated = || brokers.inspector().unwrap().is_replicated(&topic, &[0, 0], REQUEST_TIMEOUT / 10);
-    await_that("the leaders confirm the empty logs", || matches!(is_replicated(), Ok(true)));
-    let offset = write_directly(&fixture, &source, 1);
-    assert!(!matches!(is_replicated(), Ok(true)));
-    assert_eq!(brokers.admin().unwrap().log_ranges(&topic, REQUEST_TIMEOUT).unwrap()[0].high, 0);
+    let confirms_end = |end| {
+        matches!(
+            brokers.inspector().unwrap().is_replicated(&topic, &[end, 0], REQUEST_TIMEOUT / 10),
+            Ok(true)
+        )
+    };
+    await_that("the leaders confirm the empty logs", || confirms_end(0));
+    // A follower that has only just started may still get a small record.
+    let offset = await_some("a record stays unreplicated", || {
+        let offset = write_directly(&fixture, &source, 1);
+        assert!(!confirms_end(offset));
+        let high = brokers.admin().unwrap().log_ranges(&topic, REQUEST_TIMEOUT).unwrap()[0].high;
+        (high <= offset).then_some(offset)
+    });
 
     write_directly(&fixture, &source, 200_000);
     let consumer = consumer(&fixture).start();
