@@ -189,7 +189,7 @@ impl Work {
                     && options.to == from.options_for(&parent, each).to
                     && !is_cycle
                 {
-                    **options = topic.options(options);
+                    **options = topic.options(options).leaving_letters();
                     options.is_optional = false;
                     job.parents.push(parent.clone());
                 }
@@ -272,7 +272,10 @@ pub(super) async fn plan_job(
     let preflight = match &job.action {
         Ok(Action::Start(options)) => match preflight_linked(migrator, topic, options, batch).await? {
             Some(preflight) => preflight,
-            None => Box::pin(migrator.preflight_in(topic, options, batch)).await?,
+            None => {
+                let options = migrator.copying_letters(topic, options, batch).await?;
+                Box::pin(migrator.preflight_in(topic, &options, batch)).await?
+            }
         },
         Ok(_) => {
             let record = migrator.record(topic).await?.map(|record| record.value);

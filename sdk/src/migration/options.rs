@@ -23,6 +23,8 @@ pub struct MigrationOptions {
     pub(super) is_taken_along: bool,
     /// The caller has not asked for this topic, and does not fail if it stays.
     pub(super) is_optional: bool,
+    /// A dead-letter topic that is taken along gets a history copy if that is possible.
+    pub(super) copies_letters: bool,
     hold_limit: Duration,
     pub(super) overrides: SafetyOverrides,
     pub(super) checks: PreflightScope,
@@ -76,6 +78,7 @@ impl MigrationOptions {
             copies_history: false,
             is_taken_along: false,
             is_optional: false,
+            copies_letters: true,
             accepted_risks: Vec::new(),
             hold_limit: Duration::ZERO,
             overrides: SafetyOverrides::default(),
@@ -125,6 +128,14 @@ impl MigrationOptions {
     #[must_use]
     pub fn copy_history(mut self) -> Self {
         self.copies_history = true;
+        self
+    }
+
+    /// Leaves the letters of a dead-letter topic on the source, unless the history is to be copied.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn leaving_letters(mut self) -> Self {
+        self.copies_letters = false;
         self
     }
 

@@ -10,7 +10,11 @@ use zms_integration_tests::{
     services::Shared,
     wait::{await_that, block_on},
 };
-use zms_sdk::{RetryPolicy, Zms, consumer::Exhausted};
+use zms_sdk::{
+    RetryPolicy, Zms,
+    consumer::Exhausted,
+    migration::{MigrationOptions, Migrator},
+};
 
 /// A producer that never acknowledges a migration, which therefore stays in `prepare`.
 const SILENT: &str = r#"{"proto":3,"role":"producer"}"#;
@@ -188,4 +192,18 @@ fn a_copy_that_is_requested_too_late_is_refused() {
         &deployment.run(&format!("{again} --copy-history")).expect(5).stderr,
         "without its history",
     );
+}
+
+#[test]
+fn a_program_can_copy_only_the_dead_letters_after_it_has_moved_their_topic() {
+    let deployment = linked();
+    deployment.done("produce failed.$T letter");
+    let migrator = Migrator::new(Arc::new(deployment.operator.connect()));
+    let options = MigrationOptions::to("b".parse().unwrap());
+    for (topic, options) in [("$T", options.clone()), ("failed.$T", options.copy_history())] {
+        let topic = deployment.expand(topic).parse().unwrap();
+        block_on(async { migrator.start(&topic, options).end().await }).unwrap();
+        assert_eq!(deployment.run("topic show failed.$T -o json").expect(0).json()["cluster"], "b");
+    }
+    assert_eq!(read_payloads(deployment.target(), &deployment.expand("failed.$T"), 1), ["letter"]);
 }

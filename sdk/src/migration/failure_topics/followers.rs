@@ -185,7 +185,13 @@ impl Migrator {
         selection.covered = selection.unfinished().cloned().collect();
         let others = selection.schedule(self, topic, cutover, |covered| match action {
             Action::Start(options) => Some(covered.following(options)),
-            Action::Resume(overrides, groups) => covered.resuming(&selection.record, overrides, groups),
+            Action::Resume(overrides, groups) => {
+                let mut action = covered.resuming(&selection.record, overrides, groups)?;
+                if let Action::Start(options) = &mut action {
+                    options.copies_letters = !covered.topic.is_retries;
+                }
+                Some(action)
+            }
             Action::Abort => None,
         });
         Ok((others, selection.staying_checks()))

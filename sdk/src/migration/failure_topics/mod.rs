@@ -150,6 +150,7 @@ impl FailureTopic {
     pub(super) fn options(&self, of_parent: &MigrationOptions) -> MigrationOptions {
         let mut options = of_parent.clone();
         options.copies_history &= !self.is_retries;
+        options.copies_letters &= !self.is_retries;
         options.is_taken_along = true;
         options.is_optional = !self.is_required();
         options.overrides.skip = self.own_groups(&options.overrides.skip);
@@ -162,6 +163,7 @@ fn recorded_options(record: &Record) -> Option<MigrationOptions> {
     // A source that has confirmed its fence is back.
     let is_back = record.mode == Mode::Forced && record.closed.from;
     let options = MigrationOptions::to(record.to.clone()?)
+        .leaving_letters()
         .mode(if is_back { Mode::Ordered } else { record.mode.clone() })
         .hold_limit(Duration::from_millis(record.requested_hold_limit_ms()));
     let accepted = RISKS.into_iter().filter(|risk| record.accepts(*risk));
