@@ -1,0 +1,242 @@
+//! Follows a plain group from cluster to cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Arrival, Backlog, CopyState, Position, Route, Start};
+use crate::{metadata::name::ClusterName, migration::OtherFields};
+
+/// The clusters that were read, each with its facts or the reason for their absence.
+pub type Copies = BTreeMap<ClusterName, Result<CopyState, String>>;
+
+/// A group that does not read the registry, stored at `<record>/p-<group>`.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct PlainGroup {
+    /// The brokers' name for the group, which the registry may not accept.
+    pub name: String,
+    /// The topics that it consumes, and the internal topics of a Streams application.
+    pub topics: BTreeSet<String>,
+    /// It was last found with `group.protocol=streams`.
+    pub has_streams_protocol: bool,
+    /// The cluster on which it was last seen to run.
+    pub runs_on: ClusterName,
+    /// An operator has declared it gone, and it has not run since.
+    pub is_dismissed: bool,
+    /// Its position on the topic's cluster.
+    pub current: Position,
+    /// Its positions on the clusters that the topic has left, in the order of leaving.
+    pub former: Vec<Position>,
+    /// Its position on the target of a migration that has not cut over, with that migration's id.
+    pub(super) prepared: Option<(String, Position)>,
+    /// The id of the last migration that the positions reflect.
+    pub(super) migration: String,
+    /// The unread offsets that retention has deleted.
+    pub(super) expired: u64,
+    pub(super) others: OtherFields,
+}
+
+impl PlainGroup {
+    /// Creates a group that was found on the topic's current or [former](Route::former) cluster.
+    pub fn found(name: String, cluster: &ClusterName, route: &Route) -> Self {
+        let last = route.arrivals.iter().nth_back(usize::from(*cluster != route.home));
+        Self {
+            name,
+            topics: BTreeSet::new(),
+            has_streams_protocol: false,
+            runs_on: cluster.clone(),
+            is_dismissed: false,
+            current: Position::new(cluster.clone(), Start::Used),
+            former: Vec::new(),
+            prepared: None,
+            migration: last.map(|it| it.id.clone()).unwrap_or_default(),
+            expired: 0,
+            others: OtherFields::default(),
+        }
+    }
+
+    /// Adds the moves of the topic that the positions do not reflect yet.
+    pub fn follow(&mut self, route: &Route) {
+        let known = route.arrivals.iter().position(|it| it.id == self.migration).map_or(0, |at| at + 1);
+        for arrival in &route.arrivals[known..] {
+            self.switch_manually(&arrival.from);
+            let position = self.position_after(arrival);
+            self.arrive(position);
+            self.migration.clone_from(&arrival.id);
+        }
+        self.switch_manually(&route.home);
+        let pending = route.pending.as_ref().filter(|_| !self.is_dismissed);
+        self.prepared = pending.map(|it| (it.id.clone(), self.position_after(it)));
+    }
+
+    fn switch_manually(&mut self, to: &ClusterName) {
+        if self.current.cluster != *to {
+            let position =
+                self.on(to).cloned().unwrap_or_else(|| Position::new(to.clone(), Start::Unrecorded));
+            self.arrive(Position { backlog: Backlog::Open, ..position });
+        }
+    }
+
+    fn arrive(&mut self, position: Position) {
+        self.former.retain(|it| it.cluster != position.cluster);
+        let mut left = std::mem::replace(&mut self.current, position);
+        if self.is_dismissed {
+            left.backlog = Backlog::Dismissed;
+        }
+        self.former.push(left);
+    }
+
+    fn position_after(&self, arrival: &Arrival) -> Position {
+        if let Some((_, prepared)) = self.prepared.as_ref().filter(|(id, _)| *id == arrival.id) {
+            let is_kept = prepared.start == Start::Used && self.runs_on == arrival.to;
+            return Position {
+                start: if is_kept { Start::Kept } else { prepared.start },
+                ..prepared.clone()
+            };
+        }
+        let earlier = self.on(&arrival.to);
+        let mut position =
+            earlier.cloned().unwrap_or_else(|| Position::new(arrival.to.clone(), Start::Missing));
+        let is_same_log = earlier.is_some()
+            && !arrival.has_history_copy
+            && position.next.iter().zip(&arrival.start).all(|(next, end)| next <= end);
+        let has_backlog = is_same_log && position.backlog == Backlog::Open;
+        position.start = match position.start {
+            _ if arrival.has_history_copy => Start::AfterCopy,
+            Start::Used | Start::Kept if is_same_log && self.runs_on == arrival.to => Start::Kept,
+            start @ (Start::Bypassed | Start::Committed(_)) if has_backlog => start,
+            _ => Start::Missing,
+        };
+        if !has_backlog {
+            position.next.clone_from(&arrival.start);
+            position.since_ms = arrival.since_ms;
+        }
+        Position { backlog: Backlog::Open, ..position }
+    }
+
+    /// Returns the clusters whose facts [`observe`](Self::observe) needs.
+    pub fn clusters_to_read(&self) -> BTreeSet<ClusterName> {
+        let is_needed = |it: &&Position| {
+            it.backlog == Backlog::Open || (it.cluster == self.runs_on && !self.is_dismissed)
+        };
+        let prepared = self.prepared.iter().map(|(_, position)| position);
+        self.positions().filter(is_needed).chain(prepared).map(|it| it.cluster.clone()).collect()
+    }
+
+    /// Takes in the brokers' facts.
+    pub fn observe(&mut self, copies: &Copies) {
+        let home = self.current.cluster.clone();
+        let mut with_members = None;
+        let mut with_commits = None;
+        for position in self.former.iter_mut().chain([&mut self.current]) {
+            let Some(copy) = copies.get(&position.cluster) else { continue };
+            let was_unreachable = std::mem::replace(&mut position.was_unreachable, copy.is_err());
+            let Ok(copy) = copy else { continue };
+            let is_home = position.cluster == home;
+            // A group that lags on the topic's own cluster has not lost those records to a migration.
+            if !(self.is_dismissed || (is_home && position.start == Start::Used)) {
+                self.expired = self.expired.saturating_add(position.expired(copy));
+            }
+            if position.observe(copy) {
+                with_members = with_members.or(copy.has_members.then(|| position.cluster.clone()));
+                with_commits =
+                    (is_home || !was_unreachable).then(|| position.cluster.clone()).or(with_commits);
+            }
+        }
+        if let Some(cluster) = with_members.or(with_commits) {
+            if cluster == home && std::mem::take(&mut self.is_dismissed) {
+                self.current.start = Start::Used;
+            }
+            self.runs_on = cluster;
+        }
+        if let Some((_, position)) = &mut self.prepared
+            && let Some(Ok(copy)) = copies.get(&position.cluster)
+        {
+            position.observe(copy);
+        }
+    }
+
+    /// Marks the former clusters that the group has finished. On those in `without_records`, the unread
+    /// offsets hold only transaction markers and gaps.
+    pub fn conclude(&mut self, route: &Route, copies: &Copies, without_records: &BTreeSet<ClusterName>) {
+        for position in self.former.iter_mut().filter(|it| it.backlog == Backlog::Open) {
+            let Some(Ok(copy)) = copies.get(&position.cluster) else { continue };
+            if without_records.contains(&position.cluster) {
+                position.next = copy.logs.iter().map(|log| log.high).collect();
+            }
+            let is_final =
+                route.closing.as_ref() != Some(&position.cluster) || (route.is_fenced && !copy.has_seal);
+            if is_final && !copy.has_retries && position.unread(copy).is_empty() {
+                position.backlog = Backlog::Read;
+            }
+        }
+    }
+
+    /// Gives up the records that the group has missed. Unless it has missed some and runs on the topic's
+    /// cluster, the group also counts as gone until it runs there again.
+    pub fn dismiss(&mut self) {
+        let lacks_start = matches!(self.current.start, Start::Bypassed | Start::Unrecorded);
+        self.is_dismissed |=
+            !(lacks_start || self.has_left_records()) || self.runs_on != self.current.cluster;
+        self.expired = 0;
+        self.prepared.take_if(|_| self.is_dismissed);
+        for position in &mut self.former {
+            position.backlog = Backlog::Dismissed;
+        }
+        if lacks_start {
+            self.current.start = Start::Used;
+        }
+    }
+
+    /// Gives up the unread records of a former copy that has been deleted.
+    pub fn forget_copy(&mut self, cluster: &ClusterName) {
+        for position in self.former.iter_mut().filter(|it| it.cluster == *cluster) {
+            position.backlog = Backlog::Dismissed;
+            position.start = Start::Missing;
+        }
+    }
+
+    /// Returns whether the group runs on the topic's cluster, and needs nothing from another.
+    pub fn is_settled(&self) -> bool {
+        self.runs_on == self.current.cluster && self.current.start == Start::Used && !self.has_left_records()
+    }
+
+    fn has_left_records(&self) -> bool {
+        self.expired > 0 || self.former.iter().any(|it| it.backlog == Backlog::Open)
+    }
+
+    /// Returns whether the group need not be remembered. Either the brokers have dropped it while it was
+    /// settled, or it has stopped without ever committing an offset.
+    pub fn has_vanished(&self, copies: &Copies) -> bool {
+        let Some(Ok(copy)) = copies.get(&self.runs_on) else { return false };
+        let never_committed = self.former.first().is_some_and(|first| {
+            first.cluster == self.runs_on
+                && first.start == Start::Used
+                && !first.unread(copy).is_empty()
+                && first.seen.iter().all(Option::is_none)
+        });
+        !copy.has_members
+            && copy.commits.iter().all(Option::is_none)
+            && (self.is_settled() || never_committed)
+    }
+
+    /// Returns the former positions, followed by the current one.
+    pub fn positions(&self) -> impl Iterator<Item = &Position> {
+        self.former.iter().chain([&self.current])
+    }
+
+    /// Returns the positions on which the group may have to start.
+    pub fn starts_mut(&mut self) -> impl Iterator<Item = &mut Position> {
+        let is_wanted = !self.is_dismissed;
+        let prepared = self.prepared.iter_mut().map(|(_, position)| position);
+        prepared.chain([&mut self.current]).chain(&mut self.former).filter(move |_| is_wanted)
+    }
+
+    /// Returns the position on `cluster`.
+    pub fn on(&self, cluster: &ClusterName) -> Option<&Position> {
+        self.positions().find(|it| it.cluster == *cluster)
+    }
+
+    /// Returns whether the group has ever been seen to run on `cluster`.
+    pub fn has_used(&self, cluster: &ClusterName) -> bool {
+        self.on(cluster).is_some_and(|it| it.was_used)
+    }
+}
