@@ -128,6 +128,14 @@ name!(
     "no '/', no control characters and no leading space"
 );
 
+impl GroupName {
+    /// Wraps a name that brokers have reported, for a request to them. It must not become part of a path.
+    #[doc(hidden)]
+    pub fn of_brokers(name: &str) -> Self {
+        Self(name.into())
+    }
+}
+
 /// Quotes a name, if necessary, for a suggested command that is to be pasted into a POSIX shell.
 ///
 /// ```

@@ -31,6 +31,7 @@
 //! | `<record>/g-upgrade-zmsctl-to-migrate-this-topic` | the guard against coordinators of version 0.1.0 | the driver, through [`Write::guarded`] |
 //! | `<record>/g-wait-until-zmsctl-has-deleted-a-copy-*` | the ephemeral lock of a deletion | `zmsctl` |
 //! | `<record>/history` | [`History`] | the coordinator |
+//! | `<record>/p-<group>` | a group that does not read the registry | the driver, a controller and `zmsctl` |
 //! | a client's registration | [`RegistrationData`](registration::RegistrationData) with an [`Ack`], and a paused producer's [`AckedRanges`] | the client |
 //!
 //! An unknown schema or phase parses as [`Phase::Unknown`], and clients hold their traffic rather than guess.
@@ -53,6 +54,8 @@ pub mod failover;
 mod group_record;
 mod growth;
 mod guard;
+#[doc(hidden)]
+pub mod hand_over;
 mod late_java;
 mod member;
 #[cfg(test)]

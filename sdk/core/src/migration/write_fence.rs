@@ -236,7 +236,8 @@ impl PendingDeliveries {
         format!("the retries of group {group}, in {queue}")
     }
 
-    pub(crate) fn has_retries_of(&self, group: &GroupName) -> bool {
+    #[doc(hidden)]
+    pub fn has_retries_of(&self, group: &GroupName) -> bool {
         let prefix = Self::retry_key(group, "");
         self.retries.iter().any(|(key, left)| key.starts_with(&prefix) && !left.is_empty())
     }
