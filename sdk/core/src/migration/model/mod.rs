@@ -9,6 +9,7 @@ mod evidence;
 mod failover;
 mod fences;
 mod growth;
+mod hand_over;
 mod invariants;
 mod java;
 mod late_java;

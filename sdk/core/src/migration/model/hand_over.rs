@@ -1,0 +1,321 @@
+//! A plain consumer with `auto.offset.reset=latest`, while its topic migrates, fails over and comes back.
+//!
+//! The driver may run at any time or never, except before a planned cutover. The other scenarios check how
+//! the phases follow one another.
+
+use std::collections::BTreeSet;
+
+use stateright::{Checker, HasDiscoveries, Model, Property};
+
+use super::state::{A, B, cluster, index};
+use crate::{
+    consumer::commit_metadata::StartTag,
+    migration::{
+        Commit, PartitionEnds,
+        hand_over::{Arrival, Backlog, Copies, CopyState, PlainGroup, Progress, Route},
+    },
+};
+
+const MESSAGES: u8 = 2;
+const MIGRATIONS: u8 = 2;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Action {
+    Send,
+    /// A producer that has missed the cutover writes before the fence.
+    SendLate,
+    Begin,
+    Abort,
+    CutOver,
+    CutOverWithCopy,
+    FailOver,
+    Recover,
+    End,
+    Retire,
+    Drive,
+    Start(usize),
+    Consume,
+    Stop,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct State {
+    route: Route,
+    group: PlainGroup,
+    logs: [Vec<u8>; 2],
+    commits: [Option<Commit>; 2],
+    down: Option<usize>,
+    /// The cluster in the consumer's settings.
+    pointed_to: usize,
+    /// The offset of the running consumer.
+    offset: Option<usize>,
+    sent: u8,
+    migrations: u8,
+    handled: BTreeSet<u8>,
+    has_repeated: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Scenario {
+    /// The owner restarts the consumer only where its progress says.
+    is_patient: bool,
+    keeps_tags: bool,
+    /// Without this, the driver only notes that it has committed the start offsets.
+    commits_starts: bool,
+}
+
+impl Scenario {
+    fn check(self) -> impl Checker<Self> {
+        self.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join()
+    }
+
+    fn read(self, state: &State) -> (PlainGroup, Copies) {
+        let mut group = state.group.clone();
+        group.follow(&state.route);
+        let copy = |at: usize| CopyState {
+            commits: vec![state.commits[at].clone()],
+            logs: vec![PartitionEnds { start: 0, high: state.end(at), stable: state.end(at) }],
+            has_members: state.pointed_to == at && state.offset.is_some(),
+            keeps_tags: self.keeps_tags,
+            ..CopyState::default()
+        };
+        let read = |at| (cluster(at), if state.down == Some(at) { Err(String::new()) } else { Ok(copy(at)) });
+        let copies = group.clusters_to_read().iter().map(index).map(read).collect();
+        group.observe(&copies);
+        group.conclude(&state.route, &copies, &BTreeSet::new());
+        (group, copies)
+    }
+
+    fn progress(self, state: &State) -> Progress {
+        let (group, copies) = self.read(state);
+        group.progress(&state.route, &copies)
+    }
+
+    fn drive(self, state: &mut State) {
+        let (mut group, copies) = self.read(state);
+        for position in group.starts_mut() {
+            let Some(Ok(copy)) = copies.get(&position.cluster) else { continue };
+            let Some(&offset) = position.due_commits(copy, 0).get(&0) else { continue };
+            assert!(!copy.has_members, "the offsets of a running group were changed");
+            if self.commits_starts {
+                let tag = StartTag::new("start").ok().filter(|_| self.keeps_tags);
+                state.commits[index(&position.cluster)] = Some(Commit { offset, tag });
+            }
+            position.committed(1);
+        }
+        state.group = group;
+    }
+
+    /// Follows the advice of each status, and returns whether the group then has moved and read everything.
+    fn can_finish(self, state: &State) -> bool {
+        let mut state = state.clone();
+        let step =
+            |state: &mut State, action| *state = self.next_state(state, action).unwrap_or(state.clone());
+        for action in [Action::Recover, Action::Abort, Action::End].repeat(2) {
+            step(&mut state, action);
+            step(&mut state, Action::Drive);
+            let at = match self.progress(&state) {
+                Progress::Ready(to) | Progress::Missed(to, _) => index(&to),
+                _ => state.pointed_to,
+            };
+            step(&mut state, Action::Stop);
+            step(&mut state, Action::Start(at));
+            (0..MESSAGES).for_each(|_| step(&mut state, Action::Consume));
+        }
+        self.progress(&state) == Progress::Moved && state.handled.len() == usize::from(state.sent)
+    }
+}
+
+impl State {
+    fn end(&self, at: usize) -> i64 {
+        self.logs[at].len().try_into().unwrap()
+    }
+
+    fn arrival(&mut self, has_history_copy: bool) -> Arrival {
+        let to = 1 - index(&self.route.home);
+        self.migrations += 1;
+        Arrival {
+            id: self.migrations.to_string(),
+            from: self.route.home.clone(),
+            to: cluster(to),
+            start: vec![self.end(to)],
+            has_history_copy,
+            since_ms: 0,
+        }
+    }
+
+    fn cut_over(&mut self, arrival: Arrival) {
+        self.route.closing = Some(std::mem::replace(&mut self.route.home, arrival.to.clone()));
+        self.route.is_leaving = false;
+        self.route.arrivals.push(arrival);
+    }
+
+    /// Returns the offset from which the consumer would continue on a cluster.
+    fn resumes_at(&self, at: usize) -> usize {
+        let committed = self.commits[at].as_ref().map(|it| usize::try_from(it.offset).unwrap());
+        self.offset.filter(|_| self.pointed_to == at).or(committed).unwrap_or(self.logs[at].len())
+    }
+
+    fn would_read_all_on(&self, at: usize) -> bool {
+        (0..self.sent)
+            .all(|it| self.handled.contains(&it) || self.logs[at][self.resumes_at(at)..].contains(&it))
+    }
+}
+
+impl Model for Scenario {
+    type State = State;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<State> {
+        let route = Route::at(cluster(A));
+        let mut state = State {
+            group: PlainGroup::found("g".to_owned(), &route.home, &route),
+            route,
+            logs: Default::default(),
+            commits: [Some(Commit { offset: 0, tag: None }), None],
+            down: None,
+            pointed_to: A,
+            offset: None,
+            sent: 0,
+            migrations: 0,
+            handled: BTreeSet::new(),
+            has_repeated: false,
+        };
+        self.drive(&mut state);
+        vec![state]
+    }
+
+    fn actions(&self, _: &State, actions: &mut Vec<Action>) {
+        actions.extend([Action::Send, Action::SendLate, Action::Begin, Action::Abort, Action::CutOver]);
+        actions.extend([
+            Action::CutOverWithCopy,
+            Action::FailOver,
+            Action::Recover,
+            Action::End,
+            Action::Retire,
+        ]);
+        actions.extend([Action::Drive, Action::Start(A), Action::Start(B), Action::Consume, Action::Stop]);
+    }
+
+    fn next_state(&self, last: &State, action: Action) -> Option<State> {
+        let mut state = last.clone();
+        let home = index(&state.route.home);
+        let other = 1 - home;
+        let is_idle = !state.route.is_leaving && state.route.closing.is_none();
+        let may_fail = is_idle && state.migrations < MIGRATIONS;
+        let may_begin = || {
+            let (group, copies) = self.read(last);
+            may_fail && group.stranded_by(&cluster(other), &copies).is_none()
+        };
+        let is_up = |at| last.down != Some(at);
+        match action {
+            Action::Send | Action::SendLate if state.sent < MESSAGES => {
+                let at = if action == Action::Send { home } else { index(state.route.closing.as_ref()?) };
+                state.logs[at].push(state.sent);
+                state.sent += 1;
+            }
+            Action::Begin if may_begin() => {
+                state.route.pending = Some(state.arrival(false));
+                state.route.is_leaving = true;
+                self.drive(&mut state);
+            }
+            Action::Abort => state.route.is_leaving = state.route.pending.take().map(|_| false)?,
+            Action::CutOver => {
+                let arrival = state.route.pending.take()?;
+                state.cut_over(arrival);
+            }
+            // A consumer that stays on the target reads the copied records.
+            Action::CutOverWithCopy
+                if may_begin() && state.logs[other].is_empty() && state.pointed_to == home =>
+            {
+                self.drive(&mut state);
+                state.logs[other] = state.logs[home].clone();
+                let arrival = state.arrival(true);
+                state.cut_over(arrival);
+            }
+            Action::FailOver if may_fail => {
+                state.down = Some(home);
+                let arrival = state.arrival(false);
+                state.cut_over(arrival);
+            }
+            Action::Recover => state.down.take().map(drop)?,
+            Action::End if is_up(other) => state.route.closing.take().map(drop)?,
+            Action::Retire if is_idle && state.pointed_to == home => {
+                self.drive(&mut state);
+                state.group.on(&cluster(other)).filter(|it| it.backlog == Backlog::Read)?;
+                state.group.forget_copy(&cluster(other));
+                state.logs[other].clear();
+                state.commits[other] = None;
+            }
+            Action::Drive => self.drive(&mut state),
+            Action::Start(at) if state.offset.is_none() && is_up(at) => {
+                let is_advised = matches!(self.progress(last), Progress::Ready(to) | Progress::Missed(to, _) if index(&to) == at);
+                (at == state.pointed_to || is_advised || !self.is_patient).then_some(())?;
+                state.offset = Some(state.resumes_at(at));
+                state.pointed_to = at;
+            }
+            Action::Consume if is_up(state.pointed_to) => {
+                let offset = state.offset.as_mut()?;
+                if let Some(message) = state.logs[state.pointed_to].get(*offset) {
+                    state.has_repeated |= !state.handled.insert(*message);
+                    *offset += 1;
+                }
+                state.commits[state.pointed_to] =
+                    Some(Commit { offset: (*offset).try_into().ok()?, tag: None });
+            }
+            Action::Stop => state.offset.take().map(drop)?,
+            _ => return None,
+        }
+        Some(state)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::always("ready and moved are true", |scenario: &Self, state: &State| {
+                let home = index(&state.route.home);
+                ![Progress::Moved, Progress::Ready(cluster(home))].contains(&scenario.progress(state))
+                    || state.would_read_all_on(home)
+            }),
+            Property::always("the node keeps everything", |_, state: &State| {
+                state.sent > 1
+                    || PlainGroup::parse("", &state.group.encode()).unwrap().as_ref() == Some(&state.group)
+            }),
+            Property::always("no unread record is deleted", |_, state: &State| {
+                (0..state.sent).all(|it| state.handled.contains(&it) || state.logs.concat().contains(&it))
+            }),
+            Property::always("a patient owner gets each record once", |scenario: &Self, state: &State| {
+                !scenario.is_patient || (!state.has_repeated && scenario.can_finish(state))
+            }),
+            Property::sometimes("the group follows there and back", |scenario: &Self, state: &State| {
+                state.route.arrivals.len() == 2
+                    && state.logs.iter().all(|log| !log.is_empty())
+                    && scenario.progress(state) == Progress::Moved
+            }),
+        ]
+    }
+}
+
+#[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
+fn a_plain_group_that_restarts_when_it_is_ready_gets_each_record_once() {
+    for keeps_tags in [true, false] {
+        let scenario = Scenario { is_patient: true, keeps_tags, commits_starts: true };
+        scenario.check().assert_properties();
+    }
+}
+
+#[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
+fn the_status_of_a_plain_group_is_true_whenever_it_restarts() {
+    for keeps_tags in [true, false] {
+        let scenario = Scenario { is_patient: false, keeps_tags, commits_starts: true };
+        scenario.check().assert_properties();
+    }
+}
+
+#[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
+fn a_plain_group_needs_its_start_offsets() {
+    let scenario = Scenario { is_patient: false, keeps_tags: true, commits_starts: false };
+    assert!(scenario.check().discovery("ready and moved are true").is_some());
+}
