@@ -17,6 +17,8 @@ pub struct Capabilities {
     pub readable_when_fenced: bool,
     /// A migration may be able to copy retained records to or from the cluster.
     pub history_copy: bool,
+    /// Brokers store metadata with a committed offset.
+    pub(crate) commit_metadata: bool,
 }
 
 impl Default for Capabilities {
@@ -27,6 +29,7 @@ impl Default for Capabilities {
             stable_cluster_id: true,
             readable_when_fenced: true,
             history_copy: true,
+            commit_metadata: true,
         }
     }
 }

@@ -23,6 +23,15 @@ pub trait Inspector {
     /// Returns the protocol type of each group that is not a consumer group, such as `connect`. It may be empty.
     fn other_groups(&self, timeout: Duration) -> Result<BTreeMap<String, String>, EngineError>;
 
+    /// Returns the share groups and streams groups, which [`groups`](Self::groups) lacks.
+    /// [`group`](Self::group) reports none of their members, and the offsets only of a streams group.
+    fn unlisted_groups(&self, timeout: Duration) -> Result<BTreeSet<String>, EngineError> {
+        let mut groups = self.other_groups(timeout)?;
+        // The client library reports no type for a group that the brokers do not describe.
+        groups.retain(|_, kind| ["share", "streams", ""].contains(&kind.as_str()));
+        Ok(groups.into_keys().collect())
+    }
+
     /// Returns whether the settings or the ACLs of an existing topic are those of a write fence. Needs no record of it.
     fn has_write_fence(&self, topic: &TopicName, timeout: Duration) -> Result<bool, EngineError>;
 
@@ -121,6 +130,17 @@ pub struct BrokerMember {
 }
 
 impl BrokerMember {
+    /// Returns whether its client id is the default of another client library.
+    pub(crate) fn is_of_other_library(&self) -> bool {
+        let id = self.client_id.as_str();
+        let is_java = id.starts_with("consumer-") && id.ends_with(|last: char| last.is_ascii_digit());
+        is_java
+            || ["rdkafka", "sarama", "kgo", "kafkajs", "console-consumer"].contains(&id)
+            || ["kafka-python-", "aiokafka-", "connector-consumer-"]
+                .iter()
+                .any(|prefix| id.starts_with(prefix))
+    }
+
     /// Returns `false` if the member is known to consume only another topic.
     pub fn may_consume(&self, topic: &str) -> bool {
         self.only_topic.as_ref().is_none_or(|only| only == topic)

@@ -7,7 +7,10 @@ use std::{
 };
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use tokio::{sync::Mutex, time::Instant};
+use tokio::{
+    sync::{Mutex, OnceCell},
+    time::Instant,
+};
 use zms_core::{
     metadata::{
         name::{ClusterName, TopicName},
@@ -19,6 +22,7 @@ use zms_core::{
 use super::{
     clusters::Clusters,
     error::MigrationError,
+    hand_over::PlainLink,
     migrator::Migrator,
     text::{first_few, unreadable},
 };
@@ -28,6 +32,8 @@ use crate::engine::{
 };
 
 const CONCURRENT_REQUESTS: usize = 16;
+/// How long the migrations of several topics share a scan.
+pub(super) const SCAN_AGE: Duration = Duration::from_secs(60);
 /// A scan with a failed request is only shared with the callers that waited for it.
 const FAILED_SCAN_AGE: Duration = Duration::from_millis(100);
 
@@ -60,6 +66,11 @@ pub(super) struct GroupScan {
     pub(super) groups: BTreeMap<String, BrokerGroup>,
     /// The reasons why groups may be missing.
     pub(super) unknown: Vec<Check>,
+    /// The share groups and streams groups, whose members are not known.
+    pub(super) unlisted: BTreeSet<String>,
+    /// The cluster's topics, which are listed only if it has a plain group.
+    pub(super) topics: OnceCell<BTreeSet<String>>,
+    pub(super) plain_links: OnceCell<Vec<PlainLink>>,
     /// A request failed that may succeed when repeated.
     has_failed: bool,
 }
@@ -94,8 +105,17 @@ impl ScanCache {
 impl GroupScan {
     async fn read(clusters: &Clusters, cluster: &ClusterName) -> Self {
         let mut scan = Self::default();
-        let names = scan.list(clusters, cluster).await;
-        scan.describe(clusters, cluster, names).await;
+        let unlisted = clusters.inspect(cluster, |brokers, timeout| brokers.unlisted_groups(timeout));
+        let (names, unlisted) = tokio::join!(scan.list(clusters, cluster), unlisted);
+        match unlisted {
+            Ok(unlisted) => scan.unlisted = unlisted,
+            Err(error) if scan.unknown.is_empty() => {
+                scan.has_failed = error.kind != FailureKind::Denied;
+                scan.unknown.push(unreadable("consumers", "the list of streams groups", cluster, &error));
+            }
+            Err(_) => {}
+        }
+        scan.describe(clusters, cluster, &names | &scan.unlisted).await;
         scan
     }
 

@@ -56,6 +56,7 @@ const CAPABILITIES: Capabilities = Capabilities {
     stable_cluster_id: false,
     readable_when_fenced: false,
     history_copy: false,
+    commit_metadata: false,
 };
 
 /// The engine for `RocketMQ` clusters. [`Engines::default`](crate::spi::Engines) includes it.

@@ -1,0 +1,142 @@
+//! Finds the plain groups among those of a cluster, and the topics that each needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zms_core::metadata::{
+    Format, GroupMeta,
+    name::{ClusterName, TopicName},
+    path,
+};
+
+use super::store;
+use crate::{
+    engine::{
+        EngineError,
+        inspect::{BrokerGroup, BrokerMember, Committer},
+    },
+    migration::{
+        groups::Binding,
+        inventory::{GroupScan, owners},
+        shared::Shared,
+    },
+    registry::port::RegistryError,
+};
+
+/// Kafka Streams names its internal topics `<application id>-<name><suffix>`, and its group after the id.
+const STREAMS_SUFFIXES: [&str; 4] =
+    ["-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
+
+/// A plain group with the topics that it consumes, apart from its internal ones.
+#[derive(Debug, Clone)]
+pub(in crate::migration) struct PlainLink {
+    pub(in crate::migration) group: String,
+    pub(in crate::migration) topics: Vec<TopicName>,
+}
+
+/// Returns whether `topic` has the name of an internal topic of the Streams application `group`.
+pub(in crate::migration) fn is_internal_to(group: &str, topic: &str) -> bool {
+    let rest = topic.strip_prefix(group).and_then(|rest| rest.strip_prefix('-'));
+    rest.is_some_and(|rest| STREAMS_SUFFIXES.iter().any(|suffix| rest.ends_with(suffix)))
+}
+
+/// Returns the topics that a running group is assigned, or those on which a stopped one has offsets.
+pub(in crate::migration) fn consumed_topics(group: &BrokerGroup) -> BTreeSet<String> {
+    let mut topics: BTreeSet<_> = group.members.iter().flat_map(|it| it.assignment.keys().cloned()).collect();
+    if topics.is_empty() || group.is_rebalancing {
+        topics.extend(group.offsets.keys().cloned());
+    }
+    topics
+}
+
+/// Returns whether nothing shows that the consumers of a group read the registry.
+pub(super) async fn is_plain(
+    shared: &Shared,
+    bindings: &BTreeMap<String, Binding>,
+    name: &str,
+    group: &BrokerGroup,
+) -> Result<bool, RegistryError> {
+    let has_commit_by = |committer| group.offsets.keys().any(|topic| group.has_commit_by(topic, committer));
+    let is_foreign =
+        has_commit_by(Committer::Other) || group.members.iter().any(BrokerMember::is_of_other_library);
+    let Some(Binding::To(registered, ..)) = bindings.get(name) else {
+        // Broadcast instances and standalone readers store their offsets in groups without members.
+        let is_sdk = has_commit_by(Committer::Sdk) || owners(name).any(|it| bindings.contains_key(it));
+        return Ok(is_foreign || !group.is_simple || !is_sdk);
+    };
+    if !is_foreign && (group.is_simple || has_commit_by(Committer::Sdk)) {
+        return Ok(false);
+    }
+    let path = path::group(registered);
+    if shared.registry.children(&path).await?.is_some_and(|members| !members.is_empty()) {
+        return Ok(false);
+    }
+    if !shared.registry.has_had_children(&path).await? {
+        return Ok(true);
+    }
+    // The commits of ZMS's Java consumers look like those of a plain one, but they cannot read a JSON entry.
+    let entry =
+        shared.registry.read(&path).await?.and_then(|it| GroupMeta::parse_entry(&path, &it.data).ok()?);
+    Ok(is_foreign && entry.is_some_and(|entry| entry.format() != Format::Properties))
+}
+
+impl GroupScan {
+    /// Returns the groups that have offsets or members on `topic`.
+    pub(super) fn users_of(&self, topic: &TopicName) -> Vec<(&String, &BrokerGroup)> {
+        let topic = topic.as_str();
+        let uses =
+            |group: &BrokerGroup| group.offsets.contains_key(topic) || !group.members_on(topic).is_empty();
+        self.groups.iter().filter(|(_, group)| uses(group)).collect()
+    }
+
+    /// Returns the Streams application that `topic` is named after. Of `app` and `app-v2`, the longer wins.
+    pub(in crate::migration) fn application_of(&self, topic: &str) -> Option<&str> {
+        let mut prefixes =
+            topic.rmatch_indices('-').filter_map(|(at, _)| self.groups.get_key_value(&topic[..at]));
+        let found =
+            prefixes.find(|(name, group)| is_internal_to(name, topic) && !consumed_topics(group).is_empty());
+        found.map(|(name, _)| name.as_str())
+    }
+
+    /// Returns the changelog and repartition topics of a group.
+    pub(in crate::migration) async fn internal_topics(
+        &self,
+        shared: &Shared,
+        cluster: &ClusterName,
+        group: &str,
+    ) -> Result<BTreeSet<String>, EngineError> {
+        let list = || shared.clusters.inspect(cluster, |brokers, timeout| Ok(brokers.topics(timeout)?.names));
+        let topics = self.topics.get_or_try_init(list).await?.iter();
+        Ok(topics
+            .filter(|it| is_internal_to(group, it) && self.application_of(it) == Some(group))
+            .cloned()
+            .collect())
+    }
+
+    /// Returns the plain groups that consume several topics, without the topics that have dismissed them.
+    pub(in crate::migration) async fn plain_links(
+        &self,
+        shared: &Shared,
+    ) -> Result<&[PlainLink], RegistryError> {
+        Ok(self.plain_links.get_or_try_init(|| self.find_links(shared)).await?)
+    }
+
+    async fn find_links(&self, shared: &Shared) -> Result<Vec<PlainLink>, RegistryError> {
+        let bindings = shared.groups.read().await?;
+        let mut links = Vec::new();
+        for (name, group) in &self.groups {
+            let inputs = consumed_topics(group).into_iter().filter(|topic| !is_internal_to(name, topic));
+            let inputs: Vec<_> = inputs.filter_map(|topic| TopicName::new(topic).ok()).collect();
+            if inputs.len() < 2 || !is_plain(shared, &bindings, name, group).await? {
+                continue;
+            }
+            let mut topics = Vec::new();
+            for topic in inputs {
+                if !group.members.is_empty() || !store::is_dismissed(shared, &topic, name).await? {
+                    topics.push(topic);
+                }
+            }
+            links.push(PlainLink { group: name.clone(), topics });
+        }
+        Ok(links)
+    }
+}
