@@ -1,0 +1,251 @@
+//! Brings the remembered groups of a topic up to date in memory. Every status and action starts from this.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use futures_util::future::join_all;
+use zms_core::{
+    metadata::{
+        name::{ClusterName, TopicName},
+        path,
+    },
+    migration::{
+        Versioned,
+        hand_over::{Copies, PlainGroup, Progress, Route},
+    },
+};
+
+use super::{
+    brokers::TopicCopy,
+    discovery::{consumed_topics, is_plain},
+    store,
+};
+use crate::{
+    engine::inspect::BrokerGroup,
+    migration::{MigrationError, groups::Binding, inventory::GroupScan, shared::Shared},
+    registry::port::RegistryError,
+};
+
+/// A reading of one topic's plain groups.
+#[derive(Clone)]
+pub(in crate::migration) struct Inquiry<'a> {
+    pub(super) shared: &'a Shared,
+    pub(super) topic: &'a TopicName,
+    /// The scans in which to look for further groups. A group belongs to the first that has it.
+    scans: Vec<(ClusterName, Arc<GroupScan>)>,
+    reads_settled: bool,
+    only_cluster: Option<&'a ClusterName>,
+    only_group: Option<&'a str>,
+}
+
+/// One group with its facts.
+pub(in crate::migration) struct Tracked {
+    pub(in crate::migration) group: PlainGroup,
+    pub(in crate::migration) copies: Copies,
+    pub(in crate::migration) described: BTreeMap<ClusterName, BrokerGroup>,
+    pub(super) route: Arc<Route>,
+    pub(super) stored: Option<Versioned<PlainGroup>>,
+    /// The group is gone, or now reads the registry.
+    pub(super) is_obsolete: bool,
+}
+
+impl<'a> Inquiry<'a> {
+    /// Covers the remembered groups, and asks the brokers only about those that have yet to follow the topic.
+    pub(in crate::migration) fn new(shared: &'a Shared, topic: &'a TopicName) -> Self {
+        Self { shared, topic, scans: Vec::new(), reads_settled: false, only_cluster: None, only_group: None }
+    }
+
+    pub(in crate::migration) fn searching(mut self, cluster: &ClusterName, scan: Arc<GroupScan>) -> Self {
+        self.scans.push((cluster.clone(), scan));
+        self
+    }
+
+    /// Asks the brokers about every group.
+    pub(in crate::migration) fn thorough(self) -> Self {
+        Self { reads_settled: true, ..self }
+    }
+
+    /// Asks no other cluster, so that one which is down causes no delay.
+    pub(super) fn only_on(self, cluster: &'a ClusterName) -> Self {
+        Self { only_cluster: Some(cluster), ..self }
+    }
+
+    pub(super) fn only_group(self, name: &'a str) -> Self {
+        Self { only_group: Some(name), ..self }
+    }
+
+    pub(super) fn on<'b>(&'b self, cluster: &'b ClusterName) -> TopicCopy<'b> {
+        TopicCopy { clusters: &self.shared.clusters, topic: self.topic, cluster }
+    }
+
+    /// Returns the groups, sorted by name. Writes nothing.
+    pub(in crate::migration) async fn read(&self) -> Result<Vec<Tracked>, MigrationError> {
+        let mut groups = Box::pin(self.read_with_obsolete()).await?;
+        groups.retain(|it| !it.is_obsolete);
+        Ok(groups)
+    }
+
+    pub(super) async fn read_with_obsolete(&self) -> Result<Vec<Tracked>, MigrationError> {
+        // A node that is newer than the route would have to be moved backwards.
+        let mut stored = store::groups(self.shared, self.topic).await?;
+        stored.retain(|it| self.includes(&it.value.name));
+        if stored.is_empty() && self.scans.iter().all(|(_, scan)| scan.users_of(self.topic).is_empty()) {
+            return Ok(Vec::new());
+        }
+        let Some(route) = store::route(self.shared, self.topic).await?.map(Arc::new) else {
+            return Ok(Vec::new());
+        };
+        let bindings = self.shared.groups.read().await?;
+        let mut groups: Vec<_> =
+            stored.into_iter().map(|it| Tracked::new(it.value.clone(), Some(it), &route)).collect();
+        self.search(&mut groups, &route, &bindings).await?;
+        groups.sort_by(|one, other| one.group.name.cmp(&other.group.name));
+        self.read_brokers(&mut groups).await;
+        join_all(groups.iter_mut().map(|it| self.conclude(it)).collect::<Vec<_>>()).await;
+        for it in &mut groups {
+            it.is_obsolete =
+                it.group.has_vanished(&it.copies) || self.now_reads_registry(it, &bindings).await?;
+        }
+        Ok(groups)
+    }
+
+    /// Returns whether a group that the brokers have reported is remembered, or would be.
+    pub(in crate::migration) async fn is_plain(
+        &self,
+        name: &str,
+        found: &BrokerGroup,
+    ) -> Result<bool, RegistryError> {
+        Ok(self.shared.registry.read(&PlainGroup::path(self.topic, name)).await?.is_some()
+            || is_plain(self.shared, &*self.shared.groups.read().await?, name, found).await?)
+    }
+
+    fn includes(&self, name: &str) -> bool {
+        self.only_group.is_none_or(|only| only == name)
+    }
+
+    async fn search(
+        &self,
+        groups: &mut Vec<Tracked>,
+        route: &Arc<Route>,
+        bindings: &BTreeMap<String, Binding>,
+    ) -> Result<(), RegistryError> {
+        for (cluster, scan) in &self.scans {
+            if *cluster != route.home && Some(cluster) != route.former() {
+                continue;
+            }
+            for (name, found) in scan.users_of(self.topic) {
+                let is_new = self.includes(name) && groups.iter().all(|it| it.group.name != *name);
+                if is_new && is_plain(self.shared, bindings, name, found).await? {
+                    groups.push(Tracked::new(PlainGroup::found(name.clone(), cluster, route), None, route));
+                }
+                let tracked =
+                    groups.iter_mut().find(|it| it.group.name == *name && it.group.runs_on == *cluster);
+                let Some(Tracked { group, .. }) = tracked else { continue };
+                group.has_streams_protocol = scan.unlisted.contains(name);
+                // The preflight reports a failure, and the next search repeats the request.
+                let internal = scan.internal_topics(self.shared, cluster, name).await;
+                if is_new || (group.is_settled() && internal.is_ok()) {
+                    group.topics = consumed_topics(found);
+                }
+                group.topics.extend(internal.into_iter().flatten());
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_brokers(&self, groups: &mut [Tracked]) {
+        let mut by_cluster = BTreeMap::<ClusterName, Vec<&PlainGroup>>::new();
+        for Tracked { group, .. } in groups.iter().filter(|it| self.needs_facts(it)) {
+            for cluster in group.clusters_to_read() {
+                by_cluster.entry(cluster).or_default().push(group);
+            }
+        }
+        by_cluster.retain(|cluster, _| self.only_cluster.is_none_or(|only| only == cluster));
+        let mut reads = Vec::new();
+        for (cluster, groups) in by_cluster {
+            reads.push(async move { (self.on(&cluster).read(groups).await, cluster) });
+        }
+        let results = join_all(reads).await;
+        for (mut readings, cluster) in results {
+            for tracked in &mut *groups {
+                let Some(reading) = readings.remove(&tracked.group.name) else { continue };
+                let copy = reading.map(|(copy, described)| {
+                    tracked.described.insert(cluster.clone(), described);
+                    copy
+                });
+                tracked.copies.insert(cluster.clone(), copy);
+            }
+        }
+    }
+
+    fn needs_facts(&self, Tracked { group, route, stored, .. }: &Tracked) -> bool {
+        let is_absent = |(cluster, scan): &(ClusterName, Arc<GroupScan>)| {
+            *cluster == route.home && scan.unknown.is_empty() && !scan.groups.contains_key(&group.name)
+        };
+        self.reads_settled
+            || route.is_leaving
+            || stored.is_none()
+            || group.is_dismissed
+            || !group.is_settled()
+            || self.scans.iter().any(is_absent)
+    }
+
+    async fn conclude(&self, Tracked { group, copies, route, .. }: &mut Tracked) {
+        group.observe(copies);
+        let mut without_records = BTreeSet::new();
+        for position in &group.former {
+            if let Some(Ok(copy)) = copies.get(&position.cluster)
+                && position.unread_count(copy) > 0
+                // An open transaction hides the records behind it.
+                && copy.logs.iter().all(|log| log.stable >= log.high)
+                && !self.on(&position.cluster).has_records(position.unread(copy)).await
+            {
+                without_records.insert(position.cluster.clone());
+            }
+        }
+        group.conclude(route, copies, &without_records);
+    }
+
+    /// A group that has been ported stays remembered while no migration has taken charge of its backlog.
+    async fn now_reads_registry(
+        &self,
+        Tracked { group, described, .. }: &Tracked,
+        bindings: &BTreeMap<String, Binding>,
+    ) -> Result<bool, RegistryError> {
+        let Some((Binding::To(name, ..), found)) =
+            bindings.get(&group.name).zip(described.get(&group.runs_on))
+        else {
+            return Ok(false);
+        };
+        let registry = &self.shared.registry;
+        Ok(registry.has_had_children(&path::group(name)).await?
+            && !is_plain(self.shared, bindings, &group.name, found).await?
+            && (group.is_settled()
+                || registry.read(&path::migration_group(self.topic, name)).await?.is_some()))
+    }
+}
+
+impl Tracked {
+    fn new(mut group: PlainGroup, stored: Option<Versioned<PlainGroup>>, route: &Arc<Route>) -> Self {
+        group.follow(route);
+        Self {
+            group,
+            copies: Copies::new(),
+            described: BTreeMap::new(),
+            route: Arc::clone(route),
+            stored,
+            is_obsolete: false,
+        }
+    }
+
+    pub(super) fn progress(&self) -> Progress {
+        self.group.progress(&self.route, &self.copies)
+    }
+
+    /// Counts its unread offsets on a cluster that was read.
+    pub(in crate::migration) fn unread_on(&self, cluster: &ClusterName) -> Option<u64> {
+        Some(self.group.on(cluster)?.unread_count(self.copies.get(cluster)?.as_ref().ok()?))
+    }
+}
