@@ -30,3 +30,8 @@ pub(super) fn first_few(items: impl IntoIterator<Item = impl ToString>) -> Strin
         rest => format!("{first} and {rest} more"),
     }
 }
+
+/// Describes a number of offsets, some of which may hold no record.
+pub(super) fn records(count: u64) -> String {
+    format!("up to {count} record{}", if count == 1 { "" } else { "s" })
+}

@@ -1,0 +1,332 @@
+//! The state of a plain group, in the words that every command and metric uses.
+
+use std::{fmt, time::Duration};
+
+use serde::Serialize;
+use zms_core::{
+    metadata::name::{ClusterName, TopicName, shell_quoted},
+    migration::hand_over::{Progress, Start, Uncertainty},
+};
+
+use super::{
+    discovery::is_internal_to,
+    inquiry::{Inquiry, Tracked},
+};
+use crate::{
+    engine::inspect::ReadAccess,
+    migration::{
+        MigrationError, json,
+        text::{doctor, first_few, member_name, records},
+    },
+};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum State {
+    ReadingSource,
+    Ready,
+    Moved,
+    Missed,
+    Unknown,
+}
+
+/// How far a plain group has followed one topic.
+#[derive(Debug, Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct HandOver {
+    #[serde(serialize_with = "json::text")]
+    pub topic: TopicName,
+    pub group: String,
+    pub state: State,
+    /// The cluster on which the group was last seen to run.
+    #[serde(serialize_with = "json::text")]
+    pub cluster: ClusterName,
+    /// Its members there, unless that is the topic's cluster.
+    pub members: Vec<String>,
+    /// It has nothing more to read on that cluster, in any of its topics.
+    pub drained: bool,
+    /// The offsets that it has yet to read on the source, or has missed.
+    pub unread: Option<u64>,
+    /// Where it can continue.
+    pub restart: Option<Restart>,
+    pub detail: String,
+    pub remedy: Option<String>,
+}
+
+#[derive(Debug, Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Restart {
+    #[serde(serialize_with = "json::text")]
+    pub cluster: ClusterName,
+    pub bootstrap: String,
+    /// The first unread offset of each partition.
+    pub offsets: Vec<i64>,
+    /// The time until the first unread record or the start offsets can expire, if it is known.
+    pub seconds_left: Option<u64>,
+}
+
+impl Inquiry<'_> {
+    /// Returns the state of each group that has had to follow the topic, or soon has to.
+    pub(in crate::migration) async fn states(&self) -> Result<Vec<HandOver>, MigrationError> {
+        let mut states = Vec::new();
+        for tracked in self.read().await? {
+            if !tracked.group.is_dismissed && (tracked.route.is_leaving || !tracked.group.former.is_empty()) {
+                states.push(Box::pin(self.state_of(&tracked)).await?);
+            }
+        }
+        Ok(states)
+    }
+
+    pub(in crate::migration) async fn state_of(&self, tracked: &Tracked) -> Result<HandOver, MigrationError> {
+        let Tracked { group, described, route, .. } = tracked;
+        let topic = self.topic;
+        let on = &group.runs_on;
+        let members = described.get(on).filter(|_| *on != route.home).map(|it| it.members_on(topic.as_str()));
+        let status = HandOver {
+            topic: topic.clone(),
+            group: group.name.clone(),
+            state: State::Moved,
+            cluster: on.clone(),
+            members: members.iter().flatten().map(|it| member_name(&it.client_id, &it.host)).collect(),
+            drained: false,
+            unread: None,
+            restart: None,
+            detail: format!("it runs on {on}"),
+            remedy: None,
+        };
+        Ok(match tracked.progress() {
+            Progress::Moved => HandOver { drained: true, ..status },
+            Progress::Ready(to) => self.ready(tracked, &to, status).await?,
+            Progress::Reading(count) => {
+                let detail = match count {
+                    0 if route.is_leaving => format!("producers still send to {on}"),
+                    0 if route.closing.as_ref() == Some(on) => format!("the migration has yet to close {on}"),
+                    0 => format!("its retries wait on {on}"),
+                    _ => format!("it has {} to read on {on}", records(count)),
+                };
+                let remedy = format!(
+                    "let it run on {on}{}",
+                    self.unseal(tracked, on).filter(|_| count > 0).unwrap_or_default()
+                );
+                HandOver { unread: Some(count), ..status.with(State::ReadingSource, detail, remedy) }
+            }
+            Progress::Missed(cluster, count) => {
+                let restart = self.restart(tracked, &cluster).await;
+                let detail = format!("it runs on {on}, and has left {} unread on {cluster}", records(count));
+                let end = self
+                    .unseal(tracked, &cluster)
+                    .unwrap_or_else(|| format!(", or give them up: {}", status.dismissal()));
+                let remedy = format!("run it {restart} until it is ready{end}");
+                HandOver {
+                    unread: Some(count),
+                    restart: Some(restart),
+                    ..status.with(State::Missed, detail, remedy)
+                }
+            }
+            Progress::Expired(count) => {
+                let detail = format!("retention has deleted {} before it has read them", records(count));
+                let remedy = format!("tell its owner, then run: {}", status.dismissal());
+                HandOver { unread: Some(count), ..status.with(State::Missed, detail, remedy) }
+            }
+            Progress::Unknown(cluster, reason) => self.unknown(tracked, &cluster, reason, status).await,
+        })
+    }
+
+    async fn ready(
+        &self,
+        tracked: &Tracked,
+        to: &ClusterName,
+        status: HandOver,
+    ) -> Result<HandOver, MigrationError> {
+        let group = &tracked.group;
+        let on = &group.runs_on;
+        let others = self.companions(tracked, to).await?;
+        if !others.inputs.is_empty() {
+            let detail =
+                format!("it also reads {}, which must migrate to {to} first", first_few(&others.inputs));
+            return Ok(status.with(State::ReadingSource, detail, others.commands(on, to)));
+        }
+        if let Some(first) = others.unfinished.first() {
+            let detail = format!("it is not ready for {}", first_few(&others.unfinished));
+            let remedy = format!("let it run on {on}, and see: zmsctl migrate status {first}");
+            return Ok(status.with(State::ReadingSource, detail, remedy));
+        }
+        let status = HandOver { drained: true, unread: Some(0), ..status };
+        if !others.internal.is_empty() {
+            let detail = format!("it has read its input, but its state is still on {on}");
+            let remedy = format!("stop the application, then run: {}", others.commands(on, to));
+            return Ok(status.with(State::ReadingSource, detail, remedy));
+        }
+        let restart = self.restart(tracked, to).await;
+        let limit = restart.seconds_left.map_or_else(
+            || "the time until retention is unknown".to_owned(),
+            |seconds| format!("the time left until retention is {}", rounded(seconds)),
+        );
+        let has_state = group.topics.iter().any(|topic| is_internal_to(&group.name, topic));
+        let mut remedy = format!("restart it {restart}");
+        if has_state {
+            remedy.push_str(" and an empty state directory");
+        }
+        if group.has_streams_protocol && !group.has_used(to) {
+            // The start offsets have created a classic group there, which older brokers cannot convert.
+            remedy.push_str(", with group.protocol=classic unless those brokers are newer than Kafka 4.2.0");
+        }
+        Ok(HandOver {
+            restart: Some(restart),
+            ..status.with(State::Ready, format!("it has finished the source, and {limit}"), remedy)
+        })
+    }
+
+    async fn unknown(
+        &self,
+        tracked: &Tracked,
+        cluster: &ClusterName,
+        reason: Uncertainty,
+        mut status: HandOver,
+    ) -> HandOver {
+        let topic = self.topic;
+        let group = &tracked.group;
+        let ask_owner = format!("ask its owner whether it lacks records, then run: {}", status.dismissal());
+        let (detail, remedy) = match reason {
+            Uncertainty::Unreadable(reason) => {
+                let home = &group.current.cluster;
+                let may_restart = home != cluster
+                    && matches!(group.current.start, Start::Committed(_))
+                    && !group.topics.iter().any(|topic| is_internal_to(&group.name, topic));
+                let mut remedy = doctor(cluster);
+                if may_restart {
+                    let restart = status.restart.insert(self.restart(tracked, home).await);
+                    remedy = format!(
+                        "wait for {cluster}, or restart it {restart} now and let it finish {cluster} later"
+                    );
+                }
+                (format!("its progress on {cluster} cannot be read: {reason}"), remedy)
+            }
+            Uncertainty::LostCommits => {
+                (format!("its offsets on {cluster} have expired or were deleted"), ask_owner)
+            }
+            Uncertainty::Bypassed => (
+                format!("it has run on {cluster} without start offsets, and may have skipped records"),
+                ask_owner,
+            ),
+            Uncertainty::NotFinal => (
+                format!("it has left {cluster}, which may still get records or retries for it"),
+                format!("let the migration end: zmsctl migrate resume {topic}"),
+            ),
+            Uncertainty::NoStartOffsets => {
+                let grant = if self.is_denied(cluster, &group.name).await {
+                    format!("grant Read on the group and the topic on {cluster}, then run")
+                } else {
+                    "keep it from running there until you have run".to_owned()
+                };
+                (
+                    format!("it has no start offsets on {cluster}"),
+                    format!("{grant}: zmsctl migrate resume {topic}"),
+                )
+            }
+            Uncertainty::ManualSwitch => (
+                format!("a manual switch to {cluster} has recorded no start offsets"),
+                format!("set its offsets there, then run: {}", status.dismissal()),
+            ),
+            Uncertainty::NameTaken => {
+                let restart = status.restart.insert(self.restart(tracked, cluster).await);
+                let remedy = format!("start it there with another name at the offsets {:?}", restart.offsets);
+                (
+                    format!(
+                        "a group of this name reads other topics on {cluster}, so it has no start offsets"
+                    ),
+                    format!("{remedy}, then run: {}", status.dismissal()),
+                )
+            }
+        };
+        status.with(State::Unknown, detail, remedy)
+    }
+
+    /// Returns `true` if the brokers confirm that this principal may not commit for the group.
+    pub(in crate::migration) async fn is_denied(&self, cluster: &ClusterName, group: &str) -> bool {
+        let topic = self.topic.clone();
+        let group = group.to_owned();
+        let access = self
+            .shared
+            .clusters
+            .inspect(cluster, move |brokers, timeout| brokers.may_consume(&topic, &group, timeout));
+        access.await.is_ok_and(|access| access != ReadAccess::Allowed)
+    }
+
+    async fn restart(&self, tracked: &Tracked, cluster: &ClusterName) -> Restart {
+        let position = tracked.group.on(cluster).unwrap_or(&tracked.group.current);
+        let age = |since_ms| Duration::from_millis(self.shared.now().unix_ms.saturating_sub(since_ms));
+        let copy = self.on(cluster);
+        let oldest = match position.since_ms {
+            _ if tracked.unread_on(cluster) == Some(0) => Some(Duration::ZERO),
+            0 => None,
+            since_ms => Some(age(since_ms)),
+        };
+        let mut left = None;
+        if let Start::Committed(at_ms) = position.start {
+            let of_offsets = copy.offset_retention().await.saturating_sub(age(at_ms));
+            left = copy
+                .retention()
+                .await
+                .zip(oldest)
+                .map(|(kept, oldest)| kept.saturating_sub(oldest).min(of_offsets));
+        }
+        Restart {
+            cluster: cluster.clone(),
+            bootstrap: self.shared.clusters.spec(cluster).await.map(|it| it.bootstrap).unwrap_or_default(),
+            offsets: position.next.clone(),
+            seconds_left: left.map(|left| left.as_secs()),
+        }
+    }
+
+    /// Returns the end of a remedy for a cluster whose fence may reject reads.
+    fn unseal(&self, Tracked { copies, route, .. }: &Tracked, cluster: &ClusterName) -> Option<String> {
+        let has_left = *cluster != route.home && route.closing.as_ref() != Some(cluster);
+        (has_left && copies.get(cluster)?.as_ref().ok()?.has_seal).then(|| {
+            format!(", once the seal is lifted: zmsctl topic reopen {} --cluster {cluster}", self.topic)
+        })
+    }
+}
+
+impl HandOver {
+    fn with(self, state: State, detail: String, remedy: String) -> Self {
+        Self { state, detail, remedy: Some(remedy), ..self }
+    }
+
+    /// Returns the command that dismisses the group.
+    pub fn dismissal(&self) -> String {
+        format!("zmsctl migrate dismiss {} {}", self.topic, shell_quoted(&self.group))
+    }
+}
+
+impl fmt::Display for HandOver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "plain group {} {}: {}", self.group, self.state, self.detail)
+    }
+}
+
+impl fmt::Display for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::ReadingSource => "is still reading the source",
+            Self::Ready => "is ready to restart",
+            Self::Moved => "has moved",
+            Self::Missed => "has missed records",
+            Self::Unknown => "is in an unknown state",
+        })
+    }
+}
+
+impl fmt::Display for Restart {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "on {} with the bootstrap servers {}", self.cluster, self.bootstrap)
+    }
+}
+
+fn rounded(seconds: u64) -> String {
+    match seconds / 3600 {
+        0..2 => format!("{} min", seconds / 60),
+        hours @ 2..48 => format!("{hours} hours"),
+        hours => format!("{} days", hours / 24),
+    }
+}
