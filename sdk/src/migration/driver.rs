@@ -10,7 +10,10 @@ use tokio::{
     time::Instant,
 };
 use zms_core::{
-    metadata::{name::TopicName, path},
+    metadata::{
+        name::{ClusterName, TopicName},
+        path,
+    },
     migration::{
         Blocker, BrokerAction, Coordinator, FenceKind, Mode, NodeState, ObservedState, PartitionRequest,
         Phase, Record, Step, Task, TaskOutcome, Warning, Write,
@@ -22,11 +25,13 @@ use super::{
     error::MigrationError,
     group_timer::GroupTimer,
     grow::request_partitions,
+    hand_over::{Inquiry, upkeep},
+    inventory::SCAN_AGE,
     late_java,
     migrator::Migrator,
     options::{MigrationOptions, PreflightScope},
     pause_timer::PauseTimer,
-    preflight::{PreflightGate, recheck_java_entries},
+    preflight::{DrainCache, PreflightGate, recheck_java_entries},
     progress::{MigrationProgress, delays, pauses_producers, warnings},
     queries::{action_ended, look_up},
     reader::{Pause, Reader},
@@ -70,6 +75,12 @@ pub(super) struct Driver {
     is_open_to_java: bool,
     /// Whether the cutover has happened, and the topic can have Java clients.
     notifies_java: watch::Sender<bool>,
+    /// The source and the target, from the cutover on.
+    cutover: watch::Sender<Option<(ClusterName, ClusterName)>>,
+    /// Has the scan of the preflight checks, if the run has begun with them.
+    batch: Option<Arc<DrainCache>>,
+    /// When the plain groups were last given their start offsets in `prepare`.
+    groups_prepared: Option<Instant>,
     warnings: Vec<Warning>,
     /// The number of consecutive write conflicts.
     conflicts: u32,
@@ -105,6 +116,9 @@ impl Driver {
             java_wait: None,
             is_open_to_java: false,
             notifies_java: watch::Sender::new(false),
+            cutover: watch::Sender::new(None),
+            batch: None,
+            groups_prepared: None,
             conflicts: 0,
             grow_rounds: 0,
             is_outdated: false,
@@ -113,7 +127,7 @@ impl Driver {
 
     /// Makes the run start with the preflight checks.
     pub(super) fn gated(self, gate: Option<PreflightGate>) -> Self {
-        Self { gate, ..self }
+        Self { batch: gate.as_ref().map(|gate| Arc::clone(&gate.batch)), gate, ..self }
     }
 
     /// Runs the task, then verifies the result of a migration to another cluster.
@@ -125,10 +139,12 @@ impl Driver {
         let shared = Arc::clone(&self.shared);
         let topic = self.topic.clone();
         let notices = Box::pin(late_java::keep_notifying(&shared, &topic, self.notifies_java.subscribe()));
+        let hand_over = Box::pin(upkeep::after_cutover(&shared, &topic, self.cutover.subscribe()));
         let report = tokio::select! {
             biased;
             report = self.run() => report,
             never = notices => match never {},
+            never = hand_over => match never {},
         };
         let has_nothing_to_verify = self.is_abort() || self.coordinator.is_growing() || self.is_outdated;
         let may_have_java = self.is_open_to_java;
@@ -136,6 +152,12 @@ impl Driver {
         drop(self);
         let report = report?;
         migrator.unseal_dead_letters(&report.topic).await?;
+        let inquiry = match migrator.record(&topic).await?.filter(|_| !has_nothing_to_verify) {
+            Some(record) => upkeep::after_end(&shared, &topic, &record.value).await,
+            None => Inquiry::new(&shared, &topic),
+        };
+        // The verification reports a group that this has left without start offsets.
+        upkeep::log(&topic, inquiry.update().await);
         if has_nothing_to_verify {
             return Ok(report);
         }
@@ -243,7 +265,12 @@ impl Driver {
                     self.is_open_to_java = state.is_open_to_java();
                     let is_after_cutover = state.migration().is_some_and(Record::is_after_cutover);
                     self.notifies_java.send_replace(self.is_open_to_java && is_after_cutover);
+                    let ends = state.migration().and_then(|it| it.from.clone().zip(it.to.clone()));
+                    self.cutover.send_replace(ends.filter(|_| is_after_cutover));
                     self.standbys.expire(&state);
+                    if Box::pin(self.prepare_plain_groups(&state)).await? {
+                        continue;
+                    }
                     if is_draining(&state) && self.join_java_groups(&state).await {
                         continue;
                     }
@@ -324,6 +351,28 @@ impl Driver {
             }
         }
         Ok(())
+    }
+
+    /// Remembers the plain groups and commits their start offsets, before any producer is paused. Returns
+    /// `true` if `state` is outdated afterwards.
+    async fn prepare_plain_groups(&mut self, state: &ObservedState) -> Result<bool, MigrationError> {
+        let is_due = !self.is_abort()
+            && !self.coordinator.permits().source_is_dead
+            && self.groups_prepared.is_none_or(|at| at.elapsed() >= SCAN_AGE);
+        let record =
+            state.migration().filter(|it| is_due && it.phase == Phase::Prepare && it.mode != Mode::Forced);
+        let Some(source) = record.filter(|it| !it.mode.is_grow()).and_then(|it| it.from.as_ref()) else {
+            return Ok(false);
+        };
+        let Shared { clusters, scans, .. } = &*self.shared;
+        let scan =
+            self.batch.as_ref().map_or(scans, |batch| &batch.groups).get(clusters, source, SCAN_AGE).await;
+        match Inquiry::new(&self.shared, &self.topic).searching(source, scan).update().await {
+            Ok(()) => self.groups_prepared = Some(Instant::now()),
+            Err(MigrationError::Registry(error)) => self.retry_or_fail(error).await?,
+            Err(error) => return Err(error),
+        }
+        Ok(true)
     }
 
     /// Returns `true` if `state` is outdated afterwards.

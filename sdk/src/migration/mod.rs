@@ -73,6 +73,8 @@ pub mod failure_topics;
 mod group_timer;
 mod groups;
 mod grow;
+#[doc(hidden)]
+pub mod hand_over;
 mod handle;
 mod history;
 mod inventory;
@@ -131,7 +133,7 @@ pub use self::{
 
 // For `zmsctl`.
 #[doc(hidden)]
-pub use self::{failover::FailureTopics, target::CLUSTER_BOUND};
+pub use self::{failover::FailureTopics, preflight::PlannedGroup, target::CLUSTER_BOUND};
 
 // Names of version 0.1.0.
 #[doc(hidden)]

@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     engine::Engines,
-    migration::Migrator,
+    migration::{Migrator, hand_over::upkeep},
     registry::port::{RegistryError, SharedRegistry},
 };
 
@@ -96,7 +96,7 @@ impl ControllerOptions {
 #[must_use = "dropping the handle stops the controller"]
 pub struct Controller {
     status: watch::Receiver<ControllerStatus>,
-    task: JoinHandle<()>,
+    tasks: [JoinHandle<()>; 2],
 }
 
 impl Controller {
@@ -112,13 +112,14 @@ impl Controller {
             policy,
             monitor: Monitor::new(migrator.clone()),
             election: Election::new(registry, name, policy),
-            runs: Runs::new(migrator),
+            runs: Runs::new(migrator.clone()),
             events: Events::default(),
             reported: BTreeMap::new(),
             waiting_since: None,
             status,
         };
-        Self { status: receiver, task: tokio::spawn(rounds.run(sender)) }
+        let upkeep = tokio::spawn(upkeep::in_controller(migrator, receiver.clone()));
+        Self { status: receiver, tasks: [tokio::spawn(rounds.run(sender)), upkeep] }
     }
 
     /// Returns a receiver of the status, which is updated about once a second. It closes if the controller has panicked.
@@ -129,7 +130,7 @@ impl Controller {
 
 impl Drop for Controller {
     fn drop(&mut self) {
-        self.task.abort();
+        self.tasks.iter().for_each(JoinHandle::abort);
     }
 }
 

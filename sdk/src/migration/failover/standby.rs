@@ -16,6 +16,8 @@ use crate::admin::{Admin, AdminError, java};
 use crate::migration::{
     MigrationError, MigrationOptions, Migrator,
     grow::request_partitions,
+    hand_over::{Inquiry, store},
+    inventory::SCAN_AGE,
     options::PreflightScope,
     preflight::{CLIENT_ACCESS, DrainCache, ENGINES, OTHER_CHECKS, TARGET_OWNER},
     target::{self, TargetTopic},
@@ -87,9 +89,23 @@ impl Migrator {
                 }
                 checks.extend(failure);
             }
+            if checks.iter().all(|check| check.status != CheckStatus::Block) {
+                Box::pin(self.remember_plain_groups(topic, batch)).await?;
+            }
             Ok(checks)
         });
         stream::iter(checks.collect::<Vec<_>>()).buffered(CONCURRENCY).try_collect().await
+    }
+
+    /// The topic may fail over before a controller has searched its cluster.
+    async fn remember_plain_groups(
+        &self,
+        topic: &TopicName,
+        batch: &DrainCache,
+    ) -> Result<(), MigrationError> {
+        let Some(route) = store::route(&self.shared, topic).await? else { return Ok(()) };
+        let scan = batch.groups.get(&self.shared.clusters, &route.home, SCAN_AGE).await;
+        Inquiry::new(&self.shared, topic).searching(&route.home, scan).update().await
     }
 
     /// Returns the first reason why a failover may not work, and the topic's `min.insync.replicas` on each

@@ -1,0 +1,146 @@
+//! Hands the groups that do not read the registry over to their topic's new cluster. Not part of the public API.
+//!
+//! `zms_core::migration::hand_over` makes the decisions. An `Inquiry` gathers their facts, and then either
+//! describes each group, or commits its start offsets and stores its progress.
+
+mod brokers;
+mod companions;
+mod discovery;
+mod inquiry;
+mod status;
+pub(super) mod store;
+mod update;
+pub(super) mod upkeep;
+
+use std::{collections::BTreeMap, ops::Range, time::Duration};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use zms_core::{
+    metadata::{
+        name::{ClusterName, TopicName},
+        path,
+    },
+    migration::hand_over::{Backlog, PlainGroup},
+};
+
+pub use self::status::{HandOver, Restart, State};
+pub(super) use self::{
+    brokers::{TopicCopy, other_topics},
+    discovery::{PlainLink, consumed_topics, is_internal_to},
+    inquiry::{Inquiry, Tracked},
+};
+use super::{MigrationError, Migrator};
+
+/// The name of the preflight check that says that a topic has plain groups, or may have some.
+pub const CHECK: &str = "hand-over";
+const CONCURRENT_REQUESTS: usize = 64;
+
+/// A remembered group's claim on the records of one cluster.
+#[derive(Debug, Clone)]
+pub enum Claim {
+    /// It has yet to read these offsets, by partition.
+    Unread(BTreeMap<usize, Range<i64>>),
+    /// An operator has given them up, whatever its offsets are.
+    Dismissed,
+    /// The brokers could not be read, for this reason.
+    Unknown(String),
+}
+
+impl Migrator {
+    /// Returns the state of each plain group of a topic that has migrated or is migrating. Writes nothing.
+    #[doc(hidden)]
+    pub async fn hand_overs(&self, topic: &TopicName) -> Result<Vec<HandOver>, MigrationError> {
+        Inquiry::new(&self.shared, topic).states().await
+    }
+
+    /// Stores the progress of the topic's plain groups, and commits the start offsets that are due.
+    #[doc(hidden)]
+    pub async fn update_hand_overs(&self, topic: &TopicName) -> Result<(), MigrationError> {
+        Inquiry::new(&self.shared, topic).update().await
+    }
+
+    /// Lists the topics that remember a plain group.
+    #[doc(hidden)]
+    pub async fn topics_with_plain_groups(&self) -> Result<Vec<TopicName>, MigrationError> {
+        let registry = &self.shared.registry;
+        let has_group = |name: String| async move {
+            let Ok(topic) = TopicName::new(name) else { return Ok::<_, MigrationError>(None) };
+            let children = registry.children(&path::migration(&topic)).await?;
+            Ok(children.iter().flatten().any(|child| PlainGroup::is_node(child)).then_some(topic))
+        };
+        let names = stream::iter(registry.children(path::MIGRATIONS).await?.unwrap_or_default());
+        let found: Vec<_> = names.map(has_group).buffered(CONCURRENT_REQUESTS).try_collect().await?;
+        Ok(found.into_iter().flatten().collect())
+    }
+
+    /// Returns the claims on a copy by group. For a group without one, its committed offsets decide.
+    #[doc(hidden)]
+    pub async fn plain_claims(
+        &self,
+        topic: &TopicName,
+        cluster: &ClusterName,
+    ) -> Result<BTreeMap<String, Claim>, MigrationError> {
+        let groups = Inquiry::new(&self.shared, topic).only_on(cluster).read().await?;
+        let claim = |Tracked { group, copies, .. }: Tracked| {
+            let position = group.on(cluster)?;
+            let claim = if group.is_dismissed || position.backlog == Backlog::Dismissed {
+                Claim::Dismissed
+            } else {
+                match copies.get(cluster).filter(|_| position.backlog == Backlog::Open)? {
+                    Ok(copy) => Claim::Unread(position.unread(copy)),
+                    Err(reason) => Claim::Unknown(reason.clone()),
+                }
+            };
+            Some((group.name, claim))
+        };
+        Ok(groups.into_iter().filter_map(claim).collect())
+    }
+
+    /// Notes for each plain group that the former copy on `cluster` has been deleted.
+    #[doc(hidden)]
+    pub async fn forget_plain_claims(
+        &self,
+        topic: &TopicName,
+        cluster: &ClusterName,
+    ) -> Result<(), MigrationError> {
+        Inquiry::new(&self.shared, topic).update_with(|group| group.forget_copy(cluster)).await
+    }
+
+    /// Gives up the records that a plain group has not read. Returns its state before that, or `None` if the
+    /// topic has no such group.
+    #[doc(hidden)]
+    pub async fn dismiss(&self, topic: &TopicName, group: &str) -> Result<Option<HandOver>, MigrationError> {
+        let shared = &*self.shared;
+        store::remove_damaged(shared, topic, group).await?;
+        let Some(route) = store::route(shared, topic).await? else { return Ok(None) };
+        let mut inquiry = Inquiry::new(shared, topic).only_group(group).thorough();
+        let mut found = inquiry.read().await?.pop();
+        for cluster in [Some(&route.home), route.former()] {
+            if let Some(cluster) = cluster.filter(|_| found.is_none()) {
+                inquiry = inquiry
+                    .searching(cluster, shared.scans.get(&shared.clusters, cluster, Duration::ZERO).await);
+                found = inquiry.read().await?.pop();
+            }
+        }
+        let Some(tracked) = found else { return Ok(None) };
+        let before = Box::pin(inquiry.state_of(&tracked)).await?;
+        inquiry.update_with(PlainGroup::dismiss).await?;
+        Ok(Some(before))
+    }
+
+    /// Returns the topics of each plain group on `cluster` that has several, including its internal ones.
+    #[doc(hidden)]
+    pub async fn plain_families(&self, cluster: &ClusterName) -> Result<Vec<Vec<TopicName>>, MigrationError> {
+        let shared = &*self.shared;
+        let scan = shared.scans.get(&shared.clusters, cluster, Duration::ZERO).await;
+        let mut families: Vec<_> =
+            scan.plain_links(shared).await?.iter().map(|it| it.topics.clone()).collect();
+        for name in shared.registry.children(path::TOPICS).await?.unwrap_or_default() {
+            if let Some(application) = scan.application_of(&name) {
+                let topics = consumed_topics(&scan.groups[application]).into_iter().chain([name]);
+                families.push(topics.filter_map(|topic| TopicName::new(topic).ok()).collect());
+            }
+        }
+        Ok(families)
+    }
+}
