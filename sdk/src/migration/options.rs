@@ -121,6 +121,7 @@ impl MigrationOptions {
 
     pub(super) fn accepts(&self, risk: Risk) -> bool {
         self.accepted_risks.contains(&risk)
+            || (risk == Risk::ConsumerRestarts && self.accepts(Risk::StrandedConsumers))
     }
 
     /// Copies the source's retained records to the target before the cutover. Needs ordered or strict mode, and a target that

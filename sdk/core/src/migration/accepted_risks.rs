@@ -10,7 +10,8 @@ use crate::metadata::{
 
 const FIELD: &str = "accepted";
 const TAKEN_ALONG: &str = "takenAlong";
-const NAMES: [(Risk, &str); 9] = [
+const NAMES: [(Risk, &str); 10] = [
+    (Risk::ConsumerRestarts, "consumerRestarts"),
     (Risk::StrandedConsumers, "strandedConsumers"),
     (Risk::StrandedProducers, "strandedProducers"),
     (Risk::DeniedClients, "deniedClients"),
@@ -27,6 +28,7 @@ impl Record {
     pub fn accepts(&self, risk: Risk) -> bool {
         let names = self.accepted_risks().unwrap_or_default();
         names.iter().filter_map(Value::as_str).any(|name| NAMES.contains(&(risk, name)))
+            || (risk == Risk::ConsumerRestarts && self.accepts(Risk::StrandedConsumers))
     }
 
     /// Whether this migration passed the preflight checks. Version 0.1.0 does not run them.

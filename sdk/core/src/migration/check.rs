@@ -57,6 +57,9 @@ pub enum Risk {
     UnorderedClients,
     /// After a partition increase, compaction never removes the earlier records of a key that has changed its partition.
     UncompactedKeys,
+    /// Running consumers without this SDK receive no new records until they are restarted on the target.
+    /// Accepting [`StrandedConsumers`](Self::StrandedConsumers) accepts this too.
+    ConsumerRestarts,
 }
 
 impl Check {

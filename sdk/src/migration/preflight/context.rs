@@ -10,14 +10,20 @@ use zms_core::{
     },
 };
 
-use super::DrainCache;
+use super::{DrainCache, PlannedGroup, plain_groups};
 use crate::{
     engine::{
         EngineError,
         inspect::{Inspector, ReadAccess},
     },
     migration::{
-        clusters::Clusters, inventory::GroupScan, options::MigrationOptions, reader::Reader, shared::Shared,
+        MigrationError,
+        clusters::Clusters,
+        hand_over::Tracked,
+        inventory::{GroupScan, SCAN_AGE},
+        options::MigrationOptions,
+        reader::Reader,
+        shared::Shared,
     },
 };
 
@@ -37,6 +43,9 @@ pub(super) struct Context<'a> {
     /// Set by the check `write-fence`.
     pub(super) fence: std::sync::OnceLock<FenceKind>,
     pub(super) source_log: SourceLog,
+    pub(super) plain_groups: OnceCell<Result<Vec<Tracked>, MigrationError>>,
+    /// Filled by the checks of the plain groups.
+    pub(super) plain_rows: parking_lot::Mutex<Vec<PlannedGroup>>,
     pub(super) shared: &'a Shared,
     pub(super) batch: &'a DrainCache,
 }
@@ -50,7 +59,24 @@ pub(super) struct SourceLog {
 
 impl Context<'_> {
     pub(super) async fn source_groups(&self) -> Arc<GroupScan> {
-        self.batch.groups.get(self.clusters, self.source, Duration::from_secs(60)).await
+        self.groups_on(self.source).await
+    }
+
+    pub(super) async fn groups_on(&self, cluster: &ClusterName) -> Arc<GroupScan> {
+        self.batch.groups.get(self.clusters, cluster, SCAN_AGE).await
+    }
+
+    pub(super) async fn plain_groups(&self) -> &Result<Vec<Tracked>, MigrationError> {
+        self.plain_groups.get_or_init(|| Box::pin(plain_groups::find(self))).await
+    }
+
+    /// Returns the plain group of this name, which may have been dismissed.
+    pub(super) async fn plain_group(&self, name: &str) -> Option<&Tracked> {
+        self.plain_groups().await.iter().flatten().find(|it| it.group.name == name)
+    }
+
+    pub(super) fn is_registered(&self, group: &str) -> bool {
+        self.state.groups.contains_key(group)
     }
 
     /// Describes the outcome for a producer that does not follow the migration.

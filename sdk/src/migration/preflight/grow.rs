@@ -76,6 +76,8 @@ pub(in crate::migration) async fn run(
         clusters: &shared.clusters,
         fence: std::sync::OnceLock::new(),
         source_log: SourceLog::default(),
+        plain_groups: tokio::sync::OnceCell::new(),
+        plain_rows: parking_lot::Mutex::default(),
         shared,
         batch: &DrainCache::default(),
     };

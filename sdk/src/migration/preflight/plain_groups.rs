@@ -1,0 +1,245 @@
+//! Checks that each group which does not read the registry can be handed over to the target.
+
+use futures_util::future::join_all;
+use zms_core::{
+    metadata::name::{TopicName, shell_quoted},
+    migration::{Check, Risk},
+};
+
+use super::{
+    consumers::{NAME, is_active},
+    context::Context,
+    groups::PlannedGroup,
+    linked, members,
+};
+use crate::{
+    engine::inspect::Committer,
+    migration::{
+        MigrationError,
+        hand_over::{CHECK, Inquiry, Tracked, is_internal_to, other_topics, store},
+        options::PreflightScope,
+        text::{first_few, records, unreadable},
+    },
+};
+
+/// Returns the topic's plain groups, including the dismissed ones.
+pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Tracked>, MigrationError> {
+    let Context { shared, topic, source, target, .. } = *context;
+    if context.is_forced() || !context.is_inspectable().await {
+        return Ok(Vec::new());
+    }
+    let mut inquiry = Inquiry::new(shared, topic).thorough().searching(source, context.source_groups().await);
+    // The way there may have been taken by a version that remembered no group.
+    if context
+        .state
+        .history
+        .content()
+        .and_then(|it| it.value.moves.last())
+        .is_some_and(|it| it.from == *target)
+    {
+        inquiry = inquiry.searching(target, context.groups_on(target).await);
+    }
+    inquiry.read().await
+}
+
+pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
+    let Context { topic, source, target, .. } = *context;
+    let groups = match context.plain_groups().await {
+        Ok(groups) => groups.iter().filter(|it| !it.group.is_dismissed).collect::<Vec<_>>(),
+        Err(error) => {
+            let remedy = format!(
+                "run the command again, or replace a damaged node: zmsctl migrate dismiss {topic} GROUP"
+            );
+            return vec![Check::block(CHECK, format!("the plain groups cannot be read: {error}"), remedy)];
+        }
+    };
+    let mut checks =
+        join_all(groups.iter().map(|it| check_group(context, it)).collect::<Vec<_>>()).await.concat();
+    if !groups.is_empty() {
+        let detail = format!(
+            "these groups get no new records until they are restarted on {target}: {}. A reader that stores its \
+             own offsets, as Flink and Spark do, cannot be handed over",
+            first_few(groups.iter().map(|it| &it.group.name))
+        );
+        checks.push(Check::warn(
+            CHECK,
+            detail,
+            format!("restart each once it is ready: zmsctl migrate status {topic}"),
+        ));
+    } else if !context.is_forced()
+        && let Some(cause) = context.source_groups().await.unknown.first()
+    {
+        let detail = format!("a plain group that is not found on {source} gets no start offsets");
+        checks.push(Check::unknown(CHECK, detail, cause.remedy.clone().unwrap_or_default()));
+    }
+    checks
+}
+
+async fn check_group(context: &Context<'_>, tracked: &Tracked) -> Vec<Check> {
+    let Context { topic, source, target, .. } = *context;
+    let name = &tracked.group.name;
+    let on = &tracked.group.runs_on;
+    let activity = activity(context, tracked).await;
+    let unread = tracked.unread_on(on);
+    let obstacle = match left_behind(context, tracked) {
+        Some(check) => Some(check),
+        None => obstacle(context, tracked, activity.is_some()).await,
+    };
+    let next = match unread {
+        _ if obstacle.is_some() => "cannot be handed over as it is".to_owned(),
+        _ if on == target => format!("stays on {target}"),
+        _ if activity.is_some() => format!("needs a restart on {target}"),
+        Some(0) => format!("must start on {target} once it is ready"),
+        _ if context.is_registered(name) => {
+            format!("must finish {on} first, and the migration waits for that")
+        }
+        _ => format!("must finish {on}, then start on {target}"),
+    };
+    let wait = format!("restart it on {target} after: zmsctl migrate wait {topic} {}", shell_quoted(name));
+    let usual = match &activity {
+        _ if on == target => Check::pass(NAME, format!("plain group {name} is still on {target}")),
+        Some(activity) => {
+            let detail = format!(
+                "plain group {name} {activity}, and gets no new records until it is restarted on {target}"
+            );
+            Check::block(NAME, detail, "stop those consumers").unless_accepted(Risk::ConsumerRestarts)
+        }
+        None => Check::warn(NAME, format!("plain group {name} is stopped, and {next}"), wait),
+    };
+    context.plain_rows.lock().push(PlannedGroup {
+        name: name.clone(),
+        client: "plain",
+        running: tracked.described.contains_key(on).then_some(activity.is_some()),
+        unread,
+        next,
+        stands_for: Some(usual.detail.clone()),
+    });
+    let mut checks = vec![obstacle.unwrap_or(usual)];
+    if on == source && context.options.checks == PreflightScope::All {
+        checks.extend(other_topics_of(context, tracked).await);
+    }
+    checks
+}
+
+/// Describes the signs that the group is running.
+async fn activity(context: &Context<'_>, Tracked { group, described, .. }: &Tracked) -> Option<String> {
+    let topic = context.topic.as_str();
+    let found = described.get(&group.runs_on)?;
+    let members = found.members_on(topic);
+    if !members.is_empty() {
+        return Some(format!(
+            "has members without a registration ({})",
+            first_few(members.into_iter().map(members::label))
+        ));
+    }
+    let hides_members = found.is_simple || context.source_groups().await.unlisted.contains(&group.name);
+    // The application has had to finish an internal topic, so its offsets there are always current.
+    (hides_members
+        && !is_internal_to(&group.name, topic)
+        && group.runs_on == *context.source
+        && found.has_commit_by(topic, Committer::Other)
+        && is_active(context, &group.name, found.offsets.get(topic)?).await)
+        .then(|| "has current offsets from consumers that the brokers do not list".to_owned())
+}
+
+/// Finds a group that has not followed an earlier migration, and would now pass its unread records.
+fn left_behind(context: &Context<'_>, Tracked { group, copies, .. }: &Tracked) -> Option<Check> {
+    let topic = context.topic;
+    let (cluster, count) = group.stranded_by(context.target, copies)?;
+    let amount = count.map_or_else(|| "an unknown number of records".to_owned(), records);
+    let detail =
+        format!("plain group {} runs on {}, and would miss {amount} on {cluster}", group.name, group.runs_on);
+    Some(stranding(
+        detail,
+        format!("let it catch up or dismiss it, as this shows: zmsctl migrate status {topic}"),
+    ))
+}
+
+async fn obstacle(context: &Context<'_>, tracked: &Tracked, is_running: bool) -> Option<Check> {
+    let Context { shared, topic, source, target, .. } = *context;
+    let group = &tracked.group;
+    let name = &group.name;
+    if let Some(Err(reason)) = tracked.copies.get(&group.runs_on).filter(|_| group.runs_on == *source) {
+        return Some(unreadable(NAME, &format!("group {name}"), source, reason));
+    }
+    if group.runs_on == *target {
+        let detail =
+            format!("plain group {name} has members on {target}, and the migration cannot begin beside them");
+        let is_held = context.options.copies_history || context.is_registered(name);
+        return (is_running && is_held)
+            .then(|| stranding(detail, "stop those consumers until the cutover".to_owned()));
+    }
+    let namesake = context.clusters.group(target, name).await.map(|it| other_topics(group, topic, &it));
+    if let Some(topics) = namesake.ok().filter(|it| !it.is_empty() && !group.has_used(target)) {
+        let detail = format!(
+            "plain group {name} gets no start offsets, because a group of this name reads {} on {target}",
+            first_few(topics)
+        );
+        return Some(stranding(detail, "give one of the two groups another name".to_owned()));
+    }
+    if !context.is_registered(name) && Inquiry::new(shared, topic).is_denied(target, name).await {
+        let detail =
+            format!("plain group {name} gets no start offsets, because {target} denies this principal");
+        let remedy = format!("grant Read on group {name} and topic {topic} on {target}");
+        return Some(if is_running { stranding(detail, remedy) } else { Check::warn(NAME, detail, remedy) });
+    }
+    let is_sealed_in = !is_running
+        && !context.is_registered(name)
+        && tracked.unread_on(source) > Some(0)
+        && !context.clusters.capabilities(source).await.readable_when_fenced;
+    is_sealed_in.then(|| {
+        let detail =
+            format!("plain group {name} is stopped, and the seal of {source} would hide its unread records");
+        let add = format!("zmsctl group add {} --topic {topic}", shell_quoted(name));
+        stranding(detail, format!("run it first, or make the migration wait for it: {add}"))
+    })
+}
+
+/// Names the group's topics that [`linked`] cannot cover: the unregistered ones and the internal ones.
+async fn other_topics_of(context: &Context<'_>, Tracked { group, .. }: &Tracked) -> Vec<Check> {
+    let Context { shared, topic, source, target, .. } = *context;
+    let name = &group.name;
+    let mut checks = Vec::new();
+    if let Err(error) = context.source_groups().await.internal_topics(shared, source, name).await {
+        checks.push(unreadable(linked::NAME, "the changelog topics", source, &error));
+    }
+    let mut internal = Vec::new();
+    let mut unregistered = Vec::new();
+    for other in &group.topics {
+        let Some(other) = TopicName::new(other).ok().filter(|it| it != topic && !context.batch.contains(it))
+        else {
+            continue;
+        };
+        match store::route(shared, &other).await {
+            Ok(Some(route)) if route.home == *target => {}
+            _ if is_internal_to(name, other.as_str()) => internal.push(other),
+            Ok(None) => unregistered.push(other),
+            _ => {}
+        }
+    }
+    if let Some(first) = unregistered.first() {
+        let detail = format!(
+            "plain group {name} also reads topics that are not registered: {}",
+            first_few(&unregistered)
+        );
+        let remedy = format!(
+            "register them, so that they can migrate too: zmsctl topic add {first} --cluster {source}"
+        );
+        checks.push(Check::block(linked::NAME, detail, remedy).unless_accepted(Risk::StrandedConsumers));
+    }
+    if !internal.is_empty() {
+        let detail = format!(
+            "the Streams application {name} keeps its state in {}, which must follow before its restart",
+            first_few(internal)
+        );
+        let remedy = format!(
+            "stop it once it has read {source}, and run the command from: zmsctl migrate status {topic}"
+        );
+        checks.push(Check::warn(linked::NAME, detail, remedy));
+    }
+    checks
+}
+
+fn stranding(detail: String, remedy: String) -> Check {
+    Check::block(NAME, detail, remedy).unless_accepted(Risk::StrandedConsumers)
+}
