@@ -44,7 +44,8 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
 async fn stopped_group(context: &Context<'_>, group: &GroupName, ends: &[PartitionEnds]) -> Option<Check> {
     let Context { topic, source, .. } = *context;
     let entry = &context.state.groups.get(group)?.value;
-    if entry.broadcast || (context.is_running(group) && !entry.suspend) {
+    let is_plain = context.plain_group(group.as_str()).await.is_some_and(|it| !it.group.is_dismissed);
+    if is_plain || entry.broadcast || (context.is_running(group) && !entry.suspend) {
         return None;
     }
     let commits = match context.ask(BrokerQuery::committed(source, group)).await {
@@ -109,6 +110,9 @@ async fn offsets_at(context: &Context<'_>, timestamp_ms: i64) -> HashMap<usize, 
 
 /// A broadcast instance or standalone reader that stores its offsets under `name` finishes the source only if it is running.
 async fn reader(context: &Context<'_>, name: &str, ends: &[PartitionEnds]) -> Option<Check> {
+    if context.plain_group(name).await.is_some() {
+        return None;
+    }
     let source = context.source;
     let remedy = format!("run it during the migration, or delete group {name} on {source} if it is obsolete");
     Some(match has_unread(context, name, ends).await {

@@ -1,4 +1,4 @@
-//! Finds groups that use the topic on the source and are not registered for it.
+//! Finds groups that use the topic on the source and can neither follow nor be handed over.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -8,11 +8,8 @@ use zms_core::migration::{Check, Risk};
 
 use super::{context::Context, members};
 use crate::{
-    engine::inspect::{BrokerGroup, Committer, GroupOffset},
-    migration::{
-        inventory::owners,
-        text::{first_few, unreadable},
-    },
+    engine::inspect::{BrokerGroup, GroupOffset},
+    migration::text::{first_few, unreadable},
 };
 
 pub(super) const NAME: &str = "consumers";
@@ -28,7 +25,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     }
     let (mut checks, of_registered) = join(unregistered(context), members::checks(context)).await;
     checks.extend(of_registered);
-    if checks.is_empty() {
+    if checks.is_empty() && context.plain_groups().await.as_ref().is_ok_and(Vec::is_empty) {
         let source = context.source;
         let detail = format!(
             "every group of the topic on {source} can follow; brokers do not report consumers without a group"
@@ -49,7 +46,14 @@ async fn unregistered(context: &Context<'_>) -> Vec<Check> {
     });
     let names: Vec<&String> = candidates.map(|(name, _)| name).collect();
     let checks = join_all(names.into_iter().map(|name| check_group(context, name))).await;
-    checks.into_iter().flatten().chain(scan.unknown.iter().cloned()).collect()
+    let opaque =
+        scan.unlisted.iter().filter(|name| scan.groups.get(*name).is_some_and(|it| it.offsets.is_empty()));
+    let opaque = Some(first_few(opaque)).filter(|names| !names.is_empty()).map(|names| {
+        let detail =
+            format!("share groups, and streams groups without offsets, cannot be handed over: {names}");
+        Check::unknown(NAME, detail, "check with Kafka's own tools that they do not read the topic")
+    });
+    checks.into_iter().flatten().chain(opaque).chain(scan.unknown.iter().cloned()).collect()
 }
 
 /// During a group's first rebalance, the brokers do not report its topics.
@@ -61,6 +65,9 @@ fn is_forming(group: &BrokerGroup) -> bool {
 
 async fn check_group(context: &Context<'_>, name: &str) -> Option<Check> {
     let (topic, source) = (context.topic.as_str(), context.source);
+    if context.plain_group(name).await.is_some() {
+        return None;
+    }
     // During a cluster drain, the scan can be a minute old.
     let group = match context.clusters.group(source, name).await {
         Ok(group) => group,
@@ -79,33 +86,9 @@ async fn check_group(context: &Context<'_>, name: &str) -> Option<Check> {
         );
         return Some(Check::unknown(NAME, detail, "run the plan again in a few seconds"));
     }
-    let offsets = group.offsets.get(topic)?;
-    let is_foreign = group.has_commit_by(topic, Committer::Other);
-    let is_instance = owners(name).any(|owner| context.state.groups.keys().any(|it| it.as_str() == owner));
-    if group.is_simple && !is_foreign && (is_instance || group.has_commit_by(topic, Committer::Sdk)) {
-        // Broadcast instances and standalone readers follow the migration.
-        return None;
-    }
-    Some(if group.is_simple && !is_foreign {
-        let detail = format!(
-            "group {name} has offsets on the topic but has never had members: a standalone reader of this SDK follows, \
-             but any other manually assigned consumer {CONSEQUENCE}"
-        );
-        Check::unknown(NAME, detail, "find the group's owner before you migrate")
-    } else if group.is_simple && is_active(context, name, offsets).await {
-        stranded(format!(
-            "group {name} has current offsets from manually assigned consumers, which {CONSEQUENCE}"
-        ))
-    } else {
-        let detail = format!(
-            "the unregistered group {name} has offsets on the topic but no running consumer; if one starts, it {CONSEQUENCE}"
-        );
-        Check::warn(
-            NAME,
-            detail,
-            format!("point its consumers to {}, or delete the group if it is unused", context.target),
-        )
-    })
+    // The offsets are those of a broadcast instance or a standalone reader, which follow the migration, or of a
+    // group that the registry now gives other topics.
+    None
 }
 
 pub(super) fn stranded(detail: String) -> Check {

@@ -13,7 +13,10 @@ use zms_core::{
 use super::{context::Context, rights::missing};
 use crate::{
     engine::inspect::ReadAccess,
-    migration::{copy::on_thread, text::doctor},
+    migration::{
+        copy::on_thread,
+        text::{doctor, records},
+    },
 };
 
 const NAME: &str = "history";
@@ -251,6 +254,10 @@ fn is_compacted(context: &Context<'_>) -> bool {
 }
 
 async fn delete_target(context: &Context<'_>) -> String {
+    let Context { topic, target, .. } = *context;
+    if context.state.migration().is_some_and(|record| record.has_fenced(target)) {
+        return format!("delete the former copy: zmsctl topic retire {topic} --cluster {target}");
+    }
     let advice = format!("delete the topic on {} if its records are not needed", context.target);
     let Ok(cluster) = context.clusters.spec(context.target).await else { return advice };
     // The tool reads the name as a regular expression.
@@ -259,8 +266,4 @@ async fn delete_target(context: &Context<'_>) -> String {
         "{advice}: kafka-topics.sh --bootstrap-server '{}' --delete --topic '{pattern}'",
         cluster.bootstrap.replace('\'', "")
     )
-}
-
-fn records(count: u64) -> String {
-    format!("up to {count} record{}", if count == 1 { "" } else { "s" })
 }

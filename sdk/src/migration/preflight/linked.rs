@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use futures_util::future::try_join_all;
 use zms_core::{
     metadata::{
-        TopicMeta,
-        name::{ClusterName, GroupName, TopicName},
+        MetaError, TopicMeta,
+        name::{ClusterName, TopicName},
         path,
     },
-    migration::{Check, Mode, Phase, Record},
+    migration::{Check, CheckStatus, Mode, Phase, Record, Risk},
 };
 
 use super::{DrainCache, Preflight, context::Context};
@@ -20,6 +20,8 @@ use crate::{
     migration::{
         error::MigrationError,
         groups::Binding,
+        hand_over::PlainLink,
+        inventory::SCAN_AGE,
         migrator::Migrator,
         options::{MigrationOptions, PreflightScope},
         shared::Shared,
@@ -28,40 +30,62 @@ use crate::{
     registry::port::RegistryError,
 };
 
-const NAME: &str = "linked-topics";
+pub(super) const NAME: &str = "linked-topics";
 
 /// The topics that have to migrate together, and the groups that link them.
 struct Linked {
     /// Includes the topic itself.
     topics: BTreeSet<TopicName>,
-    groups: BTreeSet<GroupName>,
+    groups: BTreeSet<String>,
 }
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
-    let is_linked = context.state.groups.values().any(|entry| entry.value.has_several_topics());
-    if !is_linked || context.options.checks != PreflightScope::All {
+    if context.options.checks != PreflightScope::All {
         return Vec::new();
     }
+    let is_linked = context.state.groups.values().any(|entry| entry.value.has_several_topics());
+    let of_registered = if is_linked { Some(check(context, &[]).await) } else { None };
+    if context.is_forced() {
+        return Vec::from_iter(of_registered);
+    }
+    let scan = context.source_groups().await;
+    let plain = match scan.plain_links(context.shared).await {
+        Ok(plain) if is_linked || plain.iter().any(|it| it.topics.contains(context.topic)) => plain,
+        Ok(_) => return Vec::new(),
+        Err(error) => return vec![unreadable(&error)],
+    };
+    let of_all = check(context, plain).await;
+    let may_strand =
+        of_all.status == CheckStatus::Block && of_registered.is_none_or(|it| it.status == CheckStatus::Pass);
+    vec![if may_strand { of_all.unless_accepted(Risk::StrandedConsumers) } else { of_all }]
+}
+
+fn unreadable(error: &RegistryError) -> Check {
+    Check::block(
+        NAME,
+        format!("the other topics of its groups cannot be read: {error}"),
+        "run the command again",
+    )
+}
+
+async fn check(context: &Context<'_>, plain: &[PlainLink]) -> Check {
     let Context { topic, target, .. } = *context;
-    let Linked { topics, groups } = match linked(context.shared, topic, target).await {
+    let Linked { topics, groups } = match linked(context.shared, topic, target, plain).await {
         Ok(linked) => linked,
-        Err(error) => {
-            let detail = format!("the other topics of its groups cannot be read: {error}");
-            return vec![Check::block(NAME, detail, "run the command again")];
-        }
+        Err(error) => return unreadable(&error),
     };
     let is_left = |other: &&TopicName| *other != topic && !context.batch.topics.contains_key(*other);
     let left: Vec<_> = topics.iter().filter(is_left).map(TopicName::as_str).collect();
     if left.is_empty() {
         let detail = format!("the other topics of its groups migrate with it, or are on {target}");
-        return vec![Check::pass(NAME, detail)];
+        return Check::pass(NAME, detail);
     }
     let detail = format!(
         "{topic} must migrate together with {}, because groups consume several of them: {}",
         left.join(", "),
-        first_few(groups.iter().map(GroupName::to_string))
+        first_few(groups)
     );
-    vec![Check::block(NAME, detail, command(&topics, context.options))]
+    Check::block(NAME, detail, command(&topics, context.options))
 }
 
 fn command(topics: &BTreeSet<TopicName>, options: &MigrationOptions) -> String {
@@ -70,7 +94,8 @@ fn command(topics: &BTreeSet<TopicName>, options: &MigrationOptions) -> String {
         if options.mode == Mode::Ordered { String::new() } else { format!(" --mode {}", options.mode) };
     let legacy = if options.accepts_legacy { " --legacy" } else { "" };
     let history = if options.copies_history { " --copy-history" } else { "" };
-    format!("zmsctl topic migrate {} --to {}{mode}{legacy}{history}", names.join(" "), options.to)
+    let restarts = if options.accepts(Risk::ConsumerRestarts) { " --accept-restarts" } else { "" };
+    format!("zmsctl topic migrate {} --to {}{mode}{legacy}{history}{restarts}", names.join(" "), options.to)
 }
 
 /// Checks a topic of `batch` and the topics that are linked to it, each once, so that none starts unless all can. Returns
@@ -81,7 +106,16 @@ pub(in crate::migration) async fn preflight_linked(
     options: &MigrationOptions,
     batch: &DrainCache,
 ) -> Result<Option<Preflight>, MigrationError> {
-    let Linked { topics, .. } = linked(&migrator.shared, topic, &options.to).await?;
+    let shared = &*migrator.shared;
+    let mut plain = Vec::new();
+    if options.mode != Mode::Forced
+        && !options.accepts(Risk::StrandedConsumers)
+        && let Some(Ok(entry)) = entry(shared, topic).await?
+    {
+        let scan = batch.groups.get(&shared.clusters, &entry.cluster, SCAN_AGE).await;
+        plain = scan.plain_links(shared).await?.to_vec();
+    }
+    let Linked { topics, .. } = linked(shared, topic, &options.to, &plain).await?;
     let together: Vec<_> = topics.iter().filter_map(|topic| batch.topics.get_key_value(topic)).collect();
     if together.len() < 2 || !batch.contains(topic) {
         return Ok(None);
@@ -104,13 +138,23 @@ pub(in crate::migration) async fn preflight_linked(
 }
 
 /// Follows groups from topic to topic, but not through a topic that needs no migration to `target`.
-async fn linked(shared: &Shared, topic: &TopicName, target: &ClusterName) -> Result<Linked, RegistryError> {
+async fn linked(
+    shared: &Shared,
+    topic: &TopicName,
+    target: &ClusterName,
+    plain: &[PlainLink],
+) -> Result<Linked, RegistryError> {
     let bindings = shared.groups.read().await?;
+    let mut groups: Vec<_> = plain.iter().map(|link| (&link.group, &link.topics)).collect();
+    for (name, binding) in bindings.iter() {
+        if let Binding::To(_, topics, _) = binding {
+            groups.push((name, topics));
+        }
+    }
     let mut linked = Linked { topics: [topic.clone()].into(), groups: BTreeSet::new() };
     let (mut seen, mut pending) = (BTreeSet::from([topic]), vec![topic]);
     while let Some(current) = pending.pop() {
-        for binding in bindings.values() {
-            let Binding::To(group, topics, _) = binding else { continue };
+        for &(group, topics) in &groups {
             if topics.len() < 2 || !topics.contains(current) {
                 continue;
             }
@@ -138,8 +182,13 @@ async fn needs_migration(
         let destination = if record.phase == Phase::Closing { record.kept() } else { record.to.as_ref() };
         return Ok(destination != Some(target));
     }
+    Ok(entry(shared, topic).await?.is_some_and(|entry| !entry.is_ok_and(|entry| entry.cluster == *target)))
+}
+
+async fn entry(
+    shared: &Shared,
+    topic: &TopicName,
+) -> Result<Option<Result<TopicMeta, MetaError>>, RegistryError> {
     let path = path::topic(topic);
-    let Some(node) = shared.registry.read(&path).await? else { return Ok(false) };
-    Ok(TopicMeta::parse(&path, &node.data)
-        .map_or(true, |entry| entry.is_some_and(|entry| entry.cluster != *target)))
+    Ok(shared.registry.read(&path).await?.and_then(|node| TopicMeta::parse(&path, &node.data).transpose()))
 }

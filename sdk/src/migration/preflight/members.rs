@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Longer than the default `session.timeout.ms`, after which the brokers remove a member that was killed.
-const SESSION_EXPIRY: Duration = Duration::from_secs(50);
+pub(super) const SESSION_EXPIRY: Duration = Duration::from_secs(50);
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let checks = join_all(context.state.groups.keys().map(|group| check_group(context, group))).await;
@@ -31,6 +31,9 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
 
 async fn check_group(context: &Context<'_>, name: &GroupName) -> Option<Check> {
     let (topic, source) = (context.topic.as_str(), context.source);
+    if context.plain_group(name.as_str()).await.is_some() {
+        return None;
+    }
     let deadline = Instant::now() + SESSION_EXPIRY;
     let mut first_offsets = None;
     loop {
@@ -106,11 +109,11 @@ pub(super) fn unexplained<'a>(
             Some(_) => renamed += 1,
         }
     }
-    let foreign = members.iter().filter(|member| is_library_default(&member.client_id)).count();
+    let foreign = members.iter().filter(|member| member.is_of_other_library()).count();
     if foreign <= java && members.len() <= java + renamed {
         members.clear();
     } else if foreign <= java {
-        members.retain(|member| !is_library_default(&member.client_id));
+        members.retain(|member| !member.is_of_other_library());
     }
     members
 }
@@ -119,7 +122,7 @@ pub(super) fn unexplained<'a>(
 fn kind(group: &BrokerGroup, topic: &str, member: &BrokerMember) -> Committer {
     let commits = commits(group, topic, member);
     let any = |committer| commits.iter().any(|commit| commit.committer == committer);
-    if is_library_default(&member.client_id) || any(Committer::Other) {
+    if member.is_of_other_library() || any(Committer::Other) {
         Committer::Other
     } else if any(Committer::Sdk) {
         Committer::Sdk
@@ -135,14 +138,6 @@ fn commits(
 ) -> Vec<crate::engine::inspect::GroupOffset> {
     let partitions = member.assignment.get(topic).into_iter().flatten();
     partitions.filter_map(|partition| group.offsets.get(topic)?.get(partition).copied()).collect()
-}
-
-fn is_library_default(client_id: &str) -> bool {
-    let is_java =
-        client_id.starts_with("consumer-") && client_id.ends_with(|last: char| last.is_ascii_digit());
-    is_java
-        || ["rdkafka", "sarama", "kgo", "kafkajs", "console-consumer"].contains(&client_id)
-        || ["kafka-python-", "aiokafka-"].iter().any(|prefix| client_id.starts_with(prefix))
 }
 
 pub(super) fn label(member: &BrokerMember) -> String {

@@ -7,6 +7,7 @@ mod context;
 mod duration;
 mod engines;
 mod fence;
+mod groups;
 pub(super) mod grow;
 mod history;
 mod internal_topic;
@@ -15,10 +16,12 @@ mod java_entries;
 mod linked;
 mod members;
 mod optional_follower;
+mod plain_groups;
 mod plan;
 mod producers;
 mod replicas;
 mod rights;
+mod streams;
 mod target;
 mod target_contents;
 mod target_owner;
@@ -36,6 +39,7 @@ use zms_core::{
 };
 
 use self::context::{Context, SourceLog};
+pub use self::groups::PlannedGroup;
 pub(super) use self::{
     client_access::NAME as CLIENT_ACCESS, engines::NAME as ENGINES, java_entries::recheck_java_entries,
     linked::preflight_linked, plan::OTHERS as OTHER_CHECKS, target_owner::NAME as TARGET_OWNER,
@@ -61,6 +65,8 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
     }
     // The effect on unregistered producers depends on the fence, so it is chosen first.
     let fence = fence::checks(context).await;
+    // The other checks must not see the members that this one waits out.
+    let streams = Box::pin(context.if_inspectable(streams::checks(context))).await;
     let checks: Vec<BoxFuture<'_, Vec<Check>>> = vec![
         Box::pin(linked::checks(context)),
         Box::pin(optional_follower::checks(context)),
@@ -70,6 +76,7 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
         Box::pin(context.if_inspectable(rights::checks(context))),
         Box::pin(context.if_inspectable(client_access::checks(context))),
         Box::pin(context.if_inspectable(consumers::checks(context))),
+        Box::pin(context.if_inspectable(plain_groups::checks(context))),
         Box::pin(java::checks(context)),
         Box::pin(backlog::checks(context)),
         Box::pin(context.if_inspectable(producers::checks(context))),
@@ -80,7 +87,7 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
         Box::pin(target::checks(context)),
         Box::pin(history::checks(context)),
     ];
-    fence.into_iter().chain(join_all(checks).await.into_iter().flatten()).collect()
+    fence.into_iter().chain(streams).chain(join_all(checks).await.into_iter().flatten()).collect()
 }
 
 async fn run_readiness_checks(context: &Context<'_>) -> Vec<Check> {
@@ -100,7 +107,7 @@ async fn run_readiness_checks(context: &Context<'_>) -> Vec<Check> {
 /// Cluster-wide listings, shared by the migrations of a cluster drain.
 #[derive(Debug, Default)]
 pub(super) struct DrainCache {
-    groups: ScanCache,
+    pub(super) groups: ScanCache,
     /// The topics of the drain. A linked one keeps its results here.
     topics: BTreeMap<TopicName, OnceCell<Preflight>>,
 }
@@ -127,6 +134,8 @@ pub struct Preflight {
     pub fence: Option<FenceKind>,
     /// The mode that was checked. A cluster drain chooses its own for the statistics topics.
     pub mode: Option<Mode>,
+    #[doc(hidden)]
+    pub groups: Vec<PlannedGroup>,
 }
 
 impl Preflight {
@@ -170,6 +179,7 @@ pub(super) async fn run(
         checks: plan::results(topic, &options.mode, &survey),
         survey,
         fence: None,
+        groups: Vec::new(),
         mode: Some(options.mode.clone()),
     };
     let Some(entry) = state.topic.as_ref().filter(|_| is_checkable) else { return preflight };
@@ -183,6 +193,8 @@ pub(super) async fn run(
         clusters: &shared.clusters,
         fence: std::sync::OnceLock::new(),
         source_log: SourceLog::default(),
+        plain_groups: OnceCell::new(),
+        plain_rows: parking_lot::Mutex::default(),
         shared,
         batch,
     };
@@ -195,6 +207,7 @@ pub(super) async fn run(
     for check in checks {
         preflight.push(check, options);
     }
+    groups::add_to(&mut preflight, &context);
     if options.checks != PreflightScope::Readiness && !context.is_inspectable().await {
         // Not among the plan's warnings, where it would appear for every migration in a sandbox.
         let detail = "this engine does not report groups, writers, rights or replicas";
