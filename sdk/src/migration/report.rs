@@ -138,7 +138,11 @@ impl fmt::Display for MigrationReport {
             write!(f, ", group {group} followed after {:.1} s", after.as_secs_f32())?;
         }
         if self.stragglers > 0 {
-            write!(f, ", {} late messages on the source were handled", self.stragglers)?;
+            write!(
+                f,
+                ", {} late messages on the source were handled, and a plain producer of them no longer reaches any group",
+                self.stragglers
+            )?;
         }
         for group in &self.skipped {
             write!(f, ", group {group} was skipped")?;

@@ -5,6 +5,7 @@ mod history;
 mod late_java;
 mod late_records;
 mod observer;
+mod plain_groups;
 mod source_fence;
 mod unregistered;
 mod writes;
@@ -335,23 +336,24 @@ impl<'a> Migration<'a> {
     }
 
     async fn verify(&self) -> Verification {
+        let plain = Box::pin(plain_groups::checks(self)).await;
+        let is_plain = |group: &str| plain.as_ref().is_ok_and(|plain| plain.contains_key(group));
+        let (mut missing, following): (Vec<_>, Vec<_>) =
+            self.state.groups.keys().cloned().partition(|group| is_plain(group.as_str()));
         let groups = join_all(
-            self.state
-                .groups
-                .keys()
-                .map(|group| async move { (group, consumers::checks(self, group).await) }),
+            following.iter().map(|group| async move { (group, consumers::checks(self, group).await) }),
         );
         let source = join(source_fence::check(self), late_records::checks(self));
         let (mut checks, groups, unregistered, (fence, late)) =
-            join4(writes::checks(self), groups, unregistered::checks(self), source).await;
+            join4(writes::checks(self), groups, unregistered::checks(self, is_plain), source).await;
         checks.extend(fence);
-        let mut missing = Vec::new();
         for (group, results) in groups {
             if results.iter().any(|check| matches!(check.status, CheckStatus::Block | CheckStatus::Warn)) {
                 missing.push(group.clone());
             }
             checks.extend(results);
         }
+        checks.extend(plain.map_or_else(|check| vec![check], |plain| plain.into_values().collect()));
         checks.extend(late);
         checks.extend(unregistered);
         checks.extend(late_java::checks(self).await);

@@ -1,22 +1,23 @@
-//! Finds unregistered groups with members on the source, such as those that started after the preflight checks.
-
-use std::time::Duration;
+//! Finds unregistered groups that have members on the source and are not handed over, such as dismissed ones.
 
 use zms_core::migration::{Check, Risk};
 
 use super::{Migration, consumers::NAME};
-use crate::migration::text::{first_few, member_name};
+use crate::migration::{
+    hand_over::upkeep::FINAL_SCAN_AGE,
+    text::{first_few, member_name},
+};
 
-const MAX_SCAN_AGE: Duration = Duration::from_secs(5);
-
-pub(super) async fn checks(migration: &Migration<'_>) -> Vec<Check> {
+pub(super) async fn checks(migration: &Migration<'_>, is_plain: impl Fn(&str) -> bool) -> Vec<Check> {
     let Migration { shared, topic, state, source, target, .. } = *migration;
     if migration.is_forced() {
         return Vec::new();
     }
-    let scan = shared.scans.get(&shared.clusters, source, MAX_SCAN_AGE).await;
-    let unregistered =
-        scan.groups.iter().filter(|(name, _)| state.groups.keys().all(|group| group.as_str() != *name));
+    let scan = shared.scans.get(&shared.clusters, source, FINAL_SCAN_AGE).await;
+    let unregistered = scan
+        .groups
+        .iter()
+        .filter(|(name, _)| !is_plain(name) && state.groups.keys().all(|group| group.as_str() != *name));
     let stranded = unregistered.filter_map(|(name, group)| {
         let members = group.members_on(topic.as_str()).into_iter();
         let names = first_few(members.map(|member| member_name(&member.client_id, &member.host)));
