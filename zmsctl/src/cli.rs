@@ -55,7 +55,7 @@ pub(crate) struct Cli {
     /// The output format.
     #[arg(long, short, global = true, value_enum, default_value_t, help_heading = "Global options")]
     pub(crate) output: Output,
-    /// Show the client library's own text with each error, and every check that a timeout has affected.
+    /// Show the client library's own text with each error, and every step and check of a plan.
     #[arg(long, global = true, help_heading = "Global options")]
     pub(crate) verbose: bool,
 

@@ -17,7 +17,7 @@ use crate::{
     context::Output,
     ops::migration::progress::{acks, blockers, copied, group, headline, lines, value},
     output::print::note,
-    text::{escape, sanitize},
+    text::{escape, wrap},
 };
 
 /// The minimum interval between progress lines within one phase.
@@ -56,7 +56,7 @@ impl ProgressDisplay {
     /// Prints a warning that does not block the migration. JSON output has it in the progress object.
     pub(crate) fn warn(&self, warning: &Warning) {
         if !matches!(self, Self::Lines(Lines { output: Output::Json, .. })) {
-            self.print(&format!("  warning: {}", sanitize(&warning.to_string())));
+            self.print(&wrap::hanging("  warning: ", &warning.to_string()));
         }
     }
 

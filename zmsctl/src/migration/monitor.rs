@@ -117,7 +117,9 @@ async fn follow(
             return Err(stop(run, &last_running).await);
         }
         if checklist_is_due && let Some(preflight) = run.preflight() {
-            display.print(&Checklist::new(topic, &preflight).text_for(subject(&run.progress())));
+            display.print(
+                &Checklist::new(topic, &preflight).text_for(subject(&run.progress()), &preflight.groups),
+            );
             warned = preflight.survey.warnings;
             checklist_is_due = false;
         }
@@ -133,7 +135,8 @@ async fn follow(
         }
     }
     if checklist_is_due && let Some(preflight) = run.preflight() {
-        display.print(&Checklist::new(topic, &preflight).text_for(subject(&run.progress())));
+        display
+            .print(&Checklist::new(topic, &preflight).text_for(subject(&run.progress()), &preflight.groups));
     }
     drop(display);
     let view = if run.progress().mode.is_grow() { report::of_growth } else { report::view };

@@ -10,6 +10,10 @@ use zms_sdk::{
 
 use crate::{context::Context, error::CommandError, ops::migration::request::Request, time::parse_duration};
 
+const CUTOVER: &str = "Cutover";
+const RISKS: &str = "Overriding a blocking check";
+const WAITS: &str = "Waiting times";
+
 #[derive(Debug, Clone, Copy, Default, ValueEnum)]
 enum ModeArg {
     /// Keeps order per key. Producers pause briefly. All clients must use this SDK.
@@ -49,16 +53,16 @@ pub(crate) struct MigrationFlags {
     mode: ModeArg,
     /// How the old cluster is closed for writes. The default is config where that is safe and permitted; otherwise the old
     /// cluster stays unfenced. Strict mode prefers acl while Java producers are registered.
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, help_heading = CUTOVER)]
     fence: Option<FenceArg>,
     /// Allow Java clients and old SDKs, whose messages may be reordered. Java producers restart at the cutover: their
     /// sends throw or return code 401, typically for under 0.5 s. A Java-only group pauses for 3 to 5 s; see --plan.
-    #[arg(long)]
+    #[arg(long, help_heading = CUTOVER)]
     legacy: bool,
     /// The longest pause of producers in one cutover attempt. After it they resume on the old cluster until the next attempt.
     /// It is lowered to a third of the shortest delivery timeout. By default an attempt waits for the clients
     /// for 0.6 s or twice their recent round trips, and lasts 10 s at most.
-    #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
+    #[arg(long, value_parser = parse_duration, value_name = "DURATION", help_heading = CUTOVER)]
     hold_limit: Option<Duration>,
     /// Copy the retained records to the new cluster before the cutover. Existing groups skip them; new groups read them.
     #[arg(long)]
@@ -66,6 +70,11 @@ pub(crate) struct MigrationFlags {
     /// Limit the copy to this many bytes per second, such as 20MiB, over all topics. Default: unlimited.
     #[arg(long, value_parser = copy_rate, value_name = "BYTES", requires = "copy_history")]
     pub(crate) copy_rate: Option<NonZeroU64>,
+    /// Migrate although groups without the SDK are running. They receive no new messages until you restart them
+    /// on the new cluster, when `zmsctl migrate wait` returns.
+    #[arg(long)]
+    accept_restarts: bool,
+
     #[command(flatten)]
     risks: RiskArgs,
 }
@@ -74,32 +83,32 @@ pub(crate) struct MigrationFlags {
 #[derive(Debug, Args)]
 #[allow(clippy::struct_excessive_bools, clippy::struct_field_names, reason = "each field is a flag")]
 struct RiskArgs {
-    /// Migrate even if some consumers cannot follow. They stay on the old cluster and receive no new messages.
-    #[arg(long)]
+    /// Migrate even if some consumers can neither follow nor restart without a gap. This includes --accept-restarts.
+    #[arg(long, help_heading = RISKS)]
     accept_stranded_consumers: bool,
     /// Migrate even if some producers cannot follow. Their sends fail once the old cluster is fenced.
-    #[arg(long)]
+    #[arg(long, help_heading = RISKS)]
     accept_stranded_producers: bool,
     /// Migrate even if the ACLs of the target appear to deny producers or consumers.
-    #[arg(long)]
+    #[arg(long, help_heading = RISKS)]
     accept_denied_clients: bool,
     /// Migrate a compacted topic even if its records stay on the old cluster.
-    #[arg(long)]
+    #[arg(long, help_heading = RISKS)]
     accept_history_loss: bool,
     /// Migrate even if the topic has fewer replicas on the target.
-    #[arg(long)]
+    #[arg(long, help_heading = RISKS)]
     accept_fewer_replicas: bool,
     /// Migrate even if the target is below its min.insync.replicas, so that sends with acks=all may fail.
-    #[arg(long)]
+    #[arg(long, help_heading = RISKS)]
     accept_under_min_isr: bool,
     /// Migrate even if the topic retains records or tombstones for less time, or fewer bytes, on the target.
-    #[arg(long)]
+    #[arg(long, help_heading = RISKS)]
     accept_shorter_retention: bool,
     /// Migrate even if the topic has a cleanup policy on the target that removes records which the source keeps.
-    #[arg(long)]
+    #[arg(long, help_heading = RISKS)]
     accept_cleanup_policy: bool,
     /// Migrate even if the topic has a smaller size limit on the target, so that large sends fail.
-    #[arg(long)]
+    #[arg(long, help_heading = RISKS)]
     accept_smaller_message_limit: bool,
 }
 
@@ -165,7 +174,11 @@ impl MigrationFlags {
             .leaving_letters()
             .mode(self.mode())
             .hold_limit(self.hold_limit.unwrap_or_default());
-        let options = self.risks.accepted().fold(options, MigrationOptions::accept);
+        let options = self
+            .risks
+            .accepted()
+            .chain(self.accept_restarts.then_some(Risk::ConsumerRestarts))
+            .fold(options, MigrationOptions::accept);
         let options = match self.fence {
             Some(FenceArg::Config) => options.fence(FenceKind::Config),
             Some(FenceArg::Acl) => options.fence(FenceKind::Acl),
@@ -182,11 +195,11 @@ pub(crate) struct TimingArgs {
     /// How long the old cluster's end offsets must stay unchanged. Set it above the brokers'
     /// replica.lag.time.max.ms. Behind a write fence, 3 s suffice if the brokers confirm that every record is
     /// replicated.
-    #[arg(long, default_value = "35s", value_parser = parse_duration, value_name = "DURATION")]
+    #[arg(long, default_value = "35s", value_parser = parse_duration, value_name = "DURATION", help_heading = WAITS)]
     replica_lag: Duration,
     /// The minimum time for which the old cluster is watched if it has no write fence, or if the topic has
     /// Java clients or a broadcast group.
-    #[arg(long, default_value = "30s", value_parser = parse_duration, value_name = "DURATION")]
+    #[arg(long, default_value = "30s", value_parser = parse_duration, value_name = "DURATION", help_heading = WAITS)]
     linger: Duration,
     #[command(flatten)]
     verify: VerifyArgs,
@@ -195,7 +208,7 @@ pub(crate) struct TimingArgs {
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
     /// How long to wait at the end for the new cluster to accept writes and for the consumers to join it.
-    #[arg(long, default_value = "60s", value_parser = parse_duration, value_name = "DURATION")]
+    #[arg(long, default_value = "60s", value_parser = parse_duration, value_name = "DURATION", help_heading = WAITS)]
     pub(crate) verify_timeout: Duration,
 }
 

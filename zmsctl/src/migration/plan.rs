@@ -1,4 +1,4 @@
-//! The output of `--plan`: the steps of a migration and its preflight checks.
+//! The output of `--plan`: the verdict on a migration, its groups and its preflight checks.
 
 use std::fmt::Display;
 
@@ -16,7 +16,7 @@ use crate::{
         request::Request,
     },
     output::view::View,
-    text::sanitize,
+    text::{details::is_verbose, sanitize},
 };
 
 /// The plan for a new migration, or for resuming one.
@@ -88,6 +88,7 @@ impl Plan {
             "steps": self.steps().map(step).collect::<Vec<_>>(),
             "refusals": self.preflight.survey.refusals.iter().map(refusal).collect::<Vec<_>>(),
             "warnings": texts(&self.preflight.survey.warnings),
+            "groups": self.preflight.groups,
             "checks": self.checklist().value(),
         })
     }
@@ -109,17 +110,18 @@ impl Plan {
         if from == to && self.resumes.is_none() && self.can_begin() && !mode.is_grow() {
             return format!("{topic} is already on {to}, and would only be verified again.\n");
         }
-        let mut lines =
-            vec![format!("{topic}  {from} -> {to}  {mode}; nothing was changed"), "Steps:".to_owned()];
-        lines.extend(
-            self.steps().enumerate().map(|(at, (phase, what))| format!("  {}. {phase:8} {what}", at + 1)),
-        );
+        let mut lines = vec![format!("{topic}  {from} -> {to}  {mode}; nothing was changed")];
+        if is_verbose() || self.resumes.is_some() {
+            lines.extend(
+                self.steps().enumerate().map(|(at, (phase, what))| format!("  {}. {phase:8} {what}", at + 1)),
+            );
+        }
         lines.push(match &self.resumes {
             Some(Phase::Idle) => "This migration has ended, and would be verified again.".to_owned(),
             Some(phase) => {
                 format!("This migration has already started, and would be resumed in phase {phase}.")
             }
-            None => self.checklist().text(),
+            None => self.checklist().text_for("the migration", &self.preflight.groups),
         });
         lines.push(String::new());
         lines.join("\n")

@@ -97,7 +97,7 @@ impl<'a> Together<'a> {
         let there = self.describe_already_there(&there).map(|line| line + "\n");
         let texts: Vec<_> = plans.iter().map(Plan::text).chain(there).collect();
         let value = Value::Array(plans.iter().map(Plan::value).collect());
-        Ok(View::Report { value, text: texts.join("\n"), failure })
+        Ok(super::next_command::add(View::Report { value, text: texts.join("\n"), failure }, &plans))
     }
 
     pub(crate) async fn migrate(

@@ -18,6 +18,7 @@ use crate::{
     error::CommandError,
     migration::{
         drain_monitor::{RESULTS, row, was_interrupted, watch},
+        next_command,
         options::{MigrationFlags, TimingArgs},
         plan::Plan,
     },
@@ -154,8 +155,7 @@ impl DrainArgs {
         for (topic, groups) in &inventory.stranded_groups {
             lines.push(format!("groups that still consume {topic} on {from}: {}", groups.join(", ")));
         }
-        lines.extend(Checklist(inventory.unknown.clone()).lines());
-        lines.iter().map(|line| sanitize(line)).collect()
+        lines.iter().map(|line| sanitize(line)).chain(Checklist(inventory.unknown.clone()).lines()).collect()
     }
 
     /// Fails unless both clusters are registered.
@@ -208,7 +208,8 @@ impl DrainArgs {
         };
         let briefs: Vec<_> = plans.iter().map(brief).collect();
         let lines: Vec<_> = briefs.into_iter().chain(loads).chain(remainder).chain([total]).collect();
-        Ok(View::Report { value, text: without_repeated_outages(&lines.join("\n")), failure })
+        let text = without_repeated_outages(&lines.join("\n"));
+        Ok(next_command::add(View::Report { value, text, failure }, &plans))
     }
 
     fn plan(

@@ -137,7 +137,7 @@ impl GrowArgs {
             Some(phase) => {
                 format!("This increase has already started, and would be resumed in phase {phase}.")
             }
-            None => checklist.text_for("the increase"),
+            None => checklist.clone().text_for("the increase", &[]),
         });
         let value = json!({
             "topic": topic.as_str(),

@@ -17,6 +17,7 @@ use crate::{
     migration::{
         failure_topics::{Runs, announce_staying, inspection},
         monitor::{Expected, monitor_all, not_started, refused},
+        next_command,
         options::{MigrationArgs, TimingArgs},
         plan::Plan,
         together::Together,
@@ -27,7 +28,7 @@ use crate::{
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
-  zmsctl topic migrate orders --to b --plan         # the steps and the preflight checks; changes nothing
+  zmsctl topic migrate orders --to b --plan         # the groups and the preflight checks; changes nothing
   zmsctl topic migrate orders --to b                # migrates it and shows the progress
   zmsctl topic migrate orders --to b --copy-history # with its retained records
   zmsctl topic migrate orders --to b --mode strict  # keeps order per key with Java producers
@@ -49,7 +50,7 @@ pub(crate) struct MigrateArgs {
     more: Vec<TopicName>,
     #[command(flatten)]
     options: MigrationArgs,
-    /// Only print the steps and the preflight checks, with their remedies.
+    /// Only print whether the migration can start, its effect on each group, and the checks that need attention.
     #[arg(long)]
     plan: bool,
     #[command(flatten)]
@@ -123,7 +124,11 @@ impl MigrateArgs {
         if let Some(check) = request.obstacle(&selection, Plan::blocked(&others)) {
             plan.refuse(check);
         }
-        Ok(inspection::add_to_plan(&selection, &others, plan.view()))
+        let required = others.iter().filter(|it| !selection.is_optional(&it.topic));
+        Ok(next_command::add(
+            inspection::add_to_plan(&selection, &others, plan.view()),
+            required.chain([&plan]),
+        ))
     }
 
     async fn start_or_resume(

@@ -1,17 +1,24 @@
 //! Formats the results of the preflight checks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use serde_json::{Value, json};
 use zms_sdk::{
     TopicName,
-    migration::{Blocker, Check, CheckStatus, Preflight, Risk},
+    migration::{Blocker, Check, CheckStatus, PlannedGroup, Preflight, Risk},
 };
 
 use super::messages;
-use crate::text::{details::is_verbose, plural, sanitize};
+use crate::text::{details::is_verbose, first_few, plural, sanitize, wrap};
+
+/// The indentation of every line of a result but its first.
+const CONTINUATION: &str = "          ";
 
 /// The results of one migration's checks, with remedies for the command line.
+#[derive(Clone)]
 pub(crate) struct Checklist(pub(crate) Vec<Check>);
 
 impl Checklist {
@@ -40,22 +47,15 @@ impl Checklist {
         self.0.iter().map(value).collect()
     }
 
-    /// One line for each result, and one for its remedy.
+    /// Each result and its remedy, wrapped to the terminal.
     pub(crate) fn lines(&self) -> Vec<String> {
-        let width = self.0.iter().map(|check| check.name.len()).max().unwrap_or(0);
         let mut lines = Vec::new();
         for check in &self.with_each_outage_once() {
             let accepted = check.risk.and_then(override_flag).filter(|_| check.status == CheckStatus::Warn);
             let accepted = accepted.map(|flag| format!(" (accepted with {flag})")).unwrap_or_default();
-            lines.push(format!(
-                "  {:7} {:width$}  {}{accepted}",
-                check.status,
-                check.name,
-                sanitize(&check.detail)
-            ));
-            lines.extend(
-                remedy(check).map(|remedy| format!("  {:7} {:width$}  do: {}", "", "", sanitize(&remedy))),
-            );
+            let finding = format!("{}: {}{accepted}", check.name, check.detail);
+            lines.push(wrap::hanging(&format!("  {:7} ", check.status), &finding));
+            lines.extend(remedy(check).map(|remedy| wrap::hanging(&format!("{CONTINUATION}do: "), &remedy)));
         }
         lines
     }
@@ -82,20 +82,42 @@ impl Checklist {
         checks
     }
 
-    pub(crate) fn text(&self) -> String {
-        self.text_for("the migration")
-    }
-
-    /// Like [`text`](Self::text), for another operation.
-    pub(crate) fn text_for(&self, subject: &str) -> String {
-        format!("Checks:\n{}\n{}", self.lines().join("\n"), self.summary_for(subject))
+    /// The verdict on `subject`, a row for each group, and the results that need attention.
+    pub(crate) fn text_for(mut self, subject: &str, groups: &[PlannedGroup]) -> String {
+        if !is_verbose() {
+            self.fold_into(groups);
+        }
+        let mut parts = vec![wrap::hanging("", &self.summary_for(subject)), group_table(groups)];
+        parts.push(self.needing_attention().lines().join("\n"));
+        parts.retain(|part| !part.is_empty());
+        parts.join("\n\n")
     }
 
     /// The summary and the results that did not pass, for one of many topics.
-    pub(crate) fn brief(mut self, topic: &TopicName) -> String {
+    pub(crate) fn brief(self, topic: &TopicName) -> String {
         let heading = format!("{topic}: {}", self.summary());
-        self.0.retain(|check| check.status != CheckStatus::Pass);
-        [vec![heading], self.lines()].concat().join("\n")
+        [vec![heading], self.needing_attention().lines()].concat().join("\n")
+    }
+
+    /// Removes the results that a group's row states. The restarts of all groups are one decision.
+    fn fold_into(&mut self, groups: &[PlannedGroup]) {
+        let mut restarted = Vec::new();
+        self.0.retain(|check| {
+            let row = groups.iter().find(|row| row.stands_for.as_ref() == Some(&check.detail));
+            restarted.extend(row.filter(|_| check.status == CheckStatus::Block).map(|row| row.name.as_str()));
+            row.is_none()
+        });
+        if !restarted.is_empty() {
+            let detail = format!("running groups would wait for a restart: {}", first_few(&restarted));
+            self.0
+                .push(Check::block("consumers", detail, "stop them").unless_accepted(Risk::ConsumerRestarts));
+        }
+    }
+
+    fn needing_attention(mut self) -> Self {
+        self.0.retain(|check| check.status != CheckStatus::Pass || is_verbose());
+        self.0.sort_by_key(|check| Reverse(check.status));
+        self
     }
 
     /// One line for each check that warns or is unknown in the migrations of many topics, with an example.
@@ -138,6 +160,27 @@ impl Checklist {
     }
 }
 
+fn group_table(groups: &[PlannedGroup]) -> String {
+    let Some(width) = groups.iter().map(|it| it.name.chars().count().max("GROUP".len())).max() else {
+        return String::new();
+    };
+    let row = |[name, client, state, unread, next]: [&str; 5]| {
+        wrap::hanging(&format!("  {:width$}  {client:10}  {state:7}  {unread:>6}  ", sanitize(name)), next)
+    };
+    let mut rows = vec![row(["GROUP", "CLIENT", "STATE", "UNREAD", "AFTER THE CUTOVER"])];
+    for PlannedGroup { name, client, running, unread, next, .. } in groups {
+        let state = running.map_or("unknown", |is_running| if is_running { "running" } else { "stopped" });
+        rows.push(row([
+            name,
+            client,
+            state,
+            &unread.map_or_else(|| "-".to_owned(), |it| it.to_string()),
+            next,
+        ]));
+    }
+    rows.join("\n")
+}
+
 /// Returns the remedy of a check, preceded by the flag that overrides it. A command stays at the end, to be copied.
 pub(crate) fn remedy(check: &Check) -> Option<String> {
     let remedy = check.remedy.clone()?;
@@ -159,19 +202,19 @@ fn outage(detail: &str) -> Option<(&str, &str)> {
 /// remedies.
 pub(crate) fn without_repeated_outages(text: &str) -> String {
     let mut clusters = BTreeSet::new();
-    let mut is_repeated = false;
-    let is_shown = |line: &&'_ str| {
-        if !line.trim_start().starts_with("do: ") {
-            is_repeated = outage(line).is_some_and(|(cluster, _)| !clusters.insert(cluster.to_owned()));
-        }
-        !is_repeated || is_verbose()
+    let lines: Vec<_> = text.split_inclusive('\n').collect();
+    let results = lines.chunk_by(|_, next| next.starts_with(CONTINUATION)).map(<[&str]>::concat);
+    let is_shown = |result: &String| {
+        let unwrapped = result.split_whitespace().collect::<Vec<_>>().join(" ");
+        is_verbose() || outage(&unwrapped).is_none_or(|(cluster, _)| clusters.insert(cluster.to_owned()))
     };
-    text.split_inclusive('\n').filter(is_shown).collect()
+    results.filter(is_shown).collect()
 }
 
 /// Returns the flag that accepts `risk`.
 fn override_flag(risk: Risk) -> Option<&'static str> {
     match risk {
+        Risk::ConsumerRestarts => Some("--accept-restarts"),
         Risk::StrandedConsumers => Some("--accept-stranded-consumers"),
         Risk::StrandedProducers => Some("--accept-stranded-producers"),
         Risk::DeniedClients => Some("--accept-denied-clients"),

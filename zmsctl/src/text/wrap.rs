@@ -1,0 +1,64 @@
+//! Wraps sentences to the width of the terminal.
+
+use std::io::{self, IsTerminal};
+
+use textwrap::{Options, WordSplitter};
+
+use super::sanitize;
+
+/// The width of output that goes to a file or a pipe.
+const DEFAULT_WIDTH: usize = 100;
+
+/// Wraps `text` behind `prefix`, and indents the further lines alike. A command at its end stays on one line,
+/// so that it can be pasted.
+pub(crate) fn hanging(prefix: &str, text: &str) -> String {
+    let terminal = || {
+        let is_shown = io::stdout().is_terminal() || io::stderr().is_terminal();
+        Some(usize::from(is_shown.then(ratatui::crossterm::terminal::size)?.ok()?.0))
+    };
+    let width = std::env::var("COLUMNS").ok().and_then(|it| it.parse().ok()).or_else(terminal);
+    within(width.filter(|width| *width > 0).unwrap_or(DEFAULT_WIDTH), prefix, &sanitize(text))
+}
+
+/// Splits a remedy into its sentence and the command at its end. Either may be empty.
+pub(crate) fn split_command(text: &str) -> (&str, &str) {
+    if text.starts_with("zmsctl ") {
+        return ("", text);
+    }
+    let colon = [": zmsctl ", ": kafka-"].into_iter().find_map(|start| text.find(start));
+    colon.map_or((text, ""), |at| (&text[..=at], &text[at + 2..]))
+}
+
+fn within(width: usize, prefix: &str, text: &str) -> String {
+    let indent = " ".repeat(prefix.chars().count());
+    let (sentence, command) = split_command(text);
+    if sentence.is_empty() {
+        return format!("{prefix}{command}");
+    }
+    let options = Options::new(width).break_words(false).word_splitter(WordSplitter::NoHyphenation);
+    let lines = textwrap::fill(sentence, options.initial_indent(prefix).subsequent_indent(&indent));
+    let used = lines.lines().last().map_or(0, |line| line.chars().count());
+    match command {
+        "" => lines,
+        _ if used + 1 + command.chars().count() <= width => format!("{lines} {command}"),
+        _ => format!("{lines}\n{indent}{command}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::within;
+
+    #[test]
+    fn neither_a_flag_nor_a_command_is_split() {
+        assert_eq!(
+            within(16, "do: ", "add --accept-restarts now"),
+            "do: add\n    --accept-restarts\n    now"
+        );
+        assert_eq!(
+            within(16, "do: ", "then run: zmsctl migrate status"),
+            "do: then run:\n    zmsctl migrate status"
+        );
+        assert_eq!(within(80, "do: ", "then run: zmsctl doctor"), "do: then run: zmsctl doctor");
+    }
+}
