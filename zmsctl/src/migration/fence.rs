@@ -1,14 +1,20 @@
-//! Adds what only the record knows to the report of a completed migration: the old cluster's write fence, and
-//! the instances that have delayed the cutover.
+//! Adds what only the registry knows to the report of a completed migration: the old cluster's write fence, the
+//! instances that have delayed the cutover, and the plain clients.
 
 use std::fmt::Write as _;
 
+use zms_core::migration::{Record, Risk};
 use zms_sdk::{
     TopicName,
     migration::{DrainProgress, FenceKind, MigrationOutcome, TopicState},
 };
 
-use crate::{context::Context, output::view::View, text::sanitize};
+use super::plain_groups;
+use crate::{
+    context::Context,
+    output::view::View,
+    text::{sanitize, wrap},
+};
 
 /// For the report of one topic.
 pub(crate) async fn add_to_report(context: &Context, topic: &TopicName, mut view: View) -> View {
@@ -22,6 +28,14 @@ pub(crate) async fn add_to_report(context: &Context, topic: &TopicName, mut view
         }
         value["fence"] = name(kind).into();
         let _ = writeln!(text, "  {:18} {}", "write fence", describe(kind, topic));
+        if value["stragglers"].as_u64() > Some(0) || accepts_stranded_producers(context, topic).await {
+            let _ = writeln!(text, "{}", wrap::hanging("  plain producers    ", effect_on_producers(kind)));
+        }
+    }
+    if let View::Report { value, text, .. } = &mut view
+        && let Ok(migrator) = context.migrator().await
+    {
+        plain_groups::add(&migrator, topic, "  ", value, text).await;
     }
     view
 }
@@ -30,6 +44,7 @@ pub(crate) async fn add_to_report(context: &Context, topic: &TopicName, mut view
 /// have no confirmed fence.
 pub(crate) async fn add_to_drain_report(context: &Context, drain: &DrainProgress, mut view: View) -> View {
     let View::Report { value, text, .. } = &mut view else { return view };
+    let migrator = context.migrator().await;
     for (row, drained) in value["topics"].as_array_mut().into_iter().flatten().zip(&drain.topics) {
         let TopicState::Ended(report) = &drained.state else { continue };
         let (topic, MigrationOutcome::Moved(_)) = (&report.topic, &report.ending) else { continue };
@@ -37,6 +52,12 @@ pub(crate) async fn add_to_drain_report(context: &Context, drain: &DrainProgress
         if !delayed_by.is_empty() {
             let _ = writeln!(text, "{topic} was delayed by {}", sanitize(&delayed_by.join(", ")));
             row["delayedBy"] = delayed_by.into();
+        }
+        if report.stragglers > 0 || accepts_stranded_producers(context, topic).await {
+            let _ = writeln!(text, "plain producers of {topic}: {}", effect_on_producers(kind));
+        }
+        if let Ok(migrator) = &migrator {
+            plain_groups::add(migrator, topic, &format!("{topic}: "), row, text).await;
         }
         row["fence"] = name(kind).into();
         if matches!(kind, None | Some(FenceKind::Unfenced)) {
@@ -47,8 +68,24 @@ pub(crate) async fn add_to_drain_report(context: &Context, drain: &DrainProgress
 }
 
 async fn read(context: &Context, topic: &TopicName) -> (Option<FenceKind>, Vec<String>) {
-    let record = async { context.admin().await.ok()?.migration(topic).await.ok()? }.await;
+    let record = record(context, topic).await;
     record.map(|record| (record.source_fence(), record.delayed_by(&record.id))).unwrap_or_default()
+}
+
+async fn accepts_stranded_producers(context: &Context, topic: &TopicName) -> bool {
+    record(context, topic).await.is_some_and(|record| record.accepts(Risk::StrandedProducers))
+}
+
+async fn record(context: &Context, topic: &TopicName) -> Option<Record> {
+    context.admin().await.ok()?.migration(topic).await.ok()?
+}
+
+fn effect_on_producers(kind: Option<FenceKind>) -> &'static str {
+    match kind {
+        Some(FenceKind::Unfenced) => "their sends are now never consumed; restart them on the new cluster",
+        None => "their sends now fail or are never consumed; restart them on the new cluster",
+        Some(_) => "their sends now fail; restart them on the new cluster",
+    }
 }
 
 fn name(kind: Option<FenceKind>) -> String {

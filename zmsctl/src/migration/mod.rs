@@ -11,7 +11,9 @@ pub(crate) mod drain_monitor;
 pub(crate) mod failure_topics;
 pub(crate) mod fence;
 pub(crate) mod monitor;
+pub(crate) mod next_command;
 pub(crate) mod options;
+pub(crate) mod plain_groups;
 pub(crate) mod plan;
 pub(crate) mod report;
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! `zmsctl migrate`.
 
+mod plain_groups;
 mod resume;
 mod status;
 mod verify;
@@ -76,6 +77,17 @@ pub(crate) enum Command {
         #[command(flatten)]
         options: VerifyArgs,
     },
+    /// Wait until the groups without the SDK can restart on the topic's new cluster, and print where.
+    #[command(after_help = plain_groups::WAIT_HELP)]
+    Wait(plain_groups::WaitArgs),
+    /// Give up the records that a group without the SDK has not read, because it is gone for good or does not
+    /// need them. It no longer holds up any command, until it runs on the topic's cluster again.
+    Dismiss {
+        /// The topic.
+        topic: TopicName,
+        /// The group's name on the brokers.
+        group: String,
+    },
     /// Show the outcomes of a topic's recent migrations.
     History {
         /// The topic.
@@ -90,6 +102,8 @@ impl Command {
             Self::Status { topic: Some(topic) } => status::one(context, &topic).await,
             Self::Verify { topic, options } => verify::run(context, &topic, options.verify_timeout).await,
             Self::History { topic } => status::history(context, &topic).await,
+            Self::Wait(args) => args.run(context).await,
+            Self::Dismiss { topic, group } => plain_groups::dismiss(context, &topic, &group).await,
             Self::Abort { args } => args.abort(context).await,
             Self::Resume { args, overrides } => args.resume(context, overrides, false).await,
             Self::Finish { args, accept_stragglers, overrides } => {

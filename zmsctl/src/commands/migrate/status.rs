@@ -12,7 +12,7 @@ use zms_sdk::{
 use crate::{
     context::{Context, Output},
     error::CommandError,
-    migration::failure_topics::inspection,
+    migration::{failure_topics::inspection, plain_groups},
     ops::migration::{messages::rollback_command, progress},
     output::view::{View, table},
     text::{first_few, plural, sanitize},
@@ -55,7 +55,10 @@ fn short_blockers(progress: &MigrationProgress) -> String {
 /// Shows one topic's migration in detail, with those of its retry and dead-letter topics.
 pub(crate) async fn one(context: &Context, topic: &TopicName) -> Result<View, CommandError> {
     let migrator = context.migrator().await?;
-    let view = own(context, &migrator, topic).await?;
+    let mut view = own(context, &migrator, topic).await?;
+    if let View::Report { value, text, .. } = &mut view {
+        plain_groups::add(&migrator, topic, "", value, text).await;
+    }
     let selection = Selection::of_last_migration(&migrator, topic).await?;
     inspection::add_to_status(&selection, &migrator, topic, view).await
 }

@@ -5,5 +5,6 @@ pub(crate) mod continuation;
 pub(crate) mod drain_result;
 pub(crate) mod failover;
 pub(crate) mod messages;
+pub(crate) mod plain_groups;
 pub(crate) mod progress;
 pub(crate) mod request;
