@@ -38,6 +38,20 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Topic {{ $labels.topic }} is not protected; `zmsctl topic show` says why."
+      - alert: ZmsPlainGroupLeftBehind
+        expr: max by (topic, group) (zmsctl_plain_group{state!="moved"})
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "Group {{ $labels.group }} has not followed {{ $labels.topic }}; see `zmsctl migrate status`."
+      - alert: ZmsPlainGroupMissesRecords
+        expr: >-
+          max by (topic, group) (zmsctl_plain_group{state="missed"})
+          or min by (topic, group) (zmsctl_plain_group_time_left_seconds) < 6 * 3600
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Group {{ $labels.group }} has missed records of {{ $labels.topic }}, or soon will."
       # Retries wait in their topic until they are due. Also exclude any group that uses `Subscriber::delay`.
       - alert: ZmsGroupLagging
         expr: >-

@@ -351,3 +351,30 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, instance: busy }
             exp_annotations: { summary: "The request threads of broker busy are nearly never idle." }
+
+  - interval: 1m
+    input_series:
+      - series: 'zmsctl_plain_group{topic="orders",group="lake",state="moved"}'
+        values: 1x40
+      - series: 'zmsctl_plain_group{topic="orders",group="nightly",state="ready"}'
+        values: 1x40
+      - series: 'zmsctl_plain_group_time_left_seconds{topic="orders",group="nightly"}'
+        values: 22800-60x40
+      - series: 'zmsctl_plain_group{topic="orders",group="audit",state="missed"}'
+        values: 1x10
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: ZmsPlainGroupLeftBehind
+        exp_alerts:
+          - exp_labels: { severity: warning, topic: orders, group: nightly }
+            exp_annotations: { summary: "Group nightly has not followed orders; see `zmsctl migrate status`." }
+      - eval_time: 5m
+        alertname: ZmsPlainGroupMissesRecords
+        exp_alerts:
+          - exp_labels: { severity: critical, topic: orders, group: audit }
+            exp_annotations: { summary: "Group audit has missed records of orders, or soon will." }
+      - eval_time: 35m
+        alertname: ZmsPlainGroupMissesRecords
+        exp_alerts:
+          - exp_labels: { severity: critical, topic: orders, group: nightly }
+            exp_annotations: { summary: "Group nightly has missed records of orders, or soon will." }

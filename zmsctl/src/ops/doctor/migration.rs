@@ -6,7 +6,7 @@ use zms_sdk::{
     migration::{Check, CheckStatus, Inventory, MigrationOptions, Migrator},
 };
 
-use super::{Request, finding::Finding, snapshot::RegistrySnapshot};
+use super::{Request, finding::Finding, plain_groups, snapshot::RegistrySnapshot};
 use crate::{
     context::Context,
     error::CommandError,
@@ -30,12 +30,23 @@ pub(super) async fn check(
         compared.sort();
         compared.dedup();
     }
-    let mut findings = Vec::new();
+    let (mut findings, states) = Box::pin(plain_groups::check(&migrator, args)).await;
     for (cluster, inventory) in
         compared.iter().zip(join_all(compared.iter().map(|it| migrator.inventory(it))).await)
     {
         match inventory {
-            Ok(inventory) => findings.extend(differences(cluster, &inventory, args)),
+            Ok(mut inventory) => {
+                for status in &states {
+                    inventory.unregistered_groups.retain(|group| *group != status.group);
+                    // A group that has moved may have started on the former cluster again.
+                    let stranded = inventory
+                        .stranded_groups
+                        .get_mut(&status.topic)
+                        .filter(|_| status.cluster == *cluster);
+                    stranded.into_iter().for_each(|groups| groups.retain(|group| *group != status.group));
+                }
+                findings.extend(differences(cluster, &inventory, args));
+            }
             Err(error) => findings.push(
                 Finding::note(
                     format!("cluster {cluster}"),
@@ -64,7 +75,7 @@ fn differences(cluster: &ClusterName, inventory: &Inventory, args: &Request) -> 
         findings.extend(groups.iter().map(|group| {
             Finding::warning(format!("group {group}"), format!("still consumes {topic} on cluster {cluster}, which the topic has left"))
                 .means("its consumers there receive no new records and report no error")
-                .action(format!("point them to the topic's cluster (`zmsctl topic show {topic}`), or delete the group on {cluster} if they have stopped"))
+                .action(format!("`zmsctl migrate resume {topic}` gives it start offsets, and says when and where to restart it"))
         }));
     }
     findings.extend(inventory.unknown.iter().map(|check| {
@@ -83,8 +94,8 @@ fn differences(cluster: &ClusterName, inventory: &Inventory, args: &Request) -> 
     }));
     findings.extend(inventory.unregistered_groups.iter().map(|group| {
         Finding::note(format!("group {group}"), &found)
-            .means("unless it belongs to a standalone reader, its consumers do not follow a migration")
-            .action(format!("register it with `zmsctl cluster import {cluster}`, and port its consumers to this SDK before its topics migrate"))
+            .means("unless it belongs to a standalone reader, its consumers need a restart after each migration")
+            .action(format!("nothing, or register it with `zmsctl cluster import {cluster}` and port its consumers to this SDK"))
     }));
     findings
 }

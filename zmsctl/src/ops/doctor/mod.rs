@@ -15,6 +15,7 @@ mod links;
 mod load;
 mod members;
 mod migration;
+mod plain_groups;
 mod registry;
 mod retries;
 mod secrets;

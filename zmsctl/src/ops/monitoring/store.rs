@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use zms_core::migration::PastOutcome;
 use zms_sdk::{
     ClusterName, TopicName,
-    migration::{ControllerStatus, FailoverState},
+    migration::{ControllerStatus, FailoverState, hand_over::HandOver},
     spi::{Session, SessionState},
 };
 
@@ -46,6 +46,7 @@ pub(crate) struct Store {
     pub(crate) migrations: Source<Rows<MigrationRow>>,
     /// The last migration of each topic that has none running.
     pub(crate) finished: Mutex<Arc<Rows<FinishedRow>>>,
+    pub(crate) plain_groups: Source<Rows<HandOver>>,
     pub(crate) findings: Source<Rows<Merged>>,
     /// The rows of `zmsctl pool show`.
     pub(crate) pools: Source<Vec<LoadRow>>,
@@ -77,6 +78,7 @@ impl Store {
             ("unhandled", self.unhandled.freshness(now, is_connected)),
             ("clients", self.clients.freshness(now, is_connected)),
             ("migrations", self.migrations.freshness(now, is_connected)),
+            ("plainGroups", self.plain_groups.freshness(now, is_connected)),
             ("pools", self.pools.freshness(now, is_connected)),
             ("findings", self.findings.freshness(now, is_connected)),
         ])

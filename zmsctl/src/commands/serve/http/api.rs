@@ -35,11 +35,19 @@ pub(super) enum Table {
     Migrations,
     Finished,
     Findings,
+    PlainGroups,
 }
 
 impl Table {
-    pub(super) const ALL: [Self; 6] =
-        [Self::Topics, Self::Groups, Self::Clients, Self::Migrations, Self::Finished, Self::Findings];
+    pub(super) const ALL: [Self; 7] = [
+        Self::Topics,
+        Self::Groups,
+        Self::Clients,
+        Self::Migrations,
+        Self::Finished,
+        Self::Findings,
+        Self::PlainGroups,
+    ];
 
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -49,6 +57,7 @@ impl Table {
             Self::Migrations => "migrations",
             Self::Finished => "finished-migrations",
             Self::Findings => "findings",
+            Self::PlainGroups => "plain-groups",
         }
     }
 
@@ -72,6 +81,7 @@ impl Table {
             ],
             Self::Finished => &["topic", "from", "to", "outcome", "endedAtMs"],
             Self::Findings => &["severity", "subject", "subjects", "found", "meaning", "action"],
+            Self::PlainGroups => &["topic", "group", "state", "cluster", "unread", "restart", "detail", "remedy"],
         }
     }
 
@@ -87,6 +97,7 @@ impl Table {
                 let rows = Arc::clone(&store.finished.lock());
                 ("migrations", plain(&rows, &query))
             }
+            Self::PlainGroups => ("plainGroups", plain(&store.plain_groups.get(), &query)),
             Self::Findings => ("findings", plain(&store.findings.get(), &query)),
         };
         match self {

@@ -5,6 +5,7 @@
 use std::{collections::BTreeMap, fmt::Write as _};
 
 use serde_json::Value;
+use zms_sdk::migration::hand_over::HandOver;
 
 use crate::ops::{
     backlog::failures::Unhandled,
@@ -97,6 +98,9 @@ pub(super) fn render(store: &Store) -> String {
             );
         }
     }
+    if is_current("plainGroups") {
+        plain_groups(&mut out, &store.plain_groups.get());
+    }
     if is_current("findings") {
         let (findings, mut gauge) =
             (store.findings.get(), out.gauge("findings", "The findings of zmsctl doctor."));
@@ -153,6 +157,27 @@ fn unhandled(out: &mut Exposition, groups: &BTreeMap<String, GroupFailures>) {
     gauge("group_dead_letters_unknown", "1 if some dead letters could not be read.", letters, |it| {
         Some(it.figures.dead_letters.failure().is_some().into())
     });
+}
+
+fn plain_groups(out: &mut Exposition, states: &[HandOver]) {
+    let mut gauge = out
+        .gauge("plain_group", "1 for each group without the SDK whose topic has migrated, with its state.");
+    for HandOver { topic, group, state, .. } in states {
+        gauge.sample(
+            &[("topic", topic.as_str()), ("group", group), ("state", text(&serde_json::json!(state)))],
+            1,
+        );
+    }
+    let mut gauge = out
+        .gauge("plain_group_time_left_seconds", "The time in which the group must restart to miss nothing.");
+    for HandOver { topic, group, restart, .. } in states {
+        if let Some(seconds) = restart.as_ref().and_then(|it| it.seconds_left) {
+            gauge.sample(
+                &[("topic", topic.as_str()), ("group", group)],
+                u32::try_from(seconds).unwrap_or(u32::MAX),
+            );
+        }
+    }
 }
 
 fn failover(out: &mut Exposition, controller: &Controller) {
@@ -275,6 +300,7 @@ mod tests {
         );
         *store.controller.lock() = leading_controller();
 
+        store.plain_groups.publish(vec![ready_group()].into(), Duration::from_secs(60));
         let mut page =
             "# Metrics of zmsctl serve\n\nAll are gauges. An unknown or stale value has no sample.\n\n\
                         | Metric | Labels | Meaning |\n|---|---|---|\n"
@@ -288,6 +314,28 @@ mod tests {
             writeln!(page, "| `{name}` | {} | {help} |", labels.collect::<Vec<_>>().join(", ")).unwrap();
         }
         assert_current("docs/reference/serve-metrics.md", &page);
+    }
+
+    fn ready_group() -> HandOver {
+        use zms_sdk::migration::hand_over::{Restart, State};
+        let cluster = "b".parse().unwrap();
+        HandOver {
+            topic: "orders".parse().unwrap(),
+            group: "lake".to_owned(),
+            state: State::Ready,
+            cluster: "a".parse().unwrap(),
+            members: Vec::new(),
+            drained: true,
+            unread: Some(0),
+            restart: Some(Restart {
+                cluster,
+                bootstrap: String::new(),
+                offsets: vec![0],
+                seconds_left: Some(60),
+            }),
+            detail: String::new(),
+            remedy: None,
+        }
     }
 
     fn leading_controller() -> Arc<Controller> {

@@ -6,7 +6,7 @@ use std::{collections::HashSet, sync::Arc};
 
 use futures_util::{StreamExt, future::join_all, stream};
 use serde_json::{Value, json};
-use tokio::time::sleep;
+use tokio::{sync::OnceCell, time::sleep};
 use zms_core::{metadata::path, migration::MigrationRecord};
 use zms_sdk::{
     ClusterName, TopicName,
@@ -18,7 +18,7 @@ use super::{Collectors, Schedule, catch_panic};
 use crate::{
     error::CommandError,
     ops::{
-        migration::{messages, progress},
+        migration::{messages, plain_groups, progress},
         monitoring::store::{FinishedRow, MigrationRow, Rows, migration_key},
     },
     time::now_ms,
@@ -81,6 +81,15 @@ impl Collectors {
             }
             sleep(self.period(Schedule::MIGRATIONS)).await;
         }
+    }
+
+    pub(super) async fn follow_plain_groups(&self) {
+        let migrator = OnceCell::new();
+        let round = async || {
+            let migrator = migrator.get_or_try_init(|| self.context.migrator()).await?;
+            Ok(Box::pin(plain_groups::all(migrator)).await?.into())
+        };
+        self.repeat(&self.store.plain_groups, Schedule::PLAIN_GROUPS, round).await;
     }
 
     /// A failure leaves the last blockers in place, with their time.

@@ -50,6 +50,7 @@ impl Schedule {
     const MIGRATIONS: Self = Self { intervals: 1, entries_per_interval: 5000 };
     const CLIENTS: Self = Self { intervals: 3, entries_per_interval: 800 };
     const UNHANDLED: Self = Self { intervals: 3, entries_per_interval: 800 };
+    const PLAIN_GROUPS: Self = Self { intervals: 6, entries_per_interval: 400 };
     const POOLS: Self = Self { intervals: 12, entries_per_interval: 400 };
     const FINDINGS: Self = Self { intervals: 12, entries_per_interval: 40 };
 
@@ -121,7 +122,12 @@ impl Collectors {
                 join!(self.sample_traffic(), self.read_statistics());
             }
             Job::Registrations => {
-                join!(self.list_clients(), self.list_migrations(), self.find_blockers());
+                join!(
+                    self.list_clients(),
+                    self.list_migrations(),
+                    self.find_blockers(),
+                    self.follow_plain_groups()
+                );
             }
             Job::Details => self.read_details().await,
             Job::Unhandled => self.count_unhandled().await,
