@@ -4,7 +4,11 @@ pub(crate) mod configs;
 pub(crate) mod description;
 pub(crate) mod group_creation;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use tokio::sync::{Mutex, OnceCell};
 use zms_sdk::{
@@ -164,6 +168,13 @@ impl Brokers {
     pub(crate) async fn other_groups(&self) -> Result<BTreeMap<String, String>, Problem> {
         let what = "cannot list the groups that are not consumer groups";
         self.request(what, |it| it.inspector.other_groups(it.timeout)).await
+    }
+
+    pub(crate) async fn unlisted_groups(&self) -> Result<BTreeSet<String>, Problem> {
+        self.request("cannot list the share and streams groups", |it| {
+            it.inspector.unlisted_groups(it.timeout)
+        })
+        .await
     }
 
     pub(crate) async fn group(&self, group: &str) -> Result<BrokerGroup, Problem> {

@@ -1,6 +1,9 @@
 //! The facts that the topics of one cluster share.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::OnceCell;
@@ -12,16 +15,12 @@ use zms_sdk::{
 
 use crate::ops::{CONCURRENCY, brokers::Brokers, problem::Problem};
 
-/// The types of the groups that consume, and that the client library cannot describe. It reports no type for
-/// a group that the brokers do not describe either.
-const UNLISTED_TYPES: [&str; 3] = ["share", "streams", ""];
-
 type Fact<T> = OnceCell<Result<T, Problem>>;
 
 pub(crate) struct Cluster {
     pub(crate) brokers: Arc<Brokers>,
     groups: Fact<BTreeMap<String, BrokerGroup>>,
-    unlisted_groups: Fact<Vec<String>>,
+    unlisted_groups: Fact<BTreeSet<String>>,
     creates_topics: Fact<bool>,
     settings: Fact<Vec<BrokerSettings>>,
 }
@@ -54,7 +53,8 @@ impl Cluster {
                 self.name()
             )));
         }
-        let names = listing.names.into_iter().filter(|name| !name.starts_with(HistoryCopy::GROUP_PREFIX));
+        let names = &listing.names | self.unlisted_groups().await?;
+        let names = names.into_iter().filter(|name| !name.starts_with(HistoryCopy::GROUP_PREFIX));
         let groups = stream::iter(names).map(|name| async move {
             let group = self.brokers.group(&name).await?;
             Ok((name, group))
@@ -62,14 +62,15 @@ impl Cluster {
         groups.buffer_unordered(CONCURRENCY).try_collect().await
     }
 
-    /// Returns the share groups and streams groups, each of which may read any topic.
-    pub(super) async fn unlisted_groups(&self) -> Result<&Vec<String>, Problem> {
-        let read = async {
-            let mut groups = self.brokers.other_groups().await?;
-            groups.retain(|_, kind| UNLISTED_TYPES.contains(&kind.as_str()));
-            Ok(groups.into_keys().collect())
-        };
-        once(&self.unlisted_groups, read).await
+    async fn unlisted_groups(&self) -> Result<&BTreeSet<String>, Problem> {
+        once(&self.unlisted_groups, self.brokers.unlisted_groups()).await
+    }
+
+    /// Returns the share groups, and the streams groups without offsets. Each may read any topic.
+    pub(super) async fn groups_of_unknown_topics(&self) -> Result<Vec<&str>, Problem> {
+        let groups = self.groups().await?;
+        let names = self.unlisted_groups().await?.iter().map(String::as_str);
+        Ok(names.filter(|name| groups.get(*name).is_none_or(|it| it.offsets.is_empty())).collect())
     }
 
     /// Returns whether a broker would create a missing topic for a producer.

@@ -7,13 +7,16 @@ use zms_core::{
     migration::{Owner, Phase},
     stats::statistics::is_internal,
 };
-use zms_sdk::{ClusterName, TopicName};
+use zms_sdk::{ClusterName, TopicName, migration::hand_over::Claim};
 
 use super::{
     Inventory, Removal, Topic,
     loss::{self, Kind, Loss},
 };
-use crate::ops::{CONCURRENCY, problem::Problem};
+use crate::{
+    error::CommandError,
+    ops::{CONCURRENCY, problem::Problem},
+};
 
 /// The unhandled messages in one former copy.
 pub(crate) struct LeftBehind {
@@ -54,6 +57,30 @@ impl Inventory<'_> {
     pub(crate) async fn left_without_group(&self, cluster: &ClusterName) -> Result<Vec<LeftBehind>, Problem> {
         let users = self.users().await?;
         self.examine_former(cluster, |topic| !users.need(topic) && !is_internal(topic.as_str())).await
+    }
+
+    /// Describes the plain groups that have not finished a former copy on `cluster`. Stores the progress of
+    /// the others, which cannot be read once the cluster is removed.
+    pub(crate) async fn plain_groups_that_need(&self, cluster: &ClusterName) -> Result<Vec<String>, Problem> {
+        let migrator = &self.migrator;
+        let mut found = Vec::new();
+        for topic in migrator.topics_with_plain_groups().await.map_err(CommandError::from)? {
+            if self.topic(&topic).await?.is_routed_to(cluster) {
+                continue;
+            }
+            migrator.update_hand_overs(&topic).await.map_err(CommandError::from)?;
+            for (group, claim) in migrator.plain_claims(&topic, cluster).await.map_err(CommandError::from)? {
+                let state = match claim {
+                    Claim::Dismissed => continue,
+                    Claim::Unread(_) => format!("has not finished topic {topic} on {cluster}"),
+                    Claim::Unknown(reason) => {
+                        format!("may not have finished topic {topic} on {cluster} ({reason})")
+                    }
+                };
+                found.push(format!("plain group {group} {state}; see `zmsctl migrate status {topic}`"));
+            }
+        }
+        Ok(found)
     }
 
     async fn examine_former(

@@ -1,6 +1,6 @@
 //! Finds the unhandled records of a copy, for every kind of reader.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use zms_core::{
     consumer::start_offset::unread_offsets,
@@ -8,7 +8,11 @@ use zms_core::{
     migration::GroupState,
 };
 use zms_sdk::{
-    ClusterName, GroupName, admin::GroupMeta, consumer::ConsumeFrom, migration::CheckStatus, spi::LogRange,
+    ClusterName, GroupName,
+    admin::GroupMeta,
+    consumer::ConsumeFrom,
+    migration::{CheckStatus, hand_over::Claim},
+    spi::LogRange,
 };
 
 use super::{
@@ -98,6 +102,7 @@ impl Search<'_> {
             self.add_registered_group(group, meta).await?;
         }
         self.add_other_groups().await?;
+        self.add_plain_groups().await?;
         match self.users.dead_letters_in(topic) {
             Some(group) => self.add_letters(&group).await?,
             None => self.add_records_without_reader().await?,
@@ -184,7 +189,7 @@ impl Search<'_> {
             let remedy = "let the group read them, or delete it with the cluster's own tools";
             self.losses.push(Loss::new(Kind::Unread, Some(name), count, remedy));
         }
-        let unlisted: Vec<_> = cluster.unlisted_groups().await?.iter().map(String::as_str).collect();
+        let unlisted = cluster.groups_of_unknown_topics().await?;
         if !unlisted.is_empty() {
             let remedy = "check their offsets with Kafka's own tools";
             self.losses.push(Loss::new(
@@ -193,6 +198,37 @@ impl Search<'_> {
                 self.total(),
                 remedy,
             ));
+        }
+        Ok(())
+    }
+
+    /// Corrects the result for the groups that migrations remember, which may never have run on this cluster.
+    async fn add_plain_groups(&mut self) -> Result<(), Problem> {
+        let TopicCopy { topic, cluster, .. } = self.copy;
+        let claims = self.inventory.migrator.plain_claims(&topic.name, cluster.name()).await;
+        for (group, claim) in claims.map_err(CommandError::from)? {
+            let is_own = |loss: &Loss| loss.kind == Kind::Unread && loss.group.as_ref() == Some(&group);
+            let unread = match claim {
+                Claim::Unread(unread) => unread,
+                Claim::Dismissed if self.users.is_group_of(&topic.name, &group) => continue,
+                Claim::Dismissed => BTreeMap::new(),
+                Claim::Unknown(reason) => {
+                    return Err(Problem::refused(format!(
+                        "cannot read the offsets of group {group}: {reason}"
+                    )));
+                }
+            };
+            let removed = (0..).zip(&self.ranges).enumerate();
+            let ranges: Vec<_> = removed
+                .filter_map(|(at, (partition, it))| Some((partition, unread.get(&at)?.start..it.high)))
+                .collect();
+            self.covered.extend(ranges.iter().map(|(partition, _)| *partition));
+            let remedy = format!(
+                "let the group read them or dismiss it, as `zmsctl migrate status {}` shows",
+                topic.name
+            );
+            self.losses.retain(|loss| !is_own(loss));
+            self.losses.push(Loss::new(Kind::Unread, Some(&group), self.copy.count(ranges).await, remedy));
         }
         Ok(())
     }

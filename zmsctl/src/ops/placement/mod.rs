@@ -76,7 +76,12 @@ impl PoolLoad {
             clusters.insert(name.clone(), PoolSettings::default());
         }
         let groups = group_links::read(admin, snapshot.groups.readable()).await?;
-        Ok(model::build(pool, Member::measure_all(context, admin, clusters).await, &snapshot, &groups))
+        // Only a drain moves the topics of plain groups.
+        let plain = match outsider {
+            Some(source) => context.migrator().await?.plain_families(source).await?,
+            None => Vec::new(),
+        };
+        Ok(model::build(pool, Member::measure_all(context, admin, clusters).await, &snapshot, &groups, plain))
     }
 
     pub(crate) fn index_of(&self, cluster: &ClusterName) -> Option<usize> {

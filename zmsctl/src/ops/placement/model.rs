@@ -33,6 +33,7 @@ pub(super) fn build(
     members: Vec<Member>,
     snapshot: &Snapshot,
     groups: &[LinkedGroup],
+    of_plain_groups: Vec<Vec<TopicName>>,
 ) -> PoolLoad {
     let mut load = PoolLoad {
         name: pool.to_owned(),
@@ -43,7 +44,7 @@ pub(super) fn build(
         former_copies: BTreeSet::new(),
     };
     let topics = registered_topics(snapshot);
-    let consumed = snapshot.groups.readable().map(|(_, group)| group.topic_names());
+    let consumed = snapshot.groups.readable().map(|(_, group)| group.topic_names()).chain(of_plain_groups);
     for family in families(topics.values().map(|topic| &topic.name), consumed, &dependencies(groups)) {
         let find = |names: &[TopicName]| names.iter().filter_map(|name| topics.get(name.as_str())).collect();
         load.add_family(find(&family.linked), find(&family.failure_topics), snapshot);

@@ -9,6 +9,7 @@ use zms_sdk::{
     ClusterName, TopicName,
     migration::{
         Check, CheckStatus, DrainProgress, MigrationOptions, MigrationOutcome, Migrator, TopicState,
+        hand_over,
     },
 };
 
@@ -103,7 +104,8 @@ impl Rebalance {
             resting.extend(names.topics.iter().filter(|_| is_resting).cloned());
         }
         let forbids = |check: &Check| {
-            check.status == CheckStatus::Block || (check.name == BACKLOG && check.status != CheckStatus::Pass)
+            check.status == CheckStatus::Block
+                || ([BACKLOG, hand_over::CHECK].contains(&check.name) && check.status != CheckStatus::Pass)
         };
         let level = |assignment: &mut Assignment<'_>| assignment.level(max_moves);
         let mut checked = CheckedMoves::plan(&mut load, migrator, options_for, forbids, level).await?;
@@ -164,7 +166,13 @@ impl Rebalance {
                 examiner.prospective(topic, Prospect { fence, copies_history })
             });
             let predicted: Vec<_> = predicted.buffered(CONCURRENCY).collect().await;
-            for retirement in examiner.former(&former).await?.into_iter().chain(predicted) {
+            for mut retirement in examiner.former(&former).await?.into_iter().chain(predicted) {
+                for check in &mut retirement.checks {
+                    // Nobody would read the warning that a plain group still starts there.
+                    if check.name == hand_over::CHECK && check.status == CheckStatus::Warn {
+                        check.status = CheckStatus::Block;
+                    }
+                }
                 let list = if obstacle(&retirement.checks).is_some() {
                     &mut copies.kept
                 } else {

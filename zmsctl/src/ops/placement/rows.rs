@@ -48,7 +48,13 @@ pub(crate) async fn all_rows(
         let (admin, snapshot, filter) = (&admin, &snapshot, &filter);
         async move {
             // The groups' links decide what moves together, and do not change a cluster's figures.
-            let load = model::build(&pool, Member::measure_all(context, admin, members).await, snapshot, &[]);
+            let load = model::build(
+                &pool,
+                Member::measure_all(context, admin, members).await,
+                snapshot,
+                &[],
+                Vec::new(),
+            );
             let rows = load.members.iter().zip(load.rows());
             rows.filter(|(member, _)| filter(&pool, &member.name)).map(|(_, row)| row).collect::<Vec<_>>()
         }

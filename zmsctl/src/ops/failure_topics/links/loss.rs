@@ -79,12 +79,16 @@ impl Losses {
         context: &Context,
         cluster: &ClusterName,
     ) -> Result<Self, CommandError> {
-        let reasons = match Inventory::new(context).await?.left_behind(cluster, |_| true).await {
+        let inventory = Inventory::new(context).await?;
+        let mut reasons: Vec<_> = match inventory.left_behind(cluster, |_| true).await {
             Ok(found) => {
                 found.iter().map(|it| format!("{}; {}", it.describe(cluster), it.remedy(cluster))).collect()
             }
             Err(problem) => vec![format!("{cluster} may have unhandled messages: {problem}")],
         };
+        let plain = inventory.plain_groups_that_need(cluster).await;
+        reasons
+            .extend(plain.unwrap_or_else(|error| vec![format!("plain groups may need {cluster}: {error}")]));
         Ok(Self(reasons))
     }
 

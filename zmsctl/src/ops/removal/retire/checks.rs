@@ -7,7 +7,10 @@ use zms_core::migration::{DeletionLock, Owner};
 use zms_sdk::{
     ClusterName, TopicName,
     admin::AdminError,
-    migration::{Check, FenceKind},
+    migration::{
+        Check, FenceKind,
+        hand_over::{self, HandOver},
+    },
 };
 
 use crate::{
@@ -161,6 +164,7 @@ impl Examiner<'_> {
         }
         retirement.checks.push(self.check_target(&copy, &home).await);
         retirement.checks.extend(check_consumers(CONSUMED, &copy).await);
+        retirement.checks.extend(self.check_plain_groups(&topic.name).await);
         self.check_contents(retirement, copy, Removal::Whole { survivors: &[home] }).await;
         Ok(())
     }
@@ -226,6 +230,23 @@ impl Examiner<'_> {
             }
             Err(error) => unknown(FENCE, &CommandError::from(error).into()),
         }
+    }
+
+    /// Names the plain groups that would start on the deleted copy.
+    async fn check_plain_groups(&self, topic: &TopicName) -> Vec<Check> {
+        let states = match self.inventory.migrator.hand_overs(topic).await {
+            Ok(states) => states,
+            Err(error) => return vec![unknown(hand_over::CHECK, &CommandError::from(error).into())],
+        };
+        let check = |it: HandOver| {
+            // Without unread records, it may still have retries there, or read other topics.
+            let verdict = if it.drained || self.overrides.loss { Check::warn } else { Check::block };
+            verdict(hand_over::CHECK, it.to_string(), it.remedy.unwrap_or_default())
+        };
+        let staying = states
+            .into_iter()
+            .filter(|it| it.cluster == *self.cluster && it.unread.is_none_or(|count| count == 0));
+        staying.map(check).collect()
     }
 
     /// The former copy must not be the only one.

@@ -93,6 +93,7 @@ async fn retire(
             delete_copy(copy).await?;
         }
         inventory.migrator.note_copy(topic, cluster, &CopyNote::Retired).await.map_err(CommandError::from)?;
+        inventory.migrator.forget_plain_claims(topic, cluster).await.map_err(CommandError::from)?;
         // This removes the ACLs of the fence, which outlive the topic, and the record's memory of it.
         inventory.migrator.reopen(topic, cluster).await.map_err(CommandError::from)?;
         Ok(())
