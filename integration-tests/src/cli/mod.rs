@@ -7,6 +7,7 @@ mod assertions;
 mod deployment;
 pub mod http;
 mod operator;
+mod plain_job;
 mod pool;
 mod repeating;
 mod server;
@@ -22,7 +23,7 @@ pub use self::{
     pool::Pool,
     repeating::Repeating,
     server::Server,
-    setup::{RETIRE, commit_on_a, deployment, letter, migrate_to, pool_with_a_full_cluster},
+    setup::{RETIRE, commit_on_a, deployment, letter, migrate_to, migrate_with, pool_with_a_full_cluster},
     shared_cluster::{cluster_a, messages_of},
     shell::Shell,
     statistics::{add_statistics_topics, row},

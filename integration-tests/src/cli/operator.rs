@@ -101,6 +101,8 @@ impl Operator {
     pub fn program(&self, name: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(name);
         command.env("ZMS_ZK", &self.registry).env("ZMSCTL_TEST_PASSWORD", KafkaCluster::PASSWORD);
+        // Tests look for sentences, which a line break would split.
+        command.env("COLUMNS", "10000");
         let own = ["ZMS_ZK_AUTH", "ZMS_ZK_SASL", "ZMS_ZK_CA", "ZMS_ZK_CERTIFICATE", "ZMS_ZK_KEY"];
         for name in own.into_iter().chain(["ZMS_FORMAT", "ZMS_IP", "RUST_LOG"]) {
             command.env_remove(name);

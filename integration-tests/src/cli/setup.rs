@@ -33,11 +33,15 @@ pub fn pool_with_a_full_cluster() -> Deployment<'static> {
 
 /// Migrates without the cooldown that `zmsctl` keeps between two migrations.
 pub fn migrate_to(fixture: &Deployment<'_>, cluster: &str) {
+    migrate_with(fixture, MigrationOptions::to(cluster.parse().unwrap()));
+}
+
+/// Like [`migrate_to`], with other options.
+pub fn migrate_with(fixture: &Deployment<'_>, options: MigrationOptions) {
     let zero = Duration::ZERO;
     let settings = CoordinatorConfig { lag: zero, linger: zero, rest: zero, ..CoordinatorConfig::default() };
     let migrator = Migrator::with(Arc::new(fixture.operator.connect()), settings);
     let topic = fixture.topic.parse().unwrap();
-    let options = MigrationOptions::to(cluster.parse().unwrap());
     block_on(async { migrator.start(&topic, options).end().await }).unwrap();
 }
 

@@ -56,7 +56,7 @@ fn preflight_names_principals_that_lose_access_on_the_target() {
         assert!(guarded.contains(&lost), "{guarded}");
     }
     assert_eq!(guarded.matches("not on the target").count(), 2, "{guarded}");
-    let unchecked = plan(&topic, "open");
+    let unchecked = operator.done(&["topic", "migrate", &topic, "--to", "open", "--plan", "--verbose"]);
     assert!(
         unchecked.contains("open does not enforce ACLs") && !unchecked.contains("may read"),
         "{unchecked}"

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use zms_integration_tests::{
     child,
-    cli::Background,
+    cli::{Background, QUICK},
     java::rocketmq_command,
     recorder::Recorder,
     services::RocketMqCluster,
@@ -20,7 +20,7 @@ use zms_integration_tests::{
 };
 use zms_sdk::Message;
 
-use crate::site::{Site, join, on_each_version, send_with_properties, shared};
+use crate::site::{Site, add_rocketmq, admin_of, join, on_each_version, send_with_properties, shared};
 
 const PEER: &str = "rocketmq.Peer";
 
@@ -207,5 +207,35 @@ fn a_running_member_follows_a_reset_by_the_console() {
             handled.at_least(100).await;
             handled.assert_once((0..50).flat_map(|number| [number, number]));
         });
+    });
+}
+
+#[test]
+fn an_unregistered_java_group_is_handed_over() {
+    on_each_version(|version| {
+        let source = shared(version);
+        let target = RocketMqCluster::builder(version).start().unwrap();
+        let site = Site::on(source);
+        let Site { operator, name, .. } = &site;
+        let run = |line: String| operator.run_line(&line).expect(0);
+        let send = |cluster, number| send_with_properties(cluster, name, number, "TAGS\u{1}paid\u{2}");
+        add_rocketmq(operator, "s", &target);
+        let old = JavaConsumer::start(source, &site, "concurrent");
+        run(format!("group remove {name}"));
+        send(source, 1);
+        await_that("the group has committed", || site.committed() == 1);
+
+        run(format!("topic migrate {name} --to s --accept-restarts {QUICK}"));
+        send(&target, 2);
+        let ready = run(format!("migrate wait {name} {name} --timeout 1m -o json")).json();
+        assert_eq!(ready[0]["restart"]["bootstrap"], target.bootstrap());
+        assert_eq!(
+            admin_of(operator, "s").committed(&site.group(), &site.topic(), TIMEOUT).unwrap().len(),
+            6
+        );
+        old.stop();
+        let new = JavaConsumer::spawn(&target, &site, "concurrent");
+        await_that("the group continues", || new.numbers() == [2]);
+        run(format!("migrate wait {name} --until moved --timeout 1m"));
     });
 }

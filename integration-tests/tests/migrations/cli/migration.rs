@@ -51,7 +51,7 @@ fn a_plan_lists_blockers_and_remedies() {
         let arguments = [&["topic", "migrate", &name, "--to", "b", "--plan"], more].concat();
         operator.run(&arguments).expect(code)
     };
-    let possible = plan(0, &[]).stdout;
+    let possible = plan(0, &["--verbose"]).stdout;
     assert!(possible.contains("0 block: the migration can start"), "{possible}");
     assert!(possible.contains("will be created on b with 3 partitions"), "{possible}");
     assert_eq!(operator.status(&name)["phase"], "idle");

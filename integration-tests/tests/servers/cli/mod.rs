@@ -8,6 +8,7 @@ mod lifecycle;
 mod losses;
 mod output;
 mod ownership;
+mod plain_groups;
 mod secrets;
 mod secured;
 mod serve;

@@ -1,0 +1,70 @@
+//! A batch job without the SDK, and its state as `zmsctl` shows it.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use rdkafka::{
+    Message, Offset, TopicPartitionList,
+    consumer::{BaseConsumer, CommitMode, Consumer},
+    error::KafkaError,
+};
+use serde_json::Value;
+
+use super::Deployment;
+use crate::{
+    kafka::{REQUEST_TIMEOUT, client_with},
+    services::KafkaCluster,
+    wait::await_that,
+};
+
+impl Deployment<'_> {
+    /// Joins `group`, reads `topic` to its end, commits and leaves. Without offsets it starts at the end, as
+    /// Kafka's consumers do by default. Returns the sorted payloads.
+    pub fn run_job(&self, cluster: &KafkaCluster, group: &str, topic: &str) -> Vec<String> {
+        let topic = self.expand(topic);
+        let group = self.expand(group);
+        let settings =
+            [("group.id", &*group), ("enable.partition.eof", "true"), ("enable.auto.commit", "false")];
+        let consumer: BaseConsumer = client_with(cluster, &settings).create().unwrap();
+        consumer.subscribe(&[&topic]).unwrap();
+        let partitions = cluster.partitions(&topic).unwrap();
+        let mut payloads = Vec::new();
+        let mut ends = BTreeMap::new();
+        await_that("the job has read every partition", || {
+            while let Some(polled) = consumer.poll(Duration::from_millis(50)) {
+                match polled {
+                    Ok(record) => payloads.push(record.payload_view::<str>().unwrap().unwrap().to_owned()),
+                    Err(KafkaError::PartitionEOF(partition)) => {
+                        ends.insert(
+                            partition,
+                            consumer.fetch_watermarks(&topic, partition, REQUEST_TIMEOUT).unwrap().1,
+                        );
+                    }
+                    Err(error) => eprintln!("the job has met an error: {error}"),
+                }
+            }
+            ends.len() == partitions
+        });
+        let mut offsets = TopicPartitionList::new();
+        for (partition, end) in ends {
+            offsets.add_partition_offset(&topic, partition, Offset::Offset(end)).unwrap();
+        }
+        consumer.commit(&offsets, CommitMode::Sync).unwrap();
+        payloads.sort();
+        payloads
+    }
+
+    /// Returns the row of a plain group in the topic's status, or null.
+    pub fn plain_group(&self, group: &str) -> Value {
+        let status = self.status();
+        let mut rows = status["plainGroups"].as_array().into_iter().flatten();
+        rows.find(|row| row["group"] == self.expand(group)).cloned().unwrap_or_default()
+    }
+
+    /// Asserts the state of a plain group, and returns its row.
+    #[track_caller]
+    pub fn expect_state(&self, group: &str, state: &str) -> Value {
+        let row = self.plain_group(group);
+        assert_eq!(row["state"], state, "{row:#}");
+        row
+    }
+}
