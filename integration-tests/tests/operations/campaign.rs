@@ -1,6 +1,7 @@
 //! Draws the steps.
 
 use std::{
+    collections::BTreeMap,
     fs,
     sync::atomic::{AtomicBool, Ordering},
     thread,
@@ -16,6 +17,7 @@ use zms_integration_tests::{
 use crate::{
     bystander::Bystander,
     ledger::Fate,
+    plain_group::PlainGroup,
     site::{CLUSTERS, Site},
     stream::{Reader, Receipts, Stream},
 };
@@ -32,11 +34,14 @@ pub(crate) struct Campaign<'a> {
     step: u64,
     streams: Vec<Stream>,
     bystanders: Vec<Bystander>,
+    /// By the index of their stream.
+    plain_groups: BTreeMap<usize, PlainGroup>,
 }
 
 impl<'a> Campaign<'a> {
     /// Each kind of step with its weight. A step gets the index of a random stream.
-    const STEPS: [(usize, Step<'a>); 15] = [
+    const STEPS: [(usize, Step<'a>); 16] = [
+        (4, Self::restart_plain_groups),
         (3, Self::send),
         (2, Self::stop_or_start),
         (2, Self::audit),
@@ -58,12 +63,19 @@ impl<'a> Campaign<'a> {
     pub(crate) fn run(site: &'a Site, steps: u64, other_has_failed: &AtomicBool) {
         let seed = site.seed;
         let started = Instant::now();
-        let mut campaign =
-            Self { site, random: Rng::with_seed(seed), step: 0, streams: Vec::new(), bystanders: Vec::new() };
+        let mut campaign = Self {
+            site,
+            random: Rng::with_seed(seed),
+            step: 0,
+            streams: Vec::new(),
+            bystanders: Vec::new(),
+            plain_groups: BTreeMap::new(),
+        };
         for (index, reader) in READERS.into_iter().enumerate() {
             let stream = campaign.new_stream(format!("s{seed}-first{index}"), reader);
             campaign.streams.push(stream);
         }
+        campaign.plain_groups.insert(0, PlainGroup::start(site, &campaign.streams[0]));
         let choices: Vec<_> = Self::STEPS.iter().flat_map(|(weight, step)| vec![*step; *weight]).collect();
         for step in (1..=steps).take_while(|_| !other_has_failed.load(Ordering::Relaxed)) {
             site.log(&format!("step {step}, after {:.0?}", started.elapsed()));
@@ -90,6 +102,10 @@ impl<'a> Campaign<'a> {
                     stream.assert_nothing_is_lost(site);
                     stream.assert_config(site);
                 });
+            }
+            for (index, group) in &self.plain_groups {
+                let lost = group.lost(site, &self.streams[*index]);
+                assert!(lost.is_empty(), "unread messages of a plain group are lost: {lost:?}");
             }
             self.bystanders.iter().for_each(|bystander| bystander.assert_unchanged(site));
         });
@@ -130,6 +146,27 @@ impl<'a> Campaign<'a> {
         if stream.is_running() { stream.stop() } else { stream.start() }
     }
 
+    fn restart_plain_groups(&mut self, _: usize) {
+        for (index, group) in &mut self.plain_groups {
+            group.restart(self.site, &self.streams[*index], self.random.u32(..3) == 0);
+        }
+    }
+
+    /// Restarts the stream's plain group as its status advises, in one of two calls.
+    fn maybe_restart_plain_group(&mut self, index: usize) {
+        if let Some(group) = self.plain_groups.get_mut(&index).filter(|_| self.random.bool()) {
+            group.restart(self.site, &self.streams[index], false);
+        }
+    }
+
+    fn accept_losses(&mut self, index: usize, stated: &serde_json::Value) {
+        let stream = &self.streams[index];
+        stream.accept_losses(self.site, stated);
+        if let Some(group) = self.plain_groups.get_mut(&index) {
+            group.accept_losses(self.site, stream, stated);
+        }
+    }
+
     fn audit(&mut self, index: usize) {
         let stream = &mut self.streams[index];
         if stream.reader != Reader::Nobody {
@@ -148,6 +185,12 @@ impl<'a> Campaign<'a> {
         let line = format!("topic migrate {name} --to {} {copy} {QUICK}", CLUSTERS[1 - source]);
         if migrated_in.is_some_and(|step| self.step < step + COOLDOWN_STEPS) || self.one_in(6) {
             site.attempt(&format!("{line} --plan"));
+            return;
+        }
+        self.maybe_restart_plain_group(index);
+        if self.plain_groups.get(&index).is_some_and(|group| group.cluster != source) {
+            self.send(index);
+            site.start(&line).wait().expect(5);
             return;
         }
         if may_skip_group && self.one_in(3) {
@@ -213,6 +256,7 @@ impl<'a> Campaign<'a> {
         self.site.log(&format!("    killed: {is_running}"));
         command.kill();
         self.streams[index].assert_stored(self.site, &receipts);
+        self.maybe_restart_plain_group(index);
         is_running
     }
 
@@ -262,7 +306,7 @@ impl<'a> Campaign<'a> {
                 "the plan differs from its run"
             );
             if run.code == 0 && !accept.is_empty() {
-                self.streams[index].accept_losses(self.site, &losses);
+                self.accept_losses(index, &losses);
             }
         }
     }
@@ -285,7 +329,7 @@ impl<'a> Campaign<'a> {
         let ended = site.attempt(&format!("{line} {plan}"));
         if ended.code == 0 {
             if line.contains("--accept-loss") && plan.is_empty() {
-                self.streams[index].accept_losses(site, &ended.json()["losses"]);
+                self.accept_losses(index, &ended.json()["losses"]);
             }
             self.check();
             site.attempt(&format!("topic alter {name} --unset-config retention.ms"));
@@ -403,6 +447,10 @@ impl<'a> Campaign<'a> {
             self.site.attempt(&format!("topic delete {prefix}{name} --yes"));
         }
         self.streams[index] = self.new_stream(format!("s{}-orders{}", self.site.seed, self.step), reader);
+        self.plain_groups.remove(&index);
+        if reader != Reader::Nobody && self.random.bool() {
+            self.plain_groups.insert(index, PlainGroup::start(self.site, &self.streams[index]));
+        }
         if let Some(at) = self.bystanders.iter().position(|it| it.topic == name) {
             self.check();
             self.bystanders.remove(at).delete(self.site);

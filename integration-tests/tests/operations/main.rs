@@ -10,6 +10,7 @@ mod bystander;
 mod campaign;
 mod commands;
 mod ledger;
+mod plain_group;
 mod site;
 mod stream;
 

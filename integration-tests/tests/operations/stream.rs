@@ -177,7 +177,7 @@ impl Stream {
     }
 
     /// Returns the test for an unread message whose record on `cluster` is gone.
-    fn loss_on(&self, site: &Site, cluster: usize) -> impl Fn(&Entry) -> bool + use<> {
+    pub(crate) fn loss_on(&self, site: &Site, cluster: usize) -> impl Fn(&Entry) -> bool + use<> {
         let mut logs = site.logs(&self.name, cluster);
         if site.is_kafka && !logs.is_empty() {
             // Brokers delete expired records minutes later, so the setting decides.
