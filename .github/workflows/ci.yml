@@ -29,7 +29,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [models, commands, migrations, rocketmq, long, install, releases, features, bindings, containers, campaign]
+        target: [models, commands, migrations, plain_clients, rocketmq, long, install, releases, features, bindings, containers, campaign]
     steps:
       - uses: actions/checkout@v4
         with:

@@ -1,0 +1,8 @@
+//! Groups without the SDK, through migrations, failovers and retirements.
+
+#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
+
+mod manual;
+mod plans;
+mod programs;
+mod states;

@@ -1,0 +1,184 @@
+//! The state and the offsets of a plain group when something goes wrong.
+
+use rdkafka::{
+    Message, Offset, TopicPartitionList,
+    admin::AdminOptions,
+    consumer::{BaseConsumer, CommitMode, Consumer},
+};
+use zms_integration_tests::{
+    cli::{
+        Deployment, Operator, QUICK, REQUEST_TIMEOUT, RETIRE, Server, admin, assert_contains, block_on,
+        check, deployment, migrate_to, migrate_with,
+    },
+    kafka::{client_with, consumer},
+    services::{KafkaCluster, Shared},
+    wait::{TIMEOUT, await_that},
+};
+use zms_sdk::migration::MigrationOptions;
+
+const JOB: &str = "$T-job";
+
+fn with_job() -> Deployment<'static> {
+    let fixture = deployment("");
+    fixture.run_job(fixture.source(), JOB, "$T");
+    fixture
+}
+
+fn has_start_offsets(fixture: &Deployment<'_>) -> bool {
+    let mut partitions = TopicPartitionList::new();
+    partitions.add_partition(&fixture.topic, 0);
+    let found =
+        consumer(fixture.target(), &fixture.expand(JOB)).committed_offsets(partitions, REQUEST_TIMEOUT);
+    found.unwrap().elements()[0].offset() != Offset::Invalid
+}
+
+/// Has the same effect as their expiry.
+fn delete_offsets(fixture: &Deployment<'_>, cluster: &KafkaCluster) {
+    let admin = admin(cluster);
+    block_on(admin.delete_groups(&[&fixture.expand(JOB)], &AdminOptions::new())).unwrap().remove(0).unwrap();
+}
+
+#[test]
+fn a_group_that_restarts_early_can_fetch_what_it_has_missed() {
+    let fixture = with_job();
+    fixture.produce("old\n");
+    migrate_to(&fixture, "b");
+    fixture.produce("new\n");
+    assert_eq!(fixture.run_job(fixture.target(), JOB, "$T"), ["new"]);
+    assert_eq!(fixture.expect_state(JOB, "missed")["restart"]["cluster"], "a");
+    fixture.run("migrate wait $T").expect(33);
+    check(
+        &fixture.run("migrate verify $T --verify-timeout 1s -o json").expect(33).json(),
+        "block",
+        "missed records",
+    );
+
+    assert_eq!(fixture.run_job(fixture.source(), JOB, "$T"), ["old"]);
+    fixture.expect_state(JOB, "ready");
+    fixture.produce("newer\n");
+    assert_eq!(fixture.run_job(fixture.target(), JOB, "$T"), ["newer"]);
+    fixture.expect_state(JOB, "moved");
+}
+
+#[test]
+fn start_offsets_precede_the_cutover_and_do_no_harm_after_an_abort() {
+    let fixture = with_job();
+    fixture.register("/zms/topic/$T/silent", r#"{"proto":3,"role":"producer"}"#);
+    let migration = fixture.start("");
+    await_that("the group has start offsets", || has_start_offsets(&fixture));
+    assert_eq!(fixture.status()["phase"], "prepare");
+    drop(migration);
+    fixture.done("migrate abort $T");
+    fixture.unregister("/zms/topic/$T/silent");
+    assert!(fixture.plain_group(JOB).is_null());
+
+    fixture.produce("old\n");
+    assert_eq!(fixture.run_job(fixture.source(), JOB, "$T"), ["old"]);
+    migrate_with(&fixture, MigrationOptions::to("b".parse().unwrap()).copy_history());
+    fixture.produce("new\n");
+    assert_eq!(fixture.run_job(fixture.target(), JOB, "$T"), ["new"]);
+}
+
+#[test]
+fn lost_start_offsets_are_committed_again_and_so_are_those_of_new_partitions() {
+    let fixture = with_job();
+    migrate_to(&fixture, "b");
+    fixture.produce("new\n");
+    delete_offsets(&fixture, fixture.target());
+    fixture.paste(fixture.expect_state(JOB, "unknown")["remedy"].as_str().unwrap()).expect(0);
+    fixture.expect_state(JOB, "ready");
+
+    delete_offsets(&fixture, fixture.target());
+    Server::start(&fixture.operator).await_metrics(&fixture.expand(r#"group="$T-job",state="ready"} 1"#));
+    fixture.done("topic grow $T --partitions 3 --accept-unordered-clients");
+    fixture.done("produce $T third --partition 2");
+    assert_eq!(fixture.run_job(fixture.target(), JOB, "$T"), ["new", "third"]);
+}
+
+#[test]
+fn a_group_that_was_deleted_with_a_backlog_is_unknown_until_it_is_dismissed() {
+    let fixture = with_job();
+    fixture.produce("old\n");
+    fixture.migrate("--copy-history").expect(0);
+    delete_offsets(&fixture, fixture.source());
+    fixture.run(&format!("{RETIRE} --plan")).expect(5);
+    fixture.paste(fixture.expect_state(JOB, "unknown")["remedy"].as_str().unwrap()).expect(0);
+    assert!(fixture.plain_group(JOB).is_null());
+    fixture.done(&format!("{RETIRE} --yes"));
+
+    fixture.run_job(fixture.target(), JOB, "$T");
+    fixture.expect_state(JOB, "moved");
+}
+
+#[test]
+fn a_running_group_with_the_consumer_protocol_continues_exactly() {
+    let fixture = with_job();
+    let group = fixture.expand(JOB);
+    let join = |cluster| {
+        let settings =
+            [("group.id", &*group), ("group.protocol", "consumer"), ("enable.auto.commit", "false")];
+        let member: BaseConsumer = client_with(cluster, &settings).create().unwrap();
+        member.subscribe(&[&fixture.topic]).unwrap();
+        member
+    };
+    let expect_next = |member: &BaseConsumer, payload: &str| {
+        let record = member.poll(TIMEOUT).unwrap().unwrap();
+        assert_eq!(record.payload(), Some(payload.as_bytes()));
+        member.commit_message(&record, CommitMode::Sync).unwrap();
+    };
+    let old = join(fixture.source());
+    fixture.produce("old\n");
+    expect_next(&old, "old");
+    check(&fixture.migrate("--plan -o json").expect(5).json(), "block", "has members");
+    fixture.migrate("--accept-restarts").expect(0);
+    fixture.produce("new\n");
+    fixture.expect_state(JOB, "ready");
+    drop(old);
+    expect_next(&join(fixture.target()), "new");
+    fixture.expect_state(JOB, "moved");
+}
+
+#[test]
+fn another_teams_group_of_the_same_name_gets_no_offsets() {
+    let fixture = with_job();
+    fixture.target().create_topic(&fixture.expand("$T-theirs"), 1).unwrap();
+    fixture.run_job(fixture.target(), JOB, "$T-theirs");
+    assert_contains(&fixture.migrate("--accept-restarts").expect(5).stderr, "a group of this name reads");
+    fixture.migrate("--accept-stranded-consumers").expect(0);
+    fixture.expect_state(JOB, "unknown");
+    assert!(!has_start_offsets(&fixture));
+}
+
+#[test]
+fn a_group_is_ready_only_with_all_of_its_topics() {
+    let fixture = with_job();
+    fixture.done("topic create $T-2 --cluster a --partitions 1");
+    fixture.run_job(fixture.source(), JOB, "$T-2");
+    let plan = || fixture.migrate("--plan -o json").expect(5).json();
+    fixture.paste(check(&plan(), "block", "not registered")["remedy"].as_str().unwrap()).expect(0);
+    check(&plan(), "block", "must migrate together");
+
+    fixture.done("produce $T-2 old");
+    fixture.done(&format!("topic migrate $T $T-2 --to b {QUICK}"));
+    fixture.expect_state(JOB, "readingSource");
+    assert_eq!(fixture.run_job(fixture.source(), JOB, "$T-2"), ["old"]);
+    fixture.expect_state(JOB, "ready");
+}
+
+#[test]
+fn a_missing_right_is_reported_and_can_be_granted_later() {
+    let target = Shared::authorized();
+    let fixture = Deployment::between(Operator::new(), Shared::oldest(), target);
+    fixture.done(&format!("cluster add a --bootstrap {}", fixture.source().bootstrap()));
+    fixture.operator.add_cluster_as(fixture.user(), "b", target);
+    fixture.create(fixture.source(), "--cluster a --register");
+    for acl in ["All topic $T", "Describe cluster kafka-cluster", "Describe group $T-job"] {
+        target.acls().add(&fixture.expand(&format!("allow $U {acl}")));
+    }
+    fixture.run_job(fixture.source(), JOB, "$T");
+    check(&fixture.migrate("--plan -o json").json(), "warn", "denies this principal");
+    fixture.migrate("").expect(0);
+    assert_contains(fixture.expect_state(JOB, "unknown")["remedy"].as_str().unwrap(), "grant Read");
+    target.acls().add(&fixture.expand("allow $U Read group $T-job"));
+    fixture.done("migrate wait $T --timeout 1m");
+}
