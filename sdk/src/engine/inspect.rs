@@ -141,6 +141,11 @@ impl BrokerMember {
                 .any(|prefix| id.starts_with(prefix))
     }
 
+    /// Returns whether it has the client id of ZMS's Java consumer, `<group>--<address>--<number>`.
+    pub(crate) fn is_of_zms(&self, group: &str) -> bool {
+        self.client_id.strip_prefix(group).is_some_and(|rest| rest.starts_with("--"))
+    }
+
     /// Returns `false` if the member is known to consume only another topic.
     pub fn may_consume(&self, topic: &str) -> bool {
         self.only_topic.as_ref().is_none_or(|only| only == topic)

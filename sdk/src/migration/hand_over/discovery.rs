@@ -63,7 +63,8 @@ pub(super) async fn is_plain(
         let is_sdk = has_commit_by(Committer::Sdk) || owners(name).any(|it| bindings.contains_key(it));
         return Ok(is_foreign || !group.is_simple || !is_sdk);
     };
-    if !is_foreign && (group.is_simple || has_commit_by(Committer::Sdk)) {
+    let has_zms_member = group.members.iter().any(|member| member.is_of_zms(name));
+    if has_zms_member || (!is_foreign && (group.is_simple || has_commit_by(Committer::Sdk))) {
         return Ok(false);
     }
     let path = path::group(registered);

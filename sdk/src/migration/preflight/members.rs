@@ -51,8 +51,7 @@ async fn check_group(context: &Context<'_>, name: &GroupName) -> Option<Check> {
             return None;
         }
         let labels = first_few(unexplained.iter().copied().map(label));
-        // ZMS's Java consumer has the client id `<group>--<address>--<number>`.
-        if unexplained.iter().all(|member| member.client_id.starts_with(&format!("{name}--"))) {
+        if unexplained.iter().all(|member| member.is_of_zms(name.as_str())) {
             let detail = format!(
                 "group {name} has ZMS Java members that have lost their registration ({labels}); they follow once the \
                  group has consumed the source"
