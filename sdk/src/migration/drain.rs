@@ -270,13 +270,14 @@ pub(super) async fn plan_job(
     let topic = &job.topic;
     let mut resumes = None;
     let preflight = match &job.action {
-        Ok(Action::Start(options)) => match preflight_linked(migrator, topic, options, batch).await? {
-            Some(preflight) => preflight,
-            None => {
+        Ok(Action::Start(options)) => {
+            if let Some(preflight) = preflight_linked(migrator, topic, options, batch).await? {
+                preflight
+            } else {
                 let options = migrator.copying_letters(topic, options, batch).await?;
                 Box::pin(migrator.preflight_in(topic, &options, batch)).await?
             }
-        },
+        }
         Ok(_) => {
             let record = migrator.record(topic).await?.map(|record| record.value);
             resumes = Some(Box::new(MigrationProgress::of(topic, record.as_ref())));

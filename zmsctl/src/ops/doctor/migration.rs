@@ -43,7 +43,9 @@ pub(super) async fn check(
                         .stranded_groups
                         .get_mut(&status.topic)
                         .filter(|_| status.cluster == *cluster);
-                    stranded.into_iter().for_each(|groups| groups.retain(|group| *group != status.group));
+                    if let Some(groups) = stranded {
+                        groups.retain(|group| *group != status.group);
+                    }
                 }
                 findings.extend(differences(cluster, &inventory, args));
             }
