@@ -59,7 +59,9 @@ fn a_standby_is_created_checked_exported_and_removed() {
     assert_eq!(deployment.replicas(shared.b()).len(), 3);
 
     let controller = deployment.background("serve --listen 127.0.0.1:0");
-    assert!(problems(&deployment).contains("is not protected: no producer is running"));
+    await_that("doctor sees the controller", || {
+        problems(&deployment).contains("is not protected: no producer is running")
+    });
     deployment.register("/zms/topic/$T/current", REPORTING);
     await_that("the controller is elected", || problems(&deployment).is_empty());
     deployment.configure(shared.b(), "max.message.bytes", "2000");

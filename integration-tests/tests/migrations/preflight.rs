@@ -92,10 +92,13 @@ fn an_unregistered_group_blocks_and_doctor_reports_it_once_stranded() {
         assert!(operator.run(&migrate).expect(5).stderr.contains(flag));
         Plan::of(operator, topic, &[flag]).expect("target-topic", "pass", "will be created");
         let migrated = operator.run(&[&migrate[..], &[flag]].concat()).expect(0);
-        assert!(migrated.stderr.contains(&format!("(accepted with {flag})")), "{migrated:?}");
+        assert!(
+            migrated.stdout.contains(&format!("plain group {group} is ready to restart")),
+            "{migrated:?}"
+        );
         for scope in [&[][..], &["--topic", topic]] {
             let report = operator.json(&[&["doctor", "-o", "json"], scope].concat());
-            assert_found(&report, "warning", &format!("group {group}"), "still consumes");
+            assert_found(&report, "warning", &format!("group {group}"), "is ready to restart");
         }
     });
 }

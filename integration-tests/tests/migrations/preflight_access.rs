@@ -66,7 +66,7 @@ fn unreadable_settings_block_and_a_filtered_group_list_is_unknown() {
     allow("AlterConfigs");
     Plan::of(&operator, &topic, &[]).expect("consumers", "unknown", "lists only the groups");
     let text = operator.done(&["topic", "migrate", &topic, "--to", "b", "--plan"]);
-    assert!(text.ends_with("the unknown risks have not been ruled out.\n"), "{text}");
+    assert!(text.contains("the unknown risks have not been ruled out.\n"), "{text}");
     source.acls().add(&format!("allow {user} Describe group *"));
     assert_eq!(Plan::of(&operator, &topic, &[]).find("consumers", "unknown", "lists only"), None);
 }

@@ -154,8 +154,9 @@ fn plain_consumers_that_start_during_the_migration_fail_it() {
     kill_in(&fixture, "closing");
     let groups = [fixture.topic.clone(), format!("{}-unregistered", fixture.topic)];
     let consumers = groups.each_ref().map(|group| join(&fixture, Shared::get().a(), group, "plain"));
-    let error = assert_unverified(resume(&fixture), "restart plain");
-    assert!(groups.iter().all(|group| error.contains(&format!("{group} still has members on a"))), "{error}");
+    let error = assert_unverified(resume(&fixture), "restart it on b");
+    assert!(groups.iter().all(|group| error.contains(&format!("{group} is ready to restart"))), "{error}");
+    assert_eq!(error.matches("still has members on a").count(), 2, "{error}");
     drop(consumers);
     fixture.paste(&error).expect(0);
 }

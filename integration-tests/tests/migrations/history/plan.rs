@@ -15,14 +15,14 @@ fn every_plan_counts_the_history_and_a_compacted_topic_needs_a_decision() {
         assert!(ended.stdout.contains(text), "{text}: {ended:?}");
     };
     let (ordinary, compacted) = (deployment(&[]), deployment(&[COMPACT]));
-    plan(&compacted, "", 0, "no history stays behind");
+    plan(&compacted, "--verbose", 0, "no history stays behind");
     ordinary.fill();
     compacted.fill();
     plan(&ordinary, "", 0, "up to 1000 records will stay on a");
     plan(&compacted, "", 5, "add --copy-history");
     compacted.start("").wait().expect(5);
     plan(&compacted, "--accept-history-loss", 0, "up to 1000 records will stay on a");
-    plan(&compacted, "--copy-history", 0, "up to 1000 records will be copied");
+    plan(&compacted, "--copy-history --verbose", 0, "up to 1000 records will be copied");
     plan(&compacted, "--copy-history --mode fast", 5, "use --mode ordered");
     ordinary.target().create_topic(&ordinary.topic, 3).unwrap();
     plan(&ordinary, "--copy-history", 5, "2 partitions on a and 3 on b");
