@@ -400,7 +400,9 @@ impl<'a> Campaign<'a> {
             let letters = stream.ledger.lock().numbers(|it| it.fate == Fate::Letter);
             stream.ledger.lock().repaired.extend(letters);
             stream.ledger.lock().change(Fate::Failed, |it| it.fate == Fate::Letter);
-            self.site.done(&format!("dlq replay {}", stream.name));
+            // A plain group receives the letters too.
+            let force = if self.plain_groups.contains_key(&index) { "--force" } else { "" };
+            self.site.done(&format!("dlq replay {} {force}", stream.name));
             stream.settle(self.site);
         }
     }

@@ -1,5 +1,7 @@
 //! The state and the offsets of a plain group when something goes wrong.
 
+use std::time::Duration;
+
 use rdkafka::{
     Message, Offset, TopicPartitionList,
     admin::AdminOptions,
@@ -12,7 +14,7 @@ use zms_integration_tests::{
     },
     kafka::{client_with, consumer},
     services::{KafkaCluster, Shared},
-    wait::{TIMEOUT, await_that},
+    wait::await_that,
 };
 use zms_sdk::migration::MigrationOptions;
 
@@ -122,7 +124,12 @@ fn a_running_group_with_the_consumer_protocol_continues_exactly() {
         member
     };
     let expect_next = |member: &BaseConsumer, payload: &str| {
-        let record = member.poll(TIMEOUT).unwrap().unwrap();
+        let mut polled = None;
+        await_that("a record arrives", || {
+            polled = member.poll(Duration::from_millis(50));
+            polled.is_some()
+        });
+        let record = polled.unwrap().unwrap();
         assert_eq!(record.payload(), Some(payload.as_bytes()));
         member.commit_message(&record, CommitMode::Sync).unwrap();
     };
