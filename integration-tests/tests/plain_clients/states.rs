@@ -146,6 +146,20 @@ fn a_running_group_with_the_consumer_protocol_continues_exactly() {
 }
 
 #[test]
+fn the_remedy_names_a_partition_that_the_group_has_never_committed() {
+    let fixture = with_job();
+    fixture.done("topic grow $T --partitions 3 --accept-unordered-clients");
+    fixture.done("produce $T skipped --partition 2");
+    migrate_to(&fixture, "b");
+    fixture.produce("new\n");
+    let status = fixture.expect_state(JOB, "readingSource");
+    assert_contains(status["remedy"].as_str().unwrap(), "no commit on partition 2");
+    fixture.paste(status["remedy"].as_str().unwrap()).expect(0);
+    assert_eq!(fixture.run_job(fixture.target(), JOB, "$T"), ["new"]);
+    fixture.expect_state(JOB, "moved");
+}
+
+#[test]
 fn another_teams_group_of_the_same_name_gets_no_offsets() {
     let fixture = with_job();
     fixture.target().create_topic(&fixture.expand("$T-theirs"), 1).unwrap();

@@ -91,7 +91,7 @@ impl Inquiry<'_> {
             drained: false,
             unread: None,
             restart: None,
-            detail: format!("it runs on {on}"),
+            detail: format!("it has run on {on}"),
             remedy: None,
         };
         Ok(match tracked.progress() {
@@ -104,10 +104,18 @@ impl Inquiry<'_> {
                     0 => format!("its retries wait on {on}"),
                     _ => format!("it has {} to read on {on}", records(count)),
                 };
-                let remedy = format!(
-                    "let it run on {on}{}",
-                    self.unseal(tracked, on).filter(|_| count > 0).unwrap_or_default()
-                );
+                let end = match (self.unseal(tracked, on).filter(|_| count > 0), uncommitted(tracked, on)) {
+                    (Some(unseal), _) => unseal,
+                    (None, Some(advice)) if *on != route.home => {
+                        format!(
+                            "{advice}, or give those records up and restart it on {}: {}",
+                            route.home,
+                            status.dismissal()
+                        )
+                    }
+                    (None, _) => String::new(),
+                };
+                let remedy = format!("let it run on {on}{end}");
                 HandOver { unread: Some(count), ..status.with(State::ReadingSource, detail, remedy) }
             }
             Progress::Missed(cluster, count) => {
@@ -116,7 +124,11 @@ impl Inquiry<'_> {
                 let end = self
                     .unseal(tracked, &cluster)
                     .unwrap_or_else(|| format!(", or give them up: {}", status.dismissal()));
-                let remedy = format!("run it {restart} until it is ready{end}");
+                let advice = uncommitted(tracked, &cluster).unwrap_or_default();
+                let remedy = format!(
+                    "run it {restart} until it has read them, and then on {} again{advice}{end}",
+                    route.home
+                );
                 HandOver {
                     unread: Some(count),
                     restart: Some(restart),
@@ -321,6 +333,17 @@ impl fmt::Display for Restart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "on {} with the bootstrap servers {}", self.cluster, self.bootstrap)
     }
+}
+
+/// Returns advice for the partitions that have unread records and no commit. librdkafka commits no partition
+/// from which it has read nothing, so a group that starts at the end would never finish them.
+fn uncommitted(Tracked { group, copies, .. }: &Tracked, cluster: &ClusterName) -> Option<String> {
+    let copy = copies.get(cluster)?.as_ref().ok()?;
+    let unread = group.on(cluster)?.unread(copy).into_keys();
+    let partitions = first_few(unread.filter(|at| copy.commits.get(*at).is_none_or(Option::is_none)));
+    (!partitions.is_empty()).then(|| {
+        format!("; it has no commit on partition {partitions}, so it must start at the earliest offset there")
+    })
 }
 
 fn rounded(seconds: u64) -> String {
