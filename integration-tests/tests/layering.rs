@@ -68,7 +68,7 @@ const ZMSCTL: Rules = Rules {
         Layers {
             parent: "",
             children: "suggest cli commands migration listing java_entries args output ops context signal pattern time \
-                   text error exit",
+                   wrap text error exit",
         },
         Layers {
             parent: "ops",

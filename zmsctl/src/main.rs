@@ -32,6 +32,7 @@ mod suggest;
 mod tests;
 mod text;
 mod time;
+mod wrap;
 
 use std::{mem, process::ExitCode, thread};
 

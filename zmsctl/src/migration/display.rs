@@ -17,7 +17,8 @@ use crate::{
     context::Output,
     ops::migration::progress::{acks, blockers, copied, group, headline, lines, value},
     output::print::note,
-    text::{escape, wrap},
+    text::escape,
+    wrap,
 };
 
 /// The minimum interval between progress lines within one phase.

@@ -10,11 +10,7 @@ use zms_sdk::{
 };
 
 use super::plain_groups;
-use crate::{
-    context::Context,
-    output::view::View,
-    text::{sanitize, wrap},
-};
+use crate::{context::Context, output::view::View, text::sanitize, wrap};
 
 /// For the report of one topic.
 pub(crate) async fn add_to_report(context: &Context, topic: &TopicName, mut view: View) -> View {

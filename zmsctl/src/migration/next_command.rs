@@ -6,7 +6,7 @@ use zms_core::metadata::name::shell_quoted;
 use zms_sdk::migration::{Check, CheckStatus, Risk};
 
 use super::plan::Plan;
-use crate::{output::view::View, text::wrap::split_command};
+use crate::{output::view::View, wrap::split_command};
 
 /// The values of these options are passwords.
 const SECRET_OPTIONS: [&str; 2] = ["--zk-auth", "--zk-sasl"];

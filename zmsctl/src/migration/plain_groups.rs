@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use zms_sdk::{TopicName, migration::Migrator};
 
-use crate::{ops::migration::plain_groups, text::wrap};
+use crate::{ops::migration::plain_groups, wrap};
 
 /// Each group's first line begins with `prefix`. A topic without such groups gets no further key.
 pub(crate) async fn add(

@@ -1,7 +1,6 @@
 //! Formats counts, lists and untrusted text for messages.
 
 pub(crate) mod details;
-pub(crate) mod wrap;
 
 use std::fmt::Write as _;
 

@@ -12,7 +12,10 @@ use zms_sdk::{
 };
 
 use super::messages;
-use crate::text::{details::is_verbose, first_few, plural, sanitize, wrap};
+use crate::{
+    text::{details::is_verbose, first_few, plural, sanitize},
+    wrap,
+};
 
 /// The indentation of every line of a result but its first.
 const CONTINUATION: &str = "          ";

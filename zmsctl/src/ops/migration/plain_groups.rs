@@ -3,7 +3,7 @@
 use futures_util::{StreamExt, TryStreamExt, stream};
 use zms_sdk::migration::{Migrator, hand_over::HandOver};
 
-use crate::{error::CommandError, ops::CONCURRENCY, text::wrap};
+use crate::{error::CommandError, ops::CONCURRENCY, wrap};
 
 /// Returns the states of all topics' groups.
 pub(crate) async fn all(migrator: &Migrator) -> Result<Vec<HandOver>, CommandError> {

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal};
 
 use textwrap::{Options, WordSplitter};
 
-use super::sanitize;
+use crate::text::sanitize;
 
 /// The width of output that goes to a file or a pipe.
 const DEFAULT_WIDTH: usize = 100;
