@@ -99,7 +99,7 @@ impl Inquiry<'_> {
             Progress::Ready(to) => self.ready(tracked, &to, status).await?,
             Progress::Reading(count) => {
                 let detail = match count {
-                    0 if route.is_leaving => format!("producers still send to {on}"),
+                    0 if route.is_leaving => format!("producers still send to {}", route.home),
                     0 if route.closing.as_ref() == Some(on) => format!("the migration has yet to close {on}"),
                     0 => format!("its retries wait on {on}"),
                     _ => format!("it has {} to read on {on}", records(count)),

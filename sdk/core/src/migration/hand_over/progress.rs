@@ -73,6 +73,8 @@ impl PlainGroup {
                 }
                 _ if is_passed => Ok(Progress::Missed(cluster.clone(), unread)),
                 _ if is_own && (!is_current || route.is_leaving) => Ok(Progress::Reading(unread)),
+                // A restart there might leave no trace, and the group would seem to have stayed if the topic returns.
+                _ if is_current && route.is_leaving && unread == 0 => Ok(Progress::Reading(0)),
                 _ => Ok(Progress::Ready(cluster.clone())),
             };
         }
