@@ -115,7 +115,7 @@ impl Position {
             "since": self.since_ms,
             "used": self.was_used,
             "seen": self.seen.clone(),
-            "unreachable": self.was_unreachable,
+            "outdated": self.is_outdated,
         })
     }
 
@@ -130,7 +130,7 @@ impl Position {
             since_ms: value.get("since")?.as_u64()?,
             was_used: value.get("used")?.as_bool()?,
             seen: value.get("seen")?.as_array()?.iter().map(Value::as_i64).collect(),
-            was_unreachable: value.get("unreachable")?.as_bool()?,
+            is_outdated: value.get("outdated")?.as_bool()?,
         })
     }
 }

@@ -58,7 +58,8 @@ impl PlainGroup {
         let known = route.arrivals.iter().position(|it| it.id == self.migration).map_or(0, |at| at + 1);
         for arrival in &route.arrivals[known..] {
             self.switch_manually(&arrival.from);
-            let position = self.position_after(arrival);
+            let mut position = self.position_after(arrival);
+            position.is_outdated |= position.start == Start::Kept;
             self.arrive(position);
             self.migration.clone_from(&arrival.id);
         }
@@ -128,17 +129,18 @@ impl PlainGroup {
         let mut with_commits = None;
         for position in self.former.iter_mut().chain([&mut self.current]) {
             let Some(copy) = copies.get(&position.cluster) else { continue };
-            let was_unreachable = std::mem::replace(&mut position.was_unreachable, copy.is_err());
+            let was_outdated = std::mem::replace(&mut position.is_outdated, copy.is_err());
             let Ok(copy) = copy else { continue };
             let is_home = position.cluster == home;
             // A group that lags on the topic's own cluster has not lost those records to a migration.
             if !(self.is_dismissed || (is_home && position.start == Start::Used)) {
                 self.expired = self.expired.saturating_add(position.expired(copy));
             }
-            if position.observe(copy) {
+            if position.observe(copy, was_outdated) {
                 with_members = with_members.or(copy.has_members.then(|| position.cluster.clone()));
-                with_commits =
-                    (is_home || !was_unreachable).then(|| position.cluster.clone()).or(with_commits);
+                // An old commit must not hide missed records. Without any, the group may still point there.
+                let may_be_last = is_home || !was_outdated || position.unread(copy).is_empty();
+                with_commits = may_be_last.then(|| position.cluster.clone()).or(with_commits);
             }
         }
         if let Some(cluster) = with_members.or(with_commits) {
@@ -150,7 +152,7 @@ impl PlainGroup {
         if let Some((_, position)) = &mut self.prepared
             && let Some(Ok(copy)) = copies.get(&position.cluster)
         {
-            position.observe(copy);
+            position.observe(copy, false);
         }
     }
 

@@ -68,8 +68,8 @@ pub struct Position {
     pub(super) was_used: bool,
     /// The group's own commits at the last reading. A change shows that it has run.
     pub(super) seen: Vec<Option<i64>>,
-    /// The last reading has failed, so a changed commit may be from before the outage.
-    pub(super) was_unreachable: bool,
+    /// A changed commit may be old, because the last reading has failed or precedes the topic's return.
+    pub(super) is_outdated: bool,
 }
 
 impl Position {
@@ -82,7 +82,7 @@ impl Position {
             since_ms: 0,
             was_used: start == Start::Used,
             seen: Vec::new(),
-            was_unreachable: false,
+            is_outdated: false,
         }
     }
 
@@ -146,7 +146,7 @@ impl Position {
     }
 
     /// Takes in a reading, and returns whether the group has run here since the last one.
-    pub(super) fn observe(&mut self, copy: &CopyState) -> bool {
+    pub(super) fn observe(&mut self, copy: &CopyState, was_outdated: bool) -> bool {
         let known = std::mem::take(&mut self.next);
         self.next
             .extend(copy.logs.iter().enumerate().map(|(at, log)| log.unread(known.get(at).copied()).start));
@@ -154,7 +154,10 @@ impl Position {
         if self.is_taken(copy) {
             return false;
         }
-        let has_run = copy.has_members || (0..copy.logs.len()).any(|at| self.is_new_commit(copy, at));
+        // Its owner may have pointed it to another cluster after a commit from before the topic's return.
+        let counts_commits = !was_outdated || self.start != Start::Kept;
+        let has_run = copy.has_members
+            || (counts_commits && (0..copy.logs.len()).any(|at| self.is_new_commit(copy, at)));
         self.start = if has_run { self.start_of_run(copy) } else { self.start_at_rest(copy) };
         self.was_used |= has_run;
         for (at, log) in copy.logs.iter().enumerate() {
