@@ -109,6 +109,8 @@ fn only_a_fenced_and_consumed_source_is_retired_and_the_topic_can_return() {
         fixture.done(&format!("{RETIRE} --yes"));
         assert!(fixture.replicas(fixture.source()).is_empty());
     }
+    fixture.expect_state("$T-plain", "ready");
+    fixture.done("migrate dismiss $T $T-plain");
     fixture.done("migrate verify $T");
     assert_eq!(fixture.run("doctor --topic $T -o json").expect(0).json()["warnings"], 0);
 
