@@ -83,8 +83,8 @@ impl Shared {
 
     fn start() -> Result<Self, ServiceError> {
         thread::scope(|scope| {
-            let a = scope.spawn(|| start(KafkaCluster::builder()));
-            let b = scope.spawn(|| start(KafkaCluster::builder()));
+            let a = scope.spawn(|| KafkaCluster::start(1));
+            let b = scope.spawn(|| KafkaCluster::start(1));
             let zookeeper = ZooKeeperServer::start()?;
             let join = |cluster: thread::ScopedJoinHandle<'_, _>| {
                 cluster.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
@@ -94,11 +94,6 @@ impl Shared {
     }
 }
 
-/// No test stops a shared broker, so a busy machine must not get one fenced.
-fn start(builder: KafkaBuilder) -> Result<KafkaCluster, ServiceError> {
-    builder.property("broker.session.timeout.ms", "120000").start()
-}
-
 fn started(builder: KafkaBuilder) -> KafkaCluster {
-    start(builder).unwrap_or_else(|error| panic!("a shared cluster does not start: {error}"))
+    builder.start().unwrap_or_else(|error| panic!("a shared cluster does not start: {error}"))
 }

@@ -39,7 +39,7 @@ async fn deployment_on(own: &KafkaCluster) -> Deployment {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn groups_resume_soon_after_an_outage_that_outlasts_their_sessions() {
-    let cluster = block_in_place(|| KafkaCluster::start(1).unwrap());
+    let cluster = block_in_place(|| KafkaCluster::builder().fences_stalls().start().unwrap());
     let deployment = deployment_on(&cluster).await;
     let topic = deployment.topic("outage", 2).await;
     let zms = deployment.open("service").await;
@@ -89,7 +89,7 @@ async fn groups_resume_soon_after_an_outage_that_outlasts_their_sessions() {
 /// The controller fences a broker that has stalled, which then lists no brokers for a moment.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_client_works_after_stalls_of_the_only_broker() {
-    let cluster = block_in_place(|| KafkaCluster::start(1).unwrap());
+    let cluster = block_in_place(|| KafkaCluster::builder().fences_stalls().start().unwrap());
     let deployment = deployment_on(&cluster).await;
     let workload = Workload::start(&deployment, 4, &[Check::NoLoss, Check::PartitionOrder]).await;
     let zms = deployment.open("service").await;
@@ -119,7 +119,7 @@ async fn every_client_works_after_stalls_of_the_only_broker() {
 /// Each of these lookups keeps an admin client of its own.
 #[test]
 fn barriers_manual_switches_and_alerts_continue_after_a_stall() {
-    let cluster = KafkaCluster::start(1).unwrap();
+    let cluster = KafkaCluster::builder().fences_stalls().start().unwrap();
     let fixture = cli::Deployment::new(&cluster, Shared::get().b(), "");
     fixture.done("topic create $T-moved --partitions 1 --cluster a --register");
     fixture.done("topic create $T-moved --partitions 1 --cluster b");

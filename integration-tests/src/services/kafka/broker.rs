@@ -14,6 +14,10 @@ use crate::proxy::Proxy;
 const CONFIG: &str = "server.properties";
 /// Holds a new cluster's feature levels. Brokers start without it, but then take seconds to answer some commits.
 const CHECKPOINT: &str = "bootstrap.checkpoint";
+/// Keeps a busy machine from getting a single broker fenced. A new librdkafka client that then receives an
+/// empty list of brokers never learns of the controller. A restart goes without this setting, because the
+/// broker has to wait for its old session to expire.
+pub(super) const FIRST_SESSION: (&str, &str) = ("broker.session.timeout.ms", "600000");
 
 /// One broker of a [`KafkaCluster`](super::KafkaCluster).
 #[derive(Debug)]
@@ -144,7 +148,11 @@ impl Broker {
     pub fn restart(&self) -> Result<(), ServiceError> {
         self.jvm.start(|| {
             accepts(self.ports.client.port()) && admin::lists_broker(&self.direct_address(), self.id)
-        })
+        })?;
+        let (name, value) = FIRST_SESSION;
+        let config = self.log_directory.with_file_name(CONFIG);
+        let text = fs::read_to_string(&config).context("read server.properties")?;
+        fs::write(config, text.replace(&format!("{name}={value}\n"), "")).context("write server.properties")
     }
 
     /// Deletes the data of a stopped broker, and formats its storage for the cluster `cluster_id`.

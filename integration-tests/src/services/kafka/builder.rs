@@ -18,7 +18,7 @@ use super::{
         zookeeper::ZooKeeperServer,
     },
     Inner, KafkaCluster, KafkaVersion, admin,
-    broker::{Broker, Ports, Storage},
+    broker::{Broker, FIRST_SESSION, Ports, Storage},
 };
 use crate::{proxy::Proxy, services::JmxExporter};
 
@@ -31,6 +31,7 @@ pub struct KafkaBuilder {
     /// The round trip through each broker's proxy, if the brokers have proxies.
     proxied: Option<Duration>,
     has_own_sessions: bool,
+    fences_stalls: bool,
     properties: Vec<(String, String)>,
     users: Vec<String>,
     plugin: Option<&'static str>,
@@ -53,6 +54,7 @@ impl Default for KafkaBuilder {
             has_authorizer: false,
             proxied: None,
             has_own_sessions: false,
+            fences_stalls: false,
             properties: Vec::new(),
             users: Vec::new(),
             plugin: None,
@@ -109,6 +111,13 @@ impl KafkaBuilder {
     #[must_use]
     pub fn round_trip(mut self, round_trip: Duration) -> Self {
         self.proxied = Some(round_trip);
+        self
+    }
+
+    /// Lets the controller fence a single broker after a stall of three seconds, as it does one of several.
+    #[must_use]
+    pub fn fences_stalls(mut self) -> Self {
+        self.fences_stalls = true;
         self
     }
 
@@ -279,7 +288,8 @@ impl KafkaBuilder {
         }
         let replicated = REPLICATED.iter().map(|name| (*name, replicas.as_str()));
         let overrides = self.properties.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        for (name, value) in FIXED.iter().copied().chain(replicated).chain(overrides) {
+        let first_session = (self.brokers == 1 && !self.fences_stalls).then_some(FIRST_SESSION);
+        for (name, value) in FIXED.iter().copied().chain(replicated).chain(first_session).chain(overrides) {
             let _ = writeln!(text, "{name}={value}");
         }
         text

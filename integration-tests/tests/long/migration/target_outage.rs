@@ -17,7 +17,7 @@ const OUTAGE: Duration = Duration::from_secs(15);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_rejoin_the_target_after_its_outage() {
-    let servers = || (Shared::get(), KafkaCluster::start(1).unwrap());
+    let servers = || (Shared::get(), KafkaCluster::builder().fences_stalls().start().unwrap());
     let (shared, target) = tokio::task::spawn_blocking(servers).await.unwrap();
     let deployment = Deployment::on(shared.zookeeper(), &[("a", shared.a()), ("new", &target)]).await;
     let workload = ProcessWorkload::new(program(), &deployment, 8, 1).await;

@@ -43,7 +43,8 @@ struct Service {
 
 impl Service {
     async fn start(options: ProducerOptions) -> Self {
-        let (shared, source) = block_in_place(|| (Shared::get(), KafkaCluster::start(1).unwrap()));
+        let (shared, source) =
+            block_in_place(|| (Shared::get(), KafkaCluster::builder().fences_stalls().start().unwrap()));
         let deployment = Deployment::on(shared.zookeeper(), &[("a", &source), ("b", shared.b())]).await;
         let zms = deployment.builder("service").producer(options).connect().await.unwrap();
         let producer = async |prefix| {
