@@ -183,6 +183,12 @@ impl Inquiry<'_> {
             // The start offsets have created a classic group there, which older brokers cannot convert.
             remedy.push_str(", with group.protocol=classic unless those brokers are newer than Kafka 4.2.0");
         }
+        if group.current.start == Start::Used && *to == group.current.cluster {
+            // It has run on both clusters, and only a stored reading makes its next commit the latest.
+            let wait =
+                format!("zmsctl migrate wait {} {} --until moved", self.topic, shell_quoted(&group.name));
+            remedy = format!("unless it already uses {to}, {remedy}; to confirm its next run there: {wait}");
+        }
         Ok(HandOver {
             restart: Some(restart),
             ..status.with(State::Ready, format!("it has finished the source, and {limit}"), remedy)

@@ -126,6 +126,7 @@ impl PlainGroup {
     pub fn observe(&mut self, copies: &Copies) {
         let home = self.current.cluster.clone();
         let mut with_members = None;
+        let mut finished = None;
         let mut with_commits = None;
         for position in self.former.iter_mut().chain([&mut self.current]) {
             let Some(copy) = copies.get(&position.cluster) else { continue };
@@ -138,12 +139,16 @@ impl PlainGroup {
             }
             if position.observe(copy, was_outdated) {
                 with_members = with_members.or(copy.has_members.then(|| position.cluster.clone()));
-                // An old commit must not hide missed records. Without any, the group may still point there.
-                let may_be_last = is_home || !was_outdated || position.unread(copy).is_empty();
-                with_commits = may_be_last.then(|| position.cluster.clone()).or(with_commits);
+                // Commits have no dates. The order is assumed that leaves the owner something to do: the group
+                // may still point to a cluster that it has finished, and has left one that it has not.
+                if !is_home && position.unread(copy).is_empty() {
+                    finished = Some(position.cluster.clone());
+                } else if is_home || !was_outdated {
+                    with_commits = Some(position.cluster.clone());
+                }
             }
         }
-        if let Some(cluster) = with_members.or(with_commits) {
+        if let Some(cluster) = with_members.or(finished).or(with_commits) {
             if cluster == home && std::mem::take(&mut self.is_dismissed) {
                 self.current.start = Start::Used;
             }

@@ -47,6 +47,8 @@ struct State {
     down: Option<usize>,
     /// The cluster in the consumer's settings.
     pointed_to: usize,
+    /// The consumer has changed its commit since its settings were changed, so the brokers show that it has run.
+    has_committed: bool,
     /// The offset of the running consumer.
     offset: Option<usize>,
     sent: u8,
@@ -175,6 +177,7 @@ impl Model for Scenario {
             commits: [Some(Commit { offset: 0, tag: None }), None],
             down: None,
             pointed_to: A,
+            has_committed: false,
             offset: None,
             sent: 0,
             migrations: 0,
@@ -252,12 +255,14 @@ impl Model for Scenario {
                 let is_advised = matches!(self.progress(last), Progress::Ready(to) | Progress::Missed(to, _) if index(&to) == at);
                 (at == state.pointed_to || is_advised || !self.is_patient).then_some(())?;
                 state.offset = Some(state.resumes_at(at));
+                state.has_committed &= state.pointed_to == at;
                 state.pointed_to = at;
             }
             Action::Consume if is_up(state.pointed_to) => {
                 let offset = state.offset.as_mut()?;
                 if let Some(message) = state.logs[state.pointed_to].get(*offset) {
                     state.has_repeated |= !state.handled.insert(*message);
+                    state.has_committed = true;
                     *offset += 1;
                 }
                 state.commits[state.pointed_to] =
@@ -276,10 +281,18 @@ impl Model for Scenario {
                 ![Progress::Moved, Progress::Ready(cluster(home))].contains(&scenario.progress(state))
                     || state.would_read_all_on(home)
             }),
-            Property::always("the node keeps everything", |_, state: &State| {
-                state.sent > 1
-                    || PlainGroup::parse("", &state.group.encode()).unwrap().as_ref() == Some(&state.group)
-            }),
+            Property::always(
+                "a moved group has not run elsewhere since",
+                |scenario: &Self, state: &State| {
+                    let (group, copies) = scenario.read(state);
+                    let at = cluster(state.pointed_to);
+                    // A finished cluster is not read again, and a commit among copied records may be an old one.
+                    let is_visible = state.has_committed && copies.contains_key(&at) && group.has_used(&at);
+                    !is_visible
+                        || at == state.route.home
+                        || group.progress(&state.route, &copies) != Progress::Moved
+                },
+            ),
             Property::always("no unread record is deleted", |_, state: &State| {
                 (0..state.sent).all(|it| state.handled.contains(&it) || state.logs.concat().contains(&it))
             }),
