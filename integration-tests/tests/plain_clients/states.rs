@@ -58,8 +58,66 @@ fn a_group_that_restarts_early_can_fetch_what_it_has_missed() {
     assert_eq!(fixture.run_job(fixture.source(), JOB, "$T"), ["old"]);
     fixture.expect_state(JOB, "ready");
     fixture.produce("newer\n");
+    fixture.done("migrate wait $T");
     assert_eq!(fixture.run_job(fixture.target(), JOB, "$T"), ["newer"]);
     fixture.expect_state(JOB, "moved");
+}
+
+#[test]
+fn a_group_has_not_moved_while_its_last_commit_may_be_the_one_on_the_source() {
+    let fixture = with_job();
+    fixture.produce("old\n");
+    migrate_to(&fixture, "b");
+    fixture.produce("new\n");
+    assert_eq!(fixture.run_job(fixture.target(), JOB, "$T"), ["new"]);
+    assert_eq!(fixture.run_job(fixture.source(), JOB, "$T"), ["old"]);
+    assert_contains(
+        fixture.expect_state(JOB, "ready")["remedy"].as_str().unwrap(),
+        "unless it already uses b",
+    );
+    fixture.run("migrate wait $T --until moved --timeout 1s").expect(33);
+    fixture.produce("newer\n");
+    assert_eq!(fixture.run_job(fixture.target(), JOB, "$T"), ["newer"]);
+    fixture.done("migrate wait $T --until moved");
+}
+
+#[test]
+fn a_wait_for_all_groups_finds_a_new_one_and_fails_if_it_cannot_list_them() {
+    let source = KafkaCluster::start(1).unwrap();
+    let fixture = Deployment::new(&source, Shared::get().b(), "");
+    fixture.produce("old\n");
+    migrate_to(&fixture, "b");
+    fixture.done("migrate wait $T --until moved");
+    assert_eq!(fixture.run_job(&source, JOB, "$T"), ["old"]);
+    fixture.run("migrate wait $T --until moved --timeout 1s").expect(33);
+    fixture.expect_state(JOB, "ready");
+
+    fixture.done("migrate dismiss $T $T-job");
+    source.kill();
+    assert_contains(&fixture.run("migrate wait $T").expect(33).stderr, "other groups may exist");
+}
+
+#[test]
+fn fifty_groups_follow_a_wide_topic_between_distant_clusters() {
+    let [source, target] = [(); 2].map(|()| {
+        let builder = KafkaCluster::builder().round_trip(Duration::from_millis(20));
+        builder.property("group.initial.rebalance.delay.ms", "0").start().unwrap()
+    });
+    let fixture = Deployment::new(&source, &target, "");
+    fixture.done("topic grow $T --partitions 200");
+    let mut starts = TopicPartitionList::new();
+    starts.add_partition_range(&fixture.topic, 0, 199);
+    starts.set_all_offsets(Offset::Offset(0)).unwrap();
+    for number in 0..50 {
+        let group = fixture.expand(&format!("{JOB}{number}"));
+        consumer(&source, &group).commit(&starts, CommitMode::Sync).unwrap();
+    }
+    fixture.migrate("").expect(0);
+    fixture.done("produce $T new --partition 199");
+    let states = fixture.run("migrate wait $T -o json").expect(0).json();
+    assert_eq!(states.as_array().unwrap().iter().filter(|it| it["state"] == "ready").count(), 50);
+    assert_eq!(fixture.run_job(&target, "$T-job49", "$T"), ["new"]);
+    fixture.done("migrate wait $T $T-job49 --until moved");
 }
 
 #[test]

@@ -20,7 +20,10 @@ use zms_core::{
         name::{ClusterName, TopicName},
         path,
     },
-    migration::hand_over::{Backlog, PlainGroup},
+    migration::{
+        Check,
+        hand_over::{Backlog, PlainGroup, Route},
+    },
 };
 
 pub use self::status::{HandOver, Restart, State};
@@ -29,7 +32,8 @@ pub(super) use self::{
     discovery::{PlainLink, consumed_topics, is_internal_to},
     inquiry::{Inquiry, Tracked},
 };
-use super::{MigrationError, Migrator};
+use super::{MigrationError, Migrator, inventory::SCAN_AGE};
+use crate::registry::port::RegistryError;
 
 /// The name of the preflight check that says that a topic has plain groups, or may have some.
 pub const CHECK: &str = "hand-over";
@@ -57,6 +61,33 @@ impl Migrator {
     #[doc(hidden)]
     pub async fn update_hand_overs(&self, topic: &TopicName) -> Result<(), MigrationError> {
         Inquiry::new(&self.shared, topic).update().await
+    }
+
+    /// Updates the plain groups if this process may write the registry, and returns their states. With
+    /// `searches`, it also looks for further groups on the cluster that the topic has left, and returns the
+    /// reasons why some may be missing.
+    #[doc(hidden)]
+    pub async fn follow_hand_overs(
+        &self,
+        topic: &TopicName,
+        searches: bool,
+    ) -> Result<(Vec<HandOver>, Vec<Check>), MigrationError> {
+        let shared = &*self.shared;
+        let mut inquiry = Inquiry::new(shared, topic);
+        let mut gaps = Vec::new();
+        if searches
+            && let Some(source) = store::route(shared, topic).await?.as_ref().and_then(Route::former)
+            && shared.registry.read(&path::cluster(source)).await?.is_some()
+        {
+            let scan = shared.scans.get(&shared.clusters, source, SCAN_AGE).await;
+            gaps.clone_from(&scan.unknown);
+            inquiry = inquiry.searching(source, scan);
+        }
+        match inquiry.update().await {
+            Ok(()) | Err(MigrationError::Registry(RegistryError::Denied { .. })) => {}
+            Err(error) => return Err(error),
+        }
+        Ok((inquiry.states().await?, gaps))
     }
 
     /// Lists the topics that remember a plain group.

@@ -9,10 +9,9 @@ use zms_core::metadata::name::shell_quoted;
 use zms_sdk::{
     TopicName,
     migration::{
-        MigrationError, Migrator, Phase,
+        Phase,
         hand_over::{HandOver, State},
     },
-    spi::RegistryError,
 };
 
 use crate::{
@@ -26,7 +25,8 @@ use crate::{
 };
 
 pub(super) const WAIT_HELP: &str = "\
-The exit code is 33 if a group has missed records, or if the time has run out.
+The exit code is 33 if a group has missed records, or if the time has run out. Without group names, it is also
+33 if the source does not list all of its groups.
 
 Examples:
   zmsctl migrate wait orders connect-lake && systemctl restart connect
@@ -72,7 +72,8 @@ impl WaitArgs {
             }
             // A migration finds the groups before its cutover, or soon after it.
             let is_early = record.phase.is_before_the_flip();
-            let states = self.read(&migrator).await?;
+            let (mut states, gaps) = migrator.follow_hand_overs(&self.topic, self.groups.is_empty()).await?;
+            states.retain(|it| self.groups.is_empty() || self.groups.contains(&it.group));
             let is_absent = |name: &&String| states.iter().all(|it| it.group != **name);
             let mut pending: Vec<_> = self.groups.iter().filter(is_absent).map(String::as_str).collect();
             if !pending.is_empty() && record.phase == Phase::Idle {
@@ -82,7 +83,9 @@ impl WaitArgs {
             let failure = if let Some(missed) = states.iter().find(|it| it.state == State::Missed) {
                 Some(format!("group {} has missed records", missed.group))
             } else if pending.is_empty() && !is_early {
-                None
+                gaps.first().map(|gap| {
+                    format!("other groups may exist, because {}; name the groups to wait for", gap.detail)
+                })
             } else if self.timeout.is_some_and(|timeout| began.elapsed() >= timeout) {
                 let awaited = if is_early { "the cutover".to_owned() } else { first_few(&pending) };
                 Some(format!("timed out while waiting for {awaited}"))
@@ -97,17 +100,6 @@ impl WaitArgs {
             let failure = failure.map(|message| CommandError::WithCode { message, code: Exit::Unverified });
             return Ok(View::Report { value: json!(states), text: describe(&states), failure });
         }
-    }
-
-    async fn read(&self, migrator: &Migrator) -> Result<Vec<HandOver>, CommandError> {
-        match migrator.update_hand_overs(&self.topic).await {
-            // The owner of a group may have no right to write the registry.
-            Ok(()) | Err(MigrationError::Registry(RegistryError::Denied { .. })) => {}
-            Err(error) => return Err(error.into()),
-        }
-        let mut states = migrator.hand_overs(&self.topic).await?;
-        states.retain(|it| self.groups.is_empty() || self.groups.contains(&it.group));
-        Ok(states)
     }
 
     fn is_reached(&self, status: &HandOver) -> bool {
