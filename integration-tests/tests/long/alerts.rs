@@ -87,6 +87,7 @@ fn every_alert_on_serve_and_on_a_service_fires() {
     fixture.done("produce $T order --partition 0 --count 1500");
     of_a_service(&mut alerts, &fixture);
     of_groups(&mut alerts, &fixture);
+    of_a_plain_group(&mut alerts, &fixture);
     alerts
         .follow(&["ZmsClusterNearlyFull"], "", || fixture.done("cluster set a --pool main --max-replicas 2"));
     alerts.follow(&["ZmsTopicUnprotected"], "", || fixture.done("topic set $T --standby b"));
@@ -173,6 +174,19 @@ fn of_groups(alerts: &mut Alerts, fixture: &Deployment<'_>) {
             fields.map(|(name, value)| (format!("__zms.retry.{name}"), Some(value.into()))).collect();
         let retry = PlainRecord { headers, ..PlainRecord::text("k", "retry") };
         write_records(fixture.source(), &format!("retry.{topic}"), 0, &[retry]);
+    });
+}
+
+fn of_a_plain_group(alerts: &mut Alerts, fixture: &Deployment<'_>) {
+    let labels = format!("group='{}'", fixture.expand("$T-job"));
+    fixture.done("topic create $T-moved --cluster a --partitions 1 --register");
+    fixture.done("produce $T-moved read");
+    fixture.run_job(fixture.source(), "$T-job", "$T-moved");
+    fixture.done("produce $T-moved unread");
+    alerts.follow(&["ZmsPlainGroupLeftBehind"], &labels, || fixture.done("topic migrate $T-moved --to b"));
+    fixture.done("produce $T-moved new");
+    alerts.follow(&["ZmsPlainGroupMissesRecords"], &labels, || {
+        fixture.run_job(fixture.target(), "$T-job", "$T-moved")
     });
 }
 
