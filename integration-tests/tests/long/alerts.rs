@@ -188,6 +188,9 @@ fn of_a_plain_group(alerts: &mut Alerts, fixture: &Deployment<'_>) {
     alerts.follow(&["ZmsPlainGroupMissesRecords"], &labels, || {
         fixture.run_job(fixture.target(), "$T-job", "$T-moved")
     });
+    await_that("doctor reports the missed records", || alerts.is_firing("ZmsDoctorErrors", ""));
+    fixture.done("migrate dismiss $T-moved $T-job");
+    await_that("doctor accepts the dismissal", || !alerts.is_firing("ZmsDoctorErrors", ""));
 }
 
 fn await_idle(alerts: &Alerts) {

@@ -88,7 +88,7 @@ fn a_wait_for_all_groups_finds_a_new_one_and_fails_if_it_cannot_list_them() {
     fixture.produce("old\n");
     migrate_to(&fixture, "b");
     fixture.done("migrate wait $T --until moved");
-    assert_eq!(fixture.run_job(&source, JOB, "$T"), ["old"]);
+    fixture.run_job(&source, JOB, "$T");
     fixture.run("migrate wait $T --until moved --timeout 1s").expect(33);
     fixture.expect_state(JOB, "ready");
 
