@@ -1,0 +1,455 @@
+//! Decides how many clients a producer uses, and whether each of them lingers.
+//!
+//! A connection allows a few requests at a time, called its window. If requests often fill the window, and
+//! batches wait for a place in it, more clients may shorten that wait. They do not if the broker itself is the
+//! limit, so every increase is a trial that is undone unless the wait falls.
+
+use std::time::{Duration, Instant};
+
+use crate::engine::linger::{AdaptiveLinger, Traffic};
+
+/// The most clients that a producer chooses by itself.
+pub(super) const LIMIT: usize = 8;
+/// The least length of a measurement. It also covers four round trips.
+const MEASUREMENT: Duration = Duration::from_millis(250);
+/// A measurement with fewer requests shows no queue.
+const MIN_REQUESTS: u32 = 10;
+/// A shorter wait for the window is not worth another client.
+const MIN_QUEUE_TIME: Duration = Duration::from_millis(2);
+/// A broker serves a connection's requests one by one, so a full window takes five times as long as one
+/// request. A broker whose responses take this many times as long as usual is overloaded.
+const OVERLOAD: u32 = 8;
+/// With requests of this size, a broker that is near is limited by their bytes and not by their number.
+const LARGE_REQUEST: u64 = 16 << 10;
+/// How long half of the clients must have sufficed before the others are closed.
+const CALM: Duration = Duration::from_secs(10);
+/// The time without a trial after one has failed. It doubles with each further failure.
+const MIN_BACKOFF: Duration = Duration::from_secs(10);
+const MAX_BACKOFF: Duration = Duration::from_secs(600);
+
+/// The decisions of one producer.
+///
+/// The driver passes each event to a `handle_` method, and calls [`handle_time`](Self::handle_time) after
+/// responses and while the producer is wide. When [`width`](Self::width) has changed, it moves the partitions
+/// and calls [`handle_applied`](Self::handle_applied).
+#[derive(Debug)]
+pub(super) struct Pacing {
+    window: usize,
+    linger: Duration,
+    /// By client. It is empty if the linger is fixed.
+    lingers: Vec<AdaptiveLinger>,
+    width: usize,
+    phase: Phase,
+    sample: Sample,
+    sample_began: Instant,
+    /// The shortest round trip of any request, which is that of the network.
+    shortest: Duration,
+    /// The lowest mean round trip of produce requests in a recent measurement.
+    usual: Duration,
+    /// The mean wait of a batch in the last measurement.
+    wait: Duration,
+    backoff: Duration,
+    next_trial: Instant,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Phase {
+    Fixed,
+    Steady,
+    /// The last measurement has shown a queue, with this wait.
+    Queued(Duration),
+    /// Half of the clients would have sufficed since this time.
+    Calm(Instant),
+    /// The driver has yet to apply the width.
+    Changing(Option<Trial>),
+    /// The measurement includes the records that have waited for the change.
+    Settling(Trial),
+    Trying(Trial),
+    /// One slow measurement may be due to a pause of the broker, so a second one decides.
+    Retrying(Trial),
+}
+
+/// The width and the wait before an increase.
+#[derive(Debug, Clone, Copy)]
+struct Trial {
+    width: usize,
+    wait: Duration,
+}
+
+/// The produce requests of all clients in one measurement.
+#[derive(Debug, Default)]
+struct Sample {
+    requests: u32,
+    bytes: u64,
+    /// The requests that took the last place in their window.
+    filling: u32,
+    /// The requests that would have done so in half of the window.
+    crowded: u32,
+    round_trip: Mean,
+    /// The time from a batch's first record to its acknowledgement, without the linger.
+    wait: Mean,
+    is_throttled: bool,
+}
+
+#[derive(Debug, Default)]
+struct Mean {
+    sum: Duration,
+    count: u32,
+}
+
+impl Pacing {
+    /// Starts with one client, which it keeps until [`adapt_width`](Self::adapt_width) is called.
+    pub(super) fn new(window: usize, linger: Duration, now: Instant) -> Self {
+        Self {
+            window,
+            linger,
+            lingers: Vec::new(),
+            width: 1,
+            phase: Phase::Fixed,
+            sample: Sample::default(),
+            sample_began: now,
+            shortest: Duration::MAX,
+            usual: Duration::MAX,
+            wait: Duration::ZERO,
+            backoff: MIN_BACKOFF,
+            next_trial: now,
+        }
+    }
+
+    pub(super) fn adapt_width(&mut self) {
+        self.phase = Phase::Steady;
+    }
+
+    pub(super) fn fix_width(&mut self, width: usize) {
+        self.phase = Phase::Fixed;
+        self.width = width;
+    }
+
+    pub(super) fn adapt_linger(&mut self) {
+        self.lingers.push(AdaptiveLinger::default());
+    }
+
+    pub(super) fn adapts_linger(&self) -> bool {
+        !self.lingers.is_empty()
+    }
+
+    pub(super) fn width(&self) -> usize {
+        self.width
+    }
+
+    /// Returns the mean wait of a batch in the last measurement.
+    pub(super) fn wait(&self) -> Duration {
+        self.wait + self.linger
+    }
+
+    /// Ends a period of one client's linger, and returns whether it lingers in the next one.
+    pub(super) fn end_period(&mut self, client: usize, traffic: Traffic) -> bool {
+        if self.lingers.len() <= client {
+            self.lingers.resize_with(client + 1, AdaptiveLinger::default);
+        }
+        self.lingers[client].end_period(traffic);
+        self.lingers[client].lingers()
+    }
+
+    /// Notes a produce request. `in_flight` counts those of its connection, including itself.
+    pub(super) fn handle_request(&mut self, in_flight: usize, bytes: usize) {
+        self.sample.requests += 1;
+        self.sample.bytes += bytes as u64;
+        self.sample.filling += u32::from(in_flight >= self.window);
+        self.sample.crowded += u32::from(in_flight * 2 >= self.window);
+    }
+
+    pub(super) fn handle_response(&mut self, round_trip: Duration, is_produce: bool) {
+        self.shortest = self.shortest.min(round_trip);
+        if is_produce {
+            self.sample.round_trip.add(round_trip);
+        }
+    }
+
+    /// Notes the acknowledgement of a batch whose first record has this `age`.
+    pub(super) fn handle_batch(&mut self, client: usize, age: Duration) {
+        let lingers = !self.adapts_linger() || self.lingers.get(client).is_some_and(|it| it.lingers());
+        self.sample.wait.add(if lingers { age.saturating_sub(self.linger) } else { age });
+    }
+
+    pub(super) fn handle_throttle(&mut self) {
+        self.sample.is_throttled = true;
+    }
+
+    /// Notes that the driver has moved the partitions that it can move to `width` clients.
+    pub(super) fn handle_applied(&mut self, width: usize, now: Instant) {
+        if let Phase::Changing(trial) = self.phase
+            && width == self.width
+        {
+            self.phase = trial.map_or(Phase::Steady, Phase::Settling);
+            self.sample = Sample::default();
+            self.sample_began = now;
+            // Each client has other traffic now.
+            self.lingers.fill(AdaptiveLinger::default());
+        }
+    }
+
+    /// Ends the measurement if it is due, which may change the width.
+    pub(super) fn handle_time(&mut self, now: Instant) {
+        let round_trips = if self.shortest == Duration::MAX { Duration::ZERO } else { self.shortest * 4 };
+        if now.saturating_duration_since(self.sample_began) < MEASUREMENT.max(round_trips) {
+            return;
+        }
+        let sample = std::mem::take(&mut self.sample);
+        self.sample_began = now;
+        self.wait = sample.wait.get().unwrap_or_default();
+        if let Some(round_trip) = sample.round_trip.get() {
+            // An old minimum rises slowly, because brokers and networks change.
+            self.usual = self.usual.saturating_add(self.usual / 1000).min(round_trip);
+        }
+        self.phase = self.next_phase(&sample, now);
+    }
+
+    fn next_phase(&mut self, sample: &Sample, now: Instant) -> Phase {
+        match self.phase {
+            Phase::Fixed | Phase::Changing(_) => self.phase,
+            _ if sample.is_throttled => {
+                self.next_trial = self.next_trial.max(now + MIN_BACKOFF);
+                self.change_to(1, None)
+            }
+            Phase::Settling(trial) => Phase::Trying(trial),
+            Phase::Trying(trial) if !self.has_improved(sample, trial) => Phase::Retrying(trial),
+            Phase::Retrying(trial) if !self.has_improved(sample, trial) => {
+                self.next_trial = now + self.backoff;
+                self.backoff = (self.backoff * 2).min(MAX_BACKOFF);
+                self.change_to(trial.width, None)
+            }
+            Phase::Queued(before) if self.may_widen(sample, now) => {
+                let trial = Trial { width: self.width, wait: self.wait.min(before) };
+                self.change_to(self.wider(sample), Some(trial))
+            }
+            _ if self.may_widen(sample, now) => Phase::Queued(self.wait),
+            _ if self.width == 1 || sample.crowded * 20 > sample.requests => Phase::Steady,
+            Phase::Calm(since) if now >= since + CALM => {
+                self.backoff = MIN_BACKOFF;
+                self.change_to(
+                    if sample.crowded == 0 && sample.requests < MIN_REQUESTS { 1 } else { self.width / 2 },
+                    None,
+                )
+            }
+            Phase::Calm(since) => Phase::Calm(since),
+            _ => Phase::Calm(now),
+        }
+    }
+
+    fn may_widen(&self, sample: &Sample, now: Instant) -> bool {
+        let Some(round_trip) = sample.round_trip.get() else { return false };
+        let has_queue = sample.requests >= MIN_REQUESTS
+            && sample.filling * 5 >= sample.requests
+            && self.wait.saturating_sub(round_trip) >= MIN_QUEUE_TIME;
+        let is_large = sample.bytes >= LARGE_REQUEST * u64::from(sample.requests);
+        let unloaded = if is_large { self.shortest } else { self.usual };
+        has_queue && round_trip <= unloaded * OVERLOAD && self.width < LIMIT && now >= self.next_trial
+    }
+
+    /// Each change takes time, so a long queue gets all the clients that it needs at once.
+    fn wider(&self, sample: &Sample) -> usize {
+        let round_trip = sample.round_trip.get().unwrap_or_default();
+        let factor = if self.wait >= round_trip * 3 {
+            8
+        } else if self.wait >= round_trip * 3 / 2 {
+            4
+        } else {
+            2
+        };
+        (self.width * factor).min(LIMIT)
+    }
+
+    /// No number of clients shortens the network's round trip, so only the rest of the wait is compared.
+    fn has_improved(&self, sample: &Sample, trial: Trial) -> bool {
+        let excess = |wait: Duration| wait.saturating_sub(self.shortest);
+        sample.wait.get().is_some_and(|wait| excess(wait) <= excess(trial.wait) * 3 / 4)
+    }
+
+    fn change_to(&mut self, width: usize, trial: Option<Trial>) -> Phase {
+        if std::mem::replace(&mut self.width, width) == width {
+            Phase::Steady
+        } else {
+            Phase::Changing(trial)
+        }
+    }
+}
+
+impl Mean {
+    fn add(&mut self, time: Duration) {
+        self.sum += time;
+        self.count += 1;
+    }
+
+    fn get(&self) -> Option<Duration> {
+        self.sum.checked_div(self.count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const WINDOW: usize = 5;
+
+    /// Messages that each go to the next of a broker's partitions.
+    #[derive(Debug, Clone, Copy)]
+    struct Load {
+        per_second: u32,
+        partitions: u32,
+        network_ms: u32,
+        /// The requests that the broker can serve in a second.
+        capacity: u32,
+        bytes: usize,
+        is_throttled: bool,
+    }
+
+    const DISTANT: Load = Load {
+        per_second: 1000,
+        partitions: 100,
+        network_ms: 20,
+        capacity: 100_000,
+        bytes: 700,
+        is_throttled: false,
+    };
+
+    struct Simulation {
+        pacing: Pacing,
+        now: Instant,
+    }
+
+    impl Simulation {
+        fn new() -> Self {
+            let now = Instant::now();
+            let mut pacing = Pacing::new(WINDOW, Duration::ZERO, now);
+            pacing.adapt_width();
+            Self { pacing, now }
+        }
+
+        /// Returns the width in each measurement.
+        fn run(&mut self, load: Load, seconds: u32) -> Vec<usize> {
+            (0..seconds * 4).map(|_| self.measure(load)).collect()
+        }
+
+        fn measure(&mut self, load: Load) -> usize {
+            let width = self.pacing.width();
+            let places = u32::try_from(width * WINDOW).unwrap();
+            let network = Duration::from_millis(load.network_ms.into());
+            let rate = load.per_second.min(load.capacity).min(places * 1000 / load.network_ms);
+            let is_queued = rate < load.per_second;
+            let round_trip = if is_queued { Duration::from_secs(places.into()) / rate } else { network };
+            let queue =
+                if is_queued { Duration::from_secs(load.partitions.into()) / rate } else { Duration::ZERO };
+            let in_flight =
+                if is_queued { WINDOW } else { 1 + (rate * load.network_ms / 1000) as usize / width };
+            self.pacing.handle_response(network, false);
+            for _ in 0..rate / 4 {
+                self.pacing.handle_request(in_flight, load.bytes);
+                self.pacing.handle_response(round_trip, true);
+                self.pacing.handle_batch(0, queue + round_trip);
+            }
+            if load.is_throttled {
+                self.pacing.handle_throttle();
+            }
+            self.now += MEASUREMENT;
+            self.pacing.handle_time(self.now);
+            self.pacing.handle_applied(self.pacing.width(), self.now);
+            self.pacing.width()
+        }
+    }
+
+    fn share_wide(widths: &[usize]) -> usize {
+        widths.iter().filter(|width| **width > 1).count() * 100 / widths.len()
+    }
+
+    #[test]
+    fn a_queue_widens_the_producer_within_a_second_until_the_load_falls() {
+        let mut simulation = Simulation::new();
+        assert_eq!(simulation.run(DISTANT, 1).last(), Some(&8));
+        assert!(simulation.run(DISTANT, 600).iter().all(|width| *width == 8));
+        let mut widths = simulation.run(Load { per_second: 80, ..DISTANT }, 60);
+        widths.dedup();
+        assert_eq!(widths, [8, 4, 2, 1]);
+    }
+
+    #[test]
+    fn an_idle_producer_returns_to_one_client() {
+        let mut simulation = Simulation::new();
+        simulation.run(DISTANT, 5);
+        assert_eq!(simulation.run(Load { per_second: 0, ..DISTANT }, 11).last(), Some(&1));
+    }
+
+    #[test]
+    fn a_broker_that_becomes_overloaded_gets_no_trial() {
+        let mut simulation = Simulation::new();
+        let near = Load { network_ms: 1, ..DISTANT };
+        simulation.run(near, 5);
+        assert_eq!(share_wide(&simulation.run(Load { capacity: 200, ..near }, 120)), 0);
+    }
+
+    #[test]
+    fn a_broker_that_was_always_overloaded_gets_only_rare_trials() {
+        let widths = Simulation::new().run(Load { network_ms: 1, capacity: 200, ..DISTANT }, 3600);
+        assert_eq!((widths.iter().max(), share_wide(&widths)), (Some(&8), 0));
+    }
+
+    #[test]
+    fn a_near_broker_that_is_saturated_with_large_batches_gets_no_trial() {
+        let load = Load { network_ms: 1, capacity: 200, bytes: 500_000, ..DISTANT };
+        assert_eq!(Simulation::new().run(load, 60).iter().max(), Some(&1));
+    }
+
+    #[test]
+    fn a_throttle_narrows_the_producer_and_keeps_it_so() {
+        let mut simulation = Simulation::new();
+        simulation.run(DISTANT, 5);
+        assert_eq!(simulation.run(Load { is_throttled: true, ..DISTANT }, 60).iter().max(), Some(&1));
+    }
+
+    #[test]
+    fn a_fixed_width_never_changes() {
+        let mut simulation = Simulation::new();
+        simulation.pacing.fix_width(3);
+        for load in [DISTANT, Load { per_second: 0, ..DISTANT }, Load { is_throttled: true, ..DISTANT }] {
+            assert!(simulation.run(load, 30).iter().all(|width| *width == 3));
+        }
+    }
+
+    #[test]
+    fn the_linger_is_not_taken_for_a_queue() {
+        let start = Instant::now();
+        let linger = Duration::from_millis(50);
+        let mut pacing = Pacing::new(WINDOW, linger, start);
+        pacing.adapt_width();
+        for measurement in 1..10 {
+            for _ in 0..100 {
+                pacing.handle_request(WINDOW, 700);
+                pacing.handle_response(Duration::from_millis(1), true);
+                pacing.handle_batch(0, linger + Duration::from_millis(1));
+            }
+            pacing.handle_time(start + MEASUREMENT * measurement);
+            assert_eq!(pacing.width(), 1);
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(32))]
+
+        #[test]
+        fn a_small_service_keeps_one_client(per_second in 0..200_u32, network_ms in 1..=20_u32) {
+            let widths = Simulation::new().run(Load { per_second, network_ms, ..DISTANT }, 30);
+            prop_assert_eq!(widths.iter().max(), Some(&1));
+        }
+
+        #[test]
+        fn a_steady_load_reaches_a_steady_width(per_second in 1..2000_u32, network_ms in 1..=50_u32) {
+            let mut simulation = Simulation::new();
+            let load = Load { per_second, network_ms, ..DISTANT };
+            simulation.run(load, 40);
+            let widths = simulation.run(load, 30);
+            prop_assert!(widths.iter().all(|width| *width == widths[0] && *width <= LIMIT), "{widths:?}");
+        }
+    }
+}
