@@ -1,0 +1,85 @@
+//! Passes the requests of one client to its producer's [`Pacing`](super::pacing::Pacing).
+
+use std::{
+    cell::Cell,
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Instant,
+};
+
+use parking_lot::Mutex;
+
+use super::{Shared, pacing::Pacing};
+use crate::kafka::ffi::{ApiKey, EarlyReport, ErrorCode, Interceptor, Response};
+
+thread_local! {
+    /// The produce requests in flight on the connection of this thread.
+    static IN_FLIGHT: Cell<usize> = const { Cell::new(0) };
+}
+
+pub(super) struct Meter {
+    /// The client's position among those of the producer.
+    pub(super) client: usize,
+    pub(super) pacing: Arc<Mutex<Pacing>>,
+    pub(super) producer: OnceLock<Weak<Shared>>,
+    has_producer_id: AtomicBool,
+}
+
+impl Meter {
+    pub(super) fn new(client: usize, pacing: Arc<Mutex<Pacing>>) -> Arc<Self> {
+        Arc::new(Self { client, pacing, producer: OnceLock::new(), has_producer_id: AtomicBool::new(false) })
+    }
+
+    /// Returns whether a broker has responded to the client's request for a producer id.
+    pub(super) fn has_producer_id(&self) -> bool {
+        self.has_producer_id.load(Ordering::Relaxed)
+    }
+}
+
+impl Interceptor for Meter {
+    fn on_request(&self, api: ApiKey) {
+        // This begins a new connection.
+        if api == ApiKey::API_VERSIONS {
+            IN_FLIGHT.set(0);
+        }
+    }
+
+    fn on_produce(&self, bytes: usize) {
+        IN_FLIGHT.set(IN_FLIGHT.get() + 1);
+        self.pacing.lock().handle_request(IN_FLIGHT.get(), bytes);
+    }
+
+    fn on_produce_end(&self, _error: ErrorCode) {
+        IN_FLIGHT.set(IN_FLIGHT.get().saturating_sub(1));
+    }
+
+    fn on_response(&self, response: &Response<'_>) {
+        if response.api == ApiKey::INIT_PRODUCER_ID {
+            self.has_producer_id.store(true, Ordering::Relaxed);
+        }
+        self.pacing.lock().handle_response(response.round_trip, response.api == ApiKey::PRODUCE);
+    }
+
+    fn on_report(&self, report: &EarlyReport<'_>) {
+        if report.position > 0 {
+            return;
+        }
+        let mut pacing = self.pacing.lock();
+        let before = pacing.width();
+        if let Some(age) = report.message.age().filter(|_| report.message.error().is_none()) {
+            pacing.handle_batch(self.client, age);
+        }
+        pacing.handle_time(Instant::now());
+        let has_changed = pacing.width() != before;
+        drop(pacing);
+        if has_changed && let Some(producer) = self.producer.get().and_then(Weak::upgrade) {
+            producer.wake_manager();
+        }
+    }
+
+    fn on_throttle(&self) {
+        self.pacing.lock().handle_throttle();
+    }
+}
