@@ -1,0 +1,351 @@
+//! Brings a producer to the width that it has chosen.
+//!
+//! A further client gets a partition only after it has a producer id, the topic's metadata and a connection to
+//! the leader. A client that cannot get those therefore delays no record.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::{Arc, atomic::Ordering},
+    thread,
+    time::{Duration, Instant},
+};
+
+use zms_core::metadata::name::TopicName;
+
+use super::{
+    Shared,
+    handover::{Stalls, move_topics},
+    meter::Meter,
+    pacing::LIMIT,
+    topic::WideTopic,
+};
+use crate::{
+    engine::{EngineError, FailureKind},
+    kafka::{
+        error::{failure, from_code},
+        ffi,
+        producer::{DROP_GRACE, KafkaProducer, closed},
+    },
+};
+
+const INTERVAL: Duration = Duration::from_millis(100);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time between two metadata requests, and the same after a failure, during a stall or without a leader.
+const REFRESH: Duration = Duration::from_secs(30);
+const QUICK_REFRESH: Duration = Duration::from_secs(1);
+/// The longest time for which a random width stays.
+const RANDOM_PERIOD_MS: u64 = 800;
+
+/// The leader of each partition, by topic.
+type Leaders = HashMap<TopicName, Vec<Option<i32>>>;
+
+pub(super) struct Manager {
+    shared: Arc<Shared>,
+    /// The clients after the first.
+    further: Vec<FurtherClient>,
+    topics: HashMap<TopicName, TopicPlan>,
+    /// The number of partitions that have a rank on each broker.
+    ranked: HashMap<Option<i32>, usize>,
+    stalls: Stalls,
+    /// The width for which the clients were last prepared.
+    width: usize,
+    refreshed_at: Instant,
+    needs_refresh: bool,
+    next_random_width: Instant,
+}
+
+struct FurtherClient {
+    client: Arc<KafkaProducer>,
+    meter: Arc<Meter>,
+    /// The number of each topic's partitions that it can send to.
+    prepared: HashMap<TopicName, usize>,
+    brokers: HashSet<i32>,
+}
+
+struct TopicPlan {
+    topic: Arc<WideTopic>,
+    /// Each partition's place among those that its leader had. The window is that of one broker's connection,
+    /// so the clients take turns by this and not by the partition's number.
+    ranks: Vec<usize>,
+    /// The brokers have reported fewer partitions than before, or none, so librdkafka must decide.
+    is_doubtful: bool,
+    owners: Vec<usize>,
+}
+
+impl Manager {
+    pub(super) fn new(shared: Arc<Shared>) -> Self {
+        Self {
+            shared,
+            further: Vec::new(),
+            topics: HashMap::new(),
+            ranked: HashMap::new(),
+            stalls: Stalls::new(),
+            width: 1,
+            refreshed_at: Instant::now(),
+            needs_refresh: false,
+            next_random_width: Instant::now(),
+        }
+    }
+
+    /// Returns when the producer is closed, or has one client again.
+    pub(super) fn run(mut self) {
+        let shared = Arc::clone(&self.shared);
+        while !shared.is_closed() {
+            let width = self.choose_width();
+            self.step(width);
+            let mut thread = shared.manager.lock();
+            let mut pacing = shared.pacing.lock();
+            pacing.handle_applied(width, Instant::now());
+            let is_narrow = pacing.width() == 1 && self.further.is_empty() && self.topics.is_empty();
+            if is_narrow && !shared.is_random.load(Ordering::Relaxed) {
+                *thread = None;
+                return;
+            }
+            drop((pacing, thread));
+            thread::park_timeout(INTERVAL);
+        }
+        // The close may not have seen the newest clients. For the others, its own deadline is the earlier one.
+        self.further
+            .iter()
+            .filter(|it| it.client.outstanding() == 0)
+            .for_each(|it| it.client.begin_close(DROP_GRACE));
+    }
+
+    fn choose_width(&mut self) -> usize {
+        let now = Instant::now();
+        let mut pacing = self.shared.pacing.lock();
+        if self.shared.is_random.load(Ordering::Relaxed) && now >= self.next_random_width {
+            pacing.fix_width(fastrand::usize(1..=LIMIT));
+            self.next_random_width = now + Duration::from_millis(fastrand::u64(..RANDOM_PERIOD_MS));
+        }
+        pacing.handle_time(now);
+        pacing.width()
+    }
+
+    fn step(&mut self, width: usize) {
+        let shared = Arc::clone(&self.shared);
+        let cluster = &shared.spec.cluster.name;
+        shared.is_wide.store(width > 1, Ordering::Relaxed);
+        let has_changed = std::mem::replace(&mut self.width, width) != width;
+        if has_changed {
+            tracing::info!(%cluster, connections = width, "the producer changes its connections to each broker");
+        }
+        self.stalls.update(&shared);
+        if width > 1 && (self.add_new_topics() || has_changed || self.is_refresh_due()) {
+            self.needs_refresh = false;
+            if let Err(error) = self.refresh() {
+                tracing::debug!(%cluster, %error, "cannot prepare a further connection");
+                self.needs_refresh = true;
+            }
+            self.refreshed_at = Instant::now();
+        }
+        let moves = self.topics.values().filter(|plan| !self.stalls.topics.contains(&plan.topic.name));
+        let moves = moves.filter_map(|plan| {
+            Some((Arc::clone(&plan.topic), Some(self.owners(plan)).filter(|owners| *owners != plan.owners)?))
+        });
+        let moves: Vec<_> = moves.collect();
+        if !moves.is_empty() {
+            for (topic, owners) in move_topics(&shared, moves, &mut self.stalls) {
+                self.topics.entry(topic).and_modify(|plan| plan.owners = owners);
+            }
+        }
+        self.close_unused();
+    }
+
+    /// Returns whether there were any.
+    fn add_new_topics(&mut self) -> bool {
+        let mut names = std::mem::take(&mut *self.shared.new_topics.lock());
+        if self.topics.is_empty() {
+            names.extend(self.shared.first.native.load().iter().flat_map(|it| it.enqueued_topics()));
+        }
+        names.retain(|name| !self.topics.contains_key(name));
+        for name in &names {
+            let count = Arc::clone(&self.shared.partition_counts.entry(name.clone()).or_default());
+            let topic = Arc::new(WideTopic::new(name.clone(), count));
+            self.topics.insert(
+                name.clone(),
+                TopicPlan { topic, ranks: Vec::new(), is_doubtful: false, owners: Vec::new() },
+            );
+        }
+        if !names.is_empty() {
+            self.publish_topics();
+        }
+        !names.is_empty()
+    }
+
+    /// Returns when no send uses the previous topics, and so none can pass a hold.
+    fn publish_topics(&self) {
+        let topics = self.topics.iter().map(|(name, plan)| (name.clone(), Arc::clone(&plan.topic))).collect();
+        let previous = self.shared.topics.swap(Arc::new(topics));
+        while Arc::strong_count(&previous) > 1 {
+            thread::sleep(Duration::from_micros(200));
+        }
+    }
+
+    fn is_refresh_due(&self) -> bool {
+        let is_urgent = || {
+            self.needs_refresh
+                || !self.stalls.topics.is_empty()
+                || self.topics.values().any(|plan| plan.topic.is_outdated.load(Ordering::Relaxed))
+        };
+        let age = self.refreshed_at.elapsed();
+        age >= REFRESH || (age >= QUICK_REFRESH && is_urgent())
+    }
+
+    /// Reads the topics' partitions, and prepares each client for its share of them.
+    fn refresh(&mut self) -> Result<(), EngineError> {
+        if self.topics.is_empty() {
+            return Ok(());
+        }
+        let leaders = read_leaders(&self.shared.first, self.topics.keys())?;
+        for (name, plan) in &mut self.topics {
+            let leaders = leaders.get(name).map_or(&[][..], Vec::as_slice);
+            let count = i32::try_from(leaders.len()).unwrap_or(i32::MAX);
+            plan.is_doubtful = count == 0 || plan.topic.partitions.fetch_max(count, Ordering::SeqCst) > count;
+            plan.topic.is_outdated.store(false, Ordering::Relaxed);
+            plan.topic.set_leaderless(
+                (0..).zip(leaders).filter(|(_, it)| it.is_none()).map(|(at, _)| at).collect(),
+            );
+            self.needs_refresh |= leaders.contains(&None);
+            for leader in leaders.iter().skip(plan.ranks.len()) {
+                let ranked = self.ranked.entry(*leader).or_default();
+                plan.ranks.push(*ranked);
+                *ranked += 1;
+            }
+        }
+        let needed = self.ranked.values().max().map_or(1, |partitions| self.width.min(*partitions));
+        while self.further.len() + 1 < needed {
+            self.open_client()?;
+        }
+        let Self { shared, further, topics, width, .. } = self;
+        let prepare = |(client, position): (&mut FurtherClient, usize)| {
+            let has_share =
+                |name: &TopicName| topics[name].ranks.iter().any(|rank| rank % *width == position);
+            client.prepare(shared, leaders.iter().filter(|(name, _)| has_share(name)).collect())
+        };
+        thread::scope(|scope| {
+            let start = |client| thread::Builder::new().spawn_scoped(scope, || prepare(client));
+            let threads: Vec<_> = further.iter_mut().zip(1..*width).map(start).collect();
+            let results = threads.into_iter().map(|thread| {
+                let joined = thread.ok().and_then(|thread| thread.join().ok());
+                joined.unwrap_or_else(|| Err(failure(FailureKind::Other, "cannot run a thread")))
+            });
+            results.fold(Ok(()), Result::and)
+        })
+    }
+
+    fn open_client(&mut self) -> Result<(), EngineError> {
+        let shared = &*self.shared;
+        let meter = Meter::new(self.further.len() + 1, Arc::clone(&shared.pacing));
+        meter.producer.get_or_init(|| shared.this.clone());
+        let opened = KafkaProducer::open(
+            &shared.spec,
+            &shared.tokens,
+            shared.partitioner.clone(),
+            Arc::clone(&meter) as _,
+        );
+        let client = Arc::new(opened.map_err(|error| failure(FailureKind::Other, error.to_string()))?);
+        shared.producer_expiration.get().inspect(|it| client.set_producer_expiration(**it));
+        if shared.pacing.lock().adapts_linger() {
+            shared
+                .start_linger(&client, meter.client)
+                .map_err(|it| failure(FailureKind::Other, it.to_string()))?;
+        }
+        self.further.push(FurtherClient { client, meter, prepared: HashMap::new(), brokers: HashSet::new() });
+        self.publish_clients();
+        Ok(())
+    }
+
+    fn publish_clients(&self) {
+        let further = self.further.iter().map(|it| &it.client);
+        self.shared
+            .clients
+            .store(Arc::new([&self.shared.first].into_iter().chain(further).cloned().collect()));
+    }
+
+    /// Returns the client that each partition should have, or none if that is always the first.
+    fn owners(&self, plan: &TopicPlan) -> Vec<usize> {
+        let owner = |(partition, rank): (usize, &usize)| {
+            let position = rank % self.width;
+            let client = position.checked_sub(1).and_then(|at| self.further.get(at));
+            let prepared = client.and_then(|it| it.prepared.get(&plan.topic.name));
+            if prepared.is_some_and(|count| partition < *count) { position } else { 0 }
+        };
+        let owners: Vec<_> = plan.ranks.iter().enumerate().map(owner).collect();
+        if plan.is_doubtful || owners.iter().all(|owner| *owner == 0) { Vec::new() } else { owners }
+    }
+
+    fn close_unused(&mut self) {
+        if self.further.len() >= self.width {
+            let last_used = self.topics.values().flat_map(|plan| &plan.owners).max().copied().unwrap_or(0);
+            let unused = self.further.split_off(last_used.max(self.width - 1));
+            self.publish_clients();
+            for it in unused {
+                it.client.begin_close(DROP_GRACE);
+            }
+        }
+        if self.width == 1 && self.further.is_empty() && !self.topics.is_empty() {
+            self.topics.clear();
+            self.ranked.clear();
+            self.shared.new_topics.lock().clear();
+            self.publish_topics();
+        }
+    }
+}
+
+impl FurtherClient {
+    fn prepare(
+        &mut self,
+        shared: &Shared,
+        mut topics: Vec<(&TopicName, &Vec<Option<i32>>)>,
+    ) -> Result<(), EngineError> {
+        topics.retain(|(name, leaders)| self.prepared.get(*name).is_none_or(|count| *count < leaders.len()));
+        if topics.is_empty() {
+            return Ok(());
+        }
+        let own = read_leaders(&self.client, topics.iter().map(|(name, _)| *name))?;
+        for (name, leaders) in &own {
+            let mut unmet = HashMap::new();
+            unmet.extend((0..).zip(leaders).filter_map(|(partition, leader)| Some(((*leader)?, partition))));
+            unmet.retain(|broker, _| !self.brokers.contains(broker));
+            if !unmet.is_empty() {
+                self.client.connect_to_leaders(
+                    name,
+                    &unmet.values().copied().collect::<Vec<_>>(),
+                    REQUEST_TIMEOUT,
+                )?;
+                self.brokers.extend(unmet.into_keys());
+            }
+        }
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        while shared.settings.is_idempotent && !self.meter.has_producer_id() {
+            if shared.is_closed() || Instant::now() >= deadline {
+                return Err(failure(FailureKind::Unreachable, "no broker has given it a producer id"));
+            }
+            thread::sleep(Duration::from_millis(2));
+        }
+        self.prepared.extend(own.into_iter().map(|(name, leaders)| (name, leaders.len())));
+        Ok(())
+    }
+}
+
+/// Has a client fetch the metadata of `topics` in one request. A topic with an error is left out.
+fn read_leaders<'a>(
+    client: &KafkaProducer,
+    topics: impl Iterator<Item = &'a TopicName>,
+) -> Result<Leaders, EngineError> {
+    let native = client.native.load_full().ok_or_else(closed)?;
+    let topics: Vec<_> = topics.collect();
+    // librdkafka forgets the metadata of a topic that has no handle.
+    topics.iter().try_for_each(|topic| native.keep_topic(topic)).map_err(from_code)?;
+    let names: Vec<_> = topics.iter().map(ToString::to_string).collect();
+    let placements = ffi::placements(native.client(), &names, REQUEST_TIMEOUT).map_err(from_code)?;
+    let placements =
+        placements.ok_or_else(|| failure(FailureKind::Unreachable, "a fenced broker has responded"))?;
+    let leaders = |topic: &TopicName| {
+        let partitions = placements.get(topic.as_str())?;
+        native.set_partition_count(topic, i32::try_from(partitions.len()).ok()?);
+        Some((topic.clone(), partitions.iter().map(|it| it.leader).collect()))
+    };
+    Ok(topics.into_iter().filter_map(leaders).collect())
+}
