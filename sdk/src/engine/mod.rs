@@ -35,6 +35,7 @@ pub use zms_core::consumer::{assignor::GroupDescription, commit_metadata::TopicI
 pub(crate) use self::block::{BlockRecords, OversizedBatch, PackedRecords, RecordBlock, StagedBlock};
 #[doc(hidden)]
 pub use self::compat::{moving, port};
+pub(crate) use self::producer::Connections;
 #[cfg(all(test, feature = "testing"))]
 pub(crate) use self::records::OwnRecord;
 pub use self::records::{Record, Records, RecordsBuilder};

@@ -151,6 +151,16 @@ pub struct Refused {
     pub ticket: Ticket,
 }
 
+/// The number of connections that a producer has to each broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Connections {
+    /// One, and more while that shortens the wait.
+    Adaptive,
+    Fixed(usize),
+    /// For tests.
+    Random,
+}
+
 /// A producer on one cluster, shared by many topics.
 pub trait ProducerClient: Send + Sync + fmt::Debug {
     /// Returns the features of the brokers. The SDK refuses a message that needs another one. Does not block.
@@ -248,6 +258,10 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     fn adapt_linger(&self) -> std::io::Result<()> {
         Ok(())
     }
+
+    /// Lets the client use several connections to a broker. The SDK calls it before the first record.
+    #[doc(hidden)]
+    fn set_connections(&self, _connections: Connections) {}
 
     /// Tells the client how soon the brokers forget an idle producer. The SDK calls it before the first
     /// record, if the registry has that time.

@@ -87,7 +87,7 @@ impl KafkaEngine {
 
 impl Engine for KafkaEngine {
     fn open_producer(&self, spec: &ProducerSpec) -> Result<Arc<dyn ProducerClient>, OpenError> {
-        Ok(Arc::new(producer::KafkaProducer::open(spec, &self.tokens, None)?))
+        Ok(Arc::new(producer::WideProducer::open(spec, &self.tokens, None)?))
     }
 
     fn open_producer_with_partitioner(
@@ -95,7 +95,7 @@ impl Engine for KafkaEngine {
         spec: &ProducerSpec,
         partitioner: Partitioner,
     ) -> Result<Arc<dyn ProducerClient>, OpenError> {
-        Ok(Arc::new(producer::KafkaProducer::open(spec, &self.tokens, Some(partitioner))?))
+        Ok(Arc::new(producer::WideProducer::open(spec, &self.tokens, Some(partitioner))?))
     }
 
     fn open_consumer(

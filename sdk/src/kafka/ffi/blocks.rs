@@ -7,6 +7,7 @@ use std::{
 
 use zms_core::metadata::name::TopicName;
 
+use super::produce::Part;
 use crate::engine::{BlockRecords, RecordBlock};
 
 /// The blocks by number, which is the order of their arrival.
@@ -16,8 +17,13 @@ pub(super) struct Blocks {
     /// The number of recalled entries.
     recalled: usize,
     last_number: usize,
-    /// During a purge, the numbers of the blocks that wait for its end.
-    pub(super) deferred: Option<Vec<usize>>,
+    /// During a purge, the blocks that wait for its end.
+    pub(super) deferred: Option<Vec<Deferred>>,
+}
+
+pub(super) struct Deferred {
+    pub(super) number: usize,
+    pub(super) part: Option<Box<Part>>,
 }
 
 pub(super) struct Entry {
@@ -34,12 +40,13 @@ pub(super) struct Entry {
 pub(crate) struct OldestBlock(usize, u32);
 
 impl Blocks {
-    pub(super) fn insert(&mut self, topic: &TopicName, block: &Arc<dyn RecordBlock>) -> usize {
+    /// Adds a block of which the client gets `count` records.
+    pub(super) fn insert(&mut self, topic: &TopicName, block: &Arc<dyn RecordBlock>, count: usize) -> usize {
         loop {
             // The numbers start again only on a 32-bit target.
             self.last_number = (self.last_number + 1) % (usize::MAX / BlockRecords::MAX);
             if !self.entries.contains_key(&self.last_number) {
-                let left = narrow(block.records().len());
+                let left = narrow(count);
                 let entry = Entry { topic: topic.clone(), block: block.clone(), left, is_recalled: false };
                 self.entries.insert(self.last_number, entry);
                 return self.last_number;
@@ -69,10 +76,20 @@ impl Blocks {
 
     /// Returns the topics of the blocks that are neither deferred nor recalled.
     pub(super) fn enqueued_topics(&self) -> HashSet<TopicName> {
-        let deferred: HashSet<_> = self.deferred.iter().flatten().collect();
+        let deferred: HashSet<_> = self.deferred.iter().flatten().map(|it| &it.number).collect();
         let enqueued =
             self.entries.iter().filter(|(number, it)| !it.is_recalled && !deferred.contains(number));
         enqueued.map(|(_, entry)| entry.topic.clone()).collect()
+    }
+
+    pub(super) fn newest(&self) -> usize {
+        self.last_number
+    }
+
+    /// Returns the topics of all blocks up to this number.
+    pub(super) fn topics_up_to(&self, number: usize) -> HashSet<TopicName> {
+        let topics: HashSet<_> = self.entries.range(..=number).map(|(_, entry)| &entry.topic).collect();
+        topics.into_iter().cloned().collect()
     }
 
     pub(super) fn find_recalled(&mut self) {

@@ -9,7 +9,7 @@ use std::{
 use super::{
     code::ErrorCode,
     partitioner::preferring,
-    produce::{RecordId, Rejected},
+    produce::{Part, RecordId, Rejected},
     rotation::BatchLimits,
     sys::{self, rd_kafka_vtype_t as Tag},
     topic_handles::Topic,
@@ -23,7 +23,7 @@ const NO_ERROR: sys::rd_kafka_resp_err_t = sys::rd_kafka_resp_err_t::RD_KAFKA_RE
 /// Lets the partitioner choose.
 const ANY_PARTITION: i32 = -1;
 
-/// Enqueues the records of block `number` in order, and returns the rejected ones in order.
+/// Enqueues the records of block `number`, or that `part` of them, in order, and returns the rejected ones in order.
 ///
 /// Each run of records that have the same partition setting, and neither headers nor a timestamp, takes one call. A call with
 /// mixed partitions would lose a record whose partition does not exist. With `rotation`, all records without a key follow the
@@ -36,11 +36,16 @@ pub(super) unsafe fn enqueue(
     topic: &Topic,
     rotation: Option<BatchLimits>,
     (number, records): (usize, &BlockRecords),
+    part: Option<&Part>,
 ) -> Vec<Rejected> {
     let mut calls = Calls { client, topic: topic.handle.0, run: Vec::new(), rejected: Vec::new() };
-    let (count, mut keyless_partition) = (records.len(), None);
-    for index in 0..count {
-        let (id, record) = (RecordId::new(number, index), records.get(index));
+    let count = part.map_or(records.len(), <[_]>::len);
+    let mut keyless_partition = None;
+    for at in 0..count {
+        let index = part.map_or(at, |part| part[at].0);
+        let id = RecordId::new(number, index);
+        let mut record = records.get(index);
+        record.partition = part.map(|part| part[at].1).or(record.partition);
         let is_keyless = record.key.is_none() && record.partition.is_none();
         if let Some(limits) = rotation.filter(|_| is_keyless && keyless_partition.is_none()) {
             calls.end_run();
@@ -52,7 +57,7 @@ pub(super) unsafe fn enqueue(
         let partition =
             if is_keyless { keyless_partition } else { record.partition }.unwrap_or(ANY_PARTITION);
         if count > 1 && record.timestamp_ms.is_none() && record.headers.count() == 0 {
-            calls.extend_run(id, &record, partition, count - index);
+            calls.extend_run(id, &record, partition, count - at);
         } else {
             calls.end_run();
             calls.one(id, &record, partition);

@@ -26,6 +26,12 @@ pub(crate) trait Interceptor: Send + Sync {
 
     fn on_request(&self, _api: ApiKey) {}
 
+    /// The request was a produce request of this size.
+    fn on_produce(&self, _bytes: usize) {}
+
+    /// A quota has delayed a producer. This call runs on the thread that polls it.
+    fn on_throttle(&self) {}
+
     /// Returns the source of the client's `OAUTHBEARER` tokens, if this is it.
     fn token_source(&self) -> Option<&ClusterTokenSource> {
         None
@@ -54,12 +60,13 @@ pub(crate) trait Interceptor: Send + Sync {
 pub(crate) struct ApiKey(i16);
 
 impl ApiKey {
-    pub(super) const PRODUCE: Self = Self(0);
+    pub(crate) const PRODUCE: Self = Self(0);
     pub(super) const METADATA: Self = Self(3);
     pub(crate) const JOIN_GROUP: Self = Self(11);
     pub(crate) const HEARTBEAT: Self = Self(12);
     pub(crate) const SYNC_GROUP: Self = Self(14);
     pub(crate) const API_VERSIONS: Self = Self(18);
+    pub(crate) const INIT_PRODUCER_ID: Self = Self(22);
 }
 
 pub(crate) struct Response<'a> {
@@ -243,12 +250,17 @@ unsafe extern "C" fn on_request(
     api: i16,
     _version: i16,
     _correlation_id: i32,
-    _size: usize,
+    size: usize,
     opaque: *mut c_void,
 ) -> ErrorCode {
     SOCKET.set(Some(socket));
     // SAFETY: the client is alive.
-    unsafe { state(opaque) }.each(|interceptor| interceptor.on_request(ApiKey(api)));
+    unsafe { state(opaque) }.each(|interceptor| {
+        interceptor.on_request(ApiKey(api));
+        if ApiKey(api) == ApiKey::PRODUCE {
+            interceptor.on_produce(size);
+        }
+    });
     ErrorCode::NO_ERROR
 }
 

@@ -57,7 +57,7 @@ pub(crate) type Placements = BTreeMap<String, Vec<Placement>>;
 /// Fetches the partitions of `topics`, of which there must be one, and of those that earlier requests have
 /// named. A topic with an error is left out. Returns `None` if the broker that responds is fenced.
 pub(crate) fn placements(
-    client: &Client,
+    client: &Client<impl ClientContext>,
     topics: &[String],
     timeout: Duration,
 ) -> Result<Option<Placements>, ErrorCode> {

@@ -34,6 +34,8 @@
 //!   `a_stalled_broker_costs_little_cpu_time` in the target `long`.
 //! - `ffi/kept_report.rs` and `producer/linger_thread.rs` suspend the linger. Remove them when `linger.ms`
 //!   can change on a running client. Test: `linger`.
+//! - `producer/widening` shares out the partitions among several clients. Remove it when a produce request can
+//!   have several partitions (librdkafka's issue 1700). `./dev bench distance` shows whether it is needed.
 //! - `producer/inferred_acks.rs` checks inferred acknowledgements. Remove it when librdkafka infers none from
 //!   a broker that may not know the producer. Test: `sequence_gap` in the target `long`.
 //! - `ffi/transmissions.rs` checks the status of failed records. Remove it when librdkafka doubts every
@@ -136,12 +138,12 @@ pub(super) use self::{
         Overviews, PartitionMetadata, Placements, TopicOverview, broker_ids, footprint, partition_counts,
         ping, placements, topic_metadata, topic_overview, topic_overviews, topic_partitions,
     },
-    partitioner::{NativePartitioner, PartitionerContext},
+    partitioner::{BuiltinPartitioner, NativePartitioner, PartitionerContext},
     partitions::create_partitions,
-    produce::{DeliveryReport, NativeProducer, RecordId},
+    produce::{DeliveryReport, NativeProducer, Part, RecordId},
     queue::{Messages, Wake, WatchedQueue},
     record::{MessageRef, Persistence, flush_slice},
-    rotation::BatchLimits,
+    rotation::{BatchLimits, Rotation},
     survey::{ClusterDescription, ClusterRequests},
     throttle::{ThrottleHandler, take_throttle_time},
     timeout::{deadline, remaining},

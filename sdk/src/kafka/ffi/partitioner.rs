@@ -26,6 +26,52 @@ impl NativePartitioner {
     }
 }
 
+type HashFunction = unsafe extern "C" fn(
+    *const sys::rd_kafka_topic_t,
+    *const c_void,
+    usize,
+    i32,
+    *mut c_void,
+    *mut c_void,
+) -> i32;
+
+/// One of librdkafka's partitioners that hash the key.
+#[derive(Clone, Copy)]
+pub(crate) struct BuiltinPartitioner {
+    hash: HashFunction,
+    hashes_empty_key: bool,
+    hashes_absent_key: bool,
+}
+
+impl BuiltinPartitioner {
+    /// Takes a value of the property `partitioner`. Returns `None` for `random`.
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        let hash: HashFunction = match name.trim_end_matches("_random") {
+            "consistent" => sys::rd_kafka_msg_partitioner_consistent,
+            "murmur2" => sys::rd_kafka_msg_partitioner_murmur2,
+            "fnv1a" => sys::rd_kafka_msg_partitioner_fnv1a,
+            _ => return None,
+        };
+        Some(Self {
+            hash,
+            hashes_empty_key: name != "consistent_random",
+            hashes_absent_key: !name.ends_with("_random"),
+        })
+    }
+
+    /// Returns the partition of `key`, or `None` if librdkafka would choose any.
+    pub(crate) fn partition(self, key: Option<&[u8]>, partitions: i32) -> Option<i32> {
+        let key = key
+            .or(self.hashes_absent_key.then_some(&[]))
+            .filter(|key| self.hashes_empty_key || !key.is_empty())?;
+        let none = ptr::null_mut();
+        // SAFETY: these functions read only the key, which lives through the call. They divide by the count.
+        Some(unsafe {
+            (self.hash)(ptr::null(), key.as_ptr().cast(), key.len(), partitions.max(1), none, none)
+        })
+    }
+}
+
 /// The context of a producer, which owns its partitioner.
 pub(crate) trait PartitionerContext {
     /// Returns the partitioner. It must keep its address when the context moves.

@@ -20,7 +20,7 @@ use zms_core::metadata::name::TopicName;
 
 use super::{
     ThrottleHandler,
-    blocks::{Blocks, OldestBlock},
+    blocks::{Blocks, Deferred, OldestBlock},
     client::{Open, native_config},
     code::ErrorCode,
     enqueue::enqueue,
@@ -97,6 +97,9 @@ impl DeliveryReport {
         self.offset = -1;
     }
 }
+
+/// Some records of a block, each as its index and its partition.
+pub(crate) type Part = [(usize, i32)];
 
 /// A record that librdkafka did not accept, with the reason.
 pub(crate) type Rejected = (RecordId, ErrorCode);
@@ -223,18 +226,26 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
     ) {
         loop {
             let mut blocks = self.blocks.lock();
-            let Some(numbers) = blocks.deferred.take().filter(|numbers| !numbers.is_empty()) else { return };
+            let Some(waiting) = blocks.deferred.take().filter(|waiting| !waiting.is_empty()) else { return };
             blocks.deferred = Some(Vec::new());
-            let entry = |number| blocks.get(number).map(|it| (number, it.topic.clone(), it.block.clone()));
-            let deferred: Vec<_> = numbers.into_iter().filter_map(entry).collect();
+            let entry =
+                |next: Deferred| blocks.get(next.number).map(|it| (next, it.topic.clone(), it.block.clone()));
+            let deferred: Vec<_> = waiting.into_iter().filter_map(entry).collect();
             drop(blocks);
-            for (number, topic, block) in deferred {
+            for (Deferred { number, part }, topic, block) in deferred {
+                let part = part.as_deref();
                 let rejected = if is_purged(&topic) || block.is_recalled() {
-                    reject_all(number, block.records(), ErrorCode::PURGE_QUEUE)
+                    reject_all(number, block.records(), part, ErrorCode::PURGE_QUEUE)
                 } else {
-                    self.enqueue(&topic, number, block.records())
+                    self.enqueue(&topic, number, block.records(), part)
                 };
-                into.extend(rejected.into_iter().map(DeliveryReport::from));
+                into.extend(rejected.into_iter().map(|rejected| {
+                    let placed = part.into_iter().flatten().find(|(index, _)| *index == rejected.0.index());
+                    DeliveryReport {
+                        partition: placed.map_or(-1, |(_, partition)| *partition),
+                        ..rejected.into()
+                    }
+                }));
             }
         }
     }
@@ -270,18 +281,23 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
         }
     }
 
-    /// Enqueues a block's records in order without blocking, and returns the rejected ones in order.
-    pub(crate) fn produce(&self, topic: &TopicName, block: &Arc<dyn RecordBlock>) -> Vec<Rejected> {
+    /// Enqueues a block's records, or that `part` of them, in order without blocking, and returns the rejected ones in order.
+    pub(crate) fn produce(
+        &self,
+        topic: &TopicName,
+        block: &Arc<dyn RecordBlock>,
+        part: Option<&Part>,
+    ) -> Vec<Rejected> {
         let records = block.records();
         assert!((1..=BlockRecords::MAX).contains(&records.len()), "each record needs an id");
         let mut blocks = self.blocks.lock();
-        let number = blocks.insert(topic, block);
+        let number = blocks.insert(topic, block, part.map_or(records.len(), <[_]>::len));
         if let Some(deferred) = &mut blocks.deferred {
-            deferred.push(number);
+            deferred.push(Deferred { number, part: part.map(Box::from) });
             return Vec::new();
         }
         drop(blocks);
-        let rejected = self.enqueue(topic, number, records);
+        let rejected = self.enqueue(topic, number, records, part);
         if !rejected.is_empty() {
             self.blocks.lock().release(number, rejected.len());
         }
@@ -289,14 +305,20 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
     }
 
     /// Passes the records of block `number` to librdkafka.
-    fn enqueue(&self, topic: &TopicName, number: usize, records: &BlockRecords) -> Vec<Rejected> {
+    fn enqueue(
+        &self,
+        topic: &TopicName,
+        number: usize,
+        records: &BlockRecords,
+        part: Option<&Part>,
+    ) -> Vec<Rejected> {
         let rotation = self.client.context().rotation();
         let submitted = self.topics.with(self.client(), topic, |topic| {
             // SAFETY: the handle is alive. The records borrow from the block, which stays in `blocks` until
             // each of them has been reported or rejected.
-            unsafe { enqueue(self.client.native_ptr(), topic, rotation, (number, records)) }
+            unsafe { enqueue(self.client.native_ptr(), topic, rotation, (number, records), part) }
         });
-        submitted.unwrap_or_else(|code| reject_all(number, records, code))
+        submitted.unwrap_or_else(|code| reject_all(number, records, part, code))
     }
 
     /// Waits for an event, then serves those that are ready, up to about `max` delivery reports. Appends the
@@ -384,6 +406,21 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
         self.blocks.lock().has_recalled()
     }
 
+    /// Returns the number of the last block that the client has accepted.
+    pub(crate) fn newest_block(&self) -> usize {
+        self.blocks.lock().newest()
+    }
+
+    /// Returns the topics that have an unreleased record in a block up to this number.
+    pub(crate) fn topics_up_to(&self, block: usize) -> HashSet<TopicName> {
+        self.blocks.lock().topics_up_to(block)
+    }
+
+    /// Makes the client keep the topic's metadata, as it does after a send.
+    pub(crate) fn keep_topic(&self, topic: &TopicName) -> Result<(), ErrorCode> {
+        self.topics.with(self.client(), topic, |_| ())
+    }
+
     pub(crate) fn oldest_block(&self) -> Option<OldestBlock> {
         self.blocks.lock().oldest()
     }
@@ -394,8 +431,12 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
     }
 }
 
-fn reject_all(number: usize, records: &BlockRecords, code: ErrorCode) -> Vec<Rejected> {
-    (0..records.len()).map(|index| (RecordId::new(number, index), code)).collect()
+fn reject_all(number: usize, records: &BlockRecords, part: Option<&Part>, code: ErrorCode) -> Vec<Rejected> {
+    let reject = |index| (RecordId::new(number, index), code);
+    match part {
+        Some(part) => part.iter().map(|(index, _)| reject(*index)).collect(),
+        None => (0..records.len()).map(reject).collect(),
+    }
 }
 
 fn retry_backoff(config: &ClientConfig) -> KafkaResult<Duration> {

@@ -58,7 +58,7 @@ impl<'a> MessageRef<'a> {
     }
 
     /// Returns the time since the record of a delivery report was produced.
-    pub(super) fn age(self) -> Option<Duration> {
+    pub(crate) fn age(self) -> Option<Duration> {
         // SAFETY: the message is live; the function only reads a field.
         u64::try_from(unsafe { sys::rd_kafka_message_latency(self.message) }).ok().map(Duration::from_micros)
     }

@@ -19,7 +19,7 @@ pub(crate) struct BatchLimits {
 
 /// The batch that a topic's records without a key are filling. `None` until librdkafka has the topic's metadata.
 #[derive(Debug, Default)]
-pub(super) struct Rotation(Option<OpenBatch>);
+pub(crate) struct Rotation(Option<OpenBatch>);
 
 #[derive(Debug)]
 struct OpenBatch {
@@ -34,7 +34,7 @@ impl Rotation {
     ///
     /// `choose` gets that partition, which may be beyond the last one, or `None` the first time. It returns the partition
     /// that it has used instead, if it could choose one. That is also the result.
-    pub(super) fn add(
+    pub(crate) fn add(
         &mut self,
         (records, bytes): (usize, usize),
         limits: BatchLimits,

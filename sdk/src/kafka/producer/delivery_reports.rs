@@ -1,6 +1,7 @@
 //! Converts librdkafka's delivery reports to outcomes and passes them to their blocks.
 
 use std::{
+    collections::HashSet,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc, OnceLock,
@@ -8,7 +9,9 @@ use std::{
     },
 };
 
+use parking_lot::Mutex;
 use rdkafka::{ClientContext, config::RDKafkaLogLevel};
+use zms_core::metadata::name::TopicName;
 
 use super::{Native, inferred_acks::LastWrites, rejected_batch::mark_retryable};
 use crate::{
@@ -17,8 +20,8 @@ use crate::{
         connection::ConnectionMonitor,
         error::{failure, from_code},
         ffi::{
-            BatchLimits, DeliveryReport, ErrorCode, NativePartitioner, PartitionerContext, Persistence,
-            RecordId, ThrottleHandler,
+            BatchLimits, DeliveryReport, ErrorCode, Interceptor, NativePartitioner, PartitionerContext,
+            Persistence, RecordId, ThrottleHandler,
         },
         logging::ClientLog,
     },
@@ -30,6 +33,16 @@ pub(super) struct Counters {
     pub(super) outstanding: AtomicUsize,
     /// Records that a close has purged.
     pub(super) purged: AtomicUsize,
+    /// Locked from the release of reports until their completions have returned.
+    pub(super) completing: Mutex<()>,
+    oversized: Mutex<HashSet<TopicName>>,
+}
+
+impl Counters {
+    /// Returns whether a batch of `topic` has been rejected as too large since the last call.
+    pub(super) fn take_oversized(&self, topic: &TopicName) -> bool {
+        self.oversized.lock().remove(topic)
+    }
 }
 
 /// Receives librdkafka's log lines and throttle times.
@@ -39,6 +52,7 @@ pub(super) struct ProducerContext {
     pub(super) partitioner: Option<Box<NativePartitioner>>,
     pub(super) producer_expiration: OnceLock<std::time::Duration>,
     pub(super) rotation: Option<BatchLimits>,
+    pub(super) observer: Arc<dyn Interceptor>,
 }
 
 impl ProducerContext {
@@ -67,6 +81,7 @@ impl ClientContext for ProducerContext {
 impl ThrottleHandler for ProducerContext {
     fn throttled(&self, time: std::time::Duration) {
         self.log.throttled(time);
+        self.observer.on_throttle();
     }
 }
 
@@ -89,7 +104,11 @@ impl DeliveryReportHandler {
         if let Some(last_writes) = &mut self.last_writes {
             last_writes.confirm_inferred(native, reports);
         }
+        for report in reports.iter().filter(|it| it.oversized.is_some() && !it.continues_batch) {
+            self.counters.oversized.lock().extend(native.topic_of(report.record()));
+        }
         let mut outcomes = std::mem::take(&mut self.outcomes);
+        let _completing = self.counters.completing.lock();
         native.release(reports, |block, reports| {
             let complete = || {
                 for report in reports {

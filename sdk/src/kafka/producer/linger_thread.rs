@@ -14,7 +14,7 @@ use std::{
 
 use super::{Native, delivery_reports::Counters};
 use crate::{
-    engine::linger::{AdaptiveLinger, PERIOD, Traffic},
+    engine::linger::{PERIOD, Traffic},
     kafka::ffi::DeliveryReport,
     util::thread::spawn_detached,
 };
@@ -30,9 +30,15 @@ pub(super) struct LingerThread {
 }
 
 impl LingerThread {
-    pub(super) fn start(self: &Arc<Self>, native: Weak<Native>, counters: Arc<Counters>) -> io::Result<()> {
+    /// `decide` gets the traffic of each period, and returns whether records linger in the next.
+    pub(super) fn start(
+        self: &Arc<Self>,
+        native: Weak<Native>,
+        counters: Arc<Counters>,
+        decide: impl Fn(Traffic) -> bool + Send + 'static,
+    ) -> io::Result<()> {
         let this = Arc::clone(self);
-        let thread = spawn_detached("zms-linger", move || this.run(&native, &counters))?;
+        let thread = spawn_detached("zms-linger", move || this.run(&native, &counters, decide))?;
         self.thread.get_or_init(|| thread);
         Ok(())
     }
@@ -64,15 +70,15 @@ impl LingerThread {
         }
     }
 
-    fn run(&self, native: &Weak<Native>, counters: &Counters) {
-        let mut linger = AdaptiveLinger::default();
+    fn run(&self, native: &Weak<Native>, counters: &Counters, decide: impl Fn(Traffic) -> bool) {
+        let mut lingers = false;
         let mut has_sent = false;
         while !self.is_stopped.load(Ordering::SeqCst) {
             let Some(client) = native.upgrade() else { return };
             let is_idle = !has_sent
                 && self.peak.load(Ordering::SeqCst) == 0
                 && counters.outstanding.load(Ordering::SeqCst) == 0;
-            if linger.lingers() {
+            if lingers {
                 restore_linger(client);
                 thread::sleep(PERIOD);
             } else if is_idle {
@@ -86,7 +92,7 @@ impl LingerThread {
             }
             let traffic = self.take_traffic();
             has_sent = traffic.peak > 0;
-            linger.end_period(traffic);
+            lingers = decide(traffic);
         }
     }
 

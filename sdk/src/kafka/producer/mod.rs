@@ -13,14 +13,15 @@ mod rejected_batch;
 mod rewind;
 mod size_limit;
 mod stall;
+mod widening;
 
 use std::{
-    fmt, io,
+    io,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
-    thread::{self, ThreadId},
+    thread::ThreadId,
     time::{Duration, Instant},
 };
 
@@ -28,6 +29,7 @@ use arc_swap::ArcSwapOption;
 use dashmap::DashMap;
 use zms_core::metadata::{ClusterSpec, name::TopicName};
 
+pub(super) use self::widening::WideProducer;
 use self::{
     delivery_reports::{Counters, DeliveryReportHandler, ProducerContext},
     linger_thread::LingerThread,
@@ -42,7 +44,7 @@ use super::{
     config::ClientSettings,
     connection::ConnectionMonitor,
     error::{failure, from_code},
-    ffi::{self, BatchLimits, NativePartitioner, NativeProducer, deadline},
+    ffi::{self, BatchLimits, Interceptor, NativePartitioner, NativeProducer, Part, deadline},
     logging::ClientLog,
     metadata::{topic_info, topic_metadata},
     offsets::known_log_ranges,
@@ -50,23 +52,24 @@ use super::{
 };
 use crate::{
     engine::{
-        BlockRecords, Completion, EngineError, FailureKind, OpenError, OversizedBatch, Partitioner,
-        ProducerClient, ProducerSpec, RecordBlock, Refused, StagedBlock, Ticket, TopicInfo, TopicMetadata,
+        BlockRecords, EngineError, FailureKind, OpenError, OversizedBatch, Partitioner, ProducerSpec,
+        RecordBlock, StagedBlock, TopicInfo, TopicMetadata,
         admin_spec::admin_spec,
+        linger::Traffic,
         staging::{MIN_LINGER, ReportRate, Staging},
-        ticket_block::TicketBlock,
     },
-    message::Message,
     util::thread::spawn_detached,
 };
 
 /// The flush timeout of a producer that is dropped without `close`.
 const DROP_GRACE: Duration = Duration::from_secs(5);
 
+const STICKY: &str = "sticky.partitioning.linger.ms";
+
 type Native = NativeProducer<ProducerContext>;
 
-/// A producer on one cluster.
-pub(super) struct KafkaProducer {
+/// One librdkafka client of a [`WideProducer`].
+struct KafkaProducer {
     /// With the producer's own security properties.
     cluster: ClusterSpec,
     tokens: TokenCache,
@@ -79,16 +82,17 @@ pub(super) struct KafkaProducer {
     staging: Arc<Staging>,
     linger_thread: Arc<LingerThread>,
     size_limit: SizeLimit,
-    /// Each topic as [`ProducerClient::was_recreated`] first found it.
+    /// Each topic as [`was_recreated`](Self::was_recreated) first found it.
     first_seen: DashMap<TopicName, TopicMetadata>,
     poll_thread: ThreadId,
 }
 
 impl KafkaProducer {
-    pub(super) fn open(
+    fn open(
         spec: &ProducerSpec,
         tokens: &TokenCache,
         partitioner: Option<Partitioner>,
+        observer: Arc<dyn Interceptor>,
     ) -> Result<Self, OpenError> {
         let counters = Arc::new(Counters::default());
         let log = Arc::new(ClientLog::new(spec.cluster.name.as_str(), &spec.client_id));
@@ -106,7 +110,9 @@ impl KafkaProducer {
         let stall = is_idempotent.then(|| StallGuard::new(linger.unwrap_or_default()));
         // Below this, batches are also too small for a rotation of partitions.
         let linger = linger.filter(|linger| *linger >= MIN_LINGER);
+        settings.intercept(Arc::clone(&observer));
         let context = ProducerContext {
+            observer,
             rotation: linger.and_then(|linger| enable_rotation(&mut settings, linger, partitioner.is_some())),
             log: Arc::clone(&log),
             producer_expiration: OnceLock::new(),
@@ -175,36 +181,30 @@ impl KafkaProducer {
         // The poll thread waits for this reference before it destroys the client.
         native.inspect(|native| native.interrupt());
     }
-}
 
-impl ProducerClient for KafkaProducer {
-    fn produce(&self, topic: &TopicName, message: Message, ticket: Ticket) -> Result<(), Refused> {
-        TicketBlock::produce(self, topic, message, ticket)
-    }
-
-    fn produce_block(&self, topic: &TopicName, block: &Arc<dyn RecordBlock>) -> Vec<(usize, EngineError)> {
-        // Packed records are small and valid.
-        if let BlockRecords::One(message) = block.records()
-            && let Some(error) = validate(message, self.size_limit)
-        {
-            return vec![(0, error)];
-        }
+    /// Enqueues a valid block, or that `part` of it, and returns the refused records.
+    fn enqueue(
+        &self,
+        topic: &TopicName,
+        block: &Arc<dyn RecordBlock>,
+        part: Option<&Part>,
+    ) -> Vec<(usize, EngineError)> {
         // Records are counted first, for two reasons. Their reports may arrive before `produce` returns. And the count
         // precedes the check of `closed`, so a concurrent close either refuses them or waits for their reports.
-        let count = block.records().len();
+        let count = part.map_or(block.records().len(), <[_]>::len);
         let in_flight = self.counters.outstanding.fetch_add(count, Ordering::SeqCst) + count;
         let refused: Vec<_> =
             match self.native.load().as_deref().filter(|_| !self.closed.load(Ordering::SeqCst)) {
                 Some(native) => {
                     let cause = |record| native.client().context().partitioner_error(record);
-                    let rejected = native.produce(topic, block).into_iter();
+                    let rejected = native.produce(topic, block, part).into_iter();
                     rejected
                         .map(|(record, code)| {
                             (record.index(), cause(record).unwrap_or_else(|| from_code(code)))
                         })
                         .collect()
                 }
-                None => (0..count).map(|index| (index, closed())).collect(),
+                None => (0..count).map(|at| (part.map_or(at, |part| part[at].0), closed())).collect(),
             };
         self.linger_thread.on_send(in_flight);
         if !refused.is_empty() {
@@ -213,31 +213,19 @@ impl ProducerClient for KafkaProducer {
         refused
     }
 
-    fn takes_blocks(&self) -> bool {
-        true
-    }
-
     fn stage(&self, block: Arc<dyn StagedBlock>) -> bool {
         self.staging.add(block)
     }
 
-    fn adapt_linger(&self) -> io::Result<()> {
+    fn start_linger(&self, decide: impl Fn(Traffic) -> bool + Send + 'static) -> io::Result<()> {
         let Some(native) = &*self.native.load() else { return Ok(()) };
-        self.linger_thread.start(Arc::downgrade(native), Arc::clone(&self.counters))
+        self.linger_thread.start(Arc::downgrade(native), Arc::clone(&self.counters), decide)
     }
 
     fn set_producer_expiration(&self, expiration: Duration) {
         if let Some(native) = &*self.native.load() {
             native.client().context().producer_expiration.get_or_init(|| expiration);
         }
-    }
-
-    fn recall(&self, wanted: &dyn Fn(&dyn Completion) -> bool) -> Vec<(Message, Ticket)> {
-        self.blocks().iter().filter_map(|block| TicketBlock::take(&**block, wanted)).collect()
-    }
-
-    fn recall_blocks(&self, wanted: &dyn Fn(&dyn RecordBlock) -> bool) -> Vec<Arc<dyn RecordBlock>> {
-        self.blocks().into_iter().filter(|block| wanted(&**block)).collect()
     }
 
     fn withhold_recalled(&self) {
@@ -258,15 +246,16 @@ impl ProducerClient for KafkaProducer {
         })
     }
 
-    fn meet(&self, topic: &TopicName, timeout: Duration) {
-        drop(self.check_leaders(topic, timeout));
-    }
-
-    fn check_leaders(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
+    fn connect_to_leaders(
+        &self,
+        topic: &TopicName,
+        partitions: &[i32],
+        timeout: Duration,
+    ) -> Result<(), EngineError> {
         let native = self.native.load_full().ok_or_else(closed)?;
-        let all: Vec<_> = (0..self.warm(topic, timeout)?.partitions).collect();
+
         // `ListOffsets` goes to each leader, which opens the connections.
-        let (_, error) = known_log_ranges(native.client(), topic.as_str(), &all, timeout)?;
+        let (_, error) = known_log_ranges(native.client(), topic.as_str(), partitions, timeout)?;
         error.map_or(Ok(()), Err)
     }
 
@@ -310,12 +299,8 @@ impl ProducerClient for KafkaProducer {
         Some(failure(FailureKind::Fatal, format!("{code}: {text}")))
     }
 
-    fn close(&self, timeout: Duration) -> usize {
-        self.begin_close(timeout);
-        // A completion may call this on the poll thread, which must not wait for itself.
-        if thread::current().id() == self.poll_thread {
-            return self.outstanding();
-        }
+    /// Waits for the end of a close that has begun, and returns the number of records that it has purged.
+    fn await_close(&self) -> usize {
         self.close_signal.wait();
         self.counters.purged.load(Ordering::SeqCst)
     }
@@ -327,22 +312,12 @@ impl Drop for KafkaProducer {
     }
 }
 
-impl fmt::Debug for KafkaProducer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("KafkaProducer")
-            .field("cluster", &self.cluster.name)
-            .field("outstanding", &self.outstanding())
-            .finish_non_exhaustive()
-    }
-}
-
 /// Replaces librdkafka's sticky partitioner, unless the application has configured it or another built-in partitioner.
 fn enable_rotation(
     settings: &mut ClientSettings,
     linger: Duration,
     has_partitioner: bool,
 ) -> Option<BatchLimits> {
-    const STICKY: &str = "sticky.partitioning.linger.ms";
     let (records, bytes) = (settings.value("batch.num.messages")?, settings.value("batch.size")?);
     (settings.get(STICKY).is_none() && (has_partitioner || settings.has_default_partitioner())).then(|| {
         settings.put(STICKY, "0");
@@ -356,7 +331,9 @@ fn closed() -> EngineError {
 
 /// Refuses an oversized record, and values that librdkafka would silently change: it takes timestamp 0 for "now" and a
 /// negative partition for "any".
-fn validate(message: &Message, size_limit: SizeLimit) -> Option<EngineError> {
+fn validate(records: &BlockRecords, size_limit: SizeLimit) -> Option<EngineError> {
+    // Packed records are small and valid.
+    let BlockRecords::One(message) = records else { return None };
     if !size_limit.allows(message) {
         let reason = format!("the message is larger than message.max.bytes ({})", size_limit.message);
         return Some(failure(FailureKind::TooLarge, reason));
