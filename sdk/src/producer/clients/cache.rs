@@ -26,7 +26,7 @@ use super::{
     lease::{CachedClient, ClientId, ClientKey, ClientLease, LeasedEntry},
 };
 use crate::{
-    engine::{Engine, OpenError, ProducerClient, ProducerSpec},
+    engine::{Connections, Engine, OpenError, ProducerClient, ProducerSpec},
     producer::{
         options::{ACKS, LINGER, ProducerOptions},
         status::{ClientStats, Counters, WaitTimes},
@@ -52,6 +52,7 @@ pub(crate) struct ClientCache {
     pub(crate) engine: Arc<dyn Engine>,
     client_id: String,
     topics_per_client: usize,
+    connections: Connections,
     groups: DashMap<ClientKey, ClientGroup>,
     is_closed: AtomicBool,
     /// The clients that [`close`](Self::close) is closing.
@@ -66,6 +67,7 @@ impl ClientCache {
             engine,
             client_id: options.client_id.clone().unwrap_or_default(),
             topics_per_client: options.topics_per_client,
+            connections: options.connections.map_or(Connections::Adaptive, Connections::Fixed),
             groups: DashMap::new(),
             is_closed: AtomicBool::new(false),
             closing: Mutex::default(),
@@ -107,6 +109,7 @@ impl ClientCache {
         let spec = self.spec(key);
         let partitioner = key.partitioner.clone();
         let adapts_linger = key.adapts_linger;
+        let connections = self.connections;
         let open = move || -> Result<_, OpenError> {
             let client = match partitioner {
                 Some(partitioner) => engine.open_producer_with_partitioner(&spec, partitioner)?,
@@ -115,6 +118,7 @@ impl ClientCache {
             if let Some(ms) = spec.cluster.properties.get(PRODUCER_EXPIRATION_PROPERTY) {
                 client.set_producer_expiration(Duration::from_millis(ms.parse().unwrap_or(0)));
             }
+            client.set_connections(connections);
             if adapts_linger && let Err(error) = client.adapt_linger() {
                 let cluster = &spec.cluster.name;
                 tracing::warn!(%cluster, %error, "cannot start a thread, so every message waits for linger.ms");

@@ -42,6 +42,7 @@ pub struct ProducerOptions {
     cluster_ceiling: u8,
     pub(crate) max_block: Duration,
     pub(crate) topics_per_client: usize,
+    pub(crate) connections: Option<usize>,
     pub(crate) idle_timeout: Duration,
     pub(crate) switch_stall: Duration,
     pub(crate) switch_limit: Duration,
@@ -73,6 +74,7 @@ impl Default for ProducerOptions {
             cluster_ceiling: 75,
             max_block: Duration::from_secs(10),
             topics_per_client: 500,
+            connections: None,
             idle_timeout: Duration::from_secs(60),
             switch_stall: Duration::from_secs(1),
             switch_limit: Duration::from_secs(5),
@@ -240,6 +242,16 @@ impl ProducerOptions {
         self
     }
 
+    /// Fixes the number of connections to each Kafka broker, from 1 to 32. By default a producer starts with one,
+    /// and uses up to eight while its requests queue and more connections shorten that wait.
+    ///
+    /// Each connection belongs to a librdkafka client with its own threads. A partition uses one at a time.
+    #[must_use]
+    pub fn connections(mut self, connections: usize) -> Self {
+        self.connections = Some(connections);
+        self
+    }
+
     /// Sets how long a client that no topic uses stays open, in case a topic returns to it. Default: 60 s. An open
     /// client keeps its connections and threads.
     #[must_use]
@@ -274,6 +286,9 @@ impl ProducerOptions {
         }
         if self.topics_per_client == 0 {
             return Err(invalid("topics_per_client", "0", "at least 1"));
+        }
+        if let Some(connections) = self.connections.filter(|it| !(1..=32).contains(it)) {
+            return Err(invalid("connections", &connections.to_string(), "1 to 32"));
         }
         let shares = self.shares()?;
         let effective = self.check_buffer(self.buffer)?;

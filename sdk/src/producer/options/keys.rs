@@ -24,6 +24,7 @@ pub(crate) const KEYS: &[Key<ProducerOptions>] = &[
     Key::count("topics_per_client", 1..=1_000_000, |options, topics| {
         options.topics_per_client(usize::try_from(topics).unwrap_or(usize::MAX))
     }),
+    Key::count("connections", 1..=32, |options, count| options.connections(narrow(count).into())),
     Key::time("idle_timeout", Duration::ZERO..=HOUR, ProducerOptions::idle_timeout),
     Key::time("switch_stall", MILLISECOND..=HOUR, ProducerOptions::switch_stall),
     Key::time("switch_limit", MILLISECOND..=HOUR, ProducerOptions::switch_limit),
