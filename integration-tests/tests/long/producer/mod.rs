@@ -4,3 +4,4 @@ mod broker_loss;
 mod dead_cluster;
 mod soak;
 mod stalled_source;
+mod wide;

@@ -19,6 +19,7 @@ mod settings;
 mod undecodable;
 mod unknown_codes;
 mod wakeups;
+mod widening;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
