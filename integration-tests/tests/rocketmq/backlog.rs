@@ -31,3 +31,23 @@ fn a_wide_backlog_of_small_and_large_records_is_handled_within_the_budget() {
         assert_eq!(members.finish(), total);
     });
 }
+
+/// The broker limits the responses for small records by their number, and the others by their size.
+#[test]
+fn a_deep_backlog_keeps_its_order_while_the_responses_vary_in_length() {
+    prepare();
+    let program = MemberProgram::of_this_test();
+    let site = Site::on(shared(RocketMqVersion::V5_3));
+    let name = format!("{}-deep", site.name);
+    site.create(&name, 1);
+    site.operator.done(&["group", "add", &name, "--topic", &name]);
+    let sizes = [[100; 1000].as_slice(), &[20_000; 50], &[100; 77], &[200_000; 3]].concat().repeat(3);
+    let total = sizes.len() as u64;
+    site.serve(async |zms| {
+        let messages = (0..).zip(sizes).map(|(number, size)| Message::new(Backlog::numbered(number, size)));
+        assert!(zms.send_batch(&name, messages.collect()).await.iter().all(Result::is_ok));
+        let mut members = program.start(&site.operator.registry, &name, Duration::ZERO);
+        members.await_handled(total).await;
+        assert_eq!(members.handled(), total);
+    });
+}

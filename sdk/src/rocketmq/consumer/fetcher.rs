@@ -7,6 +7,10 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::{
+    FutureExt,
+    future::{join, join_all},
+};
 use parking_lot::Mutex;
 use tokio::{
     sync::mpsc,
@@ -18,6 +22,7 @@ use zms_core::backoff::Backoff;
 use super::{
     lease::Lease,
     memory::{Charge, QueueMemory},
+    read_ahead::ReadAhead,
     shared::Shared,
 };
 use crate::{
@@ -75,6 +80,7 @@ impl Fetcher {
             memory,
             record_size: None,
             was_dropped: false,
+            read_ahead: ReadAhead::default(),
             log: Arc::clone(&log),
             checked: Weak::new(),
             sealed_since: None,
@@ -109,6 +115,7 @@ struct Task {
     record_size: Option<usize>,
     /// Whether the last response did not fit into the memory.
     was_dropped: bool,
+    read_ahead: ReadAhead,
     log: Arc<Mutex<Option<LogRange>>>,
     /// The connection whose log is known to continue the one that was read before.
     checked: Weak<Connection>,
@@ -148,11 +155,15 @@ impl Task {
         // The first pull on a connection does not wait, so that the log's range is known at once.
         let is_first = !self.checked.ptr_eq(&Arc::downgrade(&broker.connection));
         let pulled_at = Instant::now();
-        let response = if is_first || reserved.is_some() {
-            broker.pull_one(pull, offset).await?
+        let (response, further) = if is_first || reserved.is_some() {
+            (broker.pull_one(pull, offset).await, Vec::new())
         } else {
-            broker.pull(pull, offset, records).await?
+            let end = self.log.lock().map_or(offset, |log| log.high);
+            let planned = self.read_ahead.plan(offset, end, records).into_iter();
+            let further = planned.map(|(at, count)| broker.pull(pull, at, count).map(move |it| (at, it)));
+            join(broker.pull(pull, offset, records), join_all(further.collect::<Vec<_>>())).await
         };
+        let response = response?;
         if is_missing_queue(&response) {
             return self.await_unsealing(&broker, pull, offset).await;
         }
@@ -171,6 +182,9 @@ impl Task {
             response::SUCCESS | response::NO_NEW_MESSAGE | response::PULL_AGAIN => {
                 self.shared.progress.record_fetch(self.partition, &broker, &response.body);
                 let has_advanced = self.accept(offset, &response, reserved).await?;
+                let received = if let Start::At(next) = self.next { next.abs_diff(offset) } else { 0 };
+                let are_all_used = self.accept_further(&broker, pull, further).await?;
+                self.read_ahead.update(records, usize::try_from(received).unwrap_or(0), are_all_used);
                 if !has_advanced && !is_first {
                     // This adds no delay if the broker has held the pull.
                     sleep_until(pulled_at + BLOCKED_INTERVAL).await;
@@ -225,6 +239,32 @@ impl Task {
         Ok(next > offset)
     }
 
+    /// Takes the responses that continue the previous one without a gap, and returns whether all of them did.
+    /// The others are pulled again, which also reports their errors.
+    async fn accept_further(
+        &mut self,
+        broker: &Broker,
+        pull: Pull<'_>,
+        responses: Vec<(i64, Result<Frame, EngineError>)>,
+    ) -> Result<bool, EngineError> {
+        let mut are_all_used = true;
+        for (offset, response) in responses {
+            match response {
+                // A broker tells only one pull of an operator's reset.
+                Ok(response) if is_reset(&response) => {
+                    self.reposition(broker, pull, offset, &response).await?;
+                    return Ok(false);
+                }
+                Ok(response) if response.code == response::SUCCESS && self.next == Start::At(offset) => {
+                    self.shared.progress.record_fetch(self.partition, broker, &response.body);
+                    self.accept(offset, &response, None).await?;
+                }
+                _ => are_all_used = false,
+            }
+        }
+        Ok(are_all_used)
+    }
+
     /// Continues inside the log. The broker's own suggestion varies by version.
     async fn reposition(
         &mut self,
@@ -233,7 +273,7 @@ impl Task {
         offset: i64,
         response: &Frame,
     ) -> Result<(), EngineError> {
-        if response.remark().contains("OFFSET_RESET") {
+        if is_reset(response) {
             let offset = response.field("nextBeginOffset")?;
             self.next = Start::At(offset);
             self.lease.iter().for_each(|lease| self.shared.reset(lease, offset));
@@ -308,6 +348,10 @@ impl Task {
         let _ = self.chunks.send(chunk).await;
         self.shared.signal.notify();
     }
+}
+
+fn is_reset(response: &Frame) -> bool {
+    response.code == response::OFFSET_MOVED && response.remark().contains("OFFSET_RESET")
 }
 
 fn ignore_denial(error: EngineError) -> Result<(), EngineError> {

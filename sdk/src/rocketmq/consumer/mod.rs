@@ -12,6 +12,7 @@ mod membership;
 mod memory;
 mod partition;
 mod progress;
+mod read_ahead;
 mod retry_queue;
 mod shared;
 
