@@ -30,7 +30,6 @@ use crate::{
     statistics::{Goal, Range},
 };
 
-const PARTITIONS: i32 = 6;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PRODUCER: settings::Settings = &[
     ("enable.idempotence", "true"),
@@ -60,31 +59,45 @@ pub(crate) struct CopyArgs {
     /// Bytes of each value. Half of them are random.
     #[arg(long, default_value_t = 100)]
     size: u16,
+    /// Partitions of the topic.
+    #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(i32).range(1..=10_000))]
+    partitions: i32,
+    /// Milliseconds to each cluster and back.
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(..=10_000))]
+    round_trip: Option<u64>,
 }
 
 pub(crate) fn run(arguments: &CopyArgs) -> Result<(), Failure> {
-    let CopyArgs { runs, records, size } = *arguments;
-    println!("# copy records={records} size={size} partitions={PARTITIONS}");
+    let CopyArgs { runs, records, size, partitions, round_trip } = *arguments;
+    println!(
+        "# copy records={records} size={size} partitions={partitions} round_trip={}",
+        round_trip.unwrap_or(0)
+    );
     println!("# rdkafka: {} {}", settings::format(PRODUCER), settings::format(CONSUMER));
-    let (source, target) = (KafkaCluster::start(1)?, KafkaCluster::start(1)?);
+    let start = || match round_trip {
+        Some(ms) => KafkaCluster::builder().round_trip(Duration::from_millis(ms)).start(),
+        None => KafkaCluster::start(1),
+    };
+    let source = start()?;
+    let target = start()?;
     let registry = Registry::start(&[source.bootstrap(), target.bootstrap()])?;
     let runtime = tokio::runtime::Runtime::new()?;
     let mut rates = Vec::new();
     for run in 0..=runs {
         let (topic, plain_topic) = (format!("bench-copy-{run}"), format!("bench-plain-{run}"));
-        source.create_topic(&topic, PARTITIONS)?;
-        target.create_topic(&plain_topic, PARTITIONS)?;
+        source.create_topic(&topic, partitions)?;
+        target.create_topic(&plain_topic, partitions)?;
         registry.add_topics(&[(topic.clone(), 0)])?;
         fill(&source, &topic, arguments)?;
         let ours = || runtime.block_on(migrate(&registry, &topic));
-        let plain = || copy_loop(&source, &topic, &target, &plain_topic, records);
+        let plain = || copy_loop(&source, &topic, &target, &plain_topic, arguments);
         let times = if run % 2 == 0 {
             [ours()?, plain()?]
         } else {
             plain().and_then(|plain| Ok([ours()?, plain]))?
         };
         for copy in [&topic, &plain_topic] {
-            let consumer = consumer(&target, copy)?;
+            let consumer = consumer(&target, copy, partitions)?;
             for _ in 0..records {
                 consumer.poll(TIMEOUT).ok_or("the copy is incomplete")??;
             }
@@ -134,11 +147,12 @@ fn copy_loop(
     from: &str,
     target: &KafkaCluster,
     to: &str,
-    records: u32,
+    arguments: &CopyArgs,
 ) -> Result<Duration, Failure> {
     let started = Instant::now();
-    let (consumer, producer) = (consumer(source, from)?, producer(target, to)?);
-    for _ in 0..records {
+    let consumer = consumer(source, from, arguments.partitions)?;
+    let producer = producer(target, to)?;
+    for _ in 0..arguments.records {
         let message = consumer.poll(TIMEOUT).ok_or("the source has too few records")??;
         let record = BaseRecord {
             key: message.key(),
@@ -183,10 +197,10 @@ fn producer(cluster: &KafkaCluster, topic: &str) -> Result<PlainProducer, KafkaE
     Ok(producer)
 }
 
-fn consumer(cluster: &KafkaCluster, topic: &str) -> Result<BaseConsumer, KafkaError> {
+fn consumer(cluster: &KafkaCluster, topic: &str, count: i32) -> Result<BaseConsumer, KafkaError> {
     let consumer: BaseConsumer = config(cluster, CONSUMER).create()?;
     let mut partitions = TopicPartitionList::new();
-    partitions.add_partition_range(topic, 0, PARTITIONS - 1);
+    partitions.add_partition_range(topic, 0, count - 1);
     partitions.set_all_offsets(Offset::Offset(0))?;
     consumer.assign(&partitions)?;
     Ok(consumer)

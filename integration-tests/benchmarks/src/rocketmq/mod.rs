@@ -6,13 +6,16 @@
 pub(crate) mod instance;
 
 use std::{
-    path::Path,
+    net::SocketAddr,
     process::{Command, Stdio},
     time::Duration,
 };
 
 use clap::Args;
-use zms_integration_tests::services::{RocketMqCluster, RocketMqVersion, confine_to_loopback, jar_directory};
+use zms_integration_tests::{
+    proxy::Proxy,
+    services::{RocketMqCluster, RocketMqVersion, confine_to_loopback, jar_directory},
+};
 use zms_sdk::{admin::BrokerKind, spi::NewTopic};
 
 use crate::{
@@ -21,6 +24,7 @@ use crate::{
     runner,
     statistics::{Goal, Range},
     stopwatch::Sample,
+    workloads::java::compile_peer,
 };
 
 const QUEUES: i32 = 8;
@@ -38,28 +42,36 @@ pub(crate) struct RocketMqArgs {
     /// The release of the servers and of the Java client.
     #[arg(long, default_value_t)]
     version: RocketMqVersion,
+    /// Milliseconds to the broker and back.
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(..=10_000))]
+    round_trip: Option<u64>,
 }
 
 /// The samples of sending and of consuming.
 type Samples = [Sample; 2];
 
 struct Bench {
-    cluster: RocketMqCluster,
+    bootstrap: String,
     registry: Registry,
     class_path: String,
     messages: u64,
 }
 
 pub(crate) fn run(arguments: &RocketMqArgs) -> Result<(), Failure> {
-    let RocketMqArgs { runs, messages, version } = *arguments;
+    let RocketMqArgs { runs, messages, version, round_trip } = *arguments;
     confine_to_loopback(&[version]);
     println!(
-        "# rocketmq version={version} messages={messages} size=100 queues={QUEUES} keys={}",
-        instance::KEYS
+        "# rocketmq version={version} messages={messages} size=100 queues={QUEUES} keys={} round_trip={}",
+        instance::KEYS,
+        round_trip.unwrap_or(0)
     );
     let cluster = RocketMqCluster::builder(version).setting("autoCreateSubscriptionGroup", "true").start()?;
-    let registry = Registry::start_with(&BrokerKind::RocketMq, &[cluster.bootstrap()])?;
-    let bench = Bench { cluster, registry, class_path: compile(version)?, messages };
+    let proxies = round_trip.map(|ms| delay(&cluster, Duration::from_millis(ms))).transpose()?;
+    let bootstrap =
+        proxies.as_ref().map_or_else(|| cluster.bootstrap(), |[name_server, _]| name_server.address());
+    let registry = Registry::start_with(&BrokerKind::RocketMq, std::slice::from_ref(&bootstrap))?;
+    let bench =
+        Bench { bootstrap, registry, class_path: compile_peer(PEER, &version.class_path()?)?, messages };
     let mut pairs = Vec::new();
     for run in 0..=runs {
         let (ours, java) = (|| bench.measure(run, false), || bench.measure(run, true));
@@ -111,7 +123,7 @@ impl Bench {
             let process = if is_java {
                 let home = format!("-Duser.home={}", jar_directory(&format!("peers-{PEER}")).display());
                 let mut java = Command::new("java");
-                java.args([&home, "-cp", &self.class_path, PEER, &self.cluster.bootstrap()]).args(arguments);
+                java.args([&home, "-cp", &self.class_path, PEER, &self.bootstrap]).args(arguments);
                 java.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?
             } else {
                 child::spawn(
@@ -127,14 +139,13 @@ impl Bench {
     }
 }
 
-/// Compiles the Java side, and returns its class path.
-fn compile(version: RocketMqVersion) -> Result<String, Failure> {
-    let (jars, classes) = (version.class_path()?, jar_directory(&format!("peers-{PEER}")));
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("java").join(PEER).with_extension("java");
-    let output =
-        Command::new("javac").args(["-proc:none", "-cp", &jars, "-d"]).args([&classes, &source]).output()?;
-    if !output.status.success() {
-        return Err(format!("javac: {}", String::from_utf8_lossy(&output.stderr)).into());
-    }
-    Ok(format!("{}:{jars}", classes.display()))
+/// Returns the proxies of the name server and the broker. The first lists the second, which is the slow one.
+fn delay(cluster: &RocketMqCluster, round_trip: Duration) -> Result<[Proxy; 2], Failure> {
+    let direct = cluster.brokers()[0].address();
+    let broker = Proxy::with_round_trip(direct.parse::<SocketAddr>()?.port(), round_trip)?;
+    let delayed = broker.address();
+    let name_server = Proxy::for_rocketmq(&cluster.bootstrap(), move |_, response| {
+        response.body = String::from_utf8_lossy(&response.body).replace(&direct, &delayed).into_bytes();
+    })?;
+    Ok([name_server, broker])
 }

@@ -42,14 +42,19 @@ fn prepare(preparation: &Preparation, program: &str, class_path: &str) -> Result
     if preparation.mock {
         return Err("Java's client is measured against a real Kafka only".into());
     }
+    compile_peer(program, class_path).map(drop)
+}
+
+/// Compiles a program against `class_path`, and returns the class path that runs it.
+pub(crate) fn compile_peer(program: &str, class_path: &str) -> Result<String, Failure> {
     let output = Command::new("javac")
-        .args(["-cp", class_path, "-d"])
+        .args(["-proc:none", "-cp", class_path, "-d"])
         .arg(classes(program))
         .args(["Account", program].map(|name| sources().join(name).with_extension("java")))
         .output()
         .map_err(|error| format!("javac: {error}"))?;
     if output.status.success() {
-        return Ok(());
+        return Ok(format!("{}:{class_path}", classes(program).display()));
     }
     Err(format!("javac: {}", String::from_utf8_lossy(&output.stderr)).into())
 }

@@ -5,7 +5,7 @@ mod consume;
 mod consume_floor;
 mod feed;
 mod fill;
-mod java;
+pub(crate) mod java;
 mod load;
 mod payload;
 mod poll_thread;
