@@ -49,7 +49,15 @@ impl ChildProcess {
         program: Option<&Path>,
         arguments: impl IntoIterator<Item = &'a str>,
     ) -> Result<Self, Failure> {
-        let mut child = spawn_of(program, arguments)?;
+        Self::attach(spawn_of(program, arguments)?)
+    }
+
+    /// Starts another program that follows the same protocol.
+    pub(crate) fn of(command: &mut Command) -> Result<Self, Failure> {
+        Self::attach(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?)
+    }
+
+    fn attach(mut child: Child) -> Result<Self, Failure> {
         let requests = child.stdin.take();
         let responses = BufReader::new(child.stdout.take().ok_or("the child's output is not piped")?);
         Ok(Self { child, requests, responses })

@@ -8,6 +8,7 @@ mod backlog;
 mod child;
 mod cluster;
 mod copy;
+mod distance;
 mod idle;
 mod job;
 mod placement;
@@ -55,6 +56,11 @@ enum Command {
     BacklogInstance { job: String },
     /// Compare the rate of `--copy-history` with a plain rdkafka copy loop.
     Copy(copy::CopyArgs),
+    /// Compare the time to an acknowledgement from a distant broker with that of Java's producer and rdkafka.
+    Distance(distance::DistanceArgs),
+    /// Run one producer for `distance`.
+    #[command(hide = true)]
+    DistanceInstance { job: String },
     /// Compare the threads and CPU time of idle groups with those of as many rdkafka `StreamConsumer`s.
     Idle(idle::IdleArgs),
     /// Run one measurement for `idle`.
@@ -144,6 +150,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Some(Command::Backlog(arguments)) => backlog::run(&arguments),
         Some(Command::BacklogInstance { job }) => backlog::serve(&job),
         Some(Command::Copy(arguments)) => copy::run(&arguments),
+        Some(Command::Distance(arguments)) => distance::run(&arguments),
+        Some(Command::DistanceInstance { job }) => distance::serve(&job),
         Some(Command::Idle(arguments)) => idle::run(&arguments),
         Some(Command::IdleInstance { job }) => idle::serve(&job),
         Some(Command::Placement(arguments)) => placement::run(&arguments),

@@ -1,0 +1,210 @@
+//! Measures the time to an acknowledgement when a broker leads many partitions and is not next door.
+//!
+//! Each producer has a process of its own, and default settings. This process runs the proxy that delays and
+//! counts the requests.
+
+mod instance;
+
+use std::{
+    process::Command,
+    time::{Duration, Instant},
+};
+
+use clap::{Args, value_parser};
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use zms_integration_tests::{
+    kafka::client_with,
+    proxy::{ApiKey, Proxy},
+    resources::Resources,
+    services::{KafkaCluster, KafkaVersion},
+};
+
+pub(crate) use self::instance::serve;
+use self::instance::{DistanceJob, MEASURED, Side};
+use crate::{
+    Failure,
+    child::ChildProcess,
+    registry::Registry,
+    statistics::{Goal, Range, median},
+    stopwatch::as_f64,
+    workloads::java::compile_peer,
+};
+
+const PEER: &str = "DistancePeer";
+const WARM_UP: Duration = Duration::from_secs(30);
+const QUIET_TOPIC: &str = "quiet";
+const CASES: [Case; 5] = [
+    Case { round_trip_ms: 2, topics: 1, partitions: 8, rate: 1000 },
+    Case { round_trip_ms: 2, topics: 1, partitions: 100, rate: 3000 },
+    Case { round_trip_ms: 20, topics: 1, partitions: 8, rate: 1000 },
+    Case { round_trip_ms: 20, topics: 1, partitions: 100, rate: 1000 },
+    Case { round_trip_ms: 20, topics: 100, partitions: 1, rate: 1000 },
+];
+/// The figures of a run. The first four are in milliseconds, and have a goal for their ratio to Java's.
+const FIGURES: [(&str, Option<Goal>); 9] = [
+    ("median", Some(Goal::AtMost(1.0))),
+    ("p99", Some(Goal::AtMost(1.5))),
+    ("quiet_median", Some(Goal::AtMost(1.0))),
+    ("quiet_p99", Some(Goal::AtMost(1.5))),
+    ("client_cpu_percent", None),
+    ("broker_cpu_percent", None),
+    ("requests_per_second", None),
+    ("threads", None),
+    ("connections", None),
+];
+
+/// The arguments of `bench distance`.
+#[derive(Args)]
+pub(crate) struct DistanceArgs {
+    /// Runs per side and case.
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]
+    runs: u32,
+    /// The cases to measure, by their numbers in the output.
+    #[arg(long, value_delimiter = ',', default_value = "1,2,3,4,5", value_parser = value_parser!(u8).range(1..=5))]
+    cases: Vec<u8>,
+    /// The producers to measure.
+    #[arg(long, value_delimiter = ',', default_value = "ours,java,rdkafka")]
+    sides: Vec<Side>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Case {
+    round_trip_ms: u64,
+    topics: u32,
+    /// Of each topic.
+    partitions: i32,
+    /// Messages a second, ten of which go to the quiet topic.
+    rate: u32,
+}
+
+struct Bench {
+    cluster: KafkaCluster,
+    registry: Registry,
+    class_path: String,
+}
+
+pub(crate) fn run(arguments: &DistanceArgs) -> Result<(), Failure> {
+    println!("# distance: keyed messages of 600 bytes, measured from 3 s after the load has begun");
+    let class_path = compile_peer(PEER, &KafkaVersion::default().class_path()?)?;
+    let cases: Vec<_> = (1..).zip(CASES).filter(|(number, _)| arguments.cases.contains(number)).collect();
+    for cases in cases.chunk_by(|(_, one), (_, next)| one.round_trip_ms == next.round_trip_ms) {
+        let cluster =
+            KafkaCluster::builder().round_trip(Duration::from_millis(cases[0].1.round_trip_ms)).start()?;
+        let registry = Registry::start(&[cluster.bootstrap()])?;
+        let bench = Bench { cluster, registry, class_path: class_path.clone() };
+        bench.create(QUIET_TOPIC, 1)?;
+        for (at, (number, case)) in cases.iter().enumerate() {
+            println!("# case {number}: {case:?}");
+            let topics: Vec<_> = (0..case.topics).map(|topic| format!("busy-{number}-{topic}")).collect();
+            topics.iter().try_for_each(|topic| bench.create(topic, case.partitions))?;
+            if at == 0 {
+                bench.warm_up(&topics[0], case.partitions)?;
+            }
+            bench.compare(arguments, *number, &topics, case.rate)?;
+        }
+    }
+    Ok(())
+}
+
+impl Bench {
+    fn create(&self, topic: &str, partitions: i32) -> Result<(), Failure> {
+        self.cluster.create_topic(topic, partitions)?;
+        self.registry.add_topics(&[(topic.to_owned(), 0)])
+    }
+
+    /// Gives the broker's JIT compiler many small requests, through the listener without a delay.
+    fn warm_up(&self, topic: &str, partitions: i32) -> Result<(), Failure> {
+        let settings = [("enable.idempotence", "true"), ("linger.ms", "0")];
+        let producer: BaseProducer = client_with(&self.cluster, &settings).create()?;
+        let began = Instant::now();
+        while began.elapsed() < WARM_UP {
+            for partition in 0..partitions {
+                let record = BaseRecord::to(topic).key("key").payload("value").partition(partition);
+                producer.send(record).map_err(|(error, _)| error)?;
+            }
+            while producer.in_flight_count() > 0 {
+                producer.poll(Duration::from_millis(1));
+            }
+        }
+        Ok(())
+    }
+
+    fn compare(
+        &self,
+        arguments: &DistanceArgs,
+        case: u8,
+        topics: &[String],
+        rate: u32,
+    ) -> Result<(), Failure> {
+        let mut sides: Vec<_> = arguments.sides.iter().map(|side| (*side, Vec::new())).collect();
+        for run in 1..=arguments.runs {
+            for (side, runs) in &mut sides {
+                let figures = self.measure(*side, topics, rate)?;
+                println!("case={case} run={run} side={side:?} {}", describe(&figures));
+                runs.push(figures);
+            }
+            // The sides take turns to go first, because the first meets a colder broker.
+            sides.rotate_left(1);
+        }
+        for (side, runs) in &sides {
+            let column = |at: usize| median(&runs.iter().map(|run| run[at]).collect::<Vec<_>>());
+            let medians: Vec<_> = (0..FIGURES.len()).filter_map(column).collect();
+            println!("case={case} medians side={side:?} {}", describe(&medians));
+        }
+        let runs_of = |wanted| sides.iter().find(|(side, _)| *side == wanted).map(|(_, runs)| runs);
+        let Some((ours, java)) = runs_of(Side::Ours).zip(runs_of(Side::Java)) else { return Ok(()) };
+        for (at, (name, goal)) in FIGURES.into_iter().enumerate() {
+            let ratio = Range::of_ratios(ours.iter().zip(java).map(|(ours, java)| (ours[at], java[at])));
+            if let Some((ratio @ Range { median, min, max }, goal)) = ratio.zip(goal) {
+                println!(
+                    "case={case} {name} ratio={median:.2} ({min:.2}..{max:.2}) goal={goal} {}",
+                    goal.verdict(ratio)
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the [`FIGURES`].
+    fn measure(&self, side: Side, topics: &[String], rate: u32) -> Result<Vec<f64>, Failure> {
+        let bootstrap = self.cluster.bootstrap();
+        let topics: Vec<_> = [QUIET_TOPIC.to_owned()].into_iter().chain(topics.iter().cloned()).collect();
+        let mut producer = if side == Side::Java {
+            let mut java = Command::new("java");
+            // On two cores, the optimising compiler would take one of them for longer than a run lasts.
+            java.arg("-XX:TieredStopAtLevel=1");
+            java.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", &self.class_path, PEER]);
+            ChildProcess::of(
+                java.args([bootstrap, self.cluster.direct_bootstrap()]).arg(rate.to_string()).args(topics),
+            )?
+        } else {
+            let job = DistanceJob { side, bootstrap, registry: self.registry.connect_string(), topics, rate };
+            ChildProcess::start(None, ["distance-instance", &serde_json::to_string(&job)?])?
+        };
+        let pids = [producer.id(), self.cluster.pids()[0]];
+        let mut sample = || {
+            producer.read_response()?;
+            let [client, broker] = pids.map(|pid| Resources::of(pid).ok_or("a process has ended"));
+            Ok::<_, Failure>((client?, broker?, self.cluster.traffic().of(ApiKey::PRODUCE).requests))
+        };
+        let before = sample()?;
+        let after = sample()?;
+        let connections = self.cluster.broker(0).proxy().map_or(0, Proxy::connections);
+        let percent = |cpu_time: Duration| 100.0 * cpu_time.div_duration_f64(MEASURED);
+        let mut figures: Vec<f64> = serde_json::from_str(&producer.read_response()?)?;
+        figures.extend([
+            percent(after.0.cpu_time.saturating_sub(before.0.cpu_time)),
+            percent(after.1.cpu_time.saturating_sub(before.1.cpu_time)),
+            as_f64(after.2 - before.2) / MEASURED.as_secs_f64(),
+            as_f64(after.0.threads as u64),
+            as_f64(connections as u64),
+        ]);
+        Ok(figures)
+    }
+}
+
+fn describe(figures: &[f64]) -> String {
+    let named: Vec<_> =
+        FIGURES.iter().zip(figures).map(|((name, _), value)| format!("{name}={value:.1}")).collect();
+    named.join(" ")
+}
