@@ -60,7 +60,8 @@ pub(crate) struct DistanceArgs {
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]
     runs: u32,
     /// The cases to measure, by their numbers in the output.
-    #[arg(long, value_delimiter = ',', default_value = "1,2,3,4,5", value_parser = value_parser!(u8).range(1..=5))]
+    #[arg(long, value_delimiter = ',', default_value = "1,2,3,4,5")]
+    #[arg(value_parser = value_parser!(u8).range(1..=5))]
     cases: Vec<u8>,
     /// The producers to measure.
     #[arg(long, value_delimiter = ',', default_value = "ours,java,rdkafka")]

@@ -23,7 +23,8 @@ const NO_ERROR: sys::rd_kafka_resp_err_t = sys::rd_kafka_resp_err_t::RD_KAFKA_RE
 /// Lets the partitioner choose.
 const ANY_PARTITION: i32 = -1;
 
-/// Enqueues the records of block `number`, or that `part` of them, in order, and returns the rejected ones in order.
+/// Enqueues the records of block `number`, or that `part` of them, in order, and returns the rejected ones in
+/// order.
 ///
 /// Each run of records that have the same partition setting, and neither headers nor a timestamp, takes one call. A call with
 /// mixed partitions would lose a record whose partition does not exist. With `rotation`, all records without a key follow the

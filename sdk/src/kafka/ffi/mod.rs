@@ -34,8 +34,8 @@
 //!   `a_stalled_broker_costs_little_cpu_time` in the target `long`.
 //! - `ffi/kept_report.rs` and `producer/linger_thread.rs` suspend the linger. Remove them when `linger.ms`
 //!   can change on a running client. Test: `linger`.
-//! - `producer/widening` shares out the partitions among several clients. Remove it when a produce request can
-//!   have several partitions (librdkafka's issue 1700). `./dev bench distance` shows whether it is needed.
+//! - `producer/widening` shares out the partitions among several clients. Remove it when a produce request
+//!   can have several partitions (librdkafka's issue 1700). Test: `./dev bench distance`.
 //! - `producer/inferred_acks.rs` checks inferred acknowledgements. Remove it when librdkafka infers none from
 //!   a broker that may not know the producer. Test: `sequence_gap` in the target `long`.
 //! - `ffi/transmissions.rs` checks the status of failed records. Remove it when librdkafka doubts every

@@ -281,7 +281,8 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
         }
     }
 
-    /// Enqueues a block's records, or that `part` of them, in order without blocking, and returns the rejected ones in order.
+    /// Enqueues a block's records, or that `part` of them, in order without blocking, and returns the
+    /// rejected ones in order.
     pub(crate) fn produce(
         &self,
         topic: &TopicName,

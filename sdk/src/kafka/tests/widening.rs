@@ -1,4 +1,5 @@
-//! A producer with several clients. Each client reports on a thread of its own, which shows who has sent a record.
+//! A producer with several clients. Each client reports on a thread of its own, which shows who has sent a
+//! record.
 
 use std::thread::{self, ThreadId};
 

@@ -1,4 +1,5 @@
-//! Hands the groups that do not read the registry over to their topic's new cluster. Not part of the public API.
+//! Hands the groups that do not read the registry over to their topic's new cluster. Not part of the public
+//! API.
 //!
 //! `zms_core::migration::hand_over` makes the decisions. An `Inquiry` gathers their facts, and then either
 //! describes each group, or commits its start offsets and stores its progress.

@@ -242,8 +242,8 @@ impl ProducerOptions {
         self
     }
 
-    /// Fixes the number of connections to each Kafka broker, from 1 to 32. By default a producer starts with one,
-    /// and uses up to eight while its requests queue and more connections shorten that wait.
+    /// Fixes the number of connections to each Kafka broker, from 1 to 32. By default a producer starts with
+    /// one, and uses up to eight while its requests queue and more connections shorten that wait.
     ///
     /// Each connection belongs to a librdkafka client with its own threads. A partition uses one at a time.
     #[must_use]

@@ -15,8 +15,8 @@ pub(super) struct ReadAhead {
 }
 
 impl ReadAhead {
-    /// Returns the offset and the number of records of each pull that follows the one at `offset`. All of them
-    /// lie below `end`, and fit into `room` records together with the first.
+    /// Returns the offset and the number of records of each pull that follows the one at `offset`. All of
+    /// them lie below `end`, and fit into `room` records together with the first.
     pub(super) fn plan(&self, offset: i64, end: i64, room: usize) -> Vec<(i64, usize)> {
         let Some(fitting) = room.checked_div(self.limit) else { return Vec::new() };
         let starts = (offset..end).step_by(self.limit).take(self.pulls.min(fitting));

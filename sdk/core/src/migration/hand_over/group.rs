@@ -139,8 +139,8 @@ impl PlainGroup {
             }
             if position.observe(copy, was_outdated) {
                 with_members = with_members.or(copy.has_members.then(|| position.cluster.clone()));
-                // Commits have no dates. The order is assumed that leaves the owner something to do: the group
-                // may still point to a cluster that it has finished, and has left one that it has not.
+                // Commits have no dates. The order is assumed that leaves the owner something to do: the
+                // group may still point to a cluster that it has finished, and has left one that it has not.
                 if !is_home && position.unread(copy).is_empty() {
                     finished = Some(position.cluster.clone());
                 } else if is_home || !was_outdated {

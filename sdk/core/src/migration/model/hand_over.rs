@@ -47,7 +47,8 @@ struct State {
     down: Option<usize>,
     /// The cluster in the consumer's settings.
     pointed_to: usize,
-    /// The consumer has changed its commit since its settings were changed, so the brokers show that it has run.
+    /// The consumer has changed its commit since its settings were changed, so the brokers show that it has
+    /// run.
     has_committed: bool,
     /// The offset of the running consumer.
     offset: Option<usize>,
@@ -286,7 +287,8 @@ impl Model for Scenario {
                 |scenario: &Self, state: &State| {
                     let (group, copies) = scenario.read(state);
                     let at = cluster(state.pointed_to);
-                    // A finished cluster is not read again, and a commit among copied records may be an old one.
+                    // A finished cluster is not read again, and a commit among copied records may be an old
+                    // one.
                     let is_visible = state.has_committed && copies.contains_key(&at) && group.has_used(&at);
                     !is_visible
                         || at == state.route.home

@@ -1,7 +1,8 @@
 //! Moves the partitions of topics to other clients.
 //!
 //! A topic holds its new blocks until every client has reported its earlier records, and then sends them by
-//! the new layout. If that takes too long, it keeps the old layout, and is not held again while it is stalled.
+//! the new layout. If that takes too long, it keeps the old layout, and is not held again while it is
+//! stalled.
 
 use std::{
     collections::HashSet,

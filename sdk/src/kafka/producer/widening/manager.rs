@@ -1,7 +1,7 @@
 //! Brings a producer to the width that it has chosen.
 //!
-//! A further client gets a partition only after it has a producer id, the topic's metadata and a connection to
-//! the leader. A client that cannot get those therefore delays no record.
+//! A further client gets a partition only after it has a producer id, the topic's metadata and a connection
+//! to the leader. A client that cannot get those therefore delays no record.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -104,7 +104,8 @@ impl Manager {
             drop((pacing, thread));
             thread::park_timeout(INTERVAL);
         }
-        // The close may not have seen the newest clients. For the others, its own deadline is the earlier one.
+        // The close may not have seen the newest clients. For the others, its own deadline is the earlier
+        // one.
         self.further
             .iter()
             .filter(|it| it.client.outstanding() == 0)
@@ -128,7 +129,7 @@ impl Manager {
         shared.is_wide.store(width > 1, Ordering::Relaxed);
         let has_changed = std::mem::replace(&mut self.width, width) != width;
         if has_changed {
-            tracing::info!(%cluster, connections = width, "the producer changes its connections to each broker");
+            tracing::info!(%cluster, connections = width, "the producer changes its connections");
         }
         self.stalls.update(&shared);
         if width > 1 && (self.add_new_topics() || has_changed || self.is_refresh_due()) {

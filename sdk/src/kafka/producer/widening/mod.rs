@@ -11,8 +11,8 @@
 //! | `handover` | Moves a topic's partitions once none of its records is in flight |
 //! | `topic` | Sends each record to the client of its partition |
 //!
-//! The first client lives as long as the producer. It makes all requests other than sends, and gets the records
-//! of every topic that has not been shared out.
+//! The first client lives as long as the producer. It makes all requests other than sends, and gets the
+//! records of every topic that has not been shared out.
 
 mod handover;
 mod manager;
@@ -140,7 +140,8 @@ impl WideProducer {
         Ok(producer)
     }
 
-    /// Returns the blocks that have no report yet. A block appears once for each client that has a part of it.
+    /// Returns the blocks that have no report yet. A block appears once for each client that has a part of
+    /// it.
     fn blocks(&self) -> Vec<Arc<dyn RecordBlock>> {
         // A held block moves to a client, so it is found in one place or in both.
         let held: Vec<_> = self.0.topics.load_full().values().flat_map(|topic| topic.held()).collect();
@@ -312,9 +313,12 @@ impl Shared {
         } else if let Some(shared) = self.this.upgrade().filter(|_| !self.is_closed()) {
             let started = spawn_detached("zms-widen", move || Manager::new(shared).run());
             let cluster = &self.spec.cluster.name;
-            *manager = started
-                .inspect_err(|error| tracing::warn!(%cluster, %error, "cannot start a thread, so the producer keeps one connection"))
-                .ok();
+            match started {
+                Ok(thread) => *manager = Some(thread),
+                Err(error) => {
+                    tracing::warn!(%cluster, %error, "cannot start a thread for further connections")
+                }
+            }
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Decides how many clients a producer uses, and whether each of them lingers.
 //!
 //! A connection allows a few requests at a time, called its window. If requests often fill the window, and
-//! batches wait for a place in it, more clients may shorten that wait. They do not if the broker itself is the
-//! limit, so every increase is a trial that is undone unless the wait falls.
+//! batches wait for a place in it, more clients may shorten that wait. They do not if the broker itself is
+//! the limit, so every increase is a trial that is undone unless the wait falls.
 
 use std::time::{Duration, Instant};
 

@@ -85,8 +85,8 @@ impl WideTopic {
         }
     }
 
-    /// Changes the layout of a held topic that has no record in any client. Returns `false` if the producer is
-    /// closed, because a close releases the blocks to their previous clients.
+    /// Changes the layout of a held topic that has no record in any client. Returns `false` if the producer
+    /// is closed, because a close releases the blocks to their previous clients.
     pub(super) fn switch(&self, shared: &Shared, layout: Layout) -> bool {
         let mut state = self.state.lock();
         let is_open = !shared.is_closed();
