@@ -316,7 +316,7 @@ impl Shared {
             match started {
                 Ok(thread) => *manager = Some(thread),
                 Err(error) => {
-                    tracing::warn!(%cluster, %error, "cannot start a thread for further connections")
+                    tracing::warn!(%cluster, %error, "cannot start a thread for further connections");
                 }
             }
         }
