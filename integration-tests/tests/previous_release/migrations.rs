@@ -36,6 +36,23 @@ fn the_previous_release_migrates_back_what_the_current_one_has_migrated() {
 }
 
 #[test]
+fn a_plain_group_follows_a_way_back_by_the_previous_release() {
+    let deployment = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    deployment.run_job(deployment.source(), "$T-job", "$T");
+    Current.done(&deployment, &format!("topic migrate $T --to b {QUICK}"));
+    deployment.produce("away\n");
+    assert_eq!(deployment.run_job(deployment.target(), "$T-job", "$T"), ["away"]);
+
+    let back = Previous.start(&deployment, &format!("topic migrate $T --to a {QUICK}"));
+    back.wait_within(WITH_COOLDOWN).expect(0);
+    deployment.produce("back\n");
+    Current.done(&deployment, "migrate resume $T");
+    Current.done(&deployment, "migrate wait $T --timeout 30s");
+    assert_eq!(deployment.run_job(deployment.source(), "$T-job", "$T"), ["back"]);
+    deployment.expect_state("$T-job", "moved");
+}
+
+#[test]
 fn the_previous_release_resumes_a_migration_of_the_current_one() {
     hand_over(Current, Previous);
 }
