@@ -15,7 +15,7 @@ use zms_sdk::{
 /// The broker's session expires between any two of its heartbeats.
 #[test]
 fn a_probe_names_the_fence_and_a_new_client_finds_the_broker_again() {
-    let builder = KafkaCluster::builder().property("broker.heartbeat.interval.ms", "5000");
+    let builder = KafkaCluster::builder().fences_stalls().property("broker.heartbeat.interval.ms", "5000");
     let cluster = builder.start().unwrap();
     let operator = Operator::new();
     operator.run_line(&format!("cluster add a --bootstrap {} --no-kafka-id", cluster.bootstrap())).expect(0);
