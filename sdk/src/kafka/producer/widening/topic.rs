@@ -55,7 +55,7 @@ pub(super) struct Layout {
     pub(super) clients: Arc<Vec<Arc<KafkaProducer>>>,
 }
 
-/// What becomes of the blocks that were held.
+/// The action to take on the held blocks when a hold ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Release {
     Send,
