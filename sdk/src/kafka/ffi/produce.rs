@@ -9,7 +9,7 @@ use std::{
     ops::Range,
     ptr,
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
@@ -420,6 +420,11 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
     /// Makes the client keep the topic's metadata, as it does after a send.
     pub(crate) fn keep_topic(&self, topic: &TopicName) -> Result<(), ErrorCode> {
         self.topics.with(self.client(), topic, |_| ())
+    }
+
+    /// Returns when the oldest produce request without a response was transmitted.
+    pub(crate) fn oldest_request(&self) -> Option<Instant> {
+        self.transmissions.oldest_in_flight()
     }
 
     pub(crate) fn oldest_block(&self) -> Option<OldestBlock> {

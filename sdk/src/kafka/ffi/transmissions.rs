@@ -40,8 +40,8 @@ pub(super) struct Transmissions {
 
 #[derive(Default)]
 struct State {
-    /// The number of transmitted requests that have not ended, by the thread of their broker.
-    in_flight: HashMap<ThreadId, usize>,
+    /// When the requests that have not ended were transmitted, by the thread of their broker, oldest first.
+    in_flight: HashMap<ThreadId, VecDeque<Instant>>,
     /// When the requests without a definite result have ended, oldest first.
     doubts: VecDeque<Instant>,
     /// The last entry that had to make room in `doubts`.
@@ -64,6 +64,10 @@ impl Transmissions {
 
     pub(super) fn has_none_in_flight(&self) -> bool {
         self.state.lock().in_flight.is_empty()
+    }
+
+    pub(super) fn oldest_in_flight(&self) -> Option<Instant> {
+        self.state.lock().in_flight.values().filter_map(VecDeque::front).min().copied()
     }
 
     fn is_in_doubt(&self, report: MessageRef<'_>) -> bool {
@@ -103,7 +107,9 @@ impl Interceptor for Transmissions {
     fn on_request(&self, api: ApiKey) {
         let thread = thread::current().id();
         match api {
-            ApiKey::PRODUCE => *self.state.lock().in_flight.entry(thread).or_default() += 1,
+            ApiKey::PRODUCE => {
+                self.state.lock().in_flight.entry(thread).or_default().push_back(Instant::now());
+            }
             // This begins a new connection.
             ApiKey::API_VERSIONS => drop(self.state.lock().in_flight.remove(&thread)),
             _ => {}
@@ -120,9 +126,9 @@ impl Interceptor for Transmissions {
             Some(Code::Retry | Code::TimedOutQueue) => return,
             // Requests in flight get this code too, if the purge has to close their connection.
             Some(Code::PurgeQueue) => {}
-            _ => *in_flight -= 1,
+            _ => drop(in_flight.pop_front()),
         }
-        if *in_flight == 0 {
+        if in_flight.is_empty() {
             state.in_flight.remove(&thread);
         }
         if state.doubts.len() == MAX_DOUBTS {

@@ -4,6 +4,9 @@
 //! takes that batch for overdue, so the broker's thread never sleeps. The thread does sleep if the partition
 //! is paused. Partitions without a recent report are therefore paused, and resumed for a moment at intervals
 //! and as soon as one of them has a report.
+//!
+//! A partition also has no report while it waits for its turn on a busy connection. A pause would make it
+//! miss that turn, so no partition is paused while the brokers respond.
 
 use std::{
     collections::HashMap,
@@ -15,7 +18,7 @@ use zms_core::metadata::name::TopicName;
 use super::{Native, recalled::RecalledTopics};
 use crate::kafka::ffi::{DeliveryReport, OldestBlock};
 
-/// How long the oldest record must have waited, beyond `linger.ms`.
+/// How long a request must have had no response, and the oldest record no report after `linger.ms`.
 const STALL: Duration = Duration::from_millis(500);
 /// librdkafka holds no batch back behind fewer records.
 const MAX_IN_FLIGHT: u64 = 5;
@@ -84,7 +87,8 @@ impl StallGuard {
             return MIN_PAUSE;
         };
         let reported = self.reported.get_or_insert_default();
-        if now.duration_since(since) < self.linger + STALL {
+        let brokers_respond = native.oldest_request().is_none_or(|sent| now.duration_since(sent) < STALL);
+        if brokers_respond || now.duration_since(since) < self.linger + STALL {
             return MIN_PAUSE;
         }
         reported.retain(|_, at| at.elapsed() < STALL);
