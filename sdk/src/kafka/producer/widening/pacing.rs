@@ -69,16 +69,19 @@ enum Phase {
     Retrying(Trial),
 }
 
-/// The width and the wait before an increase.
+/// The state before an increase.
 #[derive(Debug, Clone, Copy)]
 struct Trial {
     width: usize,
     wait: Duration,
+    /// The mean time between two requests, if the queue was still growing.
+    request_interval: Option<Duration>,
 }
 
 /// The produce requests of all clients in one measurement.
 #[derive(Debug, Default)]
 struct Sample {
+    length: Duration,
     requests: u32,
     bytes: u64,
     /// The requests that took the last place in their window.
@@ -192,10 +195,11 @@ impl Pacing {
     /// Ends the measurement if it is due, which may change the width.
     pub(super) fn handle_time(&mut self, now: Instant) {
         let round_trips = if self.shortest == Duration::MAX { Duration::ZERO } else { self.shortest * 4 };
-        if now.saturating_duration_since(self.sample_began) < MEASUREMENT.max(round_trips) {
+        let length = now.saturating_duration_since(self.sample_began);
+        if length < MEASUREMENT.max(round_trips) {
             return;
         }
-        let sample = std::mem::take(&mut self.sample);
+        let sample = Sample { length, ..std::mem::take(&mut self.sample) };
         self.sample_began = now;
         self.wait = sample.wait.get().unwrap_or_default();
         if let Some(round_trip) = sample.round_trip.get() {
@@ -220,7 +224,8 @@ impl Pacing {
                 self.change_to(trial.width, None)
             }
             Phase::Queued(before) if self.may_widen(sample, now) => {
-                let trial = Trial { width: self.width, wait: self.wait.min(before) };
+                let request_interval = sample.request_interval().filter(|_| self.wait >= before * 3 / 2);
+                let trial = Trial { width: self.width, wait: self.wait.min(before), request_interval };
                 self.change_to(self.wider(sample), Some(trial))
             }
             _ if self.may_widen(sample, now) => Phase::Queued(self.wait),
@@ -261,9 +266,14 @@ impl Pacing {
     }
 
     /// No number of clients shortens the network's round trip, so only the rest of the wait is compared.
+    ///
+    /// A queue that was still growing had not shown its full wait. That wait is the time in which each
+    /// partition gets one request, so it has fallen if the brokers now serve many more requests.
     fn has_improved(&self, sample: &Sample, trial: Trial) -> bool {
         let excess = |wait: Duration| wait.saturating_sub(self.shortest);
-        sample.wait.get().is_some_and(|wait| excess(wait) <= excess(trial.wait) * 3 / 4)
+        let intervals = sample.request_interval().zip(trial.request_interval);
+        intervals.is_some_and(|(now, before)| now <= before / 2)
+            || sample.wait.get().is_some_and(|wait| excess(wait) <= excess(trial.wait) * 3 / 4)
     }
 
     fn change_to(&mut self, width: usize, trial: Option<Trial>) -> Phase {
@@ -272,6 +282,12 @@ impl Pacing {
         } else {
             Phase::Changing(trial)
         }
+    }
+}
+
+impl Sample {
+    fn request_interval(&self) -> Option<Duration> {
+        self.length.checked_div(self.requests)
     }
 }
 
@@ -318,6 +334,8 @@ mod tests {
     struct Simulation {
         pacing: Pacing,
         now: Instant,
+        /// The wait for the window, which cannot grow faster than time passes.
+        queue: Duration,
     }
 
     impl Simulation {
@@ -325,7 +343,7 @@ mod tests {
             let now = Instant::now();
             let mut pacing = Pacing::new(WINDOW, Duration::ZERO, now);
             pacing.adapt_width();
-            Self { pacing, now }
+            Self { pacing, now, queue: Duration::ZERO }
         }
 
         /// Returns the width in each measurement.
@@ -342,13 +360,14 @@ mod tests {
             let round_trip = if is_queued { Duration::from_secs(places.into()) / rate } else { network };
             let queue =
                 if is_queued { Duration::from_secs(load.partitions.into()) / rate } else { Duration::ZERO };
+            self.queue = queue.min(self.queue + MEASUREMENT);
             let in_flight =
                 if is_queued { WINDOW } else { 1 + (rate * load.network_ms / 1000) as usize / width };
             self.pacing.handle_response(network, false);
             for _ in 0..rate / 4 {
                 self.pacing.handle_request(in_flight, load.bytes);
                 self.pacing.handle_response(round_trip, true);
-                self.pacing.handle_batch(0, queue + round_trip);
+                self.pacing.handle_batch(0, self.queue + round_trip);
             }
             if load.is_throttled {
                 self.pacing.handle_throttle();
@@ -372,6 +391,13 @@ mod tests {
         let mut widths = simulation.run(Load { per_second: 80, ..DISTANT }, 60);
         widths.dedup();
         assert_eq!(widths, [8, 4, 2, 1]);
+    }
+
+    #[test]
+    fn a_trial_that_begins_while_the_queue_grows_is_kept() {
+        let mut widths = Simulation::new().run(Load { per_second: 10_000, partitions: 1000, ..DISTANT }, 60);
+        widths.dedup();
+        assert_eq!(widths, [1, 8]);
     }
 
     #[test]
