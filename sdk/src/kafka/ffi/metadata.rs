@@ -55,7 +55,8 @@ pub(crate) fn topic_metadata(
 pub(crate) type Placements = BTreeMap<String, Vec<Placement>>;
 
 /// Fetches the partitions of `topics`, of which there must be one, and of those that earlier requests have
-/// named. A topic with an error is left out. Returns `None` if the broker that responds is fenced.
+/// named. A topic with an error is left out. Returns `None` if the broker that responds is fenced, or if its
+/// id is unknown because the request has gone to a bootstrap server.
 pub(crate) fn placements(
     client: &Client<impl ClientContext>,
     topics: &[String],

@@ -147,6 +147,30 @@ fn a_distant_broker_gets_more_clients_until_the_load_ends() {
 }
 
 #[test]
+fn a_hold_lasts_until_a_long_queue_has_emptied() {
+    const MANY: i32 = 300;
+    let cluster = cluster_with("orders", MANY);
+    cluster.round_trip_time(Duration::from_millis(50)).unwrap();
+    let producer = producer(&cluster, &[IDEMPOTENT]);
+    producer.warm(&topic("orders"), TIMEOUT).unwrap();
+    let (sender, receiver) = bounded(100_000);
+    let send = |partition| {
+        let ticket = Ticket::new(Box::new(Reporter(0, sender.clone())));
+        producer.produce(&topic("orders"), Message::new("x").partition(partition), ticket).unwrap();
+    };
+    // One client needs three seconds for these, and each acknowledgement adds a record to the queue.
+    (0..MANY).for_each(send);
+    let next = || receiver.recv_timeout(TIMEOUT).unwrap().inspect(|ack| send(ack.partition)).unwrap().client;
+    let first = next();
+    producer.set_connections(Connections::Fixed(4));
+    let deadline = Instant::now() + TIMEOUT;
+    while next() == first {
+        assert!(Instant::now() < deadline, "no partition has changed its client");
+    }
+    assert_eq!(producer.close(TIMEOUT), 0);
+}
+
+#[test]
 fn a_recall_and_a_close_cover_the_records_of_every_client_and_those_that_are_held() {
     for is_recalled in [true, false] {
         let cluster = cluster_with("orders", PARTITIONS);

@@ -30,6 +30,7 @@ use crate::{
 
 const INTERVAL: Duration = Duration::from_millis(100);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+const METADATA_ATTEMPTS: usize = 3;
 /// The time between two metadata requests, and the same after a failure, during a stall or without a leader.
 const REFRESH: Duration = Duration::from_secs(30);
 const QUICK_REFRESH: Duration = Duration::from_secs(1);
@@ -127,6 +128,10 @@ impl Manager {
         let shared = Arc::clone(&self.shared);
         let cluster = &shared.spec.cluster.name;
         shared.is_wide.store(width > 1, Ordering::Relaxed);
+        if width > self.width {
+            // Some records of a long queue wait as long as those of a stall, and only a hold tells which it is.
+            self.stalls = Stalls::new();
+        }
         let has_changed = std::mem::replace(&mut self.width, width) != width;
         if has_changed {
             tracing::info!(%cluster, connections = width, "the producer changes its connections");
@@ -198,7 +203,7 @@ impl Manager {
         if self.topics.is_empty() {
             return Ok(());
         }
-        let leaders = read_leaders(&self.shared.first, self.topics.keys())?;
+        let leaders = read_leaders(&self.shared.first, self.topics.keys(), REQUEST_TIMEOUT)?;
         for (name, plan) in &mut self.topics {
             let leaders = leaders.get(name).map_or(&[][..], Vec::as_slice);
             let count = i32::try_from(leaders.len()).unwrap_or(i32::MAX);
@@ -304,7 +309,7 @@ impl FurtherClient {
         if topics.is_empty() {
             return Ok(());
         }
-        let own = read_leaders(&self.client, topics.iter().map(|(name, _)| *name))?;
+        let own = read_leaders(&self.client, topics.iter().map(|(name, _)| *name), REQUEST_TIMEOUT)?;
         for (name, leaders) in &own {
             let mut unmet = HashMap::new();
             unmet.extend((0..).zip(leaders).filter_map(|(partition, leader)| Some(((*leader)?, partition))));
@@ -334,13 +339,16 @@ impl FurtherClient {
 fn read_leaders<'a>(
     client: &KafkaProducer,
     topics: impl Iterator<Item = &'a TopicName>,
+    timeout: Duration,
 ) -> Result<Leaders, EngineError> {
     let native = client.native.load_full().ok_or_else(closed)?;
     let topics: Vec<_> = topics.collect();
     // librdkafka forgets the metadata of a topic that has no handle.
     topics.iter().try_for_each(|topic| native.keep_topic(topic)).map_err(from_code)?;
     let names: Vec<_> = topics.iter().map(ToString::to_string).collect();
-    let placements = ffi::placements(native.client(), &names, REQUEST_TIMEOUT).map_err(from_code)?;
+    // A new client's first response usually comes from a bootstrap server, and so does not count.
+    let request = |_| ffi::placements(native.client(), &names, timeout).transpose();
+    let placements = (0..METADATA_ATTEMPTS).find_map(request).transpose().map_err(from_code)?;
     let placements =
         placements.ok_or_else(|| failure(FailureKind::Unreachable, "a fenced broker has responded"))?;
     let leaders = |topic: &TopicName| {
@@ -349,4 +357,28 @@ fn read_leaders<'a>(
         Some((topic.clone(), partitions.iter().map(|it| it.leader).collect()))
     };
     Ok(topics.into_iter().filter_map(leaders).collect())
+}
+
+#[cfg(all(test, feature = "testing"))]
+mod tests {
+    use super::*;
+    use crate::{
+        engine::ProducerSpec,
+        kafka::{producer::WideProducer, tests::spec, tokens::TokenCache},
+        testing::MockCluster,
+    };
+
+    #[test]
+    fn a_new_client_reads_the_leaders_in_its_first_call() {
+        let cluster = MockCluster::start(1).unwrap();
+        cluster.create_topic("orders", 2).unwrap();
+        let topic = TopicName::new("orders").unwrap();
+        let spec =
+            ProducerSpec { cluster: spec(&cluster), client_id: "new".to_owned(), properties: Vec::new() };
+        for _ in 0..20 {
+            let producer = WideProducer::open(&spec, &TokenCache::default(), None).unwrap();
+            let leaders = read_leaders(&producer.0.first, [&topic].into_iter(), Duration::from_secs(60));
+            assert_eq!(leaders.unwrap()[&topic], [Some(1); 2]);
+        }
+    }
 }
