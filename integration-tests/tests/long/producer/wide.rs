@@ -1,4 +1,4 @@
-//! A producer with four connections to each broker, through the events that its guarantees must survive.
+//! A producer with several connections to each broker, through the events that its guarantees must survive.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use zms_integration_tests::{
     migration::in_process::{cluster, migrator, run_to_end},
     proxy::ApiKey,
     resources::HEAVY,
-    services::{KafkaCluster, Shared},
+    services::{KafkaCluster, Quota, Shared},
     wait::eventually,
 };
 use zms_sdk::{
@@ -88,4 +88,31 @@ async fn a_wide_producer_survives_a_migration_a_rolling_restart_and_a_failover()
     zms.close(CLOSE_TIMEOUT).await.unwrap();
     ordered.assert_holds();
     failing_over.assert_holds();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_widens_by_itself_and_returns_to_one_connection_under_a_quota() {
+    let _heavy = HEAVY.lock().await;
+    let start = || KafkaCluster::builder().round_trip(Duration::from_millis(20)).start().unwrap();
+    let (shared, cluster) = spawn_blocking(move || (Shared::get(), start())).await.unwrap();
+    let deployment = Deployment::on(shared.zookeeper(), &[("one", &cluster)]).await;
+    let zms = deployment.open("throttled").await;
+    let workload = Workload::start_unwatched(&deployment, 100, Check::CLEAN).await;
+    let connections = || cluster.broker(0).proxy().unwrap().connections();
+
+    let producer = workload.load("wide").keys(1000).pace(Pace::PerSecond(1000)).start(&[&zms]).await;
+    eventually("the trial has ended", || producer.sent().acknowledged() >= 5000).await;
+    eventually("the producer has eight connections", || connections() == 8).await;
+    let limited = cluster.clone();
+    spawn_blocking(move || limited.set_quota("throttled", Quota::ProducerByteRate(80_000)))
+        .await
+        .unwrap()
+        .unwrap();
+    eventually("the producer has one connection", || connections() == 1).await;
+    producer.finish_without_failures().await;
+
+    let _member = workload.member(&zms).await;
+    workload.until_all_handled().await;
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
+    workload.assert_holds();
 }
