@@ -58,6 +58,11 @@ impl<'a> IntoIterator for &'a Batch {
 ///
 /// A permanent failure of a whole batch does not say which message caused it. Each message is therefore passed to the
 /// handler again in a batch of its own, and the failed call does not count as an attempt.
+#[diagnostic::on_unimplemented(
+    message = "a batch handler cannot return `{Self}`",
+    label = "expected `()`, an `Outcome`, a `Vec<Outcome>`, or a `Result` of one of them",
+    note = "pass an async handler to `handle_batch`, and any other to `handle_batch_blocking`"
+)]
 pub trait IntoOutcomes {
     /// Converts the value into outcomes.
     fn into_outcomes(self) -> Outcomes;
@@ -109,6 +114,7 @@ impl Outcomes {
     }
 }
 
+#[diagnostic::do_not_recommend]
 impl<T: IntoOutcome> IntoOutcomes for T {
     fn into_outcomes(self) -> Outcomes {
         let (outcome, reason) = self.into_outcome();

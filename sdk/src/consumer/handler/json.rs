@@ -4,7 +4,11 @@ use std::any::type_name;
 
 use serde::Deserialize;
 
-use super::{delivery::Delivery, outcome::IntoOutcome, permanent::PermanentError};
+use super::{
+    delivery::Delivery,
+    outcome::{HandlerFuture, IntoOutcome},
+    permanent::PermanentError,
+};
 
 impl Delivery {
     /// Decodes the payload as JSON. A tombstone and an empty payload are read as `null`, which an `Option` accepts.
@@ -34,7 +38,7 @@ pub trait JsonHandler<T>: Fn(T, Delivery) -> Self::Future + Send + Sync + 'stati
 impl<T, H, F> JsonHandler<T> for H
 where
     H: Fn(T, Delivery) -> F + Send + Sync + 'static,
-    F: Future<Output: IntoOutcome + 'static> + Send + 'static,
+    F: HandlerFuture<Output: IntoOutcome + 'static> + Send + 'static,
 {
     type Future = F;
 }

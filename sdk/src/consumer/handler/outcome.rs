@@ -48,6 +48,11 @@ impl Outcome {
 /// value`. That works for errors that print their causes with `{:#}`, such as `anyhow::Error`, and for the `source()` chain
 /// of `Box<dyn Error>` (also `Send`, or `Send + Sync`), `Arc<dyn Error + Send + Sync>` and `std::io::Error`. Any other type
 /// shows only its own message: return it boxed to include its sources.
+#[diagnostic::on_unimplemented(
+    message = "a handler cannot return `{Self}`",
+    label = "expected `()`, an `Outcome`, or a `Result` of either",
+    note = "pass an async handler to `handle`, and any other to `handle_blocking`"
+)]
 pub trait IntoOutcome {
     /// Returns the outcome and, for a failure, its reason.
     fn into_outcome(self) -> (Outcome, Option<String>);
@@ -61,6 +66,17 @@ pub trait IntoOutcome {
         self.into_outcome()
     }
 }
+
+/// Any future. As a bound, it gives a handler that is not async a clearer error than [`Future`] does.
+#[diagnostic::on_unimplemented(
+    message = "this handler is not async",
+    label = "returns `{Self}` instead of a future",
+    note = "pass it to `handle_blocking`, or to `handle_batch_blocking` if it takes a `Batch`"
+)]
+pub trait HandlerFuture: Future {}
+
+#[diagnostic::do_not_recommend]
+impl<F: Future> HandlerFuture for F {}
 
 impl IntoOutcome for Outcome {
     #[inline]

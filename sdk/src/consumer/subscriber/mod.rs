@@ -7,7 +7,7 @@ mod service;
 mod startup;
 mod stream;
 
-use std::{future::Future, num::NonZeroUsize, ops::RangeInclusive, sync::Arc, time::Duration};
+use std::{num::NonZeroUsize, ops::RangeInclusive, pin::Pin, sync::Arc, time::Duration};
 
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
@@ -26,7 +26,7 @@ use super::{
         dead_letter::DeadLetterSink,
         delivery::Delivery,
         json::JsonHandler,
-        outcome::IntoOutcome,
+        outcome::{HandlerFuture, IntoOutcome},
         permanent::PermanentError,
         retry_policy::RetryPolicy,
     },
@@ -40,6 +40,12 @@ use super::{
     },
 };
 use crate::{engine::Engine, util::timeout::bounded};
+
+/// The future of a `handle` method. That of an `async fn` would have the handler in its type, and the
+/// compiler would then report a wrong handler three times.
+///
+/// An error about a handler's arguments quotes the line of its bound, so a comment there gives the advice.
+type Starting = Pin<Box<dyn Future<Output = Result<Subscription, SubscribeError>> + Send>>;
 
 /// Builder for a subscription. Set any options, then start it with one of the `handle` methods.
 #[derive(Debug)]
@@ -333,16 +339,19 @@ impl Subscriber {
     /// # Errors
     /// Fails if the group cannot be resolved or is already subscribed, an option is invalid, or a thread cannot be
     /// started.
-    pub async fn handle<H, F, O>(mut self, handler: H) -> Result<Subscription, SubscribeError>
+    pub fn handle<H, F, O>(mut self, handler: H) -> Starting
     where
-        H: Fn(Delivery) -> F + Send + Sync + 'static,
-        F: Future<Output = O> + Send + 'static,
+        H: Fn(Delivery) -> F + Send + Sync + 'static, // Use `handle_batch` for a `Batch`.
+        F: HandlerFuture<Output = O> + Send + 'static,
         O: IntoOutcome + 'static,
     {
-        let binding = self.pending.resolve(&mut self.options).await?;
-        let runtime = runtime_of(&binding)?;
-        let runner = Tasks { runtime: runtime.clone(), handler: Arc::new(PerMessage(handler)) };
-        start(binding, self.options, BatchSize::One, Arc::new(runner)).inspect(|it| it.stop_with(&runtime))
+        Box::pin(async move {
+            let binding = self.pending.resolve(&mut self.options).await?;
+            let runtime = runtime_of(&binding)?;
+            let runner = Tasks { runtime: runtime.clone(), handler: Arc::new(PerMessage(handler)) };
+            start(binding, self.options, BatchSize::One, Arc::new(runner))
+                .inspect(|it| it.stop_with(&runtime))
+        })
     }
 
     /// Like [`handle`](Self::handle), with a handler that takes the payload, decoded by [`Delivery::json`], and the
@@ -353,29 +362,27 @@ impl Subscriber {
     ///
     /// # Errors
     /// See [`handle`](Self::handle).
-    pub async fn handle_json<T: DeserializeOwned>(
-        self,
-        handler: impl JsonHandler<T>,
-    ) -> Result<Subscription, SubscribeError> {
+    pub fn handle_json<T: DeserializeOwned>(self, handler: impl JsonHandler<T>) -> Starting {
         self.handle(move |delivery: Delivery| {
             let call = delivery.json().map(|value| handler(value, delivery));
             async move { Ok::<_, PermanentError>(call?.await) }
         })
-        .await
     }
 
     /// Like [`handle`](Self::handle), with a blocking handler. Each worker is a thread.
     ///
     /// # Errors
     /// See [`handle`](Self::handle).
-    pub async fn handle_blocking<H, O>(mut self, handler: H) -> Result<Subscription, SubscribeError>
+    pub fn handle_blocking<H, O>(mut self, handler: H) -> Starting
     where
-        H: Fn(Delivery) -> O + Send + Sync + 'static,
+        H: Fn(Delivery) -> O + Send + Sync + 'static, // Use `handle_batch_blocking` for a `Batch`.
         O: IntoOutcome + 'static,
     {
-        let binding = self.pending.resolve(&mut self.options).await?;
-        let runner = Threads { name: thread_name(&binding), handler: Arc::new(PerMessage(handler)) };
-        start(binding, self.options.for_blocking(), BatchSize::One, Arc::new(runner))
+        Box::pin(async move {
+            let binding = self.pending.resolve(&mut self.options).await?;
+            let runner = Threads { name: thread_name(&binding), handler: Arc::new(PerMessage(handler)) };
+            start(binding, self.options.for_blocking(), BatchSize::One, Arc::new(runner))
+        })
     }
 
     /// Like [`handle`](Self::handle), with an async handler that takes up to `max` messages.
@@ -388,40 +395,36 @@ impl Subscriber {
     ///
     /// # Errors
     /// See [`handle`](Self::handle). Also fails if `max` is 0.
-    pub async fn handle_batch<H, F, O>(
-        mut self,
-        max: usize,
-        handler: H,
-    ) -> Result<Subscription, SubscribeError>
+    pub fn handle_batch<H, F, O>(mut self, max: usize, handler: H) -> Starting
     where
-        H: Fn(Batch) -> F + Send + Sync + 'static,
-        F: Future<Output = O> + Send + 'static,
+        H: Fn(Batch) -> F + Send + Sync + 'static, // Use `handle` for a `Delivery`.
+        F: HandlerFuture<Output = O> + Send + 'static,
         O: IntoOutcomes + 'static,
     {
-        let binding = self.pending.resolve(&mut self.options).await?;
-        let batch_size = batch_size_of(&binding, max)?;
-        let runtime = runtime_of(&binding)?;
-        let runner = Tasks { runtime: runtime.clone(), handler: Arc::new(PerBatch(handler)) };
-        start(binding, self.options, batch_size, Arc::new(runner)).inspect(|it| it.stop_with(&runtime))
+        Box::pin(async move {
+            let binding = self.pending.resolve(&mut self.options).await?;
+            let batch_size = batch_size_of(&binding, max)?;
+            let runtime = runtime_of(&binding)?;
+            let runner = Tasks { runtime: runtime.clone(), handler: Arc::new(PerBatch(handler)) };
+            start(binding, self.options, batch_size, Arc::new(runner)).inspect(|it| it.stop_with(&runtime))
+        })
     }
 
     /// Like [`handle_batch`](Self::handle_batch), with a blocking handler. Each worker is a thread.
     ///
     /// # Errors
     /// See [`handle_batch`](Self::handle_batch).
-    pub async fn handle_batch_blocking<H, O>(
-        mut self,
-        max: usize,
-        handler: H,
-    ) -> Result<Subscription, SubscribeError>
+    pub fn handle_batch_blocking<H, O>(mut self, max: usize, handler: H) -> Starting
     where
-        H: Fn(Batch) -> O + Send + Sync + 'static,
+        H: Fn(Batch) -> O + Send + Sync + 'static, // Use `handle_blocking` for a `Delivery`.
         O: IntoOutcomes + 'static,
     {
-        let binding = self.pending.resolve(&mut self.options).await?;
-        let batch_size = batch_size_of(&binding, max)?;
-        let runner = Threads { name: thread_name(&binding), handler: Arc::new(PerBatch(handler)) };
-        start(binding, self.options.for_blocking(), batch_size, Arc::new(runner))
+        Box::pin(async move {
+            let binding = self.pending.resolve(&mut self.options).await?;
+            let batch_size = batch_size_of(&binding, max)?;
+            let runner = Threads { name: thread_name(&binding), handler: Arc::new(PerBatch(handler)) };
+            start(binding, self.options.for_blocking(), batch_size, Arc::new(runner))
+        })
     }
 
     /// Sets where a group without committed offsets starts. Overrides the registry, whose default is the earliest

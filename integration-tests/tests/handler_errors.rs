@@ -1,0 +1,56 @@
+//! The compiler's errors for a handler that does not fit its method.
+
+#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
+
+use std::{env, fs, process::Command};
+
+use zms_integration_tests::documents::project;
+
+/// Compiles a call against the newest build of the SDK, and returns the compiler's output.
+fn compile(call: &str) -> String {
+    let dependencies = env::current_exe().unwrap().with_file_name("");
+    let sdk = fs::read_dir(&dependencies)
+        .unwrap()
+        .flatten()
+        .filter(|file| file.file_name().to_string_lossy().starts_with("libzms_sdk-"))
+        .filter(|file| file.path().extension().is_some_and(|it| it == "rlib"))
+        .max_by_key(|file| file.metadata().unwrap().modified().unwrap())
+        .unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let source = format!(
+        "use zms_sdk::{{Delivery, Zms, consumer::Batch}};
+        pub async fn start(zms: Zms) -> Result<(), Box<dyn std::error::Error>> {{
+            let _subscription = zms.subscribe(\"billing\").{call}.await?;
+            Ok(())
+        }}"
+    );
+    fs::write(directory.path().join("service.rs"), source).unwrap();
+    let mut rustc = Command::new("rustc");
+    rustc.args(["--edition=2024", "--crate-type=lib", "--emit=metadata", "-Awarnings", "-L"]);
+    rustc.arg(dependencies).arg(format!("--extern=zms_sdk={}", sdk.path().display()));
+    rustc.arg(directory.path().join("service.rs")).arg("--out-dir").arg(directory.path());
+    // The errors quote the SDK's source, whose paths are relative to the workspace.
+    String::from_utf8(rustc.current_dir(project()).output().unwrap().stderr).unwrap()
+}
+
+#[test]
+fn a_wrong_handler_gets_one_error_that_names_the_right_method() {
+    assert_eq!(compile("handle(|_: Delivery| async {})"), "");
+    for (call, advice) in [
+        ("handle(|_: Delivery| ())", "`handle_blocking`"),
+        ("handle(|_: Batch| async {})", "`handle_batch`"),
+        // A library cannot add advice to the error about the number of arguments.
+        ("handle(|_: u32, _: Delivery| async {})", "expected to take 1 argument"),
+        ("handle(|_: Delivery| async { true })", "`Outcome`"),
+        ("handle_blocking(|_: Delivery| async {})", "`handle`"),
+        ("handle_blocking(|_: Batch| ())", "`handle_batch_blocking`"),
+        ("handle_json(|_: u32, _: Delivery| ())", "`handle_blocking`"),
+        ("handle_batch(9, |_: Batch| ())", "`handle_batch_blocking`"),
+        ("handle_batch(9, |_: Delivery| async {})", "`handle`"),
+        ("handle_batch_blocking(9, |_: Batch| async {})", "`handle_batch`"),
+        ("handle_batch_blocking(9, |_: Delivery| ())", "`handle_blocking`"),
+    ] {
+        let errors = compile(call);
+        assert!(errors.contains("due to 1 previous error") && errors.contains(advice), "{call}:\n{errors}");
+    }
+}
