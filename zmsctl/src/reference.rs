@@ -1,6 +1,6 @@
 //! Generates the manual's reference of commands and settings, and checks that its files are current.
 
-use std::{collections::BTreeMap, fmt::Write as _};
+use std::fmt::Write as _;
 
 use clap::{Arg, Command, CommandFactory};
 use zms_core::metadata::property::{Scope, names};
@@ -34,9 +34,8 @@ fn the_reference_of_commands_is_current() {
     page.extend(cli.get_arguments().map(argument));
     let help = cli.get_after_help().unwrap().to_string();
     writeln!(page, "\n```text\n{}\n```", help.strip_prefix(EXIT_CODES).unwrap().trim()).unwrap();
-    let mut sections = BTreeMap::new();
     for command in cli.get_subcommands() {
-        describe(&mut page, "zmsctl", command, &mut sections);
+        describe(&mut page, "zmsctl", command);
     }
     assert_current("docs/reference/commands.md", &page);
 }
@@ -59,31 +58,15 @@ fn the_reference_of_settings_is_current() {
     assert_current("docs/reference/settings.md", &page);
 }
 
-/// Describes a command, and links to an earlier one for the options that they share. `sections` has the
-/// command under which each option is described.
-fn describe(page: &mut String, parent: &str, command: &Command, sections: &mut BTreeMap<String, String>) {
+fn describe(page: &mut String, parent: &str, command: &Command) {
     let path = format!("{parent} {}", command.get_name());
     let mut subcommands = command.get_subcommands().filter(|it| !it.is_hide_set()).peekable();
     if subcommands.peek().is_some() {
-        return subcommands.for_each(|subcommand| describe(page, &path, subcommand, sections));
+        return subcommands.for_each(|subcommand| describe(page, &path, subcommand));
     }
     let about = command.get_long_about().or(command.get_about()).unwrap().to_string();
     write!(page, "\n## {path}\n\n{}", wrap(&sentence(&about), "")).unwrap();
-    let mut arguments = String::new();
-    let mut shared: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for arg in command.get_arguments().filter(|it| !it.is_hide_set()) {
-        let text = argument(arg);
-        if let Some((long, section)) = arg.get_long().zip(sections.get(&text)) {
-            shared.entry(section.clone()).or_default().push(format!("`--{long}`"));
-        } else {
-            arguments += &text;
-            sections.insert(text, path.clone());
-        }
-    }
-    for (section, options) in shared {
-        let link = format!("[{}](#{})", section.trim_start_matches("zmsctl "), section.replace(' ', "-"));
-        arguments += &wrap(&format!("- {}: See {link}.", options.join(", ")), "  ");
-    }
+    let arguments: String = command.get_arguments().filter(|it| !it.is_hide_set()).map(argument).collect();
     if !arguments.is_empty() {
         write!(page, "\n{arguments}").unwrap();
     }

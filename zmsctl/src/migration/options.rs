@@ -197,8 +197,8 @@ pub(crate) struct TimingArgs {
     /// replicated.
     #[arg(long, default_value = "35s", value_parser = parse_duration, value_name = "DURATION", help_heading = WAITS)]
     replica_lag: Duration,
-    /// The minimum time for which the old cluster is watched if it has no write fence, or if the topic has
-    /// Java clients or a broadcast group.
+    /// The minimum time for which the old cluster is watched if it has no write fence, if Java clients can
+    /// read the topic's entries, or if the topic has a broadcast group.
     #[arg(long, default_value = "30s", value_parser = parse_duration, value_name = "DURATION", help_heading = WAITS)]
     linger: Duration,
     #[command(flatten)]

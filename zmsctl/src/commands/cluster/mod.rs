@@ -74,6 +74,9 @@ pub(crate) enum Command {
         broker: String,
     },
     /// Remove a cluster that no topic or group uses, and that has no unhandled message of a group.
+    ///
+    /// With --force, the groups' unhandled messages are abandoned: they stay on the brokers, and no group
+    /// receives them.
     Remove {
         /// The cluster name.
         name: ClusterName,
