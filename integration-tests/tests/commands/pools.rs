@@ -19,7 +19,7 @@ fn entry(fixture: &Deployment<'_>, topic: &str) -> Value {
 fn a_new_topic_and_a_standby_go_where_there_is_room() {
     let fixture = pool_with_a_full_cluster();
     let created = fixture.run("topic create $T-new --pool main --partitions 2").expect(0);
-    assert_contains(&created.stderr, "a: excluded: would exceed its limit of 1 replicas");
+    assert_contains(&created.stderr, "a: excluded: would exceed its limit of 1 replica");
     assert_contains(&created.stderr, "b: chosen");
     assert_eq!(entry(&fixture, "$T-new"), json!(["b", null]));
     fixture.run("topic create $T-new --pool main --partitions 2").expect(4);

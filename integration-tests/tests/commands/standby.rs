@@ -91,7 +91,7 @@ fn a_topic_is_protected_only_while_everything_that_a_failover_needs_is_there() {
 
     await_obstacle("no producer is running");
     deployment.register("/zms/topic/$T/java", "");
-    await_obstacle("0 of 1 producers");
+    await_obstacle("0 of 1 producer");
     let warnings = deployment.run("topic set $T --standby b").expect(0).stderr;
     assert_contains(&warnings, "their sends fail from the start of an outage");
     deployment.unregister("/zms/topic/$T/java");

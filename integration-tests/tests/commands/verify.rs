@@ -171,7 +171,7 @@ fn unsuitable_groups_and_arguments_are_refused() {
     await_that("another member is there", || {
         operator.json(&["clients", "--group", &name, "-o", "json"]) != serde_json::json!([])
     });
-    assert!(verify(&["--group", &name]).expect(5).stderr.contains("other members"));
+    assert!(verify(&["--group", &name]).expect(5).stderr.contains("other member"));
     member.stop().expect(0);
 
     operator.done(&["cluster", "add", "dead", "--bootstrap", "127.0.0.1:9"]);

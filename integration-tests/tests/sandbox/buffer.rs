@@ -134,7 +134,7 @@ async fn sends_abandoned_by_close_complete_once_and_free_their_memory() {
     assert_eq!(producer.in_flight(), 300);
     let given_up = within("the close", zms.close(Duration::from_secs(1))).await.unwrap_err();
     // Some may have failed by themselves just before.
-    assert!(given_up.to_string().contains("messages undelivered"), "{given_up}");
+    assert!(given_up.to_string().contains("undelivered or unconfirmed"), "{given_up}");
     for send in sends {
         let error = within("a result", send).await.unwrap().unwrap_err();
         assert!(matches!(error, SendError::NotSent { .. } | SendError::Unknown { .. }), "{error}");

@@ -14,6 +14,8 @@ pub mod placement;
 pub mod producer;
 pub mod routing;
 pub mod stats;
+#[doc(hidden)]
+pub mod text;
 pub mod verify;
 
 #[doc(hidden)]

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use zms_core::text::plural;
+
 use crate::{config::ConfigError, producer::ProducerConfigError, registry::port::RegistryError};
 
 /// An error from [`Zms::connect`](super::Zms::connect).
@@ -30,8 +32,10 @@ crate::util::error::debug_as_display!(ConnectError);
 /// [`Zms::close`](super::Zms::close) has ended with undelivered messages or running handlers.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the close ended with {undelivered} messages undelivered or unconfirmed, and {subscriptions} subscriptions \
-     still stopping (its limit was {limit:?}); the result of each send has its cause"
+    "the close ended with {} undelivered or unconfirmed, and {} \
+     still stopping (its limit was {limit:?}); the result of each send has its cause",
+    plural(.undelivered, "message"),
+    plural(.subscriptions, "subscription")
 )]
 pub struct CloseError {
     /// The timeout passed to `close`.

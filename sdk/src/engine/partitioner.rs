@@ -6,6 +6,8 @@ use std::{
     sync::Arc,
 };
 
+use zms_core::text::plural;
+
 use super::failure::{EngineError, FailureKind};
 use crate::util::panic::panic_message;
 
@@ -30,7 +32,8 @@ impl Partitioner {
             Ok(partition) if (0..partitions).contains(&partition) => return Ok(partition),
             Ok(partition) => {
                 format!(
-                    "the partitioner chose partition {partition}, but the topic has {partitions} partitions"
+                    "the partitioner chose partition {partition}, but the topic has {}",
+                    plural(partitions, "partition")
                 )
             }
             Err(panic) => format!("the partitioner panicked: {}", panic_message(panic)),

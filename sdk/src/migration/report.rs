@@ -6,6 +6,7 @@ use serde::{Serialize, ser::SerializeStruct};
 use zms_core::{
     metadata::name::{ClusterName, GroupName, TopicName},
     migration::{CutoverOffsets, Mode, ObservedState, Record, TaskOutcome},
+    text::plural,
 };
 
 use super::{
@@ -140,8 +141,8 @@ impl fmt::Display for MigrationReport {
         if self.stragglers > 0 {
             write!(
                 f,
-                ", {} late messages on the source were handled, and a plain producer of them no longer reaches any group",
-                self.stragglers
+                ", the groups handled {} on the source, and a plain producer there no longer reaches any group",
+                plural(self.stragglers, "late message")
             )?;
         }
         for group in &self.skipped {

@@ -105,7 +105,7 @@ impl Bars {
         }
         match acks(progress) {
             Some((given, all)) => {
-                self.clients.set_style(style("  [{bar:20}] {pos} of {len} clients are ready"));
+                self.clients.set_style(style("  [{bar:20}] clients ready: {pos} of {len}"));
                 self.clients.set_length(all as u64);
                 self.clients.set_position(given as u64);
             }

@@ -5,6 +5,7 @@ pub(crate) mod details;
 use std::fmt::Write as _;
 
 use serde_json::{Map, Value};
+pub(crate) use zms_core::text::plural;
 
 /// Prepares a name or a message for one line of output.
 pub(crate) fn sanitize(text: &str) -> String {
@@ -37,11 +38,6 @@ fn hex(bytes: &[u8]) -> String {
         let _ = write!(text, "{byte:02x}");
         text
     })
-}
-
-/// Formats a count with its noun: `1 message`, `2 messages`.
-pub(crate) fn plural(number: u64, noun: &str) -> String {
-    if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
 }
 
 /// Lists the first five names and counts the rest: `a, b, c, d, e and 3 more`.

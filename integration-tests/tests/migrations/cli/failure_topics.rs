@@ -46,7 +46,7 @@ fn every_command_covers_them_until_the_last_has_migrated() {
     let plan = deployment.run("topic migrate $T --to b --copy-history --plan -o json").expect(0).json();
     assert_eq!(json!([plan["topic"], plan["canBegin"]]), json!([deployment.topic, true]));
     check(&plan["failureTopics"][0], "pass", "will be copied");
-    check(&plan["failureTopics"][1], "warn", "will not end until it has read them");
+    check(&plan["failureTopics"][1], "warn", "will not end until the group has caught up");
 
     // The command is killed before the others have started.
     deployment.register(&format!("/zms/topic/$T/{NODE}"), SILENT);

@@ -174,7 +174,7 @@ fn printed_commands_recover_every_record_of_a_skipped_group() {
             fixture.done(&format!("group reset-offsets $T --partition 0 --to {offset}"));
         }
         let plan = fixture.migrate("--plan --accept-stranded-consumers -o json").expect(0).json();
-        let backlog = check(&plan, "warn", &format!("up to {unread} unread records on a"));
+        let backlog = check(&plan, "warn", &format!("up to {unread} unread record"));
         let running = fixture.start("--accept-stranded-consumers");
         fixture.await_status(|status| status["phase"] == "drain");
         assert_contains(&fixture.done("migrate status"), &format!("has {unread} messages to consume on a"));

@@ -1,6 +1,7 @@
 //! The cluster of each unit, as it would be after some moves.
 
 use super::{Pool, Unit, Usage};
+use crate::text::plural;
 
 /// A unit's way to another cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,10 +25,10 @@ pub enum Obstacle {
     #[error("has too few brokers for a replication factor of {0}")]
     Replication(u64),
     /// The cluster would have too many replicas.
-    #[error("would exceed its limit of {0} replicas")]
+    #[error("would exceed its limit of {}", plural(.0, "replica"))]
     Replicas(u64),
     /// The cluster would have too much traffic.
-    #[error("would exceed its limit of {0} messages per second")]
+    #[error("would exceed its limit of {} per second", plural(.0, "message"))]
     Rate(u64),
 }
 

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_core::{consumer::backpressure::PollSize, metadata::name::TopicName};
+use zms_core::{consumer::backpressure::PollSize, metadata::name::TopicName, text::plural};
 
 use crate::{
     consumer::{
@@ -83,9 +83,8 @@ impl ManualAssignConsumer {
         }
         match wanted.last() {
             Some(last) if *last < partitions => Ok(()),
-            Some(last) if partitions > 0 => {
-                Err(self.missing(&format!("has {partitions} partitions; there is no partition {last}")))
-            }
+            Some(last) if partitions > 0 => Err(self
+                .missing(&format!("has {}; there is no partition {last}", plural(partitions, "partition")))),
             _ => Err(self.missing("does not exist on this cluster")),
         }
     }

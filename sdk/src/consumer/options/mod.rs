@@ -20,6 +20,7 @@ use tokio::{runtime::Handle, sync::watch};
 use zms_core::{
     consumer::{backpressure::Load, rate::Rate},
     routing::{cutover::DrainTimeouts, route::GroupRoute},
+    text::plural,
 };
 
 use self::{mode::ModeOptions, ordering::Ordering};
@@ -251,7 +252,8 @@ impl Options {
         match (NonZeroU32::new(messages), NonZeroU32::new(burst)) {
             (Some(messages), Some(burst)) => Ok(Some(Rate::per_second(messages).burst(burst))),
             _ => Err(format!(
-                "rate_limit of {messages} messages per second with a burst of {burst}; both must be at least 1"
+                "rate_limit of {} per second with a burst of {burst}; both must be at least 1",
+                plural(messages, "message")
             )),
         }
     }

@@ -2,7 +2,10 @@
 
 use std::{io, time::Duration};
 
-use zms_core::metadata::name::{GroupName, NameError};
+use zms_core::{
+    metadata::name::{GroupName, NameError},
+    text::plural,
+};
 
 use crate::routing::ResolveError;
 
@@ -130,7 +133,8 @@ pub enum Fault {
 pub enum ShutdownError {
     /// Handlers did not finish in time. Their messages are not committed and will be handled again.
     #[error(
-        "group {group}: {running} handlers were still running at the deadline; their messages will be handled again"
+        "group {group}: the deadline passed with {} still running; unfinished messages will be handled again",
+        plural(.running, "handler")
     )]
     HandlersRunning {
         /// The group.

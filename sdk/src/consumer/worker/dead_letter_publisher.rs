@@ -6,7 +6,10 @@ use std::{
 };
 
 use tracing::warn;
-use zms_core::metadata::name::{GroupName, TopicName};
+use zms_core::{
+    metadata::name::{GroupName, TopicName},
+    text::plural,
+};
 
 use super::retry_store::RetryStore;
 use crate::{
@@ -168,8 +171,8 @@ pub(crate) fn describe_failure(attempt: &DeadLetterAttempt<'_>, failure: &DeadLe
     let DeadLetterAttempt { delivery, reason, failures, retry } = attempt;
     let what = if retry.is_some() { "not stored in the retry topic" } else { "not dead-lettered" };
     let reason = format!(
-        "{what} ({} attempts): {failure}. The handler's failure: {reason}",
-        failures.saturating_add(1)
+        "{what} ({}): {failure}. The handler's failure: {reason}",
+        plural(failures.saturating_add(1), "attempt")
     );
     FailingRecord { offset: delivery.fetched_offset(), attempts: delivery.attempt(), reason }
 }

@@ -9,6 +9,7 @@ use zms_core::{
         name::{GroupName, shell_quoted},
     },
     migration::{BrokerQuery, BrokerResponse, Check, PartitionEnds, Risk},
+    text::plural,
 };
 
 use super::context::Context;
@@ -91,8 +92,9 @@ async fn stopped_group(context: &Context<'_>, group: &GroupName, ends: &[Partiti
     let (state, fix) =
         if entry.suspend { ("is suspended", "resume it") } else { ("has no running consumer", "start one") };
     let detail = format!(
-        "group {group} {state}, and has up to {unread} unread records on {source}; the migration will cut over, but \
-         will not end until it has read them"
+        "group {group} {state}, and has up to {} on {source}; the migration will cut over, but \
+         will not end until the group has caught up",
+        plural(unread, "unread record")
     );
     let remedy =
         format!("{fix}, or leave them unread after the cutover: zmsctl migrate skip-group {topic} {name}");

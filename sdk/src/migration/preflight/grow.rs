@@ -8,6 +8,7 @@ use zms_core::{
         path,
     },
     migration::{Blocker, Check, Coordinator, MigrationPlan, ObservedState, PartitionResponse, Risk},
+    text::plural,
 };
 
 use super::{
@@ -59,7 +60,7 @@ pub(in crate::migration) async fn run(
         if preflight.can_begin() {
             preflight.checks.push(Check::pass(
                 PARTITIONS,
-                format!("the topic has grown to {current} partitions already"),
+                format!("the topic has grown to {} already", plural(current, "partition")),
             ));
         }
         return preflight;

@@ -8,6 +8,7 @@ use zms_core::{
         BrokerQuery, BrokerResponse, Check, CheckStatus, CopyError, HistoryCopy, Mode, Risk, TopicAccess,
         WriteState,
     },
+    text::plural,
 };
 
 use super::{context::Context, rights::missing};
@@ -118,8 +119,9 @@ async fn existing_target(context: &Context<'_>) -> Vec<Check> {
     let mut checks = Vec::new();
     if original.partitions != existing.partitions {
         let detail = format!(
-            "the copy keeps each record's partition, but the topic has {} partitions on {source} and {} on {target}",
-            original.partitions, existing.partitions
+            "the copy keeps each record's partition, but the topic has {} on {source} and {} on {target}",
+            plural(original.partitions, "partition"),
+            existing.partitions
         );
         checks.push(Check::block(NAME, detail, delete_target(context).await));
     }

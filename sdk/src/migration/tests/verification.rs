@@ -208,7 +208,7 @@ async fn a_consumer_that_restarts_slowly_is_still_verified() {
 async fn a_scale_down_during_the_switch_is_a_warning() {
     let (java, run) = JavaGroup::switched(2).await;
     java.unregister(1).await;
-    assert_warns(run, "only 1 of the 2 Java consumers").await;
+    assert_warns(run, "only 1 of 2 Java consumers").await;
 }
 
 #[tokio::test(start_paused = true)]

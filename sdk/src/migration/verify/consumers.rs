@@ -14,6 +14,7 @@ use zms_core::{
         BrokerQuery, BrokerResponse, Check, Client, Commit, GroupKind, GroupState, ObservedConsumers, Risk,
         registration::RegistrationName,
     },
+    text::plural,
 };
 
 use super::Migration;
@@ -247,7 +248,8 @@ impl<'a> Group<'a> {
             Check::warn(
                 JAVA_RESTARTS,
                 format!(
-                    "only {present} of the {awaited} Java consumers of group {} are back after its switch",
+                    "only {present} of {} of group {} came back after its switch",
+                    plural(awaited, "Java consumer"),
                     self.name
                 ),
                 "restart the others, unless they were stopped on purpose",

@@ -192,8 +192,8 @@ impl DrainArgs {
         let blocked = plans.iter().filter(|plan| !plan.can_begin()).count();
         let failure = (blocked > 0).then(|| {
             CommandError::Refused(format!(
-                "{blocked} of {} topics cannot be migrated; see the blocking checks",
-                plans.len()
+                "{blocked} of {} cannot be migrated; see the blocking checks",
+                plural(plans.len(), "topic")
             ))
         });
         let value = Value::Array(plans.iter().map(Plan::value).collect());

@@ -30,6 +30,7 @@ use crate::{
         view::{View, list},
     },
     pattern,
+    text::plural,
 };
 
 const COLUMNS: &[&str] = &["group", "topic", "cluster", "broadcast", "lag"];
@@ -83,9 +84,9 @@ pub(crate) async fn run(
     let failures: Vec<CommandError> = failures.into_iter().flatten().collect();
     let failure = failures.first().map(|first| CommandError::WithCode {
         message: format!(
-            "the lag of {} of {} groups is unknown; see the PROBLEM column",
+            "the lag of {} of {} is unknown; see the PROBLEM column",
             failures.len(),
-            rows.len()
+            plural(rows.len(), "group")
         ),
         code: first.code(),
     });

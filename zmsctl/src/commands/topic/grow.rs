@@ -26,7 +26,7 @@ use crate::{
     },
     output::{print::note, view::View},
     signal::Interrupt,
-    text::sanitize,
+    text::{plural, sanitize},
     time::parse_duration,
 };
 
@@ -128,7 +128,8 @@ impl GrowArgs {
             })
             .collect();
 
-        let mut lines = vec![format!("{topic} on {cluster} to {partitions} partitions; nothing was changed")];
+        let mut lines =
+            vec![format!("{topic} on {cluster} to {}; nothing was changed", plural(partitions, "partition"))];
         lines.push("Steps:".to_owned());
         lines.extend(
             steps.iter().zip(1..).map(|((phase, what), number)| format!("  {number}. {phase:8} {what}")),
@@ -148,7 +149,8 @@ impl GrowArgs {
             "steps": steps.iter().map(|(phase, what)| json!({ "phase": phase, "what": what })).collect::<Vec<_>>(),
             "checks": checklist.value(),
         });
-        let reason = format!("{topic} cannot grow to {partitions} partitions; see the blocking checks");
+        let reason =
+            format!("{topic} cannot grow to {}; see the blocking checks", plural(partitions, "partition"));
         let failure = (!preflight.can_begin()).then_some(CommandError::Refused(reason));
         Ok(View::Report { value, text: lines.join("\n") + "\n", failure })
     }

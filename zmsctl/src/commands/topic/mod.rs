@@ -42,6 +42,7 @@ use crate::{
         view::{View, list},
         warnings,
     },
+    text::plural,
 };
 
 const COLUMNS: &[&str] = &["name", "cluster", "gate", "producer", "format", "standby"];
@@ -301,9 +302,9 @@ fn results_view(
     let failures: Vec<_> = results.iter().filter_map(|result| result.as_ref().err()).collect();
     let failure = failures.first().map(|first| CommandError::WithCode {
         message: format!(
-            "{} of {} topics were not changed; see the PROBLEM column",
+            "{} of {} could not be changed; see the PROBLEM column",
             failures.len(),
-            names.len()
+            plural(names.len(), "topic")
         ),
         code: first.code(),
     });

@@ -75,7 +75,8 @@ impl Verdict {
                 let (sent, unfinished) = (summary.sent, summary.unfinished);
                 found(
                     format!(
-                        "interrupted; {sent} of {wanted} messages sent, {unfinished} of them not handled"
+                        "interrupted; {sent} of {} sent, {unfinished} of them not handled",
+                        plural(wanted, "message")
                     ),
                     Exit::NotConsumed,
                 )

@@ -6,6 +6,7 @@ use super::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::{
     context::Context,
     ops::placement::{self, LoadRow, percent},
+    text::plural,
 };
 
 pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot) -> Vec<Finding> {
@@ -24,16 +25,18 @@ fn finding(row: &LoadRow) -> Option<Finding> {
         return Some(unknown(subject, row.problem.clone().unwrap_or_default()).without_reading(&row.cluster));
     };
     let rate = row.peak_rate?;
-    let traffic = row.max_rate.map(|limit| format!(", and a peak of {rate} of {limit} messages per second"));
+    let traffic = row
+        .max_rate
+        .map(|limit| format!(", and a peak of {rate} of {} per second", plural(limit, "message")));
     let found = format!(
-        "has a load of {load}%: {} of {} replicas{}",
+        "has a load of {load}%: {} of {}{}",
         row.replicas?,
-        row.max_replicas?,
+        plural(row.max_replicas?, "replica"),
         traffic.unwrap_or_default()
     );
     let retire = match row.former? {
         0 => String::new(),
-        former => format!("; with --retire it frees up to {former} replicas"),
+        former => format!("; with --retire it frees up to {}", plural(former, "replica")),
     };
     let pool = row.pool.as_deref()?;
     (load >= percent(NEARLY_FULL)).then(|| {

@@ -14,6 +14,7 @@ use zms_sdk::{
 use crate::{
     context::{Context, connect_cluster, run_blocking},
     error::CommandError,
+    text::plural,
 };
 
 /// Returns the new topic's replication factor, if it is known.
@@ -57,7 +58,7 @@ fn create_new(
         ))
     };
     if let Some(found) = found {
-        return Err(exists(&format!(", with {} partitions", found.partitions)));
+        return Err(exists(&format!(", with {}", plural(found.partitions, "partition"))));
     }
     // Another command may have created it since.
     let is_duplicate = |error: &EngineError| error.reason.contains("already exists");

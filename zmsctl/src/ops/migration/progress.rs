@@ -123,7 +123,7 @@ fn with_remedy(progress: &MigrationProgress, blocker: &Blocker, text: &str) -> S
 /// The progress of one or more history copies.
 pub(crate) fn copied(copied: u64, total: u64) -> String {
     let percent = copied.saturating_mul(100).checked_div(total).unwrap_or(100);
-    format!("{copied} of {total} offsets copied ({percent}%)")
+    format!("{copied} of {} copied ({percent}%)", plural(total, "offset"))
 }
 
 pub(crate) fn value(progress: &MigrationProgress) -> serde_json::Value {

@@ -6,6 +6,7 @@ use super::{AclGrant, BrokerQuery};
 use crate::{
     metadata::name::{ClusterName, GroupName},
     migration::{Check, Record},
+    text::plural,
 };
 
 /// A condition that prevents a migration from starting or advancing.
@@ -108,7 +109,8 @@ pub enum Blocker {
     },
     /// The target has fewer partitions.
     #[error(
-        "the topic has {to_count} partitions on {to} and {from_count} on {from}; it needs at least as many"
+        "the topic has {} on {to} and {from_count} on {from}; it needs at least as many",
+        plural(.to_count, "partition")
     )]
     FewerPartitions {
         /// The source.
@@ -201,7 +203,8 @@ pub enum Blocker {
     },
     /// A group has members on the target that did not join for this migration.
     #[error(
-        "group {group} has {count} live members on {cluster}, of which {expected} belong to the migration: {names}"
+        "group {group} has {} on {cluster}, of which {expected} belong to the migration: {names}",
+        plural(.count, "live member")
     )]
     ForeignMembers {
         /// The group.
@@ -338,7 +341,7 @@ pub enum Blocker {
         partition: usize,
     },
     /// The brokers hold messages that may still reach the topic or its groups on the cluster that it leaves.
-    #[error("cluster {cluster}: waiting for {count} messages in {queue}")]
+    #[error("cluster {cluster}: waiting for {} in {queue}", plural(.count, "message"))]
     #[non_exhaustive]
     PendingDeliveries {
         /// The cluster.
@@ -398,7 +401,8 @@ pub enum Blocker {
     },
     /// The coordinator cannot commit a group's start offsets, because the group has members on the target.
     #[error(
-        "group {group} has {count} live members on {cluster}, so its start offsets cannot be committed: {names}"
+        "group {group} has {} on {cluster}, so its start offsets cannot be committed: {names}",
+        plural(.count, "live member")
     )]
     GroupBusy {
         /// The group.
@@ -447,7 +451,7 @@ pub enum Blocker {
         needed: String,
     },
     /// The history copy has not caught up with the source.
-    #[error("copying history: {copied} of {total} offsets")]
+    #[error("copying history: {copied} of {}", plural(.total, "offset"))]
     Copying {
         /// The source offsets that have been copied, over all partitions.
         copied: u64,
@@ -483,7 +487,7 @@ pub enum Blocker {
 
     // Conditions of a partition increase.
     /// The requested partition count is not above the current one.
-    #[error("the topic has {current} partitions, so it cannot grow to {requested}")]
+    #[error("the topic has {}, so it cannot grow to {requested}", plural(.current, "partition"))]
     NotMorePartitions {
         /// The current count.
         current: usize,
@@ -566,8 +570,7 @@ fn short(duration: Duration) -> String {
 
 fn unread(committed: Option<i64>, cutover: i64) -> String {
     let count = cutover.saturating_sub(committed.unwrap_or(0));
-    let messages =
-        if count == 1 { "1 unread message".to_owned() } else { format!("{count} unread messages") };
+    let messages = plural(count, "unread message");
     match committed {
         Some(committed) => format!("{messages} (committed offset {committed}, cutover offset {cutover})"),
         // The log may start above offset 0.
@@ -720,11 +723,12 @@ impl fmt::Display for Warning {
             }
             Self::MorePartitions { from, to } => write!(
                 f,
-                "{from} partitions on the source, {to} on the target: keys change partitions, and the \
-                 topic cannot migrate back"
+                "{} on the source, {to} on the target: keys change partitions, and the \
+                 topic cannot migrate back",
+                plural(from, "partition")
             ),
             Self::WillBeCreated { cluster, partitions } => {
-                write!(f, "the topic will be created on {cluster} with {partitions} partitions")
+                write!(f, "the topic will be created on {cluster} with {}", plural(partitions, "partition"))
             }
             Self::LegacyClient { path, client } => {
                 write!(f, "{client} at {path} does not take part in migrations: the order of its messages is not guaranteed")

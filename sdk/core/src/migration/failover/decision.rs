@@ -6,6 +6,7 @@ use super::{ClusterHealth, ClusterState, Reporting, Votes};
 use crate::{
     metadata::{TopicMeta, name::ClusterName},
     migration::{Mode, Now, PastOutcome, Phase, Record, Safeguard, without},
+    text::plural,
 };
 
 /// Starts the coordinator's name in the record of a controller's migration.
@@ -132,7 +133,11 @@ impl fmt::Display for Obstacle {
                 f.write_str("no producer of the topic reports on its cluster")
             }
             Self::NoMajority(Votes { reachable, unreachable }) => {
-                write!(f, "{reachable} of {} producers can reach the cluster", reachable + unreachable)
+                write!(
+                    f,
+                    "{reachable} of {} can reach the cluster",
+                    plural(reachable + unreachable, "producer")
+                )
             }
             Self::WritesInterrupted(cluster) => {
                 write!(f, "cluster {cluster} does not accept the topic's writes, but may still recover")
@@ -150,7 +155,8 @@ impl fmt::Display for Obstacle {
             }
             Self::FewReports(Reporting { reporting, registered }) => write!(
                 f,
-                "{reporting} of {registered} producers can confirm an outage; Java clients and earlier releases cannot"
+                "{reporting} of {} can confirm an outage; Java clients and earlier releases cannot",
+                plural(registered, "producer")
             ),
             Self::NoLeader => f.write_str("no controller runs"),
             Self::OutdatedLeader => {

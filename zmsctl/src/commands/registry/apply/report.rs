@@ -80,10 +80,10 @@ pub(super) fn outcome(file: &str, steps: &[Step<'_>], is_plan: bool) -> View {
     let _ = writeln!(text, "{}", totals.join(", "));
     let failure = steps.iter().find_map(|step| step.problem.as_ref()).map(|first| CommandError::WithCode {
         message: format!(
-            "{} of the {} entries in {file} {} applied",
+            "{} of {} in {file} {} applied",
             count("skip"),
-            steps.len(),
-            if is_plan { "would not be" } else { "were not" }
+            plural(steps.len(), "entry"),
+            if is_plan { "would not be" } else { "could not be" }
         ),
         code: first.code,
     });
@@ -96,7 +96,8 @@ pub(super) fn fail_on_drift(view: &mut View, file: &str, steps: &[Step<'_>]) {
     let View::Report { value, failure: failure @ None, .. } = view else { return };
     let changes = steps.iter().filter(|step| action(step) != "none").count();
     if changes > 0 {
-        let message = format!("{file} differs from the registry in {changes} of its {} entries", steps.len());
+        let message =
+            format!("{file} differs from the registry in {changes} of its {}", plural(steps.len(), "entry"));
         *failure = Some(CommandError::WithCode { message, code: Exit::FileDiffers });
     } else if let Some(problem) = steps.iter().find_map(|step| step.unread.as_ref()) {
         let message = format!("not every copy was compared with {file}: {problem}");

@@ -21,6 +21,7 @@ use crate::{
         migration::{messages, plain_groups, progress},
         monitoring::store::{FinishedRow, MigrationRow, Rows, migration_key},
     },
+    text::plural,
     time::now_ms,
 };
 
@@ -128,7 +129,8 @@ fn last_finished(topic: &TopicName, record: &MigrationRecord) -> Option<Finished
 /// The lines of `zmsctl migrate status`.
 fn blockers(status: &MigrationProgress) -> Value {
     let copy = status.copy().map(|copy| progress::copied(copy.copied, copy.total));
-    let acks = progress::acks(status).map(|(given, all)| format!("{given} of {all} clients are ready"));
+    let acks =
+        progress::acks(status).map(|(given, all)| format!("{given} of {} ready", plural(all, "client")));
     let groups =
         status.groups.iter().map(|group| format!("group {} {}", group.name, progress::group(status, group)));
     json!({

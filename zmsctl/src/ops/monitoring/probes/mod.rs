@@ -24,7 +24,9 @@ use self::{
     loss_check::LossCheck,
     tracker::{ProbeTracker, Progress, Summary},
 };
-use crate::{context::Context, error::CommandError, exit::Exit, ops::LEAVE_UNREAD, signal::Interrupt};
+use crate::{
+    context::Context, error::CommandError, exit::Exit, ops::LEAVE_UNREAD, signal::Interrupt, text::plural,
+};
 
 /// The maximum number of sends in flight.
 const MAX_IN_FLIGHT: usize = 1_000;
@@ -86,8 +88,9 @@ impl Probes {
         let members = admin.members(group).await?.len();
         if members > 0 {
             return Err(CommandError::Refused(format!(
-                "group {group} has {members} other members, whose messages would be counted as lost; use a dedicated \
-                 topic and group, as `zmsctl verify --help` shows"
+                "group {group} has {}, whose messages would be counted as lost; use a dedicated \
+                 topic and group, as `zmsctl verify --help` shows",
+                plural(members, "other member")
             )));
         }
         if meta.suspend {

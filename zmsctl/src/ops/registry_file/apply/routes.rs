@@ -29,6 +29,7 @@ use crate::{
         registry::{dry_run::DryRun, snapshot::Snapshot},
         registry_file::file::{Fault, RegistryFile},
     },
+    text::plural,
 };
 
 /// A cluster that has responded, with the names of its topics.
@@ -412,7 +413,7 @@ async fn differing_configs<'r>(request: &'r NewTopic, brokers: &Brokers) -> Resu
 fn compare_size(request: &NewTopic, found: &TopicInfo) -> Result<(), Problem> {
     let mut differences = Vec::new();
     if found.partitions != request.partitions {
-        differences.push(format!("{} partitions, not {}", found.partitions, request.partitions));
+        differences.push(format!("{}, not {}", plural(found.partitions, "partition"), request.partitions));
     }
     if let Some(wanted) = request.replication.filter(|wanted| *wanted != found.replication) {
         differences.push(format!("replication {}, not {wanted}", found.replication));

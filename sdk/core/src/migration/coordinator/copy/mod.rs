@@ -13,9 +13,12 @@ use super::{
     memory::Memory,
     without,
 };
-use crate::migration::{
-    COPY_PROTO, CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy, Mode, Phase,
-    registration::RegistrationData, rollback::Rollback,
+use crate::{
+    migration::{
+        COPY_PROTO, CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy, Mode, Phase,
+        registration::RegistrationData, rollback::Rollback,
+    },
+    text::plural,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -226,8 +229,10 @@ impl StepContext<'_> {
         }
         if from_count != to_count {
             let reason = format!(
-                "the topic has {from_count} partitions on {} and {to_count} on {}, and the counts must be equal",
-                self.from, self.to
+                "the topic has {} on {} and {to_count} on {}, and the counts must be equal",
+                plural(from_count, "partition"),
+                self.from,
+                self.to
             );
             return Err(self.stop_copy(reason, memory)?);
         }

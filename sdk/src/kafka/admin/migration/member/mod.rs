@@ -17,6 +17,7 @@ use zms_core::{
         commit_metadata::{CommitMetadata, StartTag},
     },
     metadata::name::{GroupName, TopicName},
+    text::plural,
 };
 
 use super::queries::group_members;
@@ -93,8 +94,11 @@ fn await_assignment(
     while assigned.0.lock().len() < partitions {
         let left = remaining(deadline);
         if left.is_zero() {
-            let reason =
-                format!("{} of {partitions} partitions were assigned in time", assigned.0.lock().len());
+            let reason = format!(
+                "the group assigned {} of {} in time",
+                assigned.0.lock().len(),
+                plural(partitions, "partition")
+            );
             return Err(failure(FailureKind::Unreachable, reason));
         }
         match member.poll(left.min(Duration::from_millis(100)), 0, &mut Vec::new()) {
