@@ -266,6 +266,20 @@ def test_os_exit_in_an_async_handler_flushes_and_does_not_wait_for_that_handler(
     assert run(script) == (3, ["stored", "None"])
 
 
+@pytest.mark.parametrize(("value", "printed"), [("false", "True"), ("true", "False"), ("never", "refused")])
+def test_a_program_can_keep_its_os_exit(value, printed):
+    script = f"""
+        os.environ["ZMS_WRAP_OS_EXIT"] = "{value}"
+        original = os._exit
+        try:
+            with deploy().connect():
+                print(os._exit is original)
+        except zms.ConfigError:
+            print("refused")
+    """
+    assert run(script) == (0, [printed])
+
+
 def test_descendants_of_a_parent_with_only_closed_clients_can_connect():
     script = """
         import queue

@@ -13,7 +13,7 @@ from types import FrameType
 from typing import NoReturn
 
 from zms import _native, _process
-from zms._errors import ZmsError, logger
+from zms._errors import ConfigError, ZmsError, logger
 from zms._native import Pending
 from zms._options import SHUTDOWN_TIMEOUT
 
@@ -27,19 +27,22 @@ _is_terminating = False
 
 def prepare_process() -> None:
     """Starts the process's threads, and arranges for their end."""
+    wraps_os_exit = os.environ.get("ZMS_WRAP_OS_EXIT") or "true"
+    if wraps_os_exit not in ("true", "false"):
+        raise ConfigError(f"ZMS_WRAP_OS_EXIT must be true or false, not {wraps_os_exit!r}")
     if _process.start():
-        _install_hooks()
+        _install_hooks(wraps_os_exit == "true")
     is_main_thread = threading.current_thread() is threading.main_thread()
     if is_main_thread and signal.getsignal(signal.SIGTERM) is signal.SIG_DFL:
         signal.signal(signal.SIGTERM, exit_at_signal)
 
 
-def _install_hooks() -> None:
+def _install_hooks(wraps_os_exit: bool) -> None:
     global _exit_at_once, _has_hooks
     # A child of `multiprocessing` may have lost its parent's hooks.
     atexit.unregister(_finish)
     atexit.register(_finish)
-    if not _has_hooks:
+    if wraps_os_exit and not _has_hooks:
         _has_hooks = True
         # The children of Celery, RQ and `multiprocessing` end with this call, and share no other hook.
         _exit_at_once, os._exit = os._exit, _finish_and_exit
