@@ -6,6 +6,7 @@
 mod compose;
 mod manifests;
 mod pod;
+mod zookeeper;
 
 use std::{
     env,
