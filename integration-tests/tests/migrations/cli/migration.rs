@@ -236,7 +236,7 @@ fn a_drain_migrates_the_topics_that_are_not_blocked() {
     let ended = operator.run(&[&drain[..], &QUICK_ARGS[..], &["--concurrency", "1"]].concat()).expect(32);
     let report = ended.json();
     assert_eq!(report["moved"], 1, "{report}");
-    assert!(report["topics"][1]["state"]["failed"].as_str().unwrap().contains("partitions"), "{report}");
+    assert!(report["topics"][1]["state"]["failed"].as_str().unwrap().contains("1 partition"), "{report}");
     assert_eq!(
         (operator.cluster_of("topic", &free), operator.cluster_of("topic", &stuck)),
         ("b".into(), "a".into())
