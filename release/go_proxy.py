@@ -3,7 +3,7 @@
 Usage: go_proxy.py ADDRESS VERSION ADDITIONS OUTPUT
 
 In the repository the module is called `zms` and has no archive. A released module gets a path that `go get`
-accepts, and the files in the directory ADDITIONS: the archive and the licence texts.
+accepts, and the files in the directory ADDITIONS: the archives and the licence texts.
 """
 
 import json
@@ -38,6 +38,15 @@ def sources(directory: Path, path: str, version: str) -> Files:
     return files | {"go.mod": manifest.encode()}
 
 
+def link_by_processor(source: bytes) -> bytes:
+    """Makes archive.go link `libzms_arm64.a` on that processor, and `libzms.a` on the others."""
+    both = rb"#cgo !arm64 \1 -lzms \2\n#cgo arm64 \1 -lzms_arm64 \2"
+    changed, count = re.subn(rb"#cgo (LDFLAGS: .*) -lzms (.*)", both, source)
+    if count != 1:
+        sys.exit("archive.go must link -lzms in one line")
+    return changed
+
+
 def write_module(proxy: Path, path: str, version: str, files: Files) -> None:
     # A proxy's file names must not depend on case.
     directory = proxy / re.sub("[A-Z]", lambda letter: f"!{letter[0].lower()}", path) / "@v"
@@ -57,7 +66,10 @@ def main() -> None:
     path = module_path(address)
     version = f"v{number}"
     added = {it.name: it.read_bytes() for it in Path(additions).iterdir()}
-    write_module(Path(proxy), path, version, sources(SOURCES, path, version) | added)
+    module = sources(SOURCES, path, version) | added
+    if "libzms_arm64.a" in added:
+        module["archive.go"] = link_by_processor(module["archive.go"])
+    write_module(Path(proxy), path, version, module)
     for manifest in SOURCES.glob("*/go.mod"):
         files = sources(manifest.parent, path, version) | {"LICENSE": added["LICENSE"]}
         write_module(Path(proxy), f"{path}/{manifest.parent.name}", version, files)

@@ -29,13 +29,17 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [models, commands, migrations, plain_clients, rocketmq, long, install, releases, features, bindings, containers, campaign]
+        target: [models, commands, migrations, plain_clients, rocketmq, long, install, releases, features, bindings, aarch64, containers, campaign]
     steps:
       - uses: actions/checkout@v4
         with:
           # The target `releases` builds earlier commits.
           fetch-depth: 0
       - uses: ./.github/actions/prepare
+      - run: >-
+          sudo apt-get update &&
+          sudo apt-get install -y qemu-user-static gcc-aarch64-linux-gnu libc6-dev-arm64-cross
+        if: matrix.target == 'aarch64'
       - run: .ci/run ${{ matrix.target }}
         if: matrix.target != 'containers'
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run containers

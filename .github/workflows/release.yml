@@ -12,14 +12,15 @@ permissions:
 jobs:
   dist:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 150
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/prepare
       - name: Check that the tag names the version
         if: github.ref_type == 'tag'
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - run: ./dev dist
+      - run: sudo apt-get update && sudo apt-get install -y qemu-user-static
+      - run: ./dev dist x86_64 aarch64
       - uses: actions/upload-artifact@v4
         with:
           name: dist
