@@ -1,4 +1,4 @@
-//! A user's machine: Debian with Python, gcc and Go, but without Rust, on which the README's install lines
+//! A user's machine: Debian with Python, gcc and Go, but without Rust, on which the manual's install lines
 //! have run.
 
 use std::{
@@ -49,14 +49,15 @@ impl Host {
         fs::create_dir_all(host.home.join("target")).unwrap();
         symlink(dist(), host.home.join("target/dist")).unwrap();
         host.shell(&host.home, "! command -v cargo rustc").expect(0);
-        let install = scripts("README.md").into_iter().find(|script| script.contains("SHA256SUMS")).unwrap();
+        let install =
+            scripts("docs/installing.md").into_iter().find(|script| script.contains("SHA256SUMS")).unwrap();
         let began = Instant::now();
         host.shell(&host.home, &install).expect(0);
         println!("the install lines took {:.1?}", began.elapsed());
         host
     }
 
-    /// Returns the directory in which the README has made a Go module and a virtual environment.
+    /// Returns the directory in which the manual has made a Go module and a virtual environment.
     pub(crate) fn service_directory(&self) -> PathBuf {
         self.home.join("billing")
     }

@@ -17,7 +17,7 @@ use zms_integration_tests::{
 
 use crate::host::{Host, dist};
 
-/// The path of the released module, as in the README.
+/// The path of the released module, as in the manual.
 pub(crate) const GO_MODULE: &str = "zms.invalid/zms-go";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -39,7 +39,7 @@ enum Language {
 }
 
 impl Program {
-    /// Builds a program in a copy of the module that the README has made.
+    /// Builds a program in a copy of the module that the manual has made.
     pub(crate) fn go(source: &str) -> Self {
         let program = Self { directory: tempfile::tempdir().unwrap(), language: Language::Go };
         let source = source.replace("\t\"zms\"\n", &format!("\t\"{GO_MODULE}\"\n"));
