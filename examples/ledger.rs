@@ -152,7 +152,7 @@ impl Ledger {
             println!("member {member} handled {count}");
         }
         println!(
-            "slowest send {:?}, longest pause of the group {:?}",
+            "slowest send {:.0?}, longest pause of the group {:.0?}",
             counts.slowest_send, counts.longest_gap
         );
         if counts.foreign > 0 {

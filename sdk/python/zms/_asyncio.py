@@ -183,7 +183,8 @@ class AsyncClient:
                 for task in self._callers:
                     task.cancel()
         if unsent:
-            raise ShutdownError(f"sends to {unsent} topics were still waiting for the send buffer")
+            topics = "1 topic" if unsent == 1 else f"{unsent} topics"
+            raise ShutdownError(f"sends to {topics} were still waiting for the send buffer")
 
     def _handle(self) -> _native.Client:
         if self._connected is None:

@@ -37,8 +37,8 @@ impl ClientsArgs {
         let legacy = rows.iter().filter(|row| row.moves != TAKES_PART).count() as u64;
         if legacy > 0 {
             note(&format!(
-                "{} cannot take part in migrations, which blocks ordered mode; upgrade them, or see \
-                 --mode strict and --legacy of `zmsctl topic migrate`",
+                "{} cannot take part in migrations, which blocks ordered mode; upgrade each such client, \
+                 or see --mode strict and --legacy of `zmsctl topic migrate`",
                 plural(legacy, "client")
             ));
         }

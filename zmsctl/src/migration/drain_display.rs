@@ -133,6 +133,7 @@ pub(crate) fn changes(
         }
         let name = topic.topic.as_str();
         lines.push(match (output, copy) {
+            (Output::Table, None) if matches!(topic.state, TopicState::Ended(_)) => state,
             (Output::Table, None) => format!("{name}: {state}"),
             (Output::Table, Some(copy)) => {
                 format!("{name}: {state}, {}", progress::copied(copy.copied, copy.total))

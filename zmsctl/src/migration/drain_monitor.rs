@@ -19,7 +19,7 @@ use crate::{
     ops::migration::{checklist::Checklist, drain_result::TopicCounts},
     output::view::table,
     signal::Interrupt,
-    text::{plural, sanitize},
+    text::{sanitize, topics_in_place},
 };
 
 pub(crate) const RESULTS: &[&str] = &["topic", "state", "detail"];
@@ -35,7 +35,7 @@ pub(crate) fn was_interrupted(ended: &DrainProgress) -> bool {
 pub(crate) fn outcome(ended: &DrainProgress, place: &str) -> (String, Option<CommandError>) {
     let counts = TopicCounts::of(ended);
     let moved = counts.moved + counts.unverified;
-    let message = format!("{moved} of {} are {place}", plural(counts.all, "topic"));
+    let message = topics_in_place(moved, counts.all, place);
     let rows: Vec<_> = ended.topics.iter().map(row).filter(|row| row["state"] != "migrated").collect();
     let summary = if counts.all == 0 { String::new() } else { format!("{message}\n") };
     let text = if rows.is_empty() { summary } else { table(RESULTS, &rows) + &summary };

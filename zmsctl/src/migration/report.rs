@@ -88,7 +88,7 @@ fn stragglers(number: u64) -> String {
     match number {
         0 => "none seen".to_owned(),
         _ => format!(
-            "{} reached the old cluster after the cutover; all were consumed",
+            "the groups consumed {} that reached the old cluster after the cutover",
             plural(number, "message")
         ),
     }

@@ -58,7 +58,7 @@ fn a_pending_client_is_listed_with_its_remedy() {
         lines(&progress),
         [
             "orders  a -> b  ordered  prepare (2 of 5): clients connect to b, and keep using a",
-            "  clients  1 of 2 are ready",
+            "  clients  1 of 2 ready",
             "  waiting: producer p2\u{FFFD}[31m is not ready for the target yet; do: if this lasts a minute, \
              check the log of that instance, or restart it",
         ]

@@ -24,7 +24,7 @@ use crate::{
     ops::migration::{drain_result::TopicCounts, request::Request},
     output::view::{View, table},
     signal::Interrupt,
-    text::plural,
+    text::topics_in_place,
 };
 
 /// Topics that migrate in one command.
@@ -183,7 +183,7 @@ impl<'a> Together<'a> {
         let counts = TopicCounts::of(&ended);
         let moved = counts.moved + counts.unverified;
         let skipped = there.len() as u64;
-        let message = format!("{} of {} are on {to}", moved + skipped, plural(counts.all + skipped, "topic"));
+        let message = topics_in_place(moved + skipped, counts.all + skipped, &format!("on {to}"));
         let rows: Vec<_> = ended.topics.iter().map(row).collect();
         let lines: Vec<_> =
             self.describe_already_there(&there).into_iter().chain([message.clone()]).collect();

@@ -7,6 +7,12 @@ use std::fmt::Write as _;
 use serde_json::{Map, Value};
 pub(crate) use zms_core::text::plural;
 
+/// Says how many topics are in a place: `1 of 2 topics is on b`.
+pub(crate) fn topics_in_place(count: u64, total: u64, place: &str) -> String {
+    let verb = if count == 1 || total == 1 { "is" } else { "are" };
+    format!("{count} of {} {verb} {place}", plural(total, "topic"))
+}
+
 /// Prepares a name or a message for one line of output.
 pub(crate) fn sanitize(text: &str) -> String {
     on_one_line(&details::shown(text))
@@ -67,6 +73,13 @@ pub(crate) fn escape(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_verb_agrees_with_the_number_of_topics() {
+        assert_eq!(topics_in_place(1, 1, "on b"), "1 of 1 topic is on b");
+        assert_eq!(topics_in_place(1, 2, "on b"), "1 of 2 topics is on b");
+        assert_eq!(topics_in_place(0, 2, "on b"), "0 of 2 topics are on b");
+    }
 
     #[test]
     fn binary_data_is_displayed_without_control_characters() {

@@ -209,7 +209,7 @@ fn status_names_a_blocking_client_and_the_migration_can_be_aborted() {
     let coordinator = operator.migrate(&name, &[]);
     operator.await_phase(&name, "prepare");
     let status = operator.done(&["migrate", "status", &name]);
-    assert!(status.contains("clients  0 of 1 are ready") && status.contains("||silent||"), "{status}");
+    assert!(status.contains("clients  0 of 1 ready") && status.contains("||silent||"), "{status}");
     assert!(status.contains(&format!("rollback: zmsctl migrate abort {name}")), "{status}");
 
     let aborted = operator.run(&[&["migrate", "abort", &name], &QUICK_ARGS[..]].concat()).expect(0);

@@ -225,7 +225,7 @@ fn a_group_keeps_consuming_after_one_of_its_migrations_is_aborted() {
     let together = deployment.background(&format!("topic migrate $T $T-pay --to b {QUICK}"));
     await_that("only the first topic has switched", || ledger.clusters() == "b,a");
     deployment.done("migrate abort $T-pay");
-    assert_contains(&together.wait().expect(32).stdout, "1 of 2 topics are on b");
+    assert_contains(&together.wait().expect(32).stdout, "1 of 2 topics is on b");
     deployment.unregister(SILENT_PRODUCER);
     let report = deployment.run("doctor --topic $T-pay -o json").json();
     assert_found(&report, "warning", &deployment.expand("group $T"), "on different clusters");

@@ -126,7 +126,7 @@ impl Inquiry<'_> {
                     .unwrap_or_else(|| format!(", or give them up: {}", status.dismissal()));
                 let advice = uncommitted(tracked, &cluster).unwrap_or_default();
                 let remedy = format!(
-                    "run it {restart} until it has read them, and then on {} again{advice}{end}",
+                    "run it {restart} until it has caught up, and then on {} again{advice}{end}",
                     route.home
                 );
                 HandOver {
@@ -136,7 +136,7 @@ impl Inquiry<'_> {
                 }
             }
             Progress::Expired(count) => {
-                let detail = format!("retention has deleted {} before it has read them", records(count));
+                let detail = format!("retention has deleted {} that it had not read", records(count));
                 let remedy = format!("tell its owner, then run: {}", status.dismissal());
                 HandOver { unread: Some(count), ..status.with(State::Missed, detail, remedy) }
             }
@@ -171,8 +171,8 @@ impl Inquiry<'_> {
         }
         let restart = self.restart(tracked, to).await;
         let limit = restart.seconds_left.map_or_else(
-            || "the time until retention is unknown".to_owned(),
-            |seconds| format!("the time left until retention is {}", rounded(seconds)),
+            || "it is unknown when its records or offsets expire".to_owned(),
+            |seconds| format!("its records or offsets expire in {}", rounded(seconds)),
         );
         let has_state = group.topics.iter().any(|topic| is_internal_to(&group.name, topic));
         let mut remedy = format!("restart it {restart}");

@@ -77,7 +77,8 @@ async fn without_copy(context: &Context<'_>) -> Check {
     let retained = retained(context, source).await;
     let amount =
         retained.as_ref().map_or_else(|_| "all retained records".to_owned(), |count| records(*count));
-    let detail = format!("{amount} will stay on {source}, where a new group on {target} cannot read them");
+    let detail =
+        format!("{amount} will stay on {source}, and a new group on {target} cannot read that history");
     match retained {
         Ok(0) => Check::pass(NAME, format!("{source} retains no records, so no history stays behind")),
         _ if is_compacted(context) => {
@@ -88,9 +89,9 @@ async fn without_copy(context: &Context<'_>) -> Check {
             if !context.clusters.capabilities(source).await.history_copy
                 || !context.clusters.capabilities(target).await.history_copy =>
         {
-            Check::warn(NAME, detail, "if a new group needs them, let it consume them before the migration")
+            Check::warn(NAME, detail, "if a new group needs the history, run it before the migration")
         }
-        Ok(_) => Check::warn(NAME, detail, "add --copy-history if they are still needed"),
+        Ok(_) => Check::warn(NAME, detail, "add --copy-history if the history is still needed"),
         Err(reason) => Check::unknown(NAME, format!("{detail}; {reason}"), doctor(source)),
     }
 }

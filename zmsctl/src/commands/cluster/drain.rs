@@ -36,7 +36,7 @@ use crate::{
         warnings,
     },
     signal::Interrupt,
-    text::{plural, sanitize},
+    text::{plural, sanitize, topics_in_place},
 };
 
 pub(crate) const EXAMPLES: &str = "\
@@ -238,7 +238,7 @@ impl DrainArgs {
         let pool = || format!("other clusters of pool {}", self.to_pool.as_deref().unwrap_or_default());
         let to = self.to.as_ref().map_or_else(pool, ClusterName::to_string);
         let moved = counts.moved + counts.unverified;
-        let message = format!("{moved} of {} are on {to}", plural(counts.all, "topic"));
+        let message = topics_in_place(moved, counts.all, &format!("on {to}"));
         let rows: Vec<_> = ended.topics.iter().map(row).collect();
         let value = json!({
             "from": from.as_str(),

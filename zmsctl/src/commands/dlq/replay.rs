@@ -120,8 +120,8 @@ impl ReplayArgs {
         }
         if needs_force {
             return Err(CommandError::Refused(
-                "other groups may receive the letters too; nothing was sent. Add --force if they can handle those \
-                 messages a second time"
+                "other groups may receive the replay too; nothing was sent. Add --force if they can \
+                 handle each message a second time"
                     .to_owned(),
             ));
         }

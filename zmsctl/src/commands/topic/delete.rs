@@ -78,7 +78,7 @@ impl Deletion {
     fn preview(&self, topic: &TopicName) -> View {
         let (checklist, can_delete) = (Checklist(self.checks.clone()), obstacle(&self.checks).is_none());
         let text = format!(
-            "Checks:\n{}\nTo be deleted are the registry's nodes of {topic}, and these copies:\n{}",
+            "Checks:\n{}\nA deletion removes the registry's nodes of {topic}, and these copies:\n{}",
             checklist.lines().join("\n"),
             table(COLUMNS, &self.rows())
         );

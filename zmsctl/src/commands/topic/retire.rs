@@ -112,7 +112,7 @@ fn preview(found: &[Retirement], cluster: &ClusterName) -> (String, Value) {
     let deleted = if copies.is_empty() {
         String::new()
     } else {
-        format!("To be deleted:\n{}", table(COLUMNS, &copies))
+        format!("What a retirement deletes:\n{}", table(COLUMNS, &copies))
     };
     let value = |it: &Retirement| {
         let mut row = retirement_row(it);

@@ -139,7 +139,7 @@ pub(crate) fn lines(progress: &MigrationProgress) -> Vec<String> {
     if progress.phase != Phase::Idle {
         lines.extend(progress.copy().map(|copy| format!("  history  {}", copied(copy.copied, copy.total))));
         if let Some((given, all)) = acks(progress) {
-            lines.push(format!("  clients  {given} of {all} are ready"));
+            lines.push(format!("  clients  {given} of {all} ready"));
         }
         lines.extend(
             progress.groups.iter().map(|entry| format!("  group {}  {}", entry.name, group(progress, entry))),

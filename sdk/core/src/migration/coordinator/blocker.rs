@@ -203,7 +203,7 @@ pub enum Blocker {
     },
     /// A group has members on the target that did not join for this migration.
     #[error(
-        "group {group} has {} on {cluster}, of which {expected} belong to the migration: {names}",
+        "group {group} has {} on {cluster}, and the migration accounts for {expected}: {names}",
         plural(.count, "live member")
     )]
     ForeignMembers {

@@ -129,7 +129,8 @@ impl Manager {
         let cluster = &shared.spec.cluster.name;
         shared.is_wide.store(width > 1, Ordering::Relaxed);
         if width > self.width {
-            // Some records of a long queue wait as long as those of a stall, and only a hold tells which it is.
+            // Some records of a long queue wait as long as those of a stall, and only a hold tells
+            // which it is.
             self.stalls = Stalls::new();
         }
         let has_changed = std::mem::replace(&mut self.width, width) != width;

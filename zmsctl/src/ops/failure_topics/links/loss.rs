@@ -132,7 +132,7 @@ impl Losses {
                 if role == Some(Role::DeadLetters) { &found.dead_letters } else { &found.retries.waiting };
             losses.0.extend(match role {
                 Some(role) => Some(format!(
-                    "{topic} is the {role} of group {name}, which has {} (`{}` removes the link)",
+                    "{topic} is the {role} of group {name}, which has {} (`{}` makes the group stop using it)",
                     amount(role, figure),
                     role.unlink_command(name)
                 )),
