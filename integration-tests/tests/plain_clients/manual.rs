@@ -85,12 +85,16 @@ fn four_programs_get_each_record_once_through_a_migration_the_way_back_and_a_ret
         move_state(&fixture, &mut counter, is_back);
         paste(&fixture, "migrate wait orders --until moved --timeout 10m", false);
         for topic in INTERNAL.split(' ') {
-            paste(&fixture, &format!("topic retire {topic} --cluster a --yes"), is_back);
+            paste(
+                &fixture,
+                &format!("topic retire {topic} --cluster a --accept-auto-creation --yes"),
+                is_back,
+            );
         }
         readers[2].stop();
         load.await_more();
     }
-    paste(&fixture, "topic retire orders --cluster a --yes", true);
+    paste(&fixture, "topic retire orders --cluster a --accept-auto-creation --yes", true);
     readers[2].restart(&clusters[0].bootstrap());
     let last = load.stop();
     for program in readers.iter_mut().chain([&mut counter]) {
@@ -163,7 +167,7 @@ fn an_application_with_the_streams_protocol_is_judged_by_its_offsets() {
     fixture.done("topic create other --cluster a --partitions 1 --register");
     fixture.done("produce other x");
     fixture.done("topic migrate other --to b --copy-history");
-    fixture.done("topic retire other --cluster a --yes");
+    fixture.done("topic retire other --cluster a --accept-auto-creation --yes");
 
     paste(&fixture, "topic migrate orders --to b --accept-restarts", false);
     move_state(&fixture, &mut counter, false);

@@ -23,9 +23,7 @@ use zms_sdk::{Message, Zms};
 pub(crate) const PATIENCE: Duration = Duration::from_secs(240);
 
 pub(crate) fn clusters(adjust: impl Fn(KafkaBuilder) -> KafkaBuilder) -> [KafkaCluster; 2] {
-    [(); 2].map(|()| {
-        adjust(KafkaCluster::builder().property("auto.create.topics.enable", "false")).start().unwrap()
-    })
+    [(); 2].map(|()| adjust(KafkaCluster::builder()).start().unwrap())
 }
 
 pub(crate) fn orders([a, b]: &[KafkaCluster; 2]) -> Deployment<'_> {

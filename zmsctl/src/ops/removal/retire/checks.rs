@@ -337,7 +337,8 @@ pub(crate) async fn check_auto_creation(cluster: &Cluster, is_accepted: bool) ->
         Ok(true) if is_accepted => Check::warn(AUTO_CREATION, detail, DISABLE_AUTO_CREATION),
         Ok(true) => {
             let remedy = format!(
-                "{DISABLE_AUTO_CREATION}, or add --accept-auto-creation if every producer uses this SDK"
+                "{DISABLE_AUTO_CREATION}, or add --accept-auto-creation if every producer uses this SDK \
+                 or no longer connects to {name}"
             );
             Check::block(AUTO_CREATION, detail, remedy)
         }
