@@ -17,8 +17,8 @@ const TOPIC_KEYS: &str = "`profile` selects a [profile](../producing.md#batching
     `message.timeout.ms`. The batch size is at most `message.max.bytes`. The default partitioner is \
     `murmur2_random`, and a change of it breaks the order of keys.";
 const GROUP_KEYS: &str = "`maxPollInterval` and `sessionTimeout` set `max.poll.interval.ms` and \
-    `session.timeout.ms`. The SDK lowers the default of [`fetch.wait.max.ms`](access.md#tiered-storage), \
-    because a fetch for idle partitions delays the busy ones on the same broker. It also lowers \
+    `session.timeout.ms`. The SDK lowers the default of [`fetch.wait.max.ms`](access.md#tiered-storage) to \
+    100, because a fetch for idle partitions delays the busy ones on the same broker. It also lowers \
     `fetch.queue.backoff.ms` to 10.";
 
 #[test]
