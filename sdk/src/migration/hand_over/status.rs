@@ -123,7 +123,7 @@ impl Inquiry<'_> {
                 let detail = format!("it runs on {on}, and has left {} unread on {cluster}", records(count));
                 let end = self
                     .unseal(tracked, &cluster)
-                    .unwrap_or_else(|| format!(", or give them up: {}", status.dismissal()));
+                    .unwrap_or_else(|| format!(", or dismiss it: {}", status.dismissal()));
                 let advice = uncommitted(tracked, &cluster).unwrap_or_default();
                 let remedy = format!(
                     "run it {restart} until it has caught up, and then on {} again{advice}{end}",

@@ -97,7 +97,7 @@ async fn stopped_group(context: &Context<'_>, group: &GroupName, ends: &[Partiti
         plural(unread, "unread record")
     );
     let remedy =
-        format!("{fix}, or leave them unread after the cutover: zmsctl migrate skip-group {topic} {name}");
+        format!("{fix}, or skip its backlog after the cutover: zmsctl migrate skip-group {topic} {name}");
     (unread > 0).then(|| Check::warn(NAME, detail, remedy))
 }
 

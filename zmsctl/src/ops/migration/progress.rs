@@ -77,7 +77,7 @@ pub(crate) fn stopped_group(progress: &MigrationProgress, blocker: &Blocker) -> 
     let skip = format!("zmsctl migrate skip-group {} {}", progress.topic, shell_quoted(group));
     Some((
         sanitize(group.as_str()),
-        format!(", and no registered consumer; do: start one, or leave them unread with {skip}"),
+        format!(", and no registered consumer; do: start one, or skip its backlog with {skip}"),
     ))
 }
 
