@@ -7,7 +7,7 @@ mod alert;
 mod pattern;
 #[path = "../../../zmsctl/src/ops/monitoring/alerts/rule.rs"]
 mod rule;
-#[expect(dead_code, unused_imports, reason = "rules need only `sanitize`")]
+#[expect(dead_code, reason = "rules need only `sanitize`")]
 #[path = "../../../zmsctl/src/text/mod.rs"]
 mod text;
 #[expect(dead_code, reason = "rules need only the parser of durations")]
