@@ -96,8 +96,11 @@ impl FetchSizer {
         if current == SINGLE_BATCH {
             return self.choose(demand) == SINGLE_BATCH;
         }
-        (current / 2..current.saturating_mul(3)).contains(&self.turn_size(demand))
-            && (demand.is_fast || self.covers(current, MIN_BATCHES))
+        let size = self.turn_size(demand);
+        // Fast handlers get fetches of few batches only if a new reader would not cover enough either.
+        let may_cover_few = demand.is_fast && !self.covers(size, WANTED_BATCHES - 1);
+        (current / 2..current.saturating_mul(3)).contains(&size)
+            && (may_cover_few || self.covers(current, MIN_BATCHES))
     }
 
     /// A turn takes half of a partition's share, so that the next one can begin before it is handled. It
@@ -151,6 +154,14 @@ mod tests {
         assert_eq!(size(1, false), 4 << 20);
         assert_eq!(size(200, false), SINGLE_BATCH);
         assert_eq!(size(200, true), 12 * 64_000);
+    }
+
+    #[test]
+    fn a_reader_of_few_batches_is_replaced_for_fast_handlers_too_if_more_fit() {
+        let demand = Demand { pool: POOL, partitions: 50, is_fast: true };
+        assert!(!measured(64_000, 1).suits(5 * 64_000, demand));
+        assert!(measured(64_000, 1).suits(8 * 64_000, demand));
+        assert!(measured(900_000, 1).suits(3 * 900_000, demand));
     }
 
     proptest! {
