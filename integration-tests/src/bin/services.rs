@@ -77,7 +77,7 @@ fn up(brokers: u8, docker: bool, rocketmq: Option<RocketMqVersion>) -> Result<()
              loopback-only network namespace; on an untrusted network, do the same or use --docker"
         );
     }
-    eprintln!("{state}; `./dev services down` stops the servers and deletes their data. For your shell:");
+    eprintln!("{state}; `./dev services down` stops the servers and deletes their data");
     println!("{}", services.exports());
     Ok(())
 }
