@@ -23,6 +23,8 @@ const CLUSTERS: [&str; 3] = ["a", "b", "c"];
 const BATCH: usize = 100;
 /// The number of concurrent registry edits and sends.
 const PARALLEL: usize = 64;
+/// The most clients that a producer opens for one cluster by itself.
+const MOST_CONNECTIONS: usize = 8;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thousand_topics_on_three_clusters_need_three_clients() {
@@ -59,6 +61,13 @@ async fn a_thousand_topics_on_three_clusters_need_three_clients() {
         }
     });
     sends.buffer_unordered(PARALLEL).try_collect::<Vec<_>>().await.unwrap();
+    // A burst of sends may open further connections, which an idle producer closes.
+    let busy = Resources::now();
+    assert!(busy.kafka_clients <= CLUSTERS.len() * MOST_CONNECTIONS, "{busy:?}");
+    eventually("each cluster has one client", || Resources::now().kafka_clients <= CLUSTERS.len()).await;
+    // Each client has a main thread, a poll thread, and one for each broker, the bootstrap address and the
+    // coordinator.
+    eventually("only their threads are left", || Resources::now().threads <= before.threads + 3 * 6).await;
     let after = Resources::now();
     let status = zms.status();
     println!("before {before:?}, after {after:?}; {:?}", status.sends);
@@ -67,8 +76,6 @@ async fn a_thousand_topics_on_three_clusters_need_three_clients() {
     assert_eq!((status.topics, status.sends.clients), (TOPICS, CLUSTERS.len()));
     assert_eq!(status.sends.delivered, TOPICS as u64);
     assert_eq!(after.kafka_clients, CLUSTERS.len());
-    // Each client has a main thread, a poll thread, and one for each broker, the bootstrap address and the coordinator.
-    assert!(after.threads <= before.threads + 3 * 6, "{before:?} {after:?}");
     assert!(after.sockets <= before.sockets + 3 * 4, "{before:?} {after:?}");
     zms.close(CLOSE_TIMEOUT).await.unwrap();
     eventually("the clients are gone", || Resources::now().kafka_clients == 0).await;
