@@ -10,8 +10,9 @@ use zms_sdk::{Delivery, GroupName, Subscriber, Subscription, TopicName, Zms};
 
 use super::offsets::{OffsetQuery, OffsetWatcher, PartitionCommit};
 use super::{Deployment, HandlerStats, Load, LoadProducer, WorkloadHandler};
-use crate::guarantees::{Check, Guarantees, Record};
+use crate::guarantees::{Check, CopiesOnlyInNewEpochs, Guarantees, Record};
 use crate::recorder::Recorder;
+use crate::services::KafkaCluster;
 use crate::wait::eventually_drained;
 
 const HANDLER_TIME: Duration = Duration::from_millis(1);
@@ -106,6 +107,14 @@ impl Workload {
     #[must_use]
     pub fn with_handler_time(mut self, handler_time: fn(&Record) -> Duration) -> Self {
         self.handler.time = handler_time;
+        self
+    }
+
+    /// Adds the check for copies that holds while the partitions of a cluster change their leaders.
+    #[must_use]
+    pub fn with_copies_only_in_new_epochs(mut self, name: &str, cluster: &KafkaCluster) -> Self {
+        let check = CopiesOnlyInNewEpochs::on(name, cluster, self.topic().as_str());
+        self.handler.guarantees = self.handler.guarantees.and(Box::new(check));
         self
     }
 

@@ -25,6 +25,11 @@ impl MustBeZero {
         Self::new("G4 no duplicates", |report| report.redelivered.count + report.copied.count)
     }
 
+    /// No message is redelivered after it was done.
+    pub(super) fn redeliveries() -> Self {
+        Self::new("G4 nothing delivered again", |report| report.redelivered.count)
+    }
+
     /// No message is stored twice. This holds for an idempotent producer even where deliveries repeat.
     pub(super) fn copies() -> Self {
         Self::new("G4 nothing stored twice", |report| report.copied.count)

@@ -17,6 +17,7 @@
 
 mod at_least_once;
 mod counts;
+mod new_epoch;
 mod no_redelivery;
 mod order;
 mod receipts;
@@ -37,6 +38,7 @@ use no_redelivery::NoCommittedRedelivery;
 use order::LaneOrder;
 use receipts::{FixedPartition, StoredInOrder};
 
+pub use new_epoch::CopiesOnlyInNewEpochs;
 pub use record::Record;
 pub use send_results::{CheckedSends, Claim, Log, LogRecord, SendResults};
 pub use violations::Violations;
@@ -84,6 +86,8 @@ pub enum Check {
     NoDuplicates,
     /// No message is stored twice. Redelivery is allowed.
     NoCopies,
+    /// No completed message is redelivered. A message may be stored twice.
+    NoRedelivery,
     /// No message below a committed offset, or listed as done in its metadata, is redelivered. Report a commit only
     /// after all calls that preceded it.
     NoCommittedRedelivery,
@@ -115,6 +119,7 @@ impl Check {
             Self::KeyOrder => Box::new(LaneOrder::keys()),
             Self::NoDuplicates => Box::new(MustBeZero::duplicates()),
             Self::NoCopies => Box::new(MustBeZero::copies()),
+            Self::NoRedelivery => Box::new(MustBeZero::redeliveries()),
             Self::NoCommittedRedelivery => Box::new(NoCommittedRedelivery::default()),
             Self::StoredInOrder { switches } => Box::new(StoredInOrder::new(switches)),
             Self::FixedPartition => Box::new(FixedPartition::default()),

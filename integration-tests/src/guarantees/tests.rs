@@ -150,6 +150,16 @@ fn copies_are_distinguished_from_redeliveries() {
 }
 
 #[test]
+fn redeliveries_are_distinguished_from_copies() {
+    let guarantees = Guarantees::of_group("g", &[Check::NoRedelivery]);
+    guarantees.handling(&record(0)).done();
+    guarantees.handling(&at(0, 0, 1)).done();
+    guarantees.assert_holds();
+    guarantees.handling(&record(0)).done();
+    assert!(violations(&guarantees).contains("1 delivered again"), "{}", violations(&guarantees));
+}
+
+#[test]
 fn only_committed_messages_must_not_be_redelivered() {
     let guarantees = Guarantees::of_group("g", &[Check::NoCommittedRedelivery]);
     guarantees.handling(&record(6)).done();

@@ -12,7 +12,7 @@ use zms_sdk::{Subscription, Zms};
 
 /// One partition per broker.
 const PARTITIONS: i32 = 3;
-const CHECKS: [Check; 4] = [Check::NoLoss, Check::AtLeastOnce, Check::KeyOrder, Check::NoCopies];
+const CHECKS: [Check; 3] = [Check::NoLoss, Check::AtLeastOnce, Check::KeyOrder];
 const OFFSETS: &str = "__consumer_offsets";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -23,7 +23,7 @@ async fn group_survives_the_loss_of_a_leader_and_of_its_coordinator() {
             .unwrap();
     let deployment = Deployment::on(&zookeeper, &[("a", &cluster)]).await;
 
-    let group = Group::start(&deployment).await;
+    let group = Group::start(&deployment, &cluster).await;
     let coordinator = coordinator(&cluster, group.workload.group().as_str());
     let other = cluster.brokers().iter().find(|broker| broker.id() != coordinator).unwrap();
     let led = led_by(&cluster, group.workload.topic().as_str(), other.id());
@@ -31,7 +31,7 @@ async fn group_survives_the_loss_of_a_leader_and_of_its_coordinator() {
     group.survives(&cluster, other).await;
     group.finish("a leader died").await;
 
-    let group = Group::start(&deployment).await;
+    let group = Group::start(&deployment, &cluster).await;
     let coordinator = self::coordinator(&cluster, group.workload.group().as_str());
     let broker = cluster.brokers().iter().find(|broker| broker.id() == coordinator).unwrap();
     group.survives(&cluster, broker).await;
@@ -48,8 +48,9 @@ struct Group {
 }
 
 impl Group {
-    async fn start(deployment: &Deployment) -> Self {
+    async fn start(deployment: &Deployment, cluster: &KafkaCluster) -> Self {
         let workload = Workload::start(deployment, PARTITIONS, &CHECKS).await;
+        let workload = workload.with_copies_only_in_new_epochs("a", cluster);
         let (mut handles, mut members) = (Vec::new(), Vec::new());
         for name in ["member-1", "member-2", "producer"] {
             handles.push(deployment.open(name).await);

@@ -20,6 +20,8 @@ use zms_sdk::{
 
 const CONNECTIONS: u64 = 4;
 const INIT_PRODUCER_ID: ApiKey = ApiKey(22);
+const ORDERED: &[Check] =
+    &[Check::NoLoss, Check::AtLeastOnce, Check::PartitionOrder, Check::KeyOrder, Check::NoRedelivery];
 
 async fn await_wide(cluster: &KafkaCluster, workload: &Workload, name: &str) {
     eventually("the producer is wide", || cluster.traffic().of(INIT_PRODUCER_ID).requests >= CONNECTIONS)
@@ -62,7 +64,8 @@ async fn a_wide_producer_survives_a_migration_a_rolling_restart_and_a_failover()
     let (shared, one, three) = spawn_blocking(move || (Shared::get(), start(1), start(3))).await.unwrap();
     let deployment = Deployment::on(shared.zookeeper(), &[("one", &one), ("three", &three)]).await;
     let zms = open(&deployment).await;
-    let ordered = Workload::start(&deployment, 24, Check::CLEAN).await;
+    let ordered =
+        Workload::start(&deployment, 24, ORDERED).await.with_copies_only_in_new_epochs("three", &three);
     let failing_over = Workload::start(&deployment, 24, &[Check::NoLoss, Check::AtLeastOnce]).await;
     let _members = [ordered.member(&zms).await, failing_over.member(&zms).await];
     let load = |workload: &Workload| workload.load("wide").keys(100).pace(Pace::PerSecond(200));
