@@ -13,7 +13,7 @@ configMapGenerator:
 images:
   - name: zmsctl
     newName: registry.example.com/zmsctl
-    newTag: 0.1.4
+    newTag: 0.1.5
   - name: zms-orders
     newName: registry.example.com/zms-orders
-    newTag: 0.1.4
+    newTag: 0.1.5
