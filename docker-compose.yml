@@ -16,7 +16,7 @@
 name: zms
 
 x-kafka: &kafka
-  image: apache/kafka:4.1.2
+  image: apache/kafka:4.4.0
   healthcheck:
     test: ["CMD", "/opt/kafka/bin/kafka-broker-api-versions.sh", "--bootstrap-server", "localhost:19092"]
     interval: 5s
@@ -39,7 +39,7 @@ x-settings: &settings
 
 services:
   zookeeper:
-    image: zookeeper:3.9
+    image: zookeeper:3.9.6
     ports: ["127.0.0.1:2181:2181"]
     environment:
       ZOO_4LW_COMMANDS_WHITELIST: srvr
@@ -70,7 +70,7 @@ services:
       KAFKA_ADVERTISED_LISTENERS: CLIENT://127.0.0.1:9192,INTERNAL://localhost:19092
 
   rocketmq-namesrv:
-    image: apache/rocketmq:5.3.3
+    image: apache/rocketmq:5.5.1
     profiles: [rocketmq]
     command: [sh, mqnamesrv]
     # The broker shares this container's network, so that the address it registers works on both sides.
@@ -84,7 +84,7 @@ services:
       retries: 30
 
   rocketmq-broker:
-    image: apache/rocketmq:5.3.3
+    image: apache/rocketmq:5.5.1
     profiles: [rocketmq]
     network_mode: service:rocketmq-namesrv
     depends_on:

@@ -1,5 +1,6 @@
-# A service resolves the newest dependencies, including librdkafka, whereas the other workflows use the lock
-# file. This one finds out first when an update breaks the SDK. It commits nothing.
+# A service resolves the newest dependencies, and a migration's target often runs the newest server, whereas
+# the other workflows use pinned versions. This one finds out first when an update breaks the SDK. It commits
+# nothing.
 name: Weekly
 
 on:
@@ -18,7 +19,15 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: [test, test commands, test migrations, memcheck, features, dependencies]
+        command:
+          - test
+          - test commands
+          - test migrations
+          - test plain_clients
+          - test rocketmq
+          - memcheck
+          - features
+          - dependencies
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/prepare
@@ -26,6 +35,8 @@ jobs:
       - run: sudo apt-get update && sudo apt-get install --yes valgrind
         if: matrix.command == 'memcheck'
       - run: cargo update
+      - run: .ci/newest-servers | tee --append "$GITHUB_ENV"
+        shell: bash
       - run: ./dev ${{ matrix.command }}
         env:
           ZMS_REQUIRE_SERVICES: "1"

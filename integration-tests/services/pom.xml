@@ -1,7 +1,7 @@
 <?xml version="1.0" encoding="UTF-8"?>
 <!--
-  The servers and the Java client that the integration tests run against: one place that pins their versions.
-  Nothing is compiled: `mvn dependency:copy-dependencies` fetches the jars into target/services/lib.
+  The current Kafka and ZooKeeper servers, with the Java client. `src/services/current.rs` supplies the
+  properties. Nothing is compiled: `mvn dependency:copy-dependencies` fetches the jars into target/services.
 -->
 <project xmlns="http://maven.apache.org/POM/4.0.0"
          xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
@@ -16,12 +16,12 @@
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka_2.13</artifactId>
-      <version>4.1.2</version>
+      <version>${kafka}</version>
     </dependency>
     <dependency>
       <groupId>org.apache.zookeeper</groupId>
       <artifactId>zookeeper</artifactId>
-      <version>3.9.5</version>
+      <version>${zookeeper}</version>
     </dependency>
     <!-- ZooKeeper needs it and does not name it. -->
     <dependency>

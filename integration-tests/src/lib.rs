@@ -10,9 +10,9 @@
 //! - [`migration`] has the scenarios that the tests share with `./dev bench` and `./dev chaos`, and the fault
 //!   campaigns.
 //!
-//! Servers are JVM processes on loopback ports, of the versions pinned in `services/pom.xml`. They die with the process
-//! that started them, even if it is killed. Calls that control a server block, with a timeout. In async code, wrap them
-//! in `tokio::task::spawn_blocking`; the handles are cheap to clone.
+//! Servers are JVM processes on loopback ports, of the versions pinned in `src/services/current.rs`. They die
+//! with the process that started them, even if it is killed. Calls that control a server block, with a
+//! timeout. In async code, wrap them in `tokio::task::spawn_blocking`; the handles are cheap to clone.
 
 pub mod backlog_group;
 pub mod captured_log;

@@ -34,7 +34,7 @@ spec:
             matchLabels: { app: zk }
       containers:
         - name: zookeeper
-          image: zookeeper:3.9.5
+          image: zookeeper:3.9.6
           # The image's entry point writes to the root file system, and cannot derive the server's id.
           command:
             - bash

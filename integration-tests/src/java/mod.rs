@@ -11,7 +11,7 @@ use std::process::Command;
 
 use rustix::fs::{FlockOperation, flock};
 
-use crate::services::{KafkaVersion, RocketMqVersion, jar_directory, jars, run_directory};
+use crate::services::{KafkaVersion, RocketMqVersion, jar_directory, plain_client_class_path, run_directory};
 
 pub use console::ZmsConsole;
 pub use service::{Event, RunningService, ZmsService};
@@ -40,8 +40,7 @@ pub fn rocketmq_command(version: RocketMqVersion, class: &str) -> Command {
 /// # Panics
 /// As [`command`].
 pub fn plain_client_command(class: &str) -> Command {
-    let pom = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/plain-clients.xml");
-    command_with_jars(&jars(&pom, "plain-clients").expect("the jars can be fetched"), class, &[])
+    command_with_jars(&plain_client_class_path().expect("the jars can be fetched"), class, &[])
 }
 
 fn command_with_properties(version: KafkaVersion, class: &str, properties: &[String]) -> Command {

@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 use parking_lot::Mutex;
 use rustix::fs::FlockOperation;
 
+use super::current::{KAFKA, ZOOKEEPER};
 use super::error::{IoContext, ServiceError};
 
 /// How long the directories of exited test processes are kept, for their logs.
@@ -60,13 +61,22 @@ pub(crate) fn run_directory(server: &str) -> Result<PathBuf, ServiceError> {
 /// # Errors
 /// When Maven is missing or fails.
 pub fn java_class_path() -> Result<String, ServiceError> {
-    static FETCHED: OnceLock<()> = OnceLock::new();
-    let lib = jar_directory("lib");
-    if FETCHED.get().is_none() {
-        fetch(&Path::new(env!("CARGO_MANIFEST_DIR")).join("services/pom.xml"), &lib, &[])?;
-        let _ = FETCHED.set(());
+    static FETCHED: OnceLock<String> = OnceLock::new();
+    if let Some(class_path) = FETCHED.get() {
+        return Ok(class_path.clone());
     }
-    Ok(format!("{}/*", lib.display()))
+    let pom = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/pom.xml");
+    let (kafka, zookeeper) = (KAFKA.version(), ZOOKEEPER.version());
+    let name = format!("servers-{kafka}-{zookeeper}");
+    let class_path = jars_with(&pom, &name, &[("kafka", &kafka), ("zookeeper", &zookeeper)])?;
+    Ok(FETCHED.get_or_init(|| class_path).clone())
+}
+
+/// Returns the class path of Kafka Connect, Kafka Streams and Kafka's command line tools.
+pub(crate) fn plain_client_class_path() -> Result<String, ServiceError> {
+    let pom = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/plain-clients.xml");
+    let kafka = KAFKA.version();
+    jars_with(&pom, &format!("plain-clients-{kafka}"), &[("kafka", &kafka)])
 }
 
 /// Returns the class path for another pom, whose jars are fetched and cached under `name`.

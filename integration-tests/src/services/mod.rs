@@ -1,6 +1,7 @@
 //! Real servers for tests.
 
 pub mod certificates;
+mod current;
 mod error;
 mod install;
 mod kafka;
@@ -13,8 +14,8 @@ mod shared;
 mod zookeeper;
 
 pub use error::ServiceError;
-pub(crate) use install::run_directory;
 pub use install::{Availability, availability, jar_directory, jars, java_class_path};
+pub(crate) use install::{plain_client_class_path, run_directory};
 pub use kafka::{Acls, Broker, KafkaBuilder, KafkaCluster, KafkaVersion, Quota};
 pub use process::process_exists;
 pub(crate) use process::{in_own_session, watch};

@@ -86,7 +86,7 @@ fn on_kafka_and_zookeeper_with_tls_and_sasl() {
 #[test]
 fn on_rocketmq() {
     prepare();
-    let cluster = RocketMqCluster::builder(RocketMqVersion::V5_3).start().unwrap();
+    let cluster = RocketMqCluster::builder(RocketMqVersion::Current).start().unwrap();
     send_and_handle_on(
         &format!("--broker rocketmq --bootstrap {}", cluster.bootstrap()),
         &Operator::new(),

@@ -23,7 +23,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Moves this process into a network namespace, which `RocketMQ` needs. Every test calls this first.
 pub(crate) fn prepare() {
-    confine_to_loopback(&[RocketMqVersion::V5_3]);
+    confine_to_loopback(&[RocketMqVersion::Current]);
 }
 
 /// A program in a temporary directory.

@@ -66,7 +66,7 @@ impl Clusters {
 fn migrate_with_documented_acls(source_version: KafkaVersion) {
     let start = |version| KafkaCluster::builder().version(version).authorizer().start().unwrap();
     let clusters =
-        Clusters { source_version, source: start(source_version), target: start(KafkaVersion::V4_1) };
+        Clusters { source_version, source: start(source_version), target: start(KafkaVersion::Current) };
     for topic in ["orders", "smoke", "prices", "statistic_topic_*"] {
         clusters.grant(CREATOR, "setup", topic);
     }
@@ -117,5 +117,5 @@ fn the_documented_acls_suffice_from_kafka_2_2() {
 
 #[test]
 fn the_documented_acls_suffice_from_kafka_4_1() {
-    migrate_with_documented_acls(KafkaVersion::V4_1);
+    migrate_with_documented_acls(KafkaVersion::Current);
 }

@@ -65,7 +65,8 @@ fn send(producer: &ThreadedProducer<DefaultProducerContext>, topic: &str) {
     producer.flush(TIMEOUT).unwrap();
 }
 
-/// Runs a test with Kafka 4.1 and with Kafka 2.2.1 as cluster a. The topic has a registered group of the same name.
+/// Runs a test with the current Kafka and with Kafka 2.2.1 as cluster a. The topic has a registered group of
+/// the same name.
 fn on_each_source(test: impl Fn(&Operator, &KafkaCluster, &str)) {
     for source in [Shared::get().a(), Shared::oldest()] {
         let operator = Operator::new();

@@ -147,7 +147,7 @@ fn a_share_group_keeps_the_records_that_it_may_not_have_read() {
     fixture.done(&format!("topic migrate orders --to b {QUICK}"));
     let retire = || fixture.run("topic retire orders --cluster a --plan -o json");
     retire().expect(0);
-    let mut java = java::command(KafkaVersion::V4_1, "ShareConsumer");
+    let mut java = java::command(KafkaVersion::Current, "ShareConsumer");
     let _member = Background::start(java.args([&pool.clusters[0].direct_bootstrap(), "queue", "orders"]));
     await_that("the share group is noticed", || retire().code == 5);
     assert_eq!(

@@ -37,3 +37,8 @@ fn the_guide_works_from_kafka_2_8_on_zookeeper_3_4_with_acls() {
 fn the_guide_works_from_kafka_3_9() {
     migrate_to_the_newest(KafkaVersion::V3_9, true, ZooKeeperVersion::V3_9, "");
 }
+
+#[test]
+fn the_guide_works_from_kafka_4_1() {
+    migrate_to_the_newest(KafkaVersion::V4_1, true, ZooKeeperVersion::V3_9, "");
+}

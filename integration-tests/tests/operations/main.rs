@@ -60,6 +60,6 @@ fn long_runs_on_kafka() {
 #[test]
 #[ignore = "slow: ./dev chaos operations rocketmq"]
 fn long_runs_on_rocketmq() {
-    confine_to_loopback(&[RocketMqVersion::V5_3]);
-    long_run(200, &Servers::rocketmq(RocketMqVersion::V5_3));
+    confine_to_loopback(&[RocketMqVersion::Current]);
+    long_run(200, &Servers::rocketmq(RocketMqVersion::Current));
 }

@@ -13,7 +13,7 @@ const QUEUES: u8 = 200;
 fn a_wide_backlog_of_small_and_large_records_is_handled_within_the_budget() {
     prepare();
     let program = MemberProgram::of_this_test();
-    let site = Site::on(shared(RocketMqVersion::V5_3));
+    let site = Site::on(shared(RocketMqVersion::Current));
     let name = format!("{}-wide", site.name);
     site.create(&name, QUEUES.into());
     site.operator.done(&["group", "add", &name, "--topic", &name]);
@@ -37,7 +37,7 @@ fn a_wide_backlog_of_small_and_large_records_is_handled_within_the_budget() {
 fn a_deep_backlog_keeps_its_order_while_the_responses_vary_in_length() {
     prepare();
     let program = MemberProgram::of_this_test();
-    let site = Site::on(shared(RocketMqVersion::V5_3));
+    let site = Site::on(shared(RocketMqVersion::Current));
     let name = format!("{}-deep", site.name);
     site.create(&name, 1);
     site.operator.done(&["group", "add", &name, "--topic", &name]);

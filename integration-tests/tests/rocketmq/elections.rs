@@ -25,10 +25,10 @@ fn await_slave_in_sync(master: &RocketMqServer) {
 #[test]
 fn two_elections_under_load_lose_nothing_and_move_no_key() {
     prepare();
-    if !RocketMqVersion::tested().contains(&RocketMqVersion::V5_3) {
+    if !RocketMqVersion::tested().contains(&RocketMqVersion::Current) {
         return;
     }
-    let builder = RocketMqCluster::builder(RocketMqVersion::V5_3).slaves(Replication::Controller);
+    let builder = RocketMqCluster::builder(RocketMqVersion::Current).slaves(Replication::Controller);
     let cluster = builder.setting("allAckInSyncStateSet", "true").start().unwrap();
     let site = Site::on(&cluster);
     let workload =

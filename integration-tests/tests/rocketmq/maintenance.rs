@@ -76,7 +76,7 @@ fn the_error_of_a_disabled_group_names_its_setting() {
 #[test]
 fn a_slave_that_acts_as_master_gets_no_keys_of_others_and_is_not_migrated_from() {
     on_each_version(|version| {
-        if version != RocketMqVersion::V5_3 {
+        if version != RocketMqVersion::Current {
             return;
         }
         let builder = RocketMqCluster::builder(version).brokers(2).slaves(Replication::Async);

@@ -59,11 +59,13 @@ fn stray_and_delayed_messages_are_consumed_before_the_source_is_sealed() {
 #[test]
 fn timer_messages_are_awaited_until_the_operator_leaves_them_behind() {
     prepare();
-    if !RocketMqVersion::tested().contains(&RocketMqVersion::V5_3) {
+    if !RocketMqVersion::tested().contains(&RocketMqVersion::Current) {
         return;
     }
-    let source =
-        RocketMqCluster::builder(RocketMqVersion::V5_3).setting("timerWheelEnable", "true").start().unwrap();
+    let source = RocketMqCluster::builder(RocketMqVersion::Current)
+        .setting("timerWheelEnable", "true")
+        .start()
+        .unwrap();
     let site = Site::on(&source);
     let handled = Recorder::new();
     let (operator, name) = (&site.operator, &site.name);

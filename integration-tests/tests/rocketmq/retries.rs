@@ -228,7 +228,7 @@ fn a_delivery_time_is_refused_without_a_timer() {
 #[test]
 fn a_timer_delivers_at_the_requested_time() {
     prepare();
-    let cluster = RocketMqCluster::builder(RocketMqVersion::V5_3).setting("timerWheelEnable", "true");
+    let cluster = RocketMqCluster::builder(RocketMqVersion::Current).setting("timerWheelEnable", "true");
     let cluster = cluster.start().unwrap();
     let site = Site::on(&cluster);
     site.serve(async |zms| {

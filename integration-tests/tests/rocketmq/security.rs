@@ -64,11 +64,11 @@ fn a_key_with_only_pub_and_sub_sends_consumes_and_follows_a_migration() {
     const CREATE_USER: i32 = 3001;
     const CREATE_ACL: i32 = 3006;
     prepare();
-    if !RocketMqVersion::tested().contains(&RocketMqVersion::V5_3) {
+    if !RocketMqVersion::tested().contains(&RocketMqVersion::Current) {
         return;
     }
     let provider = "org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider";
-    let cluster = RocketMqCluster::builder(RocketMqVersion::V5_3)
+    let cluster = RocketMqCluster::builder(RocketMqVersion::Current)
         .access_key("admin", "admin-secret")
         .setting("authorizationEnabled", "true")
         .setting("authorizationMetadataProvider", provider)

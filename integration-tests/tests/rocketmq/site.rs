@@ -30,7 +30,7 @@ pub(crate) fn prepare() {
 
 /// Returns the cluster that the tests share. That of 4.1 has two brokers with ZMS's size limit.
 pub(crate) fn shared(version: RocketMqVersion) -> &'static RocketMqCluster {
-    static CLUSTERS: [OnceLock<RocketMqCluster>; 4] = [const { OnceLock::new() }; 4];
+    static CLUSTERS: [OnceLock<RocketMqCluster>; 5] = [const { OnceLock::new() }; 5];
     CLUSTERS[version as usize].get_or_init(|| {
         match version {
             RocketMqVersion::V4_1 => {

@@ -51,7 +51,7 @@ fn assert_replicates(replication: Replication, role: &str) {
 #[test]
 fn a_master_of_version_5_waits_for_its_slave_if_its_in_sync_replicas_say_so() {
     on_each_version(|version| {
-        if version == RocketMqVersion::V5_3 {
+        if version >= RocketMqVersion::V5_3 {
             let builder = RocketMqCluster::builder(version).slaves(Replication::Sync);
             let cluster = builder.setting("inSyncReplicas", "2").start().unwrap();
             assert_eq!(assert_reports_durability(&cluster, &Site::on(&cluster)), "2");

@@ -211,10 +211,9 @@ pub(super) struct Storage<'a> {
 
 impl Storage<'_> {
     /// Formats the storage without starting a JVM for each broker. The storage tool's output differs only in the node
-    /// and cluster ids, so it is cached from the first run on this machine.
+    /// and cluster ids, so it is cached beside the jars of its release.
     fn format_from_cache(&self, id: i32) -> Result<(), ServiceError> {
-        let cached = install::jar_directory("lib").join(CHECKPOINT);
-        install::java_class_path()?;
+        let cached = Path::new(self.version.class_path()?.trim_end_matches('*')).join(CHECKPOINT);
         if !cached.exists() {
             let directory = install::run_directory("format")?;
             let (config, log_directory) = (directory.join(CONFIG), directory.join("data"));
@@ -241,7 +240,7 @@ impl Storage<'_> {
     fn format(&self, config: &Path) -> Result<(), ServiceError> {
         let output = Command::new("java")
             .args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp"])
-            .arg(install::java_class_path()?)
+            .arg(self.version.class_path()?)
             .args(["kafka.tools.StorageTool", "format", "--cluster-id", self.cluster_id, "--config"])
             .arg(config)
             .args(self.users.iter().flat_map(|user| ["--add-scram", user]))

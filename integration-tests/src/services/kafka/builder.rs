@@ -297,7 +297,11 @@ impl KafkaBuilder {
 }
 
 /// Internal topics default to three replicas, which a smaller cluster cannot create.
-const REPLICATED: &[&str] = &["offsets.topic.replication.factor", "transaction.state.log.replication.factor"];
+const REPLICATED: &[&str] = &[
+    "offsets.topic.replication.factor",
+    "transaction.state.log.replication.factor",
+    "share.coordinator.state.topic.replication.factor",
+];
 
 /// The only other deviations from Kafka's defaults. A test that needs more sets them with [`KafkaBuilder::property`].
 const FIXED: &[(&str, &str)] = &[
@@ -305,9 +309,11 @@ const FIXED: &[(&str, &str)] = &[
     ("listener.security.protocol.map", "CLIENT:PLAINTEXT,DIRECT:PLAINTEXT,CONTROLLER:PLAINTEXT"),
     // A single broker cannot meet the default of 2.
     ("transaction.state.log.min.isr", "1"),
-    // Start-up time: the defaults create 100 internal partitions and allocate 128 MiB.
+    ("share.coordinator.state.topic.min.isr", "1"),
+    // Start-up time: the defaults create 150 internal partitions and allocate 128 MiB.
     ("offsets.topic.num.partitions", "4"),
     ("transaction.state.log.num.partitions", "2"),
+    ("share.coordinator.state.topic.num.partitions", "2"),
     ("log.cleaner.dedupe.buffer.size", "4194304"),
     // Start-up time: a broker serves after its first heartbeats, and a killed one only after its old session expires.
     ("broker.heartbeat.interval.ms", "500"),

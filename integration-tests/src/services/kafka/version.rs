@@ -18,8 +18,10 @@ pub enum KafkaVersion {
     /// 3.9.1.
     V3_9,
     /// 4.1.2.
-    #[default]
     V4_1,
+    /// The release that `services/current.rs` pins, or the one in `ZMS_TEST_KAFKA`.
+    #[default]
+    Current,
 }
 
 impl KafkaVersion {
@@ -35,7 +37,8 @@ impl KafkaVersion {
             Self::V2_8 => ("2.8.2", "2.13", "3.5.9"),
             Self::V3_7 => ("3.7.2", "2.13", "3.8.4"),
             Self::V3_9 => ("3.9.1", "2.13", "3.8.4"),
-            Self::V4_1 => return install::java_class_path(),
+            Self::V4_1 => ("4.1.2", "2.13", "3.8.4"),
+            Self::Current => return install::java_class_path(),
         };
         let pom = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/older-kafka.xml");
         let properties = [("kafka", kafka), ("scala", scala), ("zookeeper", zookeeper)];
@@ -50,7 +53,7 @@ impl KafkaVersion {
         match self {
             Self::V2_2 => "kafka.security.auth.SimpleAclAuthorizer",
             Self::V2_5 | Self::V2_8 | Self::V3_7 | Self::V3_9 => "kafka.security.authorizer.AclAuthorizer",
-            Self::V4_1 => "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            Self::V4_1 | Self::Current => "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         }
     }
 }

@@ -277,7 +277,7 @@ impl RocketMqBuilder {
         directory: &std::path::Path,
     ) -> Result<Vec<(&'static str, String)>, ServiceError> {
         let Some((key, secret)) = &self.access_key else { return Ok(Vec::new()) };
-        if self.version == RocketMqVersion::V5_3 {
+        if self.version >= RocketMqVersion::V5_3 {
             let provider =
                 "org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider";
             return Ok(vec![

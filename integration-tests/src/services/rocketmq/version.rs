@@ -2,7 +2,7 @@
 
 use std::{fmt, path::Path, str::FromStr};
 
-use super::super::{error::ServiceError, install};
+use super::super::{current, error::ServiceError, install};
 
 /// A `RocketMQ` release.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -14,8 +14,10 @@ pub enum RocketMqVersion {
     /// 5.1.4, whose controller mode hides acknowledged messages until the slaves have them.
     V5_1,
     /// 5.3.3.
-    #[default]
     V5_3,
+    /// The release that `services/current.rs` pins, or the one in `ZMS_TEST_ROCKETMQ`.
+    #[default]
+    Current,
 }
 
 impl RocketMqVersion {
@@ -24,7 +26,7 @@ impl RocketMqVersion {
     /// # Panics
     /// If the variable names an unknown release.
     pub fn tested() -> Vec<Self> {
-        let Ok(list) = std::env::var("ZMS_ROCKETMQ_VERSIONS") else { return vec![Self::V4_1, Self::V5_3] };
+        let Ok(list) = std::env::var("ZMS_ROCKETMQ_VERSIONS") else { return vec![Self::V4_1, Self::Current] };
         let parse =
             |name: &str| name.parse().unwrap_or_else(|error| panic!("ZMS_ROCKETMQ_VERSIONS: {error}"));
         list.split(',').map(parse).collect()
@@ -48,6 +50,7 @@ impl fmt::Display for RocketMqVersion {
             Self::V4_9 => "4.9.7",
             Self::V5_1 => "5.1.4",
             Self::V5_3 => "5.3.3",
+            Self::Current => return f.write_str(&current::ROCKETMQ.version()),
         })
     }
 }
@@ -56,7 +59,13 @@ impl FromStr for RocketMqVersion {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let known = [Self::V4_1, Self::V4_9, Self::V5_3].into_iter().find(|it| it.to_string() == text);
-        known.ok_or_else(|| format!("expected 4.1.0, 4.9.7 or 5.3.3, not {text:?}"))
+        if text == "current" {
+            return Ok(Self::Current);
+        }
+        let known = [Self::Current, Self::V4_1, Self::V4_9, Self::V5_3];
+        let release = known.into_iter().find(|release| release.to_string() == text);
+        release.ok_or_else(|| {
+            format!("expected 4.1.0, 4.9.7, 5.3.3, {} or current, not {text:?}", Self::Current)
+        })
     }
 }

@@ -17,7 +17,7 @@ pub enum ZooKeeperVersion {
     V3_7,
     /// 3.8.4.
     V3_8,
-    /// 3.9.5.
+    /// The release that `services/current.rs` pins, or the one in `ZMS_TEST_ZOOKEEPER`.
     #[default]
     V3_9,
 }

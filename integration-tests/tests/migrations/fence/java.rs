@@ -60,7 +60,7 @@ fn strict_mode_prefers_the_acl_fence_which_fails_a_java_batch_without_retries() 
     );
     assert_eq!(fixture.migrate_fenced("--to b --mode strict"), "acl");
     let arguments = [&*fixture.source().bootstrap(), fixture.user(), KafkaCluster::PASSWORD, &fixture.topic];
-    for version in [KafkaVersion::V2_2, KafkaVersion::V4_1] {
+    for version in [KafkaVersion::V2_2, KafkaVersion::Current] {
         let mut producer = java::command(version, "BatchProducer");
         let outcomes = child::run(producer.args(arguments).stdout(Stdio::piped())).expect(0).stdout;
         assert_eq!(outcomes.lines().collect::<Vec<_>>(), ["TopicAuthorizationException"; 20]);

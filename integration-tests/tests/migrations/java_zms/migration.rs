@@ -173,7 +173,7 @@ fn a_java_group_leaves_a_replicated_topic_early_on_kafka_2_2() {
 
 #[test]
 fn a_java_group_leaves_a_replicated_topic_early_on_kafka_4_1() {
-    leaders_reveal_unreplicated_records(KafkaVersion::V4_1);
+    leaders_reveal_unreplicated_records(KafkaVersion::Current);
 }
 
 fn assert_dead_consumer_is_named(fixture: &Deployment<'_>, name: &str) {

@@ -73,7 +73,7 @@ fn plain_consumers_join_after_and_before_the_sdk() {
     let group = Group::new(Shared::get().a(), "properties");
     let first = group.sdk();
     group.await_members(1, "range");
-    let java = [KafkaVersion::V2_2, KafkaVersion::V4_1].map(|version| group.java(version, None));
+    let java = [KafkaVersion::V2_2, KafkaVersion::Current].map(|version| group.java(version, None));
     let _rdkafka = group.rdkafka(None);
     group.await_members(4, "range");
     stop(&first);
