@@ -12,8 +12,9 @@ use super::{KafkaVersion, admin};
 use crate::proxy::Proxy;
 
 const CONFIG: &str = "server.properties";
-/// Holds a new cluster's feature levels. Brokers start without it, but then take seconds to answer some commits.
-const CHECKPOINT: &str = "bootstrap.checkpoint";
+/// A formatted storage, which holds a new cluster's feature levels in a file whose place depends on the release.
+/// Brokers start without that file, but then take seconds to answer some commits.
+const FORMATTED: &str = "formatted";
 /// Keeps a busy machine from getting a single broker fenced. A new librdkafka client that then receives an
 /// empty list of brokers never learns of the controller. A restart goes without this setting, because the
 /// broker has to wait for its old session to expire.
@@ -213,7 +214,7 @@ impl Storage<'_> {
     /// Formats the storage without starting a JVM for each broker. The storage tool's output differs only in the node
     /// and cluster ids, so it is cached beside the jars of its release.
     fn format_from_cache(&self, id: i32) -> Result<(), ServiceError> {
-        let cached = Path::new(self.version.class_path()?.trim_end_matches('*')).join(CHECKPOINT);
+        let cached = Path::new(self.version.class_path()?.trim_end_matches('*')).join(FORMATTED);
         if !cached.exists() {
             let directory = install::run_directory("format")?;
             let (config, log_directory) = (directory.join(CONFIG), directory.join("data"));
@@ -228,12 +229,14 @@ impl Storage<'_> {
             let first = Storage { properties: &properties, log_directory: &log_directory, ..*self };
             first.format(&config)?;
             // Other processes may do this concurrently, and the rename is atomic.
-            fs::rename(log_directory.join(CHECKPOINT), &cached).context("cache the formatted storage")?;
+            let renamed = fs::rename(&log_directory, &cached);
+            if !cached.exists() {
+                renamed.context("cache the formatted storage")?;
+            }
             let _ = fs::remove_dir_all(&directory);
         }
         let ids = format!("version=1\nnode.id={id}\ncluster.id={}\n", self.cluster_id);
-        fs::create_dir_all(self.log_directory).context("create the log directory")?;
-        fs::copy(&cached, self.log_directory.join(CHECKPOINT)).context("format a storage")?;
+        copy_directory(&cached, self.log_directory).context("format a storage")?;
         fs::write(self.log_directory.join("meta.properties"), ids).context("format a storage")
     }
 
@@ -256,6 +259,20 @@ impl Storage<'_> {
             problem: String::from_utf8_lossy(&text).into_owned(),
         })
     }
+}
+
+fn copy_directory(from: &Path, to: &Path) -> std::io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let copy = to.join(entry.file_name());
+        if entry.file_type()?.is_dir() {
+            copy_directory(&entry.path(), &copy)?;
+        } else {
+            fs::copy(entry.path(), copy)?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
