@@ -214,9 +214,7 @@ fn provoke(wanted: Request, request: i64, response: &mut RocketMqFrame) {
         RuntimeInfo | BrokerConfig | ReplicationStatus if is(LogEnd) => {
             header["extFields"]["offset"] = json!("0");
         }
-        BrokerConfig | ReplicationStatus if is(RuntimeInfo) => {
-            replace(response, r#""brokerVersion":"#, r#""brokerVersion":"413","actualVersion":"#);
-        }
+        BrokerConfig | ReplicationStatus if is(RuntimeInfo) => header["version"] = json!(413),
         ReplicationStatus if is(BrokerConfig) => response.body = b"enableControllerMode=true".to_vec(),
         _ => {}
     }

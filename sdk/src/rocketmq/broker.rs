@@ -4,15 +4,17 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::try_join;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::{
     connection::Connection,
-    error::from_response,
+    error::{from_response, unreported},
     layout::MAX_QUEUES,
     protocol::{
         code::{request, response},
         frame::{Frame, Request},
         json,
+        release::Release,
     },
 };
 use crate::engine::{EngineError, FailureKind, LogRange};
@@ -93,41 +95,51 @@ impl QueueCounts {
 }
 
 /// The settings of a topic on one broker. An update replaces all of them.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct TopicConfig {
-    read_queue_nums: i32,
-    write_queue_nums: i32,
-    perm: i32,
-    topic_filter_type: String,
-    topic_sys_flag: i32,
-    order: bool,
+    read_queue_nums: Option<i32>,
+    write_queue_nums: Option<i32>,
+    perm: Option<i32>,
+    topic_filter_type: Option<String>,
+    topic_sys_flag: Option<i32>,
+    order: Option<bool>,
     /// Version 5 has these. An update that names none keeps them.
-    attributes: BTreeMap<String, String>,
-}
-
-impl Default for TopicConfig {
-    fn default() -> Self {
-        let topic_filter_type = "SINGLE_TAG".to_owned();
-        Self {
-            read_queue_nums: 0,
-            write_queue_nums: 0,
-            perm: 0,
-            topic_filter_type,
-            topic_sys_flag: 0,
-            order: false,
-            attributes: BTreeMap::new(),
-        }
-    }
+    attributes: Option<BTreeMap<String, Value>>,
 }
 
 impl TopicConfig {
-    pub(super) fn counts(&self) -> QueueCounts {
-        QueueCounts::new(self.read_queue_nums, self.write_queue_nums, self.perm)
+    /// Fails if a number is missing, because a topic without queues would count as sealed.
+    pub(super) fn counts(&self, broker: &Broker) -> Result<QueueCounts, EngineError> {
+        match (self.read_queue_nums, self.write_queue_nums, self.perm) {
+            (Some(read), Some(write), Some(perm)) => Ok(QueueCounts::new(read, write, perm)),
+            _ => Err(unreported(&broker.name, "the topic's queues and permission")),
+        }
     }
 
-    pub(super) fn is_compacted(&self) -> bool {
-        self.attributes.get("cleanup.policy").is_some_and(|policy| policy == "COMPACTION")
+    pub(super) fn cleanup_policy(&self) -> Option<&str> {
+        self.attributes.as_ref()?.get("cleanup.policy")?.as_str()
+    }
+}
+
+/// A broker's runtime statistics. Releases add and remove entries.
+pub(super) struct Statistics {
+    pub(super) release: Release,
+    table: BTreeMap<String, Value>,
+}
+
+impl Statistics {
+    fn parse(response: &Frame) -> Result<Self, EngineError> {
+        #[derive(Deserialize)]
+        struct Body {
+            table: Option<BTreeMap<String, Value>>,
+        }
+        let table = json::parse::<Body>(&response.body)?.table.unwrap_or_default();
+        Ok(Self { release: response.release, table })
+    }
+
+    pub(super) fn number(&self, name: &str) -> Option<i64> {
+        json::scalar(self.table.get(name)?)
     }
 }
 
@@ -205,16 +217,12 @@ impl Broker {
         }
     }
 
-    pub(super) async fn statistics(&self) -> Result<BTreeMap<String, String>, EngineError> {
-        #[derive(Deserialize)]
-        struct Statistics {
-            table: BTreeMap<String, String>,
-        }
+    pub(super) async fn statistics(&self) -> Result<Statistics, EngineError> {
         let deadline = tokio::time::Instant::now() + SAMPLE_TIMEOUT;
         loop {
             let response = self.connection.request(Request::new(request::RUNTIME_INFO)).await?;
             match response.code {
-                response::SUCCESS => return Ok(json::parse::<Statistics>(&response.body)?.table),
+                response::SUCCESS => return Statistics::parse(&response),
                 // The broker fails this way until it has taken its first sample, a second after its start.
                 _ if response.remark().contains("NoSuchElementException")
                     && tokio::time::Instant::now() < deadline =>
@@ -250,9 +258,9 @@ impl Broker {
             .field("readQueueNums", counts.read)
             .field("writeQueueNums", counts.write)
             .field("perm", counts.perm)
-            .field("topicFilterType", &config.topic_filter_type)
-            .field("topicSysFlag", config.topic_sys_flag)
-            .field("order", config.order);
+            .field("topicFilterType", config.topic_filter_type.as_deref().unwrap_or("SINGLE_TAG"))
+            .field("topicSysFlag", config.topic_sys_flag.unwrap_or(0))
+            .field("order", config.order.unwrap_or(false));
         self.connection.call(request).await.map(drop)
     }
 

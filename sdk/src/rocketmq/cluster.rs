@@ -67,7 +67,7 @@ impl Cluster {
     /// stands for its brokers and for those of the topics that this client has looked up.
     pub(super) async fn live_brokers(&self) -> Result<BTreeMap<String, BrokerData>, EngineError> {
         let mut brokers = self.listed_brokers().await?;
-        let is_own = |broker: &BrokerData| broker.cluster == self.name.as_str();
+        let is_own = |broker: &BrokerData| broker.is_of(self.name.as_str());
         if self.layouts.is_named(brokers.values().any(is_own)).await? {
             let known = self.masters.lock();
             brokers.retain(|name, broker| is_own(broker) || known.contains_key(name));

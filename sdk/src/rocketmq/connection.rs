@@ -27,6 +27,7 @@ use super::{
     protocol::{
         code::{request, response},
         frame::{Frame, MAX_FRAME, Request},
+        release::Release,
     },
 };
 use crate::engine::{EngineError, FailureKind};
@@ -70,8 +71,8 @@ pub(super) struct Connection {
 struct State {
     waiting: HashMap<i32, oneshot::Sender<Frame>>,
     has_responded: bool,
-    /// The number of the server's release, once it has been asked for.
-    version: Option<i32>,
+    /// The server's release, once it has been asked for.
+    release: Option<Release>,
     last_received: Instant,
     /// The time of the first request since then.
     silent_since: Option<Instant>,
@@ -124,7 +125,7 @@ impl Connection {
         let state = State {
             waiting: HashMap::new(),
             has_responded: false,
-            version: None,
+            release: None,
             last_received: Instant::now(),
             silent_since: None,
             closed: None,
@@ -162,14 +163,18 @@ impl Connection {
         self.is_open() && self.state.lock().has_responded
     }
 
-    /// Returns the number of a broker's release. Every response has it, even one that denies access.
-    pub(super) async fn version(&self) -> Result<i32, EngineError> {
-        if let Some(version) = self.state.lock().version {
-            return Ok(version);
+    pub(super) fn signs_requests(&self) -> bool {
+        self.access_key.is_some()
+    }
+
+    /// Returns a broker's release. Every response has it, even one that denies access.
+    pub(super) async fn release(&self) -> Result<Release, EngineError> {
+        if let Some(release) = self.state.lock().release {
+            return Ok(release);
         }
-        let version = self.request(Request::new(request::DELAY_OFFSETS)).await?.version;
-        self.state.lock().version = Some(version);
-        Ok(version)
+        let release = self.request(Request::new(request::DELAY_OFFSETS)).await?.release;
+        self.state.lock().release = Some(release);
+        Ok(release)
     }
 
     /// Sends a request, and fails unless the response reports success.

@@ -7,6 +7,11 @@ pub(super) fn failure(kind: FailureKind, reason: impl Into<String>) -> EngineErr
     EngineError { kind, reason: reason.into() }
 }
 
+/// Reports that a response lacks a fact that the caller cannot do without. Asking again would not help.
+pub(super) fn unreported(broker: &str, fact: &str) -> EngineError {
+    failure(FailureKind::Unsuited, format!("{broker} does not report {fact}"))
+}
+
 impl From<Malformed> for EngineError {
     fn from(error: Malformed) -> Self {
         failure(FailureKind::Other, format!("invalid response from a RocketMQ server: {error}"))
@@ -76,7 +81,8 @@ mod tests {
     #[test]
     fn an_illegal_message_is_too_large_only_if_the_broker_names_its_size() {
         let error = |remark: &str| {
-            let frame = serde_json::json!({ "code": response::MESSAGE_ILLEGAL, "remark": remark });
+            let frame =
+                serde_json::json!({ "code": response::MESSAGE_ILLEGAL, "opaque": 1, "remark": remark });
             from_response("broker-a", &serde_json::from_value(frame).unwrap())
         };
         let too_large = error("the message is illegal, maybe msg body or properties length not matched");

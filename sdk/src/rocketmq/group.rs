@@ -13,13 +13,13 @@ use super::{
     protocol::{
         code::{request, response},
         frame::Request,
-        json,
+        json, release,
     },
 };
 use crate::engine::EngineError;
 
-/// Release 5.0.0, from which a broker can report that a group has no offset.
-const REPORTS_MISSING_OFFSET: i32 = 413;
+/// The first release in which a broker can report that a group has no offset.
+const REPORTS_MISSING_OFFSET: i32 = release::V5_0_0;
 
 /// The offsets of all groups, by `<topic>@<group>` and queue id.
 pub(super) type OffsetTable = BTreeMap<String, BTreeMap<i32, i64>>;
@@ -33,18 +33,19 @@ pub(super) struct TopicQueue {
 }
 
 /// A group's members on one broker, and the topics that the last of them has announced.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct Connections {
+    /// This has no default, because a group without members has a response code of its own.
     pub(super) connection_set: Vec<MemberConnection>,
-    pub(super) subscription_table: BTreeMap<String, serde_json::Value>,
+    pub(super) subscription_table: Option<BTreeMap<String, serde_json::Value>>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct MemberConnection {
     pub(super) client_id: String,
-    pub(super) client_addr: String,
+    pub(super) client_addr: Option<String>,
 }
 
 /// A group on one broker.
@@ -140,7 +141,7 @@ impl Group<'_> {
     pub(super) async fn connections(self) -> Result<Connections, EngineError> {
         let response = self.broker.connection.request(self.request(request::MEMBER_CONNECTIONS)).await?;
         if response.code == response::NO_MEMBER {
-            return Ok(Connections::default());
+            return Ok(Connections { connection_set: Vec::new(), subscription_table: Some(BTreeMap::new()) });
         }
         Ok(json::parse(&self.broker.connection.successful(response)?.body)?)
     }
@@ -188,7 +189,7 @@ impl Group<'_> {
             return Ok((None, true));
         }
         let response = self.broker.connection.successful(response)?;
-        Ok((Some(response.field("offset")?), response.version >= REPORTS_MISSING_OFFSET))
+        Ok((Some(response.field("offset")?), response.release.is_in(REPORTS_MISSING_OFFSET..)))
     }
 
     /// The broker accepts any offset from any client, so the caller must hold the queue's lock.

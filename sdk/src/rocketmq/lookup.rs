@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::{
-    broker::{Broker, QueueCounts, TopicConfig},
+    broker::{Broker, QueueCounts},
     cluster::Cluster,
     connection::Connection,
     error::failure,
@@ -166,7 +166,7 @@ impl Cluster {
     async fn confirms(&self, topic: &str, name: &str, listed: Option<QueueCounts>, layout: &Layout) -> bool {
         let ask = async {
             let broker = self.broker(name).await?;
-            let own = broker.topics().await?.get(topic).map(TopicConfig::counts);
+            let own = broker.topics().await?.get(topic).map(|config| config.counts(&broker)).transpose()?;
             if !own.zip(listed).map_or(own == listed, |(own, listed)| own.has_same_queues(listed)) {
                 return Ok(false);
             }

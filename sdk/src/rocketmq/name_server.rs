@@ -56,13 +56,21 @@ impl NameServer {
 #[serde(rename_all = "camelCase")]
 pub(super) struct BrokerData {
     pub(super) broker_name: String,
-    #[serde(default)]
-    pub(super) cluster: String,
+    pub(super) cluster: Option<String>,
     /// By broker id.
     pub(super) broker_addrs: BTreeMap<String, String>,
 }
 
 impl BrokerData {
+    pub(super) fn is_of(&self, cluster: &str) -> bool {
+        self.cluster.as_deref() == Some(cluster)
+    }
+
+    /// Returns the cluster's name for a message.
+    pub(super) fn cluster_label(&self) -> &str {
+        self.cluster.as_deref().unwrap_or("(unnamed)")
+    }
+
     pub(super) fn master(&self) -> Option<&String> {
         self.broker_addrs.get(MASTER_ID)
     }

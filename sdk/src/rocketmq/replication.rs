@@ -1,13 +1,14 @@
 //! The progress of a broker's log: into its queues, and to its slaves.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use serde::Deserialize;
 use tokio::time::{sleep, timeout};
 
 use super::{
     broker::Broker,
-    protocol::{Malformed, code::request, frame::Request, json},
+    error::unreported,
+    protocol::{code::request, frame::Request, json, release},
 };
 use crate::engine::EngineError;
 
@@ -16,33 +17,31 @@ const SLAVE_POLL: Duration = Duration::from_millis(50);
 /// The time in which a slave that is in sync reaches the end that its master had. A `DLedger` follower learns
 /// of the last commit only with the next heartbeat.
 const CATCH_UP: Duration = Duration::from_secs(4);
-/// Releases 5.0.0 up to 5.2.0, whose controller mode acknowledges a record before the queues may show it.
-const HIDES_UNCONFIRMED: std::ops::Range<i64> = 413..453;
+/// The releases whose controller mode acknowledges a record before the queues may show it.
+const HIDES_UNCONFIRMED: std::ops::Range<i32> = release::V5_0_0..release::V5_2_0;
 const LOG_END: &str = "commitLogMaxOffset";
-
-fn number(statistics: &BTreeMap<String, String>, name: &str) -> Result<i64, Malformed> {
-    let value = statistics.get(name).and_then(|value| value.parse().ok());
-    value.ok_or_else(|| Malformed(format!("the statistics lack {name}")))
-}
+const UNDISPATCHED: &str = "dispatchBehindBytes";
 
 impl Broker {
     /// Waits until the queues show every record that the broker has acknowledged so far.
     pub(super) async fn await_dispatch(&self) -> Result<(), EngineError> {
         let mut statistics = self.statistics().await?;
-        let first_end = number(&statistics, LOG_END)?;
-        if HIDES_UNCONFIRMED.contains(&number(&statistics, "brokerVersion")?)
+        let first_end = statistics.number(LOG_END);
+        if statistics.release.may_be_in(HIDES_UNCONFIRMED)
             && self.settings(["enableControllerMode"]).await? == [Some("true".to_owned())]
         {
-            self.await_confirmation(first_end).await?;
+            self.await_confirmation(first_end.ok_or_else(|| unreported(&self.name, LOG_END))?).await?;
             statistics = self.statistics().await?;
         }
         // With synchronous flushes, version 5 does not count unflushed bytes as behind. The difference is
         // then too high by those, so a first reading suffices only if nothing is behind.
-        while number(&statistics, "dispatchBehindBytes")? > 0 {
+        while statistics.number(UNDISPATCHED).ok_or_else(|| unreported(&self.name, UNDISPATCHED))? > 0 {
             sleep(DISPATCH_POLL).await;
             statistics = self.statistics().await?;
-            if number(&statistics, LOG_END)?.saturating_sub(number(&statistics, "dispatchBehindBytes")?)
-                >= first_end
+            // Without the end of the log, only a moment in which nothing is behind ends the wait.
+            if let (Some(first_end), Some(end), Some(behind)) =
+                (first_end, statistics.number(LOG_END), statistics.number(UNDISPATCHED))
+                && end.saturating_sub(behind) >= first_end
             {
                 break;
             }
@@ -57,20 +56,21 @@ impl Broker {
         #[serde(rename_all = "camelCase")]
         struct Status {
             in_sync_slave_nums: i64,
-            #[serde(default)]
-            ha_connection_info: Vec<Slave>,
+            ha_connection_info: Option<Vec<Slave>>,
         }
         #[derive(Deserialize)]
         #[serde(rename_all = "camelCase")]
         struct Slave {
-            in_sync: bool,
-            slave_ack_offset: i64,
+            in_sync: Option<bool>,
+            slave_ack_offset: Option<i64>,
         }
         loop {
             let response = self.connection.call(Request::new(request::REPLICATION_STATUS)).await?;
             let status: Status = json::parse(&response.body)?;
-            let slaves = status.ha_connection_info.iter();
-            let confirmed = slaves.filter(|slave| slave.in_sync && slave.slave_ack_offset >= end).count();
+            let slaves = status.ha_connection_info.iter().flatten();
+            let confirmed = slaves
+                .filter(|slave| slave.in_sync == Some(true) && slave.slave_ack_offset >= Some(end))
+                .count();
             if i64::try_from(confirmed).is_ok_and(|confirmed| confirmed >= status.in_sync_slave_nums) {
                 return Ok(());
             }
@@ -80,7 +80,7 @@ impl Broker {
 
     /// Returns the end of the log that all topics share, in bytes.
     pub(super) async fn log_position(&self) -> Result<i64, EngineError> {
-        Ok(number(&self.statistics().await?, LOG_END)?)
+        self.statistics().await?.number(LOG_END).ok_or_else(|| unreported(&self.name, LOG_END))
     }
 
     /// Returns whether this slave responds, and soon has the log up to `position`.

@@ -34,6 +34,8 @@ pub(super) struct Members {
     pub(super) hosts: BTreeMap<String, String>,
     /// The topics that members have announced, by their names on the brokers.
     pub(super) topics: BTreeSet<String>,
+    /// A broker has not reported those topics, so a member may consume any.
+    has_unknown_topics: bool,
 }
 
 impl Members {
@@ -42,7 +44,8 @@ impl Members {
         let ids: BTreeSet<String> = self.hosts.keys().cloned().collect();
         let (readable, sharing) =
             (route.readable(assignor::reads_slaves(&ids)), assignor::members_of(&ids, topic));
-        let is_announced = self.topics.iter().any(|announced| names::decode(announced) == topic);
+        let is_announced =
+            self.has_unknown_topics || self.topics.iter().any(|announced| names::decode(announced) == topic);
         let members =
             self.hosts.iter().filter(|(id, _)| assignor::split(id).1.is_none_or(|own| own == topic));
         let describe = |(id, host): (&String, &String)| {
@@ -63,15 +66,15 @@ impl RocketMqAdmin {
         let mut members = Members::default();
         for found in try_join_all(brokers.iter().map(|broker| broker.group(group).connections())).await? {
             for member in found.connection_set {
-                let address = member.client_addr.trim_start_matches('/');
+                let address = member.client_addr.as_deref().unwrap_or("unknown").trim_start_matches('/');
                 members.hosts.insert(
                     member.client_id,
                     format!("/{}", address.rsplit_once(':').map_or(address, |it| it.0)),
                 );
             }
-            members.topics.extend(
-                found.subscription_table.into_keys().filter(|it| !it.starts_with(names::RETRY_PREFIX)),
-            );
+            members.has_unknown_topics |= found.subscription_table.is_none();
+            let announced = found.subscription_table.unwrap_or_default().into_keys();
+            members.topics.extend(announced.filter(|it| !it.starts_with(names::RETRY_PREFIX)));
         }
         Ok(members)
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::RocketMqAdmin;
+use super::{RocketMqAdmin, seal::HostedTopic};
 use crate::{
     engine::{EngineError, FailureKind},
     rocketmq::{broker::QueueCounts, error::failure, layout::MAX_QUEUES},
@@ -40,11 +40,11 @@ impl RocketMqAdmin {
         }
         self.cluster.change_layout(topic, |layout| layout.planned.clone_from(&planned)).await?;
         let mut expected: BTreeMap<String, QueueCounts> = BTreeMap::new();
-        for (broker, config) in state.configs() {
-            let Some(wanted) = planned.get(&broker.name).map(|count| config.counts().resized(*count)) else {
+        for HostedTopic { broker, config, counts } in state.hosted() {
+            let Some(wanted) = planned.get(&broker.name).map(|count| counts.resized(*count)) else {
                 continue;
             };
-            if wanted != config.counts() {
+            if wanted != *counts {
                 broker.put_topic(topic, config, wanted).await?;
             }
             expected.insert(broker.name.clone(), wanted);

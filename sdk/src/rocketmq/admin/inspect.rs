@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::future::{join_all, try_join, try_join_all};
+use futures_util::future::{join_all, try_join_all};
 use zms_core::{metadata::name::TopicName, migration::Acl};
 
 use super::{OffsetTables, RocketMqAdmin, limits::Limits};
@@ -21,6 +21,7 @@ use crate::{
     rocketmq::{
         assignor,
         broker::{Broker, Pull},
+        error::unreported,
         layout::Queue,
         name_server::BrokerData,
         names,
@@ -62,7 +63,7 @@ fn is_among(names: &[&str], name: &str) -> bool {
 pub(super) fn is_system_topic(name: &str, brokers: &BTreeMap<String, BrokerData>) -> bool {
     let server = name.strip_suffix("_REPLY_TOPIC").unwrap_or(name);
     is_among(&SYSTEM_TOPICS, name)
-        || brokers.values().any(|broker| broker.broker_name == name || broker.cluster == server)
+        || brokers.values().any(|broker| broker.broker_name == name || broker.is_of(server))
 }
 
 fn listing(all: impl IntoIterator<Item = String>, is_internal: impl Fn(&str) -> bool) -> Listing {
@@ -86,13 +87,18 @@ impl RocketMqAdmin {
     /// Returns how many replicas the master waits for, and how many are in sync.
     async fn replication(&self, replicas: &BrokerData) -> Result<(i32, i32), EngineError> {
         let master = self.cluster.broker(&replicas.broker_name).await?;
-        let (limits, position) = try_join(Limits::read(&master), master.log_position()).await?;
+        let needed = Limits::read(&master).await?.min_in_sync;
+        let needed = needed.ok_or_else(|| unreported(&master.name, "how many replicas it waits for"))?;
+        if replicas.slaves().next().is_none() {
+            return Ok((needed, 1));
+        }
+        let position = master.log_position().await?;
         let is_in_sync = async |address: &String| match self.cluster.replica(&master.name, address).await {
             Ok(slave) => slave.catches_up(position).await,
             Err(_) => false,
         };
         let slaves = join_all(replicas.slaves().map(is_in_sync)).await;
-        Ok((limits.min_in_sync, 1 + slaves.into_iter().map(i32::from).sum::<i32>()))
+        Ok((needed, 1 + slaves.into_iter().map(i32::from).sum::<i32>()))
     }
 
     async fn describe(&self, group: &str) -> Result<BrokerGroup, EngineError> {

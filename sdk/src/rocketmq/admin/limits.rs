@@ -29,12 +29,13 @@ const NAMES: [&str; 11] = [
 /// Lacks the settings that the broker's version does not have.
 type Settings = BTreeMap<&'static str, String>;
 
+/// A limit is `None` if a broker does not report it.
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
-    max_message_bytes: i64,
-    retention_hours: i64,
+    max_message_bytes: Option<i64>,
+    retention_hours: Option<i64>,
     /// The least number of replicas that have a message when the master acknowledges it.
-    pub(super) min_in_sync: i32,
+    pub(super) min_in_sync: Option<i32>,
     /// This is an attribute of a topic, which brokers have no default for.
     is_compacted: bool,
 }
@@ -42,25 +43,31 @@ pub(super) struct Limits {
 impl Limits {
     pub(super) async fn read(broker: &Broker) -> Result<Self, EngineError> {
         let values = NAMES.into_iter().zip(broker.settings(NAMES).await?);
-        let settings = values.filter_map(|(name, value)| Some((name, value?))).collect();
-        Self::parse(&settings)
-            .ok_or_else(|| failure(FailureKind::Other, format!("{} does not report its limits", broker.name)))
-    }
-
-    pub(super) async fn of_topic(broker: &Broker, topic: &str) -> Result<Self, EngineError> {
-        let (limits, topics) = try_join(Self::read(broker), broker.topics()).await?;
-        Ok(Self { is_compacted: topics.get(topic).is_some_and(TopicConfig::is_compacted), ..limits })
-    }
-
-    fn parse(settings: &Settings) -> Option<Self> {
-        Some(Self {
-            max_message_bytes: settings.get("maxMessageSize")?.parse().ok()?,
-            retention_hours: settings.get("fileReservedTime")?.parse().ok()?,
-            min_in_sync: min_in_sync(settings)?.max(1),
+        let settings: Settings = values.filter_map(|(name, value)| Some((name, value?))).collect();
+        let number = |name| settings.get(name)?.parse().ok();
+        Ok(Self {
+            max_message_bytes: number("maxMessageSize"),
+            retention_hours: number("fileReservedTime"),
+            min_in_sync: min_in_sync(&settings).map(|count| count.max(1)),
             is_compacted: false,
         })
     }
 
+    pub(super) async fn of_topic(broker: &Broker, topic: &str) -> Result<Self, EngineError> {
+        let (limits, topics) = try_join(Self::read(broker), broker.topics()).await?;
+        let is_compacted = match topics.get(topic).and_then(TopicConfig::cleanup_policy) {
+            None | Some("DELETE") => false,
+            Some("COMPACTION") => true,
+            // Callers take a topic that is not compacted for one that keeps each record until it expires.
+            Some(other) => {
+                let reason = format!("the topic has the unknown cleanup.policy {other:?} on {}", broker.name);
+                return Err(failure(FailureKind::Unsuited, reason));
+            }
+        };
+        Ok(Self { is_compacted, ..limits })
+    }
+
+    /// A limit that is unknown on one broker stays unknown.
     pub(super) fn lowest(self, other: Self) -> Self {
         Self {
             max_message_bytes: self.max_message_bytes.min(other.max_message_bytes),
@@ -70,21 +77,20 @@ impl Limits {
         }
     }
 
-    /// Returns each setting with its names on a Kafka topic and on a Kafka broker. No version has a
+    /// Returns each known setting with its names on a Kafka topic and on a Kafka broker. No version has a
     /// size limit for one topic, or replaces the timestamp of a producer.
-    pub(super) fn as_kafka(self) -> [(&'static str, &'static str, String); 6] {
-        [
-            (
-                "cleanup.policy",
-                "log.cleanup.policy",
-                if self.is_compacted { "compact" } else { "delete" }.to_owned(),
-            ),
-            ("max.message.bytes", "message.max.bytes", self.max_message_bytes.to_string()),
-            ("message.timestamp.type", "log.message.timestamp.type", "CreateTime".to_owned()),
-            ("min.insync.replicas", "min.insync.replicas", self.min_in_sync.to_string()),
-            ("retention.bytes", "log.retention.bytes", "-1".to_owned()),
-            ("retention.ms", "log.retention.ms", self.retention_hours.saturating_mul(3_600_000).to_string()),
-        ]
+    pub(super) fn as_kafka(self) -> impl Iterator<Item = (&'static str, &'static str, String)> {
+        let policy = if self.is_compacted { "compact" } else { "delete" };
+        let retention_ms = self.retention_hours.map(|hours| hours.saturating_mul(3_600_000));
+        let settings = [
+            ("cleanup.policy", "log.cleanup.policy", Some(policy.to_owned())),
+            ("max.message.bytes", "message.max.bytes", self.max_message_bytes.map(|it| it.to_string())),
+            ("message.timestamp.type", "log.message.timestamp.type", Some("CreateTime".to_owned())),
+            ("min.insync.replicas", "min.insync.replicas", self.min_in_sync.map(|it| it.to_string())),
+            ("retention.bytes", "log.retention.bytes", Some("-1".to_owned())),
+            ("retention.ms", "log.retention.ms", retention_ms.map(|it| it.to_string())),
+        ];
+        settings.into_iter().filter_map(|(on_topic, on_broker, value)| Some((on_topic, on_broker, value?)))
     }
 }
 

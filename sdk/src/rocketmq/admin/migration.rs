@@ -19,7 +19,7 @@ use crate::{
         survey::{Survey, WatchedTopics},
         topic_admin::TopicAdmin,
     },
-    rocketmq::{error::failure, names},
+    rocketmq::{error::failure, names, protocol::release},
 };
 
 impl RocketMqAdmin {
@@ -28,7 +28,12 @@ impl RocketMqAdmin {
         for broker in self.cluster.all_brokers().await? {
             let switches =
                 broker.settings(["aclEnable", "authenticationEnabled", "authorizationEnabled"]).await?;
-            if switches.iter().flatten().any(|value| value != "false") {
+            // Releases before 4.4 have no access control. A later one may have other switches, but it checks
+            // nothing if it has answered a request without a signature.
+            let is_unknown = switches.iter().all(Option::is_none)
+                && broker.connection.signs_requests()
+                && broker.connection.release().await?.may_be_in(release::V4_4_0..);
+            if is_unknown || switches.iter().flatten().any(|value| value != "false") {
                 return Ok(TopicAccess::Untold);
             }
         }

@@ -8,9 +8,10 @@ use zms_core::{metadata::name::GroupName, migration::PendingDeliveries};
 use crate::{
     engine::EngineError,
     rocketmq::{
-        broker::Broker,
+        broker::{Broker, QueueCounts},
+        error::unreported,
         names::{self, RETRY_PREFIX},
-        protocol::{Malformed, code::request, frame::Request, json},
+        protocol::{code::request, frame::Request, json},
     },
 };
 
@@ -27,6 +28,7 @@ pub(super) async fn add_pending(
     groups: &[GroupName],
 ) -> Result<(), EngineError> {
     let [levels, timers] = broker.settings(["messageDelayLevel", "timerWheelEnable"]).await?;
+    let levels = levels.ok_or_else(|| unreported(&broker.name, "messageDelayLevel"))?;
     let positions = delay_positions(broker).await?;
     let timer_position = match timers.as_deref() {
         Some("true") => Some(timer_position(broker).await?),
@@ -37,7 +39,8 @@ pub(super) async fn add_pending(
     let topics = broker.topics().await?;
     // A group with a name that the brokers do not accept has no retries.
     for (group, stored) in groups.iter().filter_map(|it| Some((it, names::group(it.as_str()).ok()?))) {
-        let queues = topics.get(&format!("{RETRY_PREFIX}{stored}")).map_or(0, |it| it.counts().total());
+        let config = topics.get(&format!("{RETRY_PREFIX}{stored}"));
+        let queues = config.map(|config| config.counts(broker)).transpose()?.map_or(0, QueueCounts::total);
         let left = retries(broker, &stored, queues).await?.into_iter().enumerate();
         let name = |queue| PendingDeliveries::retry_key(group, &format!("queue {queue} of {}", broker.name));
         pending.retries.extend(left.map(|(queue, left)| (name(queue), left)));
@@ -49,7 +52,7 @@ pub(super) async fn add_pending(
     }
 
     broker.await_dispatch().await?;
-    for (level, delay) in (1..).zip(levels.unwrap_or_default().split_whitespace()) {
+    for (level, delay) in (1..).zip(levels.split_whitespace()) {
         let log = broker.log_range(SCHEDULE_TOPIC, level - 1).await?;
         let position = positions.get(&level).copied().unwrap_or(0).max(log.low);
         pending.delayed.insert(format!("the {delay} delay queue of {}", broker.name), position..log.high);
@@ -64,8 +67,8 @@ pub(super) async fn add_pending(
 /// Returns an offset of [`TIMER_TOPIC`] up to which the broker has read. It reports only its distance from the end.
 async fn timer_position(broker: &Broker) -> Result<i64, EngineError> {
     let log = broker.log_range(TIMER_TOPIC, 0).await?;
-    let behind = broker.statistics().await?.get("timerOffsetBehind").and_then(|it| it.parse::<i64>().ok());
-    let behind = behind.ok_or_else(|| Malformed("the statistics lack timerOffsetBehind".to_owned()))?;
+    let behind = broker.statistics().await?.number("timerOffsetBehind");
+    let behind = behind.ok_or_else(|| unreported(&broker.name, "timerOffsetBehind"))?;
     Ok(log.high.saturating_sub(behind).max(log.low))
 }
 

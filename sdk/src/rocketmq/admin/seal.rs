@@ -14,9 +14,16 @@ use crate::{
     },
 };
 
+/// A topic on one of its brokers.
+pub(super) struct HostedTopic {
+    pub(super) broker: Broker,
+    pub(super) config: TopicConfig,
+    pub(super) counts: QueueCounts,
+}
+
 /// A topic's settings on each of its brokers, read from the brokers themselves.
 pub(super) struct TopicState {
-    brokers: Vec<(Broker, TopicConfig)>,
+    brokers: Vec<HostedTopic>,
     /// The numbers of queues in the topic's layout, which a seal does not change.
     layout: BTreeMap<String, i32>,
 }
@@ -37,15 +44,15 @@ impl Stage {
 
 impl TopicState {
     pub(super) fn brokers(&self) -> impl Iterator<Item = &Broker> {
-        self.brokers.iter().map(|(broker, _)| broker)
+        self.brokers.iter().map(|hosted| &hosted.broker)
     }
 
-    pub(super) fn configs(&self) -> &[(Broker, TopicConfig)] {
+    pub(super) fn hosted(&self) -> &[HostedTopic] {
         &self.brokers
     }
 
     pub(super) fn counts(&self) -> impl Iterator<Item = (&String, QueueCounts)> {
-        self.brokers.iter().map(|(broker, config)| (&broker.name, config.counts()))
+        self.brokers.iter().map(|hosted| (&hosted.broker.name, hosted.counts))
     }
 
     /// Returns the fence that would replace the current settings.
@@ -109,7 +116,7 @@ impl RocketMqAdmin {
         let route = self.cluster.existing_route(topic).await?;
         let read = async |broker: Broker| {
             let config = broker.topics().await?.remove(topic).ok_or_else(|| self.cluster.no_topic(topic))?;
-            Ok::<_, EngineError>((broker, config))
+            Ok::<_, EngineError>(HostedTopic { counts: config.counts(&broker)?, broker, config })
         };
         let brokers = try_join_all(self.cluster.brokers_of(&route).await?.into_iter().map(read)).await?;
         Ok(TopicState { brokers, layout: route.counts() })
@@ -124,8 +131,8 @@ impl RocketMqAdmin {
     ) -> Result<(), EngineError> {
         let current = self.topic_state(topic).await?;
         let mut expected = BTreeMap::new();
-        for (broker, config) in &current.brokers {
-            let wanted = current.wanted(&broker.name, config.counts(), stage, recorded);
+        for HostedTopic { broker, config, counts } in &current.brokers {
+            let wanted = current.wanted(&broker.name, *counts, stage, recorded);
             if wanted.is_sealed() && stage != Stage::Sealed {
                 let reason = format!(
                     "the topic's number of queues on {} is unknown; set it with mqadmin updateTopic",
@@ -133,7 +140,7 @@ impl RocketMqAdmin {
                 );
                 return Err(failure(FailureKind::Rejected, reason));
             }
-            if wanted != config.counts() {
+            if wanted != *counts {
                 broker.put_topic(topic, config, wanted).await?;
             }
             expected.insert(broker.name.clone(), wanted);

@@ -37,9 +37,9 @@ const BATCH: usize = 32;
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct QueueStatistics {
-    min_offset: i64,
+    min_offset: Option<i64>,
     max_offset: i64,
-    last_update_timestamp: i64,
+    last_update_timestamp: Option<i64>,
 }
 
 #[derive(Deserialize)]
@@ -67,9 +67,11 @@ impl Broker {
                 let response = self.connection.call(search.field("timestamp", time)).await?;
                 Ok::<_, EngineError>(response.field::<i64>("offset")?)
             };
-            let written = times_ms.iter().take_while(|time| **time <= queue.last_update_timestamp);
+            let last_write = queue.last_update_timestamp.unwrap_or(i64::MAX);
+            let written = times_ms.iter().take_while(|time| **time <= last_write);
             for (count, offset) in counts.iter_mut().zip(try_join_all(written.map(search)).await?) {
-                *count += u64::try_from(queue.max_offset - offset.max(queue.min_offset)).unwrap_or(0);
+                *count +=
+                    u64::try_from(queue.max_offset - offset.max(queue.min_offset.unwrap_or(0))).unwrap_or(0);
             }
         }
         Ok(counts)
@@ -107,8 +109,8 @@ impl RocketMqAdmin {
     async fn measure_footprint(&self) -> Result<Footprint, EngineError> {
         let (listed, masters) = try_join(self.cluster.listed_brokers(), self.topics_by_master()).await?;
         let copies = |name: &str| listed.get(name).map_or(1, |broker| broker.broker_addrs.len() as u64);
-        let is_own = |cluster: &str| {
-            masters.iter().any(|(it, _)| listed.get(&it.name).is_some_and(|it| it.cluster == cluster))
+        let is_own = |cluster: &Option<String>| {
+            masters.iter().any(|(it, _)| listed.get(&it.name).is_some_and(|it| it.cluster == *cluster))
         };
         let down = listed.values().filter(|broker| broker.master().is_none() && is_own(&broker.cluster));
         let mut footprint = Footprint {
@@ -120,12 +122,14 @@ impl RocketMqAdmin {
         for (master, topics) in &masters {
             // Brokers define over a thousand queues for themselves, and never create most of them.
             for (name, config) in topics.iter().filter(|(name, _)| !is_system_topic(name, &listed)) {
-                let mut queues = config.counts().total();
-                if config.counts().is_sealed() {
+                let queues = match config.counts(master) {
+                    Ok(counts) if !counts.is_sealed() => counts.total(),
                     // A sealed topic reports no queues, but its files remain.
-                    let layout = self.cluster.layouts.read(name, Duration::ZERO).await?.layout;
-                    queues = layout.counts().get(&master.name).copied().unwrap_or(0);
-                }
+                    _ => {
+                        let layout = self.cluster.layouts.read(name, Duration::ZERO).await?.layout;
+                        layout.counts().get(&master.name).copied().unwrap_or(0)
+                    }
+                };
                 let size: &mut TopicSize = footprint.topics.entry(names::decode(name)).or_default();
                 size.partitions += u64::from(queues.unsigned_abs());
                 size.replicas += u64::from(queues.unsigned_abs()) * copies(&master.name);
@@ -138,9 +142,9 @@ impl RocketMqAdmin {
     /// entry that has the name of one of those clusters excludes the others.
     async fn other_clusters(&self, route: &Route) -> Result<Option<String>, EngineError> {
         let own = self.cluster.name.as_str();
-        let is_listed = self.cluster.listed_brokers().await?.values().any(|broker| broker.cluster == own);
+        let is_listed = self.cluster.listed_brokers().await?.values().any(|broker| broker.is_of(own));
         let clusters: BTreeSet<_> =
-            route.listed.values().map(|broker| broker.replicas.cluster.as_str()).collect();
+            route.listed.values().map(|broker| broker.replicas.cluster_label()).collect();
         let others = clusters.into_iter().filter(|cluster| *cluster != own).collect::<Vec<_>>().join(", ");
         let is_shared = !others.is_empty() && self.cluster.layouts.is_named(is_listed).await?;
         Ok(is_shared

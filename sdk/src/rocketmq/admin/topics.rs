@@ -33,11 +33,11 @@ impl RocketMqAdmin {
         }
         let mut brokers = self.cluster.live_brokers().await?;
         if self.cluster.layouts.is_named(false).await? {
-            brokers.retain(|_, broker| broker.cluster == self.cluster.name.as_str());
+            brokers.retain(|_, broker| broker.is_of(self.cluster.name.as_str()));
         }
         let first = brokers.values().next().ok_or_else(|| self.cluster.no_broker())?;
         if let Some(other) = brokers.values().find(|broker| broker.cluster != first.cluster) {
-            let (one, other) = (&first.cluster, &other.cluster);
+            let (one, other) = (first.cluster_label(), other.cluster_label());
             return rejected(format!(
                 "the name servers list the clusters {one} and {other}; name the entry after one"
             ));
@@ -144,14 +144,13 @@ impl RocketMqAdmin {
         let read = async |name: &String| Limits::of_topic(&self.cluster.broker(name).await?, topic).await;
         let lowest = try_join_all(route.masters().map(read)).await?.into_iter().reduce(Limits::lowest);
         let settings = lowest.ok_or_else(|| self.cluster.no_broker())?.as_kafka();
-        Ok(settings.into_iter().map(|(name, _, value)| (name.to_owned(), value)).collect())
+        Ok(settings.map(|(name, _, value)| (name.to_owned(), value)).collect())
     }
 
     /// Brokers have names, so they are numbered in that order.
     pub(super) async fn all_broker_settings(&self) -> Result<Vec<BrokerSettings>, EngineError> {
         let limits = try_join_all(self.cluster.all_brokers().await?.iter().map(Limits::read)).await?;
-        let settings =
-            |limits: Limits| limits.as_kafka().into_iter().map(|(_, name, value)| (name.to_owned(), value));
+        let settings = |limits: Limits| limits.as_kafka().map(|(_, name, value)| (name.to_owned(), value));
         Ok((0..)
             .zip(limits)
             .map(|(broker, limits)| BrokerSettings { broker, settings: settings(limits).collect() })

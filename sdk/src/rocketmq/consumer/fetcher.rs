@@ -33,7 +33,7 @@ use crate::{
         error::{failure, is_missing_queue},
         io_thread::IoThread,
         names::READER_GROUP,
-        protocol::{Malformed, code::response, frame::Frame},
+        protocol::{Malformed, code::response, frame::Frame, record::StoredRecord},
     },
 };
 
@@ -181,7 +181,7 @@ impl Task {
         match response.code {
             response::SUCCESS | response::NO_NEW_MESSAGE | response::PULL_AGAIN => {
                 self.shared.progress.record_fetch(self.partition, &broker, &response.body);
-                let has_advanced = self.accept(offset, &response, reserved).await?;
+                let has_advanced = self.accept(&broker, pull, offset, &response, reserved).await?;
                 let received = if let Start::At(next) = self.next { next.abs_diff(offset) } else { 0 };
                 let are_all_used = self.accept_further(&broker, pull, further).await?;
                 self.read_ahead.update(records, usize::try_from(received).unwrap_or(0), are_all_used);
@@ -217,20 +217,24 @@ impl Task {
     /// Returns whether the response leads beyond `offset`. Its records count whatever its code says.
     async fn accept(
         &mut self,
+        broker: &Broker,
+        pull: Pull<'_>,
         offset: i64,
         response: &Frame,
         reserved: Option<Charge>,
     ) -> Result<bool, EngineError> {
-        let next = response.field::<i64>("nextBeginOffset")?;
+        let after_records =
+            |missing| StoredRecord::last(&response.body).map(|it| it.offset + 1).ok_or(missing);
+        let next = response.field::<i64>("nextBeginOffset").or_else(after_records)?;
         let has_records = !response.body.is_empty();
         if response.code == response::SUCCESS && !has_records {
             return Err(Malformed("a successful pull has no records".to_owned()).into());
         }
-        let log = LogRange {
-            low: response.field("minOffset")?,
-            high: response.field::<i64>("maxOffset")?.max(next),
+        let log = match (response.field("minOffset"), response.field("maxOffset")) {
+            (Ok(low), Ok(high)) => LogRange { low, high },
+            _ => broker.log_range(pull.topic, pull.queue).await?,
         };
-        *self.log.lock() = Some(log);
+        *self.log.lock() = Some(LogRange { high: log.high.max(next), ..log });
         if has_records {
             self.store(offset..next, &response.body, reserved).await;
         } else if next > offset {
@@ -257,7 +261,7 @@ impl Task {
                 }
                 Ok(response) if response.code == response::SUCCESS && self.next == Start::At(offset) => {
                     self.shared.progress.record_fetch(self.partition, broker, &response.body);
-                    self.accept(offset, &response, None).await?;
+                    self.accept(broker, pull, offset, &response, None).await?;
                 }
                 _ => are_all_used = false,
             }
@@ -281,8 +285,13 @@ impl Task {
         }
         let mut log = broker.consumed_range(pull).await?;
         if offset > log.high {
-            // A key without Get cannot wait, and at worst repeats records.
-            broker.await_dispatch().await.or_else(ignore_denial)?;
+            // The wait needs a key with Get, and the broker's statistics. Without it, records repeat at worst.
+            match broker.await_dispatch().await {
+                Err(error) if !matches!(error.kind, FailureKind::Denied | FailureKind::Unsuited) => {
+                    return Err(error);
+                }
+                _ => {}
+            }
             log = broker.consumed_range(pull).await?;
         }
         *self.log.lock() = Some(log);

@@ -250,8 +250,8 @@ impl Member {
             && self.foreign_topic.is_none()
             && let Ok(connections) = step(broker.group(group).connections()).await
         {
-            let other =
-                connections.subscription_table.into_keys().find(|it| it != topic && it != retry_topic);
+            let mut announced = connections.subscription_table.unwrap_or_default().into_keys();
+            let other = announced.find(|it| it != topic && it != retry_topic);
             self.foreign_topic = other.map(|other| (other, foreign));
         }
         if let Some((other, _)) = &self.foreign_topic {

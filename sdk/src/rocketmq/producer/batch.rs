@@ -31,8 +31,7 @@ const MAX_BATCH_RECORDS: usize = 2048;
 const MIN_COMPRESSED: usize = 4096;
 /// The approximate bytes of a record besides its key, payload and headers.
 const OVERHEAD: usize = 80;
-/// The number of release 4.5.0 in a response.
-const FIRST_WITH_DLEDGER: i32 = 313;
+const FIRST_WITH_DLEDGER: i32 = crate::rocketmq::protocol::release::V4_5_0;
 const NO_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The producer's properties, with librdkafka's defaults.
@@ -291,7 +290,7 @@ impl SendResult {
         match (response.code, error.kind) {
             // A DLedger leader also says this after it has stored the records and has not found a quorum, or
             // has lost its role in the middle of a batch.
-            _ if response.version >= FIRST_WITH_DLEDGER
+            _ if response.release.may_be_in(FIRST_WITH_DLEDGER..)
                 && response.remark().contains("[PC_SYNCHRONIZED]") =>
             {
                 Self::Unknown(error)

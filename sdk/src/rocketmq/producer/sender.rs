@@ -25,8 +25,7 @@ use crate::{
 
 /// The interval at which unused topics are forgotten.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
-/// The number of release 5.0.0 in a response.
-const FIRST_WITH_TIMER: i32 = 413;
+const FIRST_WITH_TIMER: i32 = crate::rocketmq::protocol::release::V5_0_0;
 
 enum Event {
     Route(TopicName, Result<Route, EngineError>),
@@ -219,7 +218,7 @@ async fn send(
 ) -> Event {
     let attempt = async {
         let connected = cluster.broker(&broker).await?;
-        if needs_timer && connected.connection.version().await? < FIRST_WITH_TIMER {
+        if needs_timer && !connected.connection.release().await?.is_in(FIRST_WITH_TIMER..) {
             let reason = format!("the message has a delivery time, and {broker} is older than RocketMQ 5");
             return Ok(SendResult::Rejected(failure(FailureKind::Unsupported, reason)));
         }

@@ -4,8 +4,9 @@ use std::{borrow::Cow, collections::BTreeMap, str::FromStr};
 
 use bytes::{BufMut, Bytes};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use super::{Malformed, Reader};
+use super::{Malformed, Reader, release::Release};
 
 /// The largest frame that a server accepts by default, and that this client reads.
 pub(crate) const MAX_FRAME: usize = 16 << 20;
@@ -70,17 +71,18 @@ impl Request {
 }
 
 /// A received frame: a response, or a request from a broker.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[derive(Debug, Deserialize)]
 pub(crate) struct Frame {
+    /// This has no default, because 0 means success.
     pub(crate) code: i32,
-    /// The sender's release.
-    pub(crate) version: i32,
+    #[serde(default, rename = "version")]
+    pub(crate) release: Release,
     pub(crate) opaque: i32,
+    #[serde(default)]
     flag: i32,
     remark: Option<String>,
     #[serde(rename = "extFields")]
-    fields: Option<BTreeMap<String, Option<String>>>,
+    fields: Option<BTreeMap<String, Value>>,
     #[serde(skip)]
     pub(crate) body: Bytes,
 }
@@ -104,15 +106,15 @@ impl Frame {
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
         let code = i16::from_be_bytes(header.array()?).into();
         let [_language] = header.array()?;
-        let version = i16::from_be_bytes(header.array()?).into();
+        let release = Some(i32::from(i16::from_be_bytes(header.array()?))).into();
         let (opaque, flag, remark) = (header.i32()?, header.i32()?, text(header.prefixed::<4>()?));
         let (mut rest, mut fields) = (Reader(header.prefixed::<4>()?), BTreeMap::new());
         while !rest.0.is_empty() {
-            fields.insert(text(rest.prefixed::<2>()?), Some(text(rest.prefixed::<4>()?)));
+            fields.insert(text(rest.prefixed::<2>()?), Value::String(text(rest.prefixed::<4>()?)));
         }
         Ok(Self {
             code,
-            version,
+            release,
             opaque,
             flag,
             remark: Some(remark),
@@ -142,7 +144,7 @@ impl Frame {
     }
 
     pub(crate) fn field<T: FromStr>(&self, name: &str) -> Result<T, Malformed> {
-        let value = self.fields.as_ref().and_then(|fields| fields.get(name)?.as_ref()?.parse().ok());
+        let value = self.fields.as_ref().and_then(|fields| super::json::scalar(fields.get(name)?));
         value.ok_or_else(|| Malformed(format!("the field {name} is missing or invalid")))
     }
 }
@@ -160,6 +162,22 @@ mod tests {
         assert_eq!((frame.code, frame.opaque, frame.expects_response()), (310, 7, true));
         assert_eq!((frame.field("e"), frame.field("i")), (Ok(3), Ok("KEYS\u{1}ü\u{2}".to_owned())));
         assert_eq!(frame.body, "payload");
+    }
+
+    fn with_header(header: &str) -> Result<Frame, Malformed> {
+        let length = u32::try_from(header.len()).unwrap().to_be_bytes();
+        Frame::decode(&[&length, header.as_bytes()].concat().into())
+    }
+
+    #[test]
+    fn a_header_needs_only_its_code_and_its_number() {
+        let odd = r#""version":null,"remark":null,"new":[{}],"extFields":{"a":7,"b":null,"c":{"d":[]}}"#;
+        let frame = with_header(&format!(r#"{{"code":0,"opaque":3,{odd}}}"#)).unwrap();
+        assert_eq!((frame.field("a"), frame.field::<String>("b").ok()), (Ok(7), None));
+        assert!(frame.release.may_be_in(1..2) && !frame.release.is_in(..));
+        assert!(with_header(r#"{"code":0,"opaque":3}"#).is_ok());
+        assert!(with_header(r#"{"opaque":3,"flag":1}"#).is_err());
+        assert!(with_header(r#"{"code":0,"flag":1}"#).is_err());
     }
 
     #[test]

@@ -1,6 +1,9 @@
 //! Parses the servers' JSON, in which a map's keys may be bare numbers or whole objects.
 
+use std::str::FromStr;
+
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use super::Malformed;
 
@@ -10,6 +13,15 @@ const MAX_DEPTH: usize = 128;
 /// Parses a body. A key that is not a string is passed on as its own JSON text.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Malformed> {
     parse_strictly(&quote_keys(body)?)
+}
+
+/// Reads a value of a table of strings, in which a later release may have a number or a boolean instead.
+pub(crate) fn scalar<T: FromStr>(value: &Value) -> Option<T> {
+    match value {
+        Value::String(text) => text.parse().ok(),
+        Value::Number(_) | Value::Bool(_) => value.to_string().parse().ok(),
+        _ => None,
+    }
 }
 
 pub(super) fn parse_strictly<T: DeserializeOwned>(json: &[u8]) -> Result<T, Malformed> {
@@ -79,7 +91,7 @@ fn key_length(json: &[u8]) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
 

@@ -5,6 +5,7 @@ pub(crate) mod frame;
 pub(crate) mod json;
 pub(crate) mod properties;
 pub(crate) mod record;
+pub(crate) mod release;
 
 /// Data that does not have the expected format.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

@@ -222,6 +222,7 @@ fn is_internal(name: &[u8]) -> bool {
             | b"TRAN_PREPARED_QUEUE_OFFSET"
             | b"UNIQ_KEY"
             | b"WAIT"
+            | b"_SYS_MSG_PRIORITY_"
             | b"__BORNHOST"
             | b"__CRC32#"
             | b"__SHARDINGKEY"
