@@ -6,7 +6,8 @@ use rdkafka::util::get_rdkafka_version;
 
 const TESTED: &str = "2.16.0";
 
-/// Warns about any other release, once in a process.
+/// Warns about any other release, once in a process. The manifest requires the tested one, but a program can
+/// patch it, or link the system's library.
 pub(super) fn warn_if_untested() {
     static CHECK: Once = Once::new();
     CHECK.call_once(|| {
@@ -21,8 +22,8 @@ fn warning(version: i32) -> Option<String> {
     let linked = format!("{major}.{minor}.{patch}");
     (linked != TESTED).then(|| {
         format!(
-            "this program uses librdkafka {linked}, but the SDK is tested only with {TESTED}; select the \
-             version of rdkafka-sys that ends in +{TESTED}, or upgrade the SDK"
+            "this program uses librdkafka {linked}, but the SDK is tested only with {TESTED}; link the one \
+             that rdkafka-sys builds"
         )
     })
 }
