@@ -32,6 +32,7 @@
 //! | `<record>/g-wait-until-zmsctl-has-deleted-a-copy-*` | the ephemeral lock of a deletion | `zmsctl` |
 //! | `<record>/history` | [`History`] | the coordinator |
 //! | `<record>/p-<group>` | a group that does not read the registry | the driver, a controller and `zmsctl` |
+//! | `<record>/s-<group>` | a share group that may read the topic | the driver, a controller and `zmsctl` |
 //! | a client's registration | [`RegistrationData`](registration::RegistrationData) with an [`Ack`], and a paused producer's [`AckedRanges`] | the client |
 //!
 //! An unknown schema or phase parses as [`Phase::Unknown`], and clients hold their traffic rather than guess.

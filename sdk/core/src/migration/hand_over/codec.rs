@@ -1,8 +1,8 @@
-//! The znode of a plain group.
+//! The znodes of a plain group and of a share group.
 
 use bytes::Bytes;
 
-use super::{Backlog, PlainGroup, Position, Start};
+use super::{Backlog, PlainGroup, Position, ShareGroup, Start, Stay, share_group::Presence};
 use crate::{
     metadata::{
         MetaError,
@@ -40,14 +40,25 @@ const STARTS: [(Start, &str); 6] = [
     (Start::Bypassed, "bypassed"),
 ];
 
+const SHARE_PREFIX: &str = "s-";
+const SHARE_KNOWN: &[&str] =
+    &["schema", "name", "foundOn", "unread", "home", "presence", "mayHaveFollowed", "givenUp", "migration"];
+const PRESENCES: [(Presence, &str); 3] =
+    [(Presence::Absent, "absent"), (Presence::Listed, "listed"), (Presence::Dismissed, "dismissed")];
+
+/// Brokers accept any character in a group's name, so it is percent-encoded.
+fn node_path(topic: &TopicName, prefix: &str, name: &str) -> String {
+    let encode = |byte: u8| {
+        let is_plain = byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        if is_plain { char::from(byte).to_string() } else { format!("%{byte:02X}") }
+    };
+    format!("{}/{prefix}{}", path::migration(topic), name.bytes().map(encode).collect::<String>())
+}
+
 impl PlainGroup {
-    /// Returns the path of a group's node. Brokers accept any character in the name, so it is percent-encoded.
+    /// Returns the path of a group's node.
     pub fn path(topic: &TopicName, name: &str) -> String {
-        let encode = |byte: u8| {
-            let is_plain = byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-            if is_plain { char::from(byte).to_string() } else { format!("%{byte:02X}") }
-        };
-        format!("{}/{PREFIX}{}", path::migration(topic), name.bytes().map(encode).collect::<String>())
+        node_path(topic, PREFIX, name)
     }
 
     /// Returns whether a child of a migration record is the node of a plain group.
@@ -132,5 +143,78 @@ impl Position {
             seen: value.get("seen")?.as_array()?.iter().map(Value::as_i64).collect(),
             is_outdated: value.get("outdated")?.as_bool()?,
         })
+    }
+}
+
+impl ShareGroup {
+    /// Returns the path of a group's node.
+    pub fn path(topic: &TopicName, name: &str) -> String {
+        node_path(topic, SHARE_PREFIX, name)
+    }
+
+    /// Returns whether a child of a migration record is the node of a share group.
+    pub fn is_node(child: &str) -> bool {
+        child.starts_with(SHARE_PREFIX)
+    }
+
+    /// Parses the znode's data. Returns `None` if it is empty.
+    ///
+    /// # Errors
+    /// Returns a [`MetaError`] that names the path and the invalid field.
+    pub fn parse(path: &str, data: &[u8]) -> Result<Option<Self>, MetaError> {
+        let Some(document) = codec::open(path, data)? else { return Ok(None) };
+        let list = |field| {
+            document.value(field).and_then(Value::as_array).ok_or_else(|| document.wrong(field, "an array"))
+        };
+        let cluster = |field, value: Option<&Value>| {
+            let name = value.and_then(Value::as_str).and_then(|name| ClusterName::new(name).ok());
+            name.ok_or_else(|| document.wrong(field, "a cluster name"))
+        };
+        let stay = |value| Stay::read(value).ok_or_else(|| document.wrong("unread", "a list of copies"));
+        let presence = codec::text(&document, "presence")?;
+        let presence = PRESENCES.iter().find(|(_, name)| *name == presence);
+        Ok(Some(Self {
+            name: codec::text(&document, "name")?,
+            found_on: cluster("foundOn", document.value("foundOn"))?,
+            unread: list("unread")?.iter().map(stay).collect::<Result<_, _>>()?,
+            home: cluster("home", document.value("home"))?,
+            presence: presence.ok_or_else(|| document.wrong("presence", "absent, listed or dismissed"))?.0,
+            may_have_followed: document.value("mayHaveFollowed").and_then(Value::as_bool).unwrap_or(true),
+            given_up: list("givenUp")?
+                .iter()
+                .map(|name| cluster("givenUp", Some(name)))
+                .collect::<Result<_, _>>()?,
+            migration: codec::text(&document, "migration")?,
+            others: OtherFields::of(&document, SHARE_KNOWN),
+        }))
+    }
+
+    /// Encodes the znode's data.
+    pub fn encode(&self) -> Bytes {
+        let presence = PRESENCES.iter().find(|(presence, _)| *presence == self.presence);
+        NodeWriter::new()
+            .put("name", self.name.as_str())
+            .put("foundOn", self.found_on.as_str())
+            .put("unread", self.unread.iter().map(Stay::to_value).collect::<Vec<_>>())
+            .put("home", self.home.as_str())
+            .put("presence", presence.map(|(_, name)| *name))
+            .put("mayHaveFollowed", self.may_have_followed)
+            .put("givenUp", self.given_up.iter().map(ClusterName::as_str).collect::<Vec<_>>())
+            .put("migration", self.migration.as_str())
+            .finish(&self.others)
+    }
+}
+
+impl Stay {
+    fn to_value(&self) -> Value {
+        object!({ "cluster": self.cluster.as_str(), "start": self.start.clone() })
+    }
+
+    fn read(value: &Value) -> Option<Self> {
+        let start = match value.get("start").filter(|start| !start.is_null()) {
+            Some(start) => Some(start.as_array()?.iter().map(Value::as_i64).collect::<Option<_>>()?),
+            None => None,
+        };
+        Some(Self { cluster: ClusterName::new(value.get("cluster")?.as_str()?).ok()?, start })
     }
 }

@@ -55,8 +55,7 @@ impl PlainGroup {
 
     /// Adds the moves of the topic that the positions do not reflect yet.
     pub fn follow(&mut self, route: &Route) {
-        let known = route.arrivals.iter().position(|it| it.id == self.migration).map_or(0, |at| at + 1);
-        for arrival in &route.arrivals[known..] {
+        for arrival in route.arrivals_after(&self.migration) {
             self.switch_manually(&arrival.from);
             let mut position = self.position_after(arrival);
             position.is_outdated |= position.start == Start::Kept;

@@ -5,16 +5,20 @@
 //! [`follow`](PlainGroup::follow), [`observe`](PlainGroup::observe) and [`conclude`](PlainGroup::conclude) in
 //! that order. The result gives both the group's [`Progress`] and the offsets to commit, whether or not the
 //! driver stores it.
+//!
+//! A [`ShareGroup`] has no position that could be read. It only remembers the copies that it may lack.
 
 mod codec;
 mod group;
 mod position;
 mod progress;
 mod route;
+mod share_group;
 
 pub use self::{
     group::{Copies, PlainGroup},
     position::{Backlog, CopyState, Position, Start},
     progress::{Progress, Uncertainty},
     route::{Arrival, Route},
+    share_group::{ShareGroup, Stay},
 };

@@ -72,6 +72,11 @@ impl Route {
         Self { home, arrivals: Vec::new(), is_leaving: false, pending: None, closing: None, is_fenced: false }
     }
 
+    /// Returns the arrivals after the migration `id`, or all if that is not among them.
+    pub(super) fn arrivals_after(&self, id: &str) -> &[Arrival] {
+        &self.arrivals[self.arrivals.iter().position(|arrival| arrival.id == id).map_or(0, |at| at + 1)..]
+    }
+
     /// Returns the source of the migration that has brought the topic to its cluster.
     pub fn former(&self) -> Option<&ClusterName> {
         self.arrivals.last().filter(|it| it.to == self.home).map(|it| &it.from)
