@@ -70,6 +70,7 @@ pub(super) struct GroupScan {
     pub(super) unlisted: BTreeSet<String>,
     /// The cluster's topics, which are listed only if it has a plain group.
     pub(super) topics: OnceCell<BTreeSet<String>>,
+    pub(super) share_groups: OnceCell<BTreeSet<String>>,
     pub(super) plain_links: OnceCell<Vec<PlainLink>>,
     /// A request failed that may succeed when repeated.
     has_failed: bool,

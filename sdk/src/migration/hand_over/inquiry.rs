@@ -34,7 +34,7 @@ pub(in crate::migration) struct Inquiry<'a> {
     pub(super) shared: &'a Shared,
     pub(super) topic: &'a TopicName,
     /// The scans in which to look for further groups. A group belongs to the first that has it.
-    scans: Vec<(ClusterName, Arc<GroupScan>)>,
+    pub(super) scans: Vec<(ClusterName, Arc<GroupScan>)>,
     reads_settled: bool,
     only_cluster: Option<&'a ClusterName>,
     only_group: Option<&'a str>,
@@ -89,7 +89,7 @@ impl<'a> Inquiry<'a> {
 
     pub(super) async fn read_with_obsolete(&self) -> Result<Vec<Tracked>, MigrationError> {
         // A node that is newer than the route would have to be moved backwards.
-        let mut stored = store::groups(self.shared, self.topic).await?;
+        let mut stored = store::groups::<PlainGroup>(self.shared, self.topic).await?;
         stored.retain(|it| self.includes(&it.value.name));
         if stored.is_empty() && self.scans.iter().all(|(_, scan)| scan.users_of(self.topic).is_empty()) {
             return Ok(Vec::new());
@@ -121,7 +121,13 @@ impl<'a> Inquiry<'a> {
             || is_plain(self.shared, &*self.shared.groups.read().await?, name, found).await?)
     }
 
-    fn includes(&self, name: &str) -> bool {
+    /// Returns the scans of the topic's current and former cluster. The topic may have moved since a scan.
+    pub(super) fn scans_on(&self, route: &Route) -> Vec<&(ClusterName, Arc<GroupScan>)> {
+        let is_on_route = |cluster: &ClusterName| *cluster == route.home || Some(cluster) == route.former();
+        self.scans.iter().filter(|(cluster, _)| is_on_route(cluster)).collect()
+    }
+
+    pub(super) fn includes(&self, name: &str) -> bool {
         self.only_group.is_none_or(|only| only == name)
     }
 
@@ -131,10 +137,7 @@ impl<'a> Inquiry<'a> {
         route: &Arc<Route>,
         bindings: &BTreeMap<String, Binding>,
     ) -> Result<(), RegistryError> {
-        for (cluster, scan) in &self.scans {
-            if *cluster != route.home && Some(cluster) != route.former() {
-                continue;
-            }
+        for (cluster, scan) in self.scans_on(route) {
             for (name, found) in scan.users_of(self.topic) {
                 let is_new = self.includes(name) && groups.iter().all(|it| it.group.name != *name);
                 if is_new && is_plain(self.shared, bindings, name, found).await? {

@@ -8,6 +8,8 @@ mod brokers;
 mod companions;
 mod discovery;
 mod inquiry;
+mod share_groups;
+mod share_status;
 mod status;
 pub(super) mod store;
 mod update;
@@ -23,7 +25,7 @@ use zms_core::{
     },
     migration::{
         Check,
-        hand_over::{Backlog, PlainGroup, Route},
+        hand_over::{Backlog, PlainGroup, Route, ShareGroup},
     },
 };
 
@@ -91,14 +93,15 @@ impl Migrator {
         Ok((inquiry.states().await?, gaps))
     }
 
-    /// Lists the topics that remember a plain group.
+    /// Lists the topics that remember a plain group or a share group.
     #[doc(hidden)]
     pub async fn topics_with_plain_groups(&self) -> Result<Vec<TopicName>, MigrationError> {
         let registry = &self.shared.registry;
         let has_group = |name: String| async move {
             let Ok(topic) = TopicName::new(name) else { return Ok::<_, MigrationError>(None) };
             let children = registry.children(&path::migration(&topic)).await?;
-            Ok(children.iter().flatten().any(|child| PlainGroup::is_node(child)).then_some(topic))
+            let is_group = |child: &String| PlainGroup::is_node(child) || ShareGroup::is_node(child);
+            Ok(children.iter().flatten().any(is_group).then_some(topic))
         };
         let names = stream::iter(registry.children(path::MIGRATIONS).await?.unwrap_or_default());
         let found: Vec<_> = names.map(has_group).buffered(CONCURRENT_REQUESTS).try_collect().await?;
@@ -135,7 +138,9 @@ impl Migrator {
         topic: &TopicName,
         cluster: &ClusterName,
     ) -> Result<(), MigrationError> {
-        Inquiry::new(&self.shared, topic).update_with(|group| group.forget_copy(cluster)).await
+        let inquiry = Inquiry::new(&self.shared, topic);
+        inquiry.update_with(|group| group.forget_copy(cluster)).await?;
+        inquiry.update_share_groups(|group| group.forget_copy(cluster)).await
     }
 
     /// Gives up the records that a plain group has not read. Returns its state before that, or `None` if the
@@ -143,20 +148,30 @@ impl Migrator {
     #[doc(hidden)]
     pub async fn dismiss(&self, topic: &TopicName, group: &str) -> Result<Option<HandOver>, MigrationError> {
         let shared = &*self.shared;
-        store::remove_damaged(shared, topic, group).await?;
+        store::remove_damaged::<PlainGroup>(shared, topic, group).await?;
+        store::remove_damaged::<ShareGroup>(shared, topic, group).await?;
         let Some(route) = store::route(shared, topic).await? else { return Ok(None) };
         let mut inquiry = Inquiry::new(shared, topic).only_group(group).thorough();
-        let mut found = inquiry.read().await?.pop();
+        let mut plain = inquiry.read().await?.pop();
+        let mut share = inquiry.share_groups().await?.pop();
         for cluster in [Some(&route.home), route.former()] {
-            if let Some(cluster) = cluster.filter(|_| found.is_none()) {
+            // A share group on the topic's cluster may have come from the former one.
+            let is_found =
+                plain.is_some() || share.as_ref().is_some_and(|share| share.group.is_left_behind());
+            if let Some(cluster) = cluster.filter(|_| !is_found) {
                 inquiry = inquiry
                     .searching(cluster, shared.scans.get(&shared.clusters, cluster, Duration::ZERO).await);
-                found = inquiry.read().await?.pop();
+                plain = inquiry.read().await?.pop();
+                share = inquiry.share_groups().await?.pop();
             }
         }
-        let Some(tracked) = found else { return Ok(None) };
-        let before = Box::pin(inquiry.state_of(&tracked)).await?;
+        let before = match (&share, &plain) {
+            (Some(share), _) => Box::pin(inquiry.share_state(share)).await,
+            (None, Some(plain)) => Box::pin(inquiry.state_of(plain)).await?,
+            (None, None) => return Ok(None),
+        };
         inquiry.update_with(PlainGroup::dismiss).await?;
+        inquiry.update_share_groups(ShareGroup::dismiss).await?;
         Ok(Some(before))
     }
 

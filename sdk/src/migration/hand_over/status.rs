@@ -51,6 +51,9 @@ pub struct HandOver {
     pub restart: Option<Restart>,
     pub detail: String,
     pub remedy: Option<String>,
+    /// The steps that precede the remedy, for a group that no migration can hand over.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<String>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -74,6 +77,14 @@ impl Inquiry<'_> {
                 states.push(Box::pin(self.state_of(&tracked)).await?);
             }
         }
+        for tracked in self.share_groups().await? {
+            let group = &tracked.group;
+            if group.is_left_behind() || (tracked.route.is_leaving && group.is_on_home()) {
+                // A share group may have replaced a consumer group. Metrics need one row for each name and state.
+                states.retain(|plain| plain.group != group.name || plain.state == State::Missed);
+                states.push(Box::pin(self.share_state(&tracked)).await);
+            }
+        }
         Ok(states)
     }
 
@@ -93,6 +104,7 @@ impl Inquiry<'_> {
             restart: None,
             detail: format!("it has run on {on}"),
             remedy: None,
+            steps: Vec::new(),
         };
         Ok(match tracked.progress() {
             Progress::Moved => HandOver { drained: true, ..status },

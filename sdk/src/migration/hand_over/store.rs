@@ -1,12 +1,13 @@
 //! Reads and writes the remembered groups of a topic, and reads its route.
 
+use bytes::Bytes;
 use futures_util::future::try_join_all;
 use tokio::try_join;
 use zms_core::{
     metadata::{MetaError, TopicMeta, name::TopicName, path},
     migration::{
         CutoverOffsets, History, Record, Versioned,
-        hand_over::{PlainGroup, Route},
+        hand_over::{PlainGroup, Route, ShareGroup},
     },
 };
 
@@ -15,16 +16,59 @@ use crate::{
     registry::port::RegistryError,
 };
 
-pub(super) async fn groups(
+/// A kind of group that has a node below the migration record.
+pub(super) trait Remembered: PartialEq + Sized {
+    const PATH: fn(&TopicName, &str) -> String;
+    const IS_NODE: fn(&str) -> bool;
+    const PARSE: Parse<Self>;
+    const ENCODE: fn(&Self) -> Bytes;
+
+    fn name(&self) -> &str;
+}
+
+type Parse<T> = fn(&str, &[u8]) -> Result<Option<T>, MetaError>;
+
+impl Remembered for PlainGroup {
+    const PATH: fn(&TopicName, &str) -> String = Self::path;
+    const IS_NODE: fn(&str) -> bool = Self::is_node;
+    const PARSE: Parse<Self> = Self::parse;
+    const ENCODE: fn(&Self) -> Bytes = Self::encode;
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+impl Remembered for ShareGroup {
+    const PATH: fn(&TopicName, &str) -> String = Self::path;
+    const IS_NODE: fn(&str) -> bool = Self::is_node;
+    const PARSE: Parse<Self> = Self::parse;
+    const ENCODE: fn(&Self) -> Bytes = Self::encode;
+
+    fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+pub(super) async fn groups<G: Remembered>(
     shared: &Shared,
     topic: &TopicName,
-) -> Result<Vec<Versioned<PlainGroup>>, MigrationError> {
+) -> Result<Vec<Versioned<G>>, MigrationError> {
     let parent = path::migration(topic);
     let children = shared.registry.children(&parent).await?.unwrap_or_default();
-    let nodes = children.iter().filter(|child| PlainGroup::is_node(child));
-    let reads: Vec<_> =
-        nodes.map(|child| read(shared, format!("{parent}/{child}"), PlainGroup::parse)).collect();
+    let nodes = children.iter().filter(|child| G::IS_NODE(child));
+    let reads: Vec<_> = nodes.map(|child| read(shared, format!("{parent}/{child}"), G::PARSE)).collect();
     Ok(try_join_all(reads).await?.into_iter().flatten().collect())
+}
+
+/// Returns `None` if the node is missing or damaged.
+pub(super) async fn plain_group(
+    shared: &Shared,
+    topic: &TopicName,
+    name: &str,
+) -> Result<Option<PlainGroup>, RegistryError> {
+    let path = PlainGroup::path(topic, name);
+    Ok(shared.registry.read(&path).await?.and_then(|node| PlainGroup::parse(&path, &node.data).ok()?))
 }
 
 pub(in crate::migration) async fn is_dismissed(
@@ -32,10 +76,7 @@ pub(in crate::migration) async fn is_dismissed(
     topic: &TopicName,
     name: &str,
 ) -> Result<bool, RegistryError> {
-    let path = PlainGroup::path(topic, name);
-    let group =
-        shared.registry.read(&path).await?.and_then(|node| PlainGroup::parse(&path, &node.data).ok()?);
-    Ok(group.is_some_and(|group| group.is_dismissed))
+    Ok(plain_group(shared, topic, name).await?.is_some_and(|group| group.is_dismissed))
 }
 
 /// Returns `None` if the topic is not registered and has never migrated.
@@ -62,18 +103,22 @@ pub(in crate::migration) async fn route(
 }
 
 /// Stores `group` in place of `stored`, or deletes that if `group` is `None`.
-pub(super) async fn write(
+pub(super) async fn write<G: Remembered>(
     shared: &Shared,
     topic: &TopicName,
-    stored: Option<&Versioned<PlainGroup>>,
-    group: Option<&PlainGroup>,
+    stored: Option<&Versioned<G>>,
+    group: Option<&G>,
 ) -> Result<(), RegistryError> {
-    let path = |group: &PlainGroup| PlainGroup::path(topic, &group.name);
+    let path = |group: &G| G::PATH(topic, group.name());
     let registry = &shared.registry;
     match (stored, group) {
-        (None, Some(group)) => registry.create(&path(group), group.encode()).await,
+        (None, Some(group)) => {
+            // ZooKeeper 3.4 creates a node empty, so an interrupted write can leave one behind.
+            remove_damaged::<G>(shared, topic, group.name()).await?;
+            registry.create(&path(group), G::ENCODE(group)).await
+        }
         (Some(stored), Some(group)) if stored.value != *group => {
-            registry.set(&path(group), group.encode(), stored.version).await.map(drop)
+            registry.set(&path(group), G::ENCODE(group), stored.version).await.map(drop)
         }
         (Some(stored), None) => registry.delete(&path(&stored.value), stored.version).await,
         _ => Ok(()),
@@ -81,14 +126,14 @@ pub(super) async fn write(
 }
 
 /// Deletes a group's node if it is empty or cannot be parsed.
-pub(super) async fn remove_damaged(
+pub(super) async fn remove_damaged<G: Remembered>(
     shared: &Shared,
     topic: &TopicName,
     name: &str,
 ) -> Result<(), RegistryError> {
-    let path = PlainGroup::path(topic, name);
+    let path = G::PATH(topic, name);
     match shared.registry.read(&path).await? {
-        Some(node) if !matches!(PlainGroup::parse(&path, &node.data), Ok(Some(_))) => {
+        Some(node) if !matches!(G::PARSE(&path, &node.data), Ok(Some(_))) => {
             shared.registry.delete(&path, node.version).await
         }
         _ => Ok(()),
@@ -98,7 +143,7 @@ pub(super) async fn remove_damaged(
 async fn read<T>(
     shared: &Shared,
     path: String,
-    parse: fn(&str, &[u8]) -> Result<Option<T>, MetaError>,
+    parse: Parse<T>,
 ) -> Result<Option<Versioned<T>>, MigrationError> {
     let Some(node) = shared.registry.read(&path).await? else { return Ok(None) };
     Ok(parse(&path, &node.data)?.map(|value| Versioned::new(value, node.version)))

@@ -29,30 +29,40 @@ const RENEWAL: Duration = Duration::from_secs(24 * 3600);
 /// How often an update starts again because another process has written first.
 const ATTEMPTS: usize = 8;
 
+/// Runs `update` again if another process has written one of its nodes first.
+pub(super) async fn until_written<F>(update: impl Fn() -> F) -> Result<(), MigrationError>
+where
+    F: Future<Output = Result<(), MigrationError>>,
+{
+    let mut attempts = 1..ATTEMPTS;
+    loop {
+        match update().await {
+            Err(MigrationError::Registry(
+                RegistryError::Conflict { .. } | RegistryError::Exists { .. } | RegistryError::Missing { .. },
+            )) if attempts.next().is_some() => {}
+            result => return result,
+        }
+    }
+}
+
 impl Inquiry<'_> {
     /// A commit that the brokers refuse is no error. The group's status shows it, and the next call repeats it.
     pub(in crate::migration) async fn update(&self) -> Result<(), MigrationError> {
-        self.update_with(|_| ()).await
+        self.update_with(|_| ()).await?;
+        Box::pin(self.update_share_groups(|_| ())).await
     }
 
-    /// Like [`update`](Self::update), and applies `edit` to each group first.
+    /// Like [`update`](Self::update) without the share groups, and applies `edit` to each group first.
     pub(super) async fn update_with(&self, edit: impl Fn(&mut PlainGroup)) -> Result<(), MigrationError> {
-        let mut attempts = 1..ATTEMPTS;
-        loop {
+        until_written(|| async {
             let mut updates = Vec::new();
             for mut tracked in Box::pin(self.read_with_obsolete()).await? {
                 edit(&mut tracked.group);
                 updates.push(self.update_group(tracked));
             }
-            match join_all(updates).await.into_iter().collect() {
-                Err(MigrationError::Registry(
-                    RegistryError::Conflict { .. }
-                    | RegistryError::Exists { .. }
-                    | RegistryError::Missing { .. },
-                )) if attempts.next().is_some() => {}
-                result => return result,
-            }
-        }
+            join_all(updates).await.into_iter().collect()
+        })
+        .await
     }
 
     async fn update_group(&self, tracked: Tracked) -> Result<(), MigrationError> {
@@ -92,10 +102,6 @@ impl Inquiry<'_> {
             {
                 to_join.insert(cluster, position.next.clone());
             }
-        }
-        if stored.is_none() {
-            // ZooKeeper 3.4 creates a node empty, so an interrupted write can leave one behind.
-            store::remove_damaged(shared, topic, &group.name).await?;
         }
         store::write(shared, topic, stored.as_ref(), Some(&group)).await?;
         for (cluster, offsets) in to_join {

@@ -15,8 +15,10 @@ pub(crate) async fn all(migrator: &Migrator) -> Result<Vec<HandOver>, CommandErr
         .await?)
 }
 
-/// Returns the lines with a group's state and its remedy. The first begins with `prefix`.
+/// Returns the lines with a group's state, its steps and its remedy. The first begins with `prefix`.
 pub(crate) fn text(prefix: &str, status: &HandOver) -> String {
     let remedy = status.remedy.as_ref().map(|remedy| wrap::hanging("    do: ", remedy) + "\n");
-    format!("{}\n{}", wrap::hanging(prefix, &status.to_string()), remedy.unwrap_or_default())
+    let step = |(number, step): (usize, &String)| wrap::hanging(&format!("    {number}. "), step) + "\n";
+    let steps: String = (1..).zip(&status.steps).map(step).collect();
+    format!("{}\n{steps}{}", wrap::hanging(prefix, &status.to_string()), remedy.unwrap_or_default())
 }

@@ -335,6 +335,7 @@ mod tests {
             }),
             detail: String::new(),
             remedy: None,
+            steps: Vec::new(),
         }
     }
 
