@@ -13,7 +13,7 @@ use super::failure::EngineError;
 pub trait Inspector {
     fn topics(&self, timeout: Duration) -> Result<Listing, EngineError>;
 
-    /// Returns whether the brokers keep their own state in a topic of this name.
+    /// Returns whether the brokers write the topic of this name themselves.
     fn is_internal(&self, topic: &TopicName, timeout: Duration) -> Result<bool, EngineError> {
         Ok(self.topics(timeout)?.internal.contains(topic.as_str()))
     }

@@ -6,7 +6,7 @@ use futures_util::future::{join, join_all};
 use tokio::time::{Instant, sleep};
 use zms_core::migration::{Check, Risk};
 
-use super::{context::Context, members};
+use super::{context::Context, members, share_groups};
 use crate::{
     engine::inspect::{BrokerGroup, GroupOffset},
     migration::text::{first_few, unreadable},
@@ -25,6 +25,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     }
     let (mut checks, of_registered) = join(unregistered(context), members::checks(context)).await;
     checks.extend(of_registered);
+    checks.extend(Box::pin(share_groups::checks(context)).await);
     if checks.is_empty() && context.plain_groups().await.as_ref().is_ok_and(Vec::is_empty) {
         let source = context.source;
         let detail = format!(
@@ -46,14 +47,7 @@ async fn unregistered(context: &Context<'_>) -> Vec<Check> {
     });
     let names: Vec<&String> = candidates.map(|(name, _)| name).collect();
     let checks = join_all(names.into_iter().map(|name| check_group(context, name))).await;
-    let opaque =
-        scan.unlisted.iter().filter(|name| scan.groups.get(*name).is_some_and(|it| it.offsets.is_empty()));
-    let opaque = Some(first_few(opaque)).filter(|names| !names.is_empty()).map(|names| {
-        let detail =
-            format!("share groups, and streams groups without offsets, cannot be handed over: {names}");
-        Check::unknown(NAME, detail, "check with Kafka's own tools that they do not read the topic")
-    });
-    checks.into_iter().flatten().chain(opaque).chain(scan.unknown.iter().cloned()).collect()
+    checks.into_iter().flatten().chain(scan.unknown.iter().cloned()).collect()
 }
 
 /// During a group's first rebalance, the brokers do not report its topics.

@@ -10,7 +10,7 @@ use super::{Preflight, context::Context};
 #[doc(hidden)]
 pub struct PlannedGroup {
     pub name: String,
-    /// `sdk`, `zms`, `plain`, or `registered` for a stopped group that is not known to be plain.
+    /// `sdk`, `zms`, `plain`, `share`, or `registered` for a stopped group that is not known to be plain.
     pub client: &'static str,
     pub running: Option<bool>,
     /// The unread offsets, which are counted only for a plain group.

@@ -1,11 +1,12 @@
-//! Refuses to fence, fill or grow a topic in which the brokers keep their own state.
+//! Refuses to fence, fill or grow a topic in which the brokers keep their own state, or the dead
+//! letters of share groups.
 
 use zms_core::migration::Check;
 
 use super::context::Context;
 use crate::migration::text::unreadable;
 
-const NAME: &str = "internal-topic";
+pub(in crate::migration) const NAME: &str = "internal-topic";
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let Context { topic, source, target, .. } = *context;
@@ -22,7 +23,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
                     format!("remove only its entry: zmsctl topic remove {topic}"),
                 )];
             }
-            Err(error) => checks.push(unreadable(NAME, "the brokers' own topics", cluster, &error)),
+            Err(error) => checks.push(unreadable(NAME, "the topic's settings", cluster, &error)),
         }
     }
     checks

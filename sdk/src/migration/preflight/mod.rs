@@ -21,6 +21,7 @@ mod plan;
 mod producers;
 mod replicas;
 mod rights;
+mod share_groups;
 mod streams;
 mod target;
 mod target_contents;
@@ -41,8 +42,9 @@ use zms_core::{
 use self::context::{Context, SourceLog};
 pub use self::groups::PlannedGroup;
 pub(super) use self::{
-    client_access::NAME as CLIENT_ACCESS, engines::NAME as ENGINES, java_entries::recheck_java_entries,
-    linked::preflight_linked, plan::OTHERS as OTHER_CHECKS, target_owner::NAME as TARGET_OWNER,
+    client_access::NAME as CLIENT_ACCESS, engines::NAME as ENGINES, internal_topic::NAME as INTERNAL_TOPIC,
+    java_entries::recheck_java_entries, linked::preflight_linked, plan::OTHERS as OTHER_CHECKS,
+    target_owner::NAME as TARGET_OWNER,
 };
 use super::{
     error::MigrationError,
@@ -93,6 +95,7 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
 async fn run_readiness_checks(context: &Context<'_>) -> Vec<Check> {
     let checks: Vec<BoxFuture<'_, Vec<Check>>> = vec![
         Box::pin(async { Vec::from_iter(fence::target_fence(context).await) }),
+        Box::pin(context.if_inspectable(internal_topic::checks(context))),
         Box::pin(engines::checks(context)),
         Box::pin(java_entries::checks(context)),
         Box::pin(context.if_inspectable(rights::checks(context))),

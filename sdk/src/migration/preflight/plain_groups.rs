@@ -24,9 +24,17 @@ use crate::{
 
 /// Returns the topic's plain groups, including the dismissed ones.
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Tracked>, MigrationError> {
+    match inquiry(context).await {
+        Some(inquiry) => inquiry.read().await,
+        None => Ok(Vec::new()),
+    }
+}
+
+/// Returns `None` if the source's groups cannot be listed at all.
+pub(super) async fn inquiry<'a>(context: &Context<'a>) -> Option<Inquiry<'a>> {
     let Context { shared, topic, source, target, .. } = *context;
     if context.is_forced() || !context.is_inspectable().await {
-        return Ok(Vec::new());
+        return None;
     }
     let mut inquiry = Inquiry::new(shared, topic).thorough().searching(source, context.source_groups().await);
     // The way there may have been taken by a version that remembered no group.
@@ -39,19 +47,20 @@ pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Tracked>, Migratio
     {
         inquiry = inquiry.searching(target, context.groups_on(target).await);
     }
-    inquiry.read().await
+    Some(inquiry)
+}
+
+pub(super) fn unreadable_nodes(topic: &TopicName, error: &MigrationError) -> Check {
+    let remedy =
+        format!("run the command again, or replace a damaged node: zmsctl migrate dismiss {topic} GROUP");
+    Check::block(CHECK, format!("the plain groups cannot be read: {error}"), remedy)
 }
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let Context { topic, source, target, .. } = *context;
     let groups = match context.plain_groups().await {
         Ok(groups) => groups.iter().filter(|it| !it.group.is_dismissed).collect::<Vec<_>>(),
-        Err(error) => {
-            let remedy = format!(
-                "run the command again, or replace a damaged node: zmsctl migrate dismiss {topic} GROUP"
-            );
-            return vec![Check::block(CHECK, format!("the plain groups cannot be read: {error}"), remedy)];
-        }
+        Err(error) => return vec![unreadable_nodes(topic, error)],
     };
     let mut checks =
         join_all(groups.iter().map(|it| check_group(context, it)).collect::<Vec<_>>()).await.concat();

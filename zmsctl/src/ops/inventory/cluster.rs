@@ -10,10 +10,14 @@ use tokio::sync::OnceCell;
 use zms_core::migration::HistoryCopy;
 use zms_sdk::{
     ClusterName,
+    migration::Migrator,
     spi::{BrokerGroup, BrokerSettings},
 };
 
-use crate::ops::{CONCURRENCY, brokers::Brokers, problem::Problem};
+use crate::{
+    error::CommandError,
+    ops::{CONCURRENCY, brokers::Brokers, problem::Problem},
+};
 
 type Fact<T> = OnceCell<Result<T, Problem>>;
 
@@ -21,6 +25,7 @@ pub(crate) struct Cluster {
     pub(crate) brokers: Arc<Brokers>,
     groups: Fact<BTreeMap<String, BrokerGroup>>,
     unlisted_groups: Fact<BTreeSet<String>>,
+    groups_of_unknown_topics: Fact<BTreeSet<String>>,
     creates_topics: Fact<bool>,
     settings: Fact<Vec<BrokerSettings>>,
 }
@@ -31,6 +36,7 @@ impl Cluster {
             brokers,
             groups: Fact::new(),
             unlisted_groups: Fact::new(),
+            groups_of_unknown_topics: Fact::new(),
             creates_topics: Fact::new(),
             settings: Fact::new(),
         }
@@ -66,11 +72,18 @@ impl Cluster {
         once(&self.unlisted_groups, self.brokers.unlisted_groups()).await
     }
 
-    /// Returns the share groups, and the streams groups without offsets. Each may read any topic.
-    pub(super) async fn groups_of_unknown_topics(&self) -> Result<Vec<&str>, Problem> {
-        let groups = self.groups().await?;
-        let names = self.unlisted_groups().await?.iter().map(String::as_str);
-        Ok(names.filter(|name| groups.get(*name).is_none_or(|it| it.offsets.is_empty())).collect())
+    /// Returns the share groups, and the unknown streams groups without offsets. Each may read any topic.
+    pub(super) async fn groups_of_unknown_topics(
+        &self,
+        migrator: &Migrator,
+    ) -> Result<&BTreeSet<String>, Problem> {
+        let read = async {
+            let groups = self.groups().await?;
+            let mut names = self.unlisted_groups().await?.clone();
+            names.retain(|name| groups.get(name).is_none_or(|group| group.offsets.is_empty()));
+            Ok(migrator.groups_of_unknown_topics(self.name(), names).await.map_err(CommandError::from)?)
+        };
+        once(&self.groups_of_unknown_topics, Box::pin(read)).await
     }
 
     /// Returns whether a broker would create a missing topic for a producer.

@@ -1,6 +1,6 @@
 //! Finds the messages that wait on a cluster which their topics have left.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use futures_util::{StreamExt, stream};
 use zms_core::{
@@ -79,6 +79,14 @@ impl Inventory<'_> {
                 };
                 found.push(format!("plain group {group} {state}; see `zmsctl migrate status {topic}`"));
             }
+            // The groups that the cluster lists do not depend on the registry, unless a migration has left them.
+            let left_behind = migrator.share_claims(&topic, cluster, &BTreeSet::new()).await;
+            found.extend(left_behind.map_err(CommandError::from)?.iter().map(|group| {
+                format!(
+                    "share group {group} may not have finished topic {topic} on {cluster}; see `zmsctl migrate \
+                     status {topic}`"
+                )
+            }));
         }
         Ok(found)
     }

@@ -18,7 +18,7 @@ pub(crate) enum Kind {
     NeverRead,
     /// The topic is compacted or its history was to be copied, and no complete copy is known.
     Uncopied,
-    /// The cluster has groups whose topics and offsets the client library cannot read.
+    /// A group whose topics and offsets the client library cannot read may need them.
     UnlistedGroups,
 }
 

@@ -102,6 +102,7 @@ impl Search<'_> {
             self.add_registered_group(group, meta).await?;
         }
         self.add_other_groups().await?;
+        self.add_share_groups().await?;
         self.add_plain_groups().await?;
         match self.users.dead_letters_in(topic) {
             Some(group) => self.add_letters(&group).await?,
@@ -189,15 +190,24 @@ impl Search<'_> {
             let remedy = "let the group read them, or delete it with the cluster's own tools";
             self.losses.push(Loss::new(Kind::Unread, Some(name), count, remedy));
         }
-        let unlisted = cluster.groups_of_unknown_topics().await?;
-        if !unlisted.is_empty() {
-            let remedy = "check their offsets with Kafka's own tools";
-            self.losses.push(Loss::new(
-                Kind::UnlistedGroups,
-                Some(&first_few(&unlisted)),
-                self.total(),
-                remedy,
-            ));
+        Ok(())
+    }
+
+    async fn add_share_groups(&mut self) -> Result<(), Problem> {
+        let TopicCopy { topic, cluster, .. } = self.copy;
+        let migrator = &self.inventory.migrator;
+        let listed = cluster.groups_of_unknown_topics(migrator).await?;
+        let claims = migrator.share_claims(&topic.name, cluster.name(), listed).await;
+        let claims = claims.map_err(CommandError::from)?;
+        if let Some(first) = claims.first() {
+            let remedy = format!(
+                "check their lag with kafka-share-groups.sh, and dismiss each that needs none of these records: \
+                 zmsctl migrate dismiss {} {}",
+                topic.name,
+                shell_quoted(first)
+            );
+            let names = first_few(&claims.iter().map(String::as_str).collect::<Vec<_>>());
+            self.losses.push(Loss::new(Kind::UnlistedGroups, Some(&names), self.total(), remedy));
         }
         Ok(())
     }

@@ -103,12 +103,9 @@ impl Rebalance {
                 is_resting || names.topics.iter().any(|it| !may_move(it) || unused.contains(it));
             resting.extend(names.topics.iter().filter(|_| is_resting).cloned());
         }
-        let forbids = |check: &Check| {
-            check.status == CheckStatus::Block
-                || ([BACKLOG, hand_over::CHECK].contains(&check.name) && check.status != CheckStatus::Pass)
-        };
         let level = |assignment: &mut Assignment<'_>| assignment.level(max_moves);
-        let mut checked = CheckedMoves::plan(&mut load, migrator, options_for, forbids, level).await?;
+        let mut checked =
+            CheckedMoves::plan(&mut load, migrator, options_for, forbids_unattended_move, level).await?;
         let mut resumed = load.running.clone();
         resumed.retain(|topic, (_, to)| load.index_of(to).is_some() && includes(topic));
         for (topic, (from, _)) in resumed.clone() {
@@ -205,4 +202,16 @@ pub(crate) fn may_retire_after(topic: &TopicName, ended: &DrainProgress) -> bool
         TopicState::Ended(report) if matches!(report.ending, MigrationOutcome::Moved(_)) => true,
         TopicState::Ended(_) | TopicState::Failed(_) => it.topic != *topic,
     })
+}
+
+/// Returns whether a result keeps a topic in place. No operator reads the warnings of a rebalance.
+fn forbids_unattended_move(check: &Check) -> bool {
+    let strands_records = [BACKLOG, hand_over::CHECK].contains(&check.name);
+    let may_hide_a_client = ["consumers", "internal-topic"].contains(&check.name);
+    match check.status {
+        CheckStatus::Pass => false,
+        CheckStatus::Warn => strands_records,
+        CheckStatus::Unknown => strands_records || may_hide_a_client,
+        CheckStatus::Block => true,
+    }
 }

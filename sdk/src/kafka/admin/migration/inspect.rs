@@ -41,6 +41,9 @@ const INTERNAL_TOPICS: [&str; 5] = [
     "__remote_log_metadata",
     "__cluster_metadata",
 ];
+/// From Kafka 4.4, brokers write the dead letters of share groups to a topic with this setting. If the topic
+/// rejects a letter, they give up its record all the same.
+const TAKES_SHARE_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 
 impl Inspector for KafkaAdmin {
     fn topics(&self, timeout: Duration) -> Result<Listing, EngineError> {
@@ -56,8 +59,16 @@ impl Inspector for KafkaAdmin {
         })
     }
 
-    fn is_internal(&self, topic: &TopicName, _timeout: Duration) -> Result<bool, EngineError> {
-        Ok(INTERNAL_TOPICS.contains(&topic.as_str()))
+    fn is_internal(&self, topic: &TopicName, timeout: Duration) -> Result<bool, EngineError> {
+        if INTERNAL_TOPICS.contains(&topic.as_str()) {
+            return Ok(true);
+        }
+        match self.topic_settings(topic, timeout) {
+            Err(error) if error.kind == FailureKind::UnknownTopic => Ok(false),
+            settings => Ok(settings?
+                .get(TAKES_SHARE_DEAD_LETTERS)
+                .is_some_and(|value| value.eq_ignore_ascii_case("true"))),
+        }
     }
 
     fn groups(&self, timeout: Duration) -> Result<Listing, EngineError> {
@@ -74,6 +85,11 @@ impl Inspector for KafkaAdmin {
             let mut groups = ffi::protocol_types(client, left).map_err(from_code)?;
             let consumers = ffi::group_names(client, left).map_err(from_code)?;
             groups.retain(|name, protocol| protocol != "consumer" && !consumers.contains(name));
+            if !groups.is_empty() {
+                // A consumer group that was deleted between the two lists would look like a share group.
+                let again = ffi::protocol_types(client, left).map_err(from_code)?;
+                groups.retain(|name, _| again.contains_key(name));
+            }
             Ok(groups)
         })
     }

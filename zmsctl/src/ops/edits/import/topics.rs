@@ -59,6 +59,9 @@ impl Import<'_> {
         if self.brokers.is_closed(&topic).await? {
             return Ok(left_out("closed by a write fence, like the source of a migration"));
         }
+        if self.brokers.is_internal(&topic).await? {
+            return Ok(left_out(INTERNAL));
+        }
         if self.add(self.admin.add_topic(&topic, self.format, cluster, |_| ())).await? {
             if let Some(migrator) = &self.migrator {
                 migrator.note_copy(&topic, cluster, &CopyNote::Imported).await.map_err(CommandError::from)?;

@@ -1,0 +1,65 @@
+//! Reports the share groups that may read the topic. No migration can give them start offsets.
+
+use zms_core::{
+    metadata::name::shell_quoted,
+    migration::{Check, Risk, hand_over::ShareGroup},
+};
+
+use super::{consumers::NAME, context::Context, groups::PlannedGroup, plain_groups};
+use crate::migration::{hand_over::CHECK, options::PreflightScope};
+
+pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
+    let Context { topic, target, .. } = *context;
+    let Some(inquiry) = plain_groups::inquiry(context).await else { return Vec::new() };
+    let groups = match inquiry.share_groups().await {
+        Ok(groups) => groups.into_iter().map(|tracked| tracked.group),
+        Err(error) => return vec![plain_groups::unreadable_nodes(topic, &error)],
+    };
+    let mut checks = Vec::new();
+    for group in groups.filter(|group| group.is_on_home() || group.is_left_behind()) {
+        checks.extend(left_behind(context, &group));
+        checks.extend(group.is_on_home().then(|| on_source(context, &group)));
+        context.plain_rows.lock().push(PlannedGroup {
+            name: group.name,
+            client: "share",
+            running: None,
+            unread: None,
+            next: format!("may read the topic, and must then be moved to {target} by hand"),
+            stands_for: None,
+        });
+    }
+    checks
+}
+
+/// The group may be running, so it needs the same decision as a running plain group.
+fn on_source(context: &Context<'_>, group: &ShareGroup) -> Check {
+    let Context { topic, source, target, .. } = *context;
+    let name = &group.name;
+    let detail = format!(
+        "the topics of share group {name} on {source} cannot be read; if it reads {topic}, it gets no new \
+         records until it is moved to {target}"
+    );
+    let mut remedy = format!("move it after the migration, as `zmsctl migrate status {topic}` will show");
+    if group.can_be_dismissed() && !group.is_left_behind() {
+        let dismissal = format!("zmsctl migrate dismiss {topic} {}", shell_quoted(name));
+        remedy = format!("{remedy}, or if it does not read the topic: {dismissal}");
+    }
+    Check::block(NAME, detail, remedy).unless_accepted(Risk::ConsumerRestarts)
+}
+
+fn left_behind(context: &Context<'_>, group: &ShareGroup) -> Option<Check> {
+    let Context { topic, source, target, .. } = *context;
+    let on = &group.found_on;
+    let detail = format!("share group {} may still be on {on}, and lack the records on {source}", group.name);
+    let remedy = format!("move it or dismiss it, as this shows: zmsctl migrate status {topic}");
+    // If the topic returns to the group, the group gets new records again, and the source's copy stays guarded.
+    // Only an operator may decide that it gets them before the older ones.
+    let is_failback = context.options.checks == PreflightScope::SingleTopic;
+    group.is_left_behind().then(|| {
+        if on == target && !is_failback {
+            Check::unknown(CHECK, detail, remedy)
+        } else {
+            Check::block(NAME, detail, remedy).unless_accepted(Risk::StrandedConsumers)
+        }
+    })
+}
