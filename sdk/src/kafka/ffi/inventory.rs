@@ -77,9 +77,21 @@ pub(crate) fn inspect_group(
     timeout: Duration,
 ) -> Result<BrokerGroup, ErrorCode> {
     // SAFETY: the description is alive during the closure.
-    let mut group = with_description(client, name, timeout, |group| unsafe { described(group) })?;
+    let description = with_description(client, name, timeout, |group| unsafe { described(group) });
+    // Kafka 4 describes no group with the empty id, although it accepts its commits. librdkafka cannot parse the
+    // members of a group whose assignor has a format of its own. The offsets of both still show their topics.
+    let has_unparsed_members = matches!(description, Err(ErrorCode::BAD_MESSAGE));
+    let mut group = match description {
+        Err(ErrorCode::INVALID_GROUP_ID | ErrorCode::BAD_MESSAGE) => {
+            BrokerGroup { is_simple: true, ..BrokerGroup::default() }
+        }
+        description => description?,
+    };
     // SAFETY: a null list requests every partition. The response's list is alive during the closure.
     unsafe { with_offsets(client, name, ptr::null(), timeout, |list| add_offsets(&mut group, list)) }??;
+    if has_unparsed_members && group.offsets.is_empty() {
+        return Err(ErrorCode::BAD_MESSAGE);
+    }
     Ok(group)
 }
 

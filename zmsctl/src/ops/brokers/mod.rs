@@ -11,6 +11,7 @@ use std::{
 };
 
 use tokio::sync::{Mutex, OnceCell};
+use zms_core::metadata::name::shell_quoted;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::Admin,
@@ -129,10 +130,10 @@ impl Brokers {
         self.request("cannot list the topics", |it| it.inspector.topics(it.timeout)).await
     }
 
-    /// Returns whether the brokers keep their own state in the topic.
+    /// Returns whether the brokers write the topic themselves.
     pub(crate) async fn is_internal(&self, topic: &TopicName) -> Result<bool, Problem> {
         let topic = topic.clone();
-        self.request("cannot list the brokers' own topics", move |it| {
+        self.request("cannot tell whether the brokers use the topic themselves", move |it| {
             it.inspector.is_internal(&topic, it.timeout)
         })
         .await
@@ -178,8 +179,9 @@ impl Brokers {
     }
 
     pub(crate) async fn group(&self, group: &str) -> Result<BrokerGroup, Problem> {
+        let what = format!("cannot describe the group {}", shell_quoted(group));
         let group = group.to_owned();
-        self.request("cannot describe the group", move |it| it.inspector.group(&group, it.timeout)).await
+        self.request(&what, move |it| it.inspector.group(&group, it.timeout)).await
     }
 
     /// Returns the reason why the brokers would reject a new topic, if they would.
@@ -237,10 +239,11 @@ impl Brokers {
 
     pub(crate) async fn request<T: Send + 'static>(
         &self,
-        what: &'static str,
+        what: &str,
         send: impl FnOnce(Client<'_>) -> Result<T, EngineError> + Send + 'static,
     ) -> Result<T, Problem> {
         let (migration, cluster, timeout) = (Arc::clone(&self.client), self.cluster.clone(), self.timeout);
+        let what = what.to_owned();
         let request = run_blocking(move || {
             let Some((admin, inspector)) = migration.admin().zip(migration.inspector()) else {
                 return Err(CommandError::Refused(format!(
@@ -248,7 +251,7 @@ impl Brokers {
                 )));
             };
             send(Client { migration: &*migration, admin, inspector, timeout })
-                .map_err(|error| CommandError::Cluster { cluster, what: what.to_owned(), error })
+                .map_err(|error| CommandError::Cluster { cluster, what, error })
         });
         self.breaker.call(async { Ok(request.await?) }).await
     }
