@@ -133,7 +133,11 @@ pub use self::{
 
 // For `zmsctl`.
 #[doc(hidden)]
-pub use self::{failover::FailureTopics, preflight::PlannedGroup, target::CLUSTER_BOUND};
+pub use self::{
+    failover::FailureTopics,
+    preflight::PlannedGroup,
+    target::{CLUSTER_BOUND, classified_settings},
+};
 
 // Names of version 0.1.0.
 #[doc(hidden)]

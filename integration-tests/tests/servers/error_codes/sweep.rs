@@ -85,7 +85,7 @@ fn start_cluster() -> KafkaCluster {
 fn selected_jobs(cluster: &KafkaCluster) -> Vec<Job> {
     let codes: Vec<i16> = match env::var("ZMS_SWEEP_CODES") {
         Ok(list) => list.split(',').map(|code| code.parse().unwrap()).collect(),
-        Err(_) => (1..=135).chain([-1, i16::MAX]).collect(),
+        Err(_) => (1..=137).chain([-1, i16::MAX]).collect(),
     };
     let mut jobs = Vec::new();
     for (case, Case { fields, properties, .. }) in CASES.iter().enumerate() {

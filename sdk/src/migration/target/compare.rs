@@ -11,8 +11,8 @@ use super::{
     MIN_IN_SYNC, REPLICATION, SETTINGS, TopicSettings, cleans_up_by,
     defaults::is_significant,
     definition::{
-        CLUSTER_BOUND, COMPACTION, PRESERVED, TIMESTAMP_BOUNDS, TIMESTAMP_DIFFERENCE, Validate,
-        timestamp_bound,
+        CLUSTER_BOUND, COMPACTION, DECOMPRESSED_LIMIT, PRESERVED, TIMESTAMP_BOUNDS, TIMESTAMP_DIFFERENCE,
+        Validate, decompressed_limit, timestamp_bound,
     },
     number,
 };
@@ -113,6 +113,7 @@ impl Comparison<'_> {
         let mut checks: Vec<Check> =
             self.source.settings.iter().filter_map(|(name, value)| self.setting(name, value)).collect();
         checks.extend(TIMESTAMP_BOUNDS.into_iter().filter_map(|bound| self.timestamp_bound(bound)));
+        checks.extend(self.lower_decompressed_limit());
         if checks.is_empty() {
             checks.push(Check::pass(
                 SETTINGS,
@@ -161,7 +162,7 @@ impl Comparison<'_> {
                 .any(|policy| cleans_up_by(source, policy) != cleans_up_by(target, policy)),
             _ if CLUSTER_BOUND.contains(&name)
                 || TIMESTAMP_BOUNDS.contains(&name)
-                || name == TIMESTAMP_DIFFERENCE =>
+                || [TIMESTAMP_DIFFERENCE, DECOMPRESSED_LIMIT].contains(&name) =>
             {
                 false
             }
@@ -195,6 +196,16 @@ impl Comparison<'_> {
             }
             _ => None,
         }
+    }
+
+    fn lower_decompressed_limit(&self) -> Option<Check> {
+        let before = decompressed_limit(&self.source.settings);
+        let after = Some(decompressed_limit(&self.target.settings)).filter(|after| *after < before)?;
+        let detail = format!(
+            "{DECOMPRESSED_LIMIT} is {after} on the target: it rejects compressed records that the source accepts"
+        );
+        let remedy = format!("set {DECOMPRESSED_LIMIT}={before} on the topic on {}", self.cluster);
+        Some(Check::block(SETTINGS, detail, remedy).unless_accepted(Risk::SmallerMessageLimit))
     }
 
     fn timestamp_bound(&self, bound: &str) -> Option<Check> {

@@ -4,11 +4,12 @@ use super::{MinInSyncRule, TopicSettings, number};
 use crate::engine::{BrokerSettings, EngineError};
 
 /// Topic settings that affect clients or durability, each with the broker setting that provides its default.
-const SYNONYMS: [(&str, &str); 14] = [
+const SYNONYMS: [(&str, &str); 15] = [
     ("cleanup.policy", "log.cleanup.policy"),
     ("compression.type", "compression.type"),
     ("delete.retention.ms", "log.cleaner.delete.retention.ms"),
     ("max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms"),
+    ("max.decompressed.message.bytes", "max.decompressed.message.bytes"),
     ("max.message.bytes", "message.max.bytes"),
     ("message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms"),
     ("message.timestamp.before.max.ms", "log.message.timestamp.before.max.ms"),
@@ -20,6 +21,44 @@ const SYNONYMS: [(&str, &str); 14] = [
     ("segment.bytes", "log.segment.bytes"),
     ("unclean.leader.election.enable", "unclean.leader.election.enable"),
 ];
+
+/// The other topic settings of Kafka 2.2 to 4.4. A new topic inherits them from the target's brokers unless the
+/// source topic sets them, because they change neither which records are accepted nor how long they are kept.
+const UNCOMPARED: [&str; 25] = [
+    "compression.gzip.level",
+    "compression.lz4.level",
+    "compression.zstd.level",
+    // A topic that enables this belongs to the brokers, and does not migrate.
+    "errors.deadletterqueue.group.enable",
+    "file.delete.delay.ms",
+    "flush.messages",
+    "flush.ms",
+    "follower.replication.throttled.replicas",
+    "index.interval.bytes",
+    "internal.segment.bytes",
+    "leader.replication.throttled.replicas",
+    "local.retention.bytes",
+    "local.retention.ms",
+    "message.downconversion.enable",
+    "message.format.version",
+    "min.cleanable.dirty.ratio",
+    "preallocate",
+    "remote.copy.lag.bytes",
+    "remote.copy.lag.ms",
+    "remote.log.copy.disable",
+    "remote.log.delete.on.disable",
+    "remote.storage.enable",
+    "segment.index.bytes",
+    "segment.jitter.ms",
+    "segment.ms",
+];
+
+/// Returns every topic setting whose effect on a migration has been judged. One test compares them with those
+/// of the default broker, and another with those that `zmsctl`'s deletion guard knows.
+#[doc(hidden)]
+pub fn classified_settings() -> impl Iterator<Item = &'static str> {
+    SYNONYMS.into_iter().map(|(name, _)| name).chain(["retention.ms"]).chain(UNCOMPARED)
+}
 
 /// A cluster's defaults for topics.
 pub(super) struct TopicDefaults {

@@ -29,6 +29,11 @@ pub(super) const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.
 pub(super) const TIMESTAMP_BOUNDS: [&str; 2] =
     ["message.timestamp.after.max.ms", "message.timestamp.before.max.ms"];
 
+/// From Kafka 4.4, the limit of a single record after decompression.
+pub(super) const DECOMPRESSED_LIMIT: &str = "max.decompressed.message.bytes";
+/// Its default, which is the largest array that a broker can allocate.
+const NO_DECOMPRESSED_LIMIT: i64 = 2_147_483_639;
+
 /// Submits a topic with `validate_only`.
 pub(super) type Validate<'a> = &'a dyn Fn(&NewTopic) -> Result<(), EngineError>;
 
@@ -46,7 +51,16 @@ pub(super) fn overrides(source: &TopicConfig, defaults: &TopicSettings) -> Topic
         source.overrides.contains(name)
             || (is_preserved && !keeps_default && defaults.get(name) != Some(value))
     });
+    let limit = decompressed_limit(&source.settings);
+    if decompressed_limit(defaults) < limit {
+        settings.insert(DECOMPRESSED_LIMIT.to_owned(), limit.to_string());
+    }
     settings
+}
+
+/// Returns the effective value of [`DECOMPRESSED_LIMIT`]. Brokers that lack the setting have no such limit.
+pub(super) fn decompressed_limit(settings: &TopicSettings) -> i64 {
+    number(settings, DECOMPRESSED_LIMIT).unwrap_or(NO_DECOMPRESSED_LIMIT)
 }
 
 /// Returns whether the target's default keeps and accepts at least what the source's value does.

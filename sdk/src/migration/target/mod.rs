@@ -21,12 +21,12 @@ use zms_core::{
     },
 };
 
-pub use self::definition::CLUSTER_BOUND;
 use self::{compare::Comparison, defaults::TopicDefaults, definition::Definition};
 pub(super) use self::{
     compare::{MinInSyncRule, min_in_sync},
     recheck::recheck,
 };
+pub use self::{defaults::classified_settings, definition::CLUSTER_BOUND};
 use super::{clusters::Clusters, error::MigrationError, options::MigrationOptions, text::doctor};
 use crate::engine::{EngineError, FailureKind, NewTopic, migration::TopicConfig};
 

@@ -125,3 +125,21 @@ fn a_minimum_below_the_default_of_the_target_is_a_warning() {
     assert_eq!(warnings(3), [""; 0]);
     assert_eq!(warnings(2), ["the topic gets min.insync.replicas=1, which lowers the default of 2 on b"]);
 }
+
+#[test]
+fn a_source_without_a_limit_after_decompression_has_none() {
+    let [old, unlimited, limited] =
+        ["", "max.decompressed.message.bytes=2147483639", "max.decompressed.message.bytes=9"];
+    for (source, target, is_raised) in [
+        (old, limited, true),
+        (unlimited, limited, true),
+        (unlimited, old, false),
+        (limited, unlimited, false),
+    ] {
+        let (source, target) = (config(1, "", source), config(1, "", target));
+        let created = definition::overrides(&source, &target.settings);
+        assert_eq!(created, settings(if is_raised { unlimited } else { "" }));
+        let checks = Comparison { source: &source, target: &target, cluster: &cluster() }.settings();
+        assert_eq!(checks[0].risk, is_raised.then_some(Risk::SmallerMessageLimit));
+    }
+}

@@ -1,13 +1,14 @@
 //! Says how the change of a topic config can remove records.
 //!
-//! The names are those of `LogConfig` in Kafka 2.2 to 4.1. Any other config may remove every record.
+//! The names are those of `LogConfig` in Kafka 2.2 to 4.4. Any other config may remove every record.
 
 /// These configs affect only new writes, replication or the layout of the files.
-const HARMLESS: [&str; 23] = [
+const HARMLESS: [&str; 27] = [
     "compression.gzip.level",
     "compression.lz4.level",
     "compression.type",
     "compression.zstd.level",
+    "errors.deadletterqueue.group.enable",
     "file.delete.delay.ms",
     "flush.messages",
     "flush.ms",
@@ -17,6 +18,7 @@ const HARMLESS: [&str; 23] = [
     // A broker applies these two only to segments that it has copied to remote storage.
     "local.retention.bytes",
     "local.retention.ms",
+    "max.decompressed.message.bytes",
     "max.message.bytes",
     "message.downconversion.enable",
     "message.format.version",
@@ -26,6 +28,8 @@ const HARMLESS: [&str; 23] = [
     "message.timestamp.type",
     "min.insync.replicas",
     "preallocate",
+    "remote.copy.lag.bytes",
+    "remote.copy.lag.ms",
     "remote.log.copy.disable",
     // This only permits a change of `remote.storage.enable`.
     "remote.log.delete.on.disable",
@@ -84,6 +88,16 @@ impl Effect {
 #[cfg(test)]
 mod tests {
     use super::{Effect::*, *};
+
+    #[test]
+    fn every_config_that_a_migration_knows_is_classified() {
+        for name in zms_sdk::migration::classified_settings() {
+            // One of the two directions is safe for every config that is known.
+            let effects = [("false", "true"), ("true", "false")]
+                .map(|(from, to)| Effect::of(name, Some(from), Some(to), false));
+            assert_ne!(effects, [AnyRecord; 2], "{name}");
+        }
+    }
 
     #[test]
     fn a_change_is_harmless_only_if_that_is_known() {
