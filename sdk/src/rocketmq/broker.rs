@@ -16,6 +16,7 @@ use super::{
         json,
         release::Release,
     },
+    table::Table,
 };
 use crate::engine::{EngineError, FailureKind, LogRange};
 
@@ -236,13 +237,7 @@ impl Broker {
 
     /// Returns every topic, because version 4 has no request for one.
     pub(super) async fn topics(&self) -> Result<BTreeMap<String, TopicConfig>, EngineError> {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "camelCase")]
-        struct Topics {
-            topic_config_table: BTreeMap<String, TopicConfig>,
-        }
-        let response = self.connection.call(Request::new(request::ALL_TOPICS)).await?;
-        Ok(json::parse::<Topics>(&response.body)?.topic_config_table)
+        self.table(Table::TOPICS).await
     }
 
     /// Creates or updates a topic, with `counts` and the other settings of `config`.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
-use serde::Deserialize;
+use serde::{Deserialize, de::IgnoredAny};
 use serde_json::json;
 
 use super::{
@@ -15,6 +15,7 @@ use super::{
         frame::Request,
         json, release,
     },
+    table::Table,
 };
 use crate::engine::EngineError;
 
@@ -71,13 +72,7 @@ impl Broker {
     }
 
     pub(super) async fn group_names(&self) -> Result<Vec<String>, EngineError> {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "camelCase")]
-        struct Groups {
-            subscription_group_table: BTreeMap<String, serde_json::Value>,
-        }
-        let response = self.connection.call(Request::new(request::ALL_GROUPS)).await?;
-        Ok(json::parse::<Groups>(&response.body)?.subscription_group_table.into_keys().collect())
+        Ok(self.table::<IgnoredAny>(Table::GROUPS).await?.into_keys().collect())
     }
 }
 

@@ -29,6 +29,7 @@ mod producer;
 mod protocol;
 mod replication;
 mod route;
+mod table;
 #[cfg(feature = "ssl")]
 mod tls;
 

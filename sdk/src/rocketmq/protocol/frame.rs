@@ -37,6 +37,8 @@ struct OutgoingHeader<'a> {
     version: i32,
     opaque: i32,
     flag: i32,
+    /// From release 5.3.4, a broker that finds an empty map logs an error for each field that it expects.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     ext_fields: &'a BTreeMap<&'static str, String>,
 }
 

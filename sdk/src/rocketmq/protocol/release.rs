@@ -8,6 +8,7 @@ pub(crate) const V4_4_0: i32 = 293;
 pub(crate) const V4_5_0: i32 = 313;
 pub(crate) const V5_0_0: i32 = 413;
 pub(crate) const V5_2_0: i32 = 453;
+pub(crate) const V5_3_4: i32 = 481;
 
 /// A release may be unknown, so each caller chooses the question whose answer is then safe.
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
