@@ -169,7 +169,7 @@ impl MigrationClient for RocketMqAdmin {
             let mut pending = PendingDeliveries::default();
             if let Some(groups) = &query.pending_of {
                 for broker in state.brokers() {
-                    add_pending(&mut pending, broker, topic, groups).await?;
+                    add_pending(&mut pending, &self.timers, broker, topic, groups).await?;
                 }
             }
             Ok(Some(FenceSupport::sealing(state.seal(), pending)))

@@ -8,6 +8,7 @@ mod migration;
 mod pending;
 mod seal;
 mod survey;
+mod timers;
 mod topic_admin;
 mod topics;
 
@@ -42,6 +43,7 @@ pub(super) struct RocketMqAdmin {
     io: Arc<IoThread>,
     /// The offsets of all groups, and when they were read. A scan of the groups needs them once for each.
     offset_tables: Mutex<Option<(Instant, OffsetTables)>>,
+    timers: timers::Timers,
 }
 
 impl RocketMqAdmin {
@@ -55,7 +57,7 @@ impl RocketMqAdmin {
             .map_err(|error| settings.invalid(&format!("cannot start a thread: {error}")))?;
         let mut cluster = Cluster::new(engine, &settings)?;
         cluster.layouts.reliance = reliance;
-        Ok(Self { cluster, io, offset_tables: Mutex::default() })
+        Ok(Self { cluster, io, offset_tables: Mutex::default(), timers: timers::Timers::default() })
     }
 
     /// Runs requests about a topic, which get its name on the brokers.

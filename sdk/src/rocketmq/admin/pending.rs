@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, ops::Range};
 use serde::Deserialize;
 use zms_core::{metadata::name::GroupName, migration::PendingDeliveries};
 
+use super::timers::{TIMER_TOPIC, Timers};
 use crate::{
     engine::EngineError,
     rocketmq::{
@@ -17,23 +18,19 @@ use crate::{
 
 /// Holds the delayed messages of all topics, with one queue for each level.
 const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
-/// Receives the timer messages of all topics, in one queue. The broker counts a message once it has read it from there.
-const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
 
 /// Adds one broker's queues to `pending`, and reads them in the order that [`PendingDeliveries`] requires.
 pub(super) async fn add_pending(
     pending: &mut PendingDeliveries,
+    timers: &Timers,
     broker: &Broker,
     topic: &str,
     groups: &[GroupName],
 ) -> Result<(), EngineError> {
-    let [levels, timers] = broker.settings(["messageDelayLevel", "timerWheelEnable"]).await?;
+    let [levels] = broker.settings(["messageDelayLevel"]).await?;
     let levels = levels.ok_or_else(|| unreported(&broker.name, "messageDelayLevel"))?;
     let positions = delay_positions(broker).await?;
-    let timer_position = match timers.as_deref() {
-        Some("true") => Some(timer_position(broker).await?),
-        _ => None,
-    };
+    let timer = timers.backlog(broker, topic).await?;
 
     broker.await_dispatch().await?;
     let topics = broker.topics().await?;
@@ -45,10 +42,9 @@ pub(super) async fn add_pending(
         let name = |queue| PendingDeliveries::retry_key(group, &format!("queue {queue} of {}", broker.name));
         pending.retries.extend(left.map(|(queue, left)| (name(queue), left)));
     }
-    if timer_position.is_some() {
+    if let Some(timer) = &timer {
         // Timers expire in any order, so they are awaited like retries: until none is left.
-        let count = timer_count(broker, topic).await?;
-        pending.retries.insert(format!("the timer wheel of {}", broker.name), 0..count);
+        pending.retries.insert(timer.place.clone(), 0..timer.waiting);
     }
 
     broker.await_dispatch().await?;
@@ -57,34 +53,11 @@ pub(super) async fn add_pending(
         let position = positions.get(&level).copied().unwrap_or(0).max(log.low);
         pending.delayed.insert(format!("the {delay} delay queue of {}", broker.name), position..log.high);
     }
-    if let Some(position) = timer_position {
+    if let Some(timer) = timer {
         let end = broker.log_range(TIMER_TOPIC, 0).await?.high;
-        pending.delayed.insert(format!("the timer queue of {}", broker.name), position..end);
+        pending.delayed.insert(format!("the timer queue of {}", broker.name), timer.position..end);
     }
     Ok(())
-}
-
-/// Returns an offset of [`TIMER_TOPIC`] up to which the broker has read. It reports only its distance from the end.
-async fn timer_position(broker: &Broker) -> Result<i64, EngineError> {
-    let log = broker.log_range(TIMER_TOPIC, 0).await?;
-    let behind = broker.statistics().await?.number("timerOffsetBehind");
-    let behind = behind.ok_or_else(|| unreported(&broker.name, "timerOffsetBehind"))?;
-    Ok(log.high.saturating_sub(behind).max(log.low))
-}
-
-/// Returns the number of the topic's timer messages that have not expired.
-async fn timer_count(broker: &Broker, topic: &str) -> Result<i64, EngineError> {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Counts {
-        timing_count: BTreeMap<String, Count>,
-    }
-    #[derive(Deserialize)]
-    struct Count {
-        count: i64,
-    }
-    let response = broker.connection.call(Request::new(request::TIMER_COUNTS)).await?;
-    Ok(json::parse::<Counts>(&response.body)?.timing_count.get(topic).map_or(0, |it| it.count.max(0)))
 }
 
 /// Returns the next offset that the broker delivers, by delay level.

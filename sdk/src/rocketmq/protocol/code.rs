@@ -2,6 +2,7 @@
 
 pub(crate) mod request {
     pub(crate) const PULL: i32 = 11;
+    pub(crate) const FIND_BY_KEY: i32 = 12;
     pub(crate) const GET_OFFSET: i32 = 14;
     pub(crate) const COMMIT: i32 = 15;
     pub(crate) const UPDATE_TOPIC: i32 = 17;

@@ -160,6 +160,12 @@ impl Envelope {
     }
 }
 
+/// Returns a property as it is stored, even one that [`Attributes`] hides.
+pub(crate) fn find<'a>(properties: &'a [u8], name: &str) -> Option<&'a str> {
+    let value = |property: &'a [u8]| property.strip_prefix(name.as_bytes())?.strip_prefix(&[ASSIGN as u8]);
+    str::from_utf8(properties.split(|byte| *byte == SEPARATOR as u8).find_map(value)?).ok()
+}
+
 pub(crate) fn append(into: &mut String, name: &str, value: &str) {
     into.push_str(name);
     into.push(ASSIGN);
