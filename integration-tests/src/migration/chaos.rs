@@ -16,7 +16,7 @@ use crate::guarantees::Check;
 use crate::multiprocess::{MigrationTask, Process, ProcessWorkload, Role, WorkloadReport};
 use crate::proxy::Proxy;
 use crate::services::{Shared, ZooKeeperServer};
-use crate::wait::eventually_within;
+use crate::wait::{eventually_within, within_limit};
 
 /// Clients return within seconds and a session lasts ten, so a migration that takes longer than this is stuck.
 const MIGRATION_LIMIT: Duration = Duration::from_secs(300);
@@ -127,9 +127,13 @@ impl ChaosRun {
     }
 
     async fn inject(&self, scheduled: &ScheduledFault) {
-        while !self.workload.has_reached(&scheduled.phase) {
-            sleep(Duration::from_millis(1)).await;
-        }
+        // Polls faster than `eventually`, because some faults are due within milliseconds of their phase.
+        let reached = async {
+            while !self.workload.has_reached(&scheduled.phase) {
+                sleep(Duration::from_millis(1)).await;
+            }
+        };
+        within_limit(MIGRATION_LIMIT, &format!("the migration reaches {}", scheduled.phase), reached).await;
         sleep(scheduled.after).await;
         match scheduled.fault {
             Fault::Kill(target) => {

@@ -8,7 +8,7 @@ use std::{
     os::unix::process::CommandExt,
     process::Command,
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use opentelemetry::{Context, trace::TraceContextExt};
@@ -21,7 +21,7 @@ use zms_integration_tests::{
     cli::Operator,
     documents::project,
     services::KafkaCluster,
-    wait::{await_some, await_that, eventually},
+    wait::{TIMEOUT, await_some, await_that, eventually},
 };
 use zms_sdk::{Delivery, Message, Zms};
 
@@ -229,7 +229,9 @@ fn restarts_and_a_migration_lose_repeat_and_reorder_nothing_and_one_trace_covers
         }
 
         // A new key goes to any member, so orders are placed until Go has forwarded one.
+        let deadline = Instant::now() + TIMEOUT;
         loop {
+            assert!(Instant::now() < deadline, "Go forwards no order");
             let customer = format!("customer-{sent}");
             let trace = block_in_place(|| recipes.place_order(&customer));
             sent += 1;

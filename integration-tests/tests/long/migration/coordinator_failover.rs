@@ -3,6 +3,7 @@
 use zms_integration_tests::{
     deployment::{Deployment, Traffic},
     migration::in_process::{cluster, migrator, run_to_end},
+    wait::within,
 };
 use zms_sdk::consumer::Ordering;
 use zms_sdk::migration::{MigrationOptions, MigrationOutcome, Phase, SafetyOverrides};
@@ -19,7 +20,7 @@ async fn two_coordinators_resume_a_stopped_migration() {
     for (phase, to) in COORDINATOR_STOPS_IN.iter().zip(["b", "a"].into_iter().cycle()) {
         let mut killed = migrator(&deployment).start(topic, MigrationOptions::to(cluster(to)));
         // A short phase may be missed, so a later one counts too.
-        while phase_index(&killed.changed().await.expect("the migration reaches the phase").phase)
+        while phase_index(&within("progress", killed.changed()).await.expect("the run continues").phase)
             < phase_index(phase)
         {}
         let stopped_in = killed.progress().phase;

@@ -13,7 +13,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use zms_integration_tests::{
     deployment::{CLOSE_TIMEOUT, Deployment},
     migration::in_process::{cluster, migrator, run_to_end},
-    wait::eventually,
+    wait::{eventually, within},
 };
 use zms_sdk::{
     Delivery, Message,
@@ -38,7 +38,7 @@ async fn late_writes_to_the_source_are_handled_and_reported() {
     eventually("the first is being handled", || handled.lock().unwrap().len() == 1).await;
 
     let mut run = migrator(&deployment).start(&topic, MigrationOptions::to(cluster("b")));
-    while run.changed().await.expect("it waits for the first").phase != Phase::Drain {}
+    while within("progress", run.changed()).await.expect("it waits for the first").phase != Phase::Drain {}
     let (_, source) = deployment.clusters().iter().find(|(name, _)| *name == cluster("a")).unwrap();
     let foreign: BaseProducer =
         ClientConfig::new().set("bootstrap.servers", source.bootstrap()).create().unwrap();

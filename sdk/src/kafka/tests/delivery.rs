@@ -152,8 +152,10 @@ fn a_refused_record_is_the_same_when_it_is_sent_again() {
     cluster.all_brokers_up().unwrap();
     assert!(matches!(outcomes.next(), Outcome::Delivered { .. }));
     // The queue has space only after the first record's whole report has been served.
+    let deadline = Instant::now() + TIMEOUT;
     while let Err(again) = producer.produce(&topic("orders"), refused.message, refused.ticket) {
         assert_eq!(again.error.kind, FailureKind::QueueFull);
+        assert!(Instant::now() < deadline, "the queue stays full");
         refused = again;
         thread::yield_now();
     }
@@ -284,7 +286,10 @@ fn a_closing_producer_refuses_records_and_every_close_waits() {
             .map(|_| {
                 scope.spawn(|| {
                     // The other closer may finish before this one starts.
-                    while producer.outstanding() == 0 && !closed.load(Ordering::SeqCst) {
+                    // The senders end only with the close, so it also follows a timeout.
+                    let deadline = Instant::now() + TIMEOUT;
+                    let is_too_early = || producer.outstanding() == 0 && !closed.load(Ordering::SeqCst);
+                    while is_too_early() && Instant::now() < deadline {
                         thread::yield_now();
                     }
                     producer.close(TIMEOUT);

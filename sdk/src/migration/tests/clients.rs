@@ -11,14 +11,26 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs a producer of `orders` that acknowledges every phase, until it is dropped.
 pub(super) fn producer(deployment: &Deployment, name: &str) -> Client {
+    gated_producer(deployment, name, || true)
+}
+
+/// Like [`producer`], but keeps the migration in `fence` until `may_pause` returns `true`.
+///
+/// Otherwise the phase can begin and end at one instant of the paused clock, where no poll sees it.
+pub(super) fn gated_producer(
+    deployment: &Deployment,
+    name: &str,
+    may_pause: impl Fn() -> bool + Send + 'static,
+) -> Client {
     let (registry, topic) = (deployment.registry.connect(), topic("orders"));
     let path = format!("{}/{name}", path::topic(&topic));
     Client(tokio::spawn(async move {
         loop {
             let record = record(&registry, &topic).await;
+            let is_pausing = may_pause();
             let phase = record.as_ref().and_then(|record| match record.phase {
                 Phase::Prepare => Some(AckPhase::Prepare),
-                Phase::Fence => Some(AckPhase::Fence),
+                Phase::Fence if is_pausing => Some(AckPhase::Fence),
                 Phase::Settle => Some(AckPhase::Settle),
                 _ => None,
             });

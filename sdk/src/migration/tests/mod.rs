@@ -31,7 +31,7 @@ use zms_core::{
 
 use self::{
     brokers::{Brokers, Topic},
-    clients::{member, producer},
+    clients::{gated_producer, member, producer},
     failing::Request,
     faulty_registry::FaultyRegistry,
 };
@@ -44,6 +44,9 @@ use crate::{
         port::{Registry, SharedRegistry},
     },
 };
+
+/// The limit of every wait, on the paused clock. It is longer than any migration in these tests.
+const WAIT_LIMIT: Duration = Duration::from_secs(3600);
 
 fn cluster(name: &str) -> ClusterName {
     ClusterName::new(name).unwrap()
@@ -71,14 +74,28 @@ fn accept_stragglers() -> SafetyOverrides {
 
 async fn next_progress(
     run: &mut MigrationHandle,
-    holds: impl Fn(&MigrationProgress) -> bool,
+    mut holds: impl FnMut(&MigrationProgress) -> bool,
 ) -> MigrationProgress {
-    loop {
-        let progress = run.changed().await.expect("the run continues");
-        if holds(&progress) {
-            return progress;
+    let reached = async {
+        loop {
+            let progress = run.changed().await.expect("the run continues");
+            if holds(&progress) {
+                return progress;
+            }
         }
-    }
+    };
+    let outcome = tokio::time::timeout(WAIT_LIMIT, reached).await;
+    outcome.unwrap_or_else(|_| panic!("the migration does not advance: {:?}", run.progress()))
+}
+
+/// Polls for a condition. The test must keep it true, because a passing state can fall between two polls.
+async fn eventually(what: &str, condition: impl AsyncFn() -> bool) {
+    let polling = async {
+        while !condition().await {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    assert!(tokio::time::timeout(WAIT_LIMIT, polling).await.is_ok(), "timed out waiting until {what}");
 }
 
 async fn await_phase(run: &mut MigrationHandle, phase: Phase) {
@@ -174,6 +191,15 @@ impl Deployment {
         self.registry.register(unready, r#"{"proto":1,"role":"producer"}"#.into()).await.unwrap();
         self.interrupt_in(Phase::Prepare, options, delay).await;
         self.registry.unregister(unready).await.unwrap();
+    }
+
+    /// Waits for the stored phase `fence`. A run reports it only after it has waited for acknowledgements.
+    async fn await_fence(&self) {
+        let migrator = self.migrator();
+        let is_fenced = async || {
+            migrator.status(&topic("orders")).await.unwrap().is_some_and(|it| it.phase == Phase::Fence)
+        };
+        eventually("producers are asked to pause", is_fenced).await;
     }
 
     async fn switch_in_console(&self, target: &str) {

@@ -1,5 +1,7 @@
 //! Changes that a running migration must notice, such as new credentials and unreadable entries.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use super::*;
 use crate::migration::clusters::Clusters;
 
@@ -39,13 +41,9 @@ async fn an_unreadable_record_hides_no_other_migration() {
     }
     let migrator = deployment.migrator();
     let run = migrator.start(&topic("orders"), to_b());
-    let found = loop {
-        let found = migrator.running().await.unwrap();
-        if found.len() == 2 {
-            break found;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    };
+    // The group has no consumers, so the migration of `orders` does not end.
+    eventually("both are listed", async || migrator.running().await.unwrap().len() == 2).await;
+    let found = migrator.running().await.unwrap();
     let topics: Vec<_> = found.iter().map(|progress| progress.topic.as_str()).collect();
     assert_eq!(topics, ["orders", "refunds"]);
     drop(run);
@@ -81,14 +79,14 @@ async fn start_offsets_of_an_aborted_migration_do_not_stall_the_next() {
 #[tokio::test(start_paused = true)]
 async fn a_java_producer_that_registers_during_the_pause_blocks_the_cutover() {
     let deployment = Deployment::caught_up().await;
-    let _producer = producer(&deployment, "p1");
-    let migrator = deployment.migrator();
-    let run = migrator.start(&topic("orders"), to_b());
-    while migrator.status(&topic("orders")).await.unwrap().is_none_or(|it| it.phase != Phase::Fence) {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    let has_registered = Arc::new(AtomicBool::new(false));
+    let gate = Arc::clone(&has_registered);
+    let _producer = gated_producer(&deployment, "p1", move || gate.load(Ordering::Relaxed));
+    let run = deployment.start(to_b());
+    deployment.await_fence().await;
     let java = "/zms/topic/orders/java";
     deployment.registry.create(java, bytes::Bytes::new()).await.unwrap();
+    has_registered.store(true, Ordering::Relaxed);
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!(deployment.admin().topic(&topic("orders")).await.unwrap().cluster, cluster("a"));
     deployment.registry.delete(java, 0).await.unwrap();

@@ -62,10 +62,11 @@ async fn producers_leave_a_closed_source_that_refuses_or_ignores_every_request()
 async fn a_close_that_times_out_is_rolled_back_and_retried() {
     let (_deployment, mut run) = strict(FailureKind::Unreachable, CLOSES).await;
     let mut backed_off = false;
-    while run.progress().round < 2 {
-        let progress = run.changed().await.expect("a timeout does not end the run");
+    next_progress(&mut run, |progress| {
         backed_off |= matches!(progress.waits_for[..], [Blocker::BackOff { .. }]);
-    }
+        progress.round >= 2
+    })
+    .await;
     assert!(backed_off);
 }
 

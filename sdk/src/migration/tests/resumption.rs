@@ -45,7 +45,7 @@ async fn two_concurrent_runs_complete_one_migration() {
     let deployment = Deployment::caught_up().await;
     let _producer = producer(&deployment, "p1");
     let mut first = deployment.start(to_b());
-    while first.changed().await.expect("it begins").phase == Phase::Idle {}
+    next_progress(&mut first, |progress| progress.phase != Phase::Idle).await;
     let second = deployment.resume(SafetyOverrides::default());
     let (first, second) = tokio::join!(first.end(), second.end());
     assert_eq!(first.unwrap().ending, MigrationOutcome::Moved(cluster("b")));
@@ -62,7 +62,7 @@ async fn a_run_survives_a_registry_outage() {
     let mut run = migrator.start(&topic("orders"), to_b());
     await_phase(&mut run, Phase::Drain).await;
     registry.disconnect();
-    while run.changed().await.expect("it stays").trouble.is_none() {}
+    next_progress(&mut run, |progress| progress.trouble.is_some()).await;
     registry.reconnect();
     assert_eq!(run.end().await.unwrap().ending, MigrationOutcome::Moved(cluster("b")));
     deployment.assert_on("b", "a").await;

@@ -33,11 +33,7 @@ async fn pauses_for_the_quiet_period(acked: &[Range<i64>]) -> bool {
     acknowledge(Some(AckPhase::Prepare), &ranges).await;
     next_progress(&mut run, |it| matches!(it.waits_for[..], [Blocker::WatchingWrites { .. }])).await;
     deployment.change("a", |topic| topic.ends[0] = 14);
-    // The run reports the phase only after it has waited for acknowledgements.
-    let migrator = deployment.migrator();
-    while migrator.status(&orders).await.unwrap().is_none_or(|it| it.phase != Phase::Fence) {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    deployment.await_fence().await;
     for offsets in acked {
         ranges.insert(0, offsets.clone());
     }

@@ -211,9 +211,9 @@ async fn steady_reports_delay_a_switch_up_to_the_switch_limit() {
     while !switching.is_finished() {
         sleep(Duration::from_millis(500)).await;
         a.report_first(&DELIVERED);
+        assert!(started.elapsed() < Duration::from_secs(8), "{:?} of virtual time", started.elapsed());
     }
     assert!(started.elapsed() >= Duration::from_secs(5), "{:?} of virtual time", started.elapsed());
-    assert!(started.elapsed() < Duration::from_secs(8), "{:?} of virtual time", started.elapsed());
     assert_eq!(fixture.producers.stats().late_switches, 1);
 }
 
