@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::context::ConsumerContext;
+use super::{context::ConsumerContext, seek::seek_and_cancel_lookup};
 use crate::{
     engine::{CommittedOffset, ConsumerControl, EngineError, FailureKind, LogRange, Start, TopicMetadata},
     kafka::{
@@ -54,7 +54,14 @@ impl ConsumerControl for Control<'_> {
     }
 
     fn seek(&self, partition: i32, start: Start, timeout: Duration) -> Result<(), EngineError> {
-        self.consumer.seek(self.topic, partition, offset_of(start), timeout).map_err(|code| {
+        let needs_cancelling = |offset| self.context.prefetch.lock().may_lose_seek(partition, offset);
+        let sought = match start {
+            Start::At(offset) if needs_cancelling(offset) => {
+                seek_and_cancel_lookup(self.consumer, partition, offset, timeout)
+            }
+            _ => self.consumer.seek(self.topic, partition, offset_of(start), timeout),
+        };
+        sought.map_err(|code| {
             failure(FailureKind::Other, format!("cannot seek {}/{partition}: {code}", self.topic))
         })?;
         self.context.prefetch.lock().set_position(self.consumer, partition, start);

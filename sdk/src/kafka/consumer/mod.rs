@@ -14,6 +14,7 @@ mod poll_waker;
 mod prefetch;
 pub(super) mod probe;
 mod records;
+mod seek;
 mod session;
 mod topic_id;
 

@@ -100,6 +100,19 @@ impl Prefetch {
         self.unpark(member, &[number]);
     }
 
+    /// Returns whether an offset lookup of librdkafka could undo a [seek](super::seek) to `offset`.
+    pub(super) fn may_lose_seek(&self, number: i32, offset: i64) -> bool {
+        let Some(partition) = self.partitions.get(&number) else { return false };
+        match partition.records.next_offset() {
+            // The poll loop often goes back to fetch records again, and must not wait for a leader then. If
+            // the position has been deleted, so has every earlier offset. If it is beyond the log end, the
+            // log has been truncated, and the reset takes precedence.
+            Some(next) => offset > next,
+            // A partition that waits for its start offset has not been fetched.
+            None => partition.progress != Progress::Stopped,
+        }
+    }
+
     pub(super) fn pause(&mut self, partitions: &[i32]) {
         self.set_paused(partitions, true);
     }

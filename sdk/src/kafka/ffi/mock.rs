@@ -109,6 +109,13 @@ impl MockHandle {
         unsafe { sys::rd_kafka_mock_set_controller_id(self.cluster, broker) }
     }
 
+    /// Offers only the versions of an API up to `version`. Must be called before a client connects.
+    #[cfg(test)]
+    pub(crate) fn limit_version(&self, api: i16, version: i16) -> Done {
+        // SAFETY: the cluster is alive.
+        done(unsafe { sys::rd_kafka_mock_set_apiversion(self.cluster, api, 0, version) })
+    }
+
     /// Leaves a running broker out of metadata responses, as a controller does with one that it has fenced.
     #[cfg(test)]
     pub(crate) fn fence(&self, broker: i32) -> Done {

@@ -53,6 +53,8 @@
 //! - `consumer/backlog_reader.rs` and `ffi/fetch_gate.rs` fetch a backlog in turns. Remove them when a
 //!   running client can change its fetch size, and pause a partition without discarding a response. Tests:
 //!   `prefetch`, and `backlog` in the target `servers`.
+//! - `consumer/seek.rs` repeats a seek for one round trip. Remove it when a seek cancels an offset lookup
+//!   that is in flight. Test: `seeks`.
 //! - `consumer/topic_id.rs` polls the topic id. Remove it when librdkafka reports a recreated topic. Test:
 //!   `a_topic_recreated_under_a_running_consumer_is_read_from_its_beginning` in the target `servers`.
 #![allow(unsafe_code)]

@@ -250,6 +250,13 @@ unsafe extern "C" {
 #[cfg(feature = "testing")]
 unsafe extern "C" {
     #[cfg(test)]
+    pub(super) fn rd_kafka_mock_set_apiversion(
+        mcluster: *mut rd_kafka_mock_cluster_t,
+        api_key: i16,
+        min_version: i16,
+        max_version: i16,
+    ) -> ErrorCode;
+    #[cfg(test)]
     pub(super) fn rd_kafka_mock_set_controller_id(mcluster: *mut rd_kafka_mock_cluster_t, broker_id: i32);
     #[cfg(test)]
     pub(super) fn rd_kafka_mock_broker_remove_from_metadata(

@@ -14,6 +14,7 @@ mod outage;
 mod prefetch;
 mod rotation;
 mod round_trip;
+mod seeks;
 mod send_results;
 mod settings;
 mod undecodable;
