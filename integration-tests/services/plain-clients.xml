@@ -15,10 +15,11 @@
       <artifactId>connect-runtime</artifactId>
       <version>${kafka}</version>
     </dependency>
+    <!-- A connector's release is independent of its worker's. -->
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>connect-file</artifactId>
-      <version>${kafka}</version>
+      <version>4.1.2</version>
     </dependency>
     <dependency>
       <groupId>org.apache.kafka</groupId>

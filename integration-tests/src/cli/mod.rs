@@ -24,7 +24,7 @@ pub use self::{
     repeating::Repeating,
     server::Server,
     setup::{RETIRE, commit_on_a, deployment, letter, migrate_to, migrate_with, pool_with_a_full_cluster},
-    shared_cluster::{cluster_a, messages_of},
+    shared_cluster::{cluster_a, messages_of, sdk_admin},
     shell::Shell,
     statistics::{add_statistics_topics, row},
 };

@@ -9,13 +9,21 @@ use zms_sdk::{
     spi::{ClusterAdmin, Engine},
 };
 
-use crate::{services::Shared, wait::TIMEOUT};
+use crate::{
+    services::{KafkaCluster, Shared},
+    wait::TIMEOUT,
+};
 
 /// Opens an admin client for the shared cluster a.
 pub fn cluster_a() -> Arc<dyn ClusterAdmin> {
+    sdk_admin(Shared::get().a())
+}
+
+/// Opens the SDK's admin client for any cluster.
+pub fn sdk_admin(cluster: &KafkaCluster) -> Arc<dyn ClusterAdmin> {
     let spec = ClusterSpec {
         name: ClusterName::new("a").unwrap(),
-        bootstrap: Shared::get().a().bootstrap(),
+        bootstrap: cluster.bootstrap(),
         kafka_id: None,
         properties: BTreeMap::new(),
         secrets: SecretsMark::default(),

@@ -40,7 +40,15 @@ pub fn rocketmq_command(version: RocketMqVersion, class: &str) -> Command {
 /// # Panics
 /// As [`command`].
 pub fn plain_client_command(class: &str) -> Command {
-    command_with_jars(&plain_client_class_path().expect("the jars can be fetched"), class, &[])
+    command_with_jars(&plain_client_jars(), class, &[])
+}
+
+/// Returns the class path of Kafka Connect, Kafka Streams and Kafka's command line tools.
+///
+/// # Panics
+/// If the jars cannot be fetched.
+pub fn plain_client_jars() -> String {
+    plain_client_class_path().expect("the jars can be fetched")
 }
 
 fn command_with_properties(version: KafkaVersion, class: &str, properties: &[String]) -> Command {

@@ -1,5 +1,7 @@
 //! A rebalance that runs without an operator, on clusters that other teams use too.
 
+use std::process::Stdio;
+
 use serde_json::{Value, json};
 use zms_integration_tests::{
     cli::{Background, Pool, QUICK, assert_contains, assert_found, check},
@@ -132,13 +134,9 @@ fn the_differences_between_its_clusters_are_reported_and_respected() {
 }
 
 #[test]
-fn a_share_group_keeps_the_records_that_it_may_not_have_read() {
+fn a_share_group_that_appears_later_keeps_the_records_that_it_may_not_have_read() {
     let _turn = HEAVY.blocking_lock();
-    let sharing = KafkaCluster::builder()
-        .property("group.share.enable", "true")
-        .property("share.coordinator.state.topic.replication.factor", "1")
-        .property("share.coordinator.state.topic.min.isr", "1");
-    let pool = pool_of(sharing, KafkaCluster::builder());
+    let pool = pool_of(KafkaCluster::builder(), KafkaCluster::builder());
     let fixture = &pool.fixture;
     create(&pool, &["orders"]);
     fixture.done("group add billing --topic orders");
@@ -147,8 +145,9 @@ fn a_share_group_keeps_the_records_that_it_may_not_have_read() {
     fixture.done(&format!("topic migrate orders --to b {QUICK}"));
     let retire = || fixture.run("topic retire orders --cluster a --plan -o json");
     retire().expect(0);
-    let mut java = java::command(KafkaVersion::Current, "ShareConsumer");
-    let _member = Background::start(java.args([&pool.clusters[0].direct_bootstrap(), "queue", "orders"]));
+    let mut java = java::command(KafkaVersion::Current, "plain.ShareReader");
+    java.args([&pool.clusters[0].direct_bootstrap(), "/dev/null", "queue"]);
+    let _member = Background::start(java.stdin(Stdio::piped()));
     await_that("the share group is noticed", || retire().code == 5);
     assert_eq!(
         retire().json()[0]["losses"],

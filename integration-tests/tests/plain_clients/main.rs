@@ -5,4 +5,5 @@
 mod manual;
 mod plans;
 mod programs;
+mod share_groups;
 mod states;

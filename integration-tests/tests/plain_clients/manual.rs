@@ -150,12 +150,7 @@ fn three_programs_miss_nothing_through_a_failover_and_a_failback() {
 
 #[test]
 fn an_application_with_the_streams_protocol_is_judged_by_its_offsets() {
-    let clusters = clusters(|builder| {
-        builder
-            .property("unstable.api.versions.enable", "true")
-            .property("unstable.feature.versions.enable", "true")
-            .property("group.coordinator.rebalance.protocols", "classic,consumer,streams")
-    });
+    let clusters = clusters(|builder| builder);
     let fixture = orders(&clusters);
     let mut counter = Program::counter("streams");
     counter.restart(&clusters[0].bootstrap());
@@ -173,4 +168,13 @@ fn an_application_with_the_streams_protocol_is_judged_by_its_offsets() {
     move_state(&fixture, &mut counter, false);
     assert_eq!(counter.repeats_up_to(load.stop()), 0);
     wait(&fixture, "--until moved");
+
+    // The application loses its offsets on `a` with these topics, and then looks like a share group.
+    fixture.done("topic create unrelated --cluster a --partitions 1 --register");
+    fixture.done("produce unrelated x");
+    for topic in ["orders", "counter-totals-repartition", "counter-totals-changelog"] {
+        fixture.done(&format!("topic retire {topic} --cluster a --accept-auto-creation --yes"));
+    }
+    fixture.done("topic migrate unrelated --to b --copy-history");
+    fixture.done("topic retire unrelated --cluster a --accept-auto-creation --yes");
 }

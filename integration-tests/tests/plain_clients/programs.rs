@@ -85,6 +85,10 @@ impl Program {
         Self::new(group, "plain.Reader", group)
     }
 
+    pub(crate) fn share_reader() -> Self {
+        Self::new("workers", "plain.ShareReader", "workers")
+    }
+
     pub(crate) fn counter(protocol: &'static str) -> Self {
         Self::new("counter", "plain.Counter", protocol)
     }
