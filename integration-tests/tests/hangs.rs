@@ -1,5 +1,7 @@
 //! Checks `watch-tests`, which ends the test programs of `./dev test` if they hang.
 
+#![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
+
 use std::{
     env, fs,
     process::{Command, Stdio},

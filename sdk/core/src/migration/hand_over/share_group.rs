@@ -232,9 +232,9 @@ mod tests {
                 }
                 // Nothing records a manual switch, so only one that a process sees can count.
                 if way == 0 {
-                    route.home = cluster(to)
+                    route.home = cluster(to);
                 } else {
-                    migrate(&mut route, to)
+                    migrate(&mut route, to);
                 }
                 used.insert(to);
                 let mut group = stored.clone();
