@@ -12,7 +12,7 @@ fn released_subcommands_and_arguments_still_exist() {
     let mut cli = Cli::command();
     cli.build();
     let current = describe("zmsctl", &cli);
-    let released = ["0.1.0", "0.1.1", "0.1.2", "0.1.3"].map(|release| {
+    let released = ["0.1.0", "0.1.1", "0.1.2", "0.1.3", "0.1.4"].map(|release| {
         std::fs::read_to_string(format!("../integration-tests/tests/fixtures/{release}/arguments.txt"))
             .unwrap()
     });

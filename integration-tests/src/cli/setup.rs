@@ -2,15 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rdkafka::{
-    Offset, TopicPartitionList,
-    consumer::{CommitMode, Consumer},
-};
 use zms_sdk::migration::{CoordinatorConfig, MigrationOptions, Migrator};
 
 use super::Deployment;
 use crate::{
-    kafka::{PlainRecord, consumer},
+    kafka::{PlainRecord, commit},
     services::Shared,
     wait::block_on,
 };
@@ -47,9 +43,7 @@ pub fn migrate_with(fixture: &Deployment<'_>, options: MigrationOptions) {
 
 /// Commits a group's offset for the first partition on the source.
 pub fn commit_on_a(fixture: &Deployment<'_>, group: &str, offset: i64) {
-    let mut offsets = TopicPartitionList::new();
-    offsets.add_partition_offset(&fixture.topic, 0, Offset::Offset(offset)).unwrap();
-    consumer(fixture.source(), &fixture.expand(group)).commit(&offsets, CommitMode::Sync).unwrap();
+    commit(fixture.source(), &fixture.expand(group), &fixture.topic, offset);
 }
 
 /// Returns a dead letter with the headers that version 0.1.0 wrote.

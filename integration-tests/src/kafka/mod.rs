@@ -9,10 +9,10 @@ mod records;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rdkafka::ClientConfig;
 use rdkafka::admin::AdminClient;
 use rdkafka::client::DefaultClientContext;
-use rdkafka::consumer::{BaseConsumer, Consumer as _};
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _};
+use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 
 use crate::services::KafkaCluster;
 use crate::wait::TIMEOUT;
@@ -47,6 +47,13 @@ pub fn admin(cluster: &KafkaCluster) -> AdminClient<DefaultClientContext> {
 /// Creates a consumer that has not joined `group`, and that commits only when it is told to.
 pub fn consumer(cluster: &KafkaCluster, group: &str) -> BaseConsumer {
     client_with(cluster, &[("group.id", group), ("enable.auto.commit", "false")]).create().unwrap()
+}
+
+/// Commits a group's offset for the first partition, without joining the group.
+pub fn commit(cluster: &KafkaCluster, group: &str, topic: &str, offset: i64) {
+    let mut offsets = TopicPartitionList::new();
+    offsets.add_partition_offset(topic, 0, Offset::Offset(offset)).unwrap();
+    consumer(cluster, group).commit(&offsets, CommitMode::Sync).unwrap();
 }
 
 /// Returns the leader of each partition of `topic`, which is -1 if it has none.

@@ -3,7 +3,8 @@
 //! A transcript has one JSON object per line. `run` executes a command, with `stdin` as its input. `poll`
 //! repeats one until it matches, `start` runs one in the background, and `interrupt` stops the one started last.
 //! `exit`, `stdout` and `stderr` are the recorded results, and with `exact` the values in `stdout` count too.
-//! `znode` creates a node with the given `data`, and `statistics` registers the statistics topics.
+//! `znode` creates a node with the given `data`, and `statistics` registers the statistics topics. `commit`
+//! names a group without the SDK, which commits `offset` `on` a cluster.
 
 use std::{fs, net::TcpListener, time::Duration};
 
@@ -11,6 +12,7 @@ use serde_json::{Value, json};
 use zms_integration_tests::{
     cli::{Background, Exited, Operator, add_statistics_topics},
     json_keys,
+    kafka::commit,
     services::Shared,
     wait::retry,
 };
@@ -76,8 +78,13 @@ fn commands_that_adopt_a_copy_or_accept_a_loss_keep_their_exit_codes_and_json_ke
 }
 
 #[test]
+fn commands_on_plain_groups_keep_their_exit_codes_and_json_keys() {
+    replay("0.1.4", "plain-groups");
+}
+
+#[test]
 fn a_released_export_is_restored_whole() {
-    for release in ["0.1.1", "0.1.2", "0.1.3"] {
+    for release in ["0.1.1", "0.1.2", "0.1.3", "0.1.4"] {
         restore_export(release);
     }
 }
@@ -145,6 +152,11 @@ impl Replayed {
             }
             if let Some(path) = step["znode"].as_str() {
                 operator.create_nodes(&[(path, step["data"].as_str().unwrap())]);
+                continue;
+            }
+            if let Some(group) = step["commit"].as_str() {
+                let cluster = if step["on"] == "a" { Shared::get().a() } else { Shared::get().b() };
+                commit(cluster, group, &self.name, step["offset"].as_i64().unwrap());
                 continue;
             }
             if step.get("statistics").is_some() {

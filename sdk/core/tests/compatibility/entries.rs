@@ -172,3 +172,14 @@ fn the_own_topics_of_a_group_are_read_and_written_as_released() {
         assert_eq!(lines(&read.encode()), lines(data.as_bytes()));
     }
 }
+
+#[test]
+fn the_producer_expiration_of_a_cluster_is_read_and_written_as_released() {
+    for format in [Format::Json, Format::Properties] {
+        let path = format!("{}/{format}", path::CLUSTERS);
+        let data = crate::znode("0.1.4", &path);
+        let read = ClusterMeta::parse(&path, data.as_bytes()).unwrap().unwrap();
+        assert_eq!(read.producer_expiration(), Some(std::time::Duration::from_secs(60)));
+        assert_eq!(lines(&read.encode()), lines(data.as_bytes()));
+    }
+}

@@ -8,6 +8,7 @@ mod entries;
 mod migration;
 mod ownership;
 mod paths;
+mod plain_groups;
 mod registrations;
 mod retry_topic;
 mod settings;

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use zms_core::migration::{
-    failover::{ClientReport, ProducerReport, Sends},
+    failover::{ClientReport, ProducerReport, Sends, TrialResult},
     registration::{RegistrationData, RegistrationName, parse_acked_ranges},
 };
 
@@ -53,4 +53,18 @@ fn the_reports_for_controllers_round_trip() {
     let member = reports.iter().find(|report| report.retry_topic.is_some()).unwrap();
     assert_eq!(member.retry_topic, "retry.compat-billing".parse().ok());
     assert_eq!(member.dead_letter_topic, "dlq.compat-billing".parse().ok());
+}
+
+#[test]
+fn the_trial_of_a_standby_round_trips() {
+    let mut registrations = crate::znodes("0.1.4");
+    registrations.retain(|(path, _)| path.contains("||"));
+    assert_eq!(registrations.len(), 2);
+    for (_, data) in registrations {
+        let report = ClientReport::parse(data.as_bytes());
+        assert_eq!(report.standby, Some(("b".parse().unwrap(), TrialResult::Usable)));
+        let registration = RegistrationData::parse(data.as_bytes()).unwrap();
+        let written = report.added_to(registration.to_json().as_bytes()).unwrap();
+        assert_eq!(written.parse::<serde_json::Value>().unwrap(), data.parse::<serde_json::Value>().unwrap());
+    }
 }

@@ -13,6 +13,7 @@ fn backups_are_read_whole_and_written_unchanged() {
         ("0.1.1", path::GROUPS, 1),
         ("0.1.2", path::CLUSTERS, 3),
         ("0.1.3", path::GROUPS, 2),
+        ("0.1.4", path::CLUSTERS, 2),
     ] {
         for format in [Format::Json, Format::Properties] {
             let path = format!("{parent}/{format}");

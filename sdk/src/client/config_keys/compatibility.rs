@@ -7,7 +7,7 @@ use crate::{
     config::{ConfigFault, ConfigSource},
 };
 
-const RELEASES: [&str; 3] = ["0.1.0", "0.1.1", "0.1.2"];
+const RELEASES: [&str; 4] = ["0.1.0", "0.1.1", "0.1.2", "0.1.4"];
 
 fn fixture(release: &str, name: &str) -> PathBuf {
     format!("../integration-tests/tests/fixtures/{release}/{name}").into()

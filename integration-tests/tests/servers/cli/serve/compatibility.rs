@@ -28,6 +28,12 @@ fn retries_dead_letters_and_finished_migrations_keep_their_json_keys_and_metrics
     compare(&server, &replayed, "0.1.3");
 }
 
+#[test]
+fn plain_groups_keep_their_json_keys_and_metrics() {
+    let replayed = replay("0.1.4", "serve");
+    compare(&Server::spawn(&mut Server::command(&replayed.operator)), &replayed, "0.1.4");
+}
+
 fn compare(server: &Server, replayed: &Replayed, release: &str) {
     for line in replayed.fixture(release, "serve-responses.jsonl").lines() {
         let released: Value = line.parse().unwrap();
