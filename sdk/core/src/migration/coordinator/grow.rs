@@ -5,9 +5,10 @@
 //! learns of them, and they cannot be removed again.
 
 use super::{
-    Blocker, BrokerAction, BrokerQuery, Coordinator, Safeguard, Step, Task,
+    Blocker, BrokerAction, Coordinator, Safeguard, Step, Task,
     context::{Decision, StepContext, wait, wait_for_all},
     memory::Memory,
+    reads::growth_queries,
     without,
 };
 use crate::{
@@ -101,8 +102,7 @@ impl StepContext<'_> {
         blockers.extend(self.awaited_members(|data| self.is_of_round(data)));
         blockers.extend(self.unaccepted_clients());
         self.await_clients(blockers, memory)?;
-        // `cut` needs the first query, and `fence` the second.
-        self.state.ask(vec![BrokerQuery::topic(self.from), BrokerQuery::ends(self.from)])?;
+        self.state.ask(growth_queries(self.from))?;
         self.partition_count()?;
         self.unchanged_ends(growth, memory)?;
         if let Some((failed, left)) = memory.back_off(self.now.monotonic) {

@@ -4,9 +4,10 @@
 //! offsets are stored first, an abort can tell whether the target may have been reopened.
 
 use super::{
-    Blocker, BrokerQuery, GroupMembers, PartitionEnds, Safeguard, Step,
+    Blocker, GroupMembers, PartitionEnds, Safeguard, Step,
     context::{Decision, StepContext},
     memory::Memory,
+    reads::start_queries,
     without,
 };
 use crate::{
@@ -63,7 +64,7 @@ impl<'a> StepContext<'a> {
     }
 
     fn store_start_offsets(&self, groups: &[&GroupName]) -> Decision {
-        self.state.ask(self.start_queries(groups))?;
+        self.state.ask(start_queries(self.from, self.to, groups, self.is_forced()))?;
         let busy = self.busy_on_target(groups)?;
         if !busy.is_empty() {
             return Ok(Step::Wait(busy));
@@ -80,18 +81,6 @@ impl<'a> StepContext<'a> {
             others.push(self.put_offsets(&offsets));
         }
         Ok(self.commit(self.purpose("store start offsets"), self.migration(), others))
-    }
-
-    fn start_queries(&self, groups: &[&GroupName]) -> Vec<BrokerQuery> {
-        let mut queries = vec![BrokerQuery::ends(self.to)];
-        for group in groups {
-            queries.push(BrokerQuery::committed(self.to, group));
-            if !self.is_forced() {
-                queries.push(BrokerQuery::Members { cluster: self.to.clone(), group: (*group).clone() });
-                queries.push(BrokerQuery::committed(self.from, group));
-            }
-        }
-        queries
     }
 
     /// No consumer has been told to join the target yet, so every member there is foreign. A forced

@@ -36,6 +36,7 @@ mod observed;
 mod pause_producers;
 mod prepare;
 mod readiness;
+mod reads;
 mod recovery;
 mod refusal;
 mod safeguard;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::{
     Blocker, BrokerQuery, BrokerResponse, Safeguard, Step, WriteState,
-    access::access_queries,
     begin::is_same_cluster,
     context::{Decision, StepContext, wait, wait_for_all},
     memory::Memory,
@@ -33,7 +32,7 @@ impl StepContext<'_> {
             self.await_baseline(memory)?;
             return self.pause();
         }
-        self.state.ask(self.cutover_queries())?;
+        self.state.ask(self.state.cutover_queries(self.from, self.to))?;
         let mut blockers = self.cluster_blockers()?;
         blockers.extend(self.foreign_members()?);
         if self.migration().mode == Mode::Strict {
@@ -132,20 +131,6 @@ impl StepContext<'_> {
         }
         let clients = self.state.legacy_clients(self.topic).into_iter();
         clients.map(|(path, client)| Blocker::Legacy { path, client }).collect()
-    }
-
-    /// Returns the queries that must succeed before producers are paused.
-    fn cutover_queries(&self) -> Vec<BrokerQuery> {
-        let mut queries = vec![BrokerQuery::writes(self.to), BrokerQuery::ends(self.from)];
-        for cluster in [self.from, self.to] {
-            queries.push(BrokerQuery::Identity { cluster: cluster.clone() });
-            queries.push(BrokerQuery::topic(cluster));
-        }
-        // ACL differences only cause warnings, since the principal may no longer be in use.
-        queries.extend(access_queries(self.from, self.to));
-        let groups = self.state.groups.keys().cloned();
-        queries.extend(groups.map(|group| BrokerQuery::Members { cluster: self.to.clone(), group }));
-        queries
     }
 
     fn cluster_blockers(&self) -> Decision<Vec<Blocker>> {
