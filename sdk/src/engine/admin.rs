@@ -189,6 +189,19 @@ pub trait ClusterAdmin: Send + Sync + fmt::Debug {
         Ok(Vec::new())
     }
 
+    /// Sends the requests for log ranges, committed offsets and members without a topic, if they can fail for
+    /// other causes than the description of a topic or a group.
+    #[doc(hidden)]
+    fn try_offset_reads(&self, _timeout: Duration) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// Sends the requests for the delayed messages that a migration from this cluster would wait for.
+    #[doc(hidden)]
+    fn try_delivery_reads(&self, _timeout: Duration) -> Result<(), EngineError> {
+        Ok(())
+    }
+
     /// Removes the partitions of a broker that is gone for good, and returns the topics that had some.
     /// Returns `None` if the brokers keep track of partitions themselves.
     #[doc(hidden)]

@@ -33,7 +33,7 @@ const GRACE: Duration = Duration::from_millis(500);
 /// Requests do not wait for a name server for this long after it has missed the grace period.
 const SLOW_FOR: Duration = Duration::from_secs(10);
 /// Every broker has this topic, so it lacks the write permission only if the whole broker does.
-const UNIVERSAL_TOPIC: &str = "SELF_TEST_TOPIC";
+pub(super) const UNIVERSAL_TOPIC: &str = "SELF_TEST_TOPIC";
 const MASTER_ID: &str = "0";
 
 pub(super) struct NameServer {

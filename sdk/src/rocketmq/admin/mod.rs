@@ -11,9 +11,10 @@ mod survey;
 mod timers;
 mod topic_admin;
 mod topics;
+mod trial;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     ops::Range,
     sync::Arc,
@@ -111,7 +112,18 @@ impl ClusterAdmin for RocketMqAdmin {
     }
 
     fn log_ranges(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<LogRange>, EngineError> {
-        self.with_topic(topic, timeout, async |topic| self.logs(topic).await)
+        self.with_topic(topic, timeout, async |topic| self.logs(topic, &mut BTreeSet::new()).await)
+    }
+
+    /// Reads each broker's statistics only once, because they cost a broker with a timer up to half a second.
+    fn end_offsets(&self, topics: &[TopicName], timeout: Duration) -> Vec<Result<Vec<i64>, EngineError>> {
+        let mut dispatched = BTreeSet::new();
+        let ends = |topic| {
+            let logs =
+                self.with_topic(topic, timeout, async |topic| self.logs(topic, &mut dispatched).await)?;
+            Ok(logs.iter().map(|log| log.high).collect())
+        };
+        topics.iter().map(ends).collect()
     }
 
     fn committed(
@@ -185,6 +197,14 @@ impl ClusterAdmin for RocketMqAdmin {
         timeout: Duration,
     ) -> Result<Vec<String>, EngineError> {
         self.io.wait(timeout, self.lacking_group(&names::group(group.as_str())?))
+    }
+
+    fn try_offset_reads(&self, timeout: Duration) -> Result<(), EngineError> {
+        self.io.wait(timeout, self.try_offsets())
+    }
+
+    fn try_delivery_reads(&self, timeout: Duration) -> Result<(), EngineError> {
+        self.io.wait(timeout, self.try_deliveries())
     }
 
     fn forget_broker(&self, broker: &str, timeout: Duration) -> Result<Option<Vec<String>>, EngineError> {

@@ -1,6 +1,9 @@
 //! Creates and describes topics.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures_util::future::try_join_all;
 
@@ -157,9 +160,13 @@ impl RocketMqAdmin {
             .collect())
     }
 
-    /// The end offsets include every record that was acknowledged before the call.
-    pub(super) async fn logs(&self, topic: &str) -> Result<Vec<LogRange>, EngineError> {
-        let route = self.dispatched_route(topic).await?;
+    /// The end offsets include every record that was acknowledged before a broker was added to `dispatched`.
+    pub(super) async fn logs(
+        &self,
+        topic: &str,
+        dispatched: &mut BTreeSet<String>,
+    ) -> Result<Vec<LogRange>, EngineError> {
+        let route = self.dispatched_route(topic, dispatched).await?;
         let log = async |(_, queue): (i32, &Queue)| {
             self.cluster.broker(&queue.broker).await?.log_range(topic, queue.id).await
         };
@@ -171,7 +178,7 @@ impl RocketMqAdmin {
         topic: &str,
         unix_ms: i64,
     ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
-        let route = self.dispatched_route(topic).await?;
+        let route = self.dispatched_route(topic, &mut BTreeSet::new()).await?;
         try_join_all(route.partitions().map(|(partition, queue)| async move {
             let pull = Pull { group: READER_GROUP, topic, queue: queue.id };
             Ok((partition, self.cluster.broker(&queue.broker).await?.offset_for_time(pull, unix_ms).await?))
@@ -179,9 +186,16 @@ impl RocketMqAdmin {
         .await
     }
 
-    async fn dispatched_route(&self, topic: &str) -> Result<Route, EngineError> {
+    async fn dispatched_route(
+        &self,
+        topic: &str,
+        dispatched: &mut BTreeSet<String>,
+    ) -> Result<Route, EngineError> {
         let route = self.cluster.existing_route(topic).await?;
-        try_join_all(self.cluster.brokers_of(&route).await?.iter().map(Broker::await_dispatch)).await?;
+        let mut brokers = self.cluster.brokers_of(&route).await?;
+        brokers.retain(|broker| !dispatched.contains(&broker.name));
+        try_join_all(brokers.iter().map(Broker::await_dispatch)).await?;
+        dispatched.extend(brokers.into_iter().map(|broker| broker.name));
         Ok(route)
     }
 }

@@ -16,7 +16,7 @@ use zms_sdk::{
 
 use super::{
     finding::{Finding, Severity, kind_and_name},
-    limits,
+    limits, reads,
     snapshot::{RegistrySnapshot, uses},
     topic,
 };
@@ -181,6 +181,7 @@ impl ClusterCheck {
         timeout: Duration,
     ) -> Vec<Finding> {
         let mut findings = Vec::new();
+        let mut led = Vec::new();
         let deadline = Instant::now() + TOPICS_TIMEOUT;
         for (done, (name, overrides)) in self.topics.iter().enumerate() {
             let unchecked = self.topics.len() - done;
@@ -203,6 +204,9 @@ impl ClusterCheck {
                     continue;
                 }
             };
+            if description.as_ref().is_some_and(|it| it.info.leaderless.is_empty()) {
+                led.push(name.clone());
+            }
             let mut found = topic::check(name, &self.name, &self.meta, description.as_ref());
             let limits = producer::limits(overrides, &self.meta.properties);
             if let (Some(description), Ok(limits)) = (&description, limits) {
@@ -224,6 +228,7 @@ impl ClusterCheck {
             }
             findings.append(&mut found);
         }
+        findings.extend(reads::check(&self.name, &**client, &led, timeout, Instant::now() + TOPICS_TIMEOUT));
         findings
     }
 }

@@ -36,6 +36,10 @@ pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot, timeout: D
         let topics = snapshot.group_per_topic(name);
         let mut findings = join_all(topics.iter().map(|meta| comparison.group(name, meta))).await;
         findings.extend(join_all(topics.iter().map(|meta| comparison.unowned(name, meta))).await);
+        if findings.iter().all(Option::is_none) {
+            findings
+                .extend(join_all(topics.iter().map(|meta| comparison.unreadable_offsets(name, meta))).await);
+        }
         findings.push(comparison.missing_on_brokers(name).await);
         findings.retain(Option::is_some);
         findings.dedup();
@@ -126,6 +130,30 @@ impl Comparison<'_> {
             Ok((0..count).filter(|it| !owned.is_empty() && !owned.contains(it)).collect::<Vec<_>>())
         });
         unowned.await
+    }
+
+    /// A migration reads these offsets even if the group has no member.
+    async fn unreadable_offsets(&self, name: &str, meta: &GroupMeta) -> Option<Finding> {
+        let (group, topic, timeout) = (GroupName::new(name).ok()?, meta.topic.clone(), self.timeout);
+        let read = self.request(&meta.cluster, move |client| {
+            // Other checks report a topic that is missing or lacks a leader, and a name that the brokers reject.
+            let is_led = match client.topic(&topic, timeout) {
+                Err(error) if error.kind == FailureKind::Unreachable => return Err(error),
+                info => info.ok().flatten().is_some_and(|info| info.leaderless.is_empty()),
+            };
+            let error = is_led.then(|| client.committed(&group, &topic, timeout).err()).flatten();
+            error.filter(|error| error.kind != FailureKind::Rejected).map_or(Ok(()), Err)
+        });
+        let is_of_brokers =
+            |error: &CommandError| matches!(error, CommandError::Unavailable(_) | CommandError::Other(_));
+        let error = read.await.err().filter(is_of_brokers)?;
+        let found = format!("its offsets of topic {} cannot be read: {error}", meta.topic);
+        Some(
+            Finding::warning(format!("group {name}"), found)
+                .without_reading(meta.cluster.as_str())
+                .means("its lag is unknown, and the topic cannot migrate unless the migration is forced")
+                .action("check the group's brokers, and that this principal may describe the group"),
+        )
     }
 
     /// Kafka creates a group of any name on demand, but other brokers may not.

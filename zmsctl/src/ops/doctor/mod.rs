@@ -16,6 +16,7 @@ mod load;
 mod members;
 mod migration;
 mod plain_groups;
+mod reads;
 mod registry;
 mod retries;
 mod secrets;
