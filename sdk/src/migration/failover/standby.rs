@@ -19,7 +19,7 @@ use crate::migration::{
     hand_over::{Inquiry, store},
     inventory::SCAN_AGE,
     options::PreflightScope,
-    preflight::{CLIENT_ACCESS, DrainCache, ENGINES, INTERNAL_TOPIC, OTHER_CHECKS, TARGET_OWNER},
+    preflight::{CLIENT_ACCESS, DrainCache, ENGINES, INTERNAL_TOPIC, OTHER_CHECKS, READS, TARGET_OWNER},
     target::{self, TargetTopic},
     verify::accepts_writes,
 };
@@ -311,10 +311,10 @@ pub(super) fn describe_failure_topic(name: &TopicName, problem: &str) -> String 
     )
 }
 
-/// Returns whether a block means that clients could not follow to the standby, or could not use it. The plan
-/// of a forced migration does not show that while the standby lacks the topic.
+/// Returns whether a block means that clients would not get to the standby, or could not use it. The plan of a
+/// forced migration does not show that while the standby lacks the topic.
 fn affects_clients(check: &Check) -> bool {
-    [target::TOPIC, TARGET_OWNER, CLIENT_ACCESS, ENGINES, INTERNAL_TOPIC, java::FORMAT, java::ACCESS]
+    [target::TOPIC, TARGET_OWNER, CLIENT_ACCESS, ENGINES, INTERNAL_TOPIC, READS, java::FORMAT, java::ACCESS]
         .contains(&check.name)
         || matches!(check.risk, Some(Risk::SmallerMessageLimit | Risk::UnderMinIsr))
 }

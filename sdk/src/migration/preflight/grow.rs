@@ -7,7 +7,7 @@ use zms_core::{
         name::{GroupName, TopicName},
         path,
     },
-    migration::{Blocker, Check, Coordinator, MigrationPlan, ObservedState, PartitionResponse, Risk},
+    migration::{Blocker, Check, Coordinator, MigrationPlan, Mode, ObservedState, PartitionResponse, Risk},
     text::plural,
 };
 
@@ -66,7 +66,7 @@ pub(in crate::migration) async fn run(
         return preflight;
     }
 
-    let options = MigrationOptions::to(cluster.clone());
+    let options = MigrationOptions::to(cluster.clone()).mode(Mode::grow());
     let options = &grow.accepted_risks.iter().copied().fold(options, MigrationOptions::accept);
     let context = &Context {
         topic,
@@ -95,6 +95,7 @@ pub(in crate::migration) async fn run(
         registered_clients(context).await,
         producers,
         consumers,
+        Box::pin(super::reads::checks(context)).await,
     ];
     for check in checks.concat() {
         preflight.push(check, options);

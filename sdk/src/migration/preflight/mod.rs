@@ -19,6 +19,7 @@ mod optional_follower;
 mod plain_groups;
 mod plan;
 mod producers;
+mod reads;
 mod replicas;
 mod rights;
 mod share_groups;
@@ -30,7 +31,7 @@ mod transactions;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use futures_util::future::{BoxFuture, join_all, join3};
+use futures_util::future::{BoxFuture, join_all, join4};
 use tokio::sync::{OnceCell, watch};
 use zms_core::{
     metadata::name::TopicName,
@@ -44,7 +45,7 @@ pub use self::groups::PlannedGroup;
 pub(super) use self::{
     client_access::NAME as CLIENT_ACCESS, engines::NAME as ENGINES, internal_topic::NAME as INTERNAL_TOPIC,
     java_entries::recheck_java_entries, linked::preflight_linked, plan::OTHERS as OTHER_CHECKS,
-    target_owner::NAME as TARGET_OWNER,
+    reads::NAME as READS, target_owner::NAME as TARGET_OWNER,
 };
 use super::{
     error::MigrationError,
@@ -58,9 +59,10 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
     match context.options.checks {
         PreflightScope::Failover => {
             let replicas = context.if_inspectable(replicas::checks(context));
-            let (java, replicas, engines) =
-                join3(java_entries::checks(context), replicas, engines::old_clients(context)).await;
-            return [java, replicas, engines].concat();
+            let reads = Box::pin(reads::checks(context));
+            let (java, replicas, engines, reads) =
+                join4(java_entries::checks(context), replicas, engines::old_clients(context), reads).await;
+            return [java, replicas, engines, reads].concat();
         }
         PreflightScope::Readiness => return run_readiness_checks(context).await,
         PreflightScope::All | PreflightScope::SingleTopic | PreflightScope::Standby => {}
@@ -89,7 +91,9 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
         Box::pin(target::checks(context)),
         Box::pin(history::checks(context)),
     ];
-    fence.into_iter().chain(streams).chain(join_all(checks).await.into_iter().flatten()).collect()
+    let mut checks = [fence, streams, join_all(checks).await.concat()].concat();
+    checks.extend(reads::unless_explained(context, &checks).await);
+    checks
 }
 
 async fn run_readiness_checks(context: &Context<'_>) -> Vec<Check> {
@@ -104,7 +108,9 @@ async fn run_readiness_checks(context: &Context<'_>) -> Vec<Check> {
         Box::pin(context.if_inspectable(target_owner::checks(context))),
         Box::pin(target::checks(context)),
     ];
-    join_all(checks).await.concat()
+    let mut checks = join_all(checks).await.concat();
+    checks.extend(reads::unless_explained(context, &checks).await);
+    checks
 }
 
 /// Cluster-wide listings, shared by the migrations of a cluster drain.

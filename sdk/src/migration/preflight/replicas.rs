@@ -11,7 +11,7 @@ use crate::{
     migration::text::{first_few, unreadable},
 };
 
-const NAME: &str = "replicas";
+pub(super) const NAME: &str = "replicas";
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let mut checks = Vec::new();

@@ -12,7 +12,7 @@ use crate::{
     migration::{options::PreflightScope, text::unreadable},
 };
 
-const NAME: &str = "rights";
+pub(super) const NAME: &str = "rights";
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let groups = join_all(context.state.groups.keys().map(|group| check_group(context, group)));

@@ -1,5 +1,7 @@
 //! Controllers against in-memory clusters. The tests write the producers' reports themselves.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
 use tokio::time::{Instant, sleep, timeout};
 use zms_core::migration::{
     Record,
@@ -134,6 +136,31 @@ async fn a_topic_fails_over_and_its_source_is_drained_when_it_returns() {
     deployment.set_up("b", false).await;
     sleep(A_WHILE).await;
     assert_eq!(deployment.record().await, first);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_is_protected_and_fails_over_only_while_the_standbys_offsets_can_be_read() {
+    let standby = cluster("b");
+    for query in [BrokerQuery::ends(&standby), BrokerQuery::committed(&standby, &group("billing"))] {
+        let deployment = Deployment::with_standby().await;
+        let is_failing = Arc::new(AtomicBool::new(false));
+        let of_brokers = Arc::clone(&is_failing);
+        let brokers = deployment.brokers.failing(FailureKind::Other, move |request, _| {
+            of_brokers.load(Relaxed) && matches!(request, Request::Query(it) if *it == query)
+        });
+        let controller = deployment.controller_on(brokers, |options| options);
+        controller.until_topic("a", FailoverState::Protected).await;
+
+        is_failing.store(true, Relaxed);
+        let reason = controller.until_topic("a", FailoverState::Unprotected).await.unwrap();
+        assert!(reason.contains("cluster b: cannot read"), "{reason}");
+        deployment.set_up("a", false).await;
+        controller.until(|status| status.events.iter().any(|event| event.text.contains("injected"))).await;
+        assert_eq!(deployment.record().await, None);
+
+        is_failing.store(false, Relaxed);
+        controller.until_topic("b", FailoverState::Draining).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
