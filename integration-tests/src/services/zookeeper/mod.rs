@@ -77,6 +77,8 @@ impl ZooKeeperBuilder {
         self.properties.extend([
             ("sessionRequireClientSASLAuth", "true".to_owned()),
             ("authProvider.1", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider".to_owned()),
+            // The manual requires this. The default of ZooKeeper 3.9.6 rules out DIGEST-MD5.
+            ("fips-mode", "false".to_owned()),
         ]);
         let module = "org.apache.zookeeper.server.auth.DigestLoginModule";
         self.logins = Some(format!("Server {{ {module} required user_{user}=\"{password}\"; }};\n"));

@@ -72,7 +72,8 @@ impl Credentials {
     pub(super) fn refused(&self) -> RegistryError {
         let reason = match &self.sasl {
             Some(login) => format!(
-                "SASL user {:?} or its password is wrong (spaces in a password file count)",
+                "SASL user {:?} or its password is wrong (spaces in a password file count), or the server \
+                 refuses DIGEST-MD5, as ZooKeeper 3.9.6 does without fips-mode=false",
                 login.user
             ),
             None => "the server requires authentication, probably SASL, and this client has none".to_owned(),
