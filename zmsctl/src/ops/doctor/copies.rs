@@ -46,7 +46,11 @@ async fn on_cluster(
     let namesakes = stream::iter(&topics).map(|topic| async move {
         namesake(inventory, topic, cluster).await.unwrap_or_else(|problem| {
             let found = format!("the owner of the topic of this name on {cluster} is unknown: {problem}");
-            Some(Finding::note(format!("topic {topic}"), found))
+            Some(
+                Finding::note(format!("topic {topic}"), found)
+                    .means("it may belong to another application")
+                    .action("correct that cause, and run this again"),
+            )
         })
     });
     let mut findings: Vec<_> = namesakes.buffered(CONCURRENCY).filter_map(async |it| it).collect().await;
