@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::rewriter::take_frame;
 use super::{Direction, Protocol, Proxy};
-use crate::services::ServiceError;
+use crate::services::{RocketMqCluster, ServiceError};
 
 /// A frame of the remoting protocol.
 #[derive(Debug)]
@@ -20,6 +20,13 @@ pub struct RocketMqFrame {
 }
 
 impl RocketMqFrame {
+    /// Replaces text in the body. A body without that text stays as it is, even a binary one.
+    pub fn replace(&mut self, from: &str, to: &str) {
+        if let Some(text) = str::from_utf8(&self.body).ok().filter(|text| text.contains(from)) {
+            self.body = text.replace(from, to).into_bytes();
+        }
+    }
+
     /// Returns `None` unless the header is JSON.
     fn decode(frame: &[u8]) -> Option<Self> {
         let (length, rest) = frame.get(4..)?.split_first_chunk()?;
@@ -52,6 +59,25 @@ impl Proxy {
         let proxy = Self::listen(server.port(), Duration::ZERO, Protocol::RewrittenRocketMq)?;
         proxy.shared.lock().editor = Some(Editor::new(Arc::new(edit)));
         Ok(proxy)
+    }
+
+    /// Returns proxies for the name server and for the only broker of `cluster`. The first lists the second as
+    /// the broker. The responses of both pass through `edit`.
+    ///
+    /// # Errors
+    /// When no port is free.
+    pub fn for_rocketmq_cluster(
+        cluster: &RocketMqCluster,
+        edit: impl Fn(i64, &mut RocketMqFrame) + Clone + Send + Sync + 'static,
+    ) -> Result<[Self; 2], ServiceError> {
+        let direct = cluster.brokers()[0].address();
+        let broker = Self::for_rocketmq(&direct, edit.clone())?;
+        let proxied = broker.address();
+        let name_server = Self::for_rocketmq(&cluster.bootstrap(), move |request, response| {
+            response.replace(&direct, &proxied);
+            edit(request, response);
+        })?;
+        Ok([name_server, broker])
     }
 }
 

@@ -203,7 +203,7 @@ fn provoke(wanted: Request, request: i64, response: &mut RocketMqFrame) {
         PutValue if is(GetValue) => header["code"] = json!(22),
         AllTopics if is(Route) => header["code"] = json!(17),
         CreateGroup if is(Pull) => header["code"] = json!(26),
-        MemberConnections if is(MemberIds) => replace(response, "]", r#","~java"]"#),
+        MemberConnections if is(MemberIds) => response.replace("]", r#","~java"]"#),
         // An offset of 0 is ambiguous in version 4.
         AllOffsets if is(GetOffset) => {
             header["version"] = json!(232);
@@ -220,16 +220,12 @@ fn provoke(wanted: Request, request: i64, response: &mut RocketMqFrame) {
     }
 }
 
-fn replace(response: &mut RocketMqFrame, from: &str, to: &str) {
-    response.body = String::from_utf8_lossy(&response.body).replace(from, to).into_bytes();
-}
-
 /// Returns the proxies of the name server and the broker. The first lists the second as the broker.
 fn proxies(cluster: &RocketMqCluster, wire: &Arc<Mutex<Wire>>) -> [Proxy; 2] {
     const LONG_POLL: &[u8] = br#""sysFlag":"6""#;
-    let [of_broker, of_pulls, of_name_server] = [wire; 3].map(Arc::clone);
-    let direct = cluster.brokers()[0].address();
-    let broker = Proxy::for_rocketmq(&direct, move |request, it| of_broker.lock().edit(request, it)).unwrap();
+    let [of_responses, of_pulls] = [wire; 2].map(Arc::clone);
+    let edit = move |request, response: &mut RocketMqFrame| of_responses.lock().edit(request, response);
+    let [name_server, broker] = Proxy::for_rocketmq_cluster(cluster, edit).unwrap();
     // A broker that holds a long poll would hide a spin.
     broker.before_requests(move |bytes| {
         if of_pulls.lock().fault.is_some_and(|fault| fault.request == Pull)
@@ -238,12 +234,7 @@ fn proxies(cluster: &RocketMqCluster, wire: &Arc<Mutex<Wire>>) -> [Proxy; 2] {
             bytes[at..at + LONG_POLL.len()].copy_from_slice(br#""sysFlag":"4""#);
         }
     });
-    let proxied = broker.address();
-    let name_server = Proxy::for_rocketmq(&cluster.bootstrap(), move |request, response| {
-        replace(response, &direct, &proxied);
-        of_name_server.lock().edit(request, response);
-    });
-    [name_server.unwrap(), broker]
+    [name_server, broker]
 }
 
 /// Each client is opened on first use, and must recover without being replaced.

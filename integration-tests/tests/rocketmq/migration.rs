@@ -1,5 +1,7 @@
 //! Migrations between `RocketMQ` clusters, and between the engines.
 
+use std::time::{Duration, SystemTime};
+
 use serde_json::{Value, json};
 use zms_integration_tests::{
     cli::{assert_contains, check},
@@ -92,6 +94,46 @@ fn timer_messages_are_awaited_until_the_operator_leaves_them_behind() {
         handled.at_least(2).await;
     });
     handled.assert_once([0, 2]);
+}
+
+#[test]
+fn the_rocksdb_timer_holds_up_a_migration_only_until_it_has_delivered_the_topics_messages() {
+    prepare();
+    let builder = RocketMqCluster::builder(RocketMqVersion::Current);
+    let settings = ["timerWheelEnable", "timerRocksDBEnable", "timerStopEnqueue"];
+    let source =
+        settings.into_iter().fold(builder, |builder, name| builder.setting(name, "true")).start().unwrap();
+    let site = Site::on(&source);
+    let handled = Recorder::new();
+    let (operator, name) = (&site.operator, &site.name);
+    operator.done(&["cluster", "add", "a", "--bootstrap", &Shared::get().a().bootstrap()]);
+    site.create("other", 1);
+    let start = |topic: &str| {
+        let line = format!("topic migrate {topic} --to a --replica-lag 1s --linger 1s");
+        operator.background(&line.split(' ').collect::<Vec<_>>())
+    };
+    site.serve(async |zms| {
+        let _subscription = join(&handled, zms.subscribe(name)).await;
+        let in_seconds = |seconds| SystemTime::now() + Duration::from_secs(seconds);
+        // In each topic, the last message that is sent is not the last one that is due.
+        for (topic, number, seconds) in [("other", 8, 3600), ("other", 9, 3), (name, 0, 30), (name, 1, 3)] {
+            zms.send(topic, numbered(number).deliver_at(in_seconds(seconds))).await.unwrap();
+        }
+        handled.at_least(1).await;
+        tokio::task::block_in_place(|| {
+            let (migration, held_up) = (start(name), start("other"));
+            migration.wait_within(TIMEOUT * 2).expect(0);
+            handled.assert_once(0..2);
+            await_that("the other migration waits for its timer", || {
+                operator
+                    .run(&["migrate", "status", "other"])
+                    .stdout
+                    .contains("1 message in the timer of broker-a")
+            });
+            operator.done(&["migrate", "finish", "other", "--accept-stragglers"]);
+            held_up.wait().expect(0);
+        });
+    });
 }
 
 #[test]

@@ -192,6 +192,11 @@ impl RocketMqServer {
             .map_err(|error| format!("{}: {error}", directory.display()))
     }
 
+    /// Returns what a server of version 5 has logged about its connections and requests so far.
+    pub fn remoting_log(&self) -> String {
+        fs::read_to_string(self.directory.join("logs/rocketmqlogs/remoting.log")).unwrap_or_default()
+    }
+
     /// Returns whether this name server has `broker` under the broker id 0.
     pub fn lists_as_master(&self, broker: &Self) -> bool {
         // Only some versions quote the id.
