@@ -21,6 +21,7 @@ mod migration;
 mod name_servers;
 mod pools;
 mod promotion;
+mod releases;
 mod replies;
 mod retries;
 mod retry_faults;

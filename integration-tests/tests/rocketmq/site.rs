@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use zms_integration_tests::{
     cli::{Operator, block_on},
     recorder::Recorder,
-    services::{RocketMqCluster, RocketMqVersion, Shared, confine_to_loopback},
+    services::{KafkaVersion, RocketMqCluster, RocketMqVersion, Shared, confine_to_loopback},
     wait::TIMEOUT,
 };
 use zms_sdk::{
@@ -23,8 +23,11 @@ use zms_sdk::{
 /// Moves this process into its network namespace. Every test calls this first.
 pub(crate) fn prepare() {
     let mut versions = RocketMqVersion::tested();
-    // One test of the slow target needs this release.
-    versions.extend((env!("CARGO_CRATE_NAME") == "rocketmq").then_some(RocketMqVersion::V5_1));
+    // Some tests of the slow target need these releases, which cannot be fetched from inside the namespace.
+    if env!("CARGO_CRATE_NAME") == "rocketmq" {
+        versions.extend([RocketMqVersion::V5_1, RocketMqVersion::Current]);
+        KafkaVersion::V4_1.class_path().unwrap();
+    }
     confine_to_loopback(&versions);
 }
 
