@@ -7,10 +7,8 @@ use zms_integration_tests::{
     wait::await_that,
 };
 
-/// Registers the statistics topics, and sends the reports of a Java service for `name`.
-fn observed(name: &str) -> Operator {
-    let operator = Operator::with_clusters();
-    add_statistics_topics(&operator);
+/// Sends the reports of a Java service for `name`. They count for 45 s.
+fn send_reports(operator: &Operator, name: &str) {
     let report = |kind: &str, time: &str| {
         format!(
             r#"{{"clientInfo":{{"clientName":"{name}","zmsName":"pod-1","ip":"10.0.0.1"}},"timestamp":1,"meters":[{{"type":"{kind}SuccessRate","count":9,"mean":2.0,"min1Rate":12.5,"min5Rate":1.0,"min15Rate":1.0}},{{"type":"{kind}FailureRate","count":1,"mean":0.1,"min1Rate":0.5,"min5Rate":0.1,"min15Rate":0.1}}],"timers":[{{"type":"{time}","min":1,"max":80,"mean":5.0,"median":4.0,"percent99":9.5}}]}}"#
@@ -21,17 +19,18 @@ fn observed(name: &str) -> Operator {
     // Another process on the same host, which has not handled anything yet.
     let idle = format!(r#"{{"clientInfo":{{"clientName":"{name}","zmsName":"pod-1","ip":"10.0.0.1"}}}}"#);
     operator.done(&["produce", "statistic_topic_consumerinfo", "--header", "zms-client=7", &idle]);
-    operator
 }
 
 #[test]
 fn top_and_watch_use_client_statistics_and_lag() {
     let name = Shared::unique("orders");
-    let operator = observed(&name);
+    let operator = Operator::with_clusters();
+    add_statistics_topics(&operator);
     operator.done(&["topic", "create", &name, "--cluster", "a", "--partitions", "2", "--register"]);
     operator.done(&["group", "add", &name, "--topic", &name]);
     operator.feed(&["produce", &name], "one\ntwo\nthree\n").expect(0);
 
+    send_reports(&operator, &name);
     let seen = operator.json(&["top", "--once", "--window", "100ms", "-o", "json", &name]);
     let topic = row(&seen["topics"], "topic", &name);
     assert_eq!(
@@ -56,6 +55,7 @@ fn top_and_watch_use_client_statistics_and_lag() {
         (format!("age({name}) > 200ms"), 22),
         ("lag(nowhere) > 1".to_owned(), 3),
     ] {
+        send_reports(&operator, &name);
         assert_eq!(holds(&rule), code, "{rule}");
     }
 
