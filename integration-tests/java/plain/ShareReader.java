@@ -21,6 +21,8 @@ public final class ShareReader {
             while (!input.isDone()) {
                 consumer.poll(Duration.ofMillis(100)).forEach(record -> file.println(record.value()));
             }
+            // Closing would release the records of the last poll for another delivery.
+            consumer.commitSync();
         }
     }
 }

@@ -11,7 +11,9 @@ use std::process::Command;
 
 use rustix::fs::{FlockOperation, flock};
 
-use crate::services::{KafkaVersion, RocketMqVersion, jar_directory, plain_client_class_path, run_directory};
+use crate::services::{
+    KafkaVersion, RocketMqVersion, jar_directory, jars, plain_client_class_path, run_directory,
+};
 
 pub use console::ZmsConsole;
 pub use service::{Event, RunningService, ZmsService};
@@ -35,7 +37,16 @@ pub fn rocketmq_command(version: RocketMqVersion, class: &str) -> Command {
     command_with_jars(&jars, class, &[format!("user.home={}", home.display())])
 }
 
-/// Like [`command`], with Kafka Connect and Kafka Streams.
+/// Like [`command`], with Kafka Connect.
+///
+/// # Panics
+/// As [`command`].
+pub fn connect_command(class: &str) -> Command {
+    let pom = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/connect.xml");
+    command_with_jars(&jars(&pom, "connect").expect("the jars can be fetched"), class, &[])
+}
+
+/// Like [`command`], with Kafka Streams.
 ///
 /// # Panics
 /// As [`command`].
@@ -43,7 +54,7 @@ pub fn plain_client_command(class: &str) -> Command {
     command_with_jars(&plain_client_jars(), class, &[])
 }
 
-/// Returns the class path of Kafka Connect, Kafka Streams and Kafka's command line tools.
+/// Returns the class path of Kafka Streams and Kafka's command line tools.
 ///
 /// # Panics
 /// If the jars cannot be fetched.

@@ -72,7 +72,7 @@ pub fn java_class_path() -> Result<String, ServiceError> {
     Ok(FETCHED.get_or_init(|| class_path).clone())
 }
 
-/// Returns the class path of Kafka Connect, Kafka Streams and Kafka's command line tools.
+/// Returns the class path of Kafka Streams and Kafka's command line tools.
 pub(crate) fn plain_client_class_path() -> Result<String, ServiceError> {
     let pom = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/plain-clients.xml");
     let kafka = KAFKA.version();

@@ -13,7 +13,7 @@ use std::{
 use tempfile::TempDir;
 use zms_integration_tests::{
     cli::{Background, Deployment, Operator, Repeating, block_on},
-    java::plain_client_command,
+    java::{connect_command, plain_client_command},
     services::{KafkaBuilder, KafkaCluster},
     wait::{await_that, retry},
 };
@@ -21,6 +21,7 @@ use zms_sdk::{Message, Zms};
 
 /// A broker that was killed keeps its former members until their sessions expire.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(240);
+const SINK: &str = "plain.Sink";
 
 pub(crate) fn clusters(adjust: impl Fn(KafkaBuilder) -> KafkaBuilder) -> [KafkaCluster; 2] {
     [(); 2].map(|()| adjust(KafkaCluster::builder()).start().unwrap())
@@ -78,7 +79,7 @@ pub(crate) struct Program {
 
 impl Program {
     pub(crate) fn sink() -> Self {
-        Self::new("connect-lake", "plain.Sink", "")
+        Self::new("connect-lake", SINK, "")
     }
 
     pub(crate) fn reader(group: &'static str) -> Self {
@@ -99,7 +100,8 @@ impl Program {
 
     pub(crate) fn restart(&mut self, bootstrap: &str) {
         self.stop();
-        let mut command = plain_client_command(self.class);
+        let mut command =
+            if self.class == SINK { connect_command(SINK) } else { plain_client_command(self.class) };
         command.arg(bootstrap).arg(self.directory.path().join("out")).arg(self.argument);
         self.process = Some(Background::start(command.stdin(Stdio::piped())));
     }
