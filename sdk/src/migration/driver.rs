@@ -361,13 +361,14 @@ impl Driver {
             && self.groups_prepared.is_none_or(|at| at.elapsed() >= SCAN_AGE);
         let record =
             state.migration().filter(|it| is_due && it.phase == Phase::Prepare && it.mode != Mode::Forced);
-        let Some(source) = record.filter(|it| !it.mode.is_grow()).and_then(|it| it.from.as_ref()) else {
+        let record = record.filter(|it| !it.mode.is_grow());
+        let Some((source, target)) = record.and_then(|it| it.from.as_ref().zip(it.to.as_ref())) else {
             return Ok(false);
         };
-        let Shared { clusters, scans, .. } = &*self.shared;
-        let scan =
-            self.batch.as_ref().map_or(scans, |batch| &batch.groups).get(clusters, source, SCAN_AGE).await;
-        match Inquiry::new(&self.shared, &self.topic).searching(source, scan).update().await {
+        let scans = self.batch.as_ref().map_or(&self.shared.scans, |batch| &batch.groups);
+        let inquiry =
+            Inquiry::new(&self.shared, &self.topic).searching_before(state, [source, target], scans);
+        match inquiry.await.update().await {
             Ok(()) => self.groups_prepared = Some(Instant::now()),
             Err(MigrationError::Registry(error)) => self.retry_or_fail(error).await?,
             Err(error) => return Err(error),

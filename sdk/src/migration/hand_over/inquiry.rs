@@ -12,7 +12,7 @@ use zms_core::{
         path,
     },
     migration::{
-        Versioned,
+        ObservedState, Versioned,
         hand_over::{Copies, PlainGroup, Progress, Route},
     },
 };
@@ -24,7 +24,12 @@ use super::{
 };
 use crate::{
     engine::inspect::BrokerGroup,
-    migration::{MigrationError, groups::Binding, inventory::GroupScan, shared::Shared},
+    migration::{
+        MigrationError,
+        groups::Binding,
+        inventory::{GroupScan, SCAN_AGE, ScanCache},
+        shared::Shared,
+    },
     registry::port::RegistryError,
 };
 
@@ -60,6 +65,24 @@ impl<'a> Inquiry<'a> {
     pub(in crate::migration) fn searching(mut self, cluster: &ClusterName, scan: Arc<GroupScan>) -> Self {
         self.scans.push((cluster.clone(), scan));
         self
+    }
+
+    /// Searches the source of a migration, and its target if the topic is returning there. The way there may
+    /// have been taken by a version that remembered no group, or before a group has appeared.
+    pub(in crate::migration) async fn searching_before(
+        self,
+        state: &ObservedState,
+        [source, target]: [&ClusterName; 2],
+        scans: &ScanCache,
+    ) -> Self {
+        let clusters = &self.shared.clusters;
+        let inquiry = self.searching(source, scans.get(clusters, source, SCAN_AGE).await);
+        let last_move = state.history.content().and_then(|history| history.value.moves.last());
+        if last_move.is_some_and(|last| last.from == *target) {
+            inquiry.searching(target, scans.get(clusters, target, SCAN_AGE).await)
+        } else {
+            inquiry
+        }
     }
 
     /// Asks the brokers about every group.

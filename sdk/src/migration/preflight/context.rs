@@ -59,11 +59,7 @@ pub(super) struct SourceLog {
 
 impl Context<'_> {
     pub(super) async fn source_groups(&self) -> Arc<GroupScan> {
-        self.groups_on(self.source).await
-    }
-
-    pub(super) async fn groups_on(&self, cluster: &ClusterName) -> Arc<GroupScan> {
-        self.batch.groups.get(self.clusters, cluster, SCAN_AGE).await
+        self.batch.groups.get(self.clusters, self.source, SCAN_AGE).await
     }
 
     pub(super) async fn plain_groups(&self) -> &Result<Vec<Tracked>, MigrationError> {

@@ -36,18 +36,8 @@ pub(super) async fn inquiry<'a>(context: &Context<'a>) -> Option<Inquiry<'a>> {
     if context.is_forced() || !context.is_inspectable().await {
         return None;
     }
-    let mut inquiry = Inquiry::new(shared, topic).thorough().searching(source, context.source_groups().await);
-    // The way there may have been taken by a version that remembered no group.
-    if context
-        .state
-        .history
-        .content()
-        .and_then(|it| it.value.moves.last())
-        .is_some_and(|it| it.from == *target)
-    {
-        inquiry = inquiry.searching(target, context.groups_on(target).await);
-    }
-    Some(inquiry)
+    let inquiry = Inquiry::new(shared, topic).thorough();
+    Some(inquiry.searching_before(context.state, [source, target], &context.batch.groups).await)
 }
 
 pub(super) fn unreadable_nodes(topic: &TopicName, error: &MigrationError) -> Check {
