@@ -43,7 +43,17 @@ fn a_share_group_guards_each_copy_until_it_is_dismissed() {
     let fixture = Deployment::new(&source, Shared::get().b(), "");
     fixture.done("group add $T --topic $T");
     send_and_consume(&fixture);
+    // This topic leaves before the group exists, so only the way back can remember it.
+    let earlier = Deployment::new(&source, Shared::get().b(), "");
+    earlier.done("group add $T --topic $T");
+    migrate_to(&earlier, "b");
+    send_and_consume(&earlier);
     let _reader = start_share_group(&fixture);
+    migrate_to(&earlier, "a");
+    earlier.expect_state("workers", "unknown");
+    earlier.run(&format!("{RETIRE_B} --yes")).expect(5);
+
+    check(&fixture.run("topic grow $T --partitions 3 --plan -o json").json(), "unknown", "workers");
     fixture.done("cluster set a --pool main --max-replicas 1");
     fixture.done("cluster set b --pool main --max-replicas 1000000 --max-rate 2000000000");
     assert_contains(&fixture.run("pool rebalance main --yes").stderr, "share group workers");

@@ -237,6 +237,7 @@ async fn consumers(context: &Context<'_>) -> Vec<Check> {
         }
     }));
     let mut checks: Vec<_> = checks.await.into_iter().flatten().chain(scan.unknown.iter().cloned()).collect();
+    checks.extend(Box::pin(super::share_groups::before_growth(context)).await);
     if checks.is_empty() {
         let detail =
             "every group of the topic is registered; brokers do not report consumers without a group";

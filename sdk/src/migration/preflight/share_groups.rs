@@ -6,7 +6,11 @@ use zms_core::{
 };
 
 use super::{consumers::NAME, context::Context, groups::PlannedGroup, plain_groups};
-use crate::migration::{hand_over::CHECK, options::PreflightScope};
+use crate::migration::{
+    hand_over::{CHECK, Inquiry},
+    options::PreflightScope,
+    text::first_few,
+};
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let Context { topic, target, .. } = *context;
@@ -51,7 +55,8 @@ fn left_behind(context: &Context<'_>, group: &ShareGroup) -> Option<Check> {
     let Context { topic, source, target, .. } = *context;
     let on = &group.found_on;
     let detail = format!("share group {} may still be on {on}, and lack the records on {source}", group.name);
-    let remedy = format!("move it or dismiss it, as this shows: zmsctl migrate status {topic}");
+    // Unlike a status, that command also finds a group that is not remembered yet.
+    let remedy = format!("move it or dismiss it, as this shows: zmsctl migrate wait {topic} --timeout 1s");
     // If the topic returns to the group, the group gets new records again, and the source's copy stays guarded.
     // Only an operator may decide that it gets them before the older ones.
     let is_failback = context.options.checks == PreflightScope::SingleTopic;
@@ -62,4 +67,19 @@ fn left_behind(context: &Context<'_>, group: &ShareGroup) -> Option<Check> {
             Check::block(NAME, detail, remedy).unless_accepted(Risk::StrandedConsumers)
         }
     })
+}
+
+/// A share group keeps no order, but it may start a new partition at its end.
+pub(super) async fn before_growth(context: &Context<'_>) -> Option<Check> {
+    let Context { shared, topic, source, .. } = *context;
+    let inquiry = Inquiry::new(shared, topic).searching(source, context.source_groups().await);
+    let groups = match inquiry.share_groups().await {
+        Ok(groups) => groups.into_iter().map(|tracked| tracked.group),
+        Err(error) => return Some(plain_groups::unreadable_nodes(topic, &error)),
+    };
+    let names = first_few(groups.filter(ShareGroup::is_on_home).map(|group| group.name));
+    let detail = format!("the topics of these share groups on {source} cannot be read: {names}");
+    let remedy = "if one reads the topic, set its share.auto.offset.reset to earliest, so that it skips no record \
+                  of a new partition";
+    (!names.is_empty()).then(|| Check::unknown(NAME, detail, remedy))
 }

@@ -201,8 +201,8 @@ impl Search<'_> {
         let claims = claims.map_err(CommandError::from)?;
         if let Some(first) = claims.first() {
             let remedy = format!(
-                "check their lag with kafka-share-groups.sh, and dismiss each that needs none of these records: \
-                 zmsctl migrate dismiss {} {}",
+                "check their lag with kafka-share-groups.sh, and dismiss each that needs none of these records, \
+                 as in `zmsctl migrate dismiss {} {}`",
                 topic.name,
                 shell_quoted(first)
             );

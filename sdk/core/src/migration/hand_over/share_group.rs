@@ -69,6 +69,10 @@ impl ShareGroup {
         for arrival in route.arrivals_after(&self.migration) {
             // A manual switch records no start offsets.
             self.arrive(&arrival.from, &[]);
+            // The log was empty, so any earlier copy there has been deleted, perhaps by another tool.
+            if arrival.has_history_copy || arrival.start.iter().all(|offset| *offset == 0) {
+                self.unread.retain(|stay| stay.cluster != arrival.to);
+            }
             self.arrive(&arrival.to, &arrival.start);
             self.migration.clone_from(&arrival.id);
         }
@@ -259,6 +263,20 @@ mod tests {
             group.unread.iter().map(|stay| stay.start.clone()).collect::<Vec<_>>(),
             [None, Some(vec![1])]
         );
+    }
+
+    #[test]
+    fn a_copy_that_is_created_again_is_read_from_its_start() {
+        let (mut group, mut route) = listed_on_a();
+        for to in ["b", "a", "b", "a"] {
+            migrate(&mut route, to);
+        }
+        route.arrivals[2].start = vec![0];
+        route.arrivals[3].has_history_copy = true;
+        group.follow(&route);
+        let starts: Vec<_> =
+            group.unread.iter().map(|stay| (stay.cluster.as_str(), stay.start.clone())).collect();
+        assert_eq!(starts, [("b", Some(vec![0])), ("a", Some(vec![4]))]);
     }
 
     #[test]
