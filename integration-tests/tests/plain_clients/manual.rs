@@ -130,6 +130,7 @@ fn three_programs_miss_nothing_through_a_failover_and_a_failback() {
     let is_held =
         |page: &Value| page["rows"][0]["failoverReason"].as_str().is_some_and(|it| it.contains("would miss"));
     server.await_json_within("/api/topics", PATIENCE, is_held);
+    server.await_metrics(r#"state="unprotected"} 1"#);
     server.await_metrics(r#"zmsctl_plain_group{topic="orders",group="nightly",state="readingSource"} 1"#);
 
     job.restart(&clusters[0].bootstrap());

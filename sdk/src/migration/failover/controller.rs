@@ -294,6 +294,13 @@ impl Rounds {
             status.state = if is_failback { FailoverState::Unprotected } else { FailoverState::Waiting };
             status.reason = Some(format!("dry run: would be {}", describe(topic, decision)));
         }
+        // No migration is running, and the standby is not checked while a failback is due.
+        if matches!(decision, Decision::FailBack(_))
+            && let Some(failure) = self.runs.failure(&topic.name)
+        {
+            status.state = FailoverState::Unprotected;
+            status.reason = Some(format!("its failback cannot start: {failure}"));
+        }
         status.reason = status.reason.or_else(|| self.runs.obstacle(&topic.name));
         Some(status)
     }

@@ -197,11 +197,16 @@ impl Runs {
         self.running.values().any(Run::is_starting)
     }
 
+    /// Returns why the last run for the topic's current decision failed.
+    pub(super) fn failure(&self, topic: &TopicName) -> Option<&str> {
+        self.failures.get(topic).map(|failure| failure.reason.as_str())
+    }
+
     /// Returns why the topic's last run failed, or else what its run waits for.
     pub(super) fn obstacle(&self, topic: &TopicName) -> Option<String> {
         let blockers = self.running.get(topic).map(|run| run.handle.progress().waits_for).unwrap_or_default();
         if blockers.is_empty() {
-            return self.failures.get(topic).map(|failure| failure.reason.clone());
+            return self.failure(topic).map(str::to_owned);
         }
         Some(first_few(blockers.iter().map(ToString::to_string)))
     }
