@@ -29,8 +29,8 @@ enum Task {
         /// Use docker compose even if Java is installed.
         #[arg(long)]
         docker: bool,
-        /// Add the cluster `r`, of the current release or of version 4.1.0, 4.9.7 or 5.3.3. Without docker, it
-        /// opens ports on all interfaces.
+        /// Add the cluster `r`, of the current release or of version 4.1.0, 4.9.7 or 5.3.3. Without docker,
+        /// it opens ports on all interfaces.
         #[arg(long, num_args = 0..=1, default_missing_value = "current", value_name = "VERSION")]
         rocketmq: Option<RocketMqVersion>,
     },

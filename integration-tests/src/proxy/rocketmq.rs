@@ -61,8 +61,8 @@ impl Proxy {
         Ok(proxy)
     }
 
-    /// Returns proxies for the name server and for the only broker of `cluster`. The first lists the second as
-    /// the broker. The responses of both pass through `edit`.
+    /// Returns proxies for the name server and for the only broker of `cluster`. The first lists the second
+    /// as the broker. The responses of both pass through `edit`.
     ///
     /// # Errors
     /// When no port is free.

@@ -12,8 +12,8 @@ use super::{KafkaVersion, admin};
 use crate::proxy::Proxy;
 
 const CONFIG: &str = "server.properties";
-/// A formatted storage, which holds a new cluster's feature levels in a file whose place depends on the release.
-/// Brokers start without that file, but then take seconds to answer some commits.
+/// A formatted storage, which holds a new cluster's feature levels in a file whose place depends on the
+/// release. Brokers start without that file, but then take seconds to answer some commits.
 const FORMATTED: &str = "formatted";
 /// Keeps a busy machine from getting a single broker fenced. A new librdkafka client that then receives an
 /// empty list of brokers never learns of the controller. A restart goes without this setting, because the

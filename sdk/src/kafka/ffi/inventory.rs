@@ -78,8 +78,9 @@ pub(crate) fn inspect_group(
 ) -> Result<BrokerGroup, ErrorCode> {
     // SAFETY: the description is alive during the closure.
     let description = with_description(client, name, timeout, |group| unsafe { described(group) });
-    // Kafka 4 describes no group with the empty id, although it accepts its commits. librdkafka cannot parse the
-    // members of a group whose assignor has a format of its own. The offsets of both still show their topics.
+    // Kafka 4 describes no group with the empty id, although it accepts its commits. librdkafka cannot parse
+    // the members of a group whose assignor has a format of its own. The offsets of both still show their
+    // topics.
     let has_unparsed_members = matches!(description, Err(ErrorCode::BAD_MESSAGE));
     let mut group = match description {
         Err(ErrorCode::INVALID_GROUP_ID | ErrorCode::BAD_MESSAGE) => {

@@ -311,8 +311,8 @@ pub(super) fn describe_failure_topic(name: &TopicName, problem: &str) -> String 
     )
 }
 
-/// Returns whether a block means that clients would not get to the standby, or could not use it. The plan of a
-/// forced migration does not show that while the standby lacks the topic.
+/// Returns whether a block means that clients would not get to the standby, or could not use it. The plan of
+/// a forced migration does not show that while the standby lacks the topic.
 fn affects_clients(check: &Check) -> bool {
     [target::TOPIC, TARGET_OWNER, CLIENT_ACCESS, ENGINES, INTERNAL_TOPIC, READS, java::FORMAT, java::ACCESS]
         .contains(&check.name)

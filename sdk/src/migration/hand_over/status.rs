@@ -80,7 +80,8 @@ impl Inquiry<'_> {
         for tracked in self.share_groups().await? {
             let group = &tracked.group;
             if group.is_left_behind() || (tracked.route.is_leaving && group.is_on_home()) {
-                // A share group may have replaced a consumer group. Metrics need one row for each name and state.
+                // A share group may have replaced a consumer group. Metrics need one row for each name and
+                // state.
                 states.retain(|plain| plain.group != group.name || plain.state == State::Missed);
                 states.push(Box::pin(self.share_state(&tracked)).await);
             }

@@ -1,5 +1,5 @@
-//! The check `reads`: sends the queries that the migration itself will send, so that it does not start and then wait
-//! for one of them. A plan, the state `protected` and a failover all use it.
+//! The check `reads`: sends the queries that the migration itself will send, so that it does not start and
+//! then wait for one of them. A plan, the state `protected` and a failover all use it.
 
 use std::time::Duration;
 
@@ -17,7 +17,8 @@ use crate::{
 };
 
 pub(in crate::migration) const NAME: &str = "reads";
-/// The migration would outlast a brief failure too, such as the election for a topic that has just been created.
+/// The migration would outlast a brief failure too, such as the election for a topic that has just been
+/// created.
 const ATTEMPTS: u32 = 3;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The limits that a migration compares, and that an engine may have to derive from its brokers' settings.
@@ -101,7 +102,8 @@ async fn try_query(context: &Context<'_>, query: BrokerQuery) -> Option<Failure>
     Some(Failure { cluster, detail: Blocker::NoAnswer { fact: query, reason }.to_string() })
 }
 
-/// A topic that the migration has yet to create cannot be read, so the engine tries the same requests without it.
+/// A topic that the migration has yet to create cannot be read, so the engine tries the same requests without
+/// it.
 async fn try_new_topic(context: &Context<'_>) -> Option<Failure> {
     let target = context.target;
     if context.topic_on(target).is_some() {

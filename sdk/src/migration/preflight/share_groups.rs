@@ -57,8 +57,8 @@ fn left_behind(context: &Context<'_>, group: &ShareGroup) -> Option<Check> {
     let detail = format!("share group {} may still be on {on}, and lack the records on {source}", group.name);
     // Unlike a status, that command also finds a group that is not remembered yet.
     let remedy = format!("move it or dismiss it, as this shows: zmsctl migrate wait {topic} --timeout 1s");
-    // If the topic returns to the group, the group gets new records again, and the source's copy stays guarded.
-    // Only an operator may decide that it gets them before the older ones.
+    // If the topic returns to the group, the group gets new records again, and the source's copy stays
+    // guarded. Only an operator may decide that it gets them before the older ones.
     let is_failback = context.options.checks == PreflightScope::SingleTopic;
     group.is_left_behind().then(|| {
         if on == target && !is_failback {

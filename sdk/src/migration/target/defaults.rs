@@ -22,8 +22,9 @@ const SYNONYMS: [(&str, &str); 15] = [
     ("unclean.leader.election.enable", "unclean.leader.election.enable"),
 ];
 
-/// The other topic settings of Kafka 2.2 to 4.4. A new topic inherits them from the target's brokers unless the
-/// source topic sets them, because they change neither which records are accepted nor how long they are kept.
+/// The other topic settings of Kafka 2.2 to 4.4. A new topic inherits them from the target's brokers unless
+/// the source topic sets them, because they change neither which records are accepted nor how long they are
+/// kept.
 const UNCOMPARED: [&str; 25] = [
     "compression.gzip.level",
     "compression.lz4.level",

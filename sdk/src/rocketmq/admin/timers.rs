@@ -1,8 +1,8 @@
 //! Finds out whether a broker's timer still holds messages for a topic.
 //!
 //! The default timer reports how far it has read the queue of timer messages, and counts them by topic. With
-//! `timerRocksDBEnable`, that position stands still and the counts never fall. This client then reads the queue
-//! itself, and looks for a topic's last messages in the broker's index of delivered ones.
+//! `timerRocksDBEnable`, that position stands still and the counts never fall. This client then reads the
+//! queue itself, and looks for a topic's last messages in the broker's index of delivered ones.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -32,7 +32,8 @@ use crate::{
 
 /// Receives the timer messages of all topics, in one queue.
 pub(super) const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
-/// One query reads that queue for this long, which leaves most of its 5 s for other requests. The next continues.
+/// One query reads that queue for this long, which leaves most of its 5 s for other requests. The next
+/// continues.
 const SEARCH_TIME: Duration = Duration::from_secs(1);
 /// A timer may deliver early by its precision, which is 1 s by default, and the index rounds to seconds.
 const MAX_EARLY_MS: i64 = 60_000;
@@ -122,7 +123,8 @@ struct Search {
 impl Search {
     async fn advance(&mut self, broker: &Broker, deadline: Instant) -> Result<(), EngineError> {
         let log = broker.log_range(TIMER_TOPIC, 0).await?;
-        // The broker has lost its log, or retention has deleted messages whose delivery can no longer be found.
+        // The broker has lost its log, or retention has deleted messages whose delivery can no longer be
+        // found.
         if self.next > log.high || self.last.values().any(|last| last.due.offset < log.low) {
             *self = Self::default();
         }
@@ -188,7 +190,8 @@ impl TimerMessage {
         }
     }
 
-    /// Asks the index, because a sealed topic cannot be pulled. A message that cannot be identified stays undelivered.
+    /// Asks the index, because a sealed topic cannot be pulled. A message that cannot be identified stays
+    /// undelivered.
     async fn is_delivered(&self, broker: &Broker, topic: &str) -> Result<bool, EngineError> {
         let (Some(id), Some(due_ms)) = (&self.id, self.due_ms) else { return Ok(false) };
         let request = Request::new(request::FIND_BY_KEY)

@@ -285,7 +285,8 @@ impl Task {
         }
         let mut log = broker.consumed_range(pull).await?;
         if offset > log.high {
-            // The wait needs a key with Get, and the broker's statistics. Without it, records repeat at worst.
+            // The wait needs a key with Get, and the broker's statistics. Without it, records repeat at
+            // worst.
             match broker.await_dispatch().await {
                 Err(error) if !matches!(error.kind, FailureKind::Denied | FailureKind::Unsuited) => {
                     return Err(error);

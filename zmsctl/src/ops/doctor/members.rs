@@ -136,7 +136,8 @@ impl Comparison<'_> {
     async fn unreadable_offsets(&self, name: &str, meta: &GroupMeta) -> Option<Finding> {
         let (group, topic, timeout) = (GroupName::new(name).ok()?, meta.topic.clone(), self.timeout);
         let read = self.request(&meta.cluster, move |client| {
-            // Other checks report a topic that is missing or lacks a leader, and a name that the brokers reject.
+            // Other checks report a topic that is missing or lacks a leader, and a name that the brokers
+            // reject.
             let is_led = match client.topic(&topic, timeout) {
                 Err(error) if error.kind == FailureKind::Unreachable => return Err(error),
                 info => info.ok().flatten().is_some_and(|info| info.leaderless.is_empty()),

@@ -79,7 +79,8 @@ impl Inventory<'_> {
                 };
                 found.push(format!("plain group {group} {state}; see `zmsctl migrate status {topic}`"));
             }
-            // The groups that the cluster lists do not depend on the registry, unless a migration has left them.
+            // The groups that the cluster lists do not depend on the registry, unless a migration has left
+            // them.
             let left_behind = migrator.share_claims(&topic, cluster, &BTreeSet::new()).await;
             found.extend(left_behind.map_err(CommandError::from)?.iter().map(|group| {
                 format!(

@@ -1,4 +1,5 @@
-//! The broker queries that a migration cannot pass without. The phases and the checks before them share these lists.
+//! The broker queries that a migration cannot pass without. The phases and the checks before them share these
+//! lists.
 
 use super::{BrokerQuery, ObservedState, access::access_queries};
 use crate::{
@@ -24,8 +25,8 @@ pub(super) fn start_queries(
     queries
 }
 
-/// Returns the queries that must succeed before producers are paused for new partitions. `cut` needs the first,
-/// and `fence` the second.
+/// Returns the queries that must succeed before producers are paused for new partitions. `cut` needs the
+/// first, and `fence` the second.
 pub(super) fn growth_queries(cluster: &ClusterName) -> Vec<BrokerQuery> {
     vec![BrokerQuery::topic(cluster), BrokerQuery::ends(cluster)]
 }
@@ -47,8 +48,8 @@ impl ObservedState {
         queries
     }
 
-    /// Returns the queries that a migration in `mode` would wait for if they failed. For a forced migration, these
-    /// are the ones until all clients use the target.
+    /// Returns the queries that a migration in `mode` would wait for if they failed. For a forced migration,
+    /// these are the ones until all clients use the target.
     #[doc(hidden)]
     pub fn required_queries(&self, from: &ClusterName, to: &ClusterName, mode: &Mode) -> Vec<BrokerQuery> {
         if mode.is_grow() {
@@ -58,7 +59,8 @@ impl ObservedState {
         let groups: Vec<_> = self.groups.keys().collect();
         let mut queries = start_queries(from, to, &groups, is_forced);
         if is_forced {
-            // The coordinator commits the start offsets of these groups, unless they have members on the target.
+            // The coordinator commits the start offsets of these groups, unless they have members on the
+            // target.
             let unattended = groups.iter().filter(|group| self.sdk_consumers(group).next().is_none());
             queries.extend(unattended.map(|group| members(to, group)));
         } else {

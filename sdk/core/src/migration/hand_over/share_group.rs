@@ -34,8 +34,8 @@ pub struct ShareGroup {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stay {
     pub cluster: ClusterName,
-    /// The first offsets to read, or `None` if the group's own position applies. A partition without an offset
-    /// is read from its start.
+    /// The first offsets to read, or `None` if the group's own position applies. A partition without an
+    /// offset is read from its start.
     pub start: Option<Vec<i64>>,
 }
 
@@ -143,8 +143,9 @@ impl ShareGroup {
         }
     }
 
-    /// Returns whether a dismissal would have an effect. The last step of a move is a dismissal. If a repeated
-    /// command declared the moved group to be no reader, the next migration would strand it unnoticed.
+    /// Returns whether a dismissal would have an effect. The last step of a move is a dismissal. If a
+    /// repeated command declared the moved group to be no reader, the next migration would strand it
+    /// unnoticed.
     pub fn can_be_dismissed(&self) -> bool {
         self.is_left_behind() || !self.may_have_followed
     }
@@ -221,7 +222,8 @@ mod tests {
         ["a", "b", "c"].into_iter().filter(|name| group.guards(&cluster(name), false)).collect()
     }
 
-    /// Each step is a migration or a manual switch to one of three clusters, which a process may or may not store.
+    /// Each step is a migration or a manual switch to one of three clusters, which a process may or may not
+    /// store.
     #[test]
     fn it_guards_every_cluster_that_the_topic_has_used_since() {
         const STEPS: u32 = 4;
