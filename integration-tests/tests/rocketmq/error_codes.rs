@@ -97,7 +97,8 @@ fn clients_survive_every_code_in_every_response() {
             .fetch_or(matches!(thread::current().name(), Some("zms-rocketmq" | "zms-producer")), SeqCst);
         previous(info);
     }));
-    let cluster = &RocketMqCluster::builder(RocketMqVersion::tested().pop().unwrap()).start().unwrap();
+    // Version 4 sends no response to a request for the replication status.
+    let cluster = &RocketMqCluster::builder(RocketMqVersion::Current).start().unwrap();
     thread::scope(|scope| {
         for (name, action, requests) in CASES {
             for &request in requests {
