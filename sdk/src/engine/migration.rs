@@ -8,7 +8,7 @@ use std::{
 };
 
 use zms_core::{
-    consumer::commit_metadata::{CommitMetadata, StartTag},
+    consumer::commit_metadata::StartTag,
     metadata::{
         ClusterSpec,
         name::{GroupName, TopicName},
@@ -296,15 +296,11 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
     ) -> Result<(), EngineError>;
 }
 
-/// Returns the commits with which a [`BrokerAction::CommitAsMember`] starts a group, one for each partition.
+/// Returns the commits with which a [`BrokerAction::CommitAsMember`] starts a group. A partition with a
+/// negative offset gets none.
 pub(crate) fn start_commits(offsets: &[i64], tag: Option<&StartTag>) -> Vec<CommittedOffset> {
-    /// The brokers' default of `offset.metadata.max.bytes`.
-    const MAX_METADATA_BYTES: usize = 4096;
-    let start = CommitMetadata { start: tag.cloned(), ..CommitMetadata::default() };
-    let commit = |(partition, &offset): (i32, &i64)| CommittedOffset {
-        partition,
-        offset,
-        metadata: start.encode(offset, MAX_METADATA_BYTES),
-    };
-    (0..).zip(offsets).map(commit).collect()
+    let metadata = tag.map(StartTag::to_metadata).unwrap_or_default();
+    let commit =
+        |(partition, &offset): (i32, &i64)| CommittedOffset { partition, offset, metadata: metadata.clone() };
+    (0..).zip(offsets).map(commit).filter(|commit| commit.offset >= 0).collect()
 }

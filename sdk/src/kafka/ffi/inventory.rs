@@ -7,7 +7,7 @@ use std::{
 };
 
 use rdkafka::client::ClientContext;
-use zms_core::consumer::commit_metadata::CommitMetadata;
+use zms_core::consumer::commit_metadata::{CommitMetadata, StartTag};
 
 use super::{
     code::ErrorCode,
@@ -141,7 +141,11 @@ unsafe fn add_offsets(
             (text((*element).topic), entry(element), sys::rd_kafka_topic_partition_get_leader_epoch(element))
         };
         succeeded(commit.error)?;
-        let committer = if CommitMetadata::decode(commit.offset, &commit.metadata).is_some() {
+        let tag = StartTag::of_commit(commit.offset, &commit.metadata);
+        let committer = if tag.is_some_and(|tag| tag.is_of_plain_group()) {
+            // No client of the group has written it.
+            Committer::Unknown
+        } else if CommitMetadata::decode(commit.offset, &commit.metadata).is_some() {
             Committer::Sdk
         } else if epoch >= 0 || !commit.metadata.is_empty() {
             Committer::Other

@@ -27,6 +27,12 @@ pub use self::CommitMetadata as Progress;
 const VERSION: &str = "zms1";
 const START: &str = "start:";
 const DONE: &str = "done:";
+/// The whole metadata of a plain group's start offset. Other libraries parse this field, and the word format
+/// stops Kafka Streams 2.4 to 3.1, which require base64. They ignore an unknown first byte, but Confluent's
+/// parallel consumer fails on one. It reads the first three bytes of this text as an empty list of offsets.
+const PLAIN_START: &str = "bAAAzms1PlainStartOffset";
+/// Version 0.1.4 gives a plain group's start offset this id in the word format.
+const RELEASED_PLAIN_START: &str = "plain";
 /// Longer metadata is ignored. Brokers accept 4,096 bytes by default.
 const MAX_METADATA_LEN: usize = 64 << 10;
 
@@ -62,6 +68,34 @@ impl StartTag {
             return Err(InvalidStartTag);
         }
         Ok(Self(text))
+    }
+
+    /// Returns the tag of a plain group's start offset. That stays valid after an abort, so it names no
+    /// migration.
+    #[doc(hidden)]
+    pub fn of_plain_group() -> Self {
+        Self(PLAIN_START.to_owned())
+    }
+
+    /// Returns whether any release has given this tag to a plain group's start offset.
+    #[doc(hidden)]
+    pub fn is_of_plain_group(&self) -> bool {
+        [PLAIN_START, RELEASED_PLAIN_START].contains(&self.as_str())
+    }
+
+    /// Returns the tag in the metadata of a commit.
+    #[doc(hidden)]
+    pub fn of_commit(offset: i64, metadata: &str) -> Option<Self> {
+        if metadata == PLAIN_START {
+            return Some(Self::of_plain_group());
+        }
+        CommitMetadata::decode(offset, metadata)?.start
+    }
+
+    /// Returns the metadata of a start offset with this tag.
+    #[doc(hidden)]
+    pub fn to_metadata(&self) -> String {
+        if self.0 == PLAIN_START { self.0.clone() } else { format!("{VERSION} {START}{}", self.0) }
     }
 
     /// Returns the tag as a string.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use zms_core::{
-    consumer::{assignor::MIGRATION_CLIENT_ID, commit_metadata::CommitMetadata},
+    consumer::{assignor::MIGRATION_CLIENT_ID, commit_metadata::StartTag},
     metadata::name::{GroupName, TopicName},
     migration::{Commit, ConfigFence, GroupMembers, PartitionEnds, TopicFacts},
 };
@@ -70,8 +70,7 @@ pub(super) fn committed_offsets(
     let mut commits = vec![None; list.count()];
     for CommittedOffset { partition, offset, metadata } in parse_committed(entries)? {
         if let Some(commit) = usize::try_from(partition).ok().and_then(|index| commits.get_mut(index)) {
-            let tag = CommitMetadata::decode(offset, &metadata).and_then(|metadata| metadata.start);
-            *commit = Some(Commit { offset, tag });
+            *commit = Some(Commit { offset, tag: StartTag::of_commit(offset, &metadata) });
         }
     }
     Ok(commits)
