@@ -9,15 +9,22 @@ use std::{
 use futures_util::future::join_all;
 use zms_core::{
     consumer::assignor::MIGRATION_CLIENT_ID,
-    metadata::name::{ClusterName, GroupName, TopicName},
+    metadata::{
+        name::{ClusterName, GroupName, TopicName},
+        path,
+    },
     migration::{
-        BrokerQuery, BrokerResponse, FenceQuery, PartitionEnds, TopicFacts,
-        hand_over::{CopyState, PlainGroup},
+        BrokerAction, BrokerQuery, BrokerResponse, FenceQuery, PartitionEnds, TopicFacts,
+        hand_over::{Backlog, CopyState, PlainGroup},
     },
 };
 
 use super::discovery::{consumed_topics, is_internal_to};
-use crate::{engine::inspect::BrokerGroup, migration::clusters::Clusters};
+use crate::{
+    engine::{CommittedOffset, EngineError, inspect::BrokerGroup},
+    migration::{clusters::Clusters, queries::is_refusal},
+    util::clock::unix_ms,
+};
 
 /// Kafka's default of `offsets.retention.minutes`.
 const OFFSET_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -34,19 +41,50 @@ pub(in crate::migration) struct TopicCopy<'a> {
 pub(super) type Readings = BTreeMap<String, Result<(CopyState, BrokerGroup), String>>;
 
 impl TopicCopy<'_> {
-    pub(super) async fn read(self, groups: Vec<&PlainGroup>) -> Readings {
+    /// Leaves out the groups that have finished the copy, if the copy or its cluster is gone.
+    pub(super) async fn read(self, mut groups: Vec<&PlainGroup>) -> Readings {
+        // A dead cluster costs this one timeout, however many groups there are.
+        let topic = self.describe().await;
+        if topic == Ok(None) || (topic.is_err() && self.is_unregistered().await) {
+            groups.retain(|group| group.on(self.cluster).is_none_or(|it| it.backlog == Backlog::Open));
+        }
         let read = async {
-            // A dead cluster costs this one timeout, however many groups there are.
-            self.describe().await?.ok_or("the topic does not exist there")?;
-            let mut found = join_all(groups.iter().map(|it| self.read_group(it)).collect::<Vec<_>>()).await;
-            let logs = self.logs().await?;
+            topic?.ok_or("the topic does not exist there")?;
+            let commits = join_all(groups.iter().map(|it| self.read_group(it)).collect::<Vec<_>>());
+            let (mut found, retention) = tokio::join!(commits, self.offset_retention());
+            let (logs, retention) = (self.logs().await?, retention?);
             for (copy, _) in found.iter_mut().flatten() {
                 copy.logs.clone_from(&logs);
+                copy.offset_retention_ms = retention.map(|kept| kept.as_secs() * 1000);
             }
             Ok::<_, String>(found)
         };
         let found = read.await.unwrap_or_else(|reason| vec![Err(reason); groups.len()]);
         groups.iter().map(|group| group.name.clone()).zip(found).collect()
+    }
+
+    async fn is_unregistered(self) -> bool {
+        matches!(self.clusters.registry.read(&path::cluster(self.cluster)).await, Ok(None))
+    }
+
+    /// Commits the offsets that `choose` derives from the group's current ones, and returns whether there
+    /// were any. Brokers reject this if the group has members. They have no compare-and-set that would
+    /// protect a reader without membership, so the commit follows the reading at once.
+    pub(super) async fn change_offsets(
+        self,
+        group: &GroupName,
+        choose: impl Fn(Vec<CommittedOffset>) -> Vec<CommittedOffset> + Send + Sync + 'static,
+    ) -> Result<bool, EngineError> {
+        let (group, topic) = (group.clone(), self.topic.clone());
+        let change = self.clusters.query(self.cluster, move |client, timeout| {
+            let Some(admin) = client.admin() else { return Ok(true) };
+            let commits = choose(admin.committed(&group, &topic, timeout)?);
+            if commits.is_empty() {
+                return Ok(false);
+            }
+            admin.set_positions(&group, &topic, &commits, BrokerAction::LIMIT).map(|()| true)
+        });
+        change.await
     }
 
     async fn read_group(self, group: &PlainGroup) -> Result<(CopyState, BrokerGroup), String> {
@@ -65,6 +103,8 @@ impl TopicCopy<'_> {
         let copy = CopyState {
             commits,
             logs: Vec::new(),
+            read_at_ms: unix_ms(),
+            offset_retention_ms: None,
             has_members,
             has_other_topics: !other_topics(group, self.topic, &described).is_empty(),
             keeps_tags: capabilities.commit_metadata,
@@ -121,15 +161,23 @@ impl TopicCopy<'_> {
         Some(u64::try_from(ms).ok().filter(|_| deletes).map_or(Duration::MAX, Duration::from_millis))
     }
 
-    /// Returns how long the brokers keep the offsets of a group without members.
-    pub(super) async fn offset_retention(self) -> Duration {
+    /// Returns how long the brokers keep the offsets of a group without members, or `None` if they keep them
+    /// for ever.
+    async fn offset_retention(self) -> Result<Option<Duration>, String> {
+        // RocketMQ's brokers store bare offsets, and never drop them.
+        if !self.clusters.capabilities(self.cluster).await.commit_metadata {
+            return Ok(None);
+        }
         let read = self.clusters.query(self.cluster, |client, timeout| {
             client.admin().map_or(Ok(Vec::new()), |admin| admin.broker_settings(timeout))
         });
-        let brokers = read.await.unwrap_or_default();
+        let brokers = match read.await {
+            Err(error) if !is_refusal(&error) => return Err(error.reason),
+            brokers => brokers.unwrap_or_default(),
+        };
         let minutes =
             brokers.iter().filter_map(|it| it.settings.get("offsets.retention.minutes")?.parse::<u32>().ok());
-        minutes.min().map_or(OFFSET_RETENTION, |minutes| Duration::from_secs(60) * minutes)
+        Ok(Some(minutes.min().map_or(OFFSET_RETENTION, |minutes| Duration::from_secs(60) * minutes)))
     }
 
     async fn logs(self) -> Result<Vec<PartitionEnds>, String> {

@@ -54,10 +54,13 @@ pub(in crate::migration) struct Tracked {
     pub(super) stored: Option<Versioned<PlainGroup>>,
     /// The group is gone, or now reads the registry.
     pub(super) is_obsolete: bool,
+    /// This reading has found a fault of which a later one may show no trace.
+    pub(super) is_worse: bool,
 }
 
 impl<'a> Inquiry<'a> {
-    /// Covers the remembered groups, and asks the brokers only about those that have yet to follow the topic.
+    /// Covers the remembered groups, and asks the brokers only about those that have yet to follow the topic,
+    /// or could return to a former copy.
     pub(in crate::migration) fn new(shared: &'a Shared, topic: &'a TopicName) -> Self {
         Self { shared, topic, scans: Vec::new(), reads_settled: false, only_cluster: None, only_group: None }
     }
@@ -164,7 +167,9 @@ impl<'a> Inquiry<'a> {
             for (name, found) in scan.users_of(self.topic) {
                 let is_new = self.includes(name) && groups.iter().all(|it| it.group.name != *name);
                 if is_new && is_plain(self.shared, bindings, name, found).await? {
-                    groups.push(Tracked::new(PlainGroup::found(name.clone(), cluster, route), None, route));
+                    let mut group = PlainGroup::found(name.clone(), cluster, route);
+                    group.never_commits = found.offsets.is_empty();
+                    groups.push(Tracked::new(group, None, route));
                 }
                 let tracked =
                     groups.iter_mut().find(|it| it.group.name == *name && it.group.runs_on == *cluster);
@@ -215,11 +220,14 @@ impl<'a> Inquiry<'a> {
             || stored.is_none()
             || group.is_dismissed
             || !group.is_settled()
+            || group.can_return()
             || self.scans.iter().any(is_absent)
     }
 
-    async fn conclude(&self, Tracked { group, copies, route, .. }: &mut Tracked) {
+    async fn conclude(&self, Tracked { group, copies, route, is_worse, .. }: &mut Tracked) {
+        let before = group.clone();
         group.observe(copies);
+        *is_worse = group.is_worse_than(&before);
         let mut without_records = BTreeSet::new();
         for position in &group.former {
             if let Some(Ok(copy)) = copies.get(&position.cluster)
@@ -263,6 +271,7 @@ impl Tracked {
             route: Arc::clone(route),
             stored,
             is_obsolete: false,
+            is_worse: false,
         }
     }
 

@@ -54,7 +54,8 @@ pub enum Claim {
 }
 
 impl Migrator {
-    /// Returns the state of each plain group of a topic that has migrated or is migrating. Writes nothing.
+    /// Returns the state of each plain group of a topic that has migrated or is migrating. It stores
+    /// a group only if its offsets have vanished, or if it has returned to a former copy.
     #[doc(hidden)]
     pub async fn hand_overs(&self, topic: &TopicName) -> Result<Vec<HandOver>, MigrationError> {
         Inquiry::new(&self.shared, topic).states().await

@@ -73,6 +73,7 @@ impl Inquiry<'_> {
     pub(in crate::migration) async fn states(&self) -> Result<Vec<HandOver>, MigrationError> {
         let mut states = Vec::new();
         for tracked in self.read().await? {
+            self.remember_fault(&tracked).await;
             if !tracked.group.is_dismissed && (tracked.route.is_leaving || !tracked.group.former.is_empty()) {
                 states.push(Box::pin(self.state_of(&tracked)).await?);
             }
@@ -117,6 +118,19 @@ impl Inquiry<'_> {
                     0 => format!("its retries wait on {on}"),
                     _ => format!("it has {} to read on {on}", records(count)),
                 };
+                if group.never_commits && count > 0 && *on != route.home {
+                    let detail = format!("it has never committed, so its progress on {on} cannot be seen");
+                    let remedy = format!(
+                        "if it commits, let it run on {on}. If it starts afresh each time, restart it {}, and \
+                         unless it then counts as moved: {}",
+                        self.restart(tracked, &route.home).await,
+                        status.dismissal()
+                    );
+                    return Ok(HandOver {
+                        unread: Some(count),
+                        ..status.with(State::ReadingSource, detail, remedy)
+                    });
+                }
                 let end = match (self.unseal(tracked, on).filter(|_| count > 0), uncommitted(tracked, on)) {
                     (Some(unseal), _) => unseal,
                     (None, Some(advice)) if *on != route.home => {
@@ -196,11 +210,12 @@ impl Inquiry<'_> {
             // The start offsets have created a classic group there, which older brokers cannot convert.
             remedy.push_str(", with group.protocol=classic unless those brokers are newer than Kafka 4.2.0");
         }
-        if group.current.start == Start::Used && *to == group.current.cluster {
+        remedy = format!("{remedy}. {}", restart_conditions(to));
+        if group.has_returned() && *to == group.current.cluster {
             // It has run on both clusters, and only a stored reading makes its next commit the latest.
             let wait =
                 format!("zmsctl migrate wait {} {} --until moved", self.topic, shell_quoted(&group.name));
-            remedy = format!("unless it already uses {to}, {remedy}; to confirm its next run there: {wait}");
+            remedy = format!("unless it already uses {to}, {remedy}. To confirm its next run there: {wait}");
         }
         Ok(HandOver {
             restart: Some(restart),
@@ -217,7 +232,12 @@ impl Inquiry<'_> {
     ) -> HandOver {
         let topic = self.topic;
         let group = &tracked.group;
-        let ask_owner = format!("ask its owner whether it lacks records, then run: {}", status.dismissal());
+        let last_known = group.on(cluster).map(|it| it.next.as_slice()).unwrap_or_default();
+        let ask_owner = format!(
+            "if it lacks records, stop it and set its offsets on {cluster} to {last_known:?}, by partition; \
+             otherwise run: {}",
+            status.dismissal()
+        );
         let (detail, remedy) = match reason {
             Uncertainty::Unreadable(reason) => {
                 let home = &group.current.cluster;
@@ -237,7 +257,9 @@ impl Inquiry<'_> {
                 (format!("its offsets on {cluster} have expired or were deleted"), ask_owner)
             }
             Uncertainty::Bypassed => (
-                format!("it has run on {cluster} without start offsets, and may have skipped records"),
+                format!(
+                    "it has run on {cluster} when it may have had no offsets, and may have skipped records"
+                ),
                 ask_owner,
             ),
             Uncertainty::NotFinal => (
@@ -255,6 +277,14 @@ impl Inquiry<'_> {
                     format!("{grant}: zmsctl migrate resume {topic}"),
                 )
             }
+            Uncertainty::NeverCommits => (
+                format!("it has never committed, so it gets no start offsets on {cluster}"),
+                format!(
+                    "restart it {}, where its auto.offset.reset applies, then run: {}",
+                    self.restart(tracked, cluster).await,
+                    status.dismissal()
+                ),
+            ),
             Uncertainty::ManualSwitch => (
                 format!("a manual switch to {cluster} has recorded no start offsets"),
                 format!("set its offsets there, then run: {}", status.dismissal()),
@@ -295,7 +325,10 @@ impl Inquiry<'_> {
         };
         let mut left = None;
         if let Start::Committed(at_ms) = position.start {
-            let of_offsets = copy.offset_retention().await.saturating_sub(age(at_ms));
+            let facts = tracked.copies.get(cluster).and_then(|facts| facts.as_ref().ok());
+            let kept =
+                facts.and_then(|it| it.offset_retention_ms).map_or(Duration::MAX, Duration::from_millis);
+            let of_offsets = kept.saturating_sub(age(at_ms));
             left = copy
                 .retention()
                 .await
@@ -352,6 +385,15 @@ impl fmt::Display for Restart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "on {} with the bootstrap servers {}", self.cluster, self.bootstrap)
     }
+}
+
+/// Returns what an owner must check before a restart, because no broker shows it.
+fn restart_conditions(to: &ClusterName) -> String {
+    format!(
+        "If the service also writes topics with the same bootstrap servers, stop it and migrate those to {to} \
+         first. A reader that stores its own offsets, as Flink does, must discard them and start from the \
+         group's offsets on {to}"
+    )
 }
 
 /// Returns advice for the partitions that have unread records and no commit. librdkafka commits no partition

@@ -62,7 +62,7 @@ pub(super) async fn groups<G: Remembered>(
 }
 
 /// Returns `None` if the node is missing or damaged.
-pub(super) async fn plain_group(
+pub(in crate::migration) async fn plain_group(
     shared: &Shared,
     topic: &TopicName,
     name: &str,

@@ -1,6 +1,4 @@
-//! Commits the start offsets that are due, and stores each group's progress.
-
-use std::{collections::BTreeMap, time::Duration};
+//! Commits the offsets that are due, and stores each group's progress.
 
 use futures_util::future::join_all;
 use zms_core::{
@@ -8,7 +6,7 @@ use zms_core::{
     metadata::name::{ClusterName, GroupName},
     migration::{
         BrokerAction,
-        hand_over::{PlainGroup, Start},
+        hand_over::{CopyState, PlainGroup, Position, Route, Start},
     },
 };
 
@@ -17,15 +15,15 @@ use super::{
     store,
 };
 use crate::{
-    engine::{EngineError, migration::start_commits},
+    engine::{CommittedOffset, EngineError, FailureKind, migration::start_commits},
     migration::MigrationError,
     registry::port::RegistryError,
 };
 
-/// A start offset stays valid after an abort, so its tag is not the id of a migration.
-const TAG: &str = "plain";
-/// The age at which start offsets are committed again, unless the brokers would drop them sooner.
-const RENEWAL: Duration = Duration::from_secs(24 * 3600);
+/// The age at which offsets are committed again, unless the brokers would drop them sooner.
+const RENEWAL_MS: u64 = 24 * 3600 * 1000;
+/// With a short retention, offsets are renewed this often within it, so that one failure does no harm.
+const RENEWALS_PER_RETENTION: u64 = 3;
 /// How often an update starts again because another process has written first.
 const ATTEMPTS: usize = 8;
 
@@ -66,7 +64,7 @@ impl Inquiry<'_> {
     }
 
     async fn update_group(&self, tracked: Tracked) -> Result<(), MigrationError> {
-        let Tracked { mut group, copies, described, route, stored, is_obsolete } = tracked;
+        let Tracked { mut group, copies, described, route, stored, is_obsolete, .. } = tracked;
         let Self { shared, topic, .. } = *self;
         // Its owner may have moved it long ago, after a migration by a version that remembered no group.
         let is_found_late =
@@ -75,70 +73,121 @@ impl Inquiry<'_> {
             return Ok(store::write(shared, topic, stored.as_ref(), None).await?);
         }
         let name = GroupName::of_brokers(&group.name);
-        let mut to_join = BTreeMap::new();
-        for position in group.starts_mut().collect::<Vec<_>>() {
+        let is_settled = group.is_settled();
+        let mut to_join = Vec::new();
+        for (position, copy) in group.starts_mut(&copies) {
             let cluster = position.cluster.clone();
-            let Some(Ok(copy)) = copies.get(&cluster) else { continue };
-            let now_ms = shared.now().unix_ms;
-            let mut renewal = RENEWAL;
-            if matches!(position.start, Start::Committed(_)) {
-                renewal = renewal.min(self.on(&cluster).offset_retention().await / 3);
-            }
-            let due = position.due_commits(copy, now_ms.saturating_sub(renewal.as_secs() * 1000));
-            if due.is_empty() {
+            // A group that has followed its topic keeps its own offsets alive, as any group does.
+            if is_settled && cluster == route.home {
                 continue;
             }
-            // Brokers have no compare-and-set, so the route is checked just before the request.
-            if store::route(shared, topic).await?.as_ref() != Some(&route) {
-                return Err(RegistryError::Conflict { path: PlainGroup::path(topic, name.as_str()) }.into());
-            }
-            if let Err(error) = self.commit(&cluster, &name, &position.next, &due).await {
-                tracing::warn!(%topic, group = %name, %cluster, %error, "cannot commit the start offsets");
-                continue;
-            }
-            position.committed(now_ms);
-            if copy.keeps_tags
-                && described.get(&cluster).is_some_and(|it| !it.is_simple && !it.offsets.is_empty())
+            let has_had_members =
+                described.get(&cluster).is_some_and(|it| !it.is_simple && !it.offsets.is_empty());
+            if self.commit_due(&name, position, copy, &route).await?
+                && has_had_members
+                && copy.offset_retention_ms.is_some()
             {
-                to_join.insert(cluster, position.next.clone());
+                to_join.push((cluster, copy.logs.len()));
             }
         }
         store::write(shared, topic, stored.as_ref(), Some(&group)).await?;
-        for (cluster, offsets) in to_join {
-            self.restart_expiry(cluster, &name, offsets).await;
+        for (cluster, partitions) in to_join {
+            self.restart_expiry(cluster, &name, partitions).await;
         }
         Ok(())
     }
 
-    /// The brokers reject this if the group has members.
+    /// Commits the start offsets that are due, or else renews the group's own. Returns whether it did so.
+    async fn commit_due(
+        &self,
+        group: &GroupName,
+        position: &mut Position,
+        copy: &CopyState,
+        route: &Route,
+    ) -> Result<bool, MigrationError> {
+        let Self { shared, topic, .. } = *self;
+        let now_ms = shared.now().unix_ms;
+        let renew_before_ms = copy
+            .offset_retention_ms
+            .map_or(0, |kept_ms| now_ms.saturating_sub(RENEWAL_MS.min(kept_ms / RENEWALS_PER_RETENTION)));
+        let due = position.due_commits(copy, renew_before_ms);
+        if due.is_empty() && !position.needs_renewal(copy, renew_before_ms) {
+            return Ok(false);
+        }
+        // Brokers have no compare-and-set, so the route is checked just before the request.
+        if store::route(shared, topic).await?.as_ref() != Some(route) {
+            return Err(RegistryError::Conflict { path: PlainGroup::path(topic, group.as_str()) }.into());
+        }
+        let mut starts = start_commits(&position.next, Some(&StartTag::of_plain_group()));
+        starts.retain(|it| usize::try_from(it.partition).is_ok_and(|at| due.contains_key(&at)));
+        match self.commit(&position.cluster, group, copy, starts).await {
+            Ok(false) => return Ok(false),
+            Ok(true) if due.is_empty() => position.renewed(now_ms),
+            Ok(true) => position.committed(now_ms),
+            // The documented rights do not cover a group's own offsets on a former cluster.
+            Err(error) if due.is_empty() && error.kind == FailureKind::Denied => return Ok(false),
+            Err(error) => {
+                let cluster = &position.cluster;
+                tracing::warn!(%topic, %group, %cluster, %error, "cannot commit the offsets of a plain group");
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Commits `starts`, or else the group's own offsets with their metadata. Commits nothing if the offsets
+    /// have changed since `copy` was read, because the group is then running.
     async fn commit(
         &self,
         cluster: &ClusterName,
         group: &GroupName,
-        offsets: &[i64],
-        due: &BTreeMap<usize, i64>,
-    ) -> Result<(), EngineError> {
-        let mut commits = start_commits(offsets, StartTag::new(TAG).ok().as_ref());
-        commits.retain(|it| usize::try_from(it.partition).is_ok_and(|at| due.contains_key(&at)));
-        let group = group.clone();
-        let topic = self.topic.clone();
-        let commit = self.shared.clusters.query(cluster, move |client, _| {
-            client
-                .admin()
-                .map_or(Ok(()), |admin| admin.set_positions(&group, &topic, &commits, BrokerAction::LIMIT))
-        });
-        commit.await
+        copy: &CopyState,
+        starts: Vec<CommittedOffset>,
+    ) -> Result<bool, EngineError> {
+        let read = copy.commits.clone();
+        let choose = move |current: Vec<CommittedOffset>| {
+            let is_known = |it: &CommittedOffset| {
+                let before = usize::try_from(it.partition).ok().and_then(|at| read.get(at)?.as_ref());
+                before.is_some_and(|before| before.offset == it.offset)
+            };
+            // Another process may have committed the same start offsets.
+            if !current.iter().all(|it| is_known(it) || starts.contains(it)) {
+                Vec::new()
+            } else if starts.is_empty() {
+                current
+            } else {
+                starts.clone()
+            }
+        };
+        self.on(cluster).change_offsets(group, choose).await
     }
 
     /// Kafka counts the retention of a group that has had members from the time when the last one left,
     /// whatever is committed later. Joining the group starts that time again.
-    async fn restart_expiry(&self, cluster: ClusterName, group: &GroupName, offsets: Vec<i64>) {
-        let tag = StartTag::new(TAG).ok();
-        let join =
-            BrokerAction::CommitAsMember { cluster, group: group.clone(), offsets, tag, aborted: Vec::new() };
+    async fn restart_expiry(&self, cluster: ClusterName, group: &GroupName, partitions: usize) {
+        let no_offsets = vec![-1; partitions];
+        let join = BrokerAction::CommitAsMember {
+            cluster,
+            group: group.clone(),
+            offsets: no_offsets,
+            tag: None,
+            aborted: Vec::new(),
+        };
         if let Err(error) = self.shared.clusters.turn().await.act(self.topic, join).await {
             // This is usual if the group's own consumers, or the migration of another topic, came first.
             tracing::debug!(topic = %self.topic, %group, %error, "cannot join the group");
+        }
+    }
+
+    /// Stores a group that a report has found in a worse state, unless this process may only read. If
+    /// another process has written first, that one has seen the same or a later state.
+    pub(super) async fn remember_fault(&self, tracked: &Tracked) {
+        let Tracked { group, stored, is_worse, .. } = tracked;
+        if *is_worse
+            && stored.is_some()
+            && let Err(error) = store::write(self.shared, self.topic, stored.as_ref(), Some(group)).await
+        {
+            tracing::debug!(topic = %self.topic, group = group.name, %error, "cannot store the group");
         }
     }
 }

@@ -19,6 +19,7 @@ const KNOWN: &[&str] = &[
     "name",
     "topics",
     "streams",
+    "neverCommits",
     "runsOn",
     "dismissed",
     "current",
@@ -83,6 +84,7 @@ impl PlainGroup {
             name: codec::text(&document, "name")?,
             topics: list("topics").filter_map(Value::as_str).map(str::to_owned).collect(),
             has_streams_protocol: flag("streams"),
+            never_commits: flag("neverCommits"),
             runs_on: runs_on.map_err(|_| document.wrong("runsOn", "a cluster name"))?,
             is_dismissed: flag("dismissed"),
             current: position("current", document.value("current"))?,
@@ -100,6 +102,7 @@ impl PlainGroup {
             .put("name", self.name.as_str())
             .put("topics", self.topics.iter().cloned().collect::<Vec<_>>())
             .put("streams", self.has_streams_protocol)
+            .put_some("neverCommits", self.never_commits.then_some(true))
             .put("runsOn", self.runs_on.as_str())
             .put("dismissed", self.is_dismissed)
             .put("current", self.current.to_value())
@@ -118,7 +121,7 @@ impl Position {
             Start::Committed(at_ms) => Value::from(at_ms),
             start => STARTS.iter().find(|it| it.0 == start).map(|it| it.1).into(),
         };
-        object!({
+        let mut value = object!({
             "cluster": self.cluster.as_str(),
             "next": self.next.clone(),
             "start": start,
@@ -127,7 +130,13 @@ impl Position {
             "used": self.was_used,
             "seen": self.seen.clone(),
             "outdated": self.is_outdated,
-        })
+        });
+        // Version 0.1.4 drops these fields when it writes the node. `start` alone still tells of a loss.
+        if let Value::Object(fields) = &mut value {
+            fields.extend(self.has_lost_commits.then(|| ("lost".to_owned(), true.into())));
+            fields.extend((self.renewed_ms > 0).then(|| ("renewed".to_owned(), self.renewed_ms.into())));
+        }
+        value
     }
 
     fn read(value: &Value) -> Option<Self> {
@@ -142,6 +151,8 @@ impl Position {
             was_used: value.get("used")?.as_bool()?,
             seen: value.get("seen")?.as_array()?.iter().map(Value::as_i64).collect(),
             is_outdated: value.get("outdated")?.as_bool()?,
+            has_lost_commits: value.get("lost").and_then(Value::as_bool).unwrap_or_default(),
+            renewed_ms: value.get("renewed").and_then(Value::as_u64).unwrap_or_default(),
         })
     }
 }

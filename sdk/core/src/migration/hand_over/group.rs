@@ -17,6 +17,8 @@ pub struct PlainGroup {
     pub topics: BTreeSet<String>,
     /// It was last found with `group.protocol=streams`.
     pub has_streams_protocol: bool,
+    /// It has never been seen with an offset of its own, as is usual for a reader that loads a whole topic.
+    pub never_commits: bool,
     /// The cluster on which it was last seen to run.
     pub runs_on: ClusterName,
     /// An operator has declared it gone, and it has not run since.
@@ -42,6 +44,7 @@ impl PlainGroup {
             name,
             topics: BTreeSet::new(),
             has_streams_protocol: false,
+            never_commits: false,
             runs_on: cluster.clone(),
             is_dismissed: false,
             current: Position::new(cluster.clone(), Start::Used),
@@ -59,6 +62,9 @@ impl PlainGroup {
             self.switch_manually(&arrival.from);
             let mut position = self.position_after(arrival);
             position.is_outdated |= position.start == Start::Kept;
+            if self.is_settled() {
+                self.current.renewed(arrival.since_ms);
+            }
             self.arrive(position);
             self.migration.clone_from(&arrival.id);
         }
@@ -112,18 +118,26 @@ impl PlainGroup {
         Position { backlog: Backlog::Open, ..position }
     }
 
-    /// Returns the clusters whose facts [`observe`](Self::observe) needs.
+    /// Returns the clusters whose facts [`observe`](Self::observe) needs. A finished one is among them for as
+    /// long as its copy exists, because the group's owner may roll back to it.
     pub fn clusters_to_read(&self) -> BTreeSet<ClusterName> {
         let is_needed = |it: &&Position| {
-            it.backlog == Backlog::Open || (it.cluster == self.runs_on && !self.is_dismissed)
+            let may_run_there = it.cluster == self.runs_on || !it.is_deleted();
+            it.backlog == Backlog::Open || (may_run_there && !self.is_dismissed)
         };
         let prepared = self.prepared.iter().map(|(_, position)| position);
         self.positions().filter(is_needed).chain(prepared).map(|it| it.cluster.clone()).collect()
     }
 
+    /// Returns whether the topic has a former copy to which the group could return.
+    pub fn can_return(&self) -> bool {
+        self.former.iter().any(|it| !it.is_deleted())
+    }
+
     /// Takes in the brokers' facts.
     pub fn observe(&mut self, copies: &Copies) {
         let home = self.current.cluster.clone();
+        let was_settled = self.is_settled();
         let mut with_members = None;
         let mut finished = None;
         let mut with_commits = None;
@@ -136,7 +150,8 @@ impl PlainGroup {
             if !(self.is_dismissed || (is_home && position.start == Start::Used)) {
                 self.expired = self.expired.saturating_add(position.expired(copy));
             }
-            if position.observe(copy, was_outdated) {
+            self.never_commits &= (0..copy.commits.len()).all(|at| position.own_offset(copy, at).is_none());
+            if position.observe(copy, was_outdated && is_home, was_settled) {
                 with_members = with_members.or(copy.has_members.then(|| position.cluster.clone()));
                 // Commits have no dates. The order is assumed that leaves the owner something to do: the
                 // group may still point to a cluster that it has finished, and has left one that it has not.
@@ -148,21 +163,59 @@ impl PlainGroup {
             }
         }
         if let Some(cluster) = with_members.or(finished).or(with_commits) {
-            if cluster == home && std::mem::take(&mut self.is_dismissed) {
-                self.current.start = Start::Used;
-            }
-            self.runs_on = cluster;
+            self.note_run(cluster);
         }
         if let Some((_, position)) = &mut self.prepared
             && let Some(Ok(copy)) = copies.get(&position.cluster)
         {
-            position.observe(copy, false);
+            position.observe(copy, false, false);
         }
+    }
+
+    fn note_run(&mut self, cluster: ClusterName) {
+        let is_home = cluster == self.current.cluster;
+        self.runs_on = cluster;
+        if !is_home {
+            if self.current.start == Start::Used {
+                self.current.start = Start::Kept;
+            }
+        } else if std::mem::take(&mut self.is_dismissed) {
+            self.current.start = Start::Used;
+        } else if self.never_commits && self.current.start == Start::AfterCopy {
+            // It needs the copied records too, at each of its starts.
+            self.current.start = Start::Used;
+            self.current.next.clear();
+        }
+    }
+
+    /// Returns whether the group has run on the topic's cluster, and then on a former one again.
+    pub fn has_returned(&self) -> bool {
+        self.current.start == Start::Kept && self.runs_on != self.current.cluster
+    }
+
+    /// Returns whether [`observe`](Self::observe) has found a fault since the state `before`. A later reading
+    /// may show no trace of that fault, so the group must be stored even by a command that only reports.
+    pub fn is_worse_than(&self, before: &Self) -> bool {
+        let has_lost_start = |(now, before): (&Position, &Position)| before.has_start() && !now.has_start();
+        let prepared = self.prepared.iter().zip(&before.prepared).map(|(now, before)| (&now.1, &before.1));
+        // Commits from before its return must not count as a later run.
+        let is_return_new = !before.has_returned() || self.current.seen != before.current.seen;
+        (self.has_returned() && is_return_new)
+            || self.positions().zip(before.positions()).chain(prepared).any(has_lost_start)
     }
 
     /// Marks the former clusters that the group has finished. On those in `without_records`, the unread
     /// offsets hold only transaction markers and gaps.
     pub fn conclude(&mut self, route: &Route, copies: &Copies, without_records: &BTreeSet<ClusterName>) {
+        if self.never_commits
+            && self.current.start == Start::Used
+            && let Some((source, arrival)) = self.former.last_mut().zip(route.arrivals.last())
+            && source.cluster == arrival.from
+            && !arrival.copied_to.is_empty()
+        {
+            // It has found the same records in the copy as it would have at a restart on the source.
+            source.next.clone_from(&arrival.copied_to);
+        }
         for position in self.former.iter_mut().filter(|it| it.backlog == Backlog::Open) {
             let Some(Ok(copy)) = copies.get(&position.cluster) else { continue };
             if without_records.contains(&position.cluster) {
@@ -170,7 +223,9 @@ impl PlainGroup {
             }
             let is_final =
                 route.closing.as_ref() != Some(&position.cluster) || (route.is_fenced && !copy.has_seal);
-            if is_final && !copy.has_retries && position.unread(copy).is_empty() {
+            // Retention would otherwise finish the records that the group may have skipped.
+            let is_certain = position.start != Start::Bypassed;
+            if is_final && is_certain && !copy.has_retries && position.unread(copy).is_empty() {
                 position.backlog = Backlog::Read;
             }
         }
@@ -189,6 +244,7 @@ impl PlainGroup {
         }
         if lacks_start {
             self.current.start = Start::Used;
+            self.current.has_lost_commits = false;
         }
     }
 
@@ -209,19 +265,11 @@ impl PlainGroup {
         self.expired > 0 || self.former.iter().any(|it| it.backlog == Backlog::Open)
     }
 
-    /// Returns whether the group need not be remembered. Either the brokers have dropped it while it was
-    /// settled, or it has stopped without ever committing an offset.
+    /// Returns whether the group need not be remembered, because the brokers have dropped it while it was
+    /// settled.
     pub fn has_vanished(&self, copies: &Copies) -> bool {
         let Some(Ok(copy)) = copies.get(&self.runs_on) else { return false };
-        let never_committed = self.former.first().is_some_and(|first| {
-            first.cluster == self.runs_on
-                && first.start == Start::Used
-                && !first.unread(copy).is_empty()
-                && first.seen.iter().all(Option::is_none)
-        });
-        !copy.has_members
-            && copy.commits.iter().all(Option::is_none)
-            && (self.is_settled() || never_committed)
+        !copy.has_members && copy.commits.iter().all(Option::is_none) && self.is_settled()
     }
 
     /// Returns the former positions, followed by the current one.
@@ -229,11 +277,15 @@ impl PlainGroup {
         self.former.iter().chain([&self.current])
     }
 
-    /// Returns the positions on which the group may have to start.
-    pub fn starts_mut(&mut self) -> impl Iterator<Item = &mut Position> {
-        let is_wanted = !self.is_dismissed;
+    /// Returns the positions on which the group may have to start, with their facts.
+    pub fn starts_mut<'a>(&mut self, copies: &'a Copies) -> Vec<(&mut Position, &'a CopyState)> {
+        let (is_dismissed, never_commits) = (self.is_dismissed, self.never_commits);
         let prepared = self.prepared.iter_mut().map(|(_, position)| position);
-        prepared.chain([&mut self.current]).chain(&mut self.former).filter(move |_| is_wanted)
+        let positions = prepared.chain([&mut self.current]).chain(&mut self.former);
+        let with_facts = positions.filter_map(|it| Some((copies.get(&it.cluster)?.as_ref().ok()?, it)));
+        // A group that never commits would begin behind the hidden records at each of its starts.
+        let is_wanted = |it: &Position, copy| !(is_dismissed || (never_commits && it.hides_records(copy)));
+        with_facts.filter(|(copy, it)| is_wanted(it, copy)).map(|(copy, it)| (it, copy)).collect()
     }
 
     /// Returns the position on `cluster`.

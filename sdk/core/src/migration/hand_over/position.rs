@@ -3,9 +3,14 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use crate::{
+    consumer::commit_metadata::StartTag,
     metadata::name::ClusterName,
     migration::{Commit, PartitionEnds},
 };
+
+/// How often in one retention period the time of a running group's activity is stored. Noting it at every
+/// reading would write the node each second while a command waits.
+const ACTIVITY_NOTES: u64 = 100;
 
 /// The brokers' facts about a group and its topic on one cluster. The commits are read before the logs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -22,6 +27,10 @@ pub struct CopyState {
     pub has_seal: bool,
     /// The brokers have yet to redeliver messages that the group has failed.
     pub has_retries: bool,
+    /// The time of this reading, in Unix milliseconds.
+    pub read_at_ms: u64,
+    /// How long the brokers keep the offsets of a group that is not running. `None` means for ever.
+    pub offset_retention_ms: Option<u64>,
 }
 
 /// The state of a group's start offsets on one cluster.
@@ -31,10 +40,10 @@ pub enum Start {
     Missing,
     /// Like `Missing`, and the records below them are copies that the group must not read again.
     AfterCopy,
-    /// The topic has returned to the cluster on which the group last ran, so its own offsets apply. Its owner
-    /// may have changed its settings since, so it has not moved until it runs.
+    /// The group has run here before, so its own offsets apply. Either the topic has returned to the group,
+    /// whose settings may have changed since, or the group has left again. It has not moved until it runs.
     Kept,
-    /// A manual switch has recorded none.
+    /// A manual switch has recorded none, or the brokers have dropped the group's own offsets.
     Unrecorded,
     /// They were committed at this time, in Unix milliseconds.
     Committed(u64),
@@ -66,10 +75,16 @@ pub struct Position {
     pub since_ms: u64,
     /// The group has run here at some time, so the group of this name is not another team's.
     pub(super) was_used: bool,
-    /// The group's own commits at the last reading. A change shows that it has run.
+    /// The committed offsets at the last reading. A change shows that the group has run. Start offsets are
+    /// included, because version 0.1.4 does not know their tag and would take them for the group's commits.
     pub(super) seen: Vec<Option<i64>>,
     /// A changed commit may be old, because the last reading has failed or precedes the topic's return.
     pub(super) is_outdated: bool,
+    /// The start is `Unrecorded` because the brokers have dropped the group's own offsets.
+    pub(super) has_lost_commits: bool,
+    /// The time from which the retention of the group's own offsets is counted, in Unix milliseconds. It is 0
+    /// until the group needs those offsets to follow its topic.
+    pub(super) renewed_ms: u64,
 }
 
 impl Position {
@@ -83,6 +98,8 @@ impl Position {
             was_used: start == Start::Used,
             seen: Vec::new(),
             is_outdated: false,
+            has_lost_commits: false,
+            renewed_ms: 0,
         }
     }
 
@@ -102,7 +119,7 @@ impl Position {
     pub fn due_commits(&self, copy: &CopyState, renew_before_ms: u64) -> BTreeMap<usize, i64> {
         let is_due = |partition: &usize| match self.start {
             Start::Missing | Start::AfterCopy => true,
-            Start::Committed(at_ms) => at_ms < renew_before_ms,
+            Start::Committed(at_ms) => at_ms < renew_before_ms || copy.has_other_tag(),
             Start::Kept => copy.offset(*partition).is_none(),
             Start::Unrecorded | Start::Used | Start::Bypassed => false,
         };
@@ -121,6 +138,38 @@ impl Position {
             self.start = Start::Committed(now_ms);
             self.seen.clear();
         }
+        let seen = |(at, next): (usize, &i64)| self.seen.get(at).copied().flatten().or(Some(*next));
+        self.seen = self.next.iter().enumerate().map(seen).collect();
+    }
+
+    /// Returns whether the group's own offsets are older than `renew_before_ms`, and still needed.
+    pub fn needs_renewal(&self, copy: &CopyState, renew_before_ms: u64) -> bool {
+        matches!(self.start, Start::Used | Start::Kept)
+            && self.backlog == Backlog::Open
+            && !copy.has_members
+            && copy.offset_retention_ms.is_some()
+            && copy.commits.iter().any(Option::is_some)
+            && (1..renew_before_ms).contains(&self.renewed_ms)
+    }
+
+    /// Notes that the brokers count the retention of the group's own offsets from this time on.
+    pub fn renewed(&mut self, now_ms: u64) {
+        self.renewed_ms = self.renewed_ms.max(now_ms);
+    }
+
+    /// Returns whether [`PlainGroup::forget_copy`](super::PlainGroup::forget_copy) has been called for it.
+    pub(super) fn is_deleted(&self) -> bool {
+        self.backlog == Backlog::Dismissed && self.start == Start::Missing
+    }
+
+    /// Returns whether a start offset would keep a reader from a record that the log holds.
+    pub(super) fn hides_records(&self, copy: &CopyState) -> bool {
+        self.next.iter().zip(&copy.logs).any(|(next, log)| *next > log.start)
+    }
+
+    /// Returns whether the group has offsets here from which it can start.
+    pub(super) fn has_start(&self) -> bool {
+        matches!(self.start, Start::Committed(_) | Start::Kept | Start::Used)
     }
 
     /// Returns whether the group of this name on the cluster may be another team's.
@@ -128,15 +177,9 @@ impl Position {
         copy.has_other_topics && !self.was_used && matches!(self.start, Start::Missing | Start::AfterCopy)
     }
 
-    /// Returns whether the brokers have dropped a commit of the group, which may have advanced before that.
-    pub(super) fn has_lost_commits(&self, copy: &CopyState) -> bool {
-        self.start == Start::Used
-            && self.seen.iter().enumerate().any(|(at, seen)| seen.is_some() && copy.offset(at).is_none())
-    }
-
     /// Counts the unread offsets that retention has deleted since the last reading.
     pub(super) fn expired(&self, copy: &CopyState) -> u64 {
-        if self.backlog != Backlog::Open || self.has_lost_commits(copy) {
+        if self.backlog != Backlog::Open {
             return 0;
         }
         let gaps = self.next.iter().zip(&copy.logs).enumerate().map(|(at, (next, log))| {
@@ -145,8 +188,9 @@ impl Position {
         gaps.sum()
     }
 
-    /// Takes in a reading, and returns whether the group has run here since the last one.
-    pub(super) fn observe(&mut self, copy: &CopyState, was_outdated: bool) -> bool {
+    /// Takes in a reading, and returns whether the group has run here since the last one. A group that
+    /// `is_settled` needs nothing from a migration, so the expiry of its offsets is not recorded.
+    pub(super) fn observe(&mut self, copy: &CopyState, was_outdated: bool, is_settled: bool) -> bool {
         let known = std::mem::take(&mut self.next);
         self.next
             .extend(copy.logs.iter().enumerate().map(|(at, log)| log.unread(known.get(at).copied()).start));
@@ -158,15 +202,26 @@ impl Position {
         let counts_commits = !was_outdated || self.start != Start::Kept;
         let has_run = copy.has_members
             || (counts_commits && (0..copy.logs.len()).any(|at| self.is_new_commit(copy, at)));
-        self.start = if has_run { self.start_of_run(copy) } else { self.start_at_rest(copy) };
+        if !is_settled && self.backlog == Backlog::Open && self.may_have_skipped(copy, &known) {
+            self.start = Start::Bypassed;
+        } else if !is_settled && self.has_lost_an_offset(copy, known.len()) {
+            self.note_loss();
+        } else {
+            self.start = if has_run { self.start_of_run(copy) } else { self.start_at_rest(copy) };
+        }
+        self.has_lost_commits &= self.start == Start::Unrecorded;
         self.was_used |= has_run;
+        if !is_settled && matches!(self.start, Start::Used | Start::Kept) {
+            self.note_activity(copy, has_run);
+        }
         for (at, log) in copy.logs.iter().enumerate() {
-            let Some(offset) = copy.offset(at) else { continue };
-            self.seen[at] = copy.own_offset(at);
+            let is_own = self.own_offset(copy, at).is_some();
+            self.seen[at] = copy.offset(at);
+            let Some(offset) = self.seen[at] else { continue };
             match self.start {
                 Start::Used | Start::Kept => self.next[at] = log.unread(Some(offset)).start,
                 // The group has left records unread in an earlier stay of the topic.
-                Start::Missing if self.seen[at].is_some() && (log.start..self.next[at]).contains(&offset) => {
+                Start::Missing if is_own && (log.start..self.next[at]).contains(&offset) => {
                     self.next[at] = offset;
                 }
                 _ => {}
@@ -175,15 +230,82 @@ impl Position {
         has_run
     }
 
+    fn note_activity(&mut self, copy: &CopyState, has_run: bool) {
+        let Some(kept_ms) = copy.offset_retention_ms else { return };
+        let is_due = copy.read_at_ms.saturating_sub(self.renewed_ms) > kept_ms / ACTIVITY_NOTES;
+        if self.renewed_ms == 0 || (has_run && is_due) {
+            self.renewed(copy.read_at_ms);
+        }
+    }
+
+    /// Returns whether the group has advanced in a partition in which it may have had no offset. Its reset
+    /// policy has then decided where it started, and no broker shows that. `known` are the positions before.
+    fn may_have_skipped(&self, copy: &CopyState, known: &[i64]) -> bool {
+        let may_have_expired = self.may_have_expired(copy);
+        let has_lost_one = self.has_lost_an_offset(copy, known.len());
+        let has_skipped = |(at, log): (usize, &PartitionEnds)| {
+            let was_added = at >= known.len() && matches!(self.start, Start::Committed(_));
+            let had_offset = self.had_offset(at, known.len());
+            let is_unguarded = was_added || (had_offset && (may_have_expired || has_lost_one));
+            is_unguarded && copy.offset(at) > Some(known.get(at).copied().unwrap_or(log.start))
+        };
+        self.has_start() && copy.logs.iter().enumerate().any(has_skipped)
+    }
+
+    /// Returns whether the offsets that the last reading found are old enough to have expired since.
+    fn may_have_expired(&self, copy: &CopyState) -> bool {
+        let since_ms = match self.start {
+            // The start offsets of all partitions expire together, so one that remains rules it out.
+            Start::Committed(_) if self.has_unused_start(copy) => return false,
+            Start::Committed(at_ms) => at_ms,
+            _ if self.renewed_ms == 0 => return false,
+            _ => self.renewed_ms,
+        };
+        copy.offset_retention_ms.is_some_and(|kept_ms| copy.read_at_ms.saturating_sub(since_ms) > kept_ms)
+    }
+
+    fn has_unused_start(&self, copy: &CopyState) -> bool {
+        (0..copy.logs.len()).any(|at| copy.offset(at).is_some() && self.own_offset(copy, at).is_none())
+    }
+
+    fn has_lost_an_offset(&self, copy: &CopyState, known_partitions: usize) -> bool {
+        let is_lost = |at| self.had_offset(at, known_partitions) && copy.offset(at).is_none();
+        self.has_start() && (0..copy.logs.len()).any(is_lost)
+    }
+
+    /// Version 0.1.4 leaves start offsets out of `seen`.
+    fn had_offset(&self, partition: usize, known_partitions: usize) -> bool {
+        self.seen[partition].is_some()
+            || (matches!(self.start, Start::Committed(_)) && partition < known_partitions)
+    }
+
+    /// Start offsets are committed again. The offsets of a cluster on which the group runs are not, because
+    /// its owner may have deleted them on purpose.
+    fn note_loss(&mut self) {
+        self.has_lost_commits = self.start == Start::Used || self.backlog != Backlog::Open;
+        self.start = if self.has_lost_commits { Start::Unrecorded } else { Start::Missing };
+    }
+
     fn is_new_commit(&self, copy: &CopyState, at: usize) -> bool {
-        let Some(offset) = copy.own_offset(at).filter(|it| Some(*it) != self.seen[at]) else { return false };
+        let Some(offset) = self.own_offset(copy, at) else { return false };
+        let has_changed = Some(offset) != self.seen[at];
         match self.start {
+            Start::Committed(_) if copy.keeps_tags => true,
+            Start::Unrecorded if self.has_lost_commits => has_changed,
             // Any other offset may be left from an earlier stay, or from a copy that was deleted.
             Start::Missing | Start::AfterCopy | Start::Unrecorded => {
-                offset > self.next[at] && offset <= copy.logs[at].high
+                has_changed && offset > self.next[at] && offset <= copy.logs[at].high
             }
-            _ => copy.keeps_tags || offset != self.next[at],
+            _ => has_changed && (copy.keeps_tags || offset != self.next[at]),
         }
+    }
+
+    /// Leaves out a start offset, if the brokers can tell it from the group's own commit. Some clients copy
+    /// the tag into their own commits, so it counts only beside an offset that has not advanced.
+    pub(super) fn own_offset(&self, copy: &CopyState, partition: usize) -> Option<i64> {
+        let Commit { offset, tag } = copy.commits.get(partition)?.as_ref()?;
+        let is_copied = |tag: &StartTag| tag.is_of_plain_group() && Some(offset) > self.next.get(partition);
+        tag.as_ref().is_none_or(is_copied).then_some(*offset)
     }
 
     fn start_of_run(&self, copy: &CopyState) -> Start {
@@ -216,8 +338,10 @@ impl CopyState {
         Some(self.commits.get(partition)?.as_ref()?.offset)
     }
 
-    /// Leaves out a start offset, if the brokers can tell it from the group's own commit.
-    fn own_offset(&self, partition: usize) -> Option<i64> {
-        self.commits.get(partition)?.as_ref().filter(|it| it.tag.is_none()).map(|it| it.offset)
+    /// Returns whether a coordinator or an earlier release has tagged an offset in a way that some plain
+    /// clients cannot read.
+    fn has_other_tag(&self) -> bool {
+        let mut tags = self.commits.iter().flatten().filter_map(|commit| commit.tag.as_ref());
+        tags.any(|tag| *tag != StartTag::of_plain_group())
     }
 }

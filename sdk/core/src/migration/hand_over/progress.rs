@@ -27,6 +27,8 @@ pub enum Uncertainty {
     /// It has left a cluster that may still get records for it.
     NotFinal,
     NoStartOffsets,
+    /// It never commits, and start offsets would hide records from it.
+    NeverCommits,
     ManualSwitch,
     /// It has run without start offsets.
     Bypassed,
@@ -64,9 +66,14 @@ impl PlainGroup {
             let unread = position.unread_count(copy);
             return match start {
                 _ if position.is_taken(copy) => unknown(Uncertainty::NameTaken),
-                _ if position.has_lost_commits(copy) => unknown(Uncertainty::LostCommits),
+                _ if position.has_lost_commits => unknown(Uncertainty::LostCommits),
                 Start::Unrecorded => unknown(Uncertainty::ManualSwitch),
                 _ if is_passed && unread == 0 => unknown(Uncertainty::NotFinal),
+                Start::Missing | Start::AfterCopy | Start::Kept
+                    if self.never_commits && position.hides_records(copy) =>
+                {
+                    unknown(Uncertainty::NeverCommits)
+                }
                 Start::Missing | Start::AfterCopy => unknown(Uncertainty::NoStartOffsets),
                 Start::Kept if !position.due_commits(copy, 0).is_empty() => {
                     unknown(Uncertainty::NoStartOffsets)
@@ -78,7 +85,16 @@ impl PlainGroup {
                 _ => Ok(Progress::Ready(cluster.clone())),
             };
         }
-        Ok(Progress::Moved)
+        self.rule_out_return(copies).map(|()| Progress::Moved)
+    }
+
+    /// Fails if a finished cluster cannot be read, unless the group has members on the topic's cluster.
+    fn rule_out_return(&self, copies: &Copies) -> Result<(), Progress> {
+        if read(&self.current, copies).is_ok_and(|copy| copy.has_members) {
+            return Ok(());
+        }
+        let finished = self.former.iter().filter(|it| it.backlog == Backlog::Read);
+        finished.filter(|it| copies.contains_key(&it.cluster)).try_for_each(|it| read(it, copies).map(drop))
     }
 
     /// Returns a cluster that may have unread records which the group would pass if the topic migrated to

@@ -2,7 +2,7 @@
 
 use crate::{
     metadata::name::ClusterName,
-    migration::{CutoverOffsets, History, Record},
+    migration::{CutoverOffsets, History, Mode, Record},
 };
 
 /// A migration's arrival on its target.
@@ -14,6 +14,8 @@ pub struct Arrival {
     /// The first offsets of the records that are new on the target.
     pub start: Vec<i64>,
     pub has_history_copy: bool,
+    /// The source's offsets up to which that copy is complete. Empty if they are not known.
+    pub copied_to: Vec<i64>,
     /// No new record is older than this, in Unix milliseconds. It is 0 if the time is unknown.
     pub since_ms: u64,
 }
@@ -38,12 +40,19 @@ pub struct Route {
 impl Route {
     /// Combines the nodes of a topic whose entry names `cluster`.
     pub fn new(cluster: ClusterName, record: &Record, offsets: &CutoverOffsets, history: &History) -> Self {
+        // A migration that is forced ends its copy early.
+        let is_copied = record.history_copy().is_some() && record.mode != Mode::Forced;
         let arrival = |id: &str, from: &ClusterName, to: &ClusterName, start: &[i64]| Arrival {
             id: id.to_owned(),
             from: from.clone(),
             to: to.clone(),
             start: start.to_vec(),
             has_history_copy: id == record.id && record.history_copy().is_some(),
+            copied_to: if is_copied && id == record.id && id == offsets.id {
+                offsets.drain_to.clone()
+            } else {
+                Vec::new()
+            },
             since_ms: if id == record.id { record.started_at_ms } else { 0 },
         };
         let past = history.moves.iter().filter(|it| it.from != it.to && !record.was_aborted(&it.id));

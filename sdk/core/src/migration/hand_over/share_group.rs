@@ -202,6 +202,7 @@ mod tests {
     fn migrate(route: &mut Route, to: &str) {
         let number = route.arrivals.len() + 1;
         route.arrivals.push(Arrival {
+            copied_to: Vec::new(),
             id: number.to_string(),
             from: std::mem::replace(&mut route.home, cluster(to)),
             to: cluster(to),

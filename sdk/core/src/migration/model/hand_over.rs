@@ -16,8 +16,8 @@ use crate::{
     },
 };
 
-const MESSAGES: u8 = 2;
 const MIGRATIONS: u8 = 2;
+const OFFSET_RETENTION: u64 = 1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Action {
@@ -33,6 +33,12 @@ enum Action {
     End,
     Retire,
     Drive,
+    /// A command reports the group's state, and stores it only if it has become worse.
+    Report,
+    /// The group's offsets on a cluster expire, and no command may see that they are gone.
+    Expire(usize),
+    /// The group's offsets are deleted before their time, and a command sees that.
+    Delete(usize),
     Start(usize),
     Consume,
     Stop,
@@ -56,16 +62,43 @@ struct State {
     migrations: u8,
     handled: BTreeSet<u8>,
     has_repeated: bool,
+    now: u64,
+    has_lost_offsets: bool,
+    /// A command has reported that the group has gone back to a former cluster, where it still is.
+    was_seen_back: bool,
 }
 
 #[derive(Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "they vary independently")]
 struct Scenario {
     /// The owner restarts the consumer only where its progress says.
     is_patient: bool,
     keeps_tags: bool,
     /// Without this, the driver only notes that it has committed the start offsets.
     commits_starts: bool,
+    loses_offsets: bool,
+    messages: u8,
+    client: Client,
 }
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Client {
+    Member,
+    /// Assigns its partitions, and commits the metadata that it has found.
+    KeepsMetadata,
+    /// A member that starts at the earliest offset, and never commits.
+    Loader,
+}
+
+const PATIENT: Scenario = Scenario {
+    is_patient: true,
+    keeps_tags: true,
+    commits_starts: true,
+    loses_offsets: false,
+    messages: 2,
+    client: Client::Member,
+};
+const HASTY: Scenario = Scenario { is_patient: false, ..PATIENT };
 
 impl Scenario {
     fn check(self) -> impl Checker<Self> {
@@ -78,7 +111,9 @@ impl Scenario {
         let copy = |at: usize| CopyState {
             commits: vec![state.commits[at].clone()],
             logs: vec![PartitionEnds { start: 0, high: state.end(at), stable: state.end(at) }],
-            has_members: state.pointed_to == at && state.offset.is_some(),
+            has_members: state.pointed_to == at && self.is_member(state),
+            read_at_ms: state.now,
+            offset_retention_ms: Some(OFFSET_RETENTION),
             keeps_tags: self.keeps_tags,
             ..CopyState::default()
         };
@@ -89,6 +124,61 @@ impl Scenario {
         (group, copies)
     }
 
+    fn is_member(self, state: &State) -> bool {
+        state.offset.is_some() && self.client != Client::KeepsMetadata
+    }
+
+    fn report(self, state: &mut State) {
+        let mut before = state.group.clone();
+        before.follow(&state.route);
+        let (group, _) = self.read(state);
+        state.was_seen_back |=
+            group.has_returned() && self.is_member(state) && state.pointed_to != index(&state.route.home);
+        if group.is_worse_than(&before) {
+            state.group = group;
+        }
+    }
+
+    /// Returns the offset from which the consumer would continue on a cluster.
+    fn resumes_at(self, state: &State, at: usize) -> usize {
+        let committed = state.commits[at].as_ref().map(|it| usize::try_from(it.offset).unwrap());
+        let reset = if self.client == Client::Loader { 0 } else { state.logs[at].len() };
+        state.offset.filter(|_| state.pointed_to == at).or(committed).unwrap_or(reset)
+    }
+
+    fn would_read_all_on(self, state: &State, at: usize) -> bool {
+        let rest = &state.logs[at][self.resumes_at(state, at)..];
+        (0..state.sent).all(|it| state.handled.contains(&it) || rest.contains(&it))
+    }
+
+    /// The offsets of a group that has moved are Kafka's matter alone.
+    fn lose_offsets(self, state: &mut State, at: usize) -> Option<()> {
+        let is_running = state.pointed_to == at && state.offset.is_some();
+        let is_possible = self.loses_offsets && !state.has_lost_offsets && !is_running;
+        let mut stored = state.group.clone();
+        stored.follow(&state.route);
+        let has_moved = stored.is_settled() || self.read(state).0.is_settled();
+        (is_possible && state.down != Some(at) && !has_moved).then_some(())?;
+        state.has_lost_offsets = true;
+        state.commits[at].take().map(drop)
+    }
+
+    fn consume(self, state: &mut State) -> Option<()> {
+        let offset = state.offset.as_mut()?;
+        if let Some(message) = state.logs[state.pointed_to].get(*offset) {
+            state.has_repeated |= !state.handled.insert(*message);
+            state.has_committed = self.client != Client::Loader;
+            *offset += 1;
+        }
+        let commit = &mut state.commits[state.pointed_to];
+        let tag =
+            commit.as_ref().filter(|_| self.client == Client::KeepsMetadata).and_then(|it| it.tag.clone());
+        if self.client != Client::Loader {
+            *commit = Some(Commit { offset: (*offset).try_into().ok()?, tag });
+        }
+        Some(())
+    }
+
     fn progress(self, state: &State) -> Progress {
         let (group, copies) = self.read(state);
         group.progress(&state.route, &copies)
@@ -96,15 +186,14 @@ impl Scenario {
 
     fn drive(self, state: &mut State) {
         let (mut group, copies) = self.read(state);
-        for position in group.starts_mut() {
-            let Some(Ok(copy)) = copies.get(&position.cluster) else { continue };
+        for (position, copy) in group.starts_mut(&copies) {
             let Some(&offset) = position.due_commits(copy, 0).get(&0) else { continue };
             assert!(!copy.has_members, "the offsets of a running group were changed");
             if self.commits_starts {
-                let tag = StartTag::new("start").ok().filter(|_| self.keeps_tags);
+                let tag = self.keeps_tags.then(StartTag::of_plain_group);
                 state.commits[index(&position.cluster)] = Some(Commit { offset, tag });
             }
-            position.committed(1);
+            position.committed(state.now);
         }
         state.group = group;
     }
@@ -123,9 +212,14 @@ impl Scenario {
             };
             step(&mut state, Action::Stop);
             step(&mut state, Action::Start(at));
-            (0..MESSAGES).for_each(|_| step(&mut state, Action::Consume));
+            (0..self.messages).for_each(|_| step(&mut state, Action::Consume));
         }
-        self.progress(&state) == Progress::Moved && state.handled.len() == usize::from(state.sent)
+        // A reader without members shows that it has moved only with its next record.
+        let has_followed = match self.progress(&state) {
+            Progress::Ready(to) => self.client == Client::KeepsMetadata && index(&to) == state.pointed_to,
+            progress => progress == Progress::Moved,
+        };
+        has_followed && state.handled.len() == usize::from(state.sent)
     }
 }
 
@@ -143,7 +237,8 @@ impl State {
             to: cluster(to),
             start: vec![self.end(to)],
             has_history_copy,
-            since_ms: 0,
+            copied_to: Vec::from_iter(has_history_copy.then(|| self.end(1 - to))),
+            since_ms: self.now,
         }
     }
 
@@ -151,17 +246,7 @@ impl State {
         self.route.closing = Some(std::mem::replace(&mut self.route.home, arrival.to.clone()));
         self.route.is_leaving = false;
         self.route.arrivals.push(arrival);
-    }
-
-    /// Returns the offset from which the consumer would continue on a cluster.
-    fn resumes_at(&self, at: usize) -> usize {
-        let committed = self.commits[at].as_ref().map(|it| usize::try_from(it.offset).unwrap());
-        self.offset.filter(|_| self.pointed_to == at).or(committed).unwrap_or(self.logs[at].len())
-    }
-
-    fn would_read_all_on(&self, at: usize) -> bool {
-        (0..self.sent)
-            .all(|it| self.handled.contains(&it) || self.logs[at][self.resumes_at(at)..].contains(&it))
+        self.was_seen_back = false;
     }
 }
 
@@ -175,7 +260,7 @@ impl Model for Scenario {
             group: PlainGroup::found("g".to_owned(), &route.home, &route),
             route,
             logs: Default::default(),
-            commits: [Some(Commit { offset: 0, tag: None }), None],
+            commits: [(self.client != Client::Loader).then_some(Commit { offset: 0, tag: None }), None],
             down: None,
             pointed_to: A,
             has_committed: false,
@@ -184,7 +269,11 @@ impl Model for Scenario {
             migrations: 0,
             handled: BTreeSet::new(),
             has_repeated: false,
+            now: 1,
+            has_lost_offsets: false,
+            was_seen_back: false,
         };
+        state.group.never_commits = self.client == Client::Loader;
         self.drive(&mut state);
         vec![state]
     }
@@ -199,6 +288,13 @@ impl Model for Scenario {
             Action::Retire,
         ]);
         actions.extend([Action::Drive, Action::Start(A), Action::Start(B), Action::Consume, Action::Stop]);
+        actions.extend([
+            Action::Report,
+            Action::Expire(A),
+            Action::Expire(B),
+            Action::Delete(A),
+            Action::Delete(B),
+        ]);
     }
 
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
@@ -213,7 +309,7 @@ impl Model for Scenario {
         };
         let is_up = |at| last.down != Some(at);
         match action {
-            Action::Send | Action::SendLate if state.sent < MESSAGES => {
+            Action::Send | Action::SendLate if state.sent < self.messages => {
                 let at = if action == Action::Send { home } else { index(state.route.closing.as_ref()?) };
                 state.logs[at].push(state.sent);
                 state.sent += 1;
@@ -252,23 +348,24 @@ impl Model for Scenario {
                 state.commits[other] = None;
             }
             Action::Drive => self.drive(&mut state),
+            Action::Report => self.report(&mut state),
+            Action::Expire(at) => {
+                self.lose_offsets(&mut state, at)?;
+                state.now += OFFSET_RETENTION + 1;
+            }
+            Action::Delete(at) => {
+                self.lose_offsets(&mut state, at)?;
+                self.report(&mut state);
+            }
             Action::Start(at) if state.offset.is_none() && is_up(at) => {
                 let is_advised = matches!(self.progress(last), Progress::Ready(to) | Progress::Missed(to, _) if index(&to) == at);
                 (at == state.pointed_to || is_advised || !self.is_patient).then_some(())?;
-                state.offset = Some(state.resumes_at(at));
+                state.offset = Some(self.resumes_at(&state, at));
+                state.was_seen_back &= state.pointed_to == at;
                 state.has_committed &= state.pointed_to == at;
                 state.pointed_to = at;
             }
-            Action::Consume if is_up(state.pointed_to) => {
-                let offset = state.offset.as_mut()?;
-                if let Some(message) = state.logs[state.pointed_to].get(*offset) {
-                    state.has_repeated |= !state.handled.insert(*message);
-                    state.has_committed = true;
-                    *offset += 1;
-                }
-                state.commits[state.pointed_to] =
-                    Some(Commit { offset: (*offset).try_into().ok()?, tag: None });
-            }
+            Action::Consume if is_up(state.pointed_to) => self.consume(&mut state)?,
             Action::Stop => state.offset.take().map(drop)?,
             _ => return None,
         }
@@ -280,19 +377,28 @@ impl Model for Scenario {
             Property::always("ready and moved are true", |scenario: &Self, state: &State| {
                 let home = index(&state.route.home);
                 ![Progress::Moved, Progress::Ready(cluster(home))].contains(&scenario.progress(state))
-                    || state.would_read_all_on(home)
+                    || scenario.would_read_all_on(state, home)
             }),
             Property::always(
                 "a moved group has not run elsewhere since",
                 |scenario: &Self, state: &State| {
                     let (group, copies) = scenario.read(state);
                     let at = cluster(state.pointed_to);
-                    // A finished cluster is not read again, and a commit among copied records may be an old
-                    // one.
-                    let is_visible = state.has_committed && copies.contains_key(&at) && group.has_used(&at);
+                    // A commit among copied records may be an old one.
+                    let has_left_commit = state.has_committed && group.has_used(&at);
+                    let is_visible = state.was_seen_back
+                        || (matches!(copies.get(&at), Some(Ok(_)))
+                            && (has_left_commit || scenario.is_member(state)));
                     !is_visible
                         || at == state.route.home
                         || group.progress(&state.route, &copies) != Progress::Moved
+                },
+            ),
+            Property::always(
+                "a loader finds no offset that hides a record",
+                |scenario: &Self, state: &State| {
+                    scenario.client != Client::Loader
+                        || state.commits.iter().flatten().all(|it| it.offset == 0)
                 },
             ),
             Property::always("no unread record is deleted", |_, state: &State| {
@@ -314,8 +420,7 @@ impl Model for Scenario {
 #[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_plain_group_that_restarts_when_it_is_ready_gets_each_record_once() {
     for keeps_tags in [true, false] {
-        let scenario = Scenario { is_patient: true, keeps_tags, commits_starts: true };
-        scenario.check().assert_properties();
+        Scenario { keeps_tags, ..PATIENT }.check().assert_properties();
     }
 }
 
@@ -323,14 +428,32 @@ fn a_plain_group_that_restarts_when_it_is_ready_gets_each_record_once() {
 #[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn the_status_of_a_plain_group_is_true_whenever_it_restarts() {
     for keeps_tags in [true, false] {
-        let scenario = Scenario { is_patient: false, keeps_tags, commits_starts: true };
-        scenario.check().assert_properties();
+        Scenario { keeps_tags, ..HASTY }.check().assert_properties();
     }
 }
 
 #[test]
 #[cfg_attr(not(models), ignore = "slow: ./dev test models")]
+fn the_status_of_a_plain_group_is_true_when_its_offsets_vanish() {
+    // The clock multiplies the states, and one message shows a skipped record.
+    Scenario { loses_offsets: true, messages: 1, ..HASTY }.check().assert_properties();
+}
+
+#[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
+fn a_reader_that_keeps_the_tag_is_not_rewound() {
+    Scenario { client: Client::KeepsMetadata, ..PATIENT }.check().assert_properties();
+}
+
+#[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
+fn a_reader_that_never_commits_can_read_every_log_from_its_start() {
+    Scenario { client: Client::Loader, ..HASTY }.check().assert_properties();
+}
+
+#[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_plain_group_needs_its_start_offsets() {
-    let scenario = Scenario { is_patient: false, keeps_tags: true, commits_starts: false };
+    let scenario = Scenario { commits_starts: false, ..HASTY };
     assert!(scenario.check().discovery("ready and moved are true").is_some());
 }
