@@ -10,6 +10,7 @@ use tokio::{
     time::Instant,
 };
 use zms_core::{
+    consumer::commit_metadata::StartTag,
     metadata::{
         name::{ClusterName, TopicName},
         path,
@@ -25,7 +26,7 @@ use super::{
     error::MigrationError,
     group_timer::GroupTimer,
     grow::request_partitions,
-    hand_over::{Inquiry, upkeep},
+    hand_over::{Inquiry, store, upkeep},
     inventory::SCAN_AGE,
     late_java,
     migrator::Migrator,
@@ -423,6 +424,20 @@ impl Driver {
     /// Brokers have no compare-and-set, so the record's version is checked immediately before the request.
     async fn act(&mut self, action: BrokerAction, record_version: Option<i32>) -> Result<(), MigrationError> {
         let shared = Arc::clone(&self.shared);
+        let mut request = action.clone();
+        if let BrokerAction::CommitAsMember { group, offsets, tag, .. } = &mut request {
+            match store::plain_group(&shared, &self.topic, group.as_str()).await {
+                Ok(None) => {}
+                // A registered plain group gets the same start offsets as an unregistered one.
+                Ok(Some(plain)) if plain.never_commits && offsets.iter().any(|offset| *offset > 0) => {
+                    self.coordinator.leave_without_offsets(group.clone());
+                    self.coordinator.acted(&action, Ok(()));
+                    return Ok(());
+                }
+                Ok(Some(_)) => *tag = Some(StartTag::of_plain_group()),
+                Err(error) => return self.retry_or_fail(error).await,
+            }
+        }
         let turn = shared.clusters.turn().await;
         let is_unchanged =
             match is_current(&*shared.registry, path::migration(&self.topic), record_version).await {
@@ -434,11 +449,8 @@ impl Driver {
             return Ok(());
         }
         tracing::info!(topic = %self.topic, ?action, "sending a broker request for the migration");
-        let outcome = if self.standbys.commit(&action).await {
-            Ok(())
-        } else {
-            turn.act(&self.topic, action.clone()).await
-        };
+        let outcome =
+            if self.standbys.commit(&request).await { Ok(()) } else { turn.act(&self.topic, request).await };
         action_ended(&mut self.coordinator, &action, outcome);
         Ok(())
     }

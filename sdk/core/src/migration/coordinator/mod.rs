@@ -146,6 +146,12 @@ impl Coordinator {
         self
     }
 
+    /// Adds a group to those of [`without_offsets`](Self::without_offsets).
+    #[doc(hidden)]
+    pub fn leave_without_offsets(&mut self, group: GroupName) {
+        self.without_offsets.push(group);
+    }
+
     /// Returns the coordinator's task.
     pub fn task(&self) -> &Task {
         &self.task
