@@ -13,6 +13,7 @@ use zms_core::{
 };
 
 use super::{
+    group_listing::from_every_coordinator,
     log_scan::{has_gaps, logs_end_at},
     queries::partition_ends,
 };
@@ -72,8 +73,9 @@ impl Inspector for KafkaAdmin {
     }
 
     fn groups(&self, timeout: Duration) -> Result<Listing, EngineError> {
-        let names =
-            self.request(timeout, |client, left| ffi::group_names(client, left).map_err(from_code))?;
+        let names = self.request(timeout, |client, left| {
+            from_every_coordinator(client, left, |left| ffi::group_names(client, left).map_err(from_code))
+        })?;
         // Brokers before Kafka 2.3 do not report rights on the cluster.
         let is_complete =
             self.may_describe_cluster(timeout)? || is_authorized(self.group(UNUSED_NAME, timeout))?;
@@ -82,7 +84,8 @@ impl Inspector for KafkaAdmin {
 
     fn other_groups(&self, timeout: Duration) -> Result<BTreeMap<String, String>, EngineError> {
         self.request(timeout, |client, left| {
-            let mut groups = ffi::protocol_types(client, left).map_err(from_code)?;
+            let list = |left| ffi::protocol_types(client, left).map_err(from_code);
+            let mut groups = from_every_coordinator(client, left, list)?;
             let consumers = ffi::group_names(client, left).map_err(from_code)?;
             groups.retain(|name, protocol| protocol != "consumer" && !consumers.contains(name));
             if !groups.is_empty() {

@@ -2,6 +2,7 @@
 
 mod copy;
 mod fence_support;
+mod group_listing;
 mod inspect;
 pub(super) mod log_scan;
 mod member;
