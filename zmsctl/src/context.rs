@@ -140,7 +140,11 @@ impl Context {
     }
 
     pub(crate) async fn migrator(&self) -> Result<Migrator, CommandError> {
-        Ok(Migrator::with(self.registry().await?, CoordinatorConfig::default()))
+        self.migrator_with(CoordinatorConfig::default()).await
+    }
+
+    pub(crate) async fn migrator_with(&self, config: CoordinatorConfig) -> Result<Migrator, CommandError> {
+        Ok(Migrator::with(self.registry().await?, config).waiting(self.timeout))
     }
 
     /// Reads the end offsets that the topic's past migrations recorded.

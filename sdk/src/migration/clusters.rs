@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit},
-    time::Instant,
+    time::{Instant, sleep},
 };
 use zms_core::{
     metadata::{
@@ -37,7 +37,10 @@ use crate::{
     settings::SecurityGuard,
 };
 
-const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout of a coordinator's queries. It repeats them by itself, and must notice a dead cluster soon.
+pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time between two attempts of a [patient](Clusters::patient) query, and the least timeout of one.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The maximum number of concurrent queries of one cluster. Each occupies a blocking thread. The clusters do not share
 /// the limit, because queries of a dead source would delay the cutover of its other topics.
 const MAX_QUERIES: usize = 48;
@@ -54,22 +57,34 @@ const MAX_FAILED_AGE: Duration = Duration::from_secs(30);
 const MAX_PAUSED_ENTRY_AGE: Duration = Duration::from_secs(3);
 
 /// Caches a client for each cluster in the registry, and runs its blocking calls off the async threads.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Clusters {
     pub(super) registry: SharedRegistry,
     pub(super) engines: Engines,
     known: Arc<Mutex<HashMap<ClusterName, Known>>>,
-    spec_reads: Mutex<HashMap<ClusterName, Arc<SpecReads>>>,
+    spec_reads: Arc<Mutex<HashMap<ClusterName, Arc<SpecReads>>>>,
     /// Held while a client opens, so that concurrent queries share it.
     opening: Arc<tokio::sync::Mutex<()>>,
     secrets: Arc<Secrets>,
     security: Arc<SecurityGuard>,
-    query_permits: Mutex<HashMap<ClusterName, Arc<Semaphore>>>,
-    actions: Semaphore,
+    query_permits: Arc<Mutex<QueryPermits>>,
+    actions: Arc<Semaphore>,
+    patience: Option<Arc<Patience>>,
     /// Until when producers are expected to wait for queries.
-    pub(super) paused_until: Mutex<Option<Instant>>,
+    pub(super) paused_until: Arc<Mutex<Option<Instant>>>,
     /// The clients serve a single dry run, which reads each cluster's entry only once.
     pub(super) is_dry_run: bool,
+}
+
+/// By cluster, and by whether the query is patient. Slow checks must not delay a coordinator's queries.
+type QueryPermits = HashMap<(ClusterName, bool), Arc<Semaphore>>;
+
+#[derive(Debug)]
+struct Patience {
+    /// The time for all attempts of one query.
+    wait: Duration,
+    /// The first query of each cluster that has had no response in that time.
+    timeouts: Mutex<HashMap<ClusterName, EngineError>>,
 }
 
 /// The reads of one cluster's entry, which every request to its brokers needs.
@@ -98,12 +113,13 @@ impl Clusters {
             secrets: Arc::new(Secrets::new(engines.secrets.clone())),
             engines,
             known: Arc::default(),
-            spec_reads: Mutex::default(),
+            spec_reads: Arc::default(),
             opening: Arc::default(),
             security: Arc::default(),
-            query_permits: Mutex::default(),
-            actions: Semaphore::new(MAX_ACTIONS),
-            paused_until: Mutex::default(),
+            query_permits: Arc::default(),
+            actions: Arc::new(Semaphore::new(MAX_ACTIONS)),
+            patience: None,
+            paused_until: Arc::default(),
             is_dry_run: false,
         }
     }
@@ -115,6 +131,17 @@ impl Clusters {
         self.opening = Arc::clone(&other.opening);
         self.secrets = Arc::clone(&other.secrets);
         self.security = Arc::clone(&other.security);
+    }
+
+    /// Returns the same clients, for queries whose failure decides something. Each is repeated for up to
+    /// `wait`, unless it is refused.
+    pub(super) fn patient(&self, wait: Duration) -> Self {
+        Self { patience: Some(Arc::new(Patience { wait, timeouts: Mutex::default() })), ..self.clone() }
+    }
+
+    /// Returns the first [patient](Self::patient) query that `cluster` has not answered in time.
+    pub(super) fn first_timeout(&self, cluster: &ClusterName) -> Option<EngineError> {
+        self.patience.as_ref()?.timeouts.lock().get(cluster).cloned()
     }
 
     /// Runs the queries concurrently. A failure becomes [`BrokerResponse::Unreadable`].
@@ -140,25 +167,59 @@ impl Clusters {
     ) -> Result<BrokerResponse, EngineError> {
         let fence = self.fence_for_query(topic, query).await?;
         let (asked, of) = (query.clone(), topic.clone());
-        let _permit = self.query_permit(query.cluster()).await;
         let age =
             if matches!(query, BrokerQuery::Identity { .. }) { MAX_IDENTITY_AGE } else { Duration::MAX };
-        self.call(query.cluster(), age, move |client| fence.answer(client, &of, &asked, QUERY_TIMEOUT)).await
+        self.repeat(query.cluster(), age, move |client, timeout| fence.answer(client, &of, &asked, timeout))
+            .await
     }
 
     /// Runs a blocking query against a cluster. The closure receives the client and the request timeout.
     pub(super) async fn query<T: Send + 'static>(
         &self,
         cluster: &ClusterName,
-        query: impl FnOnce(&dyn MigrationClient, Duration) -> Result<T, EngineError> + Send + 'static,
+        query: impl Fn(&dyn MigrationClient, Duration) -> Result<T, EngineError> + Send + Sync + 'static,
+    ) -> Result<T, EngineError> {
+        self.repeat(cluster, Duration::MAX, query).await
+    }
+
+    /// Fails with the first error, because the last attempt has had only the rest of the time.
+    async fn repeat<T: Send + 'static>(
+        &self,
+        cluster: &ClusterName,
+        max_age: Duration,
+        query: impl Fn(&dyn MigrationClient, Duration) -> Result<T, EngineError> + Send + Sync + 'static,
     ) -> Result<T, EngineError> {
         let _permit = self.query_permit(cluster).await;
-        self.call(cluster, Duration::MAX, move |client| query(client, QUERY_TIMEOUT)).await
+        let Some(patience) = &self.patience else {
+            return self.call(cluster, max_age, move |client| query(client, QUERY_TIMEOUT)).await;
+        };
+        let (query, began) = (Arc::new(query), Instant::now());
+        let left = || patience.wait.saturating_sub(began.elapsed());
+        let mut first_error = None;
+        loop {
+            // A faulty entry or a client that cannot be opened would fail again.
+            let client = self.client_of(cluster, max_age).await?;
+            let (query, timeout) = (Arc::clone(&query), left().max(RETRY_INTERVAL));
+            let error = match self.call_on(cluster, client, move |client| query(client, timeout)).await {
+                Err(error) if matches!(error.kind, FailureKind::Unreachable | FailureKind::Other) => error,
+                result => return result,
+            };
+            let error = first_error.take().unwrap_or(error);
+            if left() < 2 * RETRY_INTERVAL {
+                if error.kind == FailureKind::Unreachable {
+                    patience.timeouts.lock().entry(cluster.clone()).or_insert_with(|| error.clone());
+                }
+                return Err(error);
+            }
+            first_error = Some(error);
+            sleep(RETRY_INTERVAL).await;
+        }
     }
 
     async fn query_permit(&self, cluster: &ClusterName) -> Option<OwnedSemaphorePermit> {
         let new = || Arc::new(Semaphore::new(MAX_QUERIES));
-        let permits = Arc::clone(self.query_permits.lock().entry(cluster.clone()).or_insert_with(new));
+        let key = (cluster.clone(), self.patience.is_some());
+        let permits = Arc::clone(self.query_permits.lock().entry(key).or_insert_with(new));
         permits.acquire_owned().await.ok()
     }
 
@@ -166,7 +227,7 @@ impl Clusters {
     pub(super) async fn inspect<T: Send + 'static>(
         &self,
         cluster: &ClusterName,
-        query: impl FnOnce(&dyn Inspector, Duration) -> Result<T, EngineError> + Send + 'static,
+        query: impl Fn(&dyn Inspector, Duration) -> Result<T, EngineError> + Send + Sync + 'static,
     ) -> Result<T, EngineError> {
         let unsupported = || EngineError {
             kind: FailureKind::Unsuited,
@@ -217,9 +278,24 @@ impl Clusters {
         max_age: Duration,
         call: impl FnOnce(&dyn MigrationClient) -> Result<T, EngineError> + Send + 'static,
     ) -> Result<T, EngineError> {
-        let failed = |reason| EngineError { kind: FailureKind::Other, reason };
+        self.call_on(cluster, self.client_of(cluster, max_age).await?, call).await
+    }
+
+    async fn client_of(
+        &self,
+        cluster: &ClusterName,
+        max_age: Duration,
+    ) -> Result<Arc<dyn MigrationClient>, EngineError> {
         let spec = self.spec(cluster).await.map_err(failed)?;
-        let client = self.client(spec, max_age).await.map_err(failed)?;
+        self.client(spec, max_age).await.map_err(failed)
+    }
+
+    async fn call_on<T: Send + 'static>(
+        &self,
+        cluster: &ClusterName,
+        client: Arc<dyn MigrationClient>,
+        call: impl FnOnce(&dyn MigrationClient) -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, EngineError> {
         let result = tokio::task::spawn_blocking(move || call(&*client)).await;
         let result = result.map_err(|error| failed(format!("the request was interrupted: {error}")))?;
         if result.as_ref().is_err_and(|error| error.kind == FailureKind::Unreachable) {
@@ -318,6 +394,10 @@ impl Clusters {
         let opened = tokio::task::spawn_blocking(move || open(&engines)).await;
         opened.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
+}
+
+fn failed(reason: String) -> EngineError {
+    EngineError { kind: FailureKind::Other, reason }
 }
 
 /// A permit to perform one broker action without further queueing, so that the caller can check its

@@ -26,7 +26,7 @@ use super::{
     error::MigrationError,
     group_timer::GroupTimer,
     grow::request_partitions,
-    hand_over::{Inquiry, store, upkeep},
+    hand_over::{Inquiry, is_return, store, upkeep},
     inventory::SCAN_AGE,
     late_java,
     migrator::Migrator,
@@ -153,7 +153,9 @@ impl Driver {
         drop(self);
         let report = report?;
         migrator.unseal_dead_letters(&report.topic).await?;
-        let inquiry = match migrator.record(&topic).await?.filter(|_| !has_nothing_to_verify) {
+        let record = migrator.record(&topic).await?;
+        let shared = record.as_ref().map_or_else(|| shared.patient(), |it| shared.patient_in(&it.value.mode));
+        let inquiry = match record.filter(|_| !has_nothing_to_verify) {
             Some(record) => upkeep::after_end(&shared, &topic, &record.value).await,
             None => Inquiry::new(&shared, &topic),
         };
@@ -366,10 +368,13 @@ impl Driver {
         let Some((source, target)) = record.and_then(|it| it.from.as_ref().zip(it.to.as_ref())) else {
             return Ok(false);
         };
-        let scans = self.batch.as_ref().map_or(&self.shared.scans, |batch| &batch.groups);
-        let inquiry =
-            Inquiry::new(&self.shared, &self.topic).searching_before(state, [source, target], scans);
-        match inquiry.await.update().await {
+        let scans = self.batch.as_ref().map_or(&*self.shared.scans, |batch| &batch.groups);
+        let shared = &self.shared.patient();
+        let mut inquiry = Inquiry::new(shared, &self.topic);
+        for cluster in [source].into_iter().chain(is_return(state, target).then_some(target)) {
+            inquiry = inquiry.searching(cluster, scans.get(&shared.clusters, cluster, SCAN_AGE).await);
+        }
+        match inquiry.update().await {
             Ok(()) => self.groups_prepared = Some(Instant::now()),
             Err(MigrationError::Registry(error)) => self.retry_or_fail(error).await?,
             Err(error) => return Err(error),

@@ -24,7 +24,7 @@ use super::{
     error::MigrationError,
     hand_over::PlainLink,
     migrator::Migrator,
-    text::{first_few, unreadable},
+    text::{ReadError, first_few, unreadable},
 };
 use crate::engine::{
     FailureKind,
@@ -72,8 +72,6 @@ pub(super) struct GroupScan {
     pub(super) topics: OnceCell<BTreeSet<String>>,
     pub(super) share_groups: OnceCell<BTreeSet<String>>,
     pub(super) plain_links: OnceCell<Vec<PlainLink>>,
-    /// A request failed that may succeed when repeated.
-    has_failed: bool,
 }
 
 /// The last scan of each cluster's groups, which the topics of a cluster drain share.
@@ -93,7 +91,7 @@ impl ScanCache {
         // Held during the scan, so that concurrent callers wait for its result.
         let mut cached = last.lock().await;
         if let Some((at, scan)) = &*cached
-            && at.elapsed() < if scan.has_failed { FAILED_SCAN_AGE } else { max_age }
+            && at.elapsed() < if scan.has_failed() { FAILED_SCAN_AGE } else { max_age }
         {
             return Arc::clone(scan);
         }
@@ -110,14 +108,18 @@ impl GroupScan {
         let (names, unlisted) = tokio::join!(scan.list(clusters, cluster), unlisted);
         match unlisted {
             Ok(unlisted) => scan.unlisted = unlisted,
-            Err(error) if scan.unknown.is_empty() => {
-                scan.has_failed = error.kind != FailureKind::Denied;
+            Err(error) if scan.unknown.is_empty() || !(error.is_withheld() || scan.has_failed()) => {
                 scan.unknown.push(unreadable("consumers", "the list of streams groups", cluster, &error));
             }
             Err(_) => {}
         }
         scan.describe(clusters, cluster, &names | &scan.unlisted).await;
         scan
+    }
+
+    /// Returns whether a request has failed that may succeed when it is repeated.
+    fn has_failed(&self) -> bool {
+        self.unknown.iter().any(Check::is_unread)
     }
 
     async fn list(&mut self, clusters: &Clusters, cluster: &ClusterName) -> BTreeSet<String> {
@@ -134,7 +136,6 @@ impl GroupScan {
                     .collect()
             }
             Err(error) => {
-                self.has_failed = error.kind != FailureKind::Denied;
                 self.unknown.push(unreadable("consumers", "the list of groups", cluster, &error));
                 BTreeSet::new()
             }
@@ -156,11 +157,13 @@ impl GroupScan {
                 }
                 Err(error) => {
                     timeouts += usize::from(error.kind == FailureKind::Unreachable);
-                    last_error = Some(error);
+                    // A group that is withheld must not hide one that has failed.
+                    if last_error.as_ref().is_none_or(ReadError::is_withheld) {
+                        last_error = Some(error);
+                    }
                 }
             }
         }
-        self.has_failed |= timeouts > 0;
         if let Some(error) = last_error {
             let mut check =
                 unreadable("consumers", &format!("the groups {}", first_few(&names)), cluster, &error);
@@ -173,7 +176,7 @@ impl GroupScan {
 }
 
 pub(super) async fn read(migrator: &Migrator, cluster: &ClusterName) -> Result<Inventory, MigrationError> {
-    let clusters = &migrator.shared.clusters;
+    let clusters = &migrator.shared.patient().clusters;
     let mut inventory = Inventory::default();
     let topics = match clusters.inspect(cluster, |brokers, timeout| brokers.topics(timeout)).await {
         Ok(topics) => topics,

@@ -84,6 +84,14 @@ impl Migrator {
         self
     }
 
+    /// Sets how long the checks and the states of plain groups wait for one fact from the brokers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn waiting(mut self, wait: Duration) -> Self {
+        Arc::make_mut(&mut self.shared).wait = wait;
+        self
+    }
+
     /// Returns the refusals and warnings that [`start`](Self::start) would report. Writes nothing. Cancel safe.
     ///
     /// # Errors
@@ -127,9 +135,10 @@ impl Migrator {
 
     /// Returns a migrator with clients of its own, which serve only one dry run.
     pub(super) fn for_dry_run(&self) -> Self {
-        let Shared { registry, clusters, settings, .. } = &*self.shared;
+        let Shared { registry, clusters, settings, wait, .. } = &*self.shared;
         let mut shared = Shared::new(Arc::clone(registry), clusters.engines.clone(), settings.clone());
         shared.clusters.is_dry_run = true;
+        shared.wait = *wait;
         Self { shared: Arc::new(shared), ..self.clone() }
     }
 

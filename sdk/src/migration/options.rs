@@ -124,6 +124,11 @@ impl MigrationOptions {
             || (risk == Risk::ConsumerRestarts && self.accepts(Risk::StrandedConsumers))
     }
 
+    /// A failover must go ahead without the facts of a dead cluster, and so must the checks that predict one.
+    pub(super) fn requires_every_read(&self) -> bool {
+        self.mode != Mode::Forced && !self.checks.is_for_standby() && !self.accepts(Risk::Unchecked)
+    }
+
     /// Copies the source's retained records to the target before the cutover. Needs ordered or strict mode, and a target that
     /// is empty or does not exist. [`Migrator::copy_rate`](super::Migrator::copy_rate) limits the rate.
     #[must_use]

@@ -1,11 +1,16 @@
 //! The clients, caches and limits that concurrent migrations share.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::Semaphore, time::Instant};
-use zms_core::migration::{CoordinatorConfig, Now};
+use zms_core::migration::{CoordinatorConfig, Mode, Now};
 
-use super::{clusters::Clusters, copy::CopyLimits, groups::Groups, inventory::ScanCache};
+use super::{
+    clusters::{Clusters, QUERY_TIMEOUT},
+    copy::CopyLimits,
+    groups::Groups,
+    inventory::ScanCache,
+};
 use crate::{engine::Engines, registry::port::SharedRegistry, util::clock::unix_ms};
 
 /// The maximum number of topics whose producers one process pauses at a time. Held records use buffer memory
@@ -13,16 +18,18 @@ use crate::{engine::Engines, registry::port::SharedRegistry, util::clock::unix_m
 const MAX_PAUSED_TOPICS: usize = 8;
 
 /// The state that all migrations of a [`Migrator`](super::Migrator) and its clones share.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Shared {
     pub(super) registry: SharedRegistry,
     pub(super) clusters: Clusters,
-    pub(super) groups: Groups,
-    pub(super) scans: ScanCache,
+    pub(super) groups: Arc<Groups>,
+    pub(super) scans: Arc<ScanCache>,
     /// The permits to pause a topic's producers.
     pub(super) pauses: Arc<Semaphore>,
-    pub(super) copies: CopyLimits,
+    pub(super) copies: Arc<CopyLimits>,
     pub(super) settings: CoordinatorConfig,
+    /// How long a check or a status waits for one fact from the brokers.
+    pub(super) wait: Duration,
     begun: Instant,
 }
 
@@ -30,12 +37,13 @@ impl Shared {
     pub(super) fn new(registry: SharedRegistry, engines: Engines, settings: CoordinatorConfig) -> Self {
         Self {
             clusters: Clusters::new(Arc::clone(&registry), engines.using(&registry)),
-            groups: Groups::new(Arc::clone(&registry)),
+            groups: Arc::new(Groups::new(Arc::clone(&registry))),
             registry,
-            scans: ScanCache::default(),
+            scans: Arc::default(),
             pauses: Arc::new(Semaphore::new(MAX_PAUSED_TOPICS)),
-            copies: CopyLimits::new(),
+            copies: Arc::new(CopyLimits::new()),
             settings,
+            wait: QUERY_TIMEOUT,
             begun: Instant::now(),
         }
     }
@@ -45,7 +53,17 @@ impl Shared {
         let Some(registry) = self.registry.cached() else { return Arc::clone(self) };
         let mut cached = Self::new(registry, self.clusters.engines.clone(), self.settings.clone());
         cached.clusters.share_clients(&self.clusters);
-        Arc::new(Self { begun: self.begun, ..cached })
+        Arc::new(Self { wait: self.wait, begun: self.begun, ..cached })
+    }
+
+    /// Returns the same state, with [patient](Clusters::patient) queries.
+    pub(super) fn patient(&self) -> Self {
+        Self { clusters: self.clusters.patient(self.wait), ..self.clone() }
+    }
+
+    /// Like [`patient`](Self::patient), except for a forced migration, which must not wait for a dead source.
+    pub(super) fn patient_in(&self, mode: &Mode) -> Self {
+        if *mode == Mode::Forced { self.clone() } else { self.patient() }
     }
 
     pub(super) fn now(&self) -> Now {

@@ -4,13 +4,33 @@ use std::fmt::Display;
 
 use zms_core::{metadata::name::ClusterName, migration::Check};
 
+use crate::engine::{EngineError, FailureKind};
+
+/// The reason why a fact is missing.
+pub(super) trait ReadError: Display {
+    /// Returns whether the brokers have answered that they do not report the fact to this principal. The
+    /// checks of the rights that a migration needs block by themselves, so any other one only warns.
+    fn is_withheld(&self) -> bool {
+        false
+    }
+}
+
+impl ReadError for String {}
+
+impl ReadError for EngineError {
+    fn is_withheld(&self) -> bool {
+        matches!(self.kind, FailureKind::Denied | FailureKind::Unsuited)
+    }
+}
+
 pub(super) fn unreadable(
     name: &'static str,
     subject: &str,
     cluster: &ClusterName,
-    error: &dyn Display,
+    error: &dyn ReadError,
 ) -> Check {
-    Check::unknown(name, format!("cannot read {subject} on {cluster}: {error}"), doctor(cluster))
+    let check = if error.is_withheld() { Check::unknown } else { Check::unread };
+    check(name, format!("cannot read {subject} on {cluster}: {error}"), doctor(cluster))
 }
 
 pub(super) fn doctor(cluster: &ClusterName) -> String {

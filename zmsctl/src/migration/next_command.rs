@@ -1,4 +1,4 @@
-//! Ends a plan with the command to run next.
+//! Ends a plan with its limits and the command to run next.
 
 use std::fmt::Write as _;
 
@@ -6,17 +6,18 @@ use zms_core::metadata::name::shell_quoted;
 use zms_sdk::migration::{Check, CheckStatus, Risk};
 
 use super::plan::Plan;
-use crate::{output::view::View, wrap::split_command};
+use crate::{ops::migration::checklist::limits, output::view::View, wrap::split_command};
 
 /// The values of these options are passwords.
 const SECRET_OPTIONS: [&str; 2] = ["--zk-auth", "--zk-sasl"];
 
 pub(crate) fn add<'a>(mut view: View, plans: impl IntoIterator<Item = &'a Plan>) -> View {
-    let checks = plans.into_iter().flat_map(|plan| plan.checklist().0);
-    let blocks: Vec<_> = checks.filter(|check| check.status == CheckStatus::Block).collect();
+    let checks: Vec<_> = plans.into_iter().flat_map(|plan| plan.checklist().0).collect();
+    let limits = limits(&checks).map(|line| line + "\n").unwrap_or_default();
+    let blocks: Vec<_> = checks.into_iter().filter(|check| check.status == CheckStatus::Block).collect();
     let arguments = std::env::args_os().skip(1).map(|it| it.to_string_lossy().into_owned());
     if let View::Report { text, .. } = &mut view {
-        let _ = writeln!(text, "\n{}", describe(&blocks, &without_plan(arguments)));
+        let _ = writeln!(text, "\n{limits}{}", describe(&blocks, &without_plan(arguments)));
     }
     view
 }

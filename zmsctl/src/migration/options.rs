@@ -110,6 +110,9 @@ struct RiskArgs {
     /// Migrate even if the topic has a smaller size limit on the target, so that large sends fail.
     #[arg(long, help_heading = RISKS)]
     accept_smaller_message_limit: bool,
+    /// Migrate even if a check has had no answer from the brokers within --wait, and so has not ruled out its risk.
+    #[arg(long, help_heading = RISKS)]
+    accept_unchecked: bool,
 }
 
 impl RiskArgs {
@@ -124,6 +127,7 @@ impl RiskArgs {
             self.accept_shorter_retention.then_some(Risk::ShorterRetention),
             self.accept_cleanup_policy.then_some(Risk::CleanupPolicy),
             self.accept_smaller_message_limit.then_some(Risk::SmallerMessageLimit),
+            self.accept_unchecked.then_some(Risk::Unchecked),
         ]
         .into_iter()
         .flatten()
@@ -216,14 +220,14 @@ impl TimingArgs {
     pub(crate) async fn migrator(&self, context: &Context) -> Result<Migrator, CommandError> {
         let (name, lag, linger) = (coordinator_name(), self.replica_lag, self.linger);
         let config = CoordinatorConfig { name, lag, linger, ..CoordinatorConfig::default() };
-        Ok(Migrator::with(context.registry().await?, config).verify_timeout(self.verify.verify_timeout))
+        Ok(context.migrator_with(config).await?.verify_timeout(self.verify.verify_timeout))
     }
 }
 
 /// Returns a migrator with the default waiting periods.
 pub(crate) async fn migrator(context: &Context) -> Result<Migrator, CommandError> {
     let config = CoordinatorConfig { name: coordinator_name(), ..CoordinatorConfig::default() };
-    Ok(Migrator::with(context.registry().await?, config))
+    context.migrator_with(config).await
 }
 
 pub(crate) fn copy_rate(text: &str) -> Result<NonZeroU64, String> {

@@ -10,7 +10,7 @@ use crate::metadata::{
 
 const FIELD: &str = "accepted";
 const TAKEN_ALONG: &str = "takenAlong";
-const NAMES: [(Risk, &str); 10] = [
+const NAMES: [(Risk, &str); 11] = [
     (Risk::ConsumerRestarts, "consumerRestarts"),
     (Risk::StrandedConsumers, "strandedConsumers"),
     (Risk::StrandedProducers, "strandedProducers"),
@@ -21,6 +21,7 @@ const NAMES: [(Risk, &str); 10] = [
     (Risk::ShorterRetention, "shorterRetention"),
     (Risk::CleanupPolicy, "cleanupPolicy"),
     (Risk::SmallerMessageLimit, "smallerMessageLimit"),
+    (Risk::Unchecked, "unchecked"),
 ];
 
 impl Record {

@@ -16,6 +16,8 @@ pub struct Check {
     pub remedy: Option<String>,
     /// The risk that an operator can accept to override a block.
     pub risk: Option<Risk>,
+    /// What no broker can show about the subject of this check. The verdict covers everything else.
+    pub limit: Option<&'static str>,
 }
 
 /// The verdict of a [`Check`], in order of severity.
@@ -25,7 +27,8 @@ pub enum CheckStatus {
     Pass,
     /// The migration can start, with a consequence that the operator should know.
     Warn,
-    /// A fact could not be read. The migration can start, but the risk has not been ruled out.
+    /// A fact is missing, for example because of a missing right, and its risk has not been ruled out. The
+    /// migration can start. A read that has failed blocks it instead, with [`Risk::Unchecked`].
     Unknown,
     /// The migration would lose data or stop traffic, and does not start.
     Block,
@@ -60,12 +63,16 @@ pub enum Risk {
     /// Running consumers without this SDK receive no new records until they are restarted on the target.
     /// Accepting [`StrandedConsumers`](Self::StrandedConsumers) accepts this too.
     ConsumerRestarts,
+    /// A request to the brokers has failed or timed out, so a check could not rule out its risk.
+    Unchecked,
+    /// After a partition increase, consumers without this SDK may skip the first records of the new partitions.
+    SkippedRecords,
 }
 
 impl Check {
     /// Creates a result with [`CheckStatus::Pass`].
     pub fn pass(name: &'static str, detail: impl Into<String>) -> Self {
-        Self { name, status: CheckStatus::Pass, detail: detail.into(), remedy: None, risk: None }
+        Self { name, status: CheckStatus::Pass, detail: detail.into(), remedy: None, risk: None, limit: None }
     }
 
     /// Creates a result with [`CheckStatus::Warn`].
@@ -81,6 +88,34 @@ impl Check {
     /// Creates a result with [`CheckStatus::Block`].
     pub fn block(name: &'static str, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self { status: CheckStatus::Block, ..Self::warn(name, detail, remedy) }
+    }
+
+    /// Creates the result for a read that has failed. It is unknown until
+    /// [`require_read`](Self::require_read) makes it a block.
+    #[doc(hidden)]
+    pub fn unread(name: &'static str, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self::unknown(name, detail, remedy).unless_accepted(Risk::Unchecked)
+    }
+
+    /// Returns whether this is the result of a read that has failed.
+    #[doc(hidden)]
+    pub fn is_unread(&self) -> bool {
+        self.risk == Some(Risk::Unchecked)
+    }
+
+    /// Turns the result of a failed read into a block.
+    #[doc(hidden)]
+    pub fn require_read(&mut self) {
+        if self.is_unread() {
+            self.status = CheckStatus::Block;
+        }
+    }
+
+    /// Names what no broker can show.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn limited(self, limit: &'static str) -> Self {
+        Self { limit: Some(limit), ..self }
     }
 
     /// Lets an operator override this block by accepting `risk`.

@@ -104,8 +104,9 @@ impl Migrator {
         batch: &DrainCache,
     ) -> Result<(), MigrationError> {
         let Some(route) = store::route(&self.shared, topic).await? else { return Ok(()) };
-        let scan = batch.groups.get(&self.shared.clusters, &route.home, SCAN_AGE).await;
-        Inquiry::new(&self.shared, topic).searching(&route.home, scan).update().await
+        let shared = &self.shared.patient();
+        let scan = batch.groups.get(&shared.clusters, &route.home, SCAN_AGE).await;
+        Inquiry::new(shared, topic).searching(&route.home, scan).update().await
     }
 
     /// Returns the first reason why a failover may not work, and the topic's `min.insync.replicas` on each

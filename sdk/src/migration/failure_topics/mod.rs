@@ -27,7 +27,8 @@ use crate::admin::LinkSource;
 pub const CHECK: &str = "failure-topics";
 
 /// The risks that a migration record stores.
-const RISKS: [Risk; 10] = [
+const RISKS: [Risk; 11] = [
+    Risk::Unchecked,
     Risk::ConsumerRestarts,
     Risk::StrandedConsumers,
     Risk::StrandedProducers,

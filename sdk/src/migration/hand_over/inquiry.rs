@@ -12,7 +12,7 @@ use zms_core::{
         path,
     },
     migration::{
-        ObservedState, Versioned,
+        Check, ObservedState, Versioned,
         hand_over::{Copies, PlainGroup, Progress, Route},
     },
 };
@@ -24,12 +24,7 @@ use super::{
 };
 use crate::{
     engine::inspect::BrokerGroup,
-    migration::{
-        MigrationError,
-        groups::Binding,
-        inventory::{GroupScan, SCAN_AGE, ScanCache},
-        shared::Shared,
-    },
+    migration::{MigrationError, groups::Binding, inventory::GroupScan, shared::Shared},
     registry::port::RegistryError,
 };
 
@@ -58,6 +53,14 @@ pub(in crate::migration) struct Tracked {
     pub(super) is_worse: bool,
 }
 
+/// Returns whether a migration to `target` takes the topic back. Its groups are then searched for there too,
+/// because a version that remembered no group may have taken the topic away, or a group may have appeared
+/// since.
+pub(in crate::migration) fn is_return(state: &ObservedState, target: &ClusterName) -> bool {
+    let last_move = state.history.content().and_then(|history| history.value.moves.last());
+    last_move.is_some_and(|last| last.from == *target)
+}
+
 impl<'a> Inquiry<'a> {
     /// Covers the remembered groups, and asks the brokers only about those that have yet to follow the topic,
     /// or could return to a former copy.
@@ -70,22 +73,9 @@ impl<'a> Inquiry<'a> {
         self
     }
 
-    /// Searches the source of a migration, and its target if the topic is returning there. The way there may
-    /// have been taken by a version that remembered no group, or before a group has appeared.
-    pub(in crate::migration) async fn searching_before(
-        self,
-        state: &ObservedState,
-        [source, target]: [&ClusterName; 2],
-        scans: &ScanCache,
-    ) -> Self {
-        let clusters = &self.shared.clusters;
-        let inquiry = self.searching(source, scans.get(clusters, source, SCAN_AGE).await);
-        let last_move = state.history.content().and_then(|history| history.value.moves.last());
-        if last_move.is_some_and(|last| last.from == *target) {
-            inquiry.searching(target, scans.get(clusters, target, SCAN_AGE).await)
-        } else {
-            inquiry
-        }
+    /// Returns the reasons why the scans may lack a group.
+    pub(in crate::migration) fn gaps(&self) -> impl Iterator<Item = Check> {
+        self.scans.iter().flat_map(|(_, scan)| scan.unknown.iter().cloned())
     }
 
     /// Asks the brokers about every group.
@@ -275,7 +265,7 @@ impl Tracked {
         }
     }
 
-    pub(super) fn progress(&self) -> Progress {
+    pub(in crate::migration) fn progress(&self) -> Progress {
         self.group.progress(&self.route, &self.copies)
     }
 

@@ -33,7 +33,7 @@ pub use self::status::{HandOver, Restart, State};
 pub(super) use self::{
     brokers::{TopicCopy, other_topics},
     discovery::{PlainLink, consumed_topics, is_internal_to},
-    inquiry::{Inquiry, Tracked},
+    inquiry::{Inquiry, Tracked, is_return},
 };
 use super::{MigrationError, Migrator, inventory::SCAN_AGE};
 use crate::registry::port::RegistryError;
@@ -58,13 +58,13 @@ impl Migrator {
     /// a group only if its offsets have vanished, or if it has returned to a former copy.
     #[doc(hidden)]
     pub async fn hand_overs(&self, topic: &TopicName) -> Result<Vec<HandOver>, MigrationError> {
-        Inquiry::new(&self.shared, topic).states().await
+        Inquiry::new(&self.shared.patient(), topic).states().await
     }
 
     /// Stores the progress of the topic's plain groups, and commits the start offsets that are due.
     #[doc(hidden)]
     pub async fn update_hand_overs(&self, topic: &TopicName) -> Result<(), MigrationError> {
-        Inquiry::new(&self.shared, topic).update().await
+        Inquiry::new(&self.shared.patient(), topic).update().await
     }
 
     /// Updates the plain groups if this process may write the registry, and returns their states. With
@@ -76,22 +76,20 @@ impl Migrator {
         topic: &TopicName,
         searches: bool,
     ) -> Result<(Vec<HandOver>, Vec<Check>), MigrationError> {
-        let shared = &*self.shared;
+        let shared = &self.shared.patient();
         let mut inquiry = Inquiry::new(shared, topic);
-        let mut gaps = Vec::new();
         if searches
             && let Some(source) = store::route(shared, topic).await?.as_ref().and_then(Route::former)
             && shared.registry.read(&path::cluster(source)).await?.is_some()
         {
             let scan = shared.scans.get(&shared.clusters, source, SCAN_AGE).await;
-            gaps.clone_from(&scan.unknown);
             inquiry = inquiry.searching(source, scan);
         }
         match inquiry.update().await {
             Ok(()) | Err(MigrationError::Registry(RegistryError::Denied { .. })) => {}
             Err(error) => return Err(error),
         }
-        Ok((inquiry.states().await?, gaps))
+        Ok((inquiry.states().await?, inquiry.gaps().collect()))
     }
 
     /// Lists the topics that remember a plain group or a share group.
@@ -116,7 +114,7 @@ impl Migrator {
         topic: &TopicName,
         cluster: &ClusterName,
     ) -> Result<BTreeMap<String, Claim>, MigrationError> {
-        let groups = Inquiry::new(&self.shared, topic).only_on(cluster).read().await?;
+        let groups = Inquiry::new(&self.shared.patient(), topic).only_on(cluster).read().await?;
         let claim = |Tracked { group, copies, .. }: Tracked| {
             let position = group.on(cluster)?;
             let claim = if group.is_dismissed || position.backlog == Backlog::Dismissed {
@@ -139,7 +137,8 @@ impl Migrator {
         topic: &TopicName,
         cluster: &ClusterName,
     ) -> Result<(), MigrationError> {
-        let inquiry = Inquiry::new(&self.shared, topic);
+        let shared = &self.shared.patient();
+        let inquiry = Inquiry::new(shared, topic);
         inquiry.update_with(|group| group.forget_copy(cluster)).await?;
         inquiry.update_share_groups(|group| group.forget_copy(cluster)).await
     }
@@ -148,7 +147,7 @@ impl Migrator {
     /// topic has no such group.
     #[doc(hidden)]
     pub async fn dismiss(&self, topic: &TopicName, group: &str) -> Result<Option<HandOver>, MigrationError> {
-        let shared = &*self.shared;
+        let shared = &self.shared.patient();
         store::remove_damaged::<PlainGroup>(shared, topic, group).await?;
         store::remove_damaged::<ShareGroup>(shared, topic, group).await?;
         let Some(route) = store::route(shared, topic).await? else { return Ok(None) };
@@ -179,7 +178,7 @@ impl Migrator {
     /// Returns the topics of each plain group on `cluster` that has several, including its internal ones.
     #[doc(hidden)]
     pub async fn plain_families(&self, cluster: &ClusterName) -> Result<Vec<Vec<TopicName>>, MigrationError> {
-        let shared = &*self.shared;
+        let shared = &self.shared.patient();
         let scan = shared.scans.get(&shared.clusters, cluster, Duration::ZERO).await;
         let mut families: Vec<_> =
             scan.plain_links(shared).await?.iter().map(|it| it.topics.clone()).collect();

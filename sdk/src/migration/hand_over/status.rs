@@ -71,11 +71,19 @@ pub struct Restart {
 impl Inquiry<'_> {
     /// Returns the state of each group that has had to follow the topic, or soon has to.
     pub(in crate::migration) async fn states(&self) -> Result<Vec<HandOver>, MigrationError> {
+        self.states_of(&self.read().await?).await
+    }
+
+    /// Like [`states`](Self::states), for the groups of an earlier [`read`](Self::read).
+    pub(in crate::migration) async fn states_of(
+        &self,
+        groups: &[Tracked],
+    ) -> Result<Vec<HandOver>, MigrationError> {
         let mut states = Vec::new();
-        for tracked in self.read().await? {
-            self.remember_fault(&tracked).await;
+        for tracked in groups {
+            self.remember_fault(tracked).await;
             if !tracked.group.is_dismissed && (tracked.route.is_leaving || !tracked.group.former.is_empty()) {
-                states.push(Box::pin(self.state_of(&tracked)).await?);
+                states.push(Box::pin(self.state_of(tracked)).await?);
             }
         }
         for tracked in self.share_groups().await? {

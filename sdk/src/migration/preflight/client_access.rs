@@ -42,11 +42,8 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
             return vec![Check::pass(NAME, format!("{cluster} does not enforce ACLs"))];
         }
         BrokerResponse::Access(TopicAccess::Untold) => {
-            return vec![Check::unknown(
-                NAME,
-                format!("the brokers of {cluster} do not report the rights of their clients"),
-                format!("if {cluster} enforces ACLs, confirm that the producers and consumers have access"),
-            )];
+            let detail = format!("the brokers of {cluster} do not report the rights of their clients");
+            return vec![Check::pass(NAME, detail).limited("the clients' rights on the target")];
         }
         BrokerResponse::Access(TopicAccess::Acls(acls)) => Some(acls.as_slice()),
         _ => None,

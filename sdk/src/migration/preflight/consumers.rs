@@ -15,6 +15,7 @@ use crate::{
 pub(super) const NAME: &str = "consumers";
 pub(super) const CONSEQUENCE: &str = "would stay on the source and receive no new records, without any error";
 pub(super) const REMEDY: &str = "stop those consumers, or port them to this SDK with a registered group";
+pub(super) const LIMIT: &str = "consumers that neither join a group nor commit";
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Longer than the default `auto.commit.interval.ms`.
 const COMMIT_WINDOW: Duration = Duration::from_secs(6);
@@ -28,10 +29,10 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     checks.extend(Box::pin(share_groups::checks(context)).await);
     if checks.is_empty() && context.plain_groups().await.as_ref().is_ok_and(Vec::is_empty) {
         let source = context.source;
-        let detail = format!(
-            "every group of the topic on {source} can follow; brokers do not report consumers without a group"
-        );
-        checks.push(Check::pass(NAME, detail));
+        checks.push(Check::pass(NAME, format!("every group of the topic on {source} can follow")));
+    }
+    if let Some(first) = checks.first_mut() {
+        first.limit = Some(LIMIT);
     }
     checks
 }

@@ -42,8 +42,11 @@ pub(super) struct Context<'a> {
     pub(super) clusters: &'a Clusters,
     /// Set by the check `write-fence`.
     pub(super) fence: std::sync::OnceLock<FenceKind>,
-    pub(super) source_log: SourceLog,
-    pub(super) plain_groups: OnceCell<Result<Vec<Tracked>, MigrationError>>,
+    source_log: SourceLog,
+    /// Of the source and the target. All checks use the same, so that none takes an incomplete scan for a
+    /// complete one while another reports on a later one.
+    scans: [OnceCell<Arc<GroupScan>>; 2],
+    plain_groups: OnceCell<Result<Vec<Tracked>, MigrationError>>,
     /// Filled by the checks of the plain groups.
     pub(super) plain_rows: parking_lot::Mutex<Vec<PlannedGroup>>,
     pub(super) shared: &'a Shared,
@@ -52,14 +55,44 @@ pub(super) struct Context<'a> {
 
 /// The first reading of the topic on the source, which several checks need.
 #[derive(Default)]
-pub(super) struct SourceLog {
+struct SourceLog {
     ends: OnceCell<Result<Vec<PartitionEnds>, String>>,
     recent: OnceCell<Result<BTreeMap<i32, i64>, String>>,
 }
 
-impl Context<'_> {
+impl<'a> Context<'a> {
+    pub(super) fn new(
+        shared: &'a Shared,
+        topic: &'a TopicName,
+        source: &'a ClusterName,
+        options: &'a MigrationOptions,
+        state: &'a ObservedState,
+        batch: &'a DrainCache,
+    ) -> Self {
+        Self {
+            topic,
+            source,
+            target: &options.to,
+            options,
+            state,
+            clusters: &shared.clusters,
+            fence: std::sync::OnceLock::new(),
+            source_log: SourceLog::default(),
+            scans: Default::default(),
+            plain_groups: OnceCell::new(),
+            plain_rows: parking_lot::Mutex::default(),
+            shared,
+            batch,
+        }
+    }
+
     pub(super) async fn source_groups(&self) -> Arc<GroupScan> {
-        self.batch.groups.get(self.clusters, self.source, SCAN_AGE).await
+        self.groups_on(self.source).await
+    }
+
+    pub(super) async fn groups_on(&self, cluster: &ClusterName) -> Arc<GroupScan> {
+        let scan = &self.scans[usize::from(cluster != self.source)];
+        Arc::clone(scan.get_or_init(|| self.batch.groups.get(self.clusters, cluster, SCAN_AGE)).await)
     }
 
     pub(super) async fn plain_groups(&self) -> &Result<Vec<Tracked>, MigrationError> {
@@ -126,7 +159,7 @@ impl Context<'_> {
     pub(super) async fn inspect<T: Send + 'static>(
         &self,
         cluster: &ClusterName,
-        query: impl FnOnce(&dyn Inspector, &TopicName, Duration) -> Result<T, EngineError> + Send + 'static,
+        query: impl Fn(&dyn Inspector, &TopicName, Duration) -> Result<T, EngineError> + Send + Sync + 'static,
     ) -> Result<T, EngineError> {
         let topic = self.topic.clone();
         self.clusters.inspect(cluster, move |brokers, timeout| query(brokers, &topic, timeout)).await

@@ -13,8 +13,8 @@ use zms_core::{
 
 use super::{
     DrainCache, Preflight,
-    consumers::{NAME as CONSUMERS, is_active},
-    context::{Context, SourceLog},
+    consumers::{LIMIT, NAME as CONSUMERS, is_active},
+    context::Context,
     engines, members, plan,
     producers::{self, Activity, NAME as PRODUCERS},
 };
@@ -43,6 +43,7 @@ pub(in crate::migration) async fn run(
     coordinator: &Coordinator,
     mut state: ObservedState,
 ) -> Preflight {
+    let shared = &shared.patient();
     let mut refusals = super::survey(shared, topic, coordinator, &mut state).await.refusals;
     // These are listed below, whether or not the operator accepts them.
     refusals.retain(|refusal| !matches!(refusal, Blocker::UnorderedClient { .. }));
@@ -68,20 +69,8 @@ pub(in crate::migration) async fn run(
 
     let options = MigrationOptions::to(cluster.clone()).mode(Mode::grow());
     let options = &grow.accepted_risks.iter().copied().fold(options, MigrationOptions::accept);
-    let context = &Context {
-        topic,
-        source: cluster,
-        target: cluster,
-        options,
-        state: &state,
-        clusters: &shared.clusters,
-        fence: std::sync::OnceLock::new(),
-        source_log: SourceLog::default(),
-        plain_groups: tokio::sync::OnceCell::new(),
-        plain_rows: parking_lot::Mutex::default(),
-        shared,
-        batch: &DrainCache::default(),
-    };
+    let batch = DrainCache::default();
+    let context = &Context::new(shared, topic, cluster, options, &state, &batch);
     let (request, consumers, producers) = join3(
         validate(context, current, grow.partitions),
         context.if_inspectable(consumers(context)),
@@ -100,6 +89,7 @@ pub(in crate::migration) async fn run(
     for check in checks.concat() {
         preflight.push(check, options);
     }
+    super::reads::add_timeouts(&mut preflight, context);
     preflight
 }
 
@@ -139,7 +129,7 @@ async fn validate(context: &Context<'_>, current: usize, partitions: usize) -> C
             format!("{cluster} refuses to add partitions: {reason}"),
             "fix the cause, then run the command again",
         ),
-        PartitionResponse::Failed(reason) => Check::unknown(
+        PartitionResponse::Failed(reason) => Check::unread(
             PARTITIONS,
             format!("{cluster} did not validate the request: {reason}"),
             doctor(cluster),
@@ -210,11 +200,7 @@ async fn producers(context: &Context<'_>) -> Check {
     match producers::observe(context).await {
         Err(error) => unreadable(PRODUCERS, "the recent writes", context.source, &error),
         Ok(Activity::None) => Check::pass(PRODUCERS, "the topic has no recent records"),
-        Ok(Activity::Registered) => Check::unknown(
-            PRODUCERS,
-            format!("the writes of registered producers cannot be told from others; {consequence}"),
-            format!("confirm that every producer is listed: zmsctl clients --topic {}", context.topic),
-        ),
+        Ok(Activity::Registered) => producers::registered(context),
         Ok(Activity::Recent) => Check::warn(
             PRODUCERS,
             format!("the topic has recent records and no producer is registered; {consequence}"),
@@ -239,9 +225,7 @@ async fn consumers(context: &Context<'_>) -> Vec<Check> {
     let mut checks: Vec<_> = checks.await.into_iter().flatten().chain(scan.unknown.iter().cloned()).collect();
     checks.extend(Box::pin(super::share_groups::before_growth(context)).await);
     if checks.is_empty() {
-        let detail =
-            "every group of the topic is registered; brokers do not report consumers without a group";
-        checks.push(Check::pass(CONSUMERS, detail));
+        checks.push(Check::pass(CONSUMERS, "every group of the topic is registered").limited(LIMIT));
     }
     checks
 }

@@ -69,7 +69,7 @@ async fn check_entries(
         Ok::<_, AdminError>(checks)
     });
     let unknown = |error| {
-        vec![Check::unknown(FORMAT, format!("the entries could not be checked: {error}"), "zmsctl doctor")]
+        vec![Check::unread(FORMAT, format!("the entries could not be checked: {error}"), "zmsctl doctor")]
     };
     let mut checks: Vec<_> =
         join_all(results).await.into_iter().flat_map(|it| it.unwrap_or_else(unknown)).collect();

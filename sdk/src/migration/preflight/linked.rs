@@ -106,7 +106,7 @@ pub(in crate::migration) async fn preflight_linked(
     options: &MigrationOptions,
     batch: &DrainCache,
 ) -> Result<Option<Preflight>, MigrationError> {
-    let shared = &*migrator.shared;
+    let shared = &migrator.shared.patient();
     let mut plain = Vec::new();
     if options.mode != Mode::Forced
         && !options.accepts(Risk::StrandedConsumers)

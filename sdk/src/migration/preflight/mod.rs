@@ -40,7 +40,7 @@ use zms_core::{
     },
 };
 
-use self::context::{Context, SourceLog};
+use self::context::Context;
 pub use self::groups::PlannedGroup;
 pub(super) use self::{
     client_access::NAME as CLIENT_ACCESS, engines::NAME as ENGINES, internal_topic::NAME as INTERNAL_TOPIC,
@@ -157,6 +157,9 @@ impl Preflight {
         if check.status == CheckStatus::Block && check.risk.is_some_and(|risk| options.accepts(risk)) {
             check.status = CheckStatus::Warn;
         }
+        if options.requires_every_read() {
+            check.require_read();
+        }
         if self.checks.contains(&check) {
             return;
         }
@@ -182,6 +185,9 @@ pub(super) async fn run(
     state: &mut ObservedState,
     batch: &DrainCache,
 ) -> Preflight {
+    // A controller repeats its checks of readiness by itself.
+    let is_repeated = options.checks == PreflightScope::Readiness;
+    let shared = &if is_repeated { shared.clone() } else { shared.patient_in(&options.mode) };
     let survey = survey(shared, topic, coordinator, state).await;
     let is_checkable = !survey.refusals.iter().any(plan::prevents_checks);
     let mut preflight = Preflight {
@@ -192,21 +198,7 @@ pub(super) async fn run(
         mode: Some(options.mode.clone()),
     };
     let Some(entry) = state.topic.as_ref().filter(|_| is_checkable) else { return preflight };
-    let (source, target) = (&entry.value.cluster, &options.to);
-    let context = Context {
-        topic,
-        source,
-        target,
-        options,
-        state,
-        clusters: &shared.clusters,
-        fence: std::sync::OnceLock::new(),
-        source_log: SourceLog::default(),
-        plain_groups: OnceCell::new(),
-        plain_rows: parking_lot::Mutex::default(),
-        shared,
-        batch,
-    };
+    let context = Context::new(shared, topic, &entry.value.cluster, options, state, batch);
     let checks = run_checks(&context).await;
     preflight.fence = context.fence.get().copied();
     if checks.iter().any(|check| check.name == super::target::SETTINGS) {
@@ -216,6 +208,7 @@ pub(super) async fn run(
     for check in checks {
         preflight.push(check, options);
     }
+    reads::add_timeouts(&mut preflight, &context);
     groups::add_to(&mut preflight, &context);
     if options.checks != PreflightScope::Readiness && !context.is_inspectable().await {
         // Not among the plan's warnings, where it would appear for every migration in a sandbox.

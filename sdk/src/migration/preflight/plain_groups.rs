@@ -16,7 +16,7 @@ use crate::{
     engine::inspect::Committer,
     migration::{
         MigrationError,
-        hand_over::{CHECK, Inquiry, Tracked, is_internal_to, other_topics, store},
+        hand_over::{CHECK, Inquiry, Tracked, is_internal_to, is_return, other_topics, store},
         options::PreflightScope,
         text::{first_few, records, unreadable},
     },
@@ -36,8 +36,12 @@ pub(super) async fn inquiry<'a>(context: &Context<'a>) -> Option<Inquiry<'a>> {
     if context.is_forced() || !context.is_inspectable().await {
         return None;
     }
-    let inquiry = Inquiry::new(shared, topic).thorough();
-    Some(inquiry.searching_before(context.state, [source, target], &context.batch.groups).await)
+    let inquiry = Inquiry::new(shared, topic).thorough().searching(source, context.source_groups().await);
+    Some(if is_return(context.state, target) {
+        inquiry.searching(target, context.groups_on(target).await)
+    } else {
+        inquiry
+    })
 }
 
 pub(super) fn unreadable_nodes(topic: &TopicName, error: &MigrationError) -> Check {
@@ -70,6 +74,9 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     {
         let detail = format!("a plain group that is not found on {source} gets no start offsets");
         checks.push(Check::unknown(CHECK, detail, cause.remedy.clone().unwrap_or_default()));
+    }
+    if let Some(inquiry) = inquiry(context).await {
+        checks.extend(inquiry.gaps().filter(|gap| gap.is_unread()));
     }
     checks
 }

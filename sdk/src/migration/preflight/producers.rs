@@ -39,14 +39,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         Ok(Activity::None) => {
             Check::pass(NAME, format!("no record on {source} is dated within the last {minutes} minutes"))
         }
-        Ok(Activity::Registered) => {
-            let detail = format!(
-                "registered producers are running, and their writes cannot be told from others; {consequence}"
-            );
-            let remedy =
-                format!("confirm that every producer is listed: zmsctl clients --topic {}", context.topic);
-            Check::unknown(NAME, detail, remedy)
-        }
+        Ok(Activity::Registered) => registered(context),
         Ok(Activity::Recent) => {
             let detail = format!(
                 "records were written in the last {minutes} minutes and no producer is registered, which is harmless if \
@@ -70,6 +63,11 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
             }
         }
     }]
+}
+
+pub(super) fn registered(context: &Context<'_>) -> Check {
+    let detail = format!("registered producers are running: zmsctl clients --topic {}", context.topic);
+    Check::pass(NAME, detail).limited("unregistered producers beside registered ones")
 }
 
 /// ZMS's Java producer does not register again after a session expiry, and only at its next send after a route change.

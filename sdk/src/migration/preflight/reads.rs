@@ -1,26 +1,22 @@
 //! The check `reads`: sends the queries that the migration itself will send, so that it does not start and
 //! then wait for one of them. A plan, the state `protected` and a failover all use it.
 
-use std::time::Duration;
-
 use futures_util::future::{join_all, join3};
-use tokio::time::sleep;
 use zms_core::{
     metadata::name::ClusterName,
     migration::{Blocker, BrokerQuery, Check, CheckStatus, FenceKind, FenceQuery, Mode},
 };
 
-use super::{context::Context, engines, replicas, rights};
+use super::{Preflight, context::Context, engines, replicas, rights};
 use crate::{
     engine::{EngineError, FailureKind},
-    migration::{options::PreflightScope, queries::is_refusal, text::doctor},
+    migration::{
+        options::PreflightScope,
+        text::{doctor, unreadable},
+    },
 };
 
 pub(in crate::migration) const NAME: &str = "reads";
-/// The migration would outlast a brief failure too, such as the election for a topic that has just been
-/// created.
-const ATTEMPTS: u32 = 3;
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The limits that a migration compares, and that an engine may have to derive from its brokers' settings.
 const LIMITS: [&str; 3] = ["max.message.bytes", "min.insync.replicas", "retention.ms"];
 
@@ -90,15 +86,10 @@ async fn try_query(context: &Context<'_>, query: BrokerQuery) -> Option<Failure>
         return None;
     }
     let cluster = query.cluster().clone();
-    let ask = || async {
-        match context.clusters.try_answer(context.topic, &query).await {
-            Err(error) if error.kind == FailureKind::UnknownTopic && context.topic_on(&cluster).is_none() => {
-                Ok(())
-            }
-            response => response.map(drop),
-        }
-    };
-    let reason = last_error(context, ask).await?.reason;
+    let EngineError { kind, reason } = context.clusters.try_answer(context.topic, &query).await.err()?;
+    if kind == FailureKind::UnknownTopic && context.topic_on(&cluster).is_none() {
+        return None;
+    }
     Some(Failure { cluster, detail: Blocker::NoAnswer { fact: query, reason }.to_string() })
 }
 
@@ -109,12 +100,10 @@ async fn try_new_topic(context: &Context<'_>) -> Option<Failure> {
     if context.topic_on(target).is_some() {
         return None;
     }
-    let ask = || {
-        context.clusters.query(target, |client, timeout| {
-            client.admin().map_or(Ok(()), |admin| admin.try_offset_reads(timeout))
-        })
-    };
-    Some(Failure::of(target, "offsets", &last_error(context, ask).await?))
+    let read = context.clusters.query(target, |client, timeout| {
+        client.admin().map_or(Ok(()), |admin| admin.try_offset_reads(timeout))
+    });
+    Some(Failure::of(target, "offsets", &read.await.err()?))
 }
 
 /// A source with a seal is closed only once it has delivered its delayed messages.
@@ -123,31 +112,23 @@ async fn try_deliveries(context: &Context<'_>) -> Option<Failure> {
     if context.fence.get() != Some(&FenceKind::Seal) || context.options.checks.is_for_standby() {
         return None;
     }
-    let ask = || {
-        let (topic, mut query) = (context.topic.clone(), FenceQuery::new(source.clone()));
-        query.pending_of = Some(context.state.groups.keys().cloned().collect());
-        context
-            .clusters
-            .query(source, move |client, timeout| client.fence_support(&topic, &query, timeout).map(drop))
-    };
-    Some(Failure::of(source, "the delayed messages and retries", &last_error(context, ask).await?))
+    let (topic, mut query) = (context.topic.clone(), FenceQuery::new(source.clone()));
+    query.pending_of = Some(context.state.groups.keys().cloned().collect());
+    let read =
+        context.clusters.query(source, move |client, timeout| client.fence_support(&topic, &query, timeout));
+    Some(Failure::of(source, "the delayed messages and retries", &read.await.err()?))
 }
 
-/// Returns `None` once an attempt has succeeded.
-async fn last_error<F>(context: &Context<'_>, ask: impl Fn() -> F) -> Option<EngineError>
-where
-    F: Future<Output = Result<(), EngineError>>,
-{
-    // A controller repeats its checks by itself.
-    let is_repeated = matches!(context.options.checks, PreflightScope::Failover | PreflightScope::Readiness);
-    let mut attempts_left = if is_repeated { 1 } else { ATTEMPTS };
-    loop {
-        let error = ask().await.err()?;
-        attempts_left -= 1;
-        if attempts_left == 0 || is_refusal(&error) {
-            return Some(error);
+/// Reports a timeout that no result has mentioned. Many checks fall back on weaker evidence when a request
+/// fails, which is right for a missing right, but would let a slow broker waive them.
+pub(super) fn add_timeouts(preflight: &mut Preflight, context: &Context<'_>) {
+    let explains = |it: &Check| it.is_unread() || (it.status == CheckStatus::Block && it.risk.is_none());
+    for cluster in [context.source, context.target] {
+        if let Some(error) = context.clusters.first_timeout(cluster)
+            && !preflight.checks.iter().any(explains)
+        {
+            preflight.push(unreadable(NAME, "every fact", cluster, &error), context.options);
         }
-        sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -163,5 +144,5 @@ async fn unreported_limits(context: &Context<'_>) -> Option<Check> {
         return None;
     }
     let detail = format!("the brokers of {source} do not report what corresponds to {}", missing.join(", "));
-    Some(Check::unknown(NAME, detail, format!("compare their settings with those of {target} yourself")))
+    Some(Check::warn(NAME, detail, format!("compare their settings with those of {target} yourself")))
 }

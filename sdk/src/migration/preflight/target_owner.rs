@@ -1,7 +1,5 @@
 //! Keeps a migration from writing to another team's topic of the same name.
 
-use std::time::Duration;
-
 use zms_core::migration::{BrokerQuery, BrokerResponse, Check, CopyFacts, Owner, WriteState};
 
 use super::context::Context;
@@ -58,7 +56,10 @@ async fn signs_of_other_use(context: &Context<'_>) -> Result<Option<String>, Str
         Owner::Nobody if is_for_standby(context) => return Ok(None),
         Owner::Nobody | Owner::Other => {}
     }
-    let scan = context.batch.groups.get(context.clusters, target, Duration::from_secs(60)).await;
+    let scan = context.groups_on(target).await;
+    if let Some(gap) = scan.unknown.iter().find(|it| it.is_unread()) {
+        return Err(gap.detail.clone());
+    }
     let (own, others): (Vec<_>, Vec<_>) =
         scan.groups.iter().partition(|(name, _)| state.groups.keys().any(|group| group.as_str() == *name));
     let readers = others.iter().filter(|(_, group)| !group.members_on(topic.as_str()).is_empty());

@@ -24,7 +24,7 @@ use crate::{
         membership::{describe, java_address},
     },
     engine::{EngineError, FailureKind, GroupMember},
-    migration::text::{doctor, member_name},
+    migration::text::{ReadError, doctor, member_name},
 };
 
 pub(super) const NAME: &str = "consumers";
@@ -335,7 +335,11 @@ impl<'a> Group<'a> {
             FailureKind::Denied => format!("grant Describe on group {} on {cluster}", self.name),
             _ => doctor(cluster),
         };
-        let check = if is_required { Check::block } else { Check::unknown };
+        let check = match (is_required, error.is_withheld()) {
+            (true, _) => Check::block,
+            (false, true) => Check::unknown,
+            (false, false) => Check::unread,
+        };
         check(
             NAME,
             format!("the members of group {} on {cluster} cannot be read: {error}", self.name),

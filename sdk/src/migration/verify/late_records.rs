@@ -60,7 +60,7 @@ async fn check_group(
 
 fn unknown(migration: &Migration<'_>) -> Check {
     let Migration { topic, source, .. } = *migration;
-    Check::unknown(
+    Check::unread(
         NAME,
         format!("cannot check {source} for late records"),
         format!("zmsctl doctor --topic {topic}"),

@@ -31,6 +31,7 @@ use zms_core::{
 pub(super) use self::{observer::ConsumerObserver, writes::accepts_writes};
 use super::{
     error::MigrationError,
+    hand_over::upkeep,
     migrator::Migrator,
     options::MigrationOptions,
     progress::MigrationProgress,
@@ -196,9 +197,10 @@ async fn poll(
                 }
                 was_on_target = true;
                 consumers.update(shared, topic, &mut state).await;
+                let Some(record) = state.migration() else { return Ok(None) };
+                let shared = &shared.patient_in(&record.mode);
                 let Some(migration) = Migration::new(shared, topic, &state) else { return Ok(None) };
-                let mut verification = migration.verify().await;
-                verification.require_readable_source();
+                let verification = migration.verify().await;
                 let awaits_restarts = has_just_ended && !migration.record.accepts(Risk::StrandedConsumers);
                 let is_pending = verification.with(CheckStatus::Block).next().is_some()
                     || (awaits_restarts && verification.pending_restarts().next().is_some());
@@ -222,8 +224,6 @@ struct Verification {
     checks: Vec<Check>,
     /// The groups that have not fully followed, even if the operator accepts that.
     missing: Vec<GroupName>,
-    /// Whether the result is unverified while the source cannot be read.
-    needs_source: bool,
     is_downgraded: bool,
 }
 
@@ -239,15 +239,6 @@ impl Verification {
     fn require_complete_history(&mut self) {
         for check in &mut self.checks {
             if check.name == history::NAME && check.status == CheckStatus::Warn {
-                check.status = CheckStatus::Block;
-            }
-        }
-    }
-
-    fn require_readable_source(&mut self) {
-        for check in &mut self.checks {
-            let is_of_source = [source_fence::NAME, late_records::NAME].contains(&check.name);
-            if self.needs_source && is_of_source && check.status == CheckStatus::Unknown {
                 check.status = CheckStatus::Block;
             }
         }
@@ -314,7 +305,6 @@ impl<'a> Migration<'a> {
             target: target.clone(),
             checks: vec![Check::block(TOPIC_ENTRY, detail, remedy)],
             missing: self.state.groups.keys().cloned().collect(),
-            needs_source: false,
             is_downgraded: self.record.is_downgraded(),
         })
     }
@@ -323,12 +313,9 @@ impl<'a> Migration<'a> {
         self.record.mode == Mode::Forced
     }
 
-    /// An operator gives the source up by forcing the migration, by accepting stranded producers, or by
-    /// removing the cluster.
+    /// An operator gives the source up by forcing the migration, or by removing the cluster.
     async fn needs_source(&self) -> bool {
-        !self.is_forced()
-            && !self.record.accepts(Risk::StrandedProducers)
-            && !matches!(self.shared.registry.read(&path::cluster(self.source)).await, Ok(None))
+        !self.is_forced() && !matches!(self.shared.registry.read(&path::cluster(self.source)).await, Ok(None))
     }
 
     fn group_record(&self, group: &GroupName) -> Option<&'a Versioned<GroupRecord>> {
@@ -336,7 +323,8 @@ impl<'a> Migration<'a> {
     }
 
     async fn verify(&self) -> Verification {
-        let plain = Box::pin(plain_groups::checks(self)).await;
+        let inquiry = upkeep::after_end(self.shared, self.topic, self.record).await;
+        let plain = Box::pin(plain_groups::checks(self, &inquiry)).await;
         let is_plain = |group: &str| plain.as_ref().is_ok_and(|plain| plain.contains_key(group));
         let (mut missing, following): (Vec<_>, Vec<_>) =
             self.state.groups.keys().cloned().partition(|group| is_plain(group.as_str()));
@@ -356,11 +344,19 @@ impl<'a> Migration<'a> {
         checks.extend(plain.map_or_else(|check| vec![check], |plain| plain.into_values().collect()));
         checks.extend(late);
         checks.extend(unregistered);
+        let gaps: Vec<_> = inquiry.gaps().filter(|gap| !checks.contains(gap)).collect();
+        checks.extend(gaps);
         checks.extend(late_java::checks(self).await);
         checks.extend(history::check(self).await);
+        let needs_source = self.needs_source().await;
         for check in &mut checks {
-            // No flag overrides a result after the fact, so the risk is not passed on.
-            if check.risk.take().is_some_and(|risk| self.record.accepts(risk)) {
+            let is_about_writes = [source_fence::NAME, late_records::NAME].contains(&check.name);
+            if needs_source && !(is_about_writes && self.record.accepts(Risk::StrandedProducers)) {
+                check.require_read();
+            }
+            // No flag overrides a result after the fact, so the risk is not passed on. A migration that has
+            // started without a fact is not verified without it.
+            if check.risk.take().is_some_and(|risk| risk != Risk::Unchecked && self.record.accepts(risk)) {
                 check.status = CheckStatus::Warn;
             }
         }
@@ -368,7 +364,6 @@ impl<'a> Migration<'a> {
             target: self.target.clone(),
             checks,
             missing,
-            needs_source: self.needs_source().await,
             is_downgraded: self.record.is_downgraded(),
         }
     }

@@ -20,7 +20,7 @@ use crate::{
     ops::{
         edits::standby,
         migration::{
-            checklist::Checklist,
+            checklist::{Checklist, limits},
             messages::{describe_phase, phases},
         },
     },
@@ -39,6 +39,7 @@ The same command resumes an interrupted run, and `zmsctl migrate abort orders` e
 ";
 
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(crate) struct GrowArgs {
     /// The topic.
     name: TopicName,
@@ -61,6 +62,9 @@ pub(crate) struct GrowArgs {
     /// Add partitions to a compacted topic, even though a key that changes its partition keeps its last message in the old one.
     #[arg(long)]
     accept_uncompacted_keys: bool,
+    /// Add the partitions even if a check has had no answer from the brokers within --wait.
+    #[arg(long)]
+    accept_unchecked: bool,
 }
 
 impl GrowArgs {
@@ -106,6 +110,7 @@ impl GrowArgs {
         let risks = [
             self.accept_unordered_clients.then_some(Risk::UnorderedClients),
             self.accept_uncompacted_keys.then_some(Risk::UncompactedKeys),
+            self.accept_unchecked.then_some(Risk::Unchecked),
         ];
         let options =
             GrowOptions::to(self.partitions as usize).hold_limit(self.hold_limit.unwrap_or_default());
@@ -140,6 +145,7 @@ impl GrowArgs {
             }
             None => checklist.clone().text_for("the increase", &[]),
         });
+        lines.extend(limits(&checklist.0));
         let value = json!({
             "topic": topic.as_str(),
             "cluster": cluster.as_str(),

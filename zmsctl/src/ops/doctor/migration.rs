@@ -50,7 +50,7 @@ pub(super) async fn check(
                 findings.extend(differences(cluster, &inventory, args));
             }
             Err(error) => findings.push(
-                Finding::note(
+                Finding::warning(
                     format!("cluster {cluster}"),
                     format!("was not compared with the registry: {error}"),
                 )
@@ -81,7 +81,8 @@ fn differences(cluster: &ClusterName, inventory: &Inventory, args: &Request) -> 
         }));
     }
     findings.extend(inventory.unknown.iter().map(|check| {
-        Finding::note(format!("cluster {cluster}"), &check.detail)
+        let finding = if check.is_unread() { Finding::warning } else { Finding::note };
+        finding(format!("cluster {cluster}"), &check.detail)
             .means(INCOMPLETE)
             .action(remedy(check).unwrap_or_default())
     }));

@@ -45,6 +45,7 @@ impl Checklist {
                 "detail": check.detail,
                 "remedy": check.remedy,
                 "overrideFlag": check.risk.and_then(override_flag),
+                "limit": check.limit,
             })
         };
         self.0.iter().map(value).collect()
@@ -184,6 +185,13 @@ fn group_table(groups: &[PlannedGroup]) -> String {
     rows.join("\n")
 }
 
+/// States once what no check can see.
+pub(crate) fn limits(checks: &[Check]) -> Option<String> {
+    let limits: BTreeSet<_> = checks.iter().filter_map(|check| check.limit).collect();
+    let list = Vec::from_iter(limits).join("; ");
+    (!list.is_empty()).then(|| wrap::hanging("", &format!("Brokers do not show: {list}.")))
+}
+
 /// Returns the remedy of a check, preceded by the flag that overrides it. A command stays at the end, to be copied.
 pub(crate) fn remedy(check: &Check) -> Option<String> {
     let remedy = check.remedy.clone()?;
@@ -229,6 +237,7 @@ fn override_flag(risk: Risk) -> Option<&'static str> {
         Risk::SmallerMessageLimit => Some("--accept-smaller-message-limit"),
         Risk::UnorderedClients => Some("--accept-unordered-clients"),
         Risk::UncompactedKeys => Some("--accept-uncompacted-keys"),
+        Risk::Unchecked => Some("--accept-unchecked"),
         _ => None,
     }
 }

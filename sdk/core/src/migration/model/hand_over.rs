@@ -160,6 +160,7 @@ impl Scenario {
         let has_moved = stored.is_settled() || self.read(state).0.is_settled();
         (is_possible && state.down != Some(at) && !has_moved).then_some(())?;
         state.has_lost_offsets = true;
+        state.has_committed &= state.pointed_to != at;
         state.commits[at].take().map(drop)
     }
 
