@@ -147,7 +147,8 @@ impl Driver {
             never = notices => match never {},
             never = hand_over => match never {},
         };
-        let has_nothing_to_verify = self.is_abort() || self.coordinator.is_growing() || self.is_outdated;
+        let is_growth = self.coordinator.is_growing();
+        let has_nothing_to_verify = self.is_abort() || is_growth || self.is_outdated;
         let may_have_java = self.is_open_to_java;
         std::mem::take(&mut self.standbys).leave().await;
         drop(self);
@@ -161,6 +162,9 @@ impl Driver {
         };
         // The verification reports a group that this has left without start offsets.
         upkeep::log(&topic, inquiry.update().await);
+        if is_growth {
+            return Box::pin(migrator.start_new_partitions(report, &progress)).await;
+        }
         if has_nothing_to_verify {
             return Ok(report);
         }

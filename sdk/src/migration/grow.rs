@@ -3,15 +3,27 @@
 
 use std::time::Duration;
 
+use tokio::sync::watch;
 use zms_core::{
     consumer::commit_metadata::StartTag,
     metadata::name::{ClusterName, TopicName},
-    migration::{BrokerAction, Coordinator, GrowRequest, PartitionResponse, Risk, SafetyOverrides, Task},
+    migration::{
+        BrokerAction, CheckStatus, Coordinator, GrowRequest, PartitionResponse, Risk, SafetyOverrides, Task,
+        Warning,
+    },
 };
 
 use super::{
-    clusters::Clusters, error::MigrationError, handle::MigrationHandle, migrator::Migrator, preflight,
-    preflight::Preflight, queries::is_refusal,
+    clusters::Clusters,
+    error::MigrationError,
+    hand_over::Inquiry,
+    handle::MigrationHandle,
+    migrator::Migrator,
+    preflight,
+    preflight::Preflight,
+    progress::MigrationProgress,
+    queries::is_refusal,
+    report::{MigrationOutcome, MigrationReport},
 };
 use crate::engine::{EngineError, FailureKind};
 
@@ -29,7 +41,8 @@ impl GrowOptions {
         Self { partitions, accepted_risks: Vec::new(), hold_limit: Duration::ZERO }
     }
 
-    /// Accepts [`Risk::UnorderedClients`] or [`Risk::UncompactedKeys`]: the checks that would block because of it only warn.
+    /// Accepts [`Risk::UnorderedClients`], [`Risk::UncompactedKeys`], [`Risk::SkippedRecords`] or
+    /// [`Risk::Unchecked`], so that the checks no longer block because of it.
     #[must_use]
     pub fn accept(mut self, risk: Risk) -> Self {
         self.accepted_risks.push(risk);
@@ -77,6 +90,9 @@ impl Migrator {
     /// no group, because each group passes the barrier by itself. If an earlier increase has reached this count, the outcome
     /// is [`MigrationOutcome::NothingToDo`](super::MigrationOutcome::NothingToDo).
     ///
+    /// In both cases the run commits offset 0 on the new partitions for each stopped group without this SDK.
+    /// It ends with [`MigrationError::Unverified`] if that fails.
+    ///
     /// # Errors
     /// [`MigrationError::Refused`] if a preflight check blocks, and [`MigrationError::Registry`].
     pub async fn grow(
@@ -88,11 +104,35 @@ impl Migrator {
         if !preflight.can_begin() {
             return Err(MigrationError::Refused(preflight.survey.refusals));
         }
+        // Afterwards, no reading could tell whether a group has left its start offsets before the growth.
+        self.update_hand_overs(topic).await?;
         let coordinator = self.growing(topic, options);
         Ok(MigrationHandle::spawn(self, topic, |migrator, topic, updates| {
             updates.preflight.send_replace(Some(preflight));
             async move { migrator.drive(&topic, coordinator, None, &updates).await }
         }))
+    }
+
+    /// Ends the run of a growth. A growth that was aborted has added no partitions.
+    pub(super) async fn start_new_partitions(
+        &self,
+        report: MigrationReport,
+        progress: &watch::Sender<MigrationProgress>,
+    ) -> Result<MigrationReport, MigrationError> {
+        let record = self.record(&report.topic).await?;
+        let Some(record) = record.filter(|_| !matches!(report.ending, MigrationOutcome::Aborted(_))) else {
+            return Ok(report);
+        };
+        let shared = &self.shared.patient();
+        let checks = Inquiry::new(shared, &report.topic).start_new_partitions(&record.value).await?;
+        let (failures, warnings): (Vec<_>, Vec<_>) =
+            checks.into_iter().partition(|check| check.status == CheckStatus::Block);
+        let warnings = warnings.into_iter().map(|check| Warning::Check(Box::new(check)));
+        progress.send_modify(|progress| progress.warnings.extend(warnings));
+        if failures.is_empty() {
+            return Ok(report);
+        }
+        Err(MigrationError::Unverified { report: Box::new(report), failures })
     }
 
     fn growing(&self, topic: &TopicName, options: &GrowOptions) -> Coordinator {

@@ -68,6 +68,8 @@ pub(super) struct GroupScan {
     pub(super) unknown: Vec<Check>,
     /// The share groups and streams groups, whose members are not known.
     pub(super) unlisted: BTreeSet<String>,
+    /// The brokers store no metadata with an offset.
+    pub(super) has_bare_offsets: bool,
     /// The cluster's topics, which are listed only if it has a plain group.
     pub(super) topics: OnceCell<BTreeSet<String>>,
     pub(super) share_groups: OnceCell<BTreeSet<String>>,
@@ -103,7 +105,8 @@ impl ScanCache {
 
 impl GroupScan {
     async fn read(clusters: &Clusters, cluster: &ClusterName) -> Self {
-        let mut scan = Self::default();
+        let has_bare_offsets = !clusters.capabilities(cluster).await.commit_metadata;
+        let mut scan = Self { has_bare_offsets, ..Self::default() };
         let unlisted = clusters.inspect(cluster, |brokers, timeout| brokers.unlisted_groups(timeout));
         let (names, unlisted) = tokio::join!(scan.list(clusters, cluster), unlisted);
         match unlisted {

@@ -2,10 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zms_core::metadata::{
-    Format, GroupMeta,
-    name::{ClusterName, TopicName},
-    path,
+use zms_core::{
+    metadata::{
+        Format, GroupMeta,
+        name::{ClusterName, GroupName, TopicName},
+        path,
+    },
+    migration::registration::RegistrationData,
 };
 
 use super::store;
@@ -48,41 +51,89 @@ pub(in crate::migration) fn consumed_topics(group: &BrokerGroup) -> BTreeSet<Str
     topics
 }
 
-/// Returns whether nothing shows that the consumers of a group read the registry.
-pub(super) async fn is_plain(
+/// Returns whether the consumers of a registered group have shown that they read the registry. An entry
+/// shows nothing, because an import gives one to every group.
+pub(super) async fn follows_entry(
     shared: &Shared,
-    bindings: &BTreeMap<String, Binding>,
-    name: &str,
+    name: &GroupName,
     group: &BrokerGroup,
 ) -> Result<bool, RegistryError> {
-    let has_commit_by = |committer| group.offsets.keys().any(|topic| group.has_commit_by(topic, committer));
-    let is_foreign =
-        has_commit_by(Committer::Other) || group.members.iter().any(BrokerMember::is_of_other_library);
-    let Some(Binding::To(registered, ..)) = bindings.get(name) else {
-        // Broadcast instances and standalone readers store their offsets in groups without members.
-        let is_sdk = has_commit_by(Committer::Sdk) || owners(name).any(|it| bindings.contains_key(it));
-        return Ok(is_foreign || !group.is_simple || !is_sdk);
-    };
-    let has_zms_member = group.members.iter().any(|member| member.is_of_zms(name));
-    if has_zms_member || (!is_foreign && (group.is_simple || has_commit_by(Committer::Sdk))) {
-        return Ok(false);
-    }
-    let path = path::group(registered);
-    if shared.registry.children(&path).await?.is_some_and(|members| !members.is_empty()) {
-        return Ok(false);
-    }
-    if !shared.registry.has_had_children(&path).await? {
+    let path = path::group(name);
+    // ZMS's Java consumer does not register again after its session has expired.
+    let has_zms_member = group.members.iter().any(|member| member.is_of_zms(name.as_str()));
+    if has_zms_member || shared.registry.children(&path).await?.is_some_and(|members| !members.is_empty()) {
         return Ok(true);
     }
-    // The commits of ZMS's Java consumers look like those of a plain one, but they cannot read a JSON entry.
-    let entry =
-        shared.registry.read(&path).await?.and_then(|it| GroupMeta::parse_entry(&path, &it.data).ok()?);
-    Ok(is_foreign && entry.is_some_and(|entry| entry.format() != Format::Properties))
+    if !shared.registry.has_had_children(&path).await? {
+        return Ok(false);
+    }
+    // Another library may have taken the group over since. The commits of ZMS's Java consumers look the
+    // same, but those consumers cannot read a JSON entry.
+    Ok(!has_foreign_client(group)
+        || entry(shared, name).await?.is_none_or(|entry| entry.format() == Format::Properties))
+}
+
+/// Returns whether the entry or a running consumer of `owner` asks for broadcast.
+async fn is_broadcast(shared: &Shared, owner: &GroupName) -> Result<bool, RegistryError> {
+    let (registry, path) = (&shared.registry, path::group(owner));
+    if entry(shared, owner).await?.is_some_and(|entry| entry.broadcast) {
+        return Ok(true);
+    }
+    // A service can also choose broadcast in its code.
+    for child in registry.children(&path).await?.unwrap_or_default() {
+        let node = registry.read(&format!("{path}/{child}")).await?;
+        if node.and_then(|node| RegistrationData::parse(&node.data)).is_some_and(|data| data.broadcast) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+pub(super) async fn entry(shared: &Shared, group: &GroupName) -> Result<Option<GroupMeta>, RegistryError> {
+    let path = path::group(group);
+    Ok(shared.registry.read(&path).await?.and_then(|it| GroupMeta::parse_entry(&path, &it.data).ok()?))
+}
+
+fn has_commit_by(group: &BrokerGroup, committer: Committer) -> bool {
+    group.offsets.keys().any(|topic| group.has_commit_by(topic, committer))
+}
+
+fn has_foreign_client(group: &BrokerGroup) -> bool {
+    has_commit_by(group, Committer::Other) || group.members.iter().any(BrokerMember::is_of_other_library)
 }
 
 impl GroupScan {
+    /// Returns whether one of the groups is plain, which it is unless a client has proven otherwise.
+    pub(super) async fn is_plain(
+        &self,
+        shared: &Shared,
+        bindings: &BTreeMap<String, Binding>,
+        name: &str,
+    ) -> Result<bool, RegistryError> {
+        let Some(group) = self.groups.get(name) else { return Ok(true) };
+        if let Some(Binding::To(registered, ..)) = bindings.get(name) {
+            return Ok(!follows_entry(shared, registered, group).await?);
+        }
+        // Broadcast instances and standalone readers store their offsets in groups without members.
+        if !group.is_simple || has_foreign_client(group) {
+            return Ok(true);
+        }
+        if has_commit_by(group, Committer::Sdk) {
+            return Ok(false);
+        }
+        // Version 0.1.0 and some brokers leave no mark on a commit, so an instance is known by its owner.
+        for owner in owners(name) {
+            let Some(Binding::To(owner, ..)) = bindings.get(owner) else { continue };
+            let has_run = shared.registry.has_had_children(&path::group(owner)).await?;
+            if has_run && (self.has_bare_offsets || is_broadcast(shared, owner).await?) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Returns the groups that have offsets or members on `topic`.
-    pub(super) fn users_of(&self, topic: &TopicName) -> Vec<(&String, &BrokerGroup)> {
+    pub(in crate::migration) fn users_of(&self, topic: &TopicName) -> Vec<(&String, &BrokerGroup)> {
         let topic = topic.as_str();
         let uses =
             |group: &BrokerGroup| group.offsets.contains_key(topic) || !group.members_on(topic).is_empty();
@@ -127,7 +178,7 @@ impl GroupScan {
         for (name, group) in &self.groups {
             let inputs = consumed_topics(group).into_iter().filter(|topic| !is_internal_to(name, topic));
             let inputs: Vec<_> = inputs.filter_map(|topic| TopicName::new(topic).ok()).collect();
-            if inputs.len() < 2 || !is_plain(shared, &bindings, name, group).await? {
+            if inputs.len() < 2 || !self.is_plain(shared, &bindings, name).await? {
                 continue;
             }
             let mut topics = Vec::new();

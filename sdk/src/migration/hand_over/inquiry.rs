@@ -19,7 +19,7 @@ use zms_core::{
 
 use super::{
     brokers::TopicCopy,
-    discovery::{consumed_topics, is_plain},
+    discovery::{consumed_topics, follows_entry},
     store,
 };
 use crate::{
@@ -130,11 +130,11 @@ impl<'a> Inquiry<'a> {
     /// Returns whether a group that the brokers have reported is remembered, or would be.
     pub(in crate::migration) async fn is_plain(
         &self,
+        scan: &GroupScan,
         name: &str,
-        found: &BrokerGroup,
     ) -> Result<bool, RegistryError> {
         Ok(self.shared.registry.read(&PlainGroup::path(self.topic, name)).await?.is_some()
-            || is_plain(self.shared, &*self.shared.groups.read().await?, name, found).await?)
+            || scan.is_plain(self.shared, &*self.shared.groups.read().await?, name).await?)
     }
 
     /// Returns the scans of the topic's current and former cluster. The topic may have moved since a scan.
@@ -156,7 +156,7 @@ impl<'a> Inquiry<'a> {
         for (cluster, scan) in self.scans_on(route) {
             for (name, found) in scan.users_of(self.topic) {
                 let is_new = self.includes(name) && groups.iter().all(|it| it.group.name != *name);
-                if is_new && is_plain(self.shared, bindings, name, found).await? {
+                if is_new && scan.is_plain(self.shared, bindings, name).await? {
                     let mut group = PlainGroup::found(name.clone(), cluster, route);
                     group.never_commits = found.offsets.is_empty();
                     groups.push(Tracked::new(group, None, route));
@@ -245,7 +245,7 @@ impl<'a> Inquiry<'a> {
         };
         let registry = &self.shared.registry;
         Ok(registry.has_had_children(&path::group(name)).await?
-            && !is_plain(self.shared, bindings, &group.name, found).await?
+            && follows_entry(self.shared, name, found).await?
             && (group.is_settled()
                 || registry.read(&path::migration_group(self.topic, name)).await?.is_some()))
     }

@@ -7,6 +7,7 @@
 mod brokers;
 mod companions;
 mod discovery;
+mod growth;
 mod inquiry;
 mod share_groups;
 mod share_status;
@@ -29,11 +30,14 @@ use zms_core::{
     },
 };
 
-pub use self::status::{HandOver, Restart, State};
 pub(super) use self::{
     brokers::{TopicCopy, other_topics},
     discovery::{PlainLink, consumed_topics, is_internal_to},
     inquiry::{Inquiry, Tracked, is_return},
+};
+pub use self::{
+    growth::NEW_PARTITIONS,
+    status::{HandOver, Restart, State},
 };
 use super::{MigrationError, Migrator, inventory::SCAN_AGE};
 use crate::registry::port::RegistryError;

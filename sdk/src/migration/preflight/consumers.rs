@@ -1,14 +1,13 @@
 //! Finds groups that use the topic on the source and can neither follow nor be handed over.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use tokio::time::{Instant, sleep};
 use zms_core::migration::{Check, Risk};
 
 use super::{context::Context, members, share_groups};
 use crate::{
-    engine::inspect::{BrokerGroup, GroupOffset},
+    engine::inspect::BrokerGroup,
     migration::text::{first_few, unreadable},
 };
 
@@ -17,8 +16,6 @@ pub(super) const CONSEQUENCE: &str = "would stay on the source and receive no ne
 pub(super) const REMEDY: &str = "stop those consumers, or port them to this SDK with a registered group";
 pub(super) const LIMIT: &str = "consumers that neither join a group nor commit";
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Longer than the default `auto.commit.interval.ms`.
-const COMMIT_WINDOW: Duration = Duration::from_secs(6);
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     if context.is_forced() {
@@ -79,6 +76,7 @@ async fn check_group(context: &Context<'_>, name: &str) -> Option<Check> {
         let detail = format!(
             "the unregistered group {name} is in its first rebalance, so its topics are not known yet"
         );
+        // It has read nothing yet, so it is no worse off than a group that starts after the checks.
         return Some(Check::unknown(NAME, detail, "run the plan again in a few seconds"));
     }
     // The offsets are those of a broadcast instance or a standalone reader, which follow the migration, or of a
@@ -88,32 +86,4 @@ async fn check_group(context: &Context<'_>, name: &str) -> Option<Check> {
 
 pub(super) fn stranded(detail: String) -> Check {
     Check::block(NAME, detail, REMEDY).unless_accepted(Risk::StrandedConsumers)
-}
-
-/// A manually assigned consumer has no session. It counts as stopped only if it has left old records unread in all of its
-/// partitions and commits nothing during the window.
-pub(super) async fn is_active(
-    context: &Context<'_>,
-    name: &str,
-    offsets: &BTreeMap<i32, GroupOffset>,
-) -> bool {
-    let (Ok(ends), Ok(recent)) = join(context.ends(context.source), context.written_recently()).await else {
-        return true;
-    };
-    let is_current = (0..).zip(&ends).any(|(partition, ends)| {
-        let first_recent = recent.get(&partition).copied().unwrap_or(ends.high);
-        offsets.get(&partition).is_some_and(|commit| commit.offset >= first_recent)
-    });
-    if is_current {
-        return true;
-    }
-    let deadline = Instant::now() + COMMIT_WINDOW;
-    while Instant::now() < deadline {
-        sleep(POLL_INTERVAL).await;
-        let group = context.clusters.group(context.source, name).await;
-        if !group.is_ok_and(|group| group.offsets.get(context.topic.as_str()) == Some(offsets)) {
-            return true;
-        }
-    }
-    false
 }

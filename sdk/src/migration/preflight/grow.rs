@@ -13,18 +13,17 @@ use zms_core::{
 
 use super::{
     DrainCache, Preflight,
-    consumers::{LIMIT, NAME as CONSUMERS, is_active},
+    activity::runs_without_members,
+    consumers::{LIMIT, NAME as CONSUMERS},
     context::Context,
     engines, members, plan,
     producers::{self, Activity, NAME as PRODUCERS},
 };
 use crate::{
-    engine::{
-        Engines,
-        inspect::{BrokerGroup, Committer},
-    },
+    engine::{Engines, inspect::BrokerGroup},
     migration::{
         grow::{GrowOptions, request_partitions},
+        hand_over::Inquiry,
         options::MigrationOptions,
         shared::Shared,
         text::{doctor, first_few, unreadable},
@@ -84,6 +83,7 @@ pub(in crate::migration) async fn run(
         registered_clients(context).await,
         producers,
         consumers,
+        Box::pin(context.if_inspectable(super::new_partitions::checks(context))).await,
         Box::pin(super::reads::checks(context)).await,
     ];
     for check in checks.concat() {
@@ -218,8 +218,8 @@ async fn consumers(context: &Context<'_>) -> Vec<Check> {
     let scan = context.source_groups().await;
     let checks = join_all(scan.groups.iter().map(async |(name, group)| {
         match context.state.groups.keys().find(|bound| bound.as_str() == name) {
-            Some(name) => unregistered_members(context, name, group).await,
-            None => unregistered_group(context, name, group).await,
+            Some(name) if !group.members.is_empty() => unregistered_members(context, name, group).await,
+            _ => unregistered_group(context, name, group).await,
         }
     }));
     let mut checks: Vec<_> = checks.await.into_iter().flatten().chain(scan.unknown.iter().cloned()).collect();
@@ -252,19 +252,18 @@ async fn unregistered_group(context: &Context<'_>, name: &str, group: &BrokerGro
             format!("group {name} is not registered for the topic: its members ({members}) {UNORDERED}");
         return Some(unordered(CONSUMERS, detail, remedy));
     }
-    let offsets = group.offsets.get(topic)?;
-    let is_foreign = group.has_commit_by(topic, Committer::Other);
-    if group.is_simple && !is_foreign {
-        // Broadcast instances and standalone readers apply the barrier.
+    group.offsets.get(topic)?;
+    let scan = context.source_groups().await;
+    if Inquiry::new(context.shared, context.topic).is_plain(&scan, name).await.is_ok_and(|is_plain| !is_plain)
+    {
+        // Registered groups, broadcast instances and standalone readers apply the barrier.
         return None;
     }
-    Some(if group.is_simple && is_active(context, name, offsets).await {
-        let detail =
-            format!("group {name} has current offsets from manually assigned consumers, which {UNORDERED}");
+    Some(if runs_without_members(context, name, group).await {
+        let detail = format!("group {name} has commits from manually assigned consumers, which {UNORDERED}");
         unordered(CONSUMERS, detail, remedy)
     } else {
-        let detail =
-            format!("the unregistered group {name} has offsets on the topic; if it starts, it {UNORDERED}");
+        let detail = format!("the plain group {name} has offsets on the topic; if it starts, it {UNORDERED}");
         Check::warn(
             CONSUMERS,
             detail,

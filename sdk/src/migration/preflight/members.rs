@@ -10,13 +10,14 @@ use zms_core::{
 };
 
 use super::{
+    activity::commits_advance,
     consumers::{CONSEQUENCE, NAME, POLL_INTERVAL, stranded},
     context::Context,
 };
 use crate::{
     engine::{
         FailureKind,
-        inspect::{BrokerGroup, BrokerMember, Committer},
+        inspect::{BrokerGroup, BrokerMember, Committer, GroupOffset},
     },
     migration::text::{first_few, member_name, unreadable},
 };
@@ -48,7 +49,7 @@ async fn check_group(context: &Context<'_>, name: &GroupName) -> Option<Check> {
         let registrations = registrations.or_else(|| context.state.members.get(name).cloned());
         let unexplained = unexplained(&group, topic, &registrations.unwrap_or_default());
         if unexplained.is_empty() {
-            return None;
+            return assigned_reader(context, name, &group).await;
         }
         let labels = first_few(unexplained.iter().copied().map(label));
         if unexplained.iter().all(|member| member.is_of_zms(name.as_str())) {
@@ -83,6 +84,28 @@ async fn check_group(context: &Context<'_>, name: &GroupName) -> Option<Check> {
         // Only its session's expiry tells a killed member from an idle one.
         sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Finds a consumer that has taken over a stopped group, and assigns its partitions itself.
+async fn assigned_reader(context: &Context<'_>, name: &GroupName, group: &BrokerGroup) -> Option<Check> {
+    let offsets = group.offsets.get(context.topic.as_str())?;
+    let is_unexplained = group.members.is_empty()
+        && !context.is_running(name)
+        && offsets.values().any(|it| it.committer != Committer::Sdk);
+    if !is_unexplained || !commits_advance(context, name.as_str(), offsets).await {
+        return None;
+    }
+    // A consumer of this SDK may have run meanwhile.
+    let later = context.clusters.group(context.source, name.as_str()).await.ok()?;
+    let has_registration = context.registrations(&path::group(name)).await.is_some_and(|it| !it.is_empty());
+    let is_foreign = |(partition, now): (&i32, &GroupOffset)| {
+        now.committer != Committer::Sdk && offsets.get(partition) != Some(now)
+    };
+    (!has_registration && later.offsets.get(context.topic.as_str())?.iter().any(is_foreign)).then(|| {
+        stranded(format!(
+            "group {name} has commits from a consumer without a registration, which {CONSEQUENCE}"
+        ))
+    })
 }
 
 /// Returns the members that may lack a registration; none if there are enough registrations for all.
@@ -130,11 +153,7 @@ fn kind(group: &BrokerGroup, topic: &str, member: &BrokerMember) -> Committer {
     }
 }
 
-fn commits(
-    group: &BrokerGroup,
-    topic: &str,
-    member: &BrokerMember,
-) -> Vec<crate::engine::inspect::GroupOffset> {
+fn commits(group: &BrokerGroup, topic: &str, member: &BrokerMember) -> Vec<GroupOffset> {
     let partitions = member.assignment.get(topic).into_iter().flatten();
     partitions.filter_map(|partition| group.offsets.get(topic)?.get(partition).copied()).collect()
 }

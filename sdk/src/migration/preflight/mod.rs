@@ -1,5 +1,6 @@
 //! The checks that precede a migration. A plan, a run and a cluster drain all use the list in [`run_checks`].
 
+mod activity;
 mod backlog;
 mod client_access;
 mod consumers;
@@ -15,6 +16,7 @@ mod java;
 mod java_entries;
 mod linked;
 mod members;
+mod new_partitions;
 mod optional_follower;
 mod plain_groups;
 mod plan;

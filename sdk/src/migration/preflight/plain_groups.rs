@@ -7,19 +7,13 @@ use zms_core::{
 };
 
 use super::{
-    consumers::{NAME, is_active},
-    context::Context,
-    groups::PlannedGroup,
-    linked, members,
+    activity::runs_without_members, consumers::NAME, context::Context, groups::PlannedGroup, linked, members,
 };
-use crate::{
-    engine::inspect::Committer,
-    migration::{
-        MigrationError,
-        hand_over::{CHECK, Inquiry, Tracked, is_internal_to, is_return, other_topics, store},
-        options::PreflightScope,
-        text::{first_few, records, unreadable},
-    },
+use crate::migration::{
+    MigrationError,
+    hand_over::{CHECK, Inquiry, Tracked, is_internal_to, is_return, other_topics, store},
+    options::PreflightScope,
+    text::{first_few, records, unreadable},
 };
 
 /// Returns the topic's plain groups, including the dismissed ones.
@@ -60,8 +54,9 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         join_all(groups.iter().map(|it| check_group(context, it)).collect::<Vec<_>>()).await.concat();
     if !groups.is_empty() {
         let detail = format!(
-            "these groups get no new records until they are restarted on {target}: {}. A reader that stores its \
-             own offsets, as Flink and Spark do, cannot be handed over",
+            "these groups get no new records until they are restarted on {target}: {}. If one also writes topics, \
+             those must migrate just before its restart. A reader that stores its own offsets, as Flink and \
+             Spark do, must discard them",
             first_few(groups.iter().map(|it| &it.group.name))
         );
         checks.push(Check::warn(
@@ -138,14 +133,11 @@ async fn activity(context: &Context<'_>, Tracked { group, described, .. }: &Trac
             first_few(members.into_iter().map(members::label))
         ));
     }
-    let hides_members = found.is_simple || context.source_groups().await.unlisted.contains(&group.name);
     // The application has had to finish an internal topic, so its offsets there are always current.
-    (hides_members
-        && !is_internal_to(&group.name, topic)
+    (!is_internal_to(&group.name, topic)
         && group.runs_on == *context.source
-        && found.has_commit_by(topic, Committer::Other)
-        && is_active(context, &group.name, found.offsets.get(topic)?).await)
-        .then(|| "has current offsets from consumers that the brokers do not list".to_owned())
+        && runs_without_members(context, &group.name, found).await)
+        .then(|| "has commits from consumers that the brokers do not list".to_owned())
 }
 
 /// Finds a group that has not followed an earlier migration, and would now pass its unread records.

@@ -32,7 +32,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         }
     }
     let Some(input) = topics.iter().find(|it| !is_internal_to(name, it.as_str())) else { return Vec::new() };
-    if !Inquiry::new(shared, input).is_plain(name, &scan.groups[name]).await.unwrap_or(true) {
+    if !Inquiry::new(shared, input).is_plain(&scan, name).await.unwrap_or(true) {
         return Vec::new();
     }
     let subject = format!("the topic belongs to the Streams application {name}");

@@ -62,6 +62,10 @@ pub(crate) struct GrowArgs {
     /// Add partitions to a compacted topic, even though a key that changes its partition keeps its last message in the old one.
     #[arg(long)]
     accept_uncompacted_keys: bool,
+    /// Add the partitions even if a group without the SDK is running. Unless its auto.offset.reset is earliest, it skips
+    /// the messages that reach a new partition before it does.
+    #[arg(long)]
+    accept_loss: bool,
     /// Add the partitions even if a check has had no answer from the brokers within --wait.
     #[arg(long)]
     accept_unchecked: bool,
@@ -110,6 +114,7 @@ impl GrowArgs {
         let risks = [
             self.accept_unordered_clients.then_some(Risk::UnorderedClients),
             self.accept_uncompacted_keys.then_some(Risk::UncompactedKeys),
+            self.accept_loss.then_some(Risk::SkippedRecords),
             self.accept_unchecked.then_some(Risk::Unchecked),
         ];
         let options =

@@ -237,6 +237,7 @@ fn override_flag(risk: Risk) -> Option<&'static str> {
         Risk::SmallerMessageLimit => Some("--accept-smaller-message-limit"),
         Risk::UnorderedClients => Some("--accept-unordered-clients"),
         Risk::UncompactedKeys => Some("--accept-uncompacted-keys"),
+        Risk::SkippedRecords => Some("--accept-loss"),
         Risk::Unchecked => Some("--accept-unchecked"),
         _ => None,
     }
