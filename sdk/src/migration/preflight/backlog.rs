@@ -45,8 +45,10 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
 async fn stopped_group(context: &Context<'_>, group: &GroupName, ends: &[PartitionEnds]) -> Option<Check> {
     let Context { topic, source, .. } = *context;
     let entry = &context.state.groups.get(group)?.value;
-    let is_plain = context.plain_group(group.as_str()).await.is_some_and(|it| !it.group.is_dismissed);
-    if is_plain || entry.broadcast || (context.is_running(group) && !entry.suspend) {
+    let plain = context.plain_group(group.as_str()).await.filter(|it| !it.group.is_dismissed);
+    let has_plain_members =
+        plain.and_then(|it| it.described.get(source)).is_some_and(|it| !it.members.is_empty());
+    if has_plain_members || entry.broadcast || (context.is_running(group) && !entry.suspend) {
         return None;
     }
     let commits = match context.ask(BrokerQuery::committed(source, group)).await {
@@ -89,8 +91,11 @@ async fn stopped_group(context: &Context<'_>, group: &GroupName, ends: &[Partiti
             unread += to - from;
         }
     }
-    let (state, fix) =
-        if entry.suspend { ("is suspended", "resume it") } else { ("has no running consumer", "start one") };
+    let (state, fix) = match plain {
+        Some(_) => ("has no members", "let it run"),
+        None if entry.suspend => ("is suspended", "resume it"),
+        None => ("has no running consumer", "start one"),
+    };
     let detail = format!(
         "group {group} {state}, and has up to {} on {source}; the migration will cut over, but \
          will not end until the group has caught up",

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use tokio::time::{Instant, sleep};
 use zms_core::migration::{Check, Risk};
 
 use super::{context::Context, members, share_groups};
@@ -16,6 +17,8 @@ pub(super) const CONSEQUENCE: &str = "would stay on the source and receive no ne
 pub(super) const REMEDY: &str = "stop those consumers, or port them to this SDK with a registered group";
 pub(super) const LIMIT: &str = "consumers that neither join a group nor commit";
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Longer than the default `group.initial.rebalance.delay.ms`.
+const FIRST_REBALANCE: Duration = Duration::from_secs(5);
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     if context.is_forced() {
@@ -61,9 +64,13 @@ async fn check_group(context: &Context<'_>, name: &str) -> Option<Check> {
         return None;
     }
     // During a cluster drain, the scan can be a minute old.
-    let group = match context.clusters.group(source, name).await {
-        Ok(group) => group,
-        Err(error) => return Some(unreadable(NAME, &format!("group {name}"), source, &error)),
+    let deadline = Instant::now() + FIRST_REBALANCE.min(context.shared.wait);
+    let group = loop {
+        match context.clusters.group(source, name).await {
+            Ok(group) if is_forming(&group) && Instant::now() < deadline => sleep(POLL_INTERVAL).await,
+            Ok(group) => break group,
+            Err(error) => return Some(unreadable(NAME, &format!("group {name}"), source, &error)),
+        }
     };
     let members = group.members_on(topic);
     if !members.is_empty() {

@@ -144,5 +144,5 @@ async fn unreported_limits(context: &Context<'_>) -> Option<Check> {
         return None;
     }
     let detail = format!("the brokers of {source} do not report what corresponds to {}", missing.join(", "));
-    Some(Check::warn(NAME, detail, format!("compare their settings with those of {target} yourself")))
+    Some(Check::unknown(NAME, detail, format!("compare their settings with those of {target} yourself")))
 }

@@ -81,5 +81,5 @@ pub(super) async fn before_growth(context: &Context<'_>) -> Option<Check> {
     let detail = format!("the topics of these share groups on {source} cannot be read: {names}");
     let remedy = "if one reads the topic, set its share.auto.offset.reset to earliest, so that it skips no record \
                   of a new partition";
-    (!names.is_empty()).then(|| Check::warn(NAME, detail, remedy))
+    (!names.is_empty()).then(|| Check::unknown(NAME, detail, remedy))
 }
