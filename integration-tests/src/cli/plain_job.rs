@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use rdkafka::{
     Message, Offset, TopicPartitionList,
+    admin::AdminOptions,
     consumer::{BaseConsumer, CommitMode, Consumer},
     error::KafkaError,
 };
@@ -11,9 +12,9 @@ use serde_json::Value;
 
 use super::Deployment;
 use crate::{
-    kafka::{REQUEST_TIMEOUT, client_with},
+    kafka::{REQUEST_TIMEOUT, admin, client_with, consumer},
     services::KafkaCluster,
-    wait::await_that,
+    wait::{await_that, block_on},
 };
 
 impl Deployment<'_> {
@@ -51,6 +52,35 @@ impl Deployment<'_> {
         consumer.commit(&offsets, CommitMode::Sync).unwrap();
         payloads.sort();
         payloads
+    }
+
+    /// Joins `group` on the topic and stays a member until the consumer is dropped. It commits nothing.
+    pub fn join(&self, cluster: &KafkaCluster, group: &str) -> BaseConsumer {
+        let member = consumer(cluster, &self.expand(group));
+        member.subscribe(&[&self.topic]).unwrap();
+        await_that("the member has partitions", || {
+            member.poll(Duration::from_millis(50));
+            member.assignment().unwrap().count() > 0
+        });
+        member
+    }
+
+    /// Returns the group's offset in the first partition with its metadata, if it has one.
+    pub fn committed(&self, cluster: &KafkaCluster, group: &str) -> Option<(i64, String)> {
+        let mut partitions = TopicPartitionList::new();
+        partitions.add_partition(&self.topic, 0);
+        let found =
+            consumer(cluster, &self.expand(group)).committed_offsets(partitions, REQUEST_TIMEOUT).unwrap();
+        let commit = &found.elements()[0];
+        let Offset::Offset(offset) = commit.offset() else { return None };
+        Some((offset, commit.metadata().to_owned()))
+    }
+
+    /// Deletes a group without members, which has the same effect as the expiry of its offsets.
+    pub fn delete_offsets(&self, cluster: &KafkaCluster, group: &str) {
+        let admin = admin(cluster);
+        let deleted = block_on(admin.delete_groups(&[&self.expand(group)], &AdminOptions::new()));
+        deleted.unwrap().remove(0).unwrap();
     }
 
     /// Returns the row of a plain group in the topic's status, or null.

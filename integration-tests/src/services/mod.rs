@@ -16,7 +16,7 @@ mod zookeeper;
 pub use error::ServiceError;
 pub use install::{Availability, availability, jar_directory, jars, java_class_path};
 pub(crate) use install::{plain_client_class_path, run_directory};
-pub use kafka::{Acls, Broker, KafkaBuilder, KafkaCluster, KafkaVersion, Quota};
+pub use kafka::{Acls, Broker, KafkaBuilder, KafkaCluster, KafkaVersion, Quota, SlowGroups};
 pub use process::process_exists;
 pub(crate) use process::{in_own_session, watch};
 pub use prometheus::{JmxExporter, Prometheus};

@@ -6,6 +6,7 @@ mod broker;
 mod builder;
 mod quota;
 mod rejection;
+mod slow_groups;
 mod transactions;
 mod version;
 mod wire;
@@ -23,6 +24,7 @@ pub use acls::Acls;
 pub use broker::Broker;
 pub use builder::KafkaBuilder;
 pub use quota::Quota;
+pub use slow_groups::SlowGroups;
 pub use version::KafkaVersion;
 
 /// A Kafka cluster on loopback ports. Clones share it; the last one to be dropped kills its brokers.

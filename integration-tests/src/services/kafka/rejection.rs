@@ -54,7 +54,7 @@ impl Broker {
 }
 
 /// Splits the bytes of one read, which has several requests if the client has sent them in quick succession.
-fn requests(mut bytes: &mut [u8]) -> impl Iterator<Item = &mut [u8]> {
+pub(super) fn requests(mut bytes: &mut [u8]) -> impl Iterator<Item = &mut [u8]> {
     iter::from_fn(move || {
         let length = 4 + u32::from_be_bytes(*bytes.first_chunk()?) as usize;
         bytes.split_off_mut(..length.min(bytes.len()))

@@ -10,6 +10,8 @@ mod odd_groups;
 mod output;
 mod ownership;
 mod plain_groups;
+mod plain_readers;
+mod plain_states;
 mod secrets;
 mod secured;
 mod serve;
