@@ -83,6 +83,8 @@ type QueryPermits = HashMap<(ClusterName, bool), Arc<Semaphore>>;
 struct Patience {
     /// The time for all attempts of one query.
     wait: Duration,
+    /// After one timeout, the further queries of that cluster fail at once.
+    gives_up: bool,
     /// The first query of each cluster that has had no response in that time.
     timeouts: Mutex<HashMap<ClusterName, EngineError>>,
 }
@@ -135,8 +137,11 @@ impl Clusters {
 
     /// Returns the same clients, for queries whose failure decides something. Each is repeated for up to
     /// `wait`, unless it is refused.
-    pub(super) fn patient(&self, wait: Duration) -> Self {
-        Self { patience: Some(Arc::new(Patience { wait, timeouts: Mutex::default() })), ..self.clone() }
+    pub(super) fn patient(&self, wait: Duration, gives_up: bool) -> Self {
+        Self {
+            patience: Some(Arc::new(Patience { wait, gives_up, timeouts: Mutex::default() })),
+            ..self.clone()
+        }
     }
 
     /// Returns the first [patient](Self::patient) query that `cluster` has not answered in time.
@@ -193,6 +198,9 @@ impl Clusters {
         let Some(patience) = &self.patience else {
             return self.call(cluster, max_age, move |client| query(client, QUERY_TIMEOUT)).await;
         };
+        if let Some(error) = self.first_timeout(cluster).filter(|_| patience.gives_up) {
+            return Err(error);
+        }
         let (query, began) = (Arc::new(query), Instant::now());
         let left = || patience.wait.saturating_sub(began.elapsed());
         let mut first_error = None;

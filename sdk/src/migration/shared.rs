@@ -58,7 +58,12 @@ impl Shared {
 
     /// Returns the same state, with [patient](Clusters::patient) queries.
     pub(super) fn patient(&self) -> Self {
-        Self { clusters: self.clusters.patient(self.wait), ..self.clone() }
+        Self { clusters: self.clusters.patient(self.wait, false), ..self.clone() }
+    }
+
+    /// Like [`patient`](Self::patient), for one report of a status. A dead cluster delays it only once.
+    pub(super) fn patient_once(&self) -> Self {
+        Self { clusters: self.clusters.patient(self.wait, true), ..self.clone() }
     }
 
     /// Like [`patient`](Self::patient), except for a forced migration, which must not wait for a dead source.

@@ -103,6 +103,7 @@ impl TopicCopy<'_> {
         let copy = CopyState {
             commits,
             logs: Vec::new(),
+            is_purged: is_internal_to(&group.name, self.topic.as_str()),
             read_at_ms: unix_ms(),
             offset_retention_ms: None,
             has_members,

@@ -96,10 +96,11 @@ impl<'a> Inquiry<'a> {
         TopicCopy { clusters: &self.shared.clusters, topic: self.topic, cluster }
     }
 
-    /// Returns the groups, sorted by name. Writes nothing.
+    /// Returns the groups, sorted by name. Stores only those that it has found in a worse state.
     pub(in crate::migration) async fn read(&self) -> Result<Vec<Tracked>, MigrationError> {
         let mut groups = Box::pin(self.read_with_obsolete()).await?;
         groups.retain(|it| !it.is_obsolete);
+        join_all(groups.iter().map(|it| self.remember_fault(it)).collect::<Vec<_>>()).await;
         Ok(groups)
     }
 
@@ -157,9 +158,7 @@ impl<'a> Inquiry<'a> {
             for (name, found) in scan.users_of(self.topic) {
                 let is_new = self.includes(name) && groups.iter().all(|it| it.group.name != *name);
                 if is_new && scan.is_plain(self.shared, bindings, name).await? {
-                    let mut group = PlainGroup::found(name.clone(), cluster, route);
-                    group.never_commits = found.offsets.is_empty();
-                    groups.push(Tracked::new(group, None, route));
+                    groups.push(Tracked::new(PlainGroup::found(name.clone(), cluster, route), None, route));
                 }
                 let tracked =
                     groups.iter_mut().find(|it| it.group.name == *name && it.group.runs_on == *cluster);
@@ -214,7 +213,9 @@ impl<'a> Inquiry<'a> {
             || self.scans.iter().any(is_absent)
     }
 
-    async fn conclude(&self, Tracked { group, copies, route, is_worse, .. }: &mut Tracked) {
+    async fn conclude(&self, Tracked { group, copies, route, stored, is_worse, .. }: &mut Tracked) {
+        // The reading tells a new group's own commits from start offsets.
+        group.never_commits |= stored.is_none() && copies.get(&group.runs_on).is_some_and(Result::is_ok);
         let before = group.clone();
         group.observe(copies);
         *is_worse = group.is_worse_than(&before);

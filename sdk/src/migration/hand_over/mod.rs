@@ -59,10 +59,10 @@ pub enum Claim {
 
 impl Migrator {
     /// Returns the state of each plain group of a topic that has migrated or is migrating. It stores
-    /// a group only if its offsets have vanished, or if it has returned to a former copy.
+    /// a group only if it has lost offsets or records, or has returned to a former copy.
     #[doc(hidden)]
     pub async fn hand_overs(&self, topic: &TopicName) -> Result<Vec<HandOver>, MigrationError> {
-        Inquiry::new(&self.shared.patient(), topic).states().await
+        Inquiry::new(&self.shared.patient_once(), topic).states().await
     }
 
     /// Stores the progress of the topic's plain groups, and commits the start offsets that are due.
@@ -80,7 +80,7 @@ impl Migrator {
         topic: &TopicName,
         searches: bool,
     ) -> Result<(Vec<HandOver>, Vec<Check>), MigrationError> {
-        let shared = &self.shared.patient();
+        let shared = &self.shared.patient_once();
         let mut inquiry = Inquiry::new(shared, topic);
         if searches
             && let Some(source) = store::route(shared, topic).await?.as_ref().and_then(Route::former)

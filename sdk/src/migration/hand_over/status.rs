@@ -81,7 +81,6 @@ impl Inquiry<'_> {
     ) -> Result<Vec<HandOver>, MigrationError> {
         let mut states = Vec::new();
         for tracked in groups {
-            self.remember_fault(tracked).await;
             if !tracked.group.is_dismissed && (tracked.route.is_leaving || !tracked.group.former.is_empty()) {
                 states.push(Box::pin(self.state_of(tracked)).await?);
             }
@@ -129,8 +128,8 @@ impl Inquiry<'_> {
                 if group.never_commits && count > 0 && *on != route.home {
                     let detail = format!("it has never committed, so its progress on {on} cannot be seen");
                     let remedy = format!(
-                        "if it commits, let it run on {on}. If it starts afresh each time, restart it {}, and \
-                         unless it then counts as moved: {}",
+                        "if it commits, let it run on {on}. If it reads the topic from its start each time, restart \
+                         it {}, and unless it then counts as moved: {}",
                         self.restart(tracked, &route.home).await,
                         status.dismissal()
                     );
@@ -242,8 +241,8 @@ impl Inquiry<'_> {
         let group = &tracked.group;
         let last_known = group.on(cluster).map(|it| it.next.as_slice()).unwrap_or_default();
         let ask_owner = format!(
-            "if it lacks records, stop it and set its offsets on {cluster} to {last_known:?}, by partition; \
-             otherwise run: {}",
+            "if it lacks records, stop it and set its offsets on {cluster} to {last_known:?}, by partition, and \
+             run `zmsctl migrate resume {topic}` before it starts; otherwise run: {}",
             status.dismissal()
         );
         let (detail, remedy) = match reason {
@@ -253,6 +252,11 @@ impl Inquiry<'_> {
                     && matches!(group.current.start, Start::Committed(_))
                     && !group.topics.iter().any(|topic| is_internal_to(&group.name, topic));
                 let mut remedy = doctor(cluster);
+                if group.is_settled() {
+                    remedy = format!(
+                        "remove {cluster} from the registry if it is gone for good, or see: {remedy}"
+                    );
+                }
                 if may_restart {
                     let restart = status.restart.insert(self.restart(tracked, home).await);
                     remedy = format!(

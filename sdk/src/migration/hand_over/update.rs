@@ -83,7 +83,7 @@ impl Inquiry<'_> {
             }
             let has_had_members =
                 described.get(&cluster).is_some_and(|it| !it.is_simple && !it.offsets.is_empty());
-            if self.commit_due(&name, position, copy, &route).await?
+            if self.commit_due(&name, position, copy, &route, !has_had_members).await?
                 && has_had_members
                 && copy.offset_retention_ms.is_some()
             {
@@ -98,12 +98,16 @@ impl Inquiry<'_> {
     }
 
     /// Commits the start offsets that are due, or else renews the group's own. Returns whether it did so.
+    ///
+    /// A commit renews only the offsets of a group that `is_simple`. The others would need a
+    /// [join](Self::restart_expiry), which is not worth its risk on a cluster where the group may start any time.
     async fn commit_due(
         &self,
         group: &GroupName,
         position: &mut Position,
         copy: &CopyState,
         route: &Route,
+        is_simple: bool,
     ) -> Result<bool, MigrationError> {
         let Self { shared, topic, .. } = *self;
         let now_ms = shared.now().unix_ms;
@@ -111,7 +115,7 @@ impl Inquiry<'_> {
             .offset_retention_ms
             .map_or(0, |kept_ms| now_ms.saturating_sub(RENEWAL_MS.min(kept_ms / RENEWALS_PER_RETENTION)));
         let due = position.due_commits(copy, renew_before_ms);
-        if due.is_empty() && !position.needs_renewal(copy, renew_before_ms) {
+        if due.is_empty() && !(is_simple && position.needs_renewal(copy, renew_before_ms)) {
             return Ok(false);
         }
         // Brokers have no compare-and-set, so the route is checked just before the request.
@@ -163,7 +167,8 @@ impl Inquiry<'_> {
     }
 
     /// Kafka counts the retention of a group that has had members from the time when the last one left,
-    /// whatever is committed later. Joining the group starts that time again.
+    /// whatever is committed later. Joining the group starts that time again. The brokers reject a consumer
+    /// with another assignor that starts during the join, but without it the start offsets could expire at once.
     async fn restart_expiry(&self, cluster: ClusterName, group: &GroupName, partitions: usize) {
         let no_offsets = vec![-1; partitions];
         let join = BrokerAction::CommitAsMember {

@@ -70,8 +70,8 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         let detail = format!("a plain group that is not found on {source} gets no start offsets");
         checks.push(Check::unknown(CHECK, detail, cause.remedy.clone().unwrap_or_default()));
     }
-    if let Some(inquiry) = inquiry(context).await {
-        checks.extend(inquiry.gaps().filter(|gap| gap.is_unread()));
+    if !context.is_forced() && is_return(context.state, target) {
+        checks.extend(context.groups_on(target).await.unknown.iter().filter(|gap| gap.is_unread()).cloned());
     }
     checks
 }
@@ -116,10 +116,32 @@ async fn check_group(context: &Context<'_>, tracked: &Tracked) -> Vec<Check> {
         stands_for: Some(usual.detail.clone()),
     });
     let mut checks = vec![obstacle.unwrap_or(usual)];
+    checks.extend(without_commits(context, tracked));
     if on == source && context.options.checks == PreflightScope::All {
         checks.extend(other_topics_of(context, tracked).await);
     }
     checks
+}
+
+/// The brokers do not show whether a group without commits reads from the start or from the end.
+fn without_commits(context: &Context<'_>, tracked: &Tracked) -> Vec<Check> {
+    let name = &tracked.group.name;
+    if !tracked.group.never_commits || tracked.unread_on(context.source).is_none_or(|count| count == 0) {
+        return Vec::new();
+    }
+    let skips = context.options.copies_history.then(|| {
+        let detail = format!(
+            "plain group {name} has never committed, so it gets no start offsets behind the copied history; with \
+             auto.offset.reset=latest it skips the records between the cutover and its restart"
+        );
+        Check::warn(CHECK, detail, "if it commits at all, let it read a record of each partition first")
+    });
+    let stalls = context.is_registered(name).then(|| {
+        let detail =
+            format!("plain group {name} has never committed, and the migration would wait for its commits");
+        Check::warn(CHECK, detail, format!("if it never commits: zmsctl group remove {}", shell_quoted(name)))
+    });
+    skips.into_iter().chain(stalls).collect()
 }
 
 /// Describes the signs that the group is running.

@@ -79,6 +79,15 @@ impl Inventory<'_> {
                 };
                 found.push(format!("plain group {group} {state}; see `zmsctl migrate status {topic}`"));
             }
+            let states = migrator.hand_overs(&topic).await.map_err(CommandError::from)?;
+            let running =
+                states.iter().filter(|it| it.drained && it.cluster == *cluster && !it.members.is_empty());
+            found.extend(running.map(|it| {
+                format!(
+                    "plain group {} still runs on {cluster}; see `zmsctl migrate status {topic}`",
+                    it.group
+                )
+            }));
             // The groups that the cluster lists do not depend on the registry, unless a migration has left
             // them.
             let left_behind = migrator.share_claims(&topic, cluster, &BTreeSet::new()).await;

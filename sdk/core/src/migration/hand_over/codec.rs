@@ -80,7 +80,7 @@ impl PlainGroup {
         };
         let prepared = document.value("prepared").map(|it| position("prepared", Some(it))).transpose()?;
         let runs_on = ClusterName::new(codec::text(&document, "runsOn")?);
-        Ok(Some(Self {
+        let mut group = Self {
             name: codec::text(&document, "name")?,
             topics: list("topics").filter_map(Value::as_str).map(str::to_owned).collect(),
             has_streams_protocol: flag("streams"),
@@ -93,7 +93,13 @@ impl PlainGroup {
             migration: codec::text(&document, "migration")?,
             expired: document.value("expired").and_then(Value::as_u64).unwrap_or_default(),
             others: OtherFields::of(&document, KNOWN),
-        }))
+        };
+        if document.value("neverCommits").is_none() {
+            // Version 0.1.4 keeps the group's own commits in `seen`, and nothing else.
+            let has_committed = group.positions().any(|it| it.seen.iter().any(Option::is_some));
+            group.never_commits = !has_committed;
+        }
+        Ok(Some(group))
     }
 
     /// Encodes the znode's data.
@@ -102,7 +108,7 @@ impl PlainGroup {
             .put("name", self.name.as_str())
             .put("topics", self.topics.iter().cloned().collect::<Vec<_>>())
             .put("streams", self.has_streams_protocol)
-            .put_some("neverCommits", self.never_commits.then_some(true))
+            .put("neverCommits", self.never_commits)
             .put("runsOn", self.runs_on.as_str())
             .put("dismissed", self.is_dismissed)
             .put("current", self.current.to_value())

@@ -17,7 +17,8 @@ pub struct PlainGroup {
     pub topics: BTreeSet<String>,
     /// It was last found with `group.protocol=streams`.
     pub has_streams_protocol: bool,
-    /// It has never been seen with an offset of its own, as is usual for a reader that loads a whole topic.
+    /// It has never been seen with an offset of its own in this topic. It may load the whole topic at each
+    /// start, or start at the end and have had nothing to read yet.
     pub never_commits: bool,
     /// The cluster on which it was last seen to run.
     pub runs_on: ClusterName,
@@ -163,7 +164,7 @@ impl PlainGroup {
             }
         }
         if let Some(cluster) = with_members.or(finished).or(with_commits) {
-            self.note_run(cluster);
+            self.note_run(cluster, copies);
         }
         if let Some((_, position)) = &mut self.prepared
             && let Some(Ok(copy)) = copies.get(&position.cluster)
@@ -172,7 +173,7 @@ impl PlainGroup {
         }
     }
 
-    fn note_run(&mut self, cluster: ClusterName) {
+    fn note_run(&mut self, cluster: ClusterName, copies: &Copies) {
         let is_home = cluster == self.current.cluster;
         self.runs_on = cluster;
         if !is_home {
@@ -182,9 +183,15 @@ impl PlainGroup {
         } else if std::mem::take(&mut self.is_dismissed) {
             self.current.start = Start::Used;
         } else if self.never_commits && self.current.start == Start::AfterCopy {
-            // It needs the copied records too, at each of its starts.
-            self.current.start = Start::Used;
-            self.current.next.clear();
+            // It may have started at the end, which skips only the records that have followed the copy.
+            let copy = copies.get(&self.runs_on).and_then(|copy| copy.as_ref().ok());
+            if copy.is_some_and(|copy| self.current.unread(copy).is_empty()) {
+                self.current.start = Start::Used;
+                // It needs the copied records too, at each of its starts.
+                self.current.next.clear();
+            } else {
+                self.current.start = Start::Bypassed;
+            }
         }
     }
 
@@ -201,6 +208,7 @@ impl PlainGroup {
         // Commits from before its return must not count as a later run.
         let is_return_new = !before.has_returned() || self.current.seen != before.current.seen;
         (self.has_returned() && is_return_new)
+            || self.expired > before.expired
             || self.positions().zip(before.positions()).chain(prepared).any(has_lost_start)
     }
 

@@ -27,6 +27,8 @@ pub struct CopyState {
     pub has_seal: bool,
     /// The brokers have yet to redeliver messages that the group has failed.
     pub has_retries: bool,
+    /// The group deletes the records that it has read, as Kafka Streams does in a repartition topic.
+    pub is_purged: bool,
     /// The time of this reading, in Unix milliseconds.
     pub read_at_ms: u64,
     /// How long the brokers keep the offsets of a group that is not running. `None` means for ever.
@@ -238,15 +240,18 @@ impl Position {
         }
     }
 
-    /// Returns whether the group has advanced in a partition in which it may have had no offset. Its reset
-    /// policy has then decided where it started, and no broker shows that. `known` are the positions before.
+    /// Returns whether the group has advanced in a partition in which it may have had no valid offset. Its
+    /// reset policy has then decided where it started, which no broker shows. `known` are the positions before.
     fn may_have_skipped(&self, copy: &CopyState, known: &[i64]) -> bool {
         let may_have_expired = self.may_have_expired(copy);
         let has_lost_one = self.has_lost_an_offset(copy, known.len());
         let has_skipped = |(at, log): (usize, &PartitionEnds)| {
             let was_added = at >= known.len() && matches!(self.start, Start::Committed(_));
             let had_offset = self.had_offset(at, known.len());
-            let is_unguarded = was_added || (had_offset && (may_have_expired || has_lost_one));
+            let last_offset = self.seen[at].or(known.get(at).copied());
+            let was_out_of_range = !copy.is_purged && last_offset < Some(log.start);
+            let is_unguarded =
+                was_added || (had_offset && (may_have_expired || has_lost_one || was_out_of_range));
             is_unguarded && copy.offset(at) > Some(known.get(at).copied().unwrap_or(log.start))
         };
         self.has_start() && copy.logs.iter().enumerate().any(has_skipped)

@@ -44,7 +44,9 @@ impl PlainGroup {
 
     fn judge(&self, route: &Route, copies: &Copies) -> Result<Progress, Progress> {
         if self.expired > 0 {
-            return Ok(Progress::Expired(self.expired));
+            let bypassed = self.positions().filter(|it| it.start == Start::Bypassed);
+            let skipped = bypassed.filter_map(|it| Some(it.unread_count(read(it, copies).ok()?)));
+            return Ok(Progress::Expired(skipped.fold(self.expired, u64::saturating_add)));
         }
         let mut is_passed = true;
         for position in self.positions() {
