@@ -36,7 +36,7 @@ use super::{
     progress::{MigrationProgress, delays, pauses_producers, warnings},
     queries::{action_ended, look_up},
     reader::{Pause, Reader},
-    report::MigrationReport,
+    report::{MigrationOutcome, MigrationReport},
     shared::Shared,
     standby::{Standbys, waiting_java_groups},
     target,
@@ -162,9 +162,10 @@ impl Driver {
         };
         // The verification reports a group that this has left without start offsets.
         upkeep::log(&topic, inquiry.update().await);
-        if is_growth {
-            return Box::pin(migrator.start_new_partitions(report, &progress)).await;
-        }
+        // A migration must not wait for the cluster of an earlier growth, which may be dead.
+        let may_owe_offsets = is_growth || report.ending == MigrationOutcome::NothingToDo;
+        let report =
+            if may_owe_offsets { Box::pin(migrator.finish_growth(report, &progress)).await? } else { report };
         if has_nothing_to_verify {
             return Ok(report);
         }

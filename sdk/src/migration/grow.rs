@@ -20,10 +20,10 @@ use super::{
     handle::MigrationHandle,
     migrator::Migrator,
     preflight,
-    preflight::Preflight,
+    preflight::{Preflight, grow::Checked},
     progress::MigrationProgress,
     queries::is_refusal,
-    report::{MigrationOutcome, MigrationReport},
+    report::MigrationReport,
 };
 use crate::engine::{EngineError, FailureKind};
 
@@ -77,6 +77,14 @@ impl Migrator {
         topic: &TopicName,
         options: &GrowOptions,
     ) -> Result<Preflight, MigrationError> {
+        Ok(self.check_growth(topic, options).await?.0)
+    }
+
+    async fn check_growth(
+        &self,
+        topic: &TopicName,
+        options: &GrowOptions,
+    ) -> Result<(Preflight, Option<Checked>), MigrationError> {
         let state = self.reader().read(topic).await?;
         let coordinator = self.growing(topic, options);
         Ok(Box::pin(preflight::grow::run(&self.shared, topic, options, &coordinator, state)).await)
@@ -90,8 +98,8 @@ impl Migrator {
     /// no group, because each group passes the barrier by itself. If an earlier increase has reached this count, the outcome
     /// is [`MigrationOutcome::NothingToDo`](super::MigrationOutcome::NothingToDo).
     ///
-    /// In both cases the run commits offset 0 on the new partitions for each stopped group without this SDK.
-    /// It ends with [`MigrationError::Unverified`] if that fails.
+    /// The run commits offset 0 on the new partitions for each stopped group without this SDK. It ends with
+    /// [`MigrationError::Unverified`] if that fails, and [`resume`](Self::resume) tries again.
     ///
     /// # Errors
     /// [`MigrationError::Refused`] if a preflight check blocks, and [`MigrationError::Registry`].
@@ -100,12 +108,16 @@ impl Migrator {
         topic: &TopicName,
         options: &GrowOptions,
     ) -> Result<MigrationHandle, MigrationError> {
-        let preflight = self.preflight_grow(topic, options).await?;
+        let (preflight, checked) = self.check_growth(topic, options).await?;
         if !preflight.can_begin() {
             return Err(MigrationError::Refused(preflight.survey.refusals));
         }
         // Afterwards, no reading could tell whether a group has left its start offsets before the growth.
         self.update_hand_overs(topic).await?;
+        if let Some(Checked { cluster, partitions, groups }) = checked {
+            let added = partitions..options.partitions;
+            Inquiry::new(&self.shared, topic).note_growth(&cluster, &groups, added).await?;
+        }
         let coordinator = self.growing(topic, options);
         Ok(MigrationHandle::spawn(self, topic, |migrator, topic, updates| {
             updates.preflight.send_replace(Some(preflight));
@@ -113,18 +125,13 @@ impl Migrator {
         }))
     }
 
-    /// Ends the run of a growth. A growth that was aborted has added no partitions.
-    pub(super) async fn start_new_partitions(
+    /// Commits the offsets that a growth still owes, whichever command has begun it.
+    pub(super) async fn finish_growth(
         &self,
         report: MigrationReport,
         progress: &watch::Sender<MigrationProgress>,
     ) -> Result<MigrationReport, MigrationError> {
-        let record = self.record(&report.topic).await?;
-        let Some(record) = record.filter(|_| !matches!(report.ending, MigrationOutcome::Aborted(_))) else {
-            return Ok(report);
-        };
-        let shared = &self.shared.patient();
-        let checks = Inquiry::new(shared, &report.topic).start_new_partitions(&record.value).await?;
+        let checks = Inquiry::new(&self.shared.patient(), &report.topic).finish_growth().await?;
         let (failures, warnings): (Vec<_>, Vec<_>) =
             checks.into_iter().partition(|check| check.status == CheckStatus::Block);
         let warnings = warnings.into_iter().map(|check| Warning::Check(Box::new(check)));

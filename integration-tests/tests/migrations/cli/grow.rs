@@ -322,7 +322,7 @@ fn a_plan_names_what_cannot_keep_order() {
     fixture.run(GROW).expect(5);
     assert_eq!((&record(&fixture)["grow"], fixture.replicas(fixture.source()).len()), (&Value::Null, 2));
 
-    fixture.done(&format!("{GROW} --accept-unordered-clients --accept-uncompacted-keys"));
+    fixture.done(&format!("{GROW} --accept-unordered-clients --accept-uncompacted-keys --accept-loss"));
     await_that("the partitions exist", || fixture.replicas(fixture.source()).len() == 5);
 }
 

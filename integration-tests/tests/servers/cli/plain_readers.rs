@@ -10,7 +10,7 @@ use rdkafka::{
     consumer::{CommitMode, Consumer},
 };
 use zms_integration_tests::{
-    cli::{Deployment, Repeating, check, deployment, migrate_to},
+    cli::{Deployment, Repeating, assert_found, check, deployment, migrate_to},
     kafka::{commit, consumer},
 };
 
@@ -116,4 +116,36 @@ fn a_growth_gives_a_stopped_group_offsets_and_needs_a_decision_for_a_running_one
     let grow = "topic grow $T --partitions 4 --accept-unordered-clients --plan -o json";
     assert_eq!(check(&fixture.run(grow).expect(5).json(), "block", "skips")["overrideFlag"], "--accept-loss");
     fixture.done(&format!("{grow} --accept-loss"));
+}
+
+#[test]
+fn a_resume_commits_what_a_killed_growth_owes_and_only_for_the_groups_from_before() {
+    let fixture = deployment("");
+    fixture.run_job(fixture.source(), JOB, "$T");
+    let owed = fixture.expand(r#"{"schema":1,"cluster":"a","before":2,"after":3,"groups":["$T-job"]}"#);
+    fixture.operator.create_nodes(&[(&fixture.expand("/zms/migration/$T/new-partitions"), &owed)]);
+    fixture.source().add_partitions(&fixture.topic, 3).unwrap();
+    fixture.done("produce $T third --partition 2");
+    commit(fixture.source(), &fixture.expand("$T-later"), &fixture.topic, 0);
+
+    let report = fixture.run("doctor --topic $T -o json").expect(20).json();
+    assert_found(&report, "error", &fixture.expand("group $T-job"), "new partitions");
+    fixture.done("migrate resume $T");
+    fixture.done("doctor --topic $T");
+    assert_eq!(fixture.run_job(fixture.source(), JOB, "$T"), ["third"]);
+    assert_eq!(fixture.run_job(fixture.source(), "$T-later", "$T"), [""; 0]);
+}
+
+#[test]
+fn a_reader_without_commits_has_not_moved_if_it_may_have_started_behind_a_new_record() {
+    let fixture = deployment("");
+    fixture.produce("old\n");
+    let idle = fixture.join(fixture.source(), JOB);
+    let plan = fixture.migrate("--copy-history --accept-restarts --plan -o json").expect(0).json();
+    check(&plan, "warn", "auto.offset.reset=latest");
+    fixture.migrate("--copy-history --accept-restarts").expect(0);
+    drop(idle);
+    fixture.produce("new\n");
+    let _idle = fixture.join(fixture.target(), JOB);
+    fixture.expect_state(JOB, "unknown");
 }

@@ -1,6 +1,9 @@
 //! The state of a plain group improves only by evidence, and can get worse again.
 
-use zms_integration_tests::cli::{Deployment, RETIRE, assert_contains, check, deployment, migrate_to};
+use rdkafka::{Offset, TopicPartitionList, admin::AdminOptions};
+use zms_integration_tests::cli::{
+    Deployment, RETIRE, admin, assert_contains, block_on, check, deployment, migrate_to,
+};
 
 const JOB: &str = "$T-job";
 
@@ -55,9 +58,25 @@ fn a_group_that_is_rolled_back_is_ready_until_it_runs_on_the_target_again() {
     }
     let report = fixture.run("migrate verify $T --verify-timeout 1ms -o json").expect(33).json();
     check(&report, "block", "still has members on a");
+    assert_contains(&fixture.run("cluster remove a --wait 60s").expect(5).stderr, "still runs on a");
     drop(rolled_back);
     fixture.run("migrate wait $T --until moved --timeout 1ms").expect(33);
 
     assert_eq!(fixture.run_job(fixture.target(), JOB, "$T"), ["late"]);
     fixture.expect_state(JOB, "moved");
+}
+
+#[test]
+fn a_reset_after_retention_has_passed_its_offset_does_not_finish_the_source() {
+    let fixture = with_job();
+    fixture.done("produce $T old --partition 0 --count 20");
+    migrate_to(&fixture, "b");
+    let mut below = TopicPartitionList::new();
+    below.add_partition_offset(&fixture.topic, 0, Offset::Offset(5)).unwrap();
+    block_on(admin(fixture.source()).delete_records(&below, &AdminOptions::new())).unwrap();
+    assert_eq!(fixture.expect_state(JOB, "missed")["unread"], 5);
+
+    assert_eq!(fixture.run_job(fixture.source(), JOB, "$T"), [""; 0]);
+    assert_eq!(fixture.expect_state(JOB, "missed")["unread"], 20);
+    assert_eq!(fixture.run(&format!("{RETIRE} --yes -o json")).expect(5).json()[0]["losses"][0]["count"], 15);
 }

@@ -63,7 +63,7 @@ impl TopicCopy<'_> {
         groups.iter().map(|group| group.name.clone()).zip(found).collect()
     }
 
-    async fn is_unregistered(self) -> bool {
+    pub(super) async fn is_unregistered(self) -> bool {
         matches!(self.clusters.registry.read(&path::cluster(self.cluster)).await, Ok(None))
     }
 

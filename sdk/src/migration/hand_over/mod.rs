@@ -26,7 +26,7 @@ use zms_core::{
     },
     migration::{
         Check,
-        hand_over::{Backlog, PlainGroup, Route, ShareGroup},
+        hand_over::{Backlog, NewPartitions, PlainGroup, Route, ShareGroup},
     },
 };
 
@@ -103,12 +103,21 @@ impl Migrator {
         let has_group = |name: String| async move {
             let Ok(topic) = TopicName::new(name) else { return Ok::<_, MigrationError>(None) };
             let children = registry.children(&path::migration(&topic)).await?;
-            let is_group = |child: &String| PlainGroup::is_node(child) || ShareGroup::is_node(child);
+            let is_group = |child: &String| {
+                PlainGroup::is_node(child) || ShareGroup::is_node(child) || child == NewPartitions::NODE
+            };
             Ok(children.iter().flatten().any(is_group).then_some(topic))
         };
         let names = stream::iter(registry.children(path::MIGRATIONS).await?.unwrap_or_default());
         let found: Vec<_> = names.map(has_group).buffered(CONCURRENT_REQUESTS).try_collect().await?;
         Ok(found.into_iter().flatten().collect())
+    }
+
+    /// Returns the groups that an interrupted growth has left without offsets on its new partitions.
+    #[doc(hidden)]
+    pub async fn groups_owed_offsets(&self, topic: &TopicName) -> Result<Vec<String>, MigrationError> {
+        let due = Inquiry::new(&self.shared, topic).owed_by_growth().await?;
+        Ok(due.into_iter().flat_map(|it| it.value.groups).collect())
     }
 
     /// Returns the claims on a copy by group. For a group without one, its committed offsets decide.

@@ -140,7 +140,7 @@ pub(super) async fn remove_damaged<G: Remembered>(
     }
 }
 
-async fn read<T>(
+pub(super) async fn read<T>(
     shared: &Shared,
     path: String,
     parse: Parse<T>,

@@ -1,10 +1,12 @@
 //! The checks that precede a partition increase. They find the clients and settings with which it cannot keep order.
 
+use std::sync::Arc;
+
 use futures_util::future::{join_all, join3};
 use zms_core::{
     metadata::{
         BrokerKind,
-        name::{GroupName, TopicName},
+        name::{ClusterName, GroupName, TopicName},
         path,
     },
     migration::{Blocker, Check, Coordinator, MigrationPlan, Mode, ObservedState, PartitionResponse, Risk},
@@ -24,6 +26,7 @@ use crate::{
     migration::{
         grow::{GrowOptions, request_partitions},
         hand_over::Inquiry,
+        inventory::GroupScan,
         options::MigrationOptions,
         shared::Shared,
         text::{doctor, first_few, unreadable},
@@ -34,6 +37,13 @@ const PARTITIONS: &str = "partitions";
 const CLIENTS: &str = "registered-clients";
 const UNORDERED: &str = "may handle the records of a key out of order";
 
+/// The topic as the checks have found it, if it has yet to grow.
+pub(in crate::migration) struct Checked {
+    pub(in crate::migration) cluster: ClusterName,
+    pub(in crate::migration) partitions: usize,
+    pub(in crate::migration) groups: Arc<GroupScan>,
+}
+
 /// Checks the increase that `coordinator` would start. Writes nothing.
 pub(in crate::migration) async fn run(
     shared: &Shared,
@@ -41,7 +51,7 @@ pub(in crate::migration) async fn run(
     grow: &GrowOptions,
     coordinator: &Coordinator,
     mut state: ObservedState,
-) -> Preflight {
+) -> (Preflight, Option<Checked>) {
     let shared = &shared.patient();
     let mut refusals = super::survey(shared, topic, coordinator, &mut state).await.refusals;
     // These are listed below, whether or not the operator accepts them.
@@ -55,7 +65,7 @@ pub(in crate::migration) async fn run(
         survey: MigrationPlan { refusals, ..Default::default() },
         ..Preflight::default()
     };
-    let Some((cluster, current)) = found else { return preflight };
+    let Some((cluster, current)) = found else { return (preflight, None) };
     if current >= grow.partitions {
         if preflight.can_begin() {
             preflight.checks.push(Check::pass(
@@ -63,7 +73,7 @@ pub(in crate::migration) async fn run(
                 format!("the topic has grown to {} already", plural(current, "partition")),
             ));
         }
-        return preflight;
+        return (preflight, None);
     }
 
     let options = MigrationOptions::to(cluster.clone()).mode(Mode::grow());
@@ -90,7 +100,8 @@ pub(in crate::migration) async fn run(
         preflight.push(check, options);
     }
     super::reads::add_timeouts(&mut preflight, context);
-    preflight
+    let groups = context.source_groups().await;
+    (preflight, Some(Checked { cluster: cluster.clone(), partitions: current, groups }))
 }
 
 fn from_refusal(topic: &TopicName, refusal: &Blocker) -> Check {

@@ -2,7 +2,7 @@
 
 use futures_util::{StreamExt, stream};
 use zms_sdk::{
-    ClusterName,
+    ClusterName, TopicName,
     migration::{
         Migrator,
         hand_over::{HandOver, State},
@@ -38,6 +38,17 @@ pub(super) async fn check(migrator: &Migrator, args: &Request) -> (Vec<Finding>,
             Err(error) => findings.push(unknown(format!("topic {topic}"), error)),
         }
     }
+    let owed: Vec<_> = stream::iter(&topics)
+        .map(|it| migrator.groups_owed_offsets(it))
+        .buffered(CONCURRENCY)
+        .collect()
+        .await;
+    for (topic, result) in topics.iter().zip(owed) {
+        match result {
+            Ok(groups) => findings.extend(groups.iter().map(|group| without_new_offsets(topic, group))),
+            Err(error) => findings.push(unknown(format!("topic {topic}"), error)),
+        }
+    }
     let is_in_scope = |status: &&HandOver| {
         let names = |cluster: &ClusterName| {
             status.cluster == *cluster || status.restart.as_ref().is_some_and(|it| it.cluster == *cluster)
@@ -46,6 +57,15 @@ pub(super) async fn check(migrator: &Migrator, args: &Request) -> (Vec<Finding>,
     };
     findings.extend(states.iter().filter(is_in_scope).filter_map(finding));
     (findings, states)
+}
+
+fn without_new_offsets(topic: &TopicName, group: &str) -> Finding {
+    Finding::error(
+        format!("group {group}"),
+        format!("may lack offsets on the new partitions of topic {topic}"),
+    )
+    .means("a growth was interrupted, and the group may skip the first records of those partitions")
+    .action(format!("before the group starts: zmsctl migrate resume {topic}"))
 }
 
 fn finding(status: &HandOver) -> Option<Finding> {

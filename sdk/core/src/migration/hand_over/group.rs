@@ -216,7 +216,7 @@ impl PlainGroup {
     /// offsets hold only transaction markers and gaps.
     pub fn conclude(&mut self, route: &Route, copies: &Copies, without_records: &BTreeSet<ClusterName>) {
         if self.never_commits
-            && self.current.start == Start::Used
+            && matches!(self.current.start, Start::Used | Start::Bypassed)
             && let Some((source, arrival)) = self.former.last_mut().zip(route.arrivals.last())
             && source.cluster == arrival.from
             && !arrival.copied_to.is_empty()

@@ -10,6 +10,7 @@
 
 mod codec;
 mod group;
+mod new_partitions;
 mod position;
 mod progress;
 mod route;
@@ -17,6 +18,7 @@ mod share_group;
 
 pub use self::{
     group::{Copies, PlainGroup},
+    new_partitions::NewPartitions,
     position::{Backlog, CopyState, Position, Start},
     progress::{Progress, Uncertainty},
     route::{Arrival, Route},
