@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use rdkafka::{
     Message, Offset, TopicPartitionList,
-    admin::AdminOptions,
     consumer::{BaseConsumer, CommitMode, Consumer},
 };
 use zms_integration_tests::{
     cli::{
-        Deployment, Operator, QUICK, REQUEST_TIMEOUT, RETIRE, Server, admin, assert_contains, block_on,
-        check, deployment, migrate_to, migrate_with,
+        Deployment, Operator, QUICK, RETIRE, Server, assert_contains, check, deployment, migrate_to,
+        migrate_with,
     },
     kafka::{client_with, consumer},
     services::{KafkaCluster, Shared},
@@ -27,17 +26,7 @@ fn with_job() -> Deployment<'static> {
 }
 
 fn has_start_offsets(fixture: &Deployment<'_>) -> bool {
-    let mut partitions = TopicPartitionList::new();
-    partitions.add_partition(&fixture.topic, 0);
-    let found =
-        consumer(fixture.target(), &fixture.expand(JOB)).committed_offsets(partitions, REQUEST_TIMEOUT);
-    found.unwrap().elements()[0].offset() != Offset::Invalid
-}
-
-/// Has the same effect as their expiry.
-fn delete_offsets(fixture: &Deployment<'_>, cluster: &KafkaCluster) {
-    let admin = admin(cluster);
-    block_on(admin.delete_groups(&[&fixture.expand(JOB)], &AdminOptions::new())).unwrap().remove(0).unwrap();
+    fixture.committed(fixture.target(), JOB).is_some()
 }
 
 #[test]
@@ -144,11 +133,11 @@ fn lost_start_offsets_are_committed_again_and_so_are_those_of_new_partitions() {
     let fixture = with_job();
     migrate_to(&fixture, "b");
     fixture.produce("new\n");
-    delete_offsets(&fixture, fixture.target());
+    fixture.delete_offsets(fixture.target(), JOB);
     fixture.paste(fixture.expect_state(JOB, "unknown")["remedy"].as_str().unwrap()).expect(0);
     fixture.expect_state(JOB, "ready");
 
-    delete_offsets(&fixture, fixture.target());
+    fixture.delete_offsets(fixture.target(), JOB);
     Server::start(&fixture.operator).await_metrics(&fixture.expand(r#"group="$T-job",state="ready"} 1"#));
     fixture.done("topic grow $T --partitions 3 --accept-unordered-clients");
     fixture.done("produce $T third --partition 2");
@@ -160,7 +149,7 @@ fn a_group_that_was_deleted_with_a_backlog_is_unknown_until_it_is_dismissed() {
     let fixture = with_job();
     fixture.produce("old\n");
     fixture.migrate("--copy-history").expect(0);
-    delete_offsets(&fixture, fixture.source());
+    fixture.delete_offsets(fixture.source(), JOB);
     fixture.run(&format!("{RETIRE} --plan")).expect(5);
     fixture.paste(fixture.expect_state(JOB, "unknown")["remedy"].as_str().unwrap()).expect(0);
     assert!(fixture.plain_group(JOB).is_null());
@@ -206,7 +195,7 @@ fn a_running_group_with_the_consumer_protocol_continues_exactly() {
 #[test]
 fn the_remedy_names_a_partition_that_the_group_has_never_committed() {
     let fixture = with_job();
-    fixture.done("topic grow $T --partitions 3 --accept-unordered-clients");
+    fixture.source().add_partitions(&fixture.topic, 3).unwrap();
     fixture.done("produce $T skipped --partition 2");
     migrate_to(&fixture, "b");
     fixture.produce("new\n");

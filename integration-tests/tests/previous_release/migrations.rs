@@ -53,6 +53,21 @@ fn a_plain_group_follows_a_way_back_by_the_previous_release() {
 }
 
 #[test]
+fn the_previous_release_does_not_take_the_new_start_tag_for_a_run_of_the_group() {
+    let deployment = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    deployment.run_job(deployment.source(), "$T-job", "$T");
+    Current.done(&deployment, &format!("topic migrate $T --to b {QUICK}"));
+    deployment.produce("away\n");
+    let state =
+        || Previous.done(&deployment, "migrate wait $T --timeout 30s -o json").json()[0]["state"].take();
+    assert_eq!(state(), "ready");
+    deployment.expect_state("$T-job", "ready");
+
+    assert_eq!(deployment.run_job(deployment.target(), "$T-job", "$T"), ["away"]);
+    assert_eq!(state(), "moved");
+}
+
+#[test]
 fn the_previous_release_resumes_a_migration_of_the_current_one() {
     hand_over(Current, Previous);
 }
