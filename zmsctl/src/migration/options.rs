@@ -110,7 +110,8 @@ struct RiskArgs {
     /// Migrate even if the topic has a smaller size limit on the target, so that large sends fail.
     #[arg(long, help_heading = RISKS)]
     accept_smaller_message_limit: bool,
-    /// Migrate even if a check has had no answer from the brokers within --wait, and so has not ruled out its risk.
+    /// Migrate even if a check has had no answer from the brokers within --wait, and so has not ruled out its
+    /// risk.
     #[arg(long, help_heading = RISKS)]
     accept_unchecked: bool,
 }

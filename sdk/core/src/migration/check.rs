@@ -65,7 +65,8 @@ pub enum Risk {
     ConsumerRestarts,
     /// A request to the brokers has failed or timed out, so a check could not rule out its risk.
     Unchecked,
-    /// After a partition increase, consumers without this SDK may skip the first records of the new partitions.
+    /// After a partition increase, consumers without this SDK may skip the first records of the new
+    /// partitions.
     SkippedRecords,
 }
 

@@ -50,7 +50,8 @@ impl Inquiry<'_> {
             }))
     }
 
-    /// Stores the groups that need offsets after a growth, together with those that an earlier one still owes.
+    /// Stores the groups that need offsets after a growth, together with those that an earlier one still
+    /// owes.
     pub(in crate::migration) async fn note_growth(
         &self,
         cluster: &ClusterName,

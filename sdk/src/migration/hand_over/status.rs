@@ -149,7 +149,12 @@ impl Inquiry<'_> {
                     }
                     (None, _) => String::new(),
                 };
-                let remedy = format!("let it run on {on}{end}");
+                let mut remedy = format!("let it run on {on}{end}");
+                if group.current.start == Start::Missing && !group.never_commits && !route.is_leaving {
+                    let home = &route.home;
+                    remedy =
+                        format!("`zmsctl migrate resume {topic}` gives it start offsets on {home}; {remedy}");
+                }
                 HandOver { unread: Some(count), ..status.with(State::ReadingSource, detail, remedy) }
             }
             Progress::Missed(cluster, count) => {

@@ -100,7 +100,8 @@ impl Inquiry<'_> {
     /// Commits the start offsets that are due, or else renews the group's own. Returns whether it did so.
     ///
     /// A commit renews only the offsets of a group that `is_simple`. The others would need a
-    /// [join](Self::restart_expiry), which is not worth its risk on a cluster where the group may start any time.
+    /// [join](Self::restart_expiry), which is not worth its risk on a cluster where the group may start any
+    /// time.
     async fn commit_due(
         &self,
         group: &GroupName,
@@ -168,7 +169,8 @@ impl Inquiry<'_> {
 
     /// Kafka counts the retention of a group that has had members from the time when the last one left,
     /// whatever is committed later. Joining the group starts that time again. The brokers reject a consumer
-    /// with another assignor that starts during the join, but without it the start offsets could expire at once.
+    /// with another assignor that starts during the join, but without it the start offsets could expire at
+    /// once.
     async fn restart_expiry(&self, cluster: ClusterName, group: &GroupName, partitions: usize) {
         let no_offsets = vec![-1; partitions];
         let join = BrokerAction::CommitAsMember {

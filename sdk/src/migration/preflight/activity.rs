@@ -1,4 +1,5 @@
-//! Finds running consumers that the brokers do not list as members, such as those that assign their partitions.
+//! Finds running consumers that the brokers do not list as members, such as those that assign their
+//! partitions.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -117,7 +117,10 @@ async fn offsets_at(context: &Context<'_>, timestamp_ms: i64) -> HashMap<usize, 
 
 /// A broadcast instance or standalone reader that stores its offsets under `name` finishes the source only if it is running.
 async fn reader(context: &Context<'_>, name: &str, ends: &[PartitionEnds]) -> Option<Check> {
-    if context.plain_group(name).await.is_some() {
+    // An instance counts as plain until one has registered, as after a restore of the registry. No restart
+    // would make it finish the source.
+    let may_be_instance = owner(context, name).is_some_and(|group| context.is_broadcast(group));
+    if !may_be_instance && context.plain_group(name).await.is_some() {
         return None;
     }
     let source = context.source;

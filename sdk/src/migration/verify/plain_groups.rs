@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use zms_core::migration::{
     Check, Risk,
-    hand_over::{Progress, Uncertainty},
+    hand_over::{PlainGroup, Progress, Uncertainty},
 };
 
 use super::{Migration, consumers::NAME};
@@ -38,7 +38,15 @@ pub(super) async fn checks(
 /// Returns the risk that an operator must have accepted, or the migration is not verified.
 async fn risk(inquiry: &Inquiry<'_>, tracked: &Tracked, status: &HandOver) -> Option<Risk> {
     let has_members = !status.members.is_empty();
-    match tracked.progress() {
+    let PlainGroup { current, never_commits, .. } = &tracked.group;
+    let progress = match tracked.progress() {
+        // The state names only the next step, and not what the group would find on the target.
+        Progress::Reading(_) | Progress::Expired(_) if !current.has_start() && !never_commits => {
+            Progress::Unknown(current.cluster.clone(), Uncertainty::NoStartOffsets)
+        }
+        progress => progress,
+    };
+    match progress {
         Progress::Moved => None,
         Progress::Unknown(_, Uncertainty::Unreadable(_)) => Some(Risk::Unchecked),
         // The plan has warned of the missing right, and a stopped group loses nothing until it starts.

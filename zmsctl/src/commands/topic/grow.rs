@@ -62,8 +62,8 @@ pub(crate) struct GrowArgs {
     /// Add partitions to a compacted topic, even though a key that changes its partition keeps its last message in the old one.
     #[arg(long)]
     accept_uncompacted_keys: bool,
-    /// Add the partitions even if a group without the SDK is running. Unless its auto.offset.reset is earliest, it skips
-    /// the messages that reach a new partition before it does.
+    /// Add the partitions even if a group without the SDK is running. Unless its auto.offset.reset is
+    /// earliest, it skips the messages that reach a new partition before it does.
     #[arg(long)]
     accept_loss: bool,
     /// Add the partitions even if a check has had no answer from the brokers within --wait.

@@ -205,9 +205,11 @@ impl PlainGroup {
     pub fn is_worse_than(&self, before: &Self) -> bool {
         let has_lost_start = |(now, before): (&Position, &Position)| before.has_start() && !now.has_start();
         let prepared = self.prepared.iter().zip(&before.prepared).map(|(now, before)| (&now.1, &before.1));
+        let has_left_early = self.runs_on != before.runs_on && self.has_left_records();
         // Commits from before its return must not count as a later run.
         let is_return_new = !before.has_returned() || self.current.seen != before.current.seen;
         (self.has_returned() && is_return_new)
+            || has_left_early
             || self.expired > before.expired
             || self.positions().zip(before.positions()).chain(prepared).any(has_lost_start)
     }

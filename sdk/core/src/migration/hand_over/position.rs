@@ -170,7 +170,7 @@ impl Position {
     }
 
     /// Returns whether the group has offsets here from which it can start.
-    pub(super) fn has_start(&self) -> bool {
+    pub fn has_start(&self) -> bool {
         matches!(self.start, Start::Committed(_) | Start::Kept | Start::Used)
     }
 
@@ -241,7 +241,8 @@ impl Position {
     }
 
     /// Returns whether the group has advanced in a partition in which it may have had no valid offset. Its
-    /// reset policy has then decided where it started, which no broker shows. `known` are the positions before.
+    /// reset policy has then decided where it started, which no broker shows. `known` are the positions
+    /// before.
     fn may_have_skipped(&self, copy: &CopyState, known: &[i64]) -> bool {
         let may_have_expired = self.may_have_expired(copy);
         let has_lost_one = self.has_lost_an_offset(copy, known.len());
