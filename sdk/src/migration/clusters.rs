@@ -144,6 +144,11 @@ impl Clusters {
         }
     }
 
+    /// Returns the same clients, whose timeouts [`first_timeout`](Self::first_timeout) does not report.
+    pub(super) fn apart(&self) -> Self {
+        self.patience.as_ref().map_or_else(|| self.clone(), |it| self.patient(it.wait, it.gives_up))
+    }
+
     /// Returns the first [patient](Self::patient) query that `cluster` has not answered in time.
     pub(super) fn first_timeout(&self, cluster: &ClusterName) -> Option<EngineError> {
         self.patience.as_ref()?.timeouts.lock().get(cluster).cloned()
@@ -174,7 +179,12 @@ impl Clusters {
         let (asked, of) = (query.clone(), topic.clone());
         let age =
             if matches!(query, BrokerQuery::Identity { .. }) { MAX_IDENTITY_AGE } else { Duration::MAX };
-        self.repeat(query.cluster(), age, move |client, timeout| fence.answer(client, &of, &asked, timeout))
+        // Every caller takes a range that cannot be read for one with records.
+        let apart = matches!(query, BrokerQuery::Remainder { .. }).then(|| self.apart());
+        apart
+            .as_ref()
+            .unwrap_or(self)
+            .repeat(query.cluster(), age, move |client, timeout| fence.answer(client, &of, &asked, timeout))
             .await
     }
 

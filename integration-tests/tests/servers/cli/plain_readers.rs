@@ -60,7 +60,7 @@ fn a_group_whose_commits_advance_is_running() {
         commit(&source, &group, &topic, offset.fetch_add(1, SeqCst).min(RECORDS));
     });
     let plan = fixture.migrate("--plan -o json").expect(5).json();
-    assert_eq!(check(&plan, "block", "-job has commits")["overrideFlag"], "--accept-restarts");
+    assert_eq!(check(&plan, "block", "-job has current offsets")["overrideFlag"], "--accept-restarts");
     check(&plan, "warn", "-stopped is stopped");
 }
 

@@ -128,8 +128,8 @@ impl Inquiry<'_> {
                 if group.never_commits && count > 0 && *on != route.home {
                     let detail = format!("it has never committed, so its progress on {on} cannot be seen");
                     let remedy = format!(
-                        "if it commits, let it run on {on}. If it reads the topic from its start each time, restart \
-                         it {}, and unless it then counts as moved: {}",
+                        "if it commits, let it run on {on}. If it reads the topic from its start each time, \
+                         restart it {}, and unless it then counts as moved: {}",
                         self.restart(tracked, &route.home).await,
                         status.dismissal()
                     );
@@ -151,9 +151,8 @@ impl Inquiry<'_> {
                 };
                 let mut remedy = format!("let it run on {on}{end}");
                 if group.current.start == Start::Missing && !group.never_commits && !route.is_leaving {
-                    let home = &route.home;
                     remedy =
-                        format!("`zmsctl migrate resume {topic}` gives it start offsets on {home}; {remedy}");
+                        format!("renew its start offsets with `zmsctl migrate resume {topic}`; {remedy}");
                 }
                 HandOver { unread: Some(count), ..status.with(State::ReadingSource, detail, remedy) }
             }
@@ -246,8 +245,8 @@ impl Inquiry<'_> {
         let group = &tracked.group;
         let last_known = group.on(cluster).map(|it| it.next.as_slice()).unwrap_or_default();
         let ask_owner = format!(
-            "if it lacks records, stop it and set its offsets on {cluster} to {last_known:?}, by partition, and \
-             run `zmsctl migrate resume {topic}` before it starts; otherwise run: {}",
+            "if it lacks records, stop it and set its offsets on {cluster} to {last_known:?}, by partition, \
+             and run `zmsctl migrate resume {topic}` before it starts; otherwise run: {}",
             status.dismissal()
         );
         let (detail, remedy) = match reason {
@@ -407,9 +406,9 @@ impl fmt::Display for Restart {
 /// Returns what an owner must check before a restart, because no broker shows it.
 fn restart_conditions(to: &ClusterName) -> String {
     format!(
-        "If the service also writes topics with the same bootstrap servers, stop it and migrate those to {to} \
-         first. A reader that stores its own offsets, as Flink does, must discard them and start from the \
-         group's offsets on {to}"
+        "If the service also writes topics with the same bootstrap servers, stop it and migrate those \
+         to {to} first. A reader that stores its own offsets, as Flink does, must discard them and start \
+         from the group's offsets on {to}"
     )
 }
 

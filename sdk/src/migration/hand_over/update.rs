@@ -133,7 +133,7 @@ impl Inquiry<'_> {
             Err(error) if due.is_empty() && error.kind == FailureKind::Denied => return Ok(false),
             Err(error) => {
                 let cluster = &position.cluster;
-                tracing::warn!(%topic, %group, %cluster, %error, "cannot commit the offsets of a plain group");
+                tracing::warn!(%topic, %group, %cluster, %error, "cannot commit a plain group's offsets");
                 return Ok(false);
             }
         }

@@ -165,6 +165,15 @@ impl<'a> Context<'a> {
         self.clusters.inspect(cluster, move |brokers, timeout| query(brokers, &topic, timeout)).await
     }
 
+    /// Reads records of the source, and returns whether an offset holds none. The result can at most cause a
+    /// warning, so a timeout does not count among those that block. Under a quota it is usual.
+    pub(super) async fn has_gaps(&self, ranges: BTreeMap<i32, Range<i64>>) -> Result<bool, EngineError> {
+        let (clusters, topic) = (self.clusters.apart(), self.topic.clone());
+        clusters
+            .inspect(self.source, move |brokers, timeout| brokers.has_gaps(&topic, &ranges, timeout))
+            .await
+    }
+
     pub(super) async fn may_consume(
         &self,
         cluster: &ClusterName,

@@ -82,7 +82,7 @@ pub(in crate::migration) async fn run(
     let context = &Context::new(shared, topic, cluster, options, &state, &batch);
     let (request, consumers, producers) = join3(
         validate(context, current, grow.partitions),
-        context.if_inspectable(consumers(context)),
+        Box::pin(context.if_inspectable(consumers(context))),
         context.if_inspectable(async { vec![producers(context).await] }),
     )
     .await;
@@ -271,7 +271,8 @@ async fn unregistered_group(context: &Context<'_>, name: &str, group: &BrokerGro
         return None;
     }
     Some(if runs_without_members(context, name, group).await {
-        let detail = format!("group {name} has commits from manually assigned consumers, which {UNORDERED}");
+        let detail =
+            format!("group {name} has current offsets from manually assigned consumers, which {UNORDERED}");
         unordered(CONSUMERS, detail, remedy)
     } else {
         let detail = format!("the plain group {name} has offsets on the topic; if it starts, it {UNORDERED}");

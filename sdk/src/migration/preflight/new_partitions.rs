@@ -38,8 +38,8 @@ async fn check(context: &Context<'_>, name: &str, group: &BrokerGroup) -> Option
         ));
     };
     let detail = format!(
-        "group {name} {cause}: unless its auto.offset.reset is earliest, it skips the records that reach a new \
-         partition before it does"
+        "group {name} {cause}: unless its auto.offset.reset is earliest, it skips the records that reach a \
+         new partition before it does"
     );
     Some(Check::block(NEW_PARTITIONS, detail, remedy).unless_accepted(Risk::SkippedRecords))
 }

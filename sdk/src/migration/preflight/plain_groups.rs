@@ -54,9 +54,9 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         join_all(groups.iter().map(|it| check_group(context, it)).collect::<Vec<_>>()).await.concat();
     if !groups.is_empty() {
         let detail = format!(
-            "these groups get no new records until they are restarted on {target}: {}. If one also writes topics, \
-             those must migrate just before its restart. A reader that stores its own offsets, as Flink and \
-             Spark do, must discard them",
+            "these groups get no new records until they are restarted on {target}: {}. If one also writes \
+             topics, those must migrate just before its restart. A reader that stores its own offsets, as \
+             Flink and Spark do, must discard them",
             first_few(groups.iter().map(|it| &it.group.name))
         );
         checks.push(Check::warn(
@@ -131,8 +131,8 @@ fn without_commits(context: &Context<'_>, tracked: &Tracked) -> Vec<Check> {
     }
     let skips = context.options.copies_history.then(|| {
         let detail = format!(
-            "plain group {name} has never committed, so it gets no start offsets behind the copied history; with \
-             auto.offset.reset=latest it skips the records between the cutover and its restart"
+            "plain group {name} has never committed, so it gets no start offsets behind the copied history; \
+             with auto.offset.reset=latest it skips the records between the cutover and its restart"
         );
         Check::warn(CHECK, detail, "if it commits at all, let it read a record of each partition first")
     });
@@ -159,7 +159,7 @@ async fn activity(context: &Context<'_>, Tracked { group, described, .. }: &Trac
     (!is_internal_to(&group.name, topic)
         && group.runs_on == *context.source
         && runs_without_members(context, &group.name, found).await)
-        .then(|| "has commits from consumers that the brokers do not list".to_owned())
+        .then(|| "has current offsets from consumers that the brokers do not list".to_owned())
 }
 
 /// Finds a group that has not followed an earlier migration, and would now pass its unread records.

@@ -9,7 +9,10 @@ use zms_core::{
 use super::context::Context;
 use crate::{
     engine::{FailureKind, inspect::ReadAccess},
-    migration::{options::PreflightScope, text::unreadable},
+    migration::{
+        options::PreflightScope,
+        text::{doctor, unreadable},
+    },
 };
 
 pub(super) const NAME: &str = "rights";
@@ -64,10 +67,7 @@ async fn source_read(context: &Context<'_>) -> Option<Check> {
             return Ok(true);
         };
         let last = [(partition, ends.stable - 1..ends.stable)].into();
-        match context
-            .inspect(source, move |brokers, topic, timeout| brokers.has_gaps(topic, &last, timeout))
-            .await
-        {
+        match context.has_gaps(last).await {
             Err(error) if error.kind != FailureKind::Denied => Err(error.reason),
             result => Ok(result.is_ok()),
         }
@@ -81,7 +81,10 @@ async fn source_read(context: &Context<'_>) -> Option<Check> {
             );
             Some(Check::warn(NAME, detail, format!("grant Read on topic {topic} on {source}")))
         }
-        Err(error) => Some(unreadable(NAME, "the rights on the topic", source, &error)),
+        Err(error) => {
+            let detail = format!("cannot read the rights on the topic on {source}: {error}");
+            Some(Check::unknown(NAME, detail, doctor(source)))
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use zms_core::{
 use super::context::Context;
 use crate::{
     engine::FailureKind,
-    migration::text::{first_few, unreadable},
+    migration::text::{doctor, first_few, unreadable},
 };
 
 const NAME: &str = "transactions";
@@ -56,10 +56,7 @@ async fn check(context: &Context<'_>) -> Result<Check, String> {
     if tails.is_empty() {
         return Ok(pass);
     }
-    match context
-        .inspect(source, move |brokers, topic, timeout| brokers.has_gaps(topic, &tails, timeout))
-        .await
-    {
+    match context.has_gaps(tails).await {
         Ok(false) => Ok(pass),
         Ok(true) => {
             let detail = format!(
@@ -75,7 +72,11 @@ async fn check(context: &Context<'_>) -> Result<Check, String> {
             );
             Ok(Check::unknown(NAME, detail, format!("grant Read on topic {topic} on {source}")))
         }
-        Err(error) => Err(error.reason),
+        Err(error) => {
+            let detail =
+                format!("no transaction is open on {source}, but recent ones cannot be detected: {error}");
+            Ok(Check::unknown(NAME, detail, doctor(source)))
+        }
     }
 }
 

@@ -200,7 +200,7 @@ async fn poll(
                 let Some(record) = state.migration() else { return Ok(None) };
                 let shared = &shared.patient_in(&record.mode);
                 let Some(migration) = Migration::new(shared, topic, &state) else { return Ok(None) };
-                let verification = migration.verify().await;
+                let verification = Box::pin(migration.verify()).await;
                 let awaits_restarts = has_just_ended && !migration.record.accepts(Risk::StrandedConsumers);
                 let is_pending = verification.with(CheckStatus::Block).next().is_some()
                     || (awaits_restarts && verification.pending_restarts().next().is_some());

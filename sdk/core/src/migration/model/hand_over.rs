@@ -45,6 +45,7 @@ enum Action {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 struct State {
     route: Route,
     group: PlainGroup,

@@ -45,7 +45,7 @@ fn coordinators(client: &Client<impl ClientContext>, timeout: Duration) -> Resul
         Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC) => Ok(Vec::new()),
         // The replicas of the other topics still show a broker that is down.
         Err(code) if from_code(code).kind == FailureKind::Denied => {
-            match ffi::footprint(client, timeout).map_err(from_code)?.brokers_down.iter().next() {
+            match ffi::footprint(client, timeout).map_err(from_code)?.brokers_down.first() {
                 Some(broker) => Err(incomplete(&format!(
                     "broker {broker} is down, and this principal may not describe {OFFSETS_TOPIC}"
                 ))),
