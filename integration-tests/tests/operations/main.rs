@@ -1,5 +1,5 @@
 //! Runs random sequences of operator commands on real servers, and checks after each that no unhandled
-//! message is gone and that no other team's topic has changed.
+//! message is gone, that every good verdict is true, and that no other team's topic has changed.
 //!
 //! A failure prints its seed and its commands. `ZMS_CAMPAIGN_SEED` repeats one seed of a long run, and
 //! `ZMS_CAMPAIGN_STEPS` changes its length.
@@ -13,6 +13,7 @@ mod ledger;
 mod plain_group;
 mod site;
 mod stream;
+mod verdicts;
 
 use std::{
     env,
@@ -26,6 +27,7 @@ use zms_integration_tests::services::{RocketMqVersion, confine_to_loopback};
 use self::{
     campaign::Campaign,
     site::{Servers, Site},
+    verdicts::VERDICTS,
 };
 
 /// The seeds run at once, each with a registry of its own, so each is one more team on the others' clusters.
@@ -44,6 +46,12 @@ fn long_run(default_steps: u64, servers: &Servers) {
         }
     });
     assert!(!has_failed.load(Ordering::Relaxed), "a seed has failed");
+    let checked = servers.verdicts.lock();
+    println!("the verdicts that were checked: {checked:?}");
+    if number("ZMS_CAMPAIGN_SEED").is_none() {
+        let unchecked: Vec<_> = VERDICTS.iter().filter(|it| !checked.contains_key(*it)).collect();
+        assert!(unchecked.is_empty(), "no command has given the verdicts {unchecked:?}");
+    }
 }
 
 #[test]

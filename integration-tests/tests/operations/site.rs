@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeMap, sync::Arc, thread, time::Duration};
 
+use parking_lot::Mutex;
 use zms_integration_tests::{
     cli::{Background, Exited, Operator, block_on},
     guarantees::Log,
     kafka::read_log,
-    services::{KafkaCluster, RocketMqCluster, RocketMqVersion, ZooKeeperServer},
+    services::{KafkaCluster, RocketMqCluster, RocketMqVersion, SlowGroups, ZooKeeperServer},
     wait::{TIMEOUT, retry},
 };
 use zms_sdk::{
@@ -22,12 +23,27 @@ pub(crate) const CLUSTERS: [&str; 2] = ["a", "b"];
 /// Reads a topic on one cluster without the SDK. It owns the clusters.
 type LogReader = Arc<dyn Fn(&str, usize) -> Log + Send + Sync>;
 
+/// What a single command meets, while the other seeds go on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fault {
+    /// The brokers take longer than `--wait` to describe the topic's plain group.
+    SlowGroup,
+    /// A broker does not respond, by the indexes of its cluster and of itself.
+    SilentBroker(usize, usize),
+    SilentCluster(usize),
+}
+
 pub(crate) struct Servers {
     broker: &'static str,
     replication: usize,
     bootstraps: [String; 2],
     zookeeper: ZooKeeperServer,
     log_reader: LogReader,
+    /// Empty on `RocketMQ`.
+    kafka: Vec<KafkaCluster>,
+    slow_groups: SlowGroups,
+    /// How often each good verdict has been held against the truth.
+    pub(crate) verdicts: Arc<Mutex<BTreeMap<&'static str, u64>>>,
 }
 
 impl Servers {
@@ -35,6 +51,7 @@ impl Servers {
         let clusters = start_both(|| {
             let builder = KafkaCluster::builder()
                 .brokers(brokers)
+                .proxied()
                 .property("default.replication.factor", brokers.to_string())
                 .property("group.initial.rebalance.delay.ms", "0")
                 // No broker fails here, so a busy machine must not get one fenced.
@@ -43,8 +60,11 @@ impl Servers {
             builder.start().unwrap()
         });
         let bootstraps = clusters.each_ref().map(KafkaCluster::bootstrap);
+        let kafka = clusters.to_vec();
         let read = move |topic: &str, at: usize| read_log(&clusters[at].direct_bootstrap(), topic);
-        Self::new("kafka", brokers, bootstraps, Arc::new(read))
+        let servers = Self { kafka, ..Self::new("kafka", brokers, bootstraps, Arc::new(read)) };
+        servers.kafka.iter().for_each(|cluster| servers.slow_groups.install(cluster));
+        servers
     }
 
     pub(crate) fn rocketmq(version: RocketMqVersion) -> Self {
@@ -55,7 +75,16 @@ impl Servers {
     }
 
     fn new(broker: &'static str, replication: usize, bootstraps: [String; 2], log_reader: LogReader) -> Self {
-        Self { broker, replication, bootstraps, zookeeper: ZooKeeperServer::start().unwrap(), log_reader }
+        Self {
+            broker,
+            replication,
+            bootstraps,
+            zookeeper: ZooKeeperServer::start().unwrap(),
+            log_reader,
+            kafka: Vec::new(),
+            slow_groups: SlowGroups::default(),
+            verdicts: Arc::default(),
+        }
     }
 }
 
@@ -70,11 +99,15 @@ pub(crate) struct Site {
     /// The `cluster add` of each cluster.
     pub(crate) registrations: [String; 2],
     log_reader: LogReader,
+    kafka: Vec<KafkaCluster>,
+    slow_groups: SlowGroups,
+    verdicts: Arc<Mutex<BTreeMap<&'static str, u64>>>,
 }
 
 impl Site {
     pub(crate) fn on(servers: &Servers, seed: u64) -> Self {
-        let Servers { broker, replication, bootstraps, zookeeper, log_reader } = servers;
+        let Servers { broker, replication, bootstraps, zookeeper, log_reader, kafka, slow_groups, verdicts } =
+            servers;
         let [operator, other_team] = ["ours", "theirs"]
             .map(|chroot| Operator { registry: format!("{}/{chroot}{seed}", zookeeper.connect_string()) });
         let registrations = [0, 1].map(|at| {
@@ -104,6 +137,9 @@ impl Site {
             replication: *replication,
             registrations,
             log_reader: Arc::clone(log_reader),
+            kafka: kafka.clone(),
+            slow_groups: slow_groups.clone(),
+            verdicts: Arc::clone(verdicts),
         }
     }
 
@@ -114,16 +150,46 @@ impl Site {
 
     /// Starts a command of ours, with JSON output.
     pub(crate) fn start(&self, line: &str) -> Background {
+        self.start_with_wait(line, "60s")
+    }
+
+    fn start_with_wait(&self, line: &str, wait: &str) -> Background {
         let is_drawn = DRAWN.iter().any(|command| line.starts_with(command));
         assert!(
             is_drawn || READ_ONLY.iter().any(|command| line.starts_with(command)),
             "{line} is not listed"
         );
-        if is_drawn {
+        if is_drawn && !line.ends_with("--plan") {
             self.log(&format!("  zmsctl {line}"));
         }
-        let arguments: Vec<_> = line.split_whitespace().chain(["--wait", "60s", "-o", "json"]).collect();
+        let arguments: Vec<_> = line.split_whitespace().chain(["--wait", wait, "-o", "json"]).collect();
         self.operator.background(&arguments)
+    }
+
+    /// Runs a command with a short `--wait`, which the fault outlasts.
+    pub(crate) fn run_under(&self, fault: Fault, plain_group: &str, line: &str) -> Exited {
+        self.log(&format!("  under {fault:?}: zmsctl {line}"));
+        let start = || self.start_with_wait(line, "2s");
+        let brokers = match fault {
+            Fault::SlowGroup => return self.slow_groups.during(plain_group, || start().wait()),
+            Fault::SilentBroker(cluster, broker) => &self.kafka(cluster).brokers()[broker..=broker],
+            Fault::SilentCluster(cluster) => self.kafka(cluster).brokers(),
+        };
+        let proxies = || brokers.iter().map(|broker| broker.proxy().unwrap());
+        let command = start();
+        let pid = command.pid();
+        proxies().for_each(|proxy| proxy.refuse(pid));
+        let ended = command.wait();
+        proxies().for_each(|proxy| proxy.admit(pid));
+        ended
+    }
+
+    pub(crate) fn kafka(&self, cluster: usize) -> &KafkaCluster {
+        &self.kafka[cluster]
+    }
+
+    pub(crate) fn count(&self, verdict: &'static str) {
+        *self.verdicts.lock().entry(verdict).or_default() += 1;
     }
 
     /// Runs a command that may refuse, but must not fail otherwise.

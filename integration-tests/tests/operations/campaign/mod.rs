@@ -1,5 +1,7 @@
 //! Draws the steps.
 
+mod readers;
+
 use std::{
     collections::BTreeMap,
     fs,
@@ -10,7 +12,7 @@ use std::{
 
 use fastrand::Rng;
 use zms_integration_tests::{
-    cli::{Background, QUICK},
+    cli::{Background, QUICK, Server},
     wait::await_that,
 };
 
@@ -18,12 +20,12 @@ use crate::{
     bystander::Bystander,
     ledger::Fate,
     plain_group::PlainGroup,
-    site::{CLUSTERS, Site},
+    site::{CLUSTERS, Fault, Site},
     stream::{Reader, Receipts, Stream},
 };
 
 /// A topic migrates again only after this many steps, by which its cooldown of a minute is nearly over.
-const COOLDOWN_STEPS: u64 = 50;
+const COOLDOWN_STEPS: u64 = 20;
 const READERS: [Reader; 3] = [Reader::Group, Reader::Nobody, Reader::GroupWithRetryTopic];
 
 type Step<'a> = fn(&mut Campaign<'a>, usize);
@@ -40,8 +42,15 @@ pub(crate) struct Campaign<'a> {
 
 impl<'a> Campaign<'a> {
     /// Each kind of step with its weight. A step gets the index of a random stream.
-    const STEPS: [(usize, Step<'a>); 16] = [
-        (4, Self::restart_plain_groups),
+    const STEPS: [(usize, Step<'a>); 23] = [
+        (5, Self::restart_plain_groups),
+        (3, Self::migrate_plain_group),
+        (2, Self::wait),
+        (3, Self::roll_back),
+        (3, Self::expire_offsets),
+        (1, Self::grow),
+        (2, Self::import_and_migrate),
+        (1, Self::impair),
         (3, Self::send),
         (2, Self::stop_or_start),
         (2, Self::audit),
@@ -75,7 +84,8 @@ impl<'a> Campaign<'a> {
             let stream = campaign.new_stream(format!("s{seed}-first{index}"), reader);
             campaign.streams.push(stream);
         }
-        campaign.plain_groups.insert(0, PlainGroup::start(site, &campaign.streams[0]));
+        campaign.start_plain_group(0);
+        campaign.start_plain_group(2);
         let choices: Vec<_> = Self::STEPS.iter().flat_map(|(weight, step)| vec![*step; *weight]).collect();
         for step in (1..=steps).take_while(|_| !other_has_failed.load(Ordering::Relaxed)) {
             site.log(&format!("step {step}, after {:.0?}", started.elapsed()));
@@ -84,6 +94,7 @@ impl<'a> Campaign<'a> {
             let draw = choices[campaign.random.usize(..choices.len())];
             draw(&mut campaign, index);
             campaign.check();
+            campaign.check_verdicts(index);
         }
         for stream in &mut campaign.streams {
             if stream.reader != Reader::Nobody {
@@ -109,6 +120,20 @@ impl<'a> Campaign<'a> {
             }
             self.bystanders.iter().for_each(|bystander| bystander.assert_unchanged(site));
         });
+    }
+
+    /// Checks every verdict on the stream of this step, and the status of the others' plain groups.
+    fn check_verdicts(&self, drawn: usize) {
+        thread::scope(|scope| {
+            for index in 0..self.streams.len() {
+                let audit = self.audit_of(index, None);
+                scope.spawn(move || if index == drawn { audit.all() } else { audit.status() });
+            }
+        });
+    }
+
+    fn is_cooling_down(&self, stream: &Stream) -> bool {
+        stream.migrated_in.is_some_and(|step| self.step < step + COOLDOWN_STEPS)
     }
 
     /// Every topic starts with messages, and every group with a dead letter.
@@ -146,19 +171,6 @@ impl<'a> Campaign<'a> {
         if stream.is_running() { stream.stop() } else { stream.start() }
     }
 
-    fn restart_plain_groups(&mut self, _: usize) {
-        for (index, group) in &mut self.plain_groups {
-            group.restart(self.site, &self.streams[*index], self.random.u32(..3) == 0);
-        }
-    }
-
-    /// Restarts the stream's plain group as its status advises, in one of two calls.
-    fn maybe_restart_plain_group(&mut self, index: usize) {
-        if let Some(group) = self.plain_groups.get_mut(&index).filter(|_| self.random.bool()) {
-            group.restart(self.site, &self.streams[index], false);
-        }
-    }
-
     fn accept_losses(&mut self, index: usize, stated: &serde_json::Value) {
         let stream = &self.streams[index];
         stream.accept_losses(self.site, stated);
@@ -177,15 +189,15 @@ impl<'a> Campaign<'a> {
     fn migrate(&mut self, index: usize) {
         let site = self.site;
         let copy = if site.is_kafka { self.maybe("--copy-history") } else { "" };
-        let Stream { name, reader, cluster: source, migrated_in, .. } = &self.streams[index];
+        let Stream { name, reader, cluster: source, .. } = &self.streams[index];
         let name = name.clone();
         let source = *source;
         let is_served = *reader != Reader::Nobody;
         let may_skip_group = *reader == Reader::Group;
-        let line = format!("topic migrate {name} --to {} {copy} {QUICK}", CLUSTERS[1 - source]);
-        if migrated_in.is_some_and(|step| self.step < step + COOLDOWN_STEPS) || self.one_in(6) {
-            site.attempt(&format!("{line} --plan"));
-            return;
+        let line =
+            format!("topic migrate {name} --to {} {copy} --accept-restarts {QUICK}", CLUSTERS[1 - source]);
+        if self.is_cooling_down(&self.streams[index]) || self.one_in(6) {
+            return self.audit_of(index, None).plan();
         }
         self.maybe_restart_plain_group(index);
         if self.plain_groups.get(&index).is_some_and(|group| group.cluster != source) {
@@ -276,6 +288,9 @@ impl<'a> Campaign<'a> {
         if cluster != stream.cluster {
             stream.cluster = cluster;
             stream.migrated_in = Some(self.step);
+            if let Some(group) = self.plain_groups.get_mut(&index) {
+                group.is_owed_a_status = true;
+            }
             // A group that returns may start behind the records that the operator had it skip.
             stream
                 .ledger
@@ -317,7 +332,9 @@ impl<'a> Campaign<'a> {
         let file = tempfile::NamedTempFile::new().unwrap();
         let line = if self.one_in(3) {
             let cluster = CLUSTERS[self.streams[index].cluster];
-            let table = format!("cluster = '{cluster}'\npartitions = 2\nconfig.retention.ms = 3600000");
+            let partitions = site.logs(&name, self.streams[index].cluster).len();
+            let table =
+                format!("cluster = '{cluster}'\npartitions = {partitions}\nconfig.retention.ms = 3600000");
             fs::write(&file, format!("[topics.{name}]\n{table}\n")).unwrap();
             format!("apply {}", file.path().display())
         } else if self.streams[index].reader == Reader::Nobody {
@@ -379,9 +396,20 @@ impl<'a> Campaign<'a> {
     fn try_standby(&mut self, index: usize) {
         let Stream { name, cluster, .. } = &self.streams[index];
         if self.site.attempt(&format!("topic set {name} --standby {}", CLUSTERS[1 - cluster])).code == 0 {
-            let name = name.clone();
+            let (name, standby) = (name.clone(), 1 - cluster);
             self.change_config(index);
+            self.check_protection(index, standby);
             self.site.done(&format!("topic set {name} --no-standby"));
+        }
+    }
+
+    /// Only a topic that a controller watches is protected.
+    fn check_protection(&self, index: usize, standby: usize) {
+        let server = Server::start(&self.site.operator);
+        server.await_current();
+        self.audit_of(index, None).protection();
+        if self.site.is_kafka {
+            self.audit_of(index, Some(Fault::SilentCluster(standby))).protection();
         }
     }
 
@@ -433,6 +461,7 @@ impl<'a> Campaign<'a> {
 
     /// These commands exist to discard, so only the bystanders must survive them.
     fn delete(&mut self, index: usize) {
+        self.plain_groups.remove(&index);
         let stream = &mut self.streams[index];
         stream.close();
         let name = stream.name.clone();
@@ -449,9 +478,8 @@ impl<'a> Campaign<'a> {
             self.site.attempt(&format!("topic delete {prefix}{name} --yes"));
         }
         self.streams[index] = self.new_stream(format!("s{}-orders{}", self.site.seed, self.step), reader);
-        self.plain_groups.remove(&index);
-        if reader != Reader::Nobody && self.random.bool() {
-            self.plain_groups.insert(index, PlainGroup::start(self.site, &self.streams[index]));
+        if reader != Reader::Nobody && !self.one_in(4) {
+            self.start_plain_group(index);
         }
         if let Some(at) = self.bystanders.iter().position(|it| it.topic == name) {
             self.check();
