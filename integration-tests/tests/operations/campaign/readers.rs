@@ -47,7 +47,17 @@ impl Campaign<'_> {
         self.migrate(index);
         self.send(index);
         self.audit_of(index, None).all();
-        self.maybe_restart_plain_group(index);
+        // Steps of their own would seldom find a group in the right state.
+        if self.plain_groups[&index].kind == Kind::Service && self.random.bool() {
+            // It finishes the source first, if it has to.
+            for _ in 0..2 {
+                self.plain_groups.get_mut(&index).unwrap().restart(self.site, &self.streams[index], false);
+            }
+            self.audit_of(index, None).wait();
+            self.roll_back(index);
+        } else if self.random.bool() {
+            self.expire_offsets(index);
+        }
     }
 
     /// Returns a stream that can migrate now, and has a plain group of a wanted kind on its cluster.
@@ -84,7 +94,8 @@ impl Campaign<'_> {
     /// Once it has moved, Kafka would make it skip records without any migration.
     pub(super) fn expire_offsets(&mut self, _: usize) {
         let site = self.site;
-        for index in Vec::from_iter(self.plain_groups.keys().copied().filter(|_| site.is_kafka)) {
+        let indexes: Vec<_> = self.plain_groups.keys().copied().filter(|_| site.is_kafka).collect();
+        for index in indexes {
             let (group, stream) = (&self.plain_groups[&index], &self.streams[index]);
             if !group.is_owed_a_status || group.status(site, stream)["state"] == "moved" {
                 continue;
