@@ -170,6 +170,10 @@ impl PlainGroup {
             && let Some(Ok(copy)) = copies.get(&position.cluster)
         {
             position.observe(copy, false, false);
+            // The stored state has had the group on the target, and this reading has found that it has left.
+            if position.start == Start::Kept && self.runs_on != position.cluster {
+                position.start = Start::Missing;
+            }
         }
     }
 
