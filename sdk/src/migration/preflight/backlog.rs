@@ -18,7 +18,7 @@ use crate::{
     migration::{inventory::owners, text::unreadable},
 };
 
-const NAME: &str = "backlog";
+pub(super) const NAME: &str = "backlog";
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     if context.is_forced() {

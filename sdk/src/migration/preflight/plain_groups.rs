@@ -7,7 +7,12 @@ use zms_core::{
 };
 
 use super::{
-    activity::runs_without_members, consumers::NAME, context::Context, groups::PlannedGroup, linked, members,
+    activity::runs_without_members,
+    backlog,
+    consumers::{LIMIT, NAME},
+    context::Context,
+    groups::PlannedGroup,
+    linked, members,
 };
 use crate::migration::{
     MigrationError,
@@ -54,16 +59,18 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         join_all(groups.iter().map(|it| check_group(context, it)).collect::<Vec<_>>()).await.concat();
     if !groups.is_empty() {
         let detail = format!(
-            "these groups get no new records until they are restarted on {target}: {}. If one also writes \
-             topics, those must migrate just before its restart. A reader that stores its own offsets, as \
-             Flink and Spark do, must discard them",
+            "these groups get no new records until they are restarted on {target}: {}. The topics that they \
+             write must migrate first, and a reader with its own offsets must discard them",
             first_few(groups.iter().map(|it| &it.group.name))
         );
-        checks.push(Check::warn(
-            CHECK,
-            detail,
-            format!("restart each once it is ready: zmsctl migrate status {topic}"),
-        ));
+        checks.push(
+            Check::warn(
+                CHECK,
+                detail,
+                format!("restart each once it is ready: zmsctl migrate status {topic}"),
+            )
+            .limited(LIMIT),
+        );
     } else if !context.is_forced()
         && let Some(cause) = context.source_groups().await.unknown.first()
     {
@@ -89,6 +96,7 @@ async fn check_group(context: &Context<'_>, tracked: &Tracked) -> Vec<Check> {
     let next = match unread {
         _ if obstacle.is_some() => "cannot be handed over as it is".to_owned(),
         _ if on == target => format!("stays on {target}"),
+        _ if stalls(context, tracked) => format!("must commit or be skipped, then restart on {target}"),
         _ if activity.is_some() => format!("needs a restart on {target}"),
         Some(0) => format!("must start on {target} once it is ready"),
         _ if context.is_registered(name) => {
@@ -123,6 +131,13 @@ async fn check_group(context: &Context<'_>, tracked: &Tracked) -> Vec<Check> {
     checks
 }
 
+/// Returns whether the migration would wait for a registered group that may never commit.
+fn stalls(context: &Context<'_>, tracked: &Tracked) -> bool {
+    tracked.group.never_commits
+        && context.is_registered(&tracked.group.name)
+        && tracked.unread_on(context.source) > Some(0)
+}
+
 /// The brokers do not show whether a group without commits reads from the start or from the end.
 fn without_commits(context: &Context<'_>, tracked: &Tracked) -> Vec<Check> {
     let name = &tracked.group.name;
@@ -136,12 +151,16 @@ fn without_commits(context: &Context<'_>, tracked: &Tracked) -> Vec<Check> {
         );
         Check::warn(CHECK, detail, "if it commits at all, let it read a record of each partition first")
     });
-    let stalls = context.is_registered(name).then(|| {
+    let stall = stalls(context, tracked).then(|| {
         let detail =
-            format!("plain group {name} has never committed, and the migration would wait for its commits");
-        Check::warn(CHECK, detail, format!("if it never commits: zmsctl group remove {}", shell_quoted(name)))
+            format!("group {name} has never committed, and the migration would wait for its commits");
+        Check::warn(
+            backlog::NAME,
+            detail,
+            format!("if it never commits: zmsctl group remove {}", shell_quoted(name)),
+        )
     });
-    skips.into_iter().chain(stalls).collect()
+    skips.into_iter().chain(stall).collect()
 }
 
 /// Describes the signs that the group is running.

@@ -109,7 +109,13 @@ impl Checklist {
         self.0.retain(|check| {
             let row = groups.iter().find(|row| row.stands_for.as_ref() == Some(&check.detail));
             restarted.extend(row.filter(|_| check.status == CheckStatus::Block).map(|row| row.name.as_str()));
-            row.is_none()
+            let is_backlog_of = |row: &PlannedGroup| {
+                row.client == "plain" && check.detail.starts_with(&format!("group {} ", row.name))
+            };
+            let repeats_row = check.name == "backlog"
+                && check.status == CheckStatus::Warn
+                && groups.iter().any(is_backlog_of);
+            row.is_none() && !repeats_row
         });
         if !restarted.is_empty() {
             let detail = format!("running groups would wait for a restart: {}", first_few(&restarted));
