@@ -23,7 +23,7 @@ pub(crate) const CLUSTERS: [&str; 2] = ["a", "b"];
 /// Reads a topic on one cluster without the SDK. It owns the clusters.
 type LogReader = Arc<dyn Fn(&str, usize) -> Log + Send + Sync>;
 
-/// What a single command meets, while the other seeds go on.
+/// A fault that affects only one command, so that the other seeds are not disturbed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// The brokers take longer than `--wait` to describe the topic's plain group.

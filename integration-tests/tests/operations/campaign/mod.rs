@@ -19,7 +19,7 @@ use zms_integration_tests::{
 use crate::{
     bystander::Bystander,
     ledger::Fate,
-    plain_group::PlainGroup,
+    plain_group::{Kind, PlainGroup},
     site::{CLUSTERS, Fault, Site},
     stream::{Reader, Receipts, Stream},
 };
@@ -42,9 +42,11 @@ pub(crate) struct Campaign<'a> {
 
 impl<'a> Campaign<'a> {
     /// Each kind of step with its weight. A step gets the index of a random stream.
-    const STEPS: [(usize, Step<'a>); 23] = [
+    const STEPS: [(usize, Step<'a>); 25] = [
         (5, Self::restart_plain_groups),
-        (3, Self::migrate_plain_group),
+        (1, Self::migrate_plain_group),
+        (1, Self::migrate_and_roll_back),
+        (1, Self::migrate_and_expire),
         (2, Self::wait),
         (3, Self::roll_back),
         (3, Self::expire_offsets),
@@ -68,6 +70,14 @@ impl<'a> Campaign<'a> {
         (2, Self::delete),
     ];
 
+    /// The kinds of the first two plain groups, each with a step that it meets at once. The seed chooses one
+    /// row. Random steps would seldom find a group in the state that these steps need.
+    const OPENINGS: [[(Kind, Step<'a>); 2]; 3] = [
+        [(Kind::Loader, Self::migrate_plain_group), (Kind::Service, Self::migrate_and_expire)],
+        [(Kind::Service, Self::migrate_and_roll_back), (Kind::Job, Self::migrate_and_expire)],
+        [(Kind::Job, Self::import_and_migrate), (Kind::Service, Self::impair)],
+    ];
+
     /// Ends early once another seed has failed.
     pub(crate) fn run(site: &'a Site, steps: u64, other_has_failed: &AtomicBool) {
         let seed = site.seed;
@@ -84,8 +94,7 @@ impl<'a> Campaign<'a> {
             let stream = campaign.new_stream(format!("s{seed}-first{index}"), reader);
             campaign.streams.push(stream);
         }
-        campaign.start_plain_group(0);
-        campaign.start_plain_group(2);
+        campaign.open();
         let choices: Vec<_> = Self::STEPS.iter().flat_map(|(weight, step)| vec![*step; *weight]).collect();
         for step in (1..=steps).take_while(|_| !other_has_failed.load(Ordering::Relaxed)) {
             site.log(&format!("step {step}, after {:.0?}", started.elapsed()));
@@ -103,6 +112,17 @@ impl<'a> Campaign<'a> {
             stream.close();
         }
         site.log(&format!("passed {} steps in {:.0?}", campaign.step, started.elapsed()));
+    }
+
+    fn open(&mut self) {
+        // The stream without readers can always be protected.
+        self.try_standby(1);
+        let row = usize::try_from(self.site.seed).unwrap() % Self::OPENINGS.len();
+        for (index, (kind, step)) in [0, 2].into_iter().zip(Self::OPENINGS[row]) {
+            self.start_plain_group(index, kind);
+            step(self, index);
+            self.check();
+        }
     }
 
     fn check(&self) {
@@ -407,6 +427,12 @@ impl<'a> Campaign<'a> {
     fn check_protection(&self, index: usize, standby: usize) {
         let server = Server::start(&self.site.operator);
         server.await_current();
+        // A new controller leads only after its election, and has yet to reach the clusters.
+        server.await_json("/api/status", |status| {
+            let controller = &status["controller"];
+            let mut clusters = controller["clusters"].as_array().into_iter().flatten();
+            controller["isLeader"] == true && clusters.all(|cluster| cluster["state"] == "up")
+        });
         self.audit_of(index, None).protection();
         if self.site.is_kafka {
             self.audit_of(index, Some(Fault::SilentCluster(standby))).protection();
@@ -479,7 +505,9 @@ impl<'a> Campaign<'a> {
         }
         self.streams[index] = self.new_stream(format!("s{}-orders{}", self.site.seed, self.step), reader);
         if reader != Reader::Nobody && !self.one_in(4) {
-            self.start_plain_group(index);
+            let kinds = [Kind::Job, Kind::Job, Kind::Service, Kind::Service, Kind::Loader];
+            let kind = kinds[self.random.usize(..kinds.len())];
+            self.start_plain_group(index, kind);
         }
         if let Some(at) = self.bystanders.iter().position(|it| it.topic == name) {
             self.check();

@@ -18,13 +18,9 @@ impl Campaign<'_> {
         Audit { site: self.site, stream: &self.streams[index], group: self.plain_groups.get(&index), fault }
     }
 
-    pub(super) fn start_plain_group(&mut self, index: usize) {
-        let kinds: &[_] = if self.site.is_kafka {
-            &[Kind::Job, Kind::Job, Kind::Service, Kind::Service, Kind::Loader]
-        } else {
-            &[Kind::Job]
-        };
-        let kind = kinds[self.random.usize(..kinds.len())];
+    /// On `RocketMQ` every plain group is a job.
+    pub(super) fn start_plain_group(&mut self, index: usize, kind: Kind) {
+        let kind = if self.site.is_kafka { kind } else { Kind::Job };
         self.plain_groups.insert(index, PlainGroup::start(self.site, &self.streams[index], kind));
     }
 
@@ -47,17 +43,35 @@ impl Campaign<'_> {
         self.migrate(index);
         self.send(index);
         self.audit_of(index, None).all();
-        // Steps of their own would seldom find a group in the right state.
-        if self.plain_groups[&index].kind == Kind::Service && self.random.bool() {
-            // It finishes the source first, if it has to.
-            for _ in 0..2 {
-                self.plain_groups.get_mut(&index).unwrap().restart(self.site, &self.streams[index], false);
-            }
-            self.audit_of(index, None).wait();
-            self.roll_back(index);
-        } else if self.random.bool() {
-            self.expire_offsets(index);
+    }
+
+    /// Lets a service follow a migration, and then returns it to the source.
+    pub(super) fn migrate_and_roll_back(&mut self, _: usize) {
+        let Some(index) = self.movable(|kind| kind == Kind::Service) else { return };
+        self.migrate_with_backlog(index);
+        // The first restart finishes the source.
+        for _ in 0..2 {
+            self.plain_groups.get_mut(&index).unwrap().restart(self.site, &self.streams[index], false);
         }
+        self.audit_of(index, None).wait();
+        self.roll_back(index);
+    }
+
+    /// Lets the offsets of a group expire while the source still has records for it.
+    pub(super) fn migrate_and_expire(&mut self, _: usize) {
+        let Some(index) = self.movable(|kind| kind != Kind::Loader) else { return };
+        let source = self.streams[index].cluster;
+        self.migrate_with_backlog(index);
+        self.expire_offsets_on(index, source);
+    }
+
+    fn migrate_with_backlog(&mut self, index: usize) {
+        self.streams[index].start();
+        self.send(index);
+        let Stream { name, cluster, .. } = &self.streams[index];
+        let target = CLUSTERS[1 - cluster];
+        self.site.attempt(&format!("topic migrate {name} --to {target} --accept-restarts {QUICK}"));
+        self.follow_migration(index);
     }
 
     /// Returns a stream that can migrate now, and has a plain group of a wanted kind on its cluster.
@@ -75,8 +89,8 @@ impl Campaign<'_> {
 
     /// Returns each service that has moved to its former cluster. The brokers would not show a job there.
     pub(super) fn roll_back(&mut self, _: usize) {
-        for (index, group) in &mut self.plain_groups {
-            let stream = &self.streams[*index];
+        for index in Vec::from_iter(self.plain_groups.keys().copied()) {
+            let (group, stream) = (self.plain_groups.get_mut(&index).unwrap(), &self.streams[index]);
             let former = 1 - stream.cluster;
             let has_copy = !self.site.logs(&stream.name, former).is_empty()
                 && self.bystanders.iter().all(|it| it.topic != stream.name);
@@ -86,27 +100,32 @@ impl Campaign<'_> {
                 && group.status(self.site, stream)["state"] == "moved"
             {
                 group.run_on(self.site, stream, former);
+                self.audit_of(index, None).all();
             }
+        }
+    }
+
+    pub(super) fn expire_offsets(&mut self, _: usize) {
+        for index in Vec::from_iter(self.plain_groups.keys().copied()) {
+            let clusters = [self.streams[index].cluster, self.plain_groups[&index].cluster];
+            let cluster = clusters[self.random.usize(..clusters.len())];
+            self.expire_offsets_on(index, cluster);
         }
     }
 
     /// The offsets of a group that has yet to move expire on one cluster, and the group then runs there.
     /// Once it has moved, Kafka would make it skip records without any migration.
-    pub(super) fn expire_offsets(&mut self, _: usize) {
+    fn expire_offsets_on(&mut self, index: usize, cluster: usize) {
         let site = self.site;
-        let indexes: Vec<_> = self.plain_groups.keys().copied().filter(|_| site.is_kafka).collect();
-        for index in indexes {
-            let (group, stream) = (&self.plain_groups[&index], &self.streams[index]);
-            if !group.is_owed_a_status || group.status(site, stream)["state"] == "moved" {
-                continue;
-            }
-            let cluster = if self.random.bool() { stream.cluster } else { group.cluster };
-            self.send(index);
-            self.plain_groups.get_mut(&index).unwrap().lose_offsets(site, cluster);
-            self.audit_of(index, None).all();
-            self.plain_groups.get_mut(&index).unwrap().run_on(site, &self.streams[index], cluster);
-            self.audit_of(index, None).all();
+        let (group, stream) = (&self.plain_groups[&index], &self.streams[index]);
+        if !site.is_kafka || !group.is_owed_a_status || group.status(site, stream)["state"] == "moved" {
+            return;
         }
+        self.send(index);
+        self.plain_groups.get_mut(&index).unwrap().lose_offsets(site, cluster);
+        self.audit_of(index, None).all();
+        self.plain_groups.get_mut(&index).unwrap().run_on(site, &self.streams[index], cluster);
+        self.audit_of(index, None).all();
     }
 
     /// A growth without `--accept-loss` must leave every new record within the reach of the plain group.
