@@ -16,7 +16,7 @@ pub struct Check {
     pub remedy: Option<String>,
     /// The risk that an operator can accept to override a block.
     pub risk: Option<Risk>,
-    /// What no broker can show about the subject of this check. The verdict covers everything else.
+    /// The facts that this check cannot cover, because brokers do not report them.
     pub limit: Option<&'static str>,
 }
 
@@ -112,7 +112,7 @@ impl Check {
         }
     }
 
-    /// Names what no broker can show.
+    /// Sets the [`limit`](Self::limit).
     #[doc(hidden)]
     #[must_use]
     pub fn limited(self, limit: &'static str) -> Self {

@@ -179,7 +179,7 @@ mod tests {
     }
 
     async fn until_waiting(quota: &TopicQuota, count: usize) {
-        // A paused clock stands still while a task yields, so this deadline is on the real one.
+        // A paused clock does not advance while a task yields, so this deadline is on the real one.
         let deadline = std::time::Instant::now() + Duration::from_secs(60);
         while state(quota).1 != count {
             assert!(std::time::Instant::now() < deadline, "{} of {count} sends wait", state(quota).1);

@@ -1,7 +1,7 @@
 //! Finds out whether a broker's timer still holds messages for a topic.
 //!
 //! The default timer reports how far it has read the queue of timer messages, and counts them by topic. With
-//! `timerRocksDBEnable`, that position stands still and the counts never fall. This client then reads the
+//! `timerRocksDBEnable`, that position is constant and the counts never fall. This client then reads the
 //! queue itself, and looks for a topic's last messages in the broker's index of delivered ones.
 
 use std::{
