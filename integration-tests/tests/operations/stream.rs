@@ -236,10 +236,19 @@ impl Stream {
         }
     }
 
-    /// Asserts that the lag of a group without members is its number of unread messages.
+    /// Asserts that the lag of a group without members is its number of unread messages. If the topic returns
+    /// to records that the group was made to skip, those count too, unless the group starts behind them.
     pub(crate) fn assert_lag(&self, site: &Site, moment: &str) {
-        let unread = self.ledger.lock().numbers(|it| it.fate == Fate::Unread).len();
-        assert_eq!(self.figures(site)[0], unread, "the lag of {} {moment}", self.name);
+        let count = |holds: &dyn Fn(&Entry) -> bool| self.ledger.lock().numbers(holds).len();
+        let unread = count(&|it| it.fate == Fate::Unread);
+        let home = site.cluster_of(&self.name);
+        let expected = [unread, unread + count(&|it| it.fate == Fate::Stranded && it.cluster == home)];
+        let lag = &self.figures(site)[0];
+        assert!(
+            expected.iter().any(|it| lag == it),
+            "the lag of {} {moment} is {lag}, not {expected:?}",
+            self.name
+        );
     }
 
     /// Asserts that the topic's cluster has the last value of the config that the campaign changes.
