@@ -158,7 +158,8 @@ fn an_application_with_the_streams_protocol_is_judged_by_its_offsets() {
     let load = Load::start(&fixture);
     counter.repeats_up_to(10);
     let plan = || fixture.run("topic migrate orders --to b --plan -o json").json();
-    await_that("the application has committed", || plan()["canBegin"] == false);
+    // Until its first commit, it blocks the migration as a share group.
+    await_that("the application has committed", || plan().to_string().contains("plain group counter"));
     check(&plan(), "block", "plain group counter");
     fixture.done("topic create other --cluster a --partitions 1 --register");
     fixture.done("produce other x");
