@@ -20,11 +20,14 @@ use zms_integration_tests::{
     cli::{Deployment, Repeating},
     kafka::{PlainRecord, admin, client, write_records},
     services::{JmxExporter, KafkaCluster, KafkaVersion, Prometheus, Shared},
-    wait::{await_that, block_on},
+    wait::{await_that, block_on, retry},
 };
 use zms_sdk::{Delivery, Message, Outcome, RetryPolicy, Zms, consumer::Exhausted};
 
 const OF_BROKERS: [&str; 2] = ["ZmsBrokerNetworkThreadsBusy", "ZmsBrokerRequestThreadsBusy"];
+/// If a cluster dies during a round of `doctor`, each later check of that round waits for its own timeout, and
+/// only the next round reports the cluster as down.
+const FIRING_LIMIT: Duration = Duration::from_secs(120);
 const INTERVAL: Duration = Duration::from_millis(200);
 
 struct Alerts {
@@ -51,7 +54,8 @@ impl Alerts {
         }
         let result = cause();
         for name in names {
-            await_that(&format!("{name} fires"), || self.is_firing(name, labels));
+            let has_fired = || self.is_firing(name, labels).then_some(()).ok_or("it does not fire");
+            retry(FIRING_LIMIT, INTERVAL, has_fired).expect(name);
             self.fired.insert((*name).to_owned());
         }
         result
