@@ -16,8 +16,8 @@ use super::{fetched_records::FetchedRecords, poll_waker::PollWaker};
 use crate::kafka::{
     config::ClientSettings,
     ffi::{
-        Consumer, ErrorCode, FetchGate, Messages, Rebalance, RebalanceHandler, ThrottleHandler, WatchedQueue,
-        watermarks,
+        Consumer, ErrorCode, FetchGate, MessageRef, Messages, Rebalance, RebalanceHandler, ThrottleHandler,
+        WatchedQueue, watermarks,
     },
     logging::ClientLog,
     offsets::partition_list,
@@ -73,7 +73,8 @@ pub(super) struct BacklogReader {
 pub(super) enum Turn {
     Running,
     Ended(Fetched),
-    /// The reader has met the end of the log or an error after these records, and cannot continue.
+    /// The reader has met the end of the log, an error or another leader epoch after these records, and
+    /// cannot continue.
     Stopped(Fetched),
     /// Records may be missing, so the reader must be replaced.
     Lost,
@@ -118,7 +119,16 @@ impl BacklogReader {
         while received.len() > 0 {
             let messages = received.take(Messages::MAX);
             let messages = messages.as_slice();
-            let error = messages.iter().position(|it| it.error().is_some() || it.partition() != partition);
+            let is_foreign = |it: &MessageRef<'_>| it.error().is_some() || it.partition() != partition;
+            // Only the member can validate a position.
+            let is_break = |first: &MessageRef<'_>| {
+                fetched.records == 0 && records.position().is_some_and(|it| !it.is_continued_by(*first))
+            };
+            let error = if messages.first().is_some_and(is_break) {
+                Some(0)
+            } else {
+                messages.iter().position(is_foreign)
+            };
             fetched += records.append(&messages[..error.unwrap_or(messages.len())]);
             if error.is_some() {
                 received.discard();

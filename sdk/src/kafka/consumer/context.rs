@@ -38,6 +38,7 @@ pub(super) struct ConsumerContext {
     pub(super) session: Option<Arc<Session>>,
     /// Any new assignment is about to be revoked.
     pub(super) closing: AtomicBool,
+    pub(super) is_in_group: bool,
     /// Whether closing must leave the group explicitly. A static member stays in its group, and in the consumer protocol
     /// librdkafka always leaves by itself.
     pub(super) leaves_on_close: bool,
@@ -62,6 +63,7 @@ impl ConsumerContext {
             rebalanced: AtomicBool::new(false),
             session: Session::new(&readers.settings).filter(|_| leaves_on_close).map(Arc::new),
             closing: AtomicBool::new(false),
+            is_in_group: spec.membership == Membership::Group,
             leaves_on_close,
             prefetch: Mutex::new(Prefetch::new(account, readers, fetch_size)),
             listener,

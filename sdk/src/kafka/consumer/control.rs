@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use rdkafka::TopicPartitionList;
+
 use super::{context::ConsumerContext, seek::seek_and_cancel_lookup};
 use crate::{
     engine::{CommittedOffset, ConsumerControl, EngineError, FailureKind, LogRange, Start, TopicMetadata},
     kafka::{
         error::{failure, from_code},
-        ffi::Consumer,
+        ffi::{Consumer, set_leader_epochs},
         metadata::topic_metadata,
         offsets::{
             commit_result, known_log_ranges, offset_list, offset_of, offsets_for_times, parse_committed,
@@ -35,6 +37,27 @@ impl<'a> Control<'a> {
         Self { consumer, context, topic: &context.topic }
     }
 
+    /// Adds the leader epochs, with which the next owner of a partition notices a truncation.
+    pub(super) fn commit_list(&self, offsets: &[CommittedOffset]) -> Result<TopicPartitionList, EngineError> {
+        let mut list = offset_list(self.topic, offsets)?;
+        let prefetch = self.context.prefetch.lock();
+        set_leader_epochs(&mut list, |partition, offset| prefetch.epoch_before(partition, offset));
+        Ok(list)
+    }
+
+    /// If a rebalance could not read the commits, another client has looked up the start offsets, but does
+    /// not pass on their epochs.
+    fn read_missing_epochs(&self, timeout: Duration) {
+        let unread = self.context.prefetch.lock().take_unread_commits();
+        if self.context.is_in_group
+            && !unread.is_empty()
+            && let Err(error) = self.committed(&unread, timeout)
+        {
+            let text = format!("a truncation since the last commit would go unnoticed: {error}");
+            self.context.log.warn("validation", &text);
+        }
+    }
+
     /// Prepares a revocation. A queued commit must not be sent after it, where it would overwrite the next owner's
     /// offsets, and the final commit cannot be sent while another is in flight.
     pub(super) fn drain_commits(&self, may_wait: bool) {
@@ -54,6 +77,7 @@ impl ConsumerControl for Control<'_> {
     }
 
     fn seek(&self, partition: i32, start: Start, timeout: Duration) -> Result<(), EngineError> {
+        self.read_missing_epochs(timeout);
         let needs_cancelling = |offset| self.context.prefetch.lock().may_lose_seek(partition, offset);
         let sought = match start {
             Start::At(offset) if needs_cancelling(offset) => {
@@ -72,14 +96,16 @@ impl ConsumerControl for Control<'_> {
         if offsets.is_empty() {
             return Ok(());
         }
-        let offsets = offset_list(self.topic, offsets)?;
+        let offsets = self.commit_list(offsets)?;
         let response = self.consumer.commits().commit(self.consumer.client(), &offsets, COMMIT_TIMEOUT);
         commit_result(self.topic, response)
     }
 
     fn committed(&self, partitions: &[i32], timeout: Duration) -> Result<Vec<CommittedOffset>, EngineError> {
         let mut list = partition_list(self.topic, partitions);
-        parse_committed(self.consumer.committed(&mut list, timeout).map_err(from_code)?)
+        let commits = self.consumer.committed(&mut list, timeout).map_err(from_code)?;
+        self.context.prefetch.lock().set_commits(&commits);
+        parse_committed(commits)
     }
 
     fn log_ranges(&self, partitions: &[i32], timeout: Duration) -> Result<Vec<(i32, LogRange)>, EngineError> {

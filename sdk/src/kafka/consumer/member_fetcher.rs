@@ -10,9 +10,9 @@ use std::{
 
 use rdkafka::Offset;
 
-use super::{context::ConsumerContext, poll_waker::PollWaker};
+use super::{context::ConsumerContext, leader_epoch::Position, poll_waker::PollWaker};
 use crate::kafka::{
-    ffi::{Consumer, ErrorCode, Messages, WatchedQueue},
+    ffi::{Consumer, ErrorCode, Messages, WatchedQueue, set_leader_epochs},
     offsets::partition_list,
 };
 
@@ -117,6 +117,15 @@ impl Drop for MemberFetcher {
     fn drop(&mut self) {
         self.queues.values().for_each(WatchedQueue::detach);
     }
+}
+
+/// Continues a partition at `position`, or where its epoch ends if that is earlier.
+pub(super) fn validate(member: &Member, partition: i32, position: Position) {
+    let mut list = partition_list(&member.context().topic, &[partition]);
+    let offset =
+        list.set_all_offsets(Offset::Offset(position.offset)).map_err(|_| ErrorCode::INVALID_ARGUMENT);
+    set_leader_epochs(&mut list, |_, _| position.epoch);
+    log_failure(member, "validate", offset.and_then(|()| member.seek_partitions(&mut list)));
 }
 
 fn log_failure(member: &Member, operation: &str, result: Result<(), ErrorCode>) {

@@ -7,6 +7,7 @@ mod control;
 mod error_backlog;
 mod fetch_error;
 mod fetched_records;
+mod leader_epoch;
 mod leave_group;
 mod member_fetcher;
 mod partition;
@@ -47,7 +48,7 @@ use super::{
     ffi::{self, ClientError, Consumer, WatchedQueue, deadline},
     logging::ClientLog,
     metadata::topic_info,
-    offsets::{commit_result, offset_list, partition_list},
+    offsets::{commit_result, partition_list},
     tiered,
     tokens::TokenCache,
 };
@@ -203,7 +204,7 @@ impl KafkaConsumer {
         self.topic_id.update(member, || prefetch.fetch_states(member));
         prefetch.receive(member, &mut self.topic_id);
         let taken = prefetch.take(member, &mut self.topic_id, size, into);
-        prefetch.plan(member);
+        prefetch.plan(member, &self.topic_id);
         taken.map_err(|error| error.describe(&self.topic))
     }
 
@@ -305,7 +306,8 @@ impl ConsumerClient for KafkaConsumer {
     }
 
     fn begin_commit(&mut self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {
-        self.native.commits().begin(self.native.client(), offset_list(&self.topic, offsets)?);
+        let offsets = self.control().commit_list(offsets)?;
+        self.native.commits().begin(self.native.client(), offsets);
         Ok(())
     }
 

@@ -1,6 +1,7 @@
 //! The state of one assigned partition, whichever client fetches it.
 
-use super::{fetch_error::FetchError, fetched_records::FetchedRecords};
+use super::{fetch_error::FetchError, fetched_records::FetchedRecords, leader_epoch::Continuity};
+use crate::kafka::ffi::MessageRef;
 
 #[derive(Default)]
 pub(super) struct Partition {
@@ -8,6 +9,9 @@ pub(super) struct Partition {
     /// Whether polls leave the partition out. It is still fetched as far as the budget allows.
     pub(super) is_paused: bool,
     pub(super) progress: Progress,
+    pub(super) continuity: Continuity,
+    /// Whether this client has looked up the committed offset, which has the epoch of the start.
+    pub(super) has_read_commit: bool,
     /// An error that no poll has returned yet.
     error: Option<FetchError>,
     /// The watermarks of the backlog reader's last fetch, until the member has received later records.
@@ -28,7 +32,8 @@ pub(super) enum Progress {
 
 impl Partition {
     pub(super) fn restart(&mut self, next: Option<i64>) {
-        self.records = FetchedRecords::starting_at(next);
+        self.records.restart(next);
+        self.continuity = Continuity::Unchecked;
         self.progress = Progress::Fetching;
         self.error = None;
     }
@@ -38,6 +43,23 @@ impl Partition {
         self.records.next_offset().filter(|_| self.progress != Progress::Stopped)
     }
 
+    /// Returns whether the member's records from `first` on may be kept. If not, the position must be
+    /// validated.
+    pub(super) fn admit(&mut self, first: MessageRef<'_>, has_topic_ids: bool) -> bool {
+        let position = self.records.position().filter(|it| it.epoch.is_some());
+        let is_doubted = match (self.continuity, position) {
+            (Continuity::Doubted, _) => true,
+            // Without topic ids, an earlier offset is the only sign of a recreated topic. A validation would
+            // take that for a truncation, and skip the new log.
+            (Continuity::Unchecked, Some(position)) if has_topic_ids || first.offset() >= position.offset => {
+                !position.is_continued_by(first)
+            }
+            _ => false,
+        };
+        self.continuity = if is_doubted { Continuity::Doubted } else { Continuity::Proven };
+        !is_doubted
+    }
+
     pub(super) fn fail(&mut self, mut error: FetchError) {
         self.progress = Progress::Failed;
         if error.skips_batch() {
@@ -45,7 +67,7 @@ impl Partition {
             // Reading may have started inside the batch.
             match self.records.next_offset() {
                 Some(next) => error.offset = next,
-                None => self.records = FetchedRecords::starting_at(Some(error.offset)),
+                None => self.records.restart(Some(error.offset)),
             }
         }
         self.error = Some(error);

@@ -2,7 +2,7 @@
 //! asks for.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
@@ -14,16 +14,20 @@ use zms_core::consumer::{
 use super::{
     backlog_reader::{BacklogReader, ReaderFactory, Turn},
     fetch_error::FetchError,
-    member_fetcher::{Member, MemberFetcher},
+    leader_epoch::{Continuity, EpochHistory, Position},
+    member_fetcher::{Member, MemberFetcher, validate},
     partition::{Partition, Progress},
     topic_id::TopicIdMonitor,
 };
 use crate::{
     engine::{Records, Start, prefetch_budget::PrefetchAccount},
-    kafka::ffi::{self, ErrorCode, MessageRef, Messages, drop_in_background},
+    kafka::ffi::{self, ErrorCode, ListEntry, MessageRef, Messages, drop_in_background},
 };
 
 const FORWARDING_INTERVAL: Duration = Duration::from_secs(1);
+/// Before Kafka 2.3, only brokers have the right to validate a position, and librdkafka would retry for ever.
+/// On brokers without topic ids, the member therefore continues unvalidated after this time.
+const OLD_BROKERS_VALIDATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Prefetch {
     partitions: BTreeMap<i32, Partition>,
@@ -32,6 +36,8 @@ pub(super) struct Prefetch {
     fetcher: MemberFetcher,
     readers: ReaderFactory,
     reader: Option<BacklogReader>,
+    /// The partitions whose position must be validated once the messages in hand have been dropped.
+    doubted: BTreeSet<i32>,
     /// The partition of the most recently returned records.
     last_polled: i32,
     forwarded_at: Instant,
@@ -46,6 +52,7 @@ impl Prefetch {
             fetcher: MemberFetcher::default(),
             readers,
             reader: None,
+            doubted: BTreeSet::new(),
             last_polled: -1,
             forwarded_at: Instant::now(),
         }
@@ -98,6 +105,33 @@ impl Prefetch {
         partition.restart(if let Start::At(offset) = to { Some(offset) } else { None });
         self.planner.handle_start(number, partition.is_paused);
         self.unpark(member, &[number]);
+    }
+
+    /// Takes the epochs of the committed offsets of those partitions that have not started yet.
+    pub(super) fn set_commits(&mut self, commits: &[ListEntry]) {
+        for commit in commits.iter().filter(|commit| commit.error == ErrorCode::NO_ERROR) {
+            let Some(partition) = self.partitions.get_mut(&commit.partition) else { continue };
+            partition.has_read_commit = true;
+            if let Some(epoch) = commit.leader_epoch.filter(|_| partition.records.position().is_none()) {
+                partition.records.epochs = EpochHistory::of_commit(commit.offset, epoch);
+            }
+        }
+    }
+
+    /// Returns the partitions that wait for a start offset, and whose commit this client has not read. Each
+    /// is returned only once.
+    pub(super) fn take_unread_commits(&mut self) -> Vec<i32> {
+        let waiting = self.partitions.iter_mut().filter(|(_, it)| it.records.position().is_none());
+        let unread = waiting.filter_map(|(number, it)| {
+            (it.progress == Progress::Stopped && !std::mem::replace(&mut it.has_read_commit, true))
+                .then_some(*number)
+        });
+        unread.collect()
+    }
+
+    /// Returns the leader epoch with which an offset is committed.
+    pub(super) fn epoch_before(&self, number: i32, offset: i64) -> Option<i32> {
+        self.partitions.get(&number)?.records.epochs.epoch_before(offset)
     }
 
     /// Returns whether an offset lookup of librdkafka could undo a [seek](super::seek) to `offset`.
@@ -174,7 +208,7 @@ impl Prefetch {
     }
 
     /// Starts the fetches for which there is memory.
-    pub(super) fn plan(&mut self, member: &Member) {
+    pub(super) fn plan(&mut self, member: &Member, topic_id: &TopicIdMonitor) {
         let now = Instant::now();
         self.planner.plan(now, self.account.limits());
         self.act(member);
@@ -182,6 +216,9 @@ impl Prefetch {
         if now >= self.forwarded_at + FORWARDING_INTERVAL {
             self.forwarded_at = now;
             self.fetcher.restore_forwarding();
+            if topic_id.is_unsupported() {
+                self.give_up_late_validations(member, now);
+            }
         }
     }
 
@@ -210,15 +247,19 @@ impl Prefetch {
     }
 
     /// See [`ConsumerClient::fetch_position`](crate::engine::ConsumerClient::fetch_position).
-    pub(super) fn position(&self, member: &Member, number: i32) -> Option<i64> {
-        let partition = self.partitions.get(&number).filter(|_| !self.fetcher.is_parked(number))?;
-        if partition.is_paused || partition.progress != Progress::Fetching || !partition.records.is_empty() {
+    pub(super) fn position(&mut self, member: &Member, number: i32) -> Option<i64> {
+        let partition = self.partitions.get_mut(&number).filter(|_| !self.fetcher.is_parked(number))?;
+        // librdkafka's position is past the records that were dropped before a validation.
+        let is_fetching = partition.progress == Progress::Fetching
+            && matches!(partition.continuity, Continuity::Unchecked | Continuity::Proven);
+        if partition.is_paused || !is_fetching || !partition.records.is_empty() {
             return None;
         }
         // Read before the queue is checked: any record below this log start was queued by an earlier fetch.
         let (start, end) = member_watermarks(member, number)?;
         let start = (start >= 0 && self.fetcher.queued() == 0).then_some(start);
-        ffi::position(member.client(), &self.readers.topic, number).max(start).filter(|offset| *offset <= end)
+        let position = ffi::position(member.client(), &self.readers.topic, number).max(start);
+        position.filter(|offset| *offset <= end).inspect(|offset| partition.records.epochs.extend_to(*offset))
     }
 
     /// Returns the number of a partition's records, and whether the member has parked it.
@@ -240,6 +281,7 @@ impl Prefetch {
                 all += self.accept(member, run, topic_id);
                 last = Some(run[0].partition());
             }
+            self.validate_doubted(member);
             if self.planner.is_review_due() {
                 self.planner.review(|number| lag(member, &self.partitions, number));
                 self.act(member);
@@ -269,6 +311,10 @@ impl Prefetch {
             }
             return Fetched::default();
         }
+        if !partition.admit(run[0], !topic_id.is_unsupported()) {
+            self.doubted.insert(number);
+            return Fetched::default();
+        }
         if std::mem::take(&mut partition.needs_topic_id) {
             topic_id.interrupt(number);
         }
@@ -277,6 +323,34 @@ impl Prefetch {
         let fetched = partition.records.append(run);
         self.planner.handle_member_records(number, fetched);
         fetched
+    }
+
+    fn validate_doubted(&mut self, member: &Member) {
+        for number in std::mem::take(&mut self.doubted) {
+            let Some(partition) = self.partitions.get_mut(&number) else { continue };
+            partition.continuity = Continuity::Validating(Instant::now());
+            if let Some(position) = partition.records.position() {
+                validate(member, number, position);
+            }
+        }
+    }
+
+    fn give_up_late_validations(&mut self, member: &Member, now: Instant) {
+        for (&number, partition) in self.partitions.iter_mut().filter(|it| !self.fetcher.is_parked(*it.0)) {
+            if let Continuity::Validating(since) = partition.continuity
+                && now >= since + OLD_BROKERS_VALIDATION_TIMEOUT
+                && let Some(position) = partition.records.position()
+            {
+                let text = format!(
+                    "the leader of partition {number} has not validated offset {}; continuing there, which \
+                     skips records if the log was truncated",
+                    position.offset
+                );
+                self.readers.log.warn("validation", &text);
+                partition.continuity = Continuity::Proven;
+                validate(member, number, Position { epoch: None, ..position });
+            }
+        }
     }
 
     fn receive_from_reader(&mut self, number: i32, topic_id: &mut TopicIdMonitor) {
@@ -342,7 +416,10 @@ impl Prefetch {
     fn unpark(&mut self, member: &Member, partitions: &[i32]) {
         self.use_reader(|reader| reader.release(partitions));
         for number in partitions.iter().filter(|number| self.fetcher.is_parked(**number)) {
-            self.partitions.entry(*number).and_modify(|partition| partition.needs_topic_id = true);
+            self.partitions.entry(*number).and_modify(|partition| {
+                partition.needs_topic_id = true;
+                partition.continuity = Continuity::Unchecked;
+            });
         }
         self.fetcher.unpark(member, partitions, |number| self.partitions.get(&number)?.records.next_offset());
     }

@@ -50,6 +50,11 @@ impl TopicIdMonitor {
         self.id
     }
 
+    /// Returns whether the brokers have responded without an id, as those before Kafka 2.8 do.
+    pub(super) fn is_unsupported(&self) -> bool {
+        self.is_disabled
+    }
+
     /// Looks for interruptions, handles a response, and sends a request if one is due. `fetch_states` returns
     /// each assigned partition, and whether its fetches succeed.
     pub(super) fn update(&mut self, member: &Member, fetch_states: impl FnOnce() -> Vec<(i32, bool)>) {

@@ -217,6 +217,13 @@ impl<C: RebalanceHandler> Consumer<C> {
         // SAFETY: the topic handle is alive during the call.
         succeeded(unsafe { sys::rd_kafka_seek(topic.0, partition, offset, milliseconds(timeout)) })
     }
+
+    /// Seeks in the background. For an entry with a leader epoch, librdkafka first asks the leader where that
+    /// epoch ends, and continues there if the log has been truncated below the entry's offset.
+    pub(crate) fn seek_partitions(&self, list: &mut TopicPartitionList) -> Result<(), ErrorCode> {
+        // SAFETY: the client and the list are alive during the call, and the caller owns the error.
+        unsafe { take_error(sys::rd_kafka_seek_partitions(self.client.native_ptr(), list.ptr(), 0)) }
+    }
 }
 
 /// A result of [`Consumer::fetch`].

@@ -18,6 +18,7 @@ use super::{
 pub(crate) struct ListEntry {
     pub(crate) partition: i32,
     pub(crate) offset: i64,
+    pub(crate) leader_epoch: Option<i32>,
     pub(crate) metadata: String,
     pub(crate) error: ErrorCode,
     /// The timestamp of the record that [`End::Since`] has found.
@@ -29,6 +30,18 @@ pub(crate) struct ListEntry {
 pub(crate) fn entries(list: &TopicPartitionList) -> Vec<ListEntry> {
     // SAFETY: the list is alive and borrowed, so nobody changes it meanwhile.
     unsafe { raw_entries(list.ptr()) }
+}
+
+/// Gives each entry the leader epoch that `epoch_of` returns for its partition and offset.
+pub(crate) fn set_leader_epochs(list: &mut TopicPartitionList, epoch_of: impl Fn(i32, i64) -> Option<i32>) {
+    // SAFETY: the list is alive and borrowed exclusively, and each element belongs to it.
+    unsafe {
+        for element in elements(list.ptr()) {
+            if let Some(epoch) = epoch_of((*element).partition, (*element).offset) {
+                sys::rd_kafka_topic_partition_set_leader_epoch(element.cast_mut(), epoch);
+            }
+        }
+    }
 }
 
 /// # Safety
@@ -58,6 +71,7 @@ pub(super) unsafe fn entry(element: *const sys::rd_kafka_topic_partition_t) -> L
         ListEntry {
             partition: (*element).partition,
             offset: (*element).offset,
+            leader_epoch: Some(sys::rd_kafka_topic_partition_get_leader_epoch(element)).filter(|it| *it >= 0),
             metadata: std::str::from_utf8(metadata).map(str::to_owned).unwrap_or_default(),
             error: ErrorCode::read(&raw const (*element).err),
             timestamp_ms: None,

@@ -79,6 +79,12 @@ impl<'a> MessageRef<'a> {
         unsafe { (*self.message).offset }
     }
 
+    /// Returns the epoch of the leader that wrote a fetched message. Kafka stores it from 0.11 on.
+    pub(crate) fn leader_epoch(self) -> Option<i32> {
+        // SAFETY: the message is live; the function only reads fields.
+        Some(unsafe { sys::rd_kafka_message_leader_epoch(self.message) }).filter(|epoch| *epoch >= 0)
+    }
+
     pub(crate) fn payload(self) -> Option<&'a [u8]> {
         // SAFETY: a payload that is not null has `len` bytes and lives as long as its message.
         unsafe { bytes_at((*self.message).payload, (*self.message).len) }
