@@ -8,5 +8,7 @@ mod handlers;
 mod modes;
 mod offsets;
 mod retry_topic;
+#[cfg(target_os = "linux")]
+mod unclean_elections;
 mod work_stealing;
 mod workers;
