@@ -25,5 +25,6 @@ mod rebalance;
 mod resize;
 mod retry;
 mod stress;
+mod turns;
 mod warnings;
 mod workers;

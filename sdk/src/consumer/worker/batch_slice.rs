@@ -226,11 +226,20 @@ pub(super) enum Lane {
     Partition(u64),
     /// A partition that any worker may handle.
     StealablePartition(u64),
-    /// The hash of a partition and a key.
+    /// The hash of a partition and a key, from [`Lane::key_id`].
     Key(u64),
 }
 
+/// The bits of a key's id that hold its partition. The lanes' tables use the bits above and below them.
+const PARTITION_SHIFT: u32 = 16;
+const PARTITION_MASK: u64 = 0xffff << PARTITION_SHIFT;
+
 impl Lane {
+    /// Puts the partition into a key's hash, so that a queue entry needs no room for it.
+    pub(super) fn key_id(partition: i32, hash: u64) -> u64 {
+        (hash & !PARTITION_MASK) | ((u64::from(partition.unsigned_abs()) << PARTITION_SHIFT) & PARTITION_MASK)
+    }
+
     pub(super) fn id(self) -> u64 {
         match self {
             Self::Partition(id) | Self::StealablePartition(id) | Self::Key(id) => id,
@@ -243,6 +252,19 @@ impl Homed for Entry {
         match self {
             Self::Lane(Lane::Partition(partition), _) => Some(usize::try_from(*partition).unwrap_or(0)),
             Self::Lane(Lane::StealablePartition(_) | Lane::Key(_), _) | Self::One(_) | Self::Many(_) => None,
+        }
+    }
+
+    fn source(&self) -> usize {
+        let partition = |slice: &BatchSlice| slice.assignment().partition.unsigned_abs() as usize;
+        match self {
+            Self::Lane(Lane::Key(id), _) => {
+                usize::try_from((id & PARTITION_MASK) >> PARTITION_SHIFT).unwrap_or(0)
+            }
+            // A partition has only one entry, so these take turns within one source.
+            Self::Lane(Lane::Partition(_) | Lane::StealablePartition(_), _) => 0,
+            Self::One(slice) => partition(slice),
+            Self::Many(slices) => slices.first().map_or(0, partition),
         }
     }
 }

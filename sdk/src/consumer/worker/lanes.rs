@@ -13,6 +13,11 @@ use super::{
     batch_slice::{BatchSlice, Entry, Lane},
     slice_queues::{Ends, SliceQueues},
 };
+use crate::engine::Records;
+
+/// The most messages in a partition's turn, however many fetches have brought them. It is the size of a full
+/// slice, so a backlog's slices are seldom split.
+const TURN_MESSAGES: usize = Records::FULL.messages;
 
 /// The lanes of one topic on one cluster. A lane exists only while it has a message that is queued, running or waiting
 /// for a retry.
@@ -27,7 +32,7 @@ pub(super) struct Lanes {
 /// How many messages a handler takes at once.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum BatchSize {
-    /// A run takes one slice from a lane, and passes its messages to the handler one by one.
+    /// A run passes its messages to the handler one by one.
     One,
     /// Up to this many messages of one assignment. A lane does not mix retries with first attempts.
     UpTo(NonZeroUsize),
@@ -113,17 +118,15 @@ impl Lanes {
         into: &mut VecDeque<BatchSlice>,
     ) {
         let shard = &mut *self.shard(lane.id());
+        let mut left = match (batch_size, lane) {
+            (BatchSize::UpTo(limit), _) => limit.get(),
+            (BatchSize::One, Lane::Key(_)) => 1,
+            (BatchSize::One, Lane::Partition(_) | Lane::StealablePartition(_)) => TURN_MESSAGES,
+        };
         let Some(lane) = shard.lanes.get_mut(&lane.id()).filter(|lane| lane.has_ticket(ticket)) else {
             return;
         };
         lane.state = State::Running;
-        let mut left = match batch_size {
-            BatchSize::One => {
-                into.extend(shard.queues.pop_front(&mut lane.slices));
-                return;
-            }
-            BatchSize::UpTo(limit) => limit.get(),
-        };
         while let Some(slice) = shard.queues.front_mut(lane.slices).filter(|_| left > 0) {
             if into.back().is_some_and(|last| !can_batch(last, slice)) {
                 return;
@@ -213,7 +216,7 @@ impl Lanes {
     }
 }
 
-/// Returns `true` if two slices may go into one handler call.
+/// Returns `true` if two slices may go into one run, which for a batch handler is one call.
 fn can_batch(one: &BatchSlice, next: &BatchSlice) -> bool {
     let is_separate = |slice: &BatchSlice| slice.has_dead_letter() || slice.is_isolated();
     Arc::ptr_eq(one.assignment(), next.assignment())

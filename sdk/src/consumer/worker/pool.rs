@@ -251,7 +251,7 @@ impl Pool {
 
     fn add_by_key(&mut self, slice: BatchSlice) {
         let partition = if self.has_keys_across_partitions { 0 } else { slice.assignment().partition };
-        let hash = slice.key().map(|key| self.key_hasher.hash_one((partition, key)));
+        let hash = slice.key().map(|key| Lane::key_id(partition, self.key_hasher.hash_one((partition, key))));
         match hash {
             Some(hash) => self.ready.extend(self.shared.lanes.append(hash, slice)),
             None => self.add_to_batch(slice),

@@ -25,6 +25,10 @@ use crate::consumer::{
     partition::epoch::RunGuard,
 };
 
+/// A run begins no further call after this time, so that a round of a worker's partitions stays short with
+/// slow handlers too. Changing the partition takes microseconds.
+const TURN_TIME: Duration = Duration::from_millis(100);
+
 /// The return value or the panic of a handler call.
 pub(super) type CallResult<T> = Result<T, Box<dyn Any + Send>>;
 
@@ -121,6 +125,9 @@ impl WorkerRun {
     /// Begins the call for the first message. `None` ends the run.
     fn begin_next(&mut self) -> Option<()> {
         if self.retry_delay.is_some() || self.is_over || self.has_dead_letter() {
+            return None;
+        }
+        if !self.slices.is_empty() && self.stopwatch.has_taken(TURN_TIME, Instant::now) {
             return None;
         }
         self.begin();

@@ -14,6 +14,8 @@ pub(super) struct Stopwatch {
     per_call: bool,
     /// The longest call of the run.
     longest: Duration,
+    /// The time of the run's calls that were timed individually.
+    timed: Duration,
 }
 
 /// Calls faster than this are not timed individually.
@@ -21,7 +23,7 @@ const FAST_CALL: Duration = Duration::from_millis(1);
 
 impl Stopwatch {
     pub(super) fn new() -> Self {
-        Self { since: None, calls: 0, per_call: true, longest: Duration::ZERO }
+        Self { since: None, calls: 0, per_call: true, longest: Duration::ZERO, timed: Duration::ZERO }
     }
 
     pub(super) fn begin(&mut self, clock: impl Fn() -> Instant) {
@@ -38,8 +40,17 @@ impl Stopwatch {
             let time = now.saturating_duration_since(std::mem::replace(since, now));
             times.count(micros(time));
             self.longest = self.longest.max(time);
+            self.timed += time;
             self.calls = 0;
         }
+    }
+
+    /// Returns whether the run's calls have taken `limit`. If they are not timed individually, it reads the
+    /// clock only when their number has doubled.
+    #[inline]
+    pub(super) fn has_taken(&self, limit: Duration, clock: impl Fn() -> Instant) -> bool {
+        let is_late = |since| clock().saturating_duration_since(since) >= limit;
+        self.timed >= limit || (self.calls.is_power_of_two() && self.since.is_some_and(is_late))
     }
 
     /// Ends the run.
@@ -59,7 +70,7 @@ impl Stopwatch {
             }
         }
         self.per_call = self.longest >= FAST_CALL;
-        (self.since, self.calls, self.longest) = (None, 0, Duration::ZERO);
+        (self.since, self.calls, self.longest, self.timed) = (None, 0, Duration::ZERO, Duration::ZERO);
     }
 }
 

@@ -10,6 +10,7 @@
 //! [`RunQueue::put_back`], which pushes to the worker's own local queue without the global lock. It only returns a task
 //! that the worker took, so that queue is never longer than it was under the lock.
 
+mod fair_queue;
 #[cfg(all(test, loom))]
 mod loom;
 mod placement;
@@ -35,7 +36,7 @@ use ::loom::sync::{
     atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
-use self::placement::Placement;
+use self::{fair_queue::FairQueue, placement::Placement};
 
 /// The number of tasks that a worker takes from the global queue at once. Loom models have few tasks but must still
 /// fill local queues.
@@ -46,6 +47,13 @@ pub trait Homed {
     /// Returns `Some(n)` if only the worker of home `n` may run the task, and `None` if any worker may. That
     /// is worker `n % workers`, unless the queue has placed the home elsewhere.
     fn home(&self) -> Option<usize>;
+
+    /// Returns the source of a task without a home. The sources take turns, so that the tasks of one do not
+    /// wait for the whole backlog of another.
+    #[doc(hidden)]
+    fn source(&self) -> usize {
+        0
+    }
 }
 
 /// A worker's next step.
@@ -95,7 +103,7 @@ type LocalQueue<T> = Arc<Mutex<VecDeque<T>>>;
 
 #[derive(Debug)]
 struct State<T> {
-    global: VecDeque<T>,
+    global: FairQueue<T>,
     slots: Vec<WorkerSlot<T>>,
     workers: usize,
     placement: Placement,
@@ -133,7 +141,7 @@ impl<T: Homed> Default for RunQueue<T> {
     fn default() -> Self {
         Self {
             state: Mutex::new(State {
-                global: VecDeque::new(),
+                global: FairQueue::default(),
                 slots: Vec::new(),
                 workers: 0,
                 placement: Placement::default(),
@@ -319,7 +327,7 @@ impl<T: Homed> RunQueue<T> {
         state.closed = true;
         state.workers = 0;
         self.workers.store(0, Relaxed);
-        state.global.clear();
+        state.global = FairQueue::default();
         state.parked.clear();
         for index in 0..state.slots.len() {
             state.slots[index].pinned.clear();
@@ -338,7 +346,7 @@ impl<T: Homed> State<T> {
         match work.home() {
             None => {
                 self.uses_local_queues = true;
-                self.global.push_back(work);
+                self.global.push(work);
             }
             Some(home) => {
                 let owner = self.placement.worker_of(home, self.workers.max(1));
@@ -414,9 +422,9 @@ impl<T: Homed> State<T> {
         self.global.extend(local.drain(..));
         let share = self.global.len() / (2 * self.workers.max(1));
         let chunk = share.clamp(*self.chunk.start(), *self.chunk.end());
-        if let Some(first) = self.global.pop_front() {
-            handle.budget = (chunk - 1).min(self.global.len());
-            local.extend(self.global.drain(..handle.budget));
+        self.global.take(chunk, &mut local);
+        if let Some(first) = local.pop_front() {
+            handle.budget = local.len();
             return Some(first);
         }
         drop(local);
@@ -477,6 +485,6 @@ impl<T: Homed> State<T> {
     /// Returns `true` if an idle worker would find an unpinned task.
     fn has_work(&self) -> bool {
         let in_local_queue = || self.slots.iter().any(|slot| !lock(&slot.local).is_empty());
-        !self.global.is_empty() || (self.uses_local_queues && in_local_queue())
+        self.global.len() > 0 || (self.uses_local_queues && in_local_queue())
     }
 }
