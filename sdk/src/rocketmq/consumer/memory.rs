@@ -52,14 +52,19 @@ impl State {
         (self.account.limits().planned / 2 / self.queues.len()).min(MAX_SHARE)
     }
 
+    /// A queue owns its share, so one that keeps up never waits for memory. The rest is lent only while it
+    /// leaves room for all shares, which take up to half of the budget.
     fn fits(&self, key: usize, bytes: usize) -> bool {
-        let limits = self.account.limits();
-        let limit = match self.queues[key] {
-            queue if queue.bytes + bytes <= self.share() => limits.maximum,
-            Queue { is_paused: true, .. } => limits.planned / 2,
-            Queue { is_paused: false, .. } => limits.planned / 4 * 3,
-        };
-        self.account.used() + bytes <= limit
+        let share = self.share();
+        let queue = self.queues[key];
+        if queue.bytes + bytes <= share {
+            return true;
+        }
+        let planned = self.account.limits().planned;
+        let borrowed: usize = self.queues.iter().map(|(_, it)| it.bytes.saturating_sub(share)).sum();
+        let more = (queue.bytes + bytes - share).min(bytes);
+        let limit = if queue.is_paused { planned / 2 } else { planned / 4 * 3 };
+        self.account.used() + bytes <= limit && borrowed + more <= planned - share * self.queues.len()
     }
 
     /// Returns whether no poll could free any memory. A single record may then exceed the budget.
@@ -201,7 +206,7 @@ mod tests {
     fn large_records_wait_for_memory_but_not_for_paused_queues() {
         let queues = queues(200);
         let mut charges: Vec<_> = queues.iter().map_while(|queue| queue.try_charge(4 * MIB)).collect();
-        assert_eq!(charges.len(), 6);
+        assert_eq!(charges.len(), 4);
 
         let mut first = Box::pin(queues[10].reserve(4 * MIB));
         let mut second = Box::pin(queues[11].reserve(40 * MIB));
@@ -216,5 +221,6 @@ mod tests {
         }
         charges.push(second.now_or_never().unwrap());
         assert!(queues[12].reserve(MIB).now_or_never().is_none());
+        assert!(queues[13].try_charge(1000).is_some(), "a queue within its share waits for nobody");
     }
 }
