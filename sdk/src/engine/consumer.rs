@@ -172,10 +172,10 @@ pub trait ConsumerClient: ConsumerControl + Send {
         false
     }
 
-    /// Tells the client how many bytes of polled records are not handled yet, and which paused partitions
-    /// have `stalled`. The client may discard what it has prefetched for those.
+    /// Tells the client how many bytes of polled records are not handled yet, and the partitions of each
+    /// `idle` worker. To fetch for those, the client may discard what it has prefetched for others.
     #[doc(hidden)]
-    fn report_workers(&mut self, _queued_bytes: usize, _stalled: &[i32]) {}
+    fn report_workers(&mut self, _queued_bytes: usize, _idle: &[Vec<i32>]) {}
 
     /// Starts an asynchronous [`commit`](ConsumerControl::commit), whose result [`poll_commit`](Self::poll_commit) returns.
     ///

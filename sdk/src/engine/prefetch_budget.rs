@@ -34,6 +34,11 @@ impl PrefetchBudget {
         self.bytes
     }
 
+    /// Returns the memory that all clients use, or have reserved for the fetches in flight.
+    pub(crate) fn used(&self) -> usize {
+        self.used.load(Relaxed)
+    }
+
     /// Returns the part of the buffer that is left for the workers' queues. A custom engine takes none of it.
     pub(crate) fn rest_of(&self, buffer_bytes: usize) -> usize {
         if self.clients.load(Relaxed) == 0 { buffer_bytes } else { buffer_bytes.div_ceil(2) }

@@ -123,8 +123,8 @@ impl ConsumerClient for ManualAssignConsumer {
         self.client.set_waker(waker)
     }
 
-    fn report_workers(&mut self, queued_bytes: usize, stalled: &[i32]) {
-        self.client.report_workers(queued_bytes, stalled);
+    fn report_workers(&mut self, queued_bytes: usize, idle: &[Vec<i32>]) {
+        self.client.report_workers(queued_bytes, idle);
     }
 
     fn begin_commit(&mut self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {

@@ -8,12 +8,12 @@ pub(crate) mod close;
 pub(crate) mod connect;
 mod dispatch;
 pub(crate) mod group_lookup;
+mod idle_workers;
 pub(crate) mod manual_assign;
 mod metadata;
 mod pacing;
 mod retry_topic_check;
 mod seek;
-mod stalls;
 pub(crate) mod start_offset_lookup;
 
 use std::{
@@ -34,9 +34,9 @@ use self::{
     barrier::BarrierGate,
     barrier_check::BarrierCheck,
     connect::OpenedClient,
+    idle_workers::IdleWorkers,
     pacing::{Pacing, URGENT_WAIT},
     retry_topic_check::RetryTopicCheck,
-    stalls::StallDetector,
     start_offset_lookup::{LookupClientFactory, StartOffsetLookup},
 };
 use super::{
@@ -108,7 +108,7 @@ pub(crate) struct Member {
     placed_at: Option<u64>,
     recovery: Timer,
     pacing: Pacing,
-    stalls: StallDetector,
+    idle_workers: IdleWorkers,
     /// When log end offsets are next recorded.
     track_logs_at: Instant,
     metadata: metadata::MetadataRefresh,
@@ -147,7 +147,7 @@ impl Member {
             placed_at: None,
             recovery: Timer::new(now),
             pacing,
-            stalls: StallDetector::new(now),
+            idle_workers: IdleWorkers::new(now),
             track_logs_at: now,
             metadata: metadata::MetadataRefresh::new(now),
             gate: BarrierGate::new(now),
@@ -247,7 +247,7 @@ impl Member {
         let watermarks = Watermarks::new(self.limits.buffer, self.assigned.states().len());
         let size = watermarks.poll_size(load, self.record_size, self.limits.batch);
         self.assigned.hold(directive.hold.or(backpressure::buffer_full(&watermarks, load)));
-        self.client.report_workers(load.bytes, &self.stalls.poll(&self.assigned, &self.pool));
+        self.client.report_workers(load.bytes, &self.idle_workers.poll(&self.assigned, &self.pool));
         let polled = self.client.poll_evenly(timeout, size, &mut self.records);
         if detect_recreated_topic(&self.assigned, self.client.known_topic_id()) {
             // They were fetched at offsets of the deleted topic.

@@ -1,6 +1,7 @@
 //! The poll thread's side of the worker pool: sorts fetched batches into lanes and queues them.
 
 use std::{
+    collections::BTreeMap,
     hash::{BuildHasher, RandomState},
     io,
     num::NonZeroUsize,
@@ -32,6 +33,8 @@ use crate::{
 
 /// Enough shards that two workers rarely contend for one.
 const KEY_SHARDS: usize = 64;
+/// Unless partitions are bound to workers, one partition can occupy many, so no more idle ones are reported.
+const MAX_UNBOUND_IDLE: usize = 8;
 
 /// The settings of a subscription's pools.
 #[derive(Clone)]
@@ -118,13 +121,20 @@ impl Pool {
         self.shared.queue.place(&partitions.iter().map(|it| it.unsigned_abs() as usize).collect());
     }
 
-    /// Returns the worker to which a partition is bound, or `None` if any worker may handle it.
-    pub(crate) fn worker_of(&self, partition: i32) -> Option<usize> {
-        self.binds_partitions.then(|| self.shared.queue.worker_of(partition.unsigned_abs() as usize))
-    }
-
-    pub(crate) fn has_idle_worker(&self) -> bool {
-        self.shared.queue.has_idle_worker()
+    /// Returns, for each idle worker, those of `partitions` that it could handle.
+    pub(crate) fn of_idle_workers(&self, partitions: &[i32]) -> Vec<Vec<i32>> {
+        let queue = &self.shared.queue;
+        let mut idle: BTreeMap<usize, Vec<i32>> =
+            queue.idle_workers().into_iter().map(|it| (it, Vec::new())).collect();
+        if !self.binds_partitions {
+            return vec![partitions.to_vec(); idle.len().min(partitions.len()).min(MAX_UNBOUND_IDLE)];
+        }
+        for &partition in partitions {
+            if let Some(own) = idle.get_mut(&queue.worker_of(partition.unsigned_abs() as usize)) {
+                own.push(partition);
+            }
+        }
+        idle.into_values().collect()
     }
 
     /// Adds a batch for the next [`submit`](Self::submit).

@@ -127,6 +127,10 @@ impl FetchedRecords {
         }
     }
 
+    pub(super) fn first_chunk_size(&self) -> usize {
+        self.chunks.front().map_or(0, |(chunk, _)| chunk.footprint())
+    }
+
     /// Drops the newest records until at most `keep` bytes remain. Returns the bytes that this frees.
     pub(super) fn truncate(&mut self, keep: usize) -> usize {
         let excess =

@@ -268,8 +268,8 @@ impl ConsumerClient for KafkaConsumer {
         true
     }
 
-    fn report_workers(&mut self, queued_bytes: usize, stalled: &[i32]) {
-        self.native.context().prefetch.lock().report_workers(&self.native, queued_bytes, stalled);
+    fn report_workers(&mut self, queued_bytes: usize, idle: &[Vec<i32>]) {
+        self.native.context().prefetch.lock().report_workers(queued_bytes, idle);
     }
 
     fn assign(&mut self, partitions: &[i32]) -> Result<(), EngineError> {

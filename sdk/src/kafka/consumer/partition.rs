@@ -83,10 +83,12 @@ impl Partition {
     }
 
     /// Drops the records beyond `keep` bytes, and any error that followed them. Returns the bytes freed.
+    ///
+    /// The records for the next poll stay, or one that exceeds the budget would be fetched for ever.
     pub(super) fn discard(&mut self, keep: usize) -> usize {
         self.progress = Progress::Fetching;
         self.error = None;
-        self.records.truncate(keep)
+        self.records.truncate(if self.is_paused { keep } else { keep.max(self.records.first_chunk_size()) })
     }
 
     /// Returns the error that is due. That of an undecodable batch follows the records before the batch.

@@ -157,9 +157,8 @@ impl Prefetch {
     }
 
     /// See [`ConsumerClient::report_workers`](crate::engine::ConsumerClient::report_workers).
-    pub(super) fn report_workers(&mut self, member: &Member, queued: usize, stalled: &[i32]) {
-        self.planner.handle_workers(queued, stalled);
-        self.act(member);
+    pub(super) fn report_workers(&mut self, queued: usize, idle: &[Vec<i32>]) {
+        self.planner.handle_workers(Instant::now(), queued, idle);
     }
 
     /// Takes over everything that the clients have received.
@@ -369,11 +368,12 @@ impl Prefetch {
                 topic_id.interrupt(number);
             }
             partition.reader_log = reader.watermarks(number);
-            let has_more = partition.reader_log.map(|(_, end)| end) > partition.records.next_offset();
-            self.planner.handle_turn(now, number, fetched, has_more);
+            let unfetched = partition.reader_log.zip(partition.records.next_offset());
+            let lag = unfetched.map_or(0, |((_, end), next)| usize::try_from(end - next).unwrap_or(0));
+            self.planner.handle_turn(now, number, fetched, lag);
         }
         if matches!(turn, Turn::Stopped(_)) {
-            self.planner.handle_turn(now, number, Fetched::default(), false);
+            self.planner.handle_turn(now, number, Fetched::default(), 0);
         }
     }
 

@@ -12,6 +12,8 @@ const WANTED_BATCHES: usize = 12;
 /// The reader is replaced when its fetches have fewer batches than this.
 const MIN_BATCHES: usize = 8;
 const MIN_TURN: usize = 32 << 10;
+/// A turn can be a few times smaller than expected by chance, because the estimates follow the largest ones.
+const SMALL_TURN_FACTOR: usize = 8;
 /// The memory that librdkafka uses for each record until the SDK has copied it.
 const CLIENT_OVERHEAD: usize = 400;
 /// The unit of [`FetchSizer::expansion`].
@@ -82,6 +84,12 @@ impl FetchSizer {
     pub(super) fn peak_bytes(&self, fetch_size: usize) -> usize {
         let kept = self.kept_bytes(fetch_size);
         kept.saturating_add((kept / self.record.max(1)).saturating_mul(CLIENT_OVERHEAD))
+    }
+
+    /// Returns whether a full turn has brought far less than those of other partitions, and too little for its
+    /// round trip. One fetch size serves all partitions, and suits the largest batches and the best codec.
+    pub(super) fn is_too_small(&self, fetched: Fetched, fetch_size: usize) -> bool {
+        fetched.bytes < MIN_TURN.min(self.kept_bytes(fetch_size) / SMALL_TURN_FACTOR)
     }
 
     /// Returns the fetch size for a new reader.

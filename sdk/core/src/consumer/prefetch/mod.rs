@@ -5,6 +5,15 @@
 //! clients. The group's *member* fetches continuously for the partitions that keep up. It *parks* a partition
 //! that falls behind, and a *backlog reader* then fetches for that partition in *turns* of one request each,
 //! with a fetch size that fits the backlog.
+//!
+//! One rule decides who waits for memory: *a partition owns its share, and only borrows the rest.*
+//!
+//! - A partition whose unpolled records fit into its share keeps up, and is never parked.
+//! - Borrowed memory is taken back by discarding records, when the budget is exceeded or when a worker is idle
+//!   because its partition waits for memory.
+//!
+//! Waiting for the borrowers' handlers instead would stop the others for as long as the slowest handler
+//! needs, which has no bound. Discarding costs only a repeated fetch.
 
 mod fetch_size;
 mod ledger;
@@ -13,17 +22,23 @@ mod pace;
 mod tests;
 mod turns;
 
-use std::{collections::BTreeMap, time::Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 pub use self::{fetch_size::Fetched, ledger::Limits};
 use self::{
     ledger::{Ledger, Partition},
     pace::Pace,
-    turns::{Position, Turns},
+    turns::Turns,
 };
 
 /// A lag of this many of the member's fetches is worth the time that a reader takes to connect.
 const BACKLOG_FETCHES: usize = 32;
+/// Few huge batches fit into the budget, so their partitions would displace each other as fast as the network
+/// allows. One of them takes back memory at most this often.
+const HUGE_TURN_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns the member's fetch size. Every broker can respond at once, with records that are compressed.
 pub fn member_fetch_size(budget: usize, brokers: usize) -> usize {
@@ -73,6 +88,8 @@ pub struct Planner {
     unreviewed: Fetched,
     /// The size of the records that have been polled and not handled.
     queued: usize,
+    /// When a partition with huge batches was last allowed to take back memory.
+    huge_turn_at: Option<Instant>,
 }
 
 impl Planner {
@@ -89,6 +106,7 @@ impl Planner {
             pace: Pace::default(),
             unreviewed: Fetched::default(),
             queued: 0,
+            huge_turn_at: None,
         }
     }
 
@@ -111,10 +129,7 @@ impl Planner {
 
     /// Counts records that the member has received for one partition.
     pub fn handle_member_records(&mut self, partition: i32, fetched: Fetched) {
-        self.ledger.update(partition, |state| {
-            state.bytes += fetched.bytes;
-            state.is_unreadable = false;
-        });
+        self.ledger.update(partition, |state| state.receive(fetched));
         self.unreviewed += fetched;
     }
 
@@ -133,27 +148,36 @@ impl Planner {
         }
     }
 
-    /// Ends a turn. One without records has met the end of the log or an error, and the member takes over.
-    pub fn handle_turn(&mut self, now: Instant, partition: i32, fetched: Fetched, has_more: bool) {
+    /// Ends a turn, after which the partition has `lag` offsets to fetch. A turn without records has met the
+    /// end of the log or an error, and the member takes over.
+    pub fn handle_turn(&mut self, now: Instant, partition: i32, fetched: Fetched, lag: usize) {
         let fetch_size = self.turns.handle_response(now);
-        self.ledger.update(partition, |state| {
-            state.bytes += fetched.bytes;
-            state.is_unreadable = fetched.records == 0;
-        });
         if fetched.records == 0 {
-            return self.turns.return_to_member(vec![partition]);
+            return self.hand_to_member(partition);
         }
+        self.ledger.update(partition, |state| {
+            state.receive(fetched);
+            state.lag = lag.saturating_mul(state.record_size);
+        });
         self.turns.sizer.observe(fetched);
         if let Some(size) =
-            fetch_size.filter(|it| has_more || fetched.bytes > self.turns.sizer.kept_bytes(*it))
+            fetch_size.filter(|it| lag > 0 || fetched.bytes > self.turns.sizer.kept_bytes(*it))
         {
             self.turns.sizer.observe_full(fetched, size);
         }
         self.pace.observe(fetched.bytes, self.ledger.bytes + self.queued);
-        self.turns.enqueue(partition, self.position(partition, has_more));
-        if self.ledger.is_full() && self.turns.is_running() {
-            // The fetches have become larger than the memory that was reserved for them.
-            self.turns.close_reader();
+        self.turns.enqueue(partition);
+        let is_too_small =
+            lag > 0 && fetch_size.is_some_and(|size| self.turns.sizer.is_too_small(fetched, size));
+        if is_too_small && self.ledger.has_room_on_member(partition) {
+            // With so little for each round trip, the partition could fall behind its producers for good.
+            self.hand_to_member(partition);
+        } else if self.ledger.is_over_budget() {
+            if self.turns.is_running() {
+                // The fetches have become larger than the memory that was reserved for them.
+                self.turns.close_reader();
+            }
+            self.reclaim();
         }
     }
 
@@ -177,71 +201,70 @@ impl Planner {
 
     /// Records the result of an [`Action::Discard`].
     pub fn handle_discarded(&mut self, partition: i32, bytes: usize) {
-        self.ledger.update(partition, |state| state.bytes -= bytes);
+        self.ledger.update(partition, |state| {
+            state.bytes -= bytes;
+            state.lag = state.lag.saturating_add(bytes);
+            state.was_discarded = true;
+        });
     }
 
-    /// Records the size of the workers' queues. If other partitions wait for memory, those that are `stalled`
-    /// give up what exceeds their share.
-    pub fn handle_workers(&mut self, queued: usize, stalled: &[i32]) {
+    /// Records the size of the workers' queues, and the partitions of each idle worker. One partition suffices
+    /// to occupy a worker, so only the one that has waited longest may take back memory.
+    pub fn handle_workers(&mut self, now: Instant, queued: usize, idle: &[Vec<i32>]) {
         self.queued = queued;
-        if stalled.is_empty() || !self.turns.is_any_starving(&self.ledger) {
-            return;
-        }
-        let keep = self.ledger.share();
-        let mut excess = self.ledger.bytes.saturating_sub(self.ledger.limits.planned / 8 * 5);
-        for &partition in stalled {
-            let freed = self.ledger.partitions.get(&partition).map_or(0, |it| it.bytes.saturating_sub(keep));
-            if excess == 0 || freed == 0 {
-                continue;
+        for partitions in idle {
+            let admits_huge = self.huge_turn_at.is_none_or(|at| now >= at + HUGE_TURN_INTERVAL);
+            let place = |partition: &i32| {
+                let state = self.ledger.partitions.get(partition)?;
+                let ticket = self.turns.ticket(*partition)?;
+                let is_huge = state.last_fetch > self.ledger.reclaimed_room();
+                let is_due = state.is_starving() && !state.is_awaited && (admits_huge || !is_huge);
+                is_due.then_some((ticket, *partition, is_huge))
+            };
+            if let Some((_, partition, is_huge)) = partitions.iter().filter_map(place).min() {
+                self.huge_turn_at = is_huge.then_some(now).or(self.huge_turn_at);
+                self.ledger.update(partition, |state| state.is_awaited = true);
             }
-            excess = excess.saturating_sub(freed);
-            if !self.turns.contains(partition) {
-                self.turns.actions.push_back(Action::Park(vec![partition]));
-            }
-            self.turns.enqueue(partition, Position::Behind);
-            self.turns.actions.push_back(Action::Discard { partition, keep });
         }
     }
 
     /// Returns whether the member has received enough for a [`review`](Self::review).
     pub fn is_review_due(&self) -> bool {
-        self.unreviewed.bytes > self.ledger.limits.planned / 64
+        self.unreviewed.bytes > self.ledger.limits.planned / 64 || self.ledger.is_over_budget()
     }
 
     /// Parks the partitions that have fallen behind. `lag` returns the number of offsets that a partition has
     /// yet to fetch, or `None` if its position is unknown.
     pub fn review(&mut self, lag: impl Fn(i32) -> Option<usize>) {
         let recent = std::mem::take(&mut self.unreviewed);
-        let record_size = recent.bytes / recent.records.max(1);
-        let lag_bytes = |(&partition, state): (&i32, &Partition)| {
-            Some((
-                partition,
-                lag(partition)?.saturating_mul(if state.is_unreadable { 0 } else { record_size }),
-            ))
-        };
-        let on_member = self.ledger.partitions.iter().filter(|it| !self.turns.contains(*it.0));
-        let mut lags: Vec<(i32, usize)> = on_member.filter_map(lag_bytes).collect();
-        let total_lag = lags.iter().fold(0_usize, |sum, (_, lag)| sum.saturating_add(*lag));
+        let mut on_member = Vec::new();
+        for (&partition, state) in self.ledger.partitions.iter_mut().filter(|it| !self.turns.contains(*it.0))
+        {
+            let Some(offsets) = lag(partition) else { continue };
+            let record_size = Some(state.record_size).filter(|size| *size > 0);
+            state.lag = offsets.saturating_mul(record_size.unwrap_or(recent.bytes / recent.records.max(1)));
+            on_member.push((partition, *state));
+        }
+        let lag_of = |state: &Partition| state.unpolled() - state.bytes;
+        let total_lag = on_member.iter().fold(0_usize, |sum, (_, state)| sum.saturating_add(lag_of(state)));
         let has_backlog = total_lag > self.ledger.member_fetch_size.saturating_mul(BACKLOG_FETCHES);
         let is_short_of_memory = self.ledger.bytes > self.ledger.unshared();
         if is_short_of_memory && self.turns.is_empty() {
             self.pace = Pace::default();
         }
-        let needs_larger_fetches = has_backlog && self.pace.is_fast && !self.turns.is_bypassed();
-        lags.retain(|(partition, lag)| {
-            let state = self.ledger.partitions[partition];
-            let exceeds_share = state.bytes.saturating_add(*lag) > self.ledger.share();
-            let is_behind = has_backlog && *lag > 0;
-            self.ledger.is_full()
-                || (exceeds_share && is_short_of_memory && (state.is_paused || is_behind))
-                || (needs_larger_fetches && *lag > self.ledger.member_fetch_size)
-                || (!state.is_in_use() && state.bytes >= self.ledger.member_fetch_size)
+        let wants_larger_fetches = has_backlog && self.pace.is_fast && !self.turns.is_bypassed();
+        on_member.retain(|(_, state)| {
+            let keeps_up = state.unpolled() <= self.ledger.share();
+            let would_borrow_more = state.is_paused || (has_backlog && lag_of(state) > 0);
+            let gains_by_turns = wants_larger_fetches && lag_of(state) > self.ledger.member_fetch_size;
+            // The target of a migration must leave the memory to the source until it is polled.
+            let has_enough_to_start = !state.is_in_use() && state.bytes >= self.ledger.member_fetch_size;
+            has_enough_to_start
+                || (!keeps_up && ((is_short_of_memory && would_borrow_more) || gains_by_turns))
         });
-        for &(partition, lag) in &lags {
-            self.turns.enqueue(partition, self.position(partition, lag > 0));
-        }
-        if !lags.is_empty() {
-            self.turns.actions.push_back(Action::Park(lags.into_iter().map(|it| it.0).collect()));
+        self.park(on_member.into_iter().map(|(partition, _)| partition).collect());
+        if self.ledger.is_over_budget() {
+            self.reclaim();
         }
     }
 
@@ -250,6 +273,9 @@ impl Planner {
         self.ledger.limits = limits;
         self.turns.handle_timeouts(now, &mut self.ledger);
         self.turns.return_caught_up(&self.ledger);
+        if self.ledger.bytes > self.ledger.pool() && self.turns.is_any_awaited(&self.ledger) {
+            self.reclaim();
+        }
         self.turns.begin(now, &self.ledger, self.pace.is_fast);
         if !self.turns.is_empty() && !self.turns.is_running() {
             self.pace.interrupt();
@@ -266,13 +292,28 @@ impl Planner {
         self.ledger.bytes.saturating_add(self.turns.reserved())
     }
 
-    fn position(&self, partition: i32, has_more: bool) -> Position {
-        if has_more {
-            Position::Behind
-        } else if self.ledger.partitions[&partition].bytes > self.ledger.share() {
-            Position::AtEnd
-        } else {
-            Position::CaughtUp
+    /// Lets the member make at least one fetch, because the reader cannot serve the partition.
+    fn hand_to_member(&mut self, partition: i32) {
+        self.ledger.update(partition, |state| state.needs_member = true);
+        self.turns.return_to_member(vec![partition]);
+    }
+
+    fn park(&mut self, partitions: Vec<i32>) {
+        partitions.iter().for_each(|partition| self.turns.enqueue(*partition));
+        if !partitions.is_empty() {
+            self.turns.actions.push_back(Action::Park(partitions));
+        }
+    }
+
+    /// Takes back borrowed memory.
+    fn reclaim(&mut self) {
+        for (partition, keep) in self.ledger.discards() {
+            if self.turns.contains(partition) {
+                self.turns.enqueue(partition);
+            } else {
+                self.park(vec![partition]);
+            }
+            self.turns.actions.push_back(Action::Discard { partition, keep });
         }
     }
 }

@@ -26,23 +26,6 @@ const MAX_SINGLE_TURNS: usize = 8;
 /// An older turn does not count towards [`MAX_SINGLE_TURNS`], because its broker may be down.
 const OVERDUE: Duration = Duration::from_millis(500);
 
-/// Where a partition was after its last fetch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Position {
-    Behind,
-    /// At the end of its log, with more than its share in memory.
-    AtEnd,
-    /// At the end of its log, and within its share.
-    CaughtUp,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Waiting {
-    position: Position,
-    /// The order of arrival.
-    ticket: u64,
-}
-
 #[derive(Debug, Clone, Copy)]
 struct Reader {
     fetch_size: usize,
@@ -55,7 +38,8 @@ struct Reader {
 pub(super) struct Turns {
     pub(super) sizer: FetchSizer,
     pub(super) actions: VecDeque<Action>,
-    waiting: BTreeMap<i32, Waiting>,
+    /// The partitions that wait for a turn, each with its place in the order of arrival.
+    waiting: BTreeMap<i32, u64>,
     /// The partitions that the reader is fetching, and since when.
     running: BTreeMap<i32, Instant>,
     tickets: u64,
@@ -85,8 +69,13 @@ impl Turns {
         self.bypassed_until.is_some()
     }
 
-    pub(super) fn is_any_starving(&self, ledger: &Ledger) -> bool {
-        self.waiting.keys().any(|partition| ledger.partitions[partition].is_starving())
+    /// Returns a waiting partition's place in the order of arrival.
+    pub(super) fn ticket(&self, partition: i32) -> Option<u64> {
+        self.waiting.get(&partition).copied()
+    }
+
+    pub(super) fn is_any_awaited(&self, ledger: &Ledger) -> bool {
+        self.waiting.keys().map(|it| ledger.partitions[it]).any(|it| it.is_awaited && it.is_starving())
     }
 
     /// Returns the memory that the running turns are expected to take.
@@ -95,10 +84,10 @@ impl Turns {
     }
 
     /// Ends a partition's turn if it has one, and puts the partition behind all that wait.
-    pub(super) fn enqueue(&mut self, partition: i32, position: Position) {
+    pub(super) fn enqueue(&mut self, partition: i32) {
         self.running.remove(&partition);
         self.tickets += 1;
-        self.waiting.insert(partition, Waiting { position, ticket: self.tickets });
+        self.waiting.insert(partition, self.tickets);
     }
 
     pub(super) fn remove(&mut self, partition: i32) {
@@ -115,8 +104,7 @@ impl Turns {
 
     /// Closes the reader. The partitions of its running turns get the next ones.
     pub(super) fn close_reader(&mut self) {
-        let first = Waiting { position: Position::Behind, ticket: 0 };
-        self.waiting.extend(std::mem::take(&mut self.running).into_keys().map(|it| (it, first)));
+        self.waiting.extend(std::mem::take(&mut self.running).into_keys().map(|it| (it, 0)));
         if self.reader.take().is_some() {
             self.actions.push_back(Action::CloseReader);
         }
@@ -154,31 +142,28 @@ impl Turns {
             self.replacements = 0;
         }
         for partition in &failed {
-            ledger.update(*partition, |state| state.is_unreadable = true);
+            ledger.update(*partition, |state| state.needs_member = true);
         }
         self.return_to_member(failed);
     }
 
-    /// Returns those partitions to the member that it would not park again at once.
+    /// Returns the partitions that keep up again to the member. They must be well within their share, because
+    /// parking one again would discard a response.
     pub(super) fn return_caught_up(&mut self, ledger: &Ledger) {
-        let may_return = |(partition, waiting): &(&i32, &Waiting)| {
-            let has_room = match waiting.position {
-                Position::Behind => false,
-                Position::AtEnd => ledger.bytes <= ledger.unshared() / 2,
-                Position::CaughtUp => ledger.bytes <= ledger.limits.maximum / 8 * 7,
-            };
-            has_room && ledger.partitions[*partition].is_in_use()
+        let keeps_up = |partition: &i32| {
+            let state = ledger.partitions[partition];
+            state.bytes.saturating_add(state.lag) <= ledger.share() / 2 && state.is_in_use()
         };
-        self.return_to_member(self.waiting.iter().filter(may_return).map(|it| *it.0).collect());
+        self.return_to_member(self.waiting.keys().copied().filter(keeps_up).collect());
     }
 
     /// Begins as many turns as the memory allows.
     pub(super) fn begin(&mut self, now: Instant, ledger: &Ledger, is_fast: bool) {
         let pool = ledger.pool();
-        if self.waiting.is_empty() || ledger.bytes > pool {
+        if self.waiting.is_empty() {
             return;
         }
-        let behind = self.waiting.values().filter(|it| it.position == Position::Behind).count();
+        let behind = self.waiting.keys().filter(|it| ledger.partitions[*it].lag > 0).count();
         let demand = Demand { pool, partitions: (behind + self.running.len()).max(1), is_fast };
         let kept =
             self.reader.filter(|it| now < it.replaceable_at || self.sizer.suits(it.fetch_size, demand));
@@ -187,7 +172,7 @@ impl Turns {
             return;
         }
         let fetch_size = kept.map_or_else(|| self.sizer.choose(demand), |reader| reader.fetch_size);
-        let count = self.affordable(now, fetch_size, pool - ledger.bytes);
+        let count = self.affordable(now, fetch_size, pool.saturating_sub(ledger.bytes));
         if count == 0 {
             return;
         }
@@ -216,17 +201,20 @@ impl Turns {
         further.min(MAX_SINGLE_TURNS.saturating_sub(recent))
     }
 
-    /// Partitions without records come first, and then those that have no more than `refill_at`.
+    /// Partitions whose worker is idle come first, then the others without records, and then those that have
+    /// no more than `refill_at`. While the pool is used up, only a turn that borrows nothing begins.
     fn next_in_line(&self, ledger: &Ledger, count: usize, refill_at: Option<usize>) -> Vec<i32> {
-        let rank = |(partition, waiting): (&i32, &Waiting)| {
+        let rank = |(partition, ticket): (&i32, &u64)| {
             let state = ledger.partitions[partition];
-            let is_low =
-                waiting.position == Position::Behind && state.is_in_use() && Some(state.bytes) <= refill_at;
-            (state.is_starving() || is_low).then_some((!state.is_starving(), waiting.ticket, *partition))
+            let may_prefetch = state.lag > 0 && state.is_in_use() && !state.was_discarded;
+            let is_low = may_prefetch && Some(state.bytes) <= refill_at;
+            let fits_share = state.last_fetch > 0 && state.bytes + state.last_fetch <= ledger.share();
+            let is_due = (state.is_starving() || is_low) && (fits_share || ledger.may_lend_to(state));
+            is_due.then_some((!state.is_awaited, !state.is_starving(), *ticket, *partition))
         };
         let mut line: Vec<_> = self.waiting.iter().filter_map(rank).collect();
         line.sort_unstable();
-        line.into_iter().take(count).map(|(_, _, partition)| partition).collect()
+        line.into_iter().take(count).map(|(.., partition)| partition).collect()
     }
 
     fn open_reader(&mut self, now: Instant, fetch_size: usize, ledger: &Ledger) -> Reader {

@@ -231,11 +231,11 @@ impl<T: Homed> RunQueue<T> {
         state.placement.avoidably_idle(state.workers)
     }
 
-    /// Returns whether a worker sleeps because it has no task.
+    /// Returns the workers that sleep because they have no task.
     #[doc(hidden)]
-    pub fn has_idle_worker(&self) -> bool {
+    pub fn idle_workers(&self) -> BTreeSet<usize> {
         let state = lock(&self.state);
-        state.held_until.is_none() && !state.idle.is_empty()
+        state.idle.iter().copied().filter(|_| state.held_until.is_none()).collect()
     }
 
     /// Releases a handle whose worker could not be started.
