@@ -5,14 +5,14 @@ use std::{cell::Cell, time::Duration};
 use zms_integration_tests::{
     backlog_group::{BacklogGroup, MemberProgram},
     deployment::{CLOSE_TIMEOUT, Deployment},
-    kafka::Backlog,
+    kafka::{Backlog, PlainRecord, write_records},
     migration::in_process::{cluster, migrator, run_to_end},
     proxy::ApiKey,
     recorder::Recorder,
     resources::HEAVY,
     services::{KafkaCluster, Shared},
     shape::{Compression, Shape},
-    wait::{block_on, eventually, eventually_drained},
+    wait::{await_that, block_on, eventually, eventually_drained},
 };
 use zms_sdk::{
     GroupName, Message, TopicName,
@@ -171,4 +171,36 @@ fn a_batch_that_expands_too_far_names_the_setting_that_admits_it() {
         handled.at_least(3000).await;
         zms.close(CLOSE_TIMEOUT).await.unwrap();
     });
+}
+
+#[test]
+fn a_live_partition_goes_on_beside_a_stuck_one_whose_batches_exceed_the_budget() {
+    const STUCK: i32 = 0;
+    const LIVE: i32 = 1;
+    const BURST: usize = 5000;
+    // One batch expands to over twice the half of the buffer that is for prefetched records.
+    let shape = Shape { partitions: 1, ..WIDE };
+    let backlog = Backlog { batch_size: 5_000_000, ..Backlog::new(&shape, 12_000) };
+    let source = Shared::get().a();
+    let deployment = block_on(Deployment::on(Shared::get().zookeeper(), &[("a", source)]));
+    let topic = block_on(deployment.topic("backlog", 2));
+    let group = block_on(deployment.group(&topic));
+    let padded = |count| vec![PlainRecord::text("key", &"x".repeat(1000)); count];
+    backlog.fill(source, topic.as_str());
+    let zms = block_on(deployment.open("service"));
+    let handled = Recorder::new();
+    handled.hold(STUCK, 0);
+    let _subscription =
+        block_on(handled.attach(zms.subscribe(group.as_str()).workers(2).max_buffered_bytes(4 << 20)));
+    await_that("the backlog has been fetched", || handled.started(STUCK) == [0]);
+    let mut sent = 0;
+    for count in [1, BURST, 1] {
+        write_records(source, topic.as_str(), LIVE, &padded(count));
+        sent += count;
+        await_that("the live partition has caught up", || handled.started(LIVE).len() == sent);
+    }
+    handled.release_all();
+    await_that("the backlog is handled", || handled.started(STUCK).len() >= 12_000);
+    block_on(zms.close(CLOSE_TIMEOUT)).unwrap();
+    assert!(handled.started(STUCK).into_iter().eq(0..12_000));
 }

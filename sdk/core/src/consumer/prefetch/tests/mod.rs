@@ -1,5 +1,6 @@
 //! The planner's promises, on a [`simulation`].
 
+mod live_partition;
 mod simulation;
 
 use std::time::Duration;
