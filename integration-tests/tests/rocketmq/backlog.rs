@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use zms_integration_tests::{backlog_group::MemberProgram, kafka::Backlog, services::RocketMqVersion};
+use zms_integration_tests::{
+    backlog_group::MemberProgram, kafka::Backlog, recorder::Recorder, services::RocketMqVersion,
+    wait::eventually,
+};
 use zms_sdk::Message;
 
 use crate::site::{Site, prepare, shared};
@@ -49,5 +52,24 @@ fn a_deep_backlog_keeps_its_order_while_the_responses_vary_in_length() {
         let mut members = program.start(&site.operator.registry, &name, Duration::ZERO);
         members.await_handled(total).await;
         assert_eq!(members.handled(), total);
+    });
+}
+
+#[test]
+fn the_lag_of_a_queue_that_waits_for_memory_follows_its_log() {
+    prepare();
+    let site = Site::on(shared(RocketMqVersion::Current));
+    site.serve(async |zms| {
+        let handled = Recorder::new();
+        handled.hold(0, 0);
+        let subscription = handled.join(zms.subscribe(&site.name).max_buffered_bytes(2 << 20)).await;
+        for round in 1..=2 {
+            let messages =
+                (0..400).map(|number| Message::new(Backlog::numbered(number, 10_000)).partition(0));
+            assert!(zms.send_batch(&site.name, messages.collect()).await.iter().all(Result::is_ok));
+            let lag = || subscription.inspect().partitions[0].lag();
+            eventually("the lag is current", || lag() == Some(round * 400)).await;
+        }
+        handled.release_all();
     });
 }

@@ -37,6 +37,21 @@ pub struct LogRange {
     pub high: i64,
 }
 
+/// What keeps a client from fetching a partition, although it reports no error.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FetchObstacle {
+    /// The brokers throttle the client, and still respond to it.
+    Quota,
+    /// The partition's leader throttles the client for so long that its end offset is unknown.
+    Muted,
+    /// The partition has no leader.
+    NoLeader,
+    /// The partition's leader does not respond.
+    NoResponse,
+}
+
 /// The identity and size of a consumer's topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TopicMetadata {
@@ -211,8 +226,15 @@ pub trait ConsumerClient: ConsumerControl + Send {
         Ok(())
     }
 
-    /// A partition's high watermark as of the last fetch, if known. Does not block.
+    /// A partition's high watermark, if known. The client should keep it current while it does not fetch the
+    /// partition, because the lag and the health rest on it. Does not block.
     fn known_end(&self, _partition: i32) -> Option<i64> {
+        None
+    }
+
+    /// What keeps the client from fetching a partition, if it knows. Does not block.
+    #[doc(hidden)]
+    fn fetch_obstacle(&self, _partition: i32) -> Option<FetchObstacle> {
         None
     }
 

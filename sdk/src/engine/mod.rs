@@ -43,7 +43,8 @@ pub use self::{
     admin::{BrokerSettings, ClusterAdmin, GroupMember, NewTopic, TopicInfo},
     capabilities::Capabilities,
     consumer::{
-        AssignmentListener, CommittedOffset, ConsumerClient, ConsumerControl, LogRange, Start, TopicMetadata,
+        AssignmentListener, CommittedOffset, ConsumerClient, ConsumerControl, FetchObstacle, LogRange, Start,
+        TopicMetadata,
     },
     engines::Engines,
     failure::{EngineError, FailureKind},

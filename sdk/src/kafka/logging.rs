@@ -38,11 +38,17 @@ pub(super) struct ClientLog {
     cluster: String,
     client: String,
     limiter: Mutex<Limiter>,
+    throttled_until: Mutex<Option<Instant>>,
 }
 
 impl ClientLog {
     pub(super) fn new(cluster: &str, client: &str) -> Self {
-        Self { cluster: cluster.to_owned(), client: client.to_owned(), limiter: Mutex::default() }
+        Self {
+            cluster: cluster.to_owned(),
+            client: client.to_owned(),
+            limiter: Mutex::default(),
+            throttled_until: Mutex::default(),
+        }
     }
 
     /// Logs a line from librdkafka.
@@ -77,10 +83,18 @@ impl ClientLog {
 
     /// Reports that a broker delays the client.
     pub(super) fn throttled(&self, time: Duration) {
+        let mut until = self.throttled_until.lock();
+        *until = Some(Instant::now() + time).max(*until);
+        drop(until);
         if self.admit("throttle").is_some() {
             let Self { cluster, client, .. } = self;
             tracing::warn!(target: "zms_sdk::throttle", "a quota of cluster {cluster} throttles {client} for {time:.1?}");
         }
+    }
+
+    /// Returns the end of the latest throttle, which may have passed.
+    pub(super) fn throttled_until(&self) -> Option<Instant> {
+        *self.throttled_until.lock()
     }
 
     /// Logs a throttled warning from the adapter.

@@ -16,7 +16,7 @@ use crate::{
     },
     engine::{
         AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, Engine, EngineError, FailureKind,
-        OpenError, Records, TopicId, controlled::Controlled,
+        FetchObstacle, OpenError, Records, TopicId, controlled::Controlled,
     },
 };
 
@@ -156,6 +156,10 @@ impl ConsumerClient for ManualAssignConsumer {
 
     fn known_end(&self, partition: i32) -> Option<i64> {
         self.client.known_end(partition)
+    }
+
+    fn fetch_obstacle(&self, partition: i32) -> Option<FetchObstacle> {
+        self.client.fetch_obstacle(partition)
     }
 
     fn known_start(&self, partition: i32) -> Option<i64> {

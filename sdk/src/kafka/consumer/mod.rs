@@ -9,6 +9,7 @@ mod fetch_error;
 mod fetched_records;
 mod leader_epoch;
 mod leave_group;
+mod log_monitor;
 mod member_fetcher;
 mod partition;
 mod poll_waker;
@@ -55,7 +56,7 @@ use super::{
 use crate::{
     engine::{
         AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, EngineError, FailureKind,
-        Membership, OpenError, Records, TopicId, controlled::Controlled,
+        FetchObstacle, Membership, OpenError, Records, TopicId, controlled::Controlled,
     },
     util::thread::spawn_detached,
 };
@@ -289,7 +290,11 @@ impl ConsumerClient for KafkaConsumer {
     }
 
     fn known_end(&self, partition: i32) -> Option<i64> {
-        Some(self.native.context().prefetch.lock().watermarks(&self.native, partition)?.1)
+        self.native.context().prefetch.lock().log_end(&self.native, partition)
+    }
+
+    fn fetch_obstacle(&self, partition: i32) -> Option<FetchObstacle> {
+        self.native.context().prefetch.lock().obstacle(partition)
     }
 
     fn known_start(&self, partition: i32) -> Option<i64> {

@@ -16,6 +16,8 @@ pub(super) struct Partition {
     error: Option<FetchError>,
     /// The watermarks of the backlog reader's last fetch, until the member has received later records.
     pub(super) reader_log: Option<(i64, i64)>,
+    /// The end offset that the leader has last listed, until the member has received later records.
+    pub(super) listed_end: Option<i64>,
     /// Whether the next records come from a client that would not have noticed a recreated topic.
     pub(super) needs_topic_id: bool,
 }

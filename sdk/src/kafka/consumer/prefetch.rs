@@ -15,19 +15,23 @@ use super::{
     backlog_reader::{BacklogReader, ReaderFactory, Turn},
     fetch_error::FetchError,
     leader_epoch::{Continuity, EpochHistory, Position},
+    log_monitor::LogMonitor,
     member_fetcher::{Member, MemberFetcher, validate},
     partition::{Partition, Progress},
     topic_id::TopicIdMonitor,
 };
 use crate::{
-    engine::{Records, Start, prefetch_budget::PrefetchAccount},
+    engine::{FetchObstacle, Records, Start, prefetch_budget::PrefetchAccount},
     kafka::ffi::{self, ErrorCode, ListEntry, MessageRef, Messages, drop_in_background},
 };
 
-const FORWARDING_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval of the checks that need not be part of every poll.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Before Kafka 2.3, only brokers have the right to validate a position, and librdkafka would retry for ever.
 /// On brokers without topic ids, the member therefore continues unvalidated after this time.
 const OLD_BROKERS_VALIDATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// A client over its quota gets a response or two between throttles, and counts as throttled meanwhile.
+const THROTTLE_GAP: Duration = Duration::from_secs(10);
 
 pub(super) struct Prefetch {
     partitions: BTreeMap<i32, Partition>,
@@ -36,11 +40,12 @@ pub(super) struct Prefetch {
     fetcher: MemberFetcher,
     readers: ReaderFactory,
     reader: Option<BacklogReader>,
+    logs: LogMonitor,
     /// The partitions whose position must be validated once the messages in hand have been dropped.
     doubted: BTreeSet<i32>,
     /// The partition of the most recently returned records.
     last_polled: i32,
-    forwarded_at: Instant,
+    checked_at: Instant,
 }
 
 impl Prefetch {
@@ -52,9 +57,10 @@ impl Prefetch {
             fetcher: MemberFetcher::default(),
             readers,
             reader: None,
+            logs: LogMonitor::new(),
             doubted: BTreeSet::new(),
             last_polled: -1,
-            forwarded_at: Instant::now(),
+            checked_at: Instant::now(),
         }
     }
 
@@ -209,12 +215,16 @@ impl Prefetch {
     /// Starts the fetches for which there is memory.
     pub(super) fn plan(&mut self, member: &Member, topic_id: &TopicIdMonitor) {
         let now = Instant::now();
+        if let Some(until) = self.readers.log.throttled_until() {
+            self.planner.handle_throttle(until);
+        }
         self.planner.plan(now, self.account.limits());
         self.act(member);
         self.account.set_used(self.planner.used());
-        if now >= self.forwarded_at + FORWARDING_INTERVAL {
-            self.forwarded_at = now;
+        if now >= self.checked_at + CHECK_INTERVAL {
+            self.checked_at = now;
             self.fetcher.restore_forwarding();
+            self.follow_log_ends(member);
             if topic_id.is_unsupported() {
                 self.give_up_late_validations(member, now);
             }
@@ -245,6 +255,23 @@ impl Prefetch {
         }
     }
 
+    /// Returns the highest log end offset that a fetch or the partition's leader has reported.
+    pub(super) fn log_end(&self, member: &Member, number: i32) -> Option<i64> {
+        let listed = self.partitions.get(&number).and_then(|partition| partition.listed_end);
+        self.watermarks(member, number).map(|(_, end)| end).max(listed)
+    }
+
+    /// See [`ConsumerClient::fetch_obstacle`](crate::engine::ConsumerClient::fetch_obstacle).
+    pub(super) fn obstacle(&self, number: i32) -> Option<FetchObstacle> {
+        let is_throttled = self.readers.log.throttled_until().is_some_and(|it| it.elapsed() < THROTTLE_GAP);
+        match self.logs.obstacle(number) {
+            None if is_throttled => Some(FetchObstacle::Quota),
+            // A broker reads no request of a throttled client.
+            Some(FetchObstacle::NoResponse) if is_throttled => Some(FetchObstacle::Muted),
+            obstacle => obstacle,
+        }
+    }
+
     /// See [`ConsumerClient::fetch_position`](crate::engine::ConsumerClient::fetch_position).
     pub(super) fn position(&mut self, member: &Member, number: i32) -> Option<i64> {
         let partition = self.partitions.get_mut(&number).filter(|_| !self.fetcher.is_parked(number))?;
@@ -265,6 +292,16 @@ impl Prefetch {
     #[cfg(all(test, feature = "testing"))]
     pub(super) fn inspect(&self, number: i32) -> (usize, bool) {
         (self.partitions.get(&number).map_or(0, |it| it.records.len()), self.fetcher.is_parked(number))
+    }
+
+    fn follow_log_ends(&mut self, member: &Member) {
+        let assigned = self.assigned();
+        let is_any_parked = assigned.iter().any(|number| self.fetcher.is_parked(*number));
+        for end in self.logs.poll(member, &assigned, is_any_parked) {
+            self.partitions
+                .entry(end.partition)
+                .and_modify(|partition| partition.listed_end = Some(end.offset));
+        }
     }
 
     fn receive_from_member(&mut self, member: &Member, topic_id: &mut TopicIdMonitor) {
@@ -318,7 +355,7 @@ impl Prefetch {
             topic_id.interrupt(number);
         }
         partition.progress = Progress::Fetching;
-        partition.reader_log = None;
+        (partition.reader_log, partition.listed_end) = (None, None);
         let fetched = partition.records.append(run);
         self.planner.handle_member_records(number, fetched);
         fetched

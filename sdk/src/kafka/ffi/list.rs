@@ -8,9 +8,10 @@ use super::{
     code::ErrorCode,
     handle::Client,
     main_thread::with_main_thread_paused,
-    raw::{array, bytes_at, pointers, text},
+    raw::{array, bytes_at, pointers, succeeded, text},
     request::{Options, Queue},
     sys,
+    timeout::milliseconds,
 };
 
 /// One entry of a partition list.
@@ -122,6 +123,21 @@ pub(crate) fn watermarks(
         )
     };
     (error == ErrorCode::NO_ERROR && high >= 0).then_some((low, high))
+}
+
+/// Returns the offsets up to which the client could fetch with its isolation level. Blocks, but unlike
+/// [`request_log_ends`] it does not pause librdkafka's main thread.
+pub(crate) fn fetchable_ends(
+    client: &Client,
+    mut list: TopicPartitionList,
+    timeout: Duration,
+) -> Result<Vec<ListEntry>, ErrorCode> {
+    list.set_all_offsets(Offset::End).map_err(|_| ErrorCode::INVALID_ARGUMENT)?;
+    // SAFETY: the client and the list are alive during the call, which writes the results into the list.
+    succeeded(unsafe {
+        sys::rd_kafka_offsets_for_times(client.native_ptr(), list.ptr(), milliseconds(timeout))
+    })?;
+    Ok(entries(&list))
 }
 
 /// A `ListOffsets` request in flight.

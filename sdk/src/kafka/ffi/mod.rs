@@ -135,7 +135,10 @@ pub(super) use self::{
     handle::Client,
     interceptor::{ApiKey, EarlyReport, Interceptor, Response},
     inventory::{group_names, inspect_group, protocol_types},
-    list::{End, ListEntry, LogEnds, entries, position, request_log_ends, set_leader_epochs, watermarks},
+    list::{
+        End, ListEntry, LogEnds, entries, fetchable_ends, position, request_log_ends, set_leader_epochs,
+        watermarks,
+    },
     metadata::{
         Overviews, PartitionMetadata, Placements, TopicOverview, broker_ids, footprint, partition_counts,
         ping, placements, topic_metadata, topic_overview, topic_overviews, topic_partitions,

@@ -44,6 +44,8 @@ const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration:
 const BLOCKED_INTERVAL: Duration = Duration::from_millis(200);
 /// A migration lifts its seal for unread records within this time.
 const MAX_SEALED: Duration = Duration::from_secs(15);
+/// How often a queue that waits for memory asks for its log's range, which keeps its lag current.
+const LOG_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The records of one response, still encoded.
 pub(super) struct Chunk {
@@ -204,14 +206,36 @@ impl Task {
     /// Returns how many records to pull, and the memory for them if it had to be reserved.
     async fn await_memory(&mut self) -> (usize, Option<Charge>) {
         let Some(size) = self.record_size else { return (1, None) };
-        let records = self.memory.room(size).await;
+        let records = self.following_log(self.memory.room(size)).await;
         // A pull at the end of the log would keep its reservation while it waits for a record.
         let is_behind =
             matches!((self.next, *self.log.lock()), (Start::At(next), Some(log)) if next < log.high);
         if std::mem::take(&mut self.was_dropped) || (records == 0 && is_behind) {
-            return (1, Some(self.memory.reserve(size).await));
+            return (1, Some(self.following_log(self.memory.reserve(size)).await));
         }
         (records, None)
+    }
+
+    /// Keeps the log's range current until `wait` ends, because no pull reports it meanwhile.
+    async fn following_log<T>(&self, wait: impl Future<Output = T>) -> T {
+        let mut wait = std::pin::pin!(wait);
+        loop {
+            let refresh = async {
+                sleep(LOG_INTERVAL).await;
+                let (queue, broker) = self.shared.locate(self.partition, self.lease.as_deref()).await?;
+                broker
+                    .consumed_range(Pull { group: &self.group, topic: &queue.topic, queue: queue.queue.id })
+                    .await
+            };
+            tokio::select! {
+                biased;
+                result = &mut wait => return result,
+                log = refresh => match log {
+                    Ok(log) => *self.log.lock() = Some(log),
+                    Err(error) => self.shared.report(error),
+                },
+            }
+        }
     }
 
     /// Returns whether the response leads beyond `offset`. Its records count whatever its code says.
@@ -355,7 +379,7 @@ impl Task {
     async fn send(&mut self, chunk: Chunk) {
         self.next = Start::At(chunk.offsets.end);
         // The receiver outlives the task.
-        let _ = self.chunks.send(chunk).await;
+        let _ = self.following_log(self.chunks.send(chunk)).await;
         self.shared.signal.notify();
     }
 }

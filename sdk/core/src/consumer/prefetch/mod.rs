@@ -181,6 +181,11 @@ impl Planner {
         }
     }
 
+    /// Records that a quota delays the responses until this time, so that the wait is not taken for silence.
+    pub fn handle_throttle(&mut self, until: Instant) {
+        self.turns.throttled_until = Some(until);
+    }
+
     /// Replaces a reader that may have dropped records.
     pub fn handle_reader_lost(&mut self) {
         self.turns.close_reader();

@@ -38,6 +38,8 @@ struct Reader {
 pub(super) struct Turns {
     pub(super) sizer: FetchSizer,
     pub(super) actions: VecDeque<Action>,
+    /// The end of the brokers' latest throttle. The timeouts of a turn count from then.
+    pub(super) throttled_until: Option<Instant>,
     /// The partitions that wait for a turn, each with its place in the order of arrival.
     waiting: BTreeMap<i32, u64>,
     /// The partitions that the reader is fetching, and since when.
@@ -130,6 +132,7 @@ impl Turns {
         self.bypassed_until.take_if(|until| now >= *until);
         let Some(reader) = self.reader else { return };
         let has_failed = |since: Instant| {
+            let since = self.throttled_until.map_or(since, |until| since.max(until));
             now >= (since.max(reader.received_at.unwrap_or(since)) + SILENCE_TIMEOUT)
                 .min(since + TURN_TIMEOUT)
         };

@@ -75,3 +75,18 @@ fn the_member_works_off_the_backlog_if_the_reader_is_cut_off() {
         assert!(simulation.steps <= 2500, "{}", simulation.steps);
     }
 }
+
+#[test]
+fn a_reader_that_a_quota_delays_is_not_given_up() {
+    let mut simulation = backlog(50, 4000, (64, 1), 100);
+    (0..100).for_each(|_| simulation.step());
+    simulation.is_reader_cut_off = true;
+    let until = simulation.now + Duration::from_secs(20);
+    simulation.planner.handle_throttle(until);
+    while simulation.now < until {
+        simulation.step();
+        assert!(simulation.reader.is_some());
+    }
+    simulation.is_reader_cut_off = false;
+    simulation.run_until(Partition::is_done);
+}
