@@ -8,6 +8,7 @@ mod handlers;
 mod modes;
 mod offsets;
 mod retry_topic;
+mod standstill;
 #[cfg(target_os = "linux")]
 mod unclean_elections;
 mod work_stealing;

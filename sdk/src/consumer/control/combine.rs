@@ -40,6 +40,7 @@ pub(crate) fn inspections(
         all.failure = all.failure.or_else(|| topic.failure.clone());
         all.buffered_messages += topic.buffered_messages;
         all.buffered_bytes += topic.buffered_bytes;
+        all.prefetched_bytes += topic.prefetched_bytes;
         all.counts.add(&topic.counts);
         all.partitions.extend_from_slice(&topic.partitions);
         all.moving = all.moving.or_else(|| topic.moving.clone());

@@ -1,6 +1,10 @@
 //! Builds a subscription's inspection and health reports.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use zms_core::{consumer::tracker::Tracker, metadata::name::TopicName};
 
@@ -32,6 +36,7 @@ pub(crate) fn inspect(context: &SubscriptionContext) -> Inspection {
             failure: view.failure.clone(),
             buffered_messages: 0,
             buffered_bytes: 0,
+            prefetched_bytes: context.shared.prefetch.used(),
             counts: context.shared.stats.snapshot(),
             partitions: Vec::new(),
             moving: None,
@@ -81,13 +86,13 @@ pub(crate) fn health(context: &SubscriptionContext) -> Health {
     let settings = context.view().unused_settings.clone().map(|reason| Cause::Settings { reason });
     let dead_letter_topic = context.view().dead_letter_topic.clone();
     let unused_links = context.view().unused_links.clone();
-    let causes: Vec<Cause> = [
+    let mut causes: Vec<Cause> = [
         error,
         settings,
         blocked,
         dead_letter_topic.map(|reason| Cause::DeadLetterTopic { reason }),
         stuck_handler(&context.sizer),
-        callback_problem(assigned),
+        callback_problem(assigned.clone()),
         migration
             .secondary
             .as_ref()
@@ -102,6 +107,7 @@ pub(crate) fn health(context: &SubscriptionContext) -> Health {
     .flatten()
     .chain(unused_links)
     .collect();
+    causes.extend(assigned.map(|assigned| standstills(&assigned, &causes)).unwrap_or_default());
     match (has_run, causes.is_empty()) {
         (false, _) => Health::Starting { causes },
         (true, true) => Health::Healthy,
@@ -149,6 +155,29 @@ fn partition_view(
 
 fn callback_problem(assigned: Option<Arc<AssignedPartitions>>) -> Option<Cause> {
     assigned?.notifier.as_ref()?.problem()
+}
+
+/// Returns one cause for each reason why partitions stand still, unless one of `known` names them.
+fn standstills(assigned: &AssignedPartitions, known: &[Cause]) -> Vec<Cause> {
+    let is_named = |partition: &i32| {
+        known.iter().any(|cause| match cause {
+            Cause::Blocked { partitions }
+            | Cause::StuckHandler { partitions, .. }
+            | Cause::AssignmentCallback { partitions, .. } => partitions.contains(partition),
+            _ => false,
+        })
+    };
+    let mut by_reason: BTreeMap<String, (Vec<i32>, SystemTime)> = BTreeMap::new();
+    let states = assigned.states().clone();
+    for (partition, state) in states.iter().filter(|(partition, _)| !is_named(partition)) {
+        let Some(standstill) = state.standstill.filter(|it| it.is_overdue) else { continue };
+        let (partitions, since) =
+            by_reason.entry(state.wait_reason()).or_insert((Vec::new(), standstill.since));
+        partitions.push(*partition);
+        *since = standstill.since.min(*since);
+    }
+    let cause = |(reason, (partitions, since))| Cause::NoProgress { partitions, reason, since };
+    by_reason.into_iter().map(cause).collect()
 }
 
 fn blocked(assigned: &AssignedPartitions) -> Vec<i32> {

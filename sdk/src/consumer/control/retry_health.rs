@@ -26,8 +26,13 @@ pub(crate) fn health(reader: &SubscriptionContext) -> Health {
     // An operator would take these numbers for partitions of the group's own topic.
     for cause in &mut causes {
         let (problem, partitions) = match cause {
-            Cause::Blocked { partitions } => ("a retry is blocked", partitions),
-            Cause::StuckHandler { partitions, .. } => ("the handler is stuck on a retry", partitions),
+            Cause::Blocked { partitions } => ("a retry is blocked".to_owned(), partitions),
+            Cause::StuckHandler { partitions, .. } => {
+                ("the handler is stuck on a retry".to_owned(), partitions)
+            }
+            Cause::NoProgress { partitions, reason, .. } => {
+                (format!("no progress, because {reason},"), partitions)
+            }
             _ => continue,
         };
         reasons.extend(

@@ -208,6 +208,7 @@ impl Member {
         self.fetch(directive)?;
         if Instant::now() >= self.track_logs_at {
             self.track_logs();
+            self.track_progress();
         }
         self.commit_if_due(directive);
         if self.failure().is_none() {
@@ -532,6 +533,18 @@ impl Member {
                 progress.tracker.advance_to(fetched);
                 drop(progress);
                 report_gaps(&self.assigned, partition, &[gap], log_start);
+            }
+        }
+    }
+
+    fn track_progress(&self) {
+        let (is_held, now) = (self.assigned.is_held(), Instant::now());
+        let partitions: Vec<i32> = self.assigned.states().keys().copied().collect();
+        for partition in partitions {
+            let obstacle = self.client.fetch_obstacle(partition);
+            if let Some(state) = self.assigned.states().get_mut(&partition) {
+                state.obstacle = obstacle;
+                state.track_progress(is_held, self.limits.standstill, now);
             }
         }
     }

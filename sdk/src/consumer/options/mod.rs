@@ -24,8 +24,9 @@ use zms_core::{
 };
 
 use self::{mode::ModeOptions, ordering::Ordering};
-use super::handler::{
-    assignment::AssignmentCallback, dead_letter::DeadLetterSink, retry_policy::RetryPolicy,
+use super::{
+    handler::{assignment::AssignmentCallback, dead_letter::DeadLetterSink, retry_policy::RetryPolicy},
+    partition::standstill::StandstillLimit,
 };
 use crate::engine::prefetch_budget::DEFAULT_BUFFER_BYTES;
 
@@ -95,6 +96,7 @@ pub(crate) struct MemberLimits {
     pub(crate) batch: usize,
     pub(crate) ahead: usize,
     pub(crate) commit_interval: Duration,
+    pub(crate) standstill: StandstillLimit,
 }
 
 impl fmt::Debug for Options {
@@ -264,6 +266,10 @@ impl Options {
             batch: self.batch,
             ahead: self.ahead,
             commit_interval: self.commit_interval,
+            standstill: StandstillLimit {
+                stuck_after: self.stuck_after,
+                planned_wait: self.delay.saturating_add(self.batch_wait),
+            },
         }
     }
 }

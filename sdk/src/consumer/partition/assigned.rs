@@ -28,6 +28,7 @@ use super::{
     notifier::{AssignmentNotifier, Notification},
     offset_reset::report_starts,
     pauses::Paused,
+    standstill::Standstill,
     start_offset::{StartOffsetPolicy, start_offsets},
 };
 use crate::{
@@ -41,7 +42,8 @@ use crate::{
         },
     },
     engine::{
-        AssignmentListener, ConsumerControl, EngineError, FailureKind, Start, prefetch_budget::PrefetchBudget,
+        AssignmentListener, ConsumerControl, EngineError, FailureKind, FetchObstacle, Start,
+        prefetch_budget::PrefetchBudget,
     },
 };
 
@@ -132,6 +134,9 @@ pub(crate) struct PartitionState {
     pub(crate) paused: Option<PauseReason>,
     pub(crate) notification: Notification,
     pub(crate) not_due: Option<NotDue>,
+    /// What the client last reported to be in its way.
+    pub(crate) obstacle: Option<FetchObstacle>,
+    pub(crate) standstill: Option<Standstill>,
 }
 
 /// The first record of a retry topic's partition that is too far from due to be kept in memory.
@@ -155,6 +160,8 @@ impl PartitionState {
             paused,
             notification: Notification::Done,
             not_due: None,
+            obstacle: None,
+            standstill: None,
         }
     }
 
@@ -209,6 +216,13 @@ impl AssignedPartitions {
     /// Sets the reason why all partitions are paused.
     pub(crate) fn hold(&self, reason: Option<PauseReason>) {
         *self.hold.lock() = reason;
+    }
+
+    /// Returns `true` if no partition is meant to make progress.
+    pub(crate) fn is_held(&self) -> bool {
+        let is_deliberate = |reason| reason != PauseReason::BufferFull;
+        let hold = *self.hold.lock();
+        hold.is_some_and(is_deliberate) || self.awaits_cutover()
     }
 
     /// Returns `true` once the client has received an assignment, even an empty one.

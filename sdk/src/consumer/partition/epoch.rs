@@ -58,7 +58,10 @@ pub(crate) struct PartitionEpoch {
 
 pub(crate) struct Progress {
     pub(crate) tracker: Tracker,
+    /// The latest failure, until its message is done.
     pub(crate) failing: Option<FailingRecord>,
+    /// The failure with the lowest offset, which is the one that keeps the position from advancing.
+    pub(crate) first_failing: Option<FailingRecord>,
     /// The offsets of messages that have exhausted their attempts and are still being retried.
     pub(crate) blocked: BTreeSet<i64>,
     /// The latest retry time of the messages that failed in a stream.
@@ -80,6 +83,7 @@ impl PartitionEpoch {
             progress: Mutex::new(Progress {
                 tracker,
                 failing: None,
+                first_failing: None,
                 blocked: BTreeSet::new(),
                 retry_at: None,
                 awaited: None,
@@ -156,7 +160,11 @@ impl PartitionEpoch {
     }
 
     pub(crate) fn set_failing(&self, failing: FailingRecord) {
-        self.progress().failing = Some(failing);
+        let mut progress = self.progress();
+        if progress.first_failing.as_ref().is_none_or(|first| failing.offset <= first.offset) {
+            progress.first_failing = Some(failing.clone());
+        }
+        progress.failing = Some(failing);
     }
 
     /// Returns `false` if the message was blocked already.
@@ -225,6 +233,7 @@ impl RunGuard {
     pub(crate) fn complete(&self, offset: i64) -> Completed {
         let mut progress = self.0.progress();
         progress.failing.take_if(|failing| failing.offset == offset);
+        progress.first_failing.take_if(|failing| failing.offset == offset);
         if !progress.blocked.is_empty() {
             progress.blocked.remove(&offset);
         }

@@ -140,6 +140,18 @@ pub enum Cause {
         /// The problem, and its remedy if there is one.
         reason: String,
     },
+    /// Partitions have records, or cannot be read, and have not advanced for
+    /// [`stuck_after`](crate::Subscriber::stuck_after), but at least for 10 s. Paused partitions do not count,
+    /// nor do those that another cause names.
+    NoProgress {
+        /// The affected partitions, in ascending order.
+        partitions: Vec<i32>,
+        /// What they wait for, such as a leader, a quota, a worker or the retry of a message.
+        reason: String,
+        /// When the first of them stopped.
+        #[serde(rename = "sinceMs", serialize_with = "serialize::time")]
+        since: SystemTime,
+    },
 }
 
 /// A failure that persists until its cause is fixed.

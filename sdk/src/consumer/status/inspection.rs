@@ -56,6 +56,9 @@ pub struct Inspection {
     pub buffered_messages: usize,
     /// The size of the buffered messages.
     pub buffered_bytes: usize,
+    /// The size of the records that have been fetched ahead of the buffered messages, with the memory that is
+    /// reserved for the fetches in flight.
+    pub prefetched_bytes: usize,
     /// Counters since the subscription started.
     pub counts: Counts,
     /// The assigned partitions, topic by topic, in ascending order.
@@ -133,7 +136,7 @@ pub struct PartitionView {
     pub position: Option<i64>,
     /// The committed offset.
     pub committed: Option<i64>,
-    /// The log end offset as of the last fetch. It can be stale for a paused partition.
+    /// The log end offset. It is at most about ten seconds old while the partition's leader responds.
     pub log_end: Option<i64>,
     /// Messages fetched from `position` on: queued, running, waiting for a retry, or done after an unfinished one.
     pub queued_messages: usize,

@@ -138,8 +138,10 @@ impl Subscriber {
     }
 
     /// How long one handler call may run before the SDK logs a warning and [`Subscription::health`] reports
-    /// [`Cause::StuckHandler`](crate::consumer::Cause::StuckHandler). The call is not cancelled. Time in the queue and between retries
-    /// does not count. Calls are sampled a few times a second. Default: 60 s, or `ZMS_CONSUMER_STUCK_AFTER`.
+    /// [`Cause::StuckHandler`](crate::consumer::Cause::StuckHandler). The call is not cancelled. Calls are
+    /// sampled a few times a second. A partition that waits this long for anything else, such as a worker or
+    /// a retry, is reported as [`Cause::NoProgress`](crate::consumer::Cause::NoProgress). Default: 60 s, or
+    /// `ZMS_CONSUMER_STUCK_AFTER`.
     #[must_use]
     pub fn stuck_after(mut self, threshold: Duration) -> Self {
         self.options.stuck_after = bounded(threshold);

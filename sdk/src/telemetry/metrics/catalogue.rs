@@ -71,6 +71,7 @@ catalogue! {
     LAG: "zms.consumer.lag", Gauge, Count, [GROUP, TOPIC, CLUSTER], "Unprocessed messages in the assigned partitions";
     QUEUE: "zms.consumer.queue.messages", Gauge, Count, [GROUP], "Buffered messages";
     QUEUE_SIZE: "zms.consumer.queue.size", Gauge, Bytes, [GROUP], "Size of the buffered messages";
+    PREFETCH_SIZE: "zms.consumer.prefetch.size", Gauge, Bytes, [GROUP], "Size of the records fetched ahead of the buffered messages";
     OLDEST: "zms.consumer.oldest.age", Gauge, Seconds, [GROUP], "Age of the oldest unfinished message, since it was fetched";
     SKEW: "zms.consumer.skew", Gauge, Count, [GROUP], "Longest partition queue divided by the mean; 1 is even";
     PARTITIONS: "zms.consumer.partitions", Gauge, Count, [GROUP], "Assigned partitions";

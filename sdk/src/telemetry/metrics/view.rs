@@ -116,11 +116,12 @@ fn handled(round: &mut Round<'_>, Member { figures, inspection, is_ready }: Memb
     for (figures, inspection) in figures.into_iter().zip(topics) {
         handled_topic(round, figures, inspection);
     }
-    let Inspection { partitions, buffered_messages, buffered_bytes, .. } = &inspection;
+    let Inspection { partitions, buffered_messages, buffered_bytes, prefetched_bytes, .. } = &inspection;
     let of_group: Labels<'_> = &[(GROUP, group.as_str())];
     round.gauge_count(&c::BLOCKED, of_group, partitions.iter().map(|one| one.blocked_messages).sum());
     round.gauge_count(&c::QUEUE, of_group, *buffered_messages);
     round.gauge_count(&c::QUEUE_SIZE, of_group, *buffered_bytes);
+    round.gauge_count(&c::PREFETCH_SIZE, of_group, *prefetched_bytes);
     let ages = partitions.iter().filter_map(|one| Some(one.oldest?.age));
     round.gauge(&c::OLDEST, of_group, ages.max().unwrap_or_default().as_secs_f64());
     round.gauge(&c::SKEW, of_group, skew(partitions));
