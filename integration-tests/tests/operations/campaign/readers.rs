@@ -89,7 +89,7 @@ impl Campaign<'_> {
 
     /// Returns each service that has moved to its former cluster. The brokers would not show a job there.
     pub(super) fn roll_back(&mut self, _: usize) {
-        for index in Vec::from_iter(self.plain_groups.keys().copied()) {
+        for index in self.plain_groups.keys().copied().collect::<Vec<_>>() {
             let (group, stream) = (self.plain_groups.get_mut(&index).unwrap(), &self.streams[index]);
             let former = 1 - stream.cluster;
             let has_copy = !self.site.logs(&stream.name, former).is_empty()
@@ -106,7 +106,7 @@ impl Campaign<'_> {
     }
 
     pub(super) fn expire_offsets(&mut self, _: usize) {
-        for index in Vec::from_iter(self.plain_groups.keys().copied()) {
+        for index in self.plain_groups.keys().copied().collect::<Vec<_>>() {
             let clusters = [self.streams[index].cluster, self.plain_groups[&index].cluster];
             let cluster = clusters[self.random.usize(..clusters.len())];
             self.expire_offsets_on(index, cluster);

@@ -12,7 +12,7 @@ use zms_integration_tests::{
 };
 use zms_sdk::{
     RetryPolicy, Subscriber, Subscription, Zms,
-    status::{Cause, Health},
+    status::{Cause, Health, PartitionView},
 };
 
 struct Site {
@@ -70,7 +70,7 @@ fn the_lag_of_blocked_and_paused_partitions_follows_their_logs() {
     subscription.pause_partitions(&[1]);
     for round in 1..=2 {
         (0..2).for_each(|partition| site.write(partition, 4000));
-        let lags = || subscription.inspect().partitions.iter().map(|it| it.lag()).collect::<Vec<_>>();
+        let lags = || subscription.inspect().partitions.iter().map(PartitionView::lag).collect::<Vec<_>>();
         await_that("the lag is current", || lags() == [Some(round * 4000); 2]);
     }
     let prefetched = subscription.inspect().prefetched_bytes;

@@ -304,7 +304,9 @@ impl Planner {
     }
 
     fn park(&mut self, partitions: Vec<i32>) {
-        partitions.iter().for_each(|partition| self.turns.enqueue(*partition));
+        for partition in &partitions {
+            self.turns.enqueue(*partition);
+        }
         if !partitions.is_empty() {
             self.turns.actions.push_back(Action::Park(partitions));
         }
