@@ -21,12 +21,15 @@ use zms_integration_tests::{
 };
 use zms_sdk::{GroupName, Outcome, Subscription, TopicName, Zms, admin::Format, consumer::Ordering};
 
+use super::standstill::standing_still;
+
 const PARTITIONS: i32 = 2;
 const SHARED: u32 = 20;
 /// Each partition's records then exceed the whole buffer, so the member parks it.
 const LOST: u32 = 4000;
 const BUFFER_BYTES: usize = 2 << 20;
 const SLOW_CALL: Duration = Duration::from_millis(200);
+const STUCK_AFTER: Duration = Duration::from_secs(10);
 
 /// What a group does while the leader changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,7 +58,7 @@ struct Handler {
 impl Group {
     fn start(zms: &Zms, name: GroupName, behaviour: Behaviour, handler: Arc<Handler>) -> Self {
         let ordering = if behaviour == Behaviour::RunsByKey { Ordering::Key } else { Ordering::Partition };
-        let subscriber = zms.subscribe(name.as_str()).workers(2).ordering(ordering);
+        let subscriber = zms.subscribe(name.as_str()).workers(2).ordering(ordering).stuck_after(STUCK_AFTER);
         let shared = Arc::clone(&handler);
         let subscription = subscriber.max_buffered_bytes(BUFFER_BYTES).handle_blocking(move |delivery| {
             let key = String::from_utf8(delivery.key().unwrap().to_vec()).unwrap();
@@ -123,7 +126,7 @@ impl Site {
     }
 
     /// Loses the leader's last records while every group is in their midst, and writes `new` in their place.
-    fn elect(&mut self, round: u32, (leader, follower): (i32, i32), new: u32) {
+    fn elect(&mut self, round: u32, (leader, follower): (i32, i32), new: u32, outage: impl FnOnce(&Self)) {
         let cluster = self.cluster.clone();
         let broker = |id: i32| cluster.broker(usize::try_from(id - 1).unwrap());
         self.write(&format!("shared{round}"), SHARED);
@@ -141,6 +144,7 @@ impl Site {
         block_on(self.group(Behaviour::Restarts).subscription.shutdown(CLOSE_TIMEOUT)).unwrap();
 
         broker(leader).stop().unwrap();
+        outage(self);
         broker(follower).restart().unwrap();
         self.await_leader(follower);
         self.write(&format!("new{round}"), new);
@@ -150,6 +154,17 @@ impl Site {
         self.groups.push(Group::start(&self.zms, name, behaviour, handler));
         self.groups.iter().for_each(|group| group.handler.is_slow.store(false, Relaxed));
         self.await_all_handled();
+    }
+
+    /// Lets the groups use up what they have fetched, and waits until they report that they cannot go on.
+    fn await_standstill(&self) {
+        for group in [Behaviour::Runs, Behaviour::RunsByKey].map(|it| self.group(it)) {
+            group.handler.is_slow.store(false, Relaxed);
+            await_that("the health names both partitions", || {
+                standing_still(&group.subscription, "no leader") == [0, 1]
+            });
+        }
+        assert_eq!(standing_still(&self.group(Behaviour::Pauses).subscription, ""), [0; 0]);
     }
 
     /// Waits until each group has reached the end of the log, and expects it to have handled every record.
@@ -191,7 +206,7 @@ impl Site {
 fn parked_paused_and_restarted_partitions_continue_at_the_truncation_point() {
     let _heavy = HEAVY.blocking_lock();
     let mut site = Site::new();
-    site.elect(0, (2, 3), LOST + 500);
+    site.elect(0, (2, 3), LOST + 500, |_| ());
     site.assert_truncations_were_exact(1);
     block_on(site.zms.close(CLOSE_TIMEOUT)).unwrap();
 }
@@ -208,7 +223,11 @@ fn a_series_of_unclean_elections_skips_no_record_of_the_final_log() {
         // Each broker meets a new log that ends before the groups' positions, and one that ends behind them.
         let new = if round < 2 { random.u32(1..20) } else { random.u32(LOST / 4..2 * LOST) };
         let (leader, follower) = if round % 2 == 0 { (2, 3) } else { (3, 2) };
-        site.elect(round, (leader, follower), new);
+        site.elect(round, (leader, follower), new, |site| {
+            if round % 2 == 1 {
+                site.await_standstill();
+            }
+        });
         site.cluster.broker(usize::try_from(leader - 1).unwrap()).restart().unwrap();
         await_in_sync(&site.cluster, site.topic.as_str());
     }
